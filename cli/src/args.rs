@@ -152,7 +152,7 @@ pub(crate) struct Statements {
 
 /// Range settings. Use the same values on all nodes.
 #[derive(Clone, Copy, Debug, ClapArgs)]
-pub(crate) struct Upkeep {
+pub(crate) struct RangeArgs {
     /// Split ranges that grow beyond this size, such as 128MiB or 1GB.
     #[arg(long, value_name = "SIZE", default_value = "128MiB", value_parser = parse_range_size)]
     pub range_size_max: u64,
@@ -174,9 +174,10 @@ pub(crate) struct Upkeep {
     pub dead_after: Duration,
 }
 
-impl From<Upkeep> for node::real::process::Upkeep {
-    fn from(upkeep: Upkeep) -> Self {
-        let Upkeep { range_size_max, range_requests_max, gc_age, replicas, dead_after } = upkeep;
+impl From<RangeArgs> for node::real::process::RangeArgs {
+    fn from(range_options: RangeArgs) -> Self {
+        let RangeArgs { range_size_max, range_requests_max, gc_age, replicas, dead_after } =
+            range_options;
         let mut all = Self {
             range_bytes_max: range_size_max,
             range_requests_max,
@@ -200,7 +201,7 @@ pub(crate) struct Demo {
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:26257")]
     pub sql_addr: String,
     #[command(flatten)]
-    pub upkeep: Upkeep,
+    pub range_options: RangeArgs,
     #[command(flatten)]
     pub statements: Statements,
 }
@@ -238,7 +239,7 @@ pub(crate) struct Start {
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
     pub sql_memory: usize,
     #[command(flatten)]
-    pub upkeep: Upkeep,
+    pub range_options: RangeArgs,
     /// Run without encryption or authentication. Required, because no secure mode exists yet.
     #[arg(long)]
     pub insecure: bool,
@@ -264,7 +265,7 @@ pub(crate) struct StartSingleNode {
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
     pub sql_memory: usize,
     #[command(flatten)]
-    pub upkeep: Upkeep,
+    pub range_options: RangeArgs,
     /// Run without encryption or authentication. Required, because no secure mode exists yet.
     #[arg(long)]
     pub insecure: bool,
@@ -406,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_have_numbers_and_ranges_odd_ones_of_replicas() {
+    fn node_ids_and_odd_replica_counts_are_parsed() {
         assert_eq!((parse_node("n3"), parse_node("12")), (Ok(3), Ok(12)));
         assert!(["0", "n", "", "-1", "nn1"].iter().all(|bad| parse_node(bad).is_err()));
         assert_eq!(parse_replicas("5"), Ok(5));

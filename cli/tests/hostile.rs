@@ -96,7 +96,7 @@ fn resident_kib(node: &Node) -> u64 {
 }
 
 #[test]
-fn statements_without_an_end_hurt_nobody() {
+fn unbounded_statements_do_not_harm_other_sessions() {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start_alone(directory.path(), &free());
     node.sql("CREATE TABLE t (a int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)");

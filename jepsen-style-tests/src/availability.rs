@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_side_has_the_share_of_the_time_in_which_it_has_served() {
+    fn availability_is_measured_per_side() {
         let (ms, mut seen) = (Duration::from_millis, Availability::default());
         let (pause, slow) = (Fault::Pause(NodeId(1)), Fault::SlowLinks { factor: 2 });
         seen.note(&Action::Inflict(pause.clone()), ms(900));

@@ -39,16 +39,17 @@ pub use workload::Workload;
 
 /// The interface that test clients use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Through {
+pub enum ClientInterface {
     /// Key-value transactions, available only in-process.
     Kv,
     /// As SQL over PostgreSQL's protocol.
     Sql,
 }
 
-impl Through {
+impl ClientInterface {
     /// Both with their command-line names.
-    pub const ALL: [(&'static str, Through); 2] = [("kv", Through::Kv), ("sql", Through::Sql)];
+    pub const ALL: [(&'static str, ClientInterface); 2] =
+        [("kv", ClientInterface::Kv), ("sql", ClientInterface::Sql)];
 
     /// The command-line name.
     pub fn name(self) -> &'static str {
@@ -57,7 +58,7 @@ impl Through {
 
     /// Returns a seed's default: SQL for odd seeds, so that a batch covers both equally.
     pub fn of_seed(seed: u64) -> Self {
-        if seed % 2 == 1 { Through::Sql } else { Through::Kv }
+        if seed % 2 == 1 { ClientInterface::Sql } else { ClientInterface::Kv }
     }
 }
 
@@ -623,9 +624,12 @@ mod tests {
     }
 
     #[test]
-    fn a_series_of_seeds_takes_both_ways() {
-        assert_eq!([1, 2, 3].map(Through::of_seed), [Through::Sql, Through::Kv, Through::Sql]);
-        for (name, through) in Through::ALL {
+    fn seeds_use_both_client_interfaces() {
+        assert_eq!(
+            [1, 2, 3].map(ClientInterface::of_seed),
+            [ClientInterface::Sql, ClientInterface::Kv, ClientInterface::Sql]
+        );
+        for (name, through) in ClientInterface::ALL {
             assert_eq!(through.name(), name);
         }
     }

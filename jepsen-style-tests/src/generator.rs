@@ -513,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn every_workload_reads_at_the_end_what_it_wrote() {
+    fn every_workload_ends_by_reading_its_writes() {
         for (name, workload) in Workload::ALL {
             let mut generator = generator(7, workload);
             (0..1_000).for_each(|_| drop(generator.next_op()));
@@ -556,7 +556,7 @@ mod tests {
     }
 
     #[test]
-    fn final_reads_cover_what_was_touched() {
+    fn final_reads_cover_all_touched_keys() {
         let mut generator = generator(5, Workload::Register);
         let touched: BTreeSet<u64> = (0..5_000)
             .filter_map(|_| match generator.next_op() {

@@ -191,7 +191,7 @@ impl std::ops::Add for Counts {
 
 /// The state of a process (H3, H4).
 #[derive(Clone, Copy)]
-enum Life {
+enum ProcessState {
     Idle,
     Busy,
     Dead,
@@ -221,11 +221,11 @@ impl History {
             if op.process == Process::Nemesis {
                 continue;
             }
-            let state = open.entry(op.process).or_insert(Life::Idle);
+            let state = open.entry(op.process).or_insert(ProcessState::Idle);
             *state = match (*state, op.kind) {
-                (Life::Idle, Kind::Invoke) => Life::Busy,
-                (Life::Busy, Kind::Ok | Kind::Fail) => Life::Idle,
-                (Life::Busy, Kind::Info) => Life::Dead,
+                (ProcessState::Idle, Kind::Invoke) => ProcessState::Busy,
+                (ProcessState::Busy, Kind::Ok | Kind::Fail) => ProcessState::Idle,
+                (ProcessState::Busy, Kind::Info) => ProcessState::Dead,
                 _ => return broken("the process is busy, idle or dead"),
             };
         }

@@ -12,22 +12,22 @@ use crate::history::History;
 
 /// The guarantees to check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Promise {
+pub struct Guarantees {
     /// The model for lists and registers. Other workloads need [`Model::LinearizableKeys`].
     pub model: Model,
     /// The time from which nodes are healthy, so locks cannot be lost.
     pub locks_from: Duration,
 }
 
-impl Default for Promise {
+impl Default for Guarantees {
     /// Returns Meridian's guarantees.
     fn default() -> Self {
-        Promise { model: Model::LinearizableKeys, locks_from: Duration::ZERO }
+        Guarantees { model: Model::LinearizableKeys, locks_from: Duration::ZERO }
     }
 }
 
 /// Judges the history of a workload.
-pub fn judge(workload: Workload, history: &History, promise: &Promise) -> Verdict {
+pub fn judge(workload: Workload, history: &History, promise: &Guarantees) -> Verdict {
     match workload {
         Workload::Register => linearizable::check(history, linearizable::DEFAULT_BUDGET),
         Workload::Bank | Workload::BankDeletes => {

@@ -86,7 +86,7 @@ pub struct FaultPlan {
 }
 
 /// A fault with its time.
-struct Booked {
+struct ScheduledFault {
     fault: Fault,
     heal: Duration,
 }
@@ -125,7 +125,7 @@ impl FaultPlan {
         limits: &Limits,
         fresh_deck: impl Fn() -> Vec<FaultKind>,
     ) -> Self {
-        let mut booked: Vec<Booked> = Vec::new();
+        let mut booked: Vec<ScheduledFault> = Vec::new();
         let mut steps = Vec::new();
         let mut deck = fresh_deck();
         let mut at = WARM_UP;
@@ -172,7 +172,7 @@ impl FaultPlan {
                 let heal = at + lasts;
                 steps.push(Step { at, action: Action::Inflict(fault.clone()) });
                 steps.push(Step { at: heal, action: Action::Heal(fault.clone()) });
-                booked.push(Booked { fault, heal });
+                booked.push(ScheduledFault { fault, heal });
                 break;
             }
         }
@@ -320,9 +320,9 @@ fn draw(
     }
 }
 
-fn fits(fault: &Fault, at: Duration, booked: &[Booked], nodes: usize) -> bool {
+fn fits(fault: &Fault, at: Duration, booked: &[ScheduledFault], nodes: usize) -> bool {
     let mut away: Vec<NodeId> = fault.away().to_vec();
-    for Booked { fault: other, heal } in booked {
+    for ScheduledFault { fault: other, heal } in booked {
         // A node's recovery is part of its absence; links and clocks are well again at once.
         if fault.blocks() && other.blocks() {
             if fault.is_exclusive() || other.is_exclusive() {

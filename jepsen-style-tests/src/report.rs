@@ -12,7 +12,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::checker::Verdict;
-use crate::client::Through;
+use crate::client::ClientInterface;
 use crate::history::Counts;
 
 pub use page::{Page, Part};
@@ -26,7 +26,7 @@ pub struct SeedReport {
     /// The root seed.
     pub seed: u64,
     /// How the clients spoke to the database.
-    pub through: Through,
+    pub through: ClientInterface,
     /// Simulated time.
     pub simulated: Duration,
     /// Outcomes of the clients' operations.
@@ -213,7 +213,7 @@ mod tests {
     fn report(verdict: Verdict) -> SeedReport {
         SeedReport {
             seed: 42,
-            through: Through::Sql,
+            through: ClientInterface::Sql,
             simulated: Duration::from_millis(75_250),
             counts: Counts { ok: 2_000, fail: 300, info: 100 },
             faults: 14,
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_divides_by_nothing() {
+    fn empty_reports_do_not_divide_by_zero() {
         let text = Summary::default().to_string();
         assert!(text.starts_with("0 seeds, 0.0 simulated hours, 0 operations (ok 0.0 %"), "{text}");
     }

@@ -1,6 +1,6 @@
 //! Workers run their workload's operations sequentially, through varying nodes.
 //!
-//! They access simulated and real databases alike through a [`Way`].
+//! They access simulated and real databases alike through a [`DbClient`].
 
 #![expect(
     clippy::disallowed_methods,
@@ -55,7 +55,7 @@ pub fn retry_pause(rng: &SeedRng) -> Duration {
 }
 
 /// A client's interface to a database.
-pub trait Way {
+pub trait DbClient {
     /// Returns the database's nodes.
     fn nodes(&self) -> Vec<NodeId>;
 
@@ -83,7 +83,7 @@ pub struct Worker {
     /// The worker's random stream.
     pub rng: SeedRng,
     /// The database client.
-    pub way: Rc<dyn Way>,
+    pub way: Rc<dyn DbClient>,
     /// The start of the test.
     pub start: Instant,
     /// Longest pause between two operations.
@@ -203,14 +203,14 @@ impl Pace {
 }
 
 /// Creates a database client from a name and a random stream.
-pub type MakeWay = dyn Fn(String, SeedRng) -> Rc<dyn Way>;
+pub type ClientFactory = dyn Fn(String, SeedRng) -> Rc<dyn DbClient>;
 
 /// The workloads of a test, each with its generator and its history.
 pub struct Loads {
     seed: u64,
     start: Instant,
     pace: Pace,
-    way: Box<MakeWay>,
+    way: Box<ClientFactory>,
     loads: Vec<Load>,
     /// How often the clients were started. Each start uses new random streams, so keys do not
     /// repeat.
@@ -231,7 +231,7 @@ impl Loads {
         start: Instant,
         workloads: &[Workload],
         pace: Pace,
-        way: Box<MakeWay>,
+        way: Box<ClientFactory>,
     ) -> Self {
         let load = |workload: &Workload| {
             let rng = SeedRng::stream(seed, &format!("generator {}", workload.name()), 0);

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use jepsen_style_tests::client::Through;
+use jepsen_style_tests::client::ClientInterface;
 use jepsen_style_tests::sim::{SeedOptions, run_seed};
 
 /// Long enough for elections, crashes, splits and lease changes, but shorter than a full seed.
@@ -13,14 +13,14 @@ const DURATION: Duration = Duration::from_secs(15);
 /// Minimum number of lines in a trace of that duration.
 const LINES_MIN: usize = 10_000;
 
-fn trace(seed: u64, through: Through) -> Vec<u8> {
+fn trace(seed: u64, through: ClientInterface) -> Vec<u8> {
     let through = Some(through);
     let options =
         SeedOptions { seed, through, trace: true, duration: DURATION, ..SeedOptions::default() };
     run_seed(&options).trace
 }
 
-fn runs_alike(through: Through) {
+fn runs_alike(through: ClientInterface) {
     // Use separate threads: neither thread state, addresses nor process-wide counters (such as
     // prepared statement names) may affect the trace.
     let seeds = [1, 2];
@@ -42,10 +42,10 @@ fn runs_alike(through: Through) {
 
 #[test]
 fn the_same_seed_twice_gives_the_same_trace_byte_for_byte() {
-    runs_alike(Through::Kv);
+    runs_alike(ClientInterface::Kv);
 }
 
 #[test]
 fn the_same_seed_twice_gives_the_same_trace_through_sql() {
-    runs_alike(Through::Sql);
+    runs_alike(ClientInterface::Sql);
 }

@@ -7,15 +7,15 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use jepsen_style_tests::checker::transactions::{self, Model};
-use jepsen_style_tests::client::{Through, Workload};
+use jepsen_style_tests::client::{ClientInterface, Workload};
 use jepsen_style_tests::level::Level;
 use jepsen_style_tests::nemesis::FaultKind;
-use jepsen_style_tests::sim::{Hunts, Parts, SeedOptions, run_seed};
+use jepsen_style_tests::sim::{Parts, SearchQueue, SeedOptions, run_seed};
 use kv::mutant::Mutant;
 
 /// Odd seeds use SQL and even ones use KV, as on the command line.
 #[test]
-fn seeds_hold_what_is_promised() {
+fn seeds_satisfy_the_guarantees() {
     for seed in 1..=2 {
         let report = run_seed(&SeedOptions { seed, ..SeedOptions::default() }).report;
         assert!(report.verdict.is_valid(), "seed {seed}: {:?}", report.verdict.violations());
@@ -25,7 +25,7 @@ fn seeds_hold_what_is_promised() {
 
 /// The cluster starts with one node, and one that joins is lost permanently.
 #[test]
-fn a_cluster_that_places_its_replicas_itself_holds_the_same() {
+fn guarantees_hold_with_automatic_rebalancing() {
     let report = run_seed(&SeedOptions { seed: 0, grows: true, ..SeedOptions::default() }).report;
     assert!(report.verdict.is_valid(), "{:?}", report.verdict.violations());
     assert!(report.shortfalls().is_empty(), "{:?}", report.shortfalls());
@@ -33,13 +33,13 @@ fn a_cluster_that_places_its_replicas_itself_holds_the_same() {
 
 /// Covers the workloads that seeds run only on request.
 #[test]
-fn the_workloads_of_sql_hold_what_is_promised() {
+fn sql_workloads_satisfy_the_guarantees() {
     let all = Workload::ALL.into_iter().map(|(_, workload)| workload);
     let workloads =
         all.filter(|workload| workload.needs_sql() || *workload == Workload::RwRegister);
     let outcome = run_seed(&SeedOptions {
         seed: 1,
-        through: Some(Through::Sql),
+        through: Some(ClientInterface::Sql),
         duration: Duration::from_secs(40),
         workloads: Some(workloads.collect()),
         ..SeedOptions::default()
@@ -67,7 +67,7 @@ fn later_writes_are_seen_without_earlier_ones_unless_commits_wait() {
     for strict in [false, true] {
         let outcome = run_seed(&SeedOptions {
             seed: 2,
-            through: Some(Through::Kv),
+            through: Some(ClientInterface::Kv),
             duration: Duration::from_secs(30),
             workloads: Some(vec![Workload::CausalReverse, Workload::Sequential]),
             faults: Some(vec![FaultKind::ClockOffset]),
@@ -88,10 +88,10 @@ fn the_observer_names_the_rule_that_a_mutant_breaks() {
     for (mutant, rule) in [
         (Mutant::VotesUnsynced, "I1 of kv::raft"),
         (Mutant::LeasesOverlap, "I1 of range::lease"),
-        (Mutant::SupportOfMinority, "Q1 of store::support"),
-        (Mutant::SleepsBeforeCatchUp, "Q6 of store::support"),
+        (Mutant::SupportOfMinority, "Q1 of store::store_liveness"),
+        (Mutant::SleepsBeforeCatchUp, "Q6 of store::store_liveness"),
         (Mutant::LocksStayBehind, "I4 of server::summary"),
-        (Mutant::ClosedBeforeApplied, "P1 of store::closing"),
+        (Mutant::ClosedBeforeApplied, "P1 of store::closed_ts"),
         (Mutant::MergeWithoutAll, "M2 of range::merge"),
         (Mutant::MergedLogGoesEarly, "M6 of range::merge"),
         (Mutant::JointConfigurationSkipped, "M1 of range::members"),
@@ -118,7 +118,7 @@ const QUICK: [Mutant; 5] = [
 /// The history checkers find them without the observer.
 #[test]
 fn deliberate_bugs_are_found() {
-    let hunts = Mutex::new(Hunts::new(&QUICK, 1));
+    let hunts = Mutex::new(SearchQueue::new(&QUICK, 1));
     let look = || {
         loop {
             let next = hunts.lock().unwrap().next_seed();

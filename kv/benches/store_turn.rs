@@ -20,6 +20,7 @@ use bytes::Bytes;
 use common::{Seeded, now};
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use futures::future::BoxFuture;
+use kv::api::{Access, LeaseTransferState, RangeEvent, RangeObserver, Ranges, WriteBatch};
 use kv::clock::{Clock, TimeSource, Timestamp};
 use kv::engine::{Engine, EngineBatch};
 use kv::env::{Env, RpcError, TaskScope, Transport};
@@ -29,7 +30,6 @@ use kv::range::bootstrap::{FIRST_DATA_RANGE, StoreIdent, bootstrap};
 use kv::range::descriptor::{RangeDescriptor, Replica};
 use kv::range::state::RangeState;
 use kv::rpc::{RaftMessage, RpcRequest, RpcResponse};
-use kv::seam::{Access, RangeEvent, RangeObserver, Ranges, Served, WriteBatch};
 use kv::sim::disk::SimDisk;
 use kv::sim::engine::SimEngine;
 use kv::sim::log::SimLog;
@@ -78,7 +78,7 @@ impl TaskScope for Alone {
 
 impl RangeObserver for Alone {
     fn on_event(&self, _: &RangeEvent) {}
-    fn hand_over(&self, _: &RangeDescriptor) -> BoxFuture<'static, Served> {
+    fn prepare_transfer(&self, _: &RangeDescriptor) -> BoxFuture<'static, LeaseTransferState> {
         Box::pin(std::future::pending())
     }
 }

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_is_named_by_what_is_to_be_done_about_it() {
+    fn failures_are_classified_by_operator_action() {
         let full = EngineError::Full("No space left on device (os error 28)".into());
         let failure = Failure::from(&full);
         assert_eq!((failure.kind, failure.sqlstate()), (FailureKind::DiskFull, "53100"));

@@ -12,13 +12,13 @@ use crate::engine::{Engine, EngineError, EngineSnapshot};
 use crate::ids::RangeId;
 use crate::keys::{self, Space};
 use crate::log::{GroupState, LogError, RaftLog};
-use crate::range::command::Command;
+use crate::range::command::{Command, CommandKind};
 use crate::range::descriptor::{Replica, ReplicaKind};
 use crate::range::merge::Merging;
 use crate::range::state::RangeState;
 
 /// Approximate bytes of entries per read.
-const PORTION: u64 = 1 << 20;
+const BATCH_SIZE: u64 = 1 << 20;
 
 /// Receives a line. Returns false to stop.
 pub type Reader<'r> = &'r mut dyn FnMut(String) -> bool;
@@ -62,8 +62,8 @@ impl StoreView {
         let all: BTreeSet<RangeId> = states.keys().copied().chain(self.log.groups()).collect();
         for range in all {
             let log = self.log.state(range)?;
-            let log = log.as_ref().map_or_else(|| "no log".to_owned(), shown_log);
-            let applied = states.get(&range).map_or_else(|| "no data".to_owned(), shown_state);
+            let log = log.as_ref().map_or_else(|| "no log".to_owned(), describe_log);
+            let applied = states.get(&range).map_or_else(|| "no data".to_owned(), describe_state);
             if !read(format!("{range} {applied}; {log}")) {
                 break;
             }
@@ -76,9 +76,9 @@ impl StoreView {
         let state = self.log.state(range)?.ok_or(InspectError::NoRange(range))?;
         let mut next = state.truncated.0 + 1;
         while next <= state.last_index {
-            let entries = self.log.entries(range, next, state.last_index + 1, PORTION)?;
+            let entries = self.log.entries(range, next, state.last_index + 1, BATCH_SIZE)?;
             for entry in &entries {
-                if !read(shown_entry(entry)) {
+                if !read(describe_entry(entry)) {
                     return Ok(());
                 }
             }
@@ -118,7 +118,7 @@ impl StoreView {
     }
 }
 
-fn shown_state(state: &RangeState) -> String {
+fn describe_state(state: &RangeState) -> String {
     let RangeState { descriptor, lease, applied, .. } = state;
     let member = |member: &Replica| match member.kind() {
         ReplicaKind::Voter => member.node().to_string(),
@@ -154,7 +154,7 @@ fn shown_state(state: &RangeState) -> String {
     )
 }
 
-fn shown_log(log: &GroupState) -> String {
+fn describe_log(log: &GroupState) -> String {
     if log.last_index == 0 && log.replica_floor > 0 {
         return format!("replicas below {} were removed", log.replica_floor);
     }
@@ -168,7 +168,7 @@ fn shown_log(log: &GroupState) -> String {
     )
 }
 
-fn shown_entry(entry: &Entry) -> String {
+fn describe_entry(entry: &Entry) -> String {
     let data = match entry.entry_type {
         EntryType::EntryNormal => &entry.data,
         EntryType::EntryConfChangeV2 | EntryType::EntryConfChange => &entry.context,
@@ -176,14 +176,19 @@ fn shown_entry(entry: &Entry) -> String {
     let what = match (data.is_empty(), Command::from_entry_data(data)) {
         (true, _) => "a leader begins".to_owned(),
         (false, None) => format!("{} bytes that are no command of this build", data.len()),
-        (false, Some(command)) => shown_command(&command, data.len()),
+        (false, Some(command)) => describe_command(&command, data.len()),
     };
     format!("{} term {} {what}", entry.index, entry.term)
 }
 
-fn shown_command(command: &Command, bytes: usize) -> String {
+fn describe_command(command: &Command, bytes: usize) -> String {
     let Some(kind) = &command.kind else { return String::new() };
-    let mut text = format!("{} under lease {}, {bytes} bytes", kind.name(), command.lease_sequence);
+    let name = match kind {
+        // `meridian debug` keeps its output stable across releases.
+        CommandKind::SetGcThreshold(_) => "SetFloor",
+        _ => kind.name(),
+    };
+    let mut text = format!("{name} under lease {}, {bytes} bytes", command.lease_sequence);
     if let Some((first, last)) = kind.span() {
         text += &format!(", keys {} to {}", first.escape_ascii(), last.escape_ascii());
     }

@@ -34,8 +34,8 @@ macro_rules! mutants {
             }
 
             /// Returns the workload that must detect the mutant, and the number of seeds allowed.
-            pub fn sought(self) -> (Sought, u64) {
-                match self { $(Mutant::$mutant => (Sought::$through, $seeds),)+ }
+            pub fn detected_by(self) -> (DetectedBy, u64) {
+                match self { $(Mutant::$mutant => (DetectedBy::$through, $seeds),)+ }
             }
         }
     };
@@ -43,7 +43,7 @@ macro_rules! mutants {
 
 /// The workload used to detect a mutant. The key-value workload is faster and preferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sought {
+pub enum DetectedBy {
     /// Key-value clients.
     Keys,
     /// SQL clients.
@@ -64,7 +64,7 @@ mutants! {
     IgnoreUncertainty "ignore-uncertainty" Keys 30;
     /// A new lease holder starts with an empty timestamp cache (breaks I3 of `timestamp_cache`).
     TimestampCacheLostOnLeaseChange "timestamp-cache-lost-on-lease-change" Keys 10;
-    /// A replica serves without a valid lease (breaks I1 of `kv::seam`).
+    /// A replica serves without a valid lease (breaks I1 of `kv::api`).
     StaleLeaseRead "stale-lease-read" Keys 10;
     /// A commit ignores the expiration of its schema leases (breaks L1 of `sql::catalog::lease`).
     CommitPastSchemaLease "commit-past-schema-lease" Sql 60;
@@ -77,19 +77,19 @@ mutants! {
     /// A node keeps running with a clock that agrees with no peer (breaks C2 and
     /// C3 of `kv::clock`).
     TrustWrongClock "trust-wrong-clock" Keys 60;
-    /// A leader ignores its voters' promises to an earlier leader (breaks Q2 of `store::support`).
+    /// A leader ignores its voters' promises to an earlier leader (breaks Q2 of `store::store_liveness`).
     PromisesForgotten "promises-forgotten" Keys 10;
     /// A fortified follower votes for a leadership transfer's target (breaks
-    /// Q2 of `store::support`).
+    /// Q2 of `store::store_liveness`).
     SleepersForced "sleepers-forced" Keys 10;
     /// A split under a support-based lease gives the right range only the logged expiration (breaks
-    /// Q4 of `store::support`).
+    /// Q4 of `store::store_liveness`).
     LeaseLeftResting "lease-left-resting" Keys 10;
-    /// A replica serves a follower read above the closed timestamp (breaks P1 of `store::closing`).
+    /// A replica serves a follower read above the closed timestamp (breaks P1 of `store::closed_ts`).
     ReadAboveClosed "read-above-closed" Keys 10;
     /// GC removes versions that are still readable (breaks X1 of `server::garbage`).
     CollectVisible "collect-visible" Keys 30;
-    /// One node's disk or memory corrupts written values (breaks V1 of `store::check`).
+    /// One node's disk or memory corrupts written values (breaks V1 of `store::consistency`).
     ValuesFlipped "values-flipped" Keys 10;
     /// A replica treats a lack of responses as proof of removal (breaks R1 of `store::removal`).
     RemovalWithoutProof "removal-without-proof" Keys 10;
@@ -109,11 +109,11 @@ mutants! {
     WriteUnderReads "write-under-reads" Keys 10;
     /// Latches are released before reads enter the timestamp cache (breaks I1 of `txn::server`).
     LatchesOffBeforeReads "latches-off-before-reads" Keys 30;
-    /// A latch-free read is recorded only after reading (breaks I1 of `server::glance`). Needs
+    /// A latch-free read is recorded only after reading (breaks I1 of `server::fast_read`). Needs
     /// multiple threads: see `server::tests::threads`.
     GlanceRememberedLate "glance-remembered-late" Nowhere 0;
     /// A latch-free read skips the intent check when no intents are known (breaks
-    /// I3 of `server::glance`). Also needs multiple threads.
+    /// I3 of `server::fast_read`). Also needs multiple threads.
     GlanceOverIntents "glance-over-intents" Nowhere 0;
     /// A range is marked intent-free while intents are in flight (breaks N1 of `server::intents`).
     IntentsUnderWay "intents-under-way" Keys 60;
@@ -168,7 +168,7 @@ mutants! {
     /// A request is sent elsewhere after the leaseholder reports an unknown outcome (breaks
     /// I2 of `kv::router`).
     UnknownSentElsewhere "unknown-sent-elsewhere" Keys 60;
-    /// Requests to an unreachable leaseholder are not relayed (breaks D5 of `router::detour`).
+    /// Requests to an unreachable leaseholder are not relayed (breaks D5 of `router::relay`).
     /// Seeds heal links before any timeout, so the harness's `sim::tests` covers this.
     NoDetours "no-detours" Nowhere 0;
     /// A replica answers others before its log is synced (breaks I1 of `kv::raft`).
@@ -177,7 +177,7 @@ mutants! {
     LogCutBeforeSync "log-cut-before-sync" Keys 60;
     /// A command with an unknown outcome is reported as rejected (breaks I3 of `kv::raft`).
     UnknownTakenForRefused "unknown-taken-for-refused" Keys 60;
-    /// A leaseholder keeps serving during a transfer (breaks I1 of `store::hand_over`).
+    /// A leaseholder keeps serving during a transfer (breaks I1 of `store::lease_transfer`).
     HandOverWhileServing "hand-over-while-serving" Keys 10;
     /// A later write raises its intent's timestamp, possibly unknown to the gateway (breaks
     /// I1 of `command::put`). Needs a cancellation during a flush: see
@@ -185,11 +185,11 @@ mutants! {
     IntentsMoveUp "intents-move-up" Nowhere 0;
     /// GC removes range tombstones before concurrently overwritten versions (breaks
     /// X4 of `server::garbage`). Needs a write within milliseconds of GC: see
-    /// `server::tests::erase`.
+    /// `server::tests::delete_span`.
     ErasuresGoFirst "erasures-go-first" Nowhere 0;
     /// A leaseholder serves during the stasis period (breaks I1 of `kv::range::lease`).
     LeaseToItsEnd "lease-to-its-end" Keys 10;
-    /// A range serves keys outside its bounds (breaks I1 of `kv::seam`).
+    /// A range serves keys outside its bounds (breaks I1 of `kv::api`).
     ServedBeyondRange "served-beyond-range" Keys 30;
     /// A transaction commits at its write timestamp without refreshing reads (breaks
     /// M2 of `coordinator::commit`).
@@ -267,10 +267,10 @@ mutants! {
     /// An ambiguous commit is reported as retryable (breaks T4 of `work::transaction`).
     UnknownSaidRetry "unknown-said-retry" Sql 30;
     /// A parallel commit is acknowledged with a write above its record's timestamp (breaks
-    /// G1 of `coordinator::stage`).
+    /// G1 of `coordinator::parallel_commit`).
     AcknowledgeLateWrites "acknowledge-late-writes" Keys 60;
     /// A staging transaction's intents are resolved before its record is committed (breaks
-    /// G3 of `coordinator::stage`).
+    /// G3 of `coordinator::parallel_commit`).
     ResolveBeforeRecord "resolve-before-record" Keys 200;
     /// Transaction recovery does not prevent missing writes from landing (breaks
     /// Q1 of `command::query_writes`). Needs a write five seconds after its record: see
@@ -303,10 +303,10 @@ mutants! {
     /// Scans keep skipping a deleted span after it is rewritten (breaks
     /// D2 of `concurrency::dead_spans`).
     DeadSpansStay "dead-spans-stay" Sql 60;
-    /// A historical read does not wait for intents (breaks H1 of `server::past`).
+    /// A historical read does not wait for intents (breaks H1 of `server::follower_read`).
     PastOverIntents "past-over-intents" Keys 60;
     /// A parallel commit that hit an error is reported as failed, regardless of recovery (breaks
-    /// G2 of `coordinator::stage`).
+    /// G2 of `coordinator::parallel_commit`).
     StagedTakenForFailed "staged-taken-for-failed" Keys 60;
     /// A commit is acknowledged without its commit wait (breaks O1 of `coordinator::commit_wait`).
     ToldTooSoon "told-too-soon" Strict 30;
@@ -338,20 +338,20 @@ mutants! {
     /// `store::core`).
     LeaseBeforeCatchUp "lease-before-catch-up" Keys 10;
     /// A transferred lease starts before the old holder stopped serving (breaks I2 of
-    /// `store::hand_over`).
+    /// `store::lease_transfer`).
     HandOverStartsEarly "hand-over-starts-early" Keys 10;
-    /// A transferred lease names the wrong process (breaks I3 of `store::hand_over`).
+    /// A transferred lease names the wrong process (breaks I3 of `store::lease_transfer`).
     HandOverToWrongProcess "hand-over-to-wrong-process" Keys 10;
     /// A leader extends its lease without the support of a majority (breaks Q1 of
-    /// `store::support`).
+    /// `store::store_liveness`).
     SupportOfMinority "support-of-minority" Keys 10;
-    /// Any candidate releases a fortified follower (breaks Q3 of `store::support`).
+    /// Any candidate releases a fortified follower (breaks Q3 of `store::store_liveness`).
     PledgeReleasedEarly "pledge-released-early" Keys 10;
-    /// A restarted store votes as if it had promised no support (breaks Q5 of `store::support`).
+    /// A restarted store votes as if it had promised no support (breaks Q5 of `store::store_liveness`).
     RestartForgetsPromises "restart-forgets-promises" Keys 10;
-    /// A leader stays quiesced when a member's node returns (breaks Q6 of `store::support`).
+    /// A leader stays quiesced when a member's node returns (breaks Q6 of `store::store_liveness`).
     SleeperIgnoresReturn "sleeper-ignores-return" Keys 10;
-    /// A leader quiesces while a live member lacks entries (breaks Q6 of `store::support`).
+    /// A leader quiesces while a live member lacks entries (breaks Q6 of `store::store_liveness`).
     SleepsBeforeCatchUp "sleeps-before-catch-up" Keys 10;
     /// A command may lower the closed timestamp (breaks I2 of `range::tracker`).
     ClosedReopened "closed-reopened" Keys 10;
@@ -360,13 +360,13 @@ mutants! {
     /// A replica applies a write at a closed timestamp (breaks I6 of `kv::range::machine`).
     ClosedUnchecked "closed-unchecked" Keys 10;
     /// A follower uses a closed timestamp before it has applied the writes below it (breaks P1 of
-    /// `store::closing`).
+    /// `store::closed_ts`).
     ClosedBeforeApplied "closed-before-applied" Keys 10;
     /// A follower keeps closing timestamps on a range that is written again (breaks P2 of
-    /// `store::closing`).
+    /// `store::closed_ts`).
     BusyRangeStaysQuiet "busy-range-stays-quiet" Keys 10;
     /// A lease transfer omits the timestamps closed outside the log (breaks P3 of
-    /// `store::closing`).
+    /// `store::closed_ts`).
     HandOverForgetsClosed "hand-over-forgets-closed" Keys 10;
     /// A range splits or changes members during a merge (breaks M1 of `range::merge`).
     RangeChangesDuringMerge "range-changes-during-merge" Keys 10;

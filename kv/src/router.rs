@@ -10,14 +10,14 @@
 //! Batches may wait on conflicts, so they rely on the transport to detect a dead node and fail all
 //! attempts to it.
 //!
-//! A leaseholder unreachable only from this node is contacted through a [`detour`].
+//! A leaseholder unreachable only from this node is contacted through a [`relay`].
 //!
 //! Any meta range replica serves lookups, since a stale answer only costs a redirect.
 //!
 //! A local batch is evaluated without encoding, in the caller's task and the node's scope
 //! ([`crate::env::TaskScope::enter`]).
 
-mod detour;
+mod relay;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
@@ -27,22 +27,22 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
 
+use crate::api::{Protocol, RangeService, ResolvedZoneConfig, Routing, SendError};
 use crate::clock::Timestamp;
 use crate::env::{Env, RpcError};
 use crate::ids::{NodeId, RangeId};
 use crate::mutant::Mutant;
+use crate::node_status::{list, with_addresses};
 use crate::range::bootstrap::META_RANGE;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::directory::Directory;
-use crate::range::members::Place;
-use crate::range::nodes::{NodeDescriptor, Standing};
+use crate::range::members::ReplicaTarget;
+use crate::range::nodes::{MembershipStatus, NodeDescriptor};
 use crate::rpc::{
-    AllocateIds, DirectoryLookup, GiveLease, MoveReplicas, NodesAnswer, NodesRequest, RangeRequest,
-    RangeStatus, Refusal, RefusalReason, RequestBody, ResponseBody, RpcRequest, RpcResponse,
-    SplitRequest,
+    AllocateIds, DirectoryLookup, MoveReplicas, NodesAnswer, NodesRequest, RangeError,
+    RangeErrorReason, RangeRequest, RangeStatus, RequestBody, ResponseBody, RpcRequest,
+    RpcResponse, SplitRequest, TransferLease,
 };
-use crate::seam::{Protocol, RangeService, Routing, SendError, Terms};
-use crate::shown::{list, with_addresses};
 use crate::store::horizon::HorizonPoller;
 use crate::store::{SharedRef, StoreHandle};
 
@@ -90,14 +90,14 @@ struct State {
 }
 
 /// Takes a node out of the cache of lease holders unless it has answered: see I4.
-struct Doubt<'a, P: Protocol> {
+struct EvictionGuard<'a, P: Protocol> {
     router: &'a Router<P>,
     range: RangeId,
     node: NodeId,
     answered: bool,
 }
 
-impl<P: Protocol> Drop for Doubt<'_, P> {
+impl<P: Protocol> Drop for EvictionGuard<'_, P> {
     fn drop(&mut self) {
         if !self.answered {
             self.router.forget(self.range, self.node);
@@ -107,22 +107,22 @@ impl<P: Protocol> Drop for Doubt<'_, P> {
 
 /// A request to a node.
 #[allow(clippy::large_enum_variant, reason = "there is one for each call, and it is not moved")]
-enum Ask<P: Protocol> {
+enum NodeRequest<P: Protocol> {
     /// To evaluate a batch on a range.
     Batch(RangeId, Arc<P::Request>),
     /// One of kv's own requests.
     Own(RequestBody),
 }
 
-impl<P: Protocol> Ask<P> {
+impl<P: Protocol> NodeRequest<P> {
     /// Encodes the request.
     fn request(&self) -> RpcRequest {
         let body = match self {
-            Ask::Batch(range, request) => {
+            NodeRequest::Batch(range, request) => {
                 let payload = Bytes::from(request.encode_to_vec());
                 RequestBody::Range(RangeRequest { range_id: range.0, payload })
             }
-            Ask::Own(body) => body.clone(),
+            NodeRequest::Own(body) => body.clone(),
         };
         RpcRequest { body: Some(body) }
     }
@@ -131,13 +131,13 @@ impl<P: Protocol> Ask<P> {
     fn attempt_of(&self, result: Result<RpcResponse, RpcError>) -> Attempt<P> {
         match (result.map(|response| response.body), self) {
             (Ok(Some(ResponseBody::Refused(refusal))), _) => Attempt::Refused(refusal),
-            (Ok(Some(ResponseBody::Payload(payload))), Ask::Batch(..)) => {
+            (Ok(Some(ResponseBody::Payload(payload))), NodeRequest::Batch(..)) => {
                 match P::Response::decode(payload) {
                     Ok(response) => Attempt::Answer(Answer::Batch(response)),
                     Err(_) => Attempt::Unknown,
                 }
             }
-            (Ok(Some(body)), Ask::Own(_)) => Attempt::Answer(Answer::Own(body)),
+            (Ok(Some(body)), NodeRequest::Own(_)) => Attempt::Answer(Answer::Own(body)),
             (Err(RpcError::NotSent), _) => Attempt::NotSent,
             // An unrecognized response, as from a newer version, may also mean that the request
             // executed.
@@ -155,7 +155,7 @@ enum Answer<P: Protocol> {
 /// The outcome of one attempt.
 enum Attempt<P: Protocol> {
     Answer(Answer<P>),
-    Refused(Refusal),
+    Refused(RangeError),
     NotSent,
     Unknown,
 }
@@ -247,7 +247,7 @@ impl<P: Protocol> Router<P> {
     pub async fn merge(&self, key: Bytes) -> Result<RangeDescriptor, SendError> {
         let deadline = self.deadline();
         let range = self.lookup_key(&key, deadline).await?;
-        let ask = Ask::Own(RequestBody::Merge(range.range_id));
+        let ask = NodeRequest::Own(RequestBody::Merge(range.range_id));
         match self.to_lease_holder(&range, &ask, false, deadline).await? {
             (Answer::Own(merged), _) => self.one_descriptor(merged),
             (Answer::Batch(_), _) => Err(SendError::Invalid("unexpected batch reply".into())),
@@ -261,7 +261,7 @@ impl<P: Protocol> Router<P> {
     pub async fn move_replicas(
         &self,
         start: Bytes,
-        places: Vec<Place>,
+        places: Vec<ReplicaTarget>,
     ) -> Result<RangeDescriptor, SendError> {
         // A cached pre-split descriptor names the left neighbour, which must not move.
         let find = |known: &Directory| known.lookup(&start).filter(|at| at.start == start).cloned();
@@ -276,7 +276,7 @@ impl<P: Protocol> Router<P> {
 
     /// Asks the lease holder of a range to give the lease to a replica on another node. Repeatable.
     pub async fn give_lease(&self, range: &RangeDescriptor, to: NodeId) -> Result<(), SendError> {
-        let request = GiveLease { range_id: range.range_id, node_id: to.0 };
+        let request = TransferLease { range_id: range.range_id, node_id: to.0 };
         self.ask_holder(range, &RequestBody::GiveLease(request)).await.map(drop)
     }
 
@@ -294,7 +294,7 @@ impl<P: Protocol> Router<P> {
         node: NodeId,
         body: RequestBody,
     ) -> Result<ResponseBody, SendError> {
-        match self.attempt(node, &Ask::Own(body), self.deadline()).await {
+        match self.attempt(node, &NodeRequest::Own(body), self.deadline()).await {
             Attempt::Answer(Answer::Own(body)) => Ok(body),
             Attempt::Refused(refusal) => Err(SendError::Invalid(refusal.message)),
             Attempt::NotSent => Err(SendError::Unavailable),
@@ -316,7 +316,7 @@ impl<P: Protocol> Router<P> {
         range: &RangeDescriptor,
         body: &RequestBody,
     ) -> Result<ResponseBody, SendError> {
-        let (deadline, ask) = (self.deadline(), Ask::Own(body.clone()));
+        let (deadline, ask) = (self.deadline(), NodeRequest::Own(body.clone()));
         let mut range = range.clone();
         loop {
             match self.to_lease_holder(&range, &ask, true, deadline).await {
@@ -347,7 +347,7 @@ impl<P: Protocol> Router<P> {
                 return Ok(vec![range]);
             }
             let request = SplitRequest { range_id: range.range_id, key: key.clone() };
-            let ask = Ask::Own(RequestBody::Split(request));
+            let ask = NodeRequest::Own(RequestBody::Split(request));
             match self.to_lease_holder(&range, &ask, false, deadline).await {
                 Ok((Answer::Own(ResponseBody::Descriptors(sides)), _)) => {
                     self.learn(sides.items.clone());
@@ -438,7 +438,9 @@ impl<P: Protocol> Router<P> {
             if turn >= others && has_answered {
                 break;
             }
-            let ask = Ask::Own(RequestBody::DirectoryLookup(DirectoryLookup { key: key.clone() }));
+            let ask = NodeRequest::Own(RequestBody::DirectoryLookup(DirectoryLookup {
+                key: key.clone(),
+            }));
             let soon = self.0.env.clock.monotonic() + LOOKUP_TIMEOUT;
             let attempt = self.attempt(node, &ask, deadline.min(soon)).await;
             if let Attempt::Answer(Answer::Own(ResponseBody::Descriptors(found))) = attempt {
@@ -456,7 +458,8 @@ impl<P: Protocol> Router<P> {
     fn some_others(&self, nodes: &[NodeId]) -> Vec<NodeId> {
         let known = self.0.shared.nodes();
         let is_there = |node: &&NodeDescriptor| {
-            let is_well = node.standing() != Standing::Removed && node.silent_since_ms == 0;
+            let is_well =
+                node.membership_status() != MembershipStatus::Removed && node.silent_since_ms == 0;
             is_well && !nodes.contains(&node.id())
         };
         known.iter().filter(is_there).map(NodeDescriptor::id).take(OTHERS_MAX).collect()
@@ -489,10 +492,10 @@ impl<P: Protocol> Router<P> {
         Ok(())
     }
 
-    async fn attempt(&self, node: NodeId, ask: &Ask<P>, deadline: Duration) -> Attempt<P> {
+    async fn attempt(&self, node: NodeId, ask: &NodeRequest<P>, deadline: Duration) -> Attempt<P> {
         let env = &self.0.env;
         let left = deadline.saturating_sub(env.clock.monotonic());
-        if let Ask::Batch(range, request) = ask
+        if let NodeRequest::Batch(range, request) = ask
             && node == env.node_id
         {
             return self.attempt_here(*range, request.clone(), left).await;
@@ -532,13 +535,13 @@ impl<P: Protocol> Router<P> {
     async fn to_lease_holder(
         &self,
         range: &RangeDescriptor,
-        ask: &Ask<P>,
+        ask: &NodeRequest<P>,
         repeatable: bool,
         deadline: Duration,
     ) -> Result<(Answer<P>, NodeId), SendError> {
         let nodes = self.own_first(range);
         // If any replica can serve, start with the local node or a gateway-specific one.
-        let is_for_any = matches!(ask, Ask::Batch(_, request) if P::is_for_any(request));
+        let is_for_any = matches!(ask, NodeRequest::Batch(_, request) if P::is_for_any(request));
         let mut next = match is_for_any {
             true => None,
             false => self.state().lease_holders.get(&range.id()).copied(),
@@ -557,7 +560,8 @@ impl<P: Protocol> Router<P> {
                 turn += 1;
                 nodes[(turn - 1) % nodes.len()]
             });
-            let mut doubt = Doubt { router: self, range: range.id(), node, answered: false };
+            let mut doubt =
+                EvictionGuard { router: self, range: range.id(), node, answered: false };
             match self.attempt_by_any_way(node, ways, ask, deadline).await {
                 Attempt::Answer(answer) => {
                     doubt.answered = true;
@@ -574,7 +578,7 @@ impl<P: Protocol> Router<P> {
                 Attempt::Unknown | Attempt::NotSent => silent += 1,
                 Attempt::Refused(refusal) => {
                     silent = 0;
-                    may_have_moved |= refusal.reason == RefusalReason::WrongRange as i32;
+                    may_have_moved |= refusal.reason == RangeErrorReason::WrongRange as i32;
                     next = self.redirect(range, refusal, repeatable, node)?;
                 }
             }
@@ -599,14 +603,15 @@ impl<P: Protocol> Router<P> {
     fn redirect(
         &self,
         range: &RangeDescriptor,
-        refusal: Refusal,
+        refusal: RangeError,
         repeatable: bool,
         from: NodeId,
     ) -> Result<Option<NodeId>, SendError> {
         // A reason of a later version proves nothing.
-        let reason = RefusalReason::try_from(refusal.reason).unwrap_or(RefusalReason::Unknown);
+        let reason =
+            RangeErrorReason::try_from(refusal.reason).unwrap_or(RangeErrorReason::Unknown);
         match reason {
-            RefusalReason::WrongRange => {
+            RangeErrorReason::WrongRange => {
                 self.learn(refusal.descriptors);
                 let is_meta = *range == self.meta();
                 let mut state = self.state();
@@ -617,7 +622,7 @@ impl<P: Protocol> Router<P> {
                 let is_same = is_meta || state.directory.of(range.id()) == Some(range);
                 if is_same { Ok(None) } else { Err(SendError::Moved) }
             }
-            RefusalReason::NotLeaseHolder => {
+            RangeErrorReason::NotLeaseHolder => {
                 // Prefer the holder of an unexpired lease. After expiration, only the leader can
                 // acquire one.
                 let now = self.0.env.clock.now();
@@ -626,12 +631,14 @@ impl<P: Protocol> Router<P> {
                 let leader = (refusal.leader_node != 0).then_some(NodeId(refusal.leader_node));
                 Ok(holder.or(leader.filter(|node| *node != from)))
             }
-            RefusalReason::Unavailable => Ok(None),
-            RefusalReason::Unknown if repeatable => Ok(None),
-            RefusalReason::Unknown if self.0.env.mutation(Mutant::UnknownSentElsewhere) => Ok(None),
-            RefusalReason::Unknown => Err(SendError::Unknown),
-            RefusalReason::Invalid => Err(SendError::Invalid(refusal.message)),
-            RefusalReason::BelowFloor => Err(SendError::TooOld),
+            RangeErrorReason::Unavailable => Ok(None),
+            RangeErrorReason::Unknown if repeatable => Ok(None),
+            RangeErrorReason::Unknown if self.0.env.mutation(Mutant::UnknownSentElsewhere) => {
+                Ok(None)
+            }
+            RangeErrorReason::Unknown => Err(SendError::Unknown),
+            RangeErrorReason::Invalid => Err(SendError::Invalid(refusal.message)),
+            RangeErrorReason::BelowFloor => Err(SendError::TooOld),
         }
     }
 }
@@ -655,7 +662,7 @@ impl<P: Protocol> Routing<P> for Router<P> {
     ) -> BoxFuture<'static, Result<(P::Response, NodeId), SendError>> {
         let router = self.clone();
         Box::pin(async move {
-            let ask = Ask::Batch(descriptor.id(), request);
+            let ask = NodeRequest::Batch(descriptor.id(), request);
             match router.to_lease_holder(&descriptor, &ask, repeatable, deadline).await? {
                 (Answer::Batch(response), node) => Ok((response, node)),
                 (Answer::Own(_), _) => {
@@ -680,8 +687,8 @@ impl<P: Protocol> Routing<P> for Router<P> {
         self.0.shared.closed_everywhere()
     }
 
-    fn terms(&self) -> Arc<Terms> {
-        self.0.shared.terms()
+    fn default_zone_config(&self) -> Arc<ResolvedZoneConfig> {
+        self.0.shared.default_zone_config()
     }
 
     fn split(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>> {
@@ -695,7 +702,7 @@ impl<P: Protocol> Routing<P> for Router<P> {
             let deadline = router.deadline();
             loop {
                 let range = router.lookup_key(&key, deadline).await?;
-                let ask = Ask::Own(RequestBody::Status(range.range_id));
+                let ask = NodeRequest::Own(RequestBody::Status(range.range_id));
                 match router.to_lease_holder(&range, &ask, true, deadline).await {
                     Ok((Answer::Own(ResponseBody::Status(status)), _)) => {
                         router.learn(vec![status.descriptor.clone()]);

@@ -13,7 +13,7 @@ use protobuf::ProtobufEnum;
 pub use self::health::{Obstacles, ProgressAnswer, ProgressRequest, ReplicaProgress};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::Lease;
-use crate::range::members::Place;
+use crate::range::members::ReplicaTarget;
 use crate::range::nodes::NodeDescriptor;
 
 /// Maximum encoded message size in real and simulated transports. Commands stay below it through
@@ -89,16 +89,16 @@ pub struct RaftMessage {
     pub start_key: Bytes,
     /// Fortification state, from a leader or a fortified follower.
     #[prost(message, optional, tag = "21")]
-    pub pledge: Option<Pledge>,
+    pub fortification: Option<Fortification>,
     /// Timestamp until which the sender relied on support, or a former leader may rely on the
     /// sender. Sent with votes, vote requests and the end of fortification.
     #[prost(fixed64, tag = "22")]
     pub promised: u64,
 }
 
-/// A fortification request or response: see `store::support`.
+/// A fortification request or response: see `store::store_liveness`.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Pledge {
+pub struct Fortification {
     /// The fortification round within the leader's term.
     #[prost(uint64, tag = "1")]
     pub call: u64,
@@ -230,7 +230,7 @@ pub enum RequestBody {
     Closed(ClosedTimestamps),
     /// To the lease holder of a range: give the lease to another.
     #[prost(message, tag = "30")]
-    GiveLease(GiveLease),
+    GiveLease(TransferLease),
     /// Requests store liveness support.
     #[prost(message, tag = "26")]
     Support(SupportRequest),
@@ -239,7 +239,7 @@ pub enum RequestBody {
     Digest(DigestRequest),
     /// Tells a node that its replica differs from the majority.
     #[prost(message, tag = "28")]
-    Differs(Differs),
+    Differs(DigestMismatch),
     /// Asks this range's leaseholder to merge it with its right neighbour.
     #[prost(uint64, tag = "31")]
     Merge(u64),
@@ -284,7 +284,7 @@ pub struct CancelRequest {
     pub key: Bytes,
 }
 
-/// A request that is to be passed on: see `router::detour`.
+/// A request that is to be passed on: see `router::relay`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Relay {
     /// The destination node.
@@ -347,7 +347,7 @@ pub struct DigestAnswer {
 
 /// Reports that a replica differs from the majority.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Differs {
+pub struct DigestMismatch {
     /// The range.
     #[prost(uint64, tag = "1")]
     pub range_id: u64,
@@ -376,7 +376,7 @@ pub struct ClosedTimestamps {
     pub closed_ts: u64,
     /// Ranges that became idle or have a new log position.
     #[prost(message, repeated, tag = "5")]
-    pub quiet: Vec<QuietRange>,
+    pub quiet: Vec<IdleRange>,
     /// Ranges that are no longer idle.
     #[prost(uint64, repeated, tag = "6")]
     pub busy: Vec<u64>,
@@ -384,7 +384,7 @@ pub struct ClosedTimestamps {
 
 /// An idle range and its log position.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub struct QuietRange {
+pub struct IdleRange {
     /// The range.
     #[prost(uint64, tag = "1")]
     pub range_id: u64,
@@ -491,12 +491,12 @@ pub struct MoveReplicas {
     pub range_id: u64,
     /// The targets. Must not be empty.
     #[prost(message, repeated, tag = "2")]
-    pub places: Vec<Place>,
+    pub places: Vec<ReplicaTarget>,
 }
 
 /// Asks a lease holder to give its lease away. Repeatable.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub struct GiveLease {
+pub struct TransferLease {
     /// The addressed range.
     #[prost(uint64, tag = "1")]
     pub range_id: u64,
@@ -518,13 +518,13 @@ pub struct NodesRequest {
     #[prost(bool, tag = "3")]
     pub with_reports: bool,
     /// The operation, or `None` for a plain query.
-    #[prost(oneof = "NodeWish", tags = "4, 5, 6, 7, 8, 9")]
-    pub wish: Option<NodeWish>,
+    #[prost(oneof = "NodeOperation", tags = "4, 5, 6, 7, 8, 9")]
+    pub operation: Option<NodeOperation>,
 }
 
 /// An operation on a node.
 #[derive(Clone, PartialEq, prost::Oneof)]
-pub enum NodeWish {
+pub enum NodeOperation {
     /// A node's periodic status report.
     #[prost(message, tag = "4")]
     Report(NodeReport),
@@ -533,7 +533,7 @@ pub enum NodeWish {
     Join(NodeReport),
     /// Sets a node's membership status.
     #[prost(message, tag = "6")]
-    Stand(NodeStanding),
+    Stand(MembershipChange),
     /// Drains a node: it sheds its leases and accepts none until restarted.
     #[prost(uint64, tag = "7")]
     Drain(u64),
@@ -579,7 +579,7 @@ pub struct NodeReport {
     #[prost(message, repeated, tag = "10")]
     pub served: Vec<ServedRange>,
     /// Disk space status.
-    #[prost(enumeration = "crate::range::nodes::Room", tag = "11")]
+    #[prost(enumeration = "crate::range::nodes::DiskStatus", tag = "11")]
     pub room: i32,
 }
 
@@ -605,13 +605,13 @@ pub struct ServedRange {
 
 /// A membership status change.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub struct NodeStanding {
+pub struct MembershipChange {
     /// The node.
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
-    /// The new `crate::range::nodes::Standing`.
+    /// The new `crate::range::nodes::MembershipStatus`.
     #[prost(int32, tag = "2")]
-    pub standing: i32,
+    pub membership_status: i32,
 }
 
 /// The answer to a [`NodesRequest`].
@@ -629,11 +629,11 @@ pub struct NodesAnswer {
     pub joined_as: u64,
     /// Changes when the responder has lost all earlier reports.
     #[prost(fixed64, tag = "4")]
-    pub census: u64,
+    pub node_reports: u64,
     /// With reports: the nodes whose report is overdue and that did not answer a probe.
     #[prost(uint64, repeated, tag = "5")]
     pub suspects: Vec<u64>,
-    /// The result of [`NodeWish::CheckStop`] or [`NodeWish::CheckRemoval`].
+    /// The result of [`NodeOperation::CheckStop`] or [`NodeOperation::CheckRemoval`].
     #[prost(message, optional, tag = "6")]
     pub obstacles: Option<Obstacles>,
 }
@@ -660,10 +660,10 @@ pub enum ResponseBody {
     FirstId(u64),
     /// The request failed or has an unknown outcome.
     #[prost(message, tag = "4")]
-    Refused(Refusal),
+    Refused(RangeError),
     /// The replica accepts a lease offer.
     #[prost(message, tag = "5")]
-    LeaseTaker(LeaseTaker),
+    LeaseTaker(LeaseCandidate),
     /// A range's status.
     #[prost(message, tag = "20")]
     Status(RangeStatus),
@@ -723,7 +723,7 @@ pub struct RangeStatus {
 
 /// A replica that would take its range's lease.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub struct LeaseTaker {
+pub struct LeaseCandidate {
     /// The only process incarnation that may receive the lease.
     #[prost(fixed64, tag = "1")]
     pub incarnation: u64,
@@ -742,9 +742,9 @@ pub struct Descriptors {
 
 /// Why a request failed.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Refusal {
+pub struct RangeError {
     /// The reason, which determines the caller's next step.
-    #[prost(enumeration = "RefusalReason", tag = "1")]
+    #[prost(enumeration = "RangeErrorReason", tag = "1")]
     pub reason: i32,
     /// The last known lease.
     #[prost(message, optional, tag = "2")]
@@ -763,7 +763,7 @@ pub struct Refusal {
 /// Refusal reasons, by the caller's next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
-pub enum RefusalReason {
+pub enum RangeErrorReason {
     /// Certainly not executed. Try again after a pause, here or elsewhere.
     Unavailable = 0,
     /// Certainly not executed. Ask the lease holder or leader named.

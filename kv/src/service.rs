@@ -1,19 +1,19 @@
 //! A node's request handler and background maintenance.
 //!
 //! Batches go to the transaction server, and kv handles other requests. For its leased ranges, a
-//! node updates the directory and runs [`splits`], [`merges`] and consistency [`checks`]. The meta
+//! node updates the directory and runs [`splits`], [`merges`] and consistency [`consistency`]. The meta
 //! range's leaseholder also manages [`nodes`] and [`placement`].
 
-mod checks;
-mod figures;
+mod consistency;
 mod health;
 mod merges;
 mod nodes;
 mod placement;
+mod range_stats;
 mod splits;
 
 pub use health::{HealthMonitor, HealthReport};
-use nodes::Census;
+use nodes::NodeReports;
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -23,6 +23,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, Either, join_all, select};
 use prost::Message;
 
+use crate::api::{ProposeError, Protocol, RangeService, SendError, SplitKeyPolicy};
 use crate::env::Env;
 use crate::ids::{NodeId, RangeId};
 use crate::mutant::Mutant;
@@ -31,10 +32,9 @@ use crate::range::command::CommandKind;
 use crate::range::descriptor::RangeDescriptor;
 use crate::router::Router;
 use crate::rpc::{
-    Descriptors, GiveLease, Refusal, RefusalReason, RequestBody, ResponseBody, RpcRequest,
-    RpcResponse,
+    Descriptors, RangeError, RangeErrorReason, RequestBody, ResponseBody, RpcRequest, RpcResponse,
+    TransferLease,
 };
-use crate::seam::{ProposeError, Protocol, RangeService, SendError, SplitKeyPolicy};
 use crate::store::StoreHandle;
 
 /// Directory entries in one answer.
@@ -57,18 +57,18 @@ pub struct Service<P: Protocol> {
     router: Router<P>,
     batches: Arc<dyn RangeService<P>>,
     policy: Arc<dyn SplitKeyPolicy>,
-    census: Arc<Census>,
+    node_reports: Arc<NodeReports>,
 }
 
 impl<P: Protocol> Clone for Service<P> {
     fn clone(&self) -> Self {
-        let Service { store, router, batches, policy, census } = self;
+        let Service { store, router, batches, policy, node_reports } = self;
         Service {
             store: store.clone(),
             router: router.clone(),
             batches: batches.clone(),
             policy: policy.clone(),
-            census: census.clone(),
+            node_reports: node_reports.clone(),
         }
     }
 }
@@ -78,7 +78,7 @@ impl<P: Protocol> RangeService<P> for Service<P> {
         &self,
         range: RangeId,
         request: Arc<P::Request>,
-    ) -> BoxFuture<'static, Result<P::Response, Refusal>> {
+    ) -> BoxFuture<'static, Result<P::Response, RangeError>> {
         let (store, answer) = (self.store.clone(), self.batches.execute(range, request));
         Box::pin(async move { unless_stalled(&store, answer).await })
     }
@@ -88,8 +88,8 @@ impl<P: Protocol> RangeService<P> for Service<P> {
 /// elsewhere. Any proposal continues.
 async fn unless_stalled<T>(
     store: &StoreHandle,
-    answer: BoxFuture<'_, Result<T, Refusal>>,
-) -> Result<T, Refusal> {
+    answer: BoxFuture<'_, Result<T, RangeError>>,
+) -> Result<T, RangeError> {
     match select(answer, pin!(store.stalled())).await {
         Either::Left((answer, _)) => answer,
         Either::Right(_) => Err(unknown("the disk does not answer")),
@@ -104,7 +104,7 @@ impl<P: Protocol> Service<P> {
         batches: Arc<dyn RangeService<P>>,
         policy: Arc<dyn SplitKeyPolicy>,
     ) -> Self {
-        Service { store, router, batches, policy, census: Arc::default() }
+        Service { store, router, batches, policy, node_reports: Arc::default() }
     }
 
     /// Answers one request of a node. Malformed ones are refused as invalid.
@@ -117,7 +117,7 @@ impl<P: Protocol> Service<P> {
         })
     }
 
-    async fn answer(&self, from: NodeId, request: RpcRequest) -> Result<ResponseBody, Refusal> {
+    async fn answer(&self, from: NodeId, request: RpcRequest) -> Result<ResponseBody, RangeError> {
         match request.body {
             Some(RequestBody::Range(request)) => {
                 let range = RangeId(request.range_id);
@@ -202,13 +202,13 @@ impl<P: Protocol> Service<P> {
                 let moved = self.store.move_replicas(range, &request.places).await?;
                 Ok(ResponseBody::Descriptors(Descriptors { items: vec![moved] }))
             }
-            Some(RequestBody::GiveLease(GiveLease { range_id, node_id })) => {
+            Some(RequestBody::GiveLease(TransferLease { range_id, node_id })) => {
                 let (range, to) = (RangeId(range_id), NodeId(node_id));
                 if self.store.held_range(range).is_none() {
                     return Err(self.store.not_holder(range));
                 }
                 if to != self.store.node() {
-                    let given = self.store.hand_over_to(range, Some(to)).await;
+                    let given = self.store.transfer_lease_to(range, Some(to)).await;
                     given.map_err(|why| invalid(&format!("{range} stays: {why}")))?;
                 }
                 Ok(ResponseBody::Descriptors(Descriptors::default()))
@@ -233,18 +233,18 @@ impl<P: Protocol> Service<P> {
         range: RangeId,
         key: Bytes,
         kept_until_ms: u64,
-    ) -> Result<Vec<RangeDescriptor>, Refusal> {
-        let id = self.router.allocate_ids(1).await.map_err(|error| Refusal {
-            reason: RefusalReason::Unavailable as i32,
+    ) -> Result<Vec<RangeDescriptor>, RangeError> {
+        let id = self.router.allocate_ids(1).await.map_err(|error| RangeError {
+            reason: RangeErrorReason::Unavailable as i32,
             message: error.to_string(),
-            ..Refusal::default()
+            ..RangeError::default()
         })?;
         let split = self.store.split(range, key, RangeId(id), kept_until_ms);
-        split.await.map_err(to_refusal)
+        split.await.map_err(to_range_error)
     }
 
-    async fn propose(&self, range: RangeId, kind: CommandKind) -> Result<u64, Refusal> {
-        self.store.propose_command(range, kind).await.map_err(to_refusal)
+    async fn propose(&self, range: RangeId, kind: CommandKind) -> Result<u64, RangeError> {
+        self.store.propose_command(range, kind).await.map_err(to_range_error)
     }
 
     /// Reports descriptors to the directory after lease acquisitions and splits. Retries every
@@ -314,17 +314,25 @@ impl<P: Protocol> Service<P> {
     }
 }
 
-fn to_refusal(error: ProposeError) -> Refusal {
+fn to_range_error(error: ProposeError) -> RangeError {
     match error {
         ProposeError::Rejected(refusal) => refusal,
         ProposeError::Unknown => unknown("the outcome of the proposal is unknown"),
     }
 }
 
-fn unknown(message: &str) -> Refusal {
-    Refusal { reason: RefusalReason::Unknown as i32, message: message.into(), ..Refusal::default() }
+fn unknown(message: &str) -> RangeError {
+    RangeError {
+        reason: RangeErrorReason::Unknown as i32,
+        message: message.into(),
+        ..RangeError::default()
+    }
 }
 
-fn invalid(message: &str) -> Refusal {
-    Refusal { reason: RefusalReason::Invalid as i32, message: message.into(), ..Refusal::default() }
+fn invalid(message: &str) -> RangeError {
+    RangeError {
+        reason: RangeErrorReason::Invalid as i32,
+        message: message.into(),
+        ..RangeError::default()
+    }
 }

@@ -26,9 +26,9 @@ use kv::store::{OpenError, Store, StoreConfig};
 use raft::eraftpb::HardState;
 
 /// An environment with a frozen clock and no network.
-struct Still;
+struct FrozenEnv;
 
-impl TimeSource for Still {
+impl TimeSource for FrozenEnv {
     fn wall_ms(&self) -> u64 {
         1_800_000_000_000
     }
@@ -42,7 +42,7 @@ impl TimeSource for Still {
     }
 }
 
-impl Transport for Still {
+impl Transport for FrozenEnv {
     fn send_raft(&self, _: NodeId, _: Vec<RaftMessage>) {}
 
     fn call(&self, _: NodeId, _: RpcRequest) -> BoxFuture<'static, Result<RpcResponse, RpcError>> {
@@ -50,7 +50,7 @@ impl Transport for Still {
     }
 }
 
-impl TaskScope for Still {
+impl TaskScope for FrozenEnv {
     fn spawn(&self, _: &'static str, _: BoxFuture<'static, ()>) {}
 }
 
@@ -81,10 +81,10 @@ fn open_changed(
 fn env() -> Env {
     Env {
         node_id: NodeId(1),
-        clock: Clock::new(Arc::new(Still), Duration::from_millis(500)),
+        clock: Clock::new(Arc::new(FrozenEnv), Duration::from_millis(500)),
         rng: Arc::new(Seeded::new(1)),
-        transport: Arc::new(Still),
-        tasks: Arc::new(Still),
+        transport: Arc::new(FrozenEnv),
+        tasks: Arc::new(FrozenEnv),
         mutant: None,
     }
 }
@@ -94,7 +94,7 @@ fn durable(index: u64) -> GroupWrite {
 }
 
 #[test]
-fn an_engine_behind_what_it_was_durable_with_is_damaged() {
+fn engine_behind_its_durable_index_is_damaged() {
     assert!(open_with(RangeId(3), durable(10)).is_ok());
     assert!(matches!(open_with(RangeId(3), durable(11)), Err(OpenError::Damaged(_))));
 }
@@ -108,7 +108,7 @@ fn an_engine_that_lost_a_whole_range_is_damaged_unless_it_never_was_durable_with
 }
 
 #[test]
-fn stores_of_other_formats_are_refused_with_a_sentence() {
+fn unsupported_formats_get_a_clear_error() {
     for found in [1, STORE_FORMAT + 1] {
         let ident = [&[found][..], b"whatever that build wrote"].concat();
         let opened = open_changed(RangeId(3), durable(10), |batch| {

@@ -53,7 +53,7 @@ fn value(rng: &Seeded, bytes: usize) -> Bytes {
 }
 
 #[test]
-fn what_was_removed_leaves_the_disk() {
+fn deleted_data_frees_disk_space() {
     let (dir, rng) = (tempfile::tempdir().unwrap(), Seeded::new(1));
     let engine = FjallEngine::open(dir.path()).unwrap();
     let key = |n: u32| Bytes::copy_from_slice(&n.to_be_bytes());
@@ -86,7 +86,7 @@ fn what_was_removed_leaves_the_disk() {
 }
 
 #[test]
-fn nothing_else_changes_for_anybody() {
+fn reclamation_preserves_live_data() {
     for seed in 0..6 {
         let (dir, rng) = (tempfile::tempdir().unwrap(), Seeded::new(seed));
         let mut engine = FjallEngine::open(dir.path()).unwrap();

@@ -96,7 +96,7 @@ fn a_sync_dropped_at_its_await_has_synced_nothing() {
 }
 
 #[test]
-fn a_disk_that_refuses_leaves_the_stores_as_they_were() {
+fn disk_errors_leave_the_stores_unchanged() {
     let disk = SimDisk::new();
     let engine = SimEngine::open(disk.clone()).unwrap();
     let log = SimLog::open(disk.clone(), false).unwrap();

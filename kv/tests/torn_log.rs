@@ -192,7 +192,7 @@ fn churn_with(log: &RaftEngineLog, next: &mut u64, after_write: impl Fn()) {
 }
 
 #[test]
-fn what_was_removed_or_replaced_by_a_snapshot_does_not_come_back_from_old_files() {
+fn old_files_do_not_resurrect_removed_entries() {
     let options = RaftEngineOptions { file_bytes: 64 << 10, purge_above_bytes: 256 << 10 };
     let dir = tempfile::tempdir().unwrap();
     let log = RaftEngineLog::open_with(dir.path(), &options).unwrap();

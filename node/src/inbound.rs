@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_gate_moves_the_clock_ahead_and_refuses_what_is_too_far() {
+    fn gate_advances_the_clock_and_rejects_excessive_offsets() {
         let gate = ClockGate::new(Clock::new(Arc::new(Fixed), Duration::from_millis(500)));
         let near = Timestamp::from_wall_ms(1_800_000_000_400);
         assert!(gate.admit(NodeId(2), near, None));

@@ -6,28 +6,28 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use kv::api::{RangeService, SplitKeyPolicy};
 use kv::engine::Engine;
 use kv::env::Env;
 use kv::ids::NodeId;
 use kv::log::RaftLog;
-use kv::placement::{Policy, Terms};
+use kv::placement::{Policy, ResolvedZoneConfig};
 use kv::range::bootstrap::{META_RANGE, initial_ranges};
 use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::{NodeReport, RaftMessage, RequestBody, ResponseBody, RpcRequest, RpcResponse};
-use kv::seam::{RangeService, SplitKeyPolicy};
 use kv::store::{OpenError, Store, StoreConfig, StoreHandle};
-use txn::api::Batches;
+use txn::api::BatchProtocol;
 use txn::db::{Config, Db};
 use txn::garbage::{Collector, GarbageConfig};
-use txn::rules::Listener;
 use txn::server::Server;
+use txn::zone_config::Listener;
 
 use crate::inbound::Inbound;
 use crate::pg::CancelTable;
 
 /// The router of transactions' batches.
-pub type Router = kv::router::Router<Batches>;
-type Service = kv::service::Service<Batches>;
+pub type Router = kv::router::Router<BatchProtocol>;
+type Service = kv::service::Service<BatchProtocol>;
 
 /// At the level of keys every key is a row of its own, so a split may cut anywhere.
 struct EveryKey;
@@ -121,26 +121,26 @@ impl Node {
         let (report_interval, split_config) = (config.store.report_interval, config.store.clone());
         let merge_config = config.store.clone();
         let policy = config.placement.clone().unwrap_or_default();
-        let terms = Terms {
+        let terms = ResolvedZoneConfig {
             replicas: policy.replicas,
             range_bytes_max: config.store.range_bytes_max,
             garbage_age: Some(config.garbage.age),
-            ..Terms::default()
+            ..ResolvedZoneConfig::default()
         };
         let check_interval = config.store.check_interval;
         let store = Store::open(env.clone(), config.store, engine, log)?;
         let handle = store.handle();
-        handle.set_terms(terms);
+        handle.set_default_zone_config(terms);
         let meta = meta_range(&handle, &config.members)?;
         let router = Router::new(env.clone(), &handle, meta);
         let ranges = Arc::new(handle.clone());
         let server = Server::new(env.clone(), ranges, Arc::new(router.clone()), config.txn.memory);
-        let db =
-            Db::new(env.clone(), Arc::new(router.clone()), config.txn).beside(server.at_hand());
+        let db = Db::new(env.clone(), Arc::new(router.clone()), config.txn)
+            .beside(server.local_server());
         let service =
             Service::new(handle.clone(), router.clone(), server.clone(), Arc::new(EveryKey));
         let service = Arc::new(service);
-        let own: Arc<dyn RangeService<Batches>> = service.clone();
+        let own: Arc<dyn RangeService<BatchProtocol>> = service.clone();
         router.serve(Arc::downgrade(&own));
         store.start(server.clone());
         let collector = Collector {

@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use kv::api::Routing;
 use kv::clock::TimeSource;
 use kv::failure::FailureKind;
 use kv::ids::NodeId;
-use kv::rpc::{NodeWish, NodesRequest};
-use kv::seam::Routing;
+use kv::rpc::{NodeOperation, NodesRequest};
 use kv::service::HealthMonitor;
 use kv::store::StoreConfig;
 use node::real::RealTime;
@@ -76,7 +76,7 @@ async fn a_transaction_spans_ranges_after_a_split() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn who_knows_a_range_from_before_its_split_finds_either_side_at_the_first_attempt() {
+async fn stale_range_cache_finds_both_sides_of_a_split_at_the_first_attempt() {
     let cluster = Cluster::start().await;
     cluster.put(NODES[0], "\x03a", "1").await;
     for node in NODES {
@@ -308,7 +308,8 @@ async fn a_lagging_node_is_not_ready_and_its_peers_may_not_stop() {
     until("the lag is reported", || lagging.report().not_ready == expected).await;
     until("the others are ready", || current.report().not_ready.is_none()).await;
     let check_stop = async |node| {
-        let request = NodesRequest { wish: Some(NodeWish::CheckStop(node)), ..Default::default() };
+        let request =
+            NodesRequest { operation: Some(NodeOperation::CheckStop(node)), ..Default::default() };
         nodes[0].router().nodes(request).await.unwrap().obstacles.unwrap().waiting
     };
     // The peers need up to a second to dial the restarted node.

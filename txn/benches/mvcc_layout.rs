@@ -271,12 +271,12 @@ fn load(store: &mut Store, values: &mut Values, rows: u64, versions: u64) {
 }
 
 fn rows_and_sizes(layout: Layout, size: usize, rows: u64) -> Figures {
-    let mut figures = Figures::new();
+    let mut stats = Figures::new();
     let mut values = Values { state: 1, size };
     let reads = 100_000.min(rows * 4);
     let mut store = Store::new(layout);
     load(&mut store, &mut values, rows, 1);
-    figures.push(("disk, 1 version".into(), store.disk_mb(), "MB"));
+    stats.push(("disk, 1 version".into(), store.disk_mb(), "MB"));
     let hot = rows.min(20_000);
     let point = |store: &Store, values: &mut Values, hot: u64, reads: u64| {
         let hit = |values: &mut Values| {
@@ -287,10 +287,10 @@ fn rows_and_sizes(layout: Layout, size: usize, rows: u64) -> Figures {
         time(reads / 4, |_| hit(values));
         time(reads, |_| hit(values))
     };
-    figures.push(("get newest, 1 version".into(), point(&store, &mut values, hot, reads), "us"));
+    stats.push(("get newest, 1 version".into(), point(&store, &mut values, hot, reads), "us"));
     let miss =
         time(reads, |_| assert!(store.newest(&row(2 * (values.number() % hot) + 1)).is_none()));
-    figures.push(("get missing key".into(), miss, "us"));
+    stats.push(("get missing key".into(), miss, "us"));
     let scan = |store: &Store, values: &mut Values, rows: u64, scans: u64| {
         time(scans, |_| {
             assert_eq!(store.scan(2 * (values.number() % (rows - 100)), 100).len(), 100);
@@ -298,41 +298,41 @@ fn rows_and_sizes(layout: Layout, size: usize, rows: u64) -> Figures {
     };
     let scans = if size > 10_000 { 500 } else { 3_000 };
     scan(&store, &mut values, rows, scans / 4);
-    figures.push(("scan 100 rows, 1 version".into(), scan(&store, &mut values, rows, scans), "us"));
+    stats.push(("scan 100 rows, 1 version".into(), scan(&store, &mut values, rows, scans), "us"));
     let writes = rows / 2;
     let inserts = time(writes, |n| {
         let value = values.value();
         store.write_one(&row(2 * (rows + n)), Some(&value));
     });
-    figures.push(("insert".into(), inserts, "us"));
+    stats.push(("insert".into(), inserts, "us"));
     let updates = time(writes, |_| {
         let (key, value) = (row(2 * (values.number() % rows)), values.value());
         store.write_one(&key, Some(&value));
     });
-    figures.push(("update".into(), updates, "us"));
+    stats.push(("update".into(), updates, "us"));
     let deletes = time(writes, |n| store.write_one(&row(2 * (rows + n)), None));
-    figures.push(("delete".into(), deletes, "us"));
+    stats.push(("delete".into(), deletes, "us"));
     store.settle();
-    figures.push(("disk, after the writes".into(), store.disk_mb(), "MB"));
+    stats.push(("disk, after the writes".into(), store.disk_mb(), "MB"));
 
     let (rows, versions) = (rows / 10, 20);
     let mut store = Store::new(layout);
     load(&mut store, &mut values, rows, versions);
-    figures.push(("disk, 20 versions".into(), store.disk_mb(), "MB"));
-    figures.push(("get newest, 20 versions".into(), point(&store, &mut values, rows, reads), "us"));
+    stats.push(("disk, 20 versions".into(), store.disk_mb(), "MB"));
+    stats.push(("get newest, 20 versions".into(), point(&store, &mut values, rows, reads), "us"));
     let first = store.ts - rows * versions;
     let older = time(reads / 2, |_| {
         let at = first + rows * (values.number() % (versions - 1) + 1);
         assert!(store.older(&row(2 * (values.number() % rows)), at).is_some());
     });
-    figures.push(("get an older version of 20".into(), older, "us"));
+    stats.push(("get an older version of 20".into(), older, "us"));
     scan(&store, &mut values, rows, scans / 8);
-    figures.push((
+    stats.push((
         "scan 100 rows, 20 versions".into(),
         scan(&store, &mut values, rows, scans / 2),
         "us",
     ));
-    figures
+    stats
 }
 
 /// Producers append at the tail, and a consumer deletes the oldest row. Deleted rows are collected

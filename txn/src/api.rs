@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::api::{MAX_BATCH_BYTES, Protocol};
 use kv::clock::Timestamp;
-use kv::seam::{MAX_BATCH_BYTES, Protocol};
 
 pub use crate::rows::Row;
 use crate::rows::Rows;
@@ -47,9 +47,9 @@ const _: () = assert!(
 
 /// The batch protocol between gateways and leaseholders.
 #[derive(Debug)]
-pub enum Batches {}
+pub enum BatchProtocol {}
 
-impl Protocol for Batches {
+impl Protocol for BatchProtocol {
     type Request = BatchRequest;
     type Response = BatchResponse;
 
@@ -59,17 +59,17 @@ impl Protocol for Batches {
 }
 
 /// Direct calls from a gateway to the transaction server on its own node.
-pub trait AtHand: Send + Sync {
+pub trait LocalServer: Send + Sync {
     /// Reads a key on the fast path for a transaction that began on this node. `observed` is its
     /// observed timestamp for this node. Returns `None` if a batch is needed, or if `to_write` is
     /// set and the key is contended or has a newer version.
-    fn glance(
+    fn fast_read(
         &self,
         txn: &TxnMeta,
         observed: Option<Timestamp>,
         key: &Bytes,
         to_write: bool,
-    ) -> Option<Sight>;
+    ) -> Option<FastRead>;
 
     /// Returns the connections that block `connection` on this node, for diagnostics.
     fn blockers(&self, connection: i32) -> BTreeSet<i32>;
@@ -77,7 +77,7 @@ pub trait AtHand: Send + Sync {
 
 /// The result of a fast-path read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sight {
+pub struct FastRead {
     /// The key's value, if it has one.
     pub value: Option<Bytes>,
 }
@@ -381,7 +381,7 @@ pub struct ShowLocks {
 
 /// A lock that a transaction has, or waits for.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct ShownLock {
+pub struct LockInfo {
     /// The locked key.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
@@ -822,7 +822,7 @@ pub struct Response {
     pub resolved: u32,
     /// The result of `ShowLocks`.
     #[prost(message, repeated, tag = "20")]
-    pub locks: Vec<ShownLock>,
+    pub locks: Vec<LockInfo>,
 }
 
 impl Response {

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use kv::api::{ResolvedZoneConfig, Routing};
 use kv::clock::Timestamp;
 use kv::env::Env;
+pub use kv::node_status::NodeInfo;
 use kv::rpc::RangeStatus;
-use kv::seam::{Routing, Terms};
-pub use kv::shown::NodeInfo;
 
-use crate::api::{AtHand, Batches, Span, TxnRecord};
-pub use crate::api::{LockStrength, ShownLock, TxnMeta, WaitPolicy};
+use crate::api::{BatchProtocol, LocalServer, Span, TxnRecord};
+pub use crate::api::{LockInfo, LockStrength, TxnMeta, WaitPolicy};
 use crate::coordinator::cleanup::Unresolved;
 pub use crate::coordinator::config::{Config, TxnOptions};
 use crate::coordinator::sender::Sender;
@@ -22,7 +22,7 @@ pub use crate::coordinator::{
     BodyError, CommitDeadline, Isolation, LockWaitObserver, Released, RowLock, Savepoint,
     SessionLocks, Suspended, Txn, TxnError,
 };
-use crate::coordinator::{report_wait, shown_locks};
+use crate::coordinator::{list_locks, report_wait};
 use crate::feed::{Feed, FeedOptions};
 
 /// A range's status, for display.
@@ -63,13 +63,13 @@ pub struct Db {
 
 impl Db {
     /// A gateway on the node of `env` that reaches the ranges through `routing`.
-    pub fn new(env: Env, routing: Arc<dyn Routing<Batches>>, config: Config) -> Self {
+    pub fn new(env: Env, routing: Arc<dyn Routing<BatchProtocol>>, config: Config) -> Self {
         Db { sender: Sender::new(env, routing, config) }
     }
 
     /// Enables fast-path reads of uncontended keys from the local transaction server.
     #[must_use]
-    pub fn beside(self, server: Weak<dyn AtHand>) -> Db {
+    pub fn beside(self, server: Weak<dyn LocalServer>) -> Db {
         Db { sender: self.sender.beside(server) }
     }
 
@@ -79,8 +79,8 @@ impl Db {
     }
 
     /// Lists the held and awaited locks in a half-open span. The result may be slightly stale.
-    pub async fn locks(&self, (start, end): (Bytes, Bytes)) -> Result<Vec<ShownLock>, TxnError> {
-        shown_locks(&self.sender, Span { start, end }).await
+    pub async fn locks(&self, (start, end): (Bytes, Bytes)) -> Result<Vec<LockInfo>, TxnError> {
+        list_locks(&self.sender, Span { start, end }).await
     }
 
     /// Returns the connections that block `connection` on this node. See [`Txn::set_connection`].
@@ -148,7 +148,7 @@ impl Db {
             let again = error.as_txn_error().is_some_and(TxnError::is_retry);
             if !again
                 || restarts == self.sender.config.max_restarts
-                || self.is_past(options.deadline)
+                || self.is_historical(options.deadline)
             {
                 return Err(error);
             }
@@ -181,9 +181,9 @@ impl Db {
         Ok(answer.infos(self.sender.env.clock.now().wall_ms()))
     }
 
-    /// Returns the default zone configuration ([`crate::rules`]).
-    pub fn terms(&self) -> Arc<Terms> {
-        self.sender.routing().terms()
+    /// Returns the default zone configuration ([`crate::zone_config`]).
+    pub fn default_zone_config(&self) -> Arc<ResolvedZoneConfig> {
+        self.sender.routing().default_zone_config()
     }
 
     /// Returns the start timestamp of this gateway's oldest running transaction.
@@ -197,7 +197,7 @@ impl Db {
         let _ = Unresolved::of_record(anchor, id, record).spawn(&self.sender).await;
     }
 
-    fn is_past(&self, deadline: Option<Duration>) -> bool {
+    fn is_historical(&self, deadline: Option<Duration>) -> bool {
         deadline.is_some_and(|deadline| self.sender.env.clock.monotonic() >= deadline)
     }
 

@@ -33,9 +33,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::select_all;
+use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::range::descriptor::RangeDescriptor;
-use kv::seam::SendError;
 
 pub use crate::api::Change;
 use crate::api::{
@@ -45,7 +45,7 @@ use crate::coordinator::sender::{FanOutDeadline, Sender, request};
 use crate::coordinator::{TxnError, new_id};
 
 /// Approximate memory limit for one batch of changes.
-const PORTION_BYTES: usize = 16 << 20;
+const CHUNK_BYTES: usize = 16 << 20;
 /// Maximum ranges to long-poll. A wider feed polls periodically.
 const WATCHED_MAX: usize = 16;
 /// Maximum interval between resolved timestamps of an idle feed.
@@ -63,7 +63,7 @@ pub struct FeedOptions {
 
 /// A batch of changes from a feed.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Portion {
+pub struct FeedBatch {
     /// Ordered by commit timestamp, then key.
     pub changes: Vec<Change>,
     /// All changes up to this timestamp have been delivered. Unchanged until the last part of a
@@ -87,7 +87,7 @@ pub struct Feed {
 type Changed = (Vec<Change>, Vec<Span>);
 
 /// The result for one span.
-struct Found {
+struct SpanChanges {
     changes: Vec<Change>,
     /// The unread remainder.
     rest: Option<Span>,
@@ -109,23 +109,23 @@ impl Feed {
     /// Waits for the next changes, or returns only a resolved timestamp after an idle second.
     /// Cancel-safe. Calling it again after an error loses and repeats nothing, but
     /// [`TxnError::TooOld`] is permanent.
-    pub async fn next(&mut self) -> Result<Portion, TxnError> {
+    pub async fn next(&mut self) -> Result<FeedBatch, TxnError> {
         if let Some((ts, start)) = self.part.clone() {
             return self.next_part(ts, start).await;
         }
         let began = self.sender.env.clock.monotonic();
         loop {
-            let portion = self.look().await?;
+            let chunk = self.look().await?;
             let waited = self.sender.env.clock.monotonic().saturating_sub(began);
-            if !portion.changes.is_empty() || self.part.is_some() || waited >= QUIET {
-                return Ok(portion);
+            if !chunk.changes.is_empty() || self.part.is_some() || waited >= QUIET {
+                return Ok(chunk);
             }
         }
     }
 
     /// Like [`Feed::next`], but reads up to `to`, which must not be in the future. Returns only the
     /// first batch if there are many changes.
-    pub async fn catch_up(&mut self, to: Timestamp) -> Result<Portion, TxnError> {
+    pub async fn catch_up(&mut self, to: Timestamp) -> Result<FeedBatch, TxnError> {
         match self.part.clone() {
             Some((ts, start)) => self.next_part(ts, start).await,
             None => self.read_to(to).await,
@@ -140,7 +140,7 @@ impl Feed {
     }
 
     /// Waits briefly for possible changes, then reads them.
-    async fn look(&mut self) -> Result<Portion, TxnError> {
+    async fn look(&mut self) -> Result<FeedBatch, TxnError> {
         let clock = self.sender.env.clock.clone();
         if !self.options.behind.is_zero() {
             clock.sleep(LOOK.max(self.options.behind / 16)).await;
@@ -197,7 +197,7 @@ impl Feed {
         &self,
         range: &RangeDescriptor,
         span: Span,
-    ) -> Result<(Found, Timestamp), TxnError> {
+    ) -> Result<(SpanChanges, Timestamp), TxnError> {
         let sender = &self.sender;
         let wait = sender.config.lock_poll;
         let asked = self.asked(&span, wait);
@@ -207,25 +207,27 @@ impl Feed {
             Ok(answer) => answer.response,
             // The full read looks the range up again.
             Err(SendError::Moved) => {
-                let found = Found { changes: Vec::new(), rest: Some(span) };
+                let found = SpanChanges { changes: Vec::new(), rest: Some(span) };
                 return Ok((found, sender.env.clock.now()));
             }
             Err(error) => return Err(TxnError::from_send(error)),
         };
         let to = Timestamp::from_raw(answer.read_ts);
         match found_in(answer, std::slice::from_ref(&span))? {
-            Some((changes, mut rest)) => Ok((Found { changes, rest: rest.pop() }, to)),
+            Some((changes, mut rest)) => Ok((SpanChanges { changes, rest: rest.pop() }, to)),
             // Blocked by intents. The full read waits for them.
-            None => Ok((Found { changes: Vec::new(), rest: Some(span) }, sender.env.clock.now())),
+            None => {
+                Ok((SpanChanges { changes: Vec::new(), rest: Some(span) }, sender.env.clock.now()))
+            }
         }
     }
 
     /// Returns the changes up to `to`, or up to an earlier timestamp if there are too many.
-    async fn read_to(&mut self, to: Timestamp) -> Result<Portion, TxnError> {
+    async fn read_to(&mut self, to: Timestamp) -> Result<FeedBatch, TxnError> {
         let mut to = to.max(self.resolved);
         loop {
             if to == self.resolved {
-                return Ok(Portion { changes: Vec::new(), resolved: to });
+                return Ok(FeedBatch { changes: Vec::new(), resolved: to });
             }
             match self.read(to).await? {
                 Some(changes) => return Ok(self.give(changes, to)),
@@ -242,10 +244,10 @@ impl Feed {
     }
 
     /// Advances `resolved`. Must be the last step, with no await after it (D1).
-    fn give(&mut self, mut changes: Vec<Change>, resolved: Timestamp) -> Portion {
+    fn give(&mut self, mut changes: Vec<Change>, resolved: Timestamp) -> FeedBatch {
         changes.sort_by(|a, b| (a.ts, &a.key).cmp(&(b.ts, &b.key)));
         self.resolved = self.resolved.max(resolved);
-        Portion { changes, resolved: self.resolved }
+        FeedBatch { changes, resolved: self.resolved }
     }
 
     /// All changes of the span up to a time; none if they are too many.
@@ -260,7 +262,7 @@ impl Feed {
                 size_of::<Change>() + change.key.len() + change.value.as_ref().map_or(0, Bytes::len)
             };
             bytes += found.0.iter().map(len).sum::<usize>();
-            if bytes > PORTION_BYTES {
+            if bytes > CHUNK_BYTES {
                 return Ok(None);
             }
             changes.extend(found.0);
@@ -270,7 +272,7 @@ impl Feed {
     }
 
     /// The next part of a commit that is too large to be given out at once.
-    async fn next_part(&mut self, ts: Timestamp, start: Bytes) -> Result<Portion, TxnError> {
+    async fn next_part(&mut self, ts: Timestamp, start: Bytes) -> Result<FeedBatch, TxnError> {
         let mut rest = vec![Span { start, end: self.span.end.clone() }];
         let mut changes = Vec::new();
         while let Some(first) = rest.first().cloned()
@@ -288,7 +290,7 @@ impl Feed {
         }
         self.part = rest.first().map(|rest| (ts, rest.start.clone()));
         Ok(match self.part {
-            Some(_) => Portion { changes, resolved: self.resolved },
+            Some(_) => FeedBatch { changes, resolved: self.resolved },
             None => self.give(changes, ts),
         })
     }

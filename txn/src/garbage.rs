@@ -1,18 +1,18 @@
 //! Schedules MVCC garbage collection on leaseholders.
 //!
-//! Old versions are kept for the GC age from the range's zone configuration ([`crate::rules`]) or
+//! Old versions are kept for the GC age from the range's zone configuration ([`crate::zone_config`]) or
 //! the node's default. Periodically:
 //!
 //! 1. Each gateway with a long-running transaction publishes its oldest timestamp as a
 //!    *protection*: an expiring entry in the system range.
 //! 2. Each leaseholder finds its ranges with old versions and reads the protections. It raises
-//!    their GC threshold (`floor`) to the GC age before now, but below all protections, and then
+//!    their GC threshold to the GC age before now, but below all protections, and then
 //!    collects ([`Server::collect`]).
 //! 3. It cleans up long-inactive intents and records, whose gateways are gone. A range without any
 //!    is rechecked only after it applies new commands.
 //!
 //! - P1. The GC threshold is raised before collection, so reads that would miss data are refused
-//!   (I6 of `kv::seam`, SQLSTATE 72000).
+//!   (I6 of `kv::api`, SQLSTATE 72000).
 //! - P2. A protection exists before the threshold can reach it: it is written at a quarter of the
 //!   GC age and read just before a threshold is raised. P1 holds even if that write fails.
 //!
@@ -24,11 +24,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kv::api::{HeldRange, Ranges};
 use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::ids::RangeId;
 use kv::range::bootstrap::SYSTEM_PREFIX;
-use kv::seam::{HeldRange, Ranges};
 
 use crate::db::{Db, TxnError, TxnOptions};
 use crate::server::Server;
@@ -90,7 +90,7 @@ impl Collector {
         let mut clean: BTreeMap<RangeId, u64> = BTreeMap::new();
         loop {
             self.env.clock.sleep(interval(shortest)).await;
-            let (now, rules) = (self.env.clock.now(), self.ranges.rules());
+            let (now, rules) = (self.env.clock.now(), self.ranges.zone_configs());
             if let Some(rules) = &rules {
                 shortest = rules.garbage_age_min(self.config.age);
             }
@@ -128,7 +128,7 @@ impl Collector {
 
     async fn collect(&self, range: &HeldRange, target: Timestamp) {
         let id = range.descriptor.id();
-        if self.ranges.raise_floor(id, target).await.is_err() {
+        if self.ranges.raise_gc_threshold(id, target).await.is_err() {
             // The lease has moved.
             return;
         }
@@ -216,7 +216,7 @@ impl Collector {
 /// Returns whether a range is worth collecting up to `target`.
 fn is_due(range: &HeldRange, target: Timestamp, age: Duration) -> bool {
     let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-    let behind_ms = target.wall_ms().saturating_sub(range.floor.wall_ms());
+    let behind_ms = target.wall_ms().saturating_sub(range.gc_threshold.wall_ms());
     let has_garbage = range.size.history > 0 || range.span_entries > 0;
     let is_much = range.size.history >= range.size.data / 8;
     let pause_ms = if is_much { age_ms / 8 } else { age_ms.saturating_mul(4) };
@@ -256,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_protection_that_is_cut_short_or_of_another_version_is_none() {
+    fn truncated_or_unknown_version_protection_is_rejected() {
         let whole = Protection::default().encode();
         for bytes in damaged(&whole) {
             let is_whole = bytes.len() >= whole.len() && bytes[0] == VERSION;

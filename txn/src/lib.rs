@@ -11,7 +11,7 @@
 //!   ([`db`]).
 //! - The leaseholder side: the [`server`] evaluates batches. The two sides communicate only through
 //!   [`api`].
-//! - Background tasks that load zone configurations ([`rules`]) and collect [`garbage`].
+//! - Background tasks that load zone configurations ([`zone_config`]) and collect [`garbage`].
 //!
 //! An example conflict: A and B both write key k. A's `put` reaches the leaseholder first, latches
 //! k and writes an intent. B's `put` finds the intent, releases its latch and waits in the lock
@@ -38,7 +38,7 @@ pub mod db;
 
 pub mod server;
 
-pub mod rules;
+pub mod zone_config;
 
 pub mod garbage;
 

@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_come_back_as_they_went_in() {
+    fn rows_round_trip() {
         let mut builder = RowsBuilder::default();
         assert!(builder.is_empty());
         builder.push(b"a", b"one");
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_cut_short_is_no_rows() {
+    fn truncated_rows_are_rejected() {
         let packed = [("key", "value"), ("k", "")].into_iter().collect::<Rows>().packed();
         let whole = [0, 16, packed.len()];
         for cut in 0..=packed.len() {

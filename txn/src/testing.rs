@@ -15,6 +15,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use kv::api::{
+    Access, Eval, HeldRange, MAX_BATCH_BYTES, ProposalCallbacks, ProposalOutcome, ProposeError,
+    RangeEvent, RangeObserver, RangeService, RangeSnapshot, Ranges, ReadSummary, Routing,
+    SendError, Size, WriteBatch,
+};
 use kv::clock::TimeSource;
 use kv::clock::{Clock, Timestamp};
 use kv::engine::{
@@ -24,23 +29,18 @@ use kv::env::{Env, Rng, RpcError, TaskScope, Transport};
 use kv::ids::{NodeId, RangeId, ReplicaId};
 use kv::keys::{self, Space};
 use kv::mutant::Mutant;
-use kv::placement::{Rule, SpanRules};
+use kv::placement::{ZoneConfig, ZoneConfigMap};
 use kv::range::descriptor::{RangeDescriptor, Replica};
 use kv::range::lease::Lease;
 use kv::range::spans::SpanEntries;
 use kv::range::tracker::Tracker;
-use kv::rpc::{RaftMessage, RangeStatus, Refusal, RefusalReason, RpcRequest, RpcResponse};
-use kv::seam::{
-    Access, Consequences, Eval, HeldRange, MAX_BATCH_BYTES, ProposeError, RangeEvent,
-    RangeObserver, RangeService, RangeSnapshot, Ranges, ReadSummary, Routing, SendError, Settled,
-    Size, WriteBatch,
-};
+use kv::rpc::{RaftMessage, RangeError, RangeErrorReason, RangeStatus, RpcRequest, RpcResponse};
 use prost::Message;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
-use crate::api::{BatchError, BatchRequest, BatchResponse, Batches, ErrorKind, RequestKind};
-use crate::concurrency::Memory;
+use crate::api::{BatchError, BatchProtocol, BatchRequest, BatchResponse, ErrorKind, RequestKind};
+use crate::concurrency::CacheConfig;
 use crate::server::Server;
 use crate::sync::Mutex;
 
@@ -148,7 +148,7 @@ impl Engine for TestEngine {
 
 /// An injected proposal outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum ProposalFault {
     /// Applied, and reported as unknown.
     UnknownApplied,
     /// Not applied, and reported as unknown.
@@ -158,18 +158,18 @@ pub enum Fate {
 }
 
 /// A fault to inject into the next batches that end with a given request kind.
-pub struct Meeting {
+pub struct FaultTrigger {
     /// The kind: see [`kind_of`].
     pub request: String,
     /// The fault.
-    pub fate: Way,
+    pub fate: SendFault,
     /// The number of batches affected.
     pub times: u64,
 }
 
 /// A fault in [`Routing::send`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum SendFault {
     /// The batch is lost, and the sender gets an unknown outcome.
     Lost,
     /// The batch executes, but the sender gets an unknown outcome.
@@ -186,22 +186,22 @@ pub enum Way {
     Late(u64),
 }
 
-impl FromStr for Way {
+impl FromStr for SendFault {
     type Err = String;
 
-    fn from_str(way: &str) -> Result<Way, String> {
+    fn from_str(way: &str) -> Result<SendFault, String> {
         Ok(match way.split_once('@') {
-            None if way == "lost" => Way::Lost,
-            None if way == "unanswered" => Way::Unanswered,
-            None if way == "unreachable" => Way::Unreachable,
-            None if way == "silent" => Way::Silent,
-            None if way == "aborted" => Way::Refused(ErrorKind::Aborted),
-            None if way == "overtaken" => Way::Refused(ErrorKind::RetryAt),
-            None if way == "too_large" => Way::Refused(ErrorKind::TooLarge),
+            None if way == "lost" => SendFault::Lost,
+            None if way == "unanswered" => SendFault::Unanswered,
+            None if way == "unreachable" => SendFault::Unreachable,
+            None if way == "silent" => SendFault::Silent,
+            None if way == "aborted" => SendFault::Refused(ErrorKind::Aborted),
+            None if way == "overtaken" => SendFault::Refused(ErrorKind::RetryAt),
+            None if way == "too_large" => SendFault::Refused(ErrorKind::TooLarge),
             Some(("late", millis)) => {
-                Way::Late(millis.parse().map_err(|_| format!("no time: {millis}"))?)
+                SendFault::Late(millis.parse().map_err(|_| format!("no time: {millis}"))?)
             }
-            Some(("cut", key)) => Way::Cut(Bytes::copy_from_slice(key.as_bytes())),
+            Some(("cut", key)) => SendFault::Cut(Bytes::copy_from_slice(key.as_bytes())),
             _ => return Err(format!("nothing is {way}")),
         })
     }
@@ -231,12 +231,12 @@ fn kind_of(batch: &BatchRequest) -> &'static str {
 
 /// A task scope that can simulate a crash.
 #[derive(Default)]
-pub struct Mortal {
+pub struct CrashableScope {
     tasks: Mutex<Vec<AbortHandle>>,
     dead: AtomicBool,
 }
 
-impl TaskScope for Mortal {
+impl TaskScope for CrashableScope {
     fn spawn(&self, _: &'static str, task: BoxFuture<'static, ()>) {
         if !self.dead.load(Ordering::Relaxed) {
             self.tasks.lock().expect("no panic").push(tokio::spawn(task).abort_handle());
@@ -244,7 +244,7 @@ impl TaskScope for Mortal {
     }
 }
 
-impl Mortal {
+impl CrashableScope {
     /// Aborts all tasks and ignores later spawns.
     pub fn crash(&self) {
         self.dead.store(true, Ordering::Relaxed);
@@ -272,15 +272,15 @@ pub struct LocalCluster {
     first: OnceLock<Arc<LocalCluster>>,
     /// The total size of all ranges' versions.
     size: Arc<Mutex<Size>>,
-    rules: Mutex<Arc<SpanRules>>,
+    rules: Mutex<Arc<ZoneConfigMap>>,
     /// How many batches were applied.
     applied: Arc<AtomicU64>,
     apply_delay_ms: AtomicU64,
     answers_first: AtomicBool,
-    fates: Mutex<Vec<Fate>>,
+    fates: Mutex<Vec<ProposalFault>>,
     lose_answers: AtomicU64,
     deliver_twice: AtomicBool,
-    meetings: Mutex<Vec<Meeting>>,
+    meetings: Mutex<Vec<FaultTrigger>>,
     sent: Mutex<Vec<BatchRequest>>,
 }
 
@@ -327,14 +327,14 @@ impl LocalCluster {
 
     fn build(splits: &[&str], mutant: Option<Mutant>) -> Arc<LocalCluster> {
         let time = Arc::new(TestTime(tokio::time::Instant::now()));
-        Self::within((time, Arc::new(TestTasks), mutant), splits, Memory::default())
+        Self::within((time, Arc::new(TestTasks), mutant), splits, CacheConfig::default())
     }
 
     /// Creates a cluster with a custom clock, task scope and optional deliberate bug.
     pub fn within(
         (time, tasks, mutant): (Arc<dyn TimeSource>, Arc<dyn TaskScope>, Option<Mutant>),
         splits: &[&str],
-        memory: Memory,
+        memory: CacheConfig,
     ) -> Arc<LocalCluster> {
         let clock = Clock::new(time, MAX_OFFSET);
         let mut bounds = vec![Bytes::from_static(b"\x01")];
@@ -419,7 +419,7 @@ impl LocalCluster {
     }
 
     /// Injects an outcome for the next proposal. Repeated calls queue up.
-    pub fn next_proposal(&self, fate: Fate) {
+    pub fn next_proposal(&self, fate: ProposalFault) {
         self.fates.lock().unwrap().push(fate);
     }
 
@@ -434,12 +434,12 @@ impl LocalCluster {
     }
 
     /// Injects a fault into [`Routing::send`]. Faults apply in the order added.
-    pub fn meet(&self, meeting: Meeting) {
+    pub fn meet(&self, meeting: FaultTrigger) {
         self.meetings.lock().unwrap().push(meeting);
     }
 
     /// Takes the next fault that matches this batch.
-    fn met(&self, batch: &BatchRequest) -> Option<Way> {
+    fn met(&self, batch: &BatchRequest) -> Option<SendFault> {
         let mut meetings = self.meetings.lock().unwrap();
         let kind = kind_of(batch);
         let met = meetings.iter_mut().find(|meeting| meeting.request == kind && meeting.times > 0);
@@ -459,8 +459,8 @@ impl LocalCluster {
     }
 
     /// Returns the read summary for transferring the lease of a key's range.
-    pub async fn hand_over(&self, key: &[u8]) -> ReadSummary {
-        self.server().hand_over(&self.range_of(key)).await.summary
+    pub async fn prepare_transfer(&self, key: &[u8]) -> ReadSummary {
+        self.server().prepare_transfer(&self.range_of(key)).await.summary
     }
 
     /// Receives the lease of a key's range by transfer.
@@ -515,7 +515,7 @@ impl LocalCluster {
     /// Raises the GC threshold to `ts`.
     pub fn keep_since(&self, ts: Timestamp) {
         self.tracker.learn(ts);
-        self.tracker.raise_floor(ts);
+        self.tracker.raise_gc_threshold(ts);
     }
 
     /// Splits a range at `key`.
@@ -553,7 +553,7 @@ impl LocalCluster {
         &self,
         key: &[u8],
         request: BatchRequest,
-    ) -> Result<BatchResponse, Refusal> {
+    ) -> Result<BatchResponse, RangeError> {
         let range = self.range_of(key).id();
         let answer = self.server_of(range).execute(range, Arc::new(sent(&request))).await?;
         Ok(sent(&answer))
@@ -571,8 +571,8 @@ fn sent<M: Message + Default>(message: &M) -> M {
     M::decode(Bytes::from(message.encode_to_vec())).expect("what is encoded can be decoded")
 }
 
-fn refusal(reason: RefusalReason) -> Refusal {
-    Refusal { reason: reason as i32, message: format!("{reason:?}"), ..Refusal::default() }
+fn refusal(reason: RangeErrorReason) -> RangeError {
+    RangeError { reason: reason as i32, message: format!("{reason:?}"), ..RangeError::default() }
 }
 
 impl Ranges for LocalCluster {
@@ -581,12 +581,12 @@ impl Ranges for LocalCluster {
         _: RangeId,
         (start, end): (&[u8], &[u8]),
         ts: Timestamp,
-    ) -> Result<Option<RangeSnapshot>, Refusal> {
+    ) -> Result<Option<RangeSnapshot>, RangeError> {
         if ts > self.tracker.close(Timestamp::ZERO) {
             return Ok(None);
         }
-        if ts <= self.tracker.floor() {
-            return Err(refusal(RefusalReason::BelowFloor));
+        if ts <= self.tracker.gc_threshold() {
+            return Err(refusal(RangeErrorReason::BelowFloor));
         }
         let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
         let spans = self.spans.lock().unwrap().clone();
@@ -600,49 +600,49 @@ impl Ranges for LocalCluster {
         let ranges = self.ranges.lock().unwrap();
         let held = |(range, _): &(RangeDescriptor, Lease)| {
             let descriptor = Arc::new(range.clone());
-            let (floor, applied_index) = (self.tracker.floor(), applied);
-            HeldRange { descriptor, floor, size, span_entries, applied_index }
+            let (gc_threshold, applied_index) = (self.tracker.gc_threshold(), applied);
+            HeldRange { descriptor, gc_threshold, size, span_entries, applied_index }
         };
         ranges.iter().map(held).collect()
     }
 
-    fn rules(&self) -> Option<Arc<SpanRules>> {
+    fn zone_configs(&self) -> Option<Arc<ZoneConfigMap>> {
         Some(self.rules.lock().unwrap().clone())
     }
 
-    fn learn_rules(&self, rules: Vec<(Range<Bytes>, Rule)>) {
-        *self.rules.lock().unwrap() = Arc::new(SpanRules::new(Arc::default(), rules));
+    fn reload_zone_configs(&self, rules: Vec<(Range<Bytes>, ZoneConfig)>) {
+        *self.rules.lock().unwrap() = Arc::new(ZoneConfigMap::new(Arc::default(), rules));
     }
 
-    fn raise_floor(
+    fn raise_gc_threshold(
         &self,
         _: RangeId,
-        floor: Timestamp,
+        gc_threshold: Timestamp,
     ) -> BoxFuture<'static, Result<Timestamp, ProposeError>> {
-        let floor = floor.min(self.tracker.close(floor));
-        self.tracker.raise_floor(floor);
-        async move { Ok(floor) }.boxed()
+        let gc_threshold = gc_threshold.min(self.tracker.close(gc_threshold));
+        self.tracker.raise_gc_threshold(gc_threshold);
+        async move { Ok(gc_threshold) }.boxed()
     }
 
     fn damaged(&self, error: &EngineError) {
         panic!("the store stops: {error}");
     }
 
-    fn begin(&self, range: RangeId, access: &Access<'_>) -> Result<Eval, Refusal> {
+    fn begin(&self, range: RangeId, access: &Access<'_>) -> Result<Eval, RangeError> {
         let (start, end) = access.span;
         let mut ranges = self.ranges.lock().unwrap();
         let found = ranges.iter_mut().find(|(d, _)| d.id() == range);
-        let (descriptor, lease) = found.ok_or_else(|| refusal(RefusalReason::WrongRange))?;
+        let (descriptor, lease) = found.ok_or_else(|| refusal(RangeErrorReason::WrongRange))?;
         if !descriptor.contains_span(start, end) {
-            return Err(refusal(RefusalReason::WrongRange));
+            return Err(refusal(RangeErrorReason::WrongRange));
         }
         lease.expiration = self.env.clock.now().saturating_add(LEASE).raw();
         if access.ts >= lease.expiration_ts().saturating_sub(MAX_OFFSET) {
-            return Err(refusal(RefusalReason::Unavailable));
+            return Err(refusal(RangeErrorReason::Unavailable));
         }
-        let floor = self.tracker.floor();
-        if access.oldest_read.is_some_and(|ts| ts <= floor) {
-            return Err(refusal(RefusalReason::BelowFloor));
+        let gc_threshold = self.tracker.gc_threshold();
+        if access.oldest_read.is_some_and(|ts| ts <= gc_threshold) {
+            return Err(refusal(RangeErrorReason::BelowFloor));
         }
         let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
         let slot = self.tracker.enter(lease.sequence, access.min_write_ts);
@@ -653,7 +653,7 @@ impl Ranges for LocalCluster {
             descriptor: Arc::new(descriptor.clone()),
             snapshot: RangeSnapshot::new(engine, start, end).with_spans(spans),
             slot: slot.expect("no test revokes a lease"),
-            floor,
+            gc_threshold,
         })
     }
 
@@ -666,7 +666,7 @@ impl Ranges for LocalCluster {
         eval: Eval,
         batch: WriteBatch,
         write_ts: Timestamp,
-        mut consequences: Box<dyn Consequences>,
+        mut consequences: Box<dyn ProposalCallbacks>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
         assert!(batch.bytes() <= MAX_BATCH_BYTES, "evaluation stops at the bound");
         assert!(write_ts >= eval.min_write_ts(), "a write at a time that is closed");
@@ -683,9 +683,9 @@ impl Ranges for LocalCluster {
             let mut fates = self.fates.lock().unwrap();
             if fates.is_empty() { None } else { Some(fates.remove(0)) }
         };
-        if !valid || fate == Some(Fate::Rejected) {
-            consequences.settled(Settled::Never);
-            let refused = refusal(RefusalReason::NotLeaseHolder);
+        if !valid || fate == Some(ProposalFault::Rejected) {
+            consequences.settled(ProposalOutcome::Never);
+            let refused = refusal(RangeErrorReason::NotLeaseHolder);
             return async { Err(ProposeError::Rejected(refused)) }.boxed();
         }
         let mut changes = EngineBatch::default();
@@ -705,7 +705,7 @@ impl Ranges for LocalCluster {
             consequences.certain();
         }
         let apply = move || {
-            if fate != Some(Fate::UnknownLost) {
+            if fate != Some(ProposalFault::UnknownLost) {
                 engine.apply(changes).expect("memory does not fail");
                 applied.fetch_add(1, Ordering::Relaxed);
                 *size.lock().unwrap() += growth;
@@ -714,11 +714,11 @@ impl Ranges for LocalCluster {
             }
             match fate {
                 None => {
-                    consequences.settled(Settled::Applied);
+                    consequences.settled(ProposalOutcome::Applied);
                     Ok(())
                 }
                 Some(_) => {
-                    consequences.settled(Settled::Unknown);
+                    consequences.settled(ProposalOutcome::Unknown);
                     Err(ProposeError::Unknown)
                 }
             }
@@ -743,7 +743,7 @@ impl Ranges for LocalCluster {
     }
 }
 
-impl Routing<Batches> for LocalCluster {
+impl Routing<BatchProtocol> for LocalCluster {
     fn commit_horizon(&self) -> BoxFuture<'static, Option<Timestamp>> {
         std::future::ready(Some(self.env.clock.latest_write())).boxed()
     }
@@ -781,11 +781,11 @@ impl Routing<Batches> for LocalCluster {
         self.sent.lock().unwrap().push(BatchRequest::clone(&request));
         let mut met = self.met(&request);
         let mut repeated = 0;
-        while met == Some(Way::Lost) && repeatable {
+        while met == Some(SendFault::Lost) && repeatable {
             // The router sends it again.
             (met, repeated) = (self.met(&request), repeated + 1);
         }
-        if let Some(Way::Cut(key)) = &met {
+        if let Some(SendFault::Cut(key)) = &met {
             self.split_at(key.clone());
         }
         let lost = |n: u64| n.checked_sub(1);
@@ -800,13 +800,13 @@ impl Routing<Batches> for LocalCluster {
             }
             let left = deadline.saturating_sub(clock.monotonic());
             match &met {
-                Some(Way::Lost) => return Err(SendError::Unknown),
-                Some(Way::Unreachable) => return Err(SendError::Unavailable),
-                Some(Way::Silent) => {
+                Some(SendFault::Lost) => return Err(SendError::Unknown),
+                Some(SendFault::Unreachable) => return Err(SendError::Unavailable),
+                Some(SendFault::Silent) => {
                     clock.sleep(left).await;
                     return Err(SendError::Unknown);
                 }
-                Some(Way::Refused(kind)) => {
+                Some(SendFault::Refused(kind)) => {
                     let now = clock.now().raw();
                     let message = "for the test".into();
                     let (kind, retry_ts) = (*kind as i32, now);
@@ -817,8 +817,8 @@ impl Routing<Batches> for LocalCluster {
                         NodeId(1),
                     ));
                 }
-                Some(Way::Late(millis)) => clock.sleep(Duration::from_millis(*millis)).await,
-                Some(Way::Unanswered | Way::Cut(_)) | None => {}
+                Some(SendFault::Late(millis)) => clock.sleep(Duration::from_millis(*millis)).await,
+                Some(SendFault::Unanswered | SendFault::Cut(_)) | None => {}
             }
             let call = async {
                 let first = server.execute(descriptor.id(), request.clone()).await;
@@ -826,17 +826,17 @@ impl Routing<Batches> for LocalCluster {
             };
             let answer = match clock.timeout(left, call).await {
                 None => return Err(SendError::Unknown),
-                Some(_) if met == Some(Way::Unanswered) => return Err(SendError::Unknown),
+                Some(_) if met == Some(SendFault::Unanswered) => return Err(SendError::Unknown),
                 Some(_) if is_lost && !repeatable => return Err(SendError::Unknown),
                 Some(answer) => answer,
             };
             answer.map(|answer| (sent(&answer), NodeId(1))).map_err(|refused| {
                 match refused.reason() {
-                    RefusalReason::WrongRange => SendError::Moved,
-                    RefusalReason::Unknown => SendError::Unknown,
-                    RefusalReason::Invalid => SendError::Invalid(refused.message),
-                    RefusalReason::BelowFloor => SendError::TooOld,
-                    RefusalReason::Unavailable | RefusalReason::NotLeaseHolder => {
+                    RangeErrorReason::WrongRange => SendError::Moved,
+                    RangeErrorReason::Unknown => SendError::Unknown,
+                    RangeErrorReason::Invalid => SendError::Invalid(refused.message),
+                    RangeErrorReason::BelowFloor => SendError::TooOld,
+                    RangeErrorReason::Unavailable | RangeErrorReason::NotLeaseHolder => {
                         SendError::Unavailable
                     }
                 }

@@ -29,7 +29,7 @@ pub(crate) fn run(runtime: &Runtime, demo: Demo) -> anyhow::Result<ExitCode> {
     let processes = runtime.block_on(async {
         let sql_address = resolve(&demo.sql_addr).await?;
         anyhow::Ok(
-            start_cluster(directory, demo.nodes, sql_address, &demo.upkeep.into(), |node| {
+            start_cluster(directory, demo.nodes, sql_address, &demo.range_options.into(), |node| {
                 Sessions::new(node, DEFAULT_NODE_BYTES)
             })
             .await?,

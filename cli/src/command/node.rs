@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_are_shown_with_how_they_are() {
+    fn nodes_are_listed_with_their_status() {
         let node = |id, condition, is_leaving| NodeInfo {
             id,
             address: format!("10.0.0.{id}:26357"),

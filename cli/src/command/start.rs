@@ -47,7 +47,7 @@ pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
             join: (!join.is_empty()).then_some(join),
             locality: start.locality,
             files: FileBudget::acquire(1)?,
-            upkeep: start.upkeep.into(),
+            range_options: start.range_options.into(),
         };
         serve(options, start.http_addr.as_deref(), start.sql_memory).await
     })
@@ -65,7 +65,7 @@ pub(crate) fn run_alone(runtime: &Runtime, start: StartSingleNode) -> anyhow::Re
             join: None,
             locality: Locality::default(),
             files: FileBudget::acquire(1)?,
-            upkeep: start.upkeep.into(),
+            range_options: start.range_options.into(),
         };
         serve(options, start.http_addr.as_deref(), start.sql_memory).await
     })

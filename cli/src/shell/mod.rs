@@ -65,16 +65,16 @@ pub(crate) fn run(
     }
     for mut source in sources {
         match run_script(runtime, &mut client, &mut settings, &mut source)? {
-            Ran::Whole => {}
-            Ran::Quit => break,
-            Ran::Failed => return Ok(ExitCode::FAILURE),
+            ScriptOutcome::Whole => {}
+            ScriptOutcome::Quit => break,
+            ScriptOutcome::Failed => return Ok(ExitCode::FAILURE),
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// The outcome of a script.
-enum Ran {
+enum ScriptOutcome {
     /// Ran to the end.
     Whole,
     /// Stopped at `\q`.
@@ -89,7 +89,7 @@ fn run_script(
     client: &mut Client,
     settings: &mut Settings,
     source: &mut Source<'_>,
-) -> anyhow::Result<Ran> {
+) -> anyhow::Result<ScriptOutcome> {
     while let Some(item) = source.next()? {
         let line = source.line();
         let is_done = match item {
@@ -97,7 +97,7 @@ fn run_script(
                 run_statement(runtime, client, settings, &statement, source.data())?
             }
             Item::Command(command) => match meta::parse(&command) {
-                meta::Meta::Quit => return Ok(Ran::Quit),
+                meta::Meta::Quit => return Ok(ScriptOutcome::Quit),
                 command => meta::run(runtime, client, settings, command)?,
             },
         };
@@ -105,10 +105,10 @@ fn run_script(
             if let Some(line) = line {
                 eprintln!("The script stopped at line {line}.");
             }
-            return Ok(Ran::Failed);
+            return Ok(ScriptOutcome::Failed);
         }
     }
-    Ok(Ran::Whole)
+    Ok(ScriptOutcome::Whole)
 }
 
 /// Runs one statement and prints its result. `data` supplies lines for COPY FROM STDIN. Returns

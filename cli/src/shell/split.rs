@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn statements_end_where_they_do() {
+    fn statement_boundaries_are_found() {
         for (text, first) in [
             ("select 1; select 2", Some("select 1;")),
             ("select ';''' ; x", Some("select ';''' ;")),

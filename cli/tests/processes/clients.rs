@@ -14,7 +14,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 const WATCH: Duration = Duration::from_millis(300);
 
 #[test]
-fn who_waits_can_be_cancelled_and_who_vanishes_lets_go() {
+fn waiters_can_be_cancelled_and_disconnects_release_locks() {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start_alone(directory.path(), &free());
     node.sql("CREATE TABLE t (a int PRIMARY KEY, n int NOT NULL); INSERT INTO t VALUES (1, 0)");
@@ -48,7 +48,7 @@ fn who_waits_can_be_cancelled_and_who_vanishes_lets_go() {
 }
 
 #[test]
-fn who_is_in_the_way_is_seen_and_ended_from_another_session() {
+fn blocking_session_can_be_found_and_terminated() {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start_alone(directory.path(), &free());
     node.sql("CREATE TABLE t (a int PRIMARY KEY, n int NOT NULL); INSERT INTO t VALUES (1, 0)");

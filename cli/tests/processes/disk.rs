@@ -18,7 +18,7 @@ const TAKE_OVER_MAX: Duration = Duration::from_secs(30);
 
 /// A file size limit simulates a full disk.
 #[test]
-fn a_full_disk_stops_the_node_by_its_name() {
+fn full_disk_stops_the_node_with_a_specific_error() {
     let directory = tempfile::tempdir().unwrap();
     let addresses = free();
     let mut node = Node::start_alone(directory.path(), &addresses);

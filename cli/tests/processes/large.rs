@@ -106,7 +106,7 @@ async fn large_things(cluster: &Cluster) {
 }
 
 #[test]
-fn large_values_end_in_a_result_or_a_state_and_stop_no_range() {
+fn large_values_succeed_or_fail_without_stopping_a_range() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(directory.path());
     cluster.node(0).sql("SELECT 1");

@@ -10,8 +10,8 @@
 mod bad_input;
 mod clients;
 mod debug;
+mod disconnect;
 mod disk;
-mod farewell;
 mod growth;
 mod harness;
 mod health;
@@ -21,11 +21,11 @@ mod links;
 mod locks;
 mod shapes;
 mod shell;
-mod silence;
 mod sockets;
 mod startup;
 mod stores;
 mod under_load;
+mod unresponsive;
 mod zones;
 
 use harness::{Cluster, Node, eventually, free, readiness, run, text};
@@ -50,7 +50,7 @@ fn demo_runs_statements_and_exits_with_their_status() {
 }
 
 #[test]
-fn a_single_node_goes_on_with_its_data() {
+fn single_node_restarts_with_its_data() {
     let directory = tempfile::tempdir().unwrap();
     let addresses = free();
     let node = Node::start_alone(directory.path(), &addresses);

@@ -18,7 +18,7 @@ fn lives(node: &Node, holder: &str, replicas: &str) {
 }
 
 #[test]
-fn a_table_goes_where_it_is_wanted() {
+fn table_placement_follows_its_zone_config() {
     let directory = tempfile::tempdir().unwrap();
     let addresses: [String; 6] = free();
     let (sql, rpc) = addresses.split_at(3);

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_read_at_the_end_nothing_is_known() {
+    fn verdict_is_unknown_without_a_final_read() {
         let mut recorder = Recorder::new(1);
         read(&mut recorder, &[(0, Some(95)), (1, Some(105))]);
         transfer(&mut recorder);

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_locked_is_written_by_nobody_else() {
+    fn locked_rows_exclude_other_writers() {
         assert_eq!(
             [(8, 12), (12, 22), (2, 9)].map(|(begin, end)| with_a_write(begin, end)),
             [0; 3]

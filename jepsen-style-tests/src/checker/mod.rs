@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn violations_outweigh_doubts_and_doubts_outweigh_silence() {
+    fn invalid_outranks_unknown_and_unknown_outranks_valid() {
         let invalid = |text: &str| Verdict::Invalid(vec![text.into()]);
         let unknown = |text: &str| Verdict::Unknown(text.into());
         assert_eq!(Verdict::of(vec![]), Verdict::Valid);

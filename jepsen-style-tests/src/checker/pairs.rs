@@ -150,16 +150,16 @@ mod tests {
 
     const NOW: Duration = Duration::ZERO;
 
-    enum Does {
+    enum PairOp {
         Deposit(Side, Values),
         Withdraw(Side, Values),
         Unknown(Side),
         WrongWrite(Values),
         Reads(Values),
     }
-    use Does::*;
+    use PairOp::*;
 
-    fn verdict(script: &[Does]) -> Verdict {
+    fn verdict(script: &[PairOp]) -> Verdict {
         let mut recorder = Recorder::new(1);
         let (pair, mode, pause) = (3, ReadMode::Plain, NOW);
         for does in script {
@@ -186,7 +186,7 @@ mod tests {
         check(&recorder.finish(NOW))
     }
 
-    fn found(script: &[Does], what: &str) {
+    fn found(script: &[PairOp], what: &str) {
         let verdict = verdict(script);
         assert!(verdict.violations().iter().any(|v| v.contains(what)), "{verdict}");
     }
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_updates_with_a_right_sum_are_no_walk() {
+    fn lost_updates_are_detected_despite_a_correct_sum() {
         let lost = [Withdraw(Side::A, (100, 0)), Reads((100, 0))];
         found(&lost, "no walk from (100, 0) to (100, 0)");
         let twice = [Withdraw(Side::A, (100, 0)), Withdraw(Side::A, (100, 0)), Reads((0, 0))];
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_read_at_the_end_nothing_is_known() {
+    fn verdict_is_unknown_without_a_final_read() {
         assert!(matches!(verdict(&[Withdraw(Side::A, (100, 0))]), Verdict::Unknown(_)));
     }
 }

@@ -23,7 +23,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::register::{Action, Event, State};
-use super::timeline::{Bits, Place, Timeline};
+use super::timeline::{Bits, Position, Timeline};
 
 /// The result of the search.
 pub(super) enum Outcome {
@@ -116,10 +116,10 @@ impl<'a> Search<'a> {
                 }
                 fresh = false;
                 // A position that failed before has no next operation here either.
-                cursor = if self.seen_before() { Place::End } else { self.list.first() };
+                cursor = if self.seen_before() { Position::End } else { self.list.first() };
             }
             match cursor {
-                Place::Call(event) => {
+                Position::Call(event) => {
                     if let Some(state) = self.next_state(event) {
                         self.take_as_choice(event, state);
                         fresh = true;
@@ -127,7 +127,7 @@ impl<'a> Search<'a> {
                         cursor = self.list.after(event);
                     }
                 }
-                Place::Return(_) | Place::End => match self.back() {
+                Position::Return(_) | Position::End => match self.back() {
                     Some(event) => cursor = self.list.after(event),
                     None => return Outcome::Stuck,
                 },

@@ -4,7 +4,7 @@ use super::register::Event;
 
 /// A place in a [`Timeline`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum Position {
     /// The call of this event.
     Call(usize),
     /// The return of this event.
@@ -48,20 +48,20 @@ impl Timeline {
     }
 
     /// The first place.
-    pub(super) fn first(&self) -> Place {
+    pub(super) fn first(&self) -> Position {
         self.place(self.next[self.next.len() - 1])
     }
 
     /// The place behind an event's call.
-    pub(super) fn after(&self, event: usize) -> Place {
+    pub(super) fn after(&self, event: usize) -> Position {
         self.place(self.next[2 * event])
     }
 
     /// Returns the events that may apply next: those called before the first return.
     pub(super) fn callable(&self) -> impl Iterator<Item = usize> + '_ {
         let call = |place| match place {
-            Place::Call(event) => Some(event),
-            Place::Return(_) | Place::End => None,
+            Position::Call(event) => Some(event),
+            Position::Return(_) | Position::End => None,
         };
         std::iter::successors(call(self.first()), move |event| call(self.after(*event)))
     }
@@ -82,11 +82,11 @@ impl Timeline {
         self.relink(2 * event);
     }
 
-    fn place(&self, node: usize) -> Place {
+    fn place(&self, node: usize) -> Position {
         match node {
-            node if node + 1 == self.next.len() => Place::End,
-            node if node % 2 == 0 => Place::Call(node / 2),
-            node => Place::Return(node / 2),
+            node if node + 1 == self.next.len() => Position::End,
+            node if node % 2 == 0 => Position::Call(node / 2),
+            node => Position::Return(node / 2),
         }
     }
 
@@ -149,12 +149,12 @@ mod tests {
         line.lift(1);
         assert_eq!(line.callable().collect::<Vec<_>>(), [2]);
         line.lift(2);
-        assert_eq!(line.first(), Place::End);
+        assert_eq!(line.first(), Position::End);
         for event in [2, 1, 0] {
             line.unlift(event);
         }
         assert_eq!(line.callable().collect::<Vec<_>>(), [0, 1]);
-        assert_eq!(line.after(1), Place::Return(0));
+        assert_eq!(line.after(1), Position::Return(0));
     }
 
     #[test]

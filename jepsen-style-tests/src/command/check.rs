@@ -6,10 +6,10 @@ use anyhow::Context;
 use jepsen_style_tests::checker::transactions::Model;
 use jepsen_style_tests::client::Workload;
 use jepsen_style_tests::history::History;
-use jepsen_style_tests::judge::Promise;
+use jepsen_style_tests::judge::Guarantees;
 use jepsen_style_tests::report::{Page, Part};
 
-use super::Said;
+use super::CommandResult;
 
 /// Check a history file.
 #[derive(clap::Args)]
@@ -29,12 +29,12 @@ pub(crate) struct Check {
 }
 
 /// Checks the history and prints the verdict.
-pub(crate) fn run(check: &Check) -> anyhow::Result<Said> {
+pub(crate) fn run(check: &Check) -> anyhow::Result<CommandResult> {
     let file = check.file.display();
     let text = std::fs::read_to_string(&check.file).with_context(|| file.to_string())?;
     let history =
         History::read(&text).map_err(anyhow::Error::msg).with_context(|| file.to_string())?;
-    let promise = Promise { model: check.model, ..Promise::default() };
+    let promise = Guarantees { model: check.model, ..Guarantees::default() };
     let (model, workload) = (check.model.name(), check.workload.name());
     let page = Page {
         title: file.to_string(),
@@ -49,5 +49,5 @@ pub(crate) fn run(check: &Check) -> anyhow::Result<Said> {
     if let Some(path) = &check.report {
         std::fs::write(path, page.html())?;
     }
-    Ok(Said::from(&page.verdict()))
+    Ok(CommandResult::from(&page.verdict()))
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use jepsen_style_tests::live::failover::{Going, measure};
+use jepsen_style_tests::live::failover::{FailureMode, measure};
 use jepsen_style_tests::shapes;
 
 /// Maximum median stall after an abrupt failure.
@@ -16,8 +16,8 @@ const TOLD_MAX: Duration = Duration::from_millis(500);
 #[derive(clap::Args)]
 pub(crate) struct Failover {
     /// Failure modes: kill, stop, silent, mute, deaf, term. By default, all.
-    #[arg(long, value_delimiter = ',', value_parser = |name: &str| super::named(&Going::ALL, name))]
-    ways: Vec<Going>,
+    #[arg(long, value_delimiter = ',', value_parser = |name: &str| super::named(&FailureMode::ALL, name))]
+    ways: Vec<FailureMode>,
     /// Rounds per failure mode.
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
@@ -30,15 +30,16 @@ pub(crate) struct Failover {
 pub(crate) fn run(failover: &Failover) -> anyhow::Result<bool> {
     let directory = std::env::temp_dir().join(format!("meridian-failover-{}", std::process::id()));
     let binary = failover.meridian.clone().map_or_else(shapes::binary, Ok)?;
-    let all = Going::ALL.map(|(_, going)| going);
+    let all = FailureMode::ALL.map(|(_, going)| going);
     let ways = if failover.ways.is_empty() { &all[..] } else { &failover.ways };
     let (mut gone, mut is_kept) = (Vec::new(), true);
     println!("{:<20} {:>8} {:>8} {:>8}", "seconds", "shortest", "median", "longest");
     measure((binary, directory.clone()), ways, failover.rounds.into(), &mut |going, stalls| {
-        let name = Going::ALL.iter().find(|(_, way)| *way == going).map_or("", |(name, _)| name);
+        let name =
+            FailureMode::ALL.iter().find(|(_, way)| *way == going).map_or("", |(name, _)| name);
         let (_, longest) = show(name, stalls.clone());
         match going {
-            Going::Told => is_kept &= longest <= TOLD_MAX,
+            FailureMode::Told => is_kept &= longest <= TOLD_MAX,
             _ => gone.extend(stalls),
         }
     })?;

@@ -57,9 +57,9 @@ pub(crate) fn run(fuzz: &Fuzz) -> anyhow::Result<bool> {
 /// Sleeps for `time` plus the main thread's run-queue wait, which can dominate on a busy machine.
 fn pass(time: Duration) {
     let queued = || {
-        let figures = std::fs::read_to_string("/proc/self/schedstat").unwrap_or_default();
+        let stats = std::fs::read_to_string("/proc/self/schedstat").unwrap_or_default();
         Duration::from_nanos(
-            figures.split(' ').nth(1).and_then(|nanos| nanos.parse().ok()).unwrap_or(0),
+            stats.split(' ').nth(1).and_then(|nanos| nanos.parse().ok()).unwrap_or(0),
         )
     };
     let mut left = time;

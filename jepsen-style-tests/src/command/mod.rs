@@ -16,12 +16,12 @@ use std::path::Path;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use jepsen_style_tests::checker::Verdict;
 use jepsen_style_tests::checker::transactions::Model;
-use jepsen_style_tests::client::{Through, Workload};
+use jepsen_style_tests::client::{ClientInterface, Workload};
 use jepsen_style_tests::history::History;
 use jepsen_style_tests::level::Level;
 
 /// A command's exit status.
-pub(crate) enum Said {
+pub(crate) enum CommandResult {
     /// 0: passed.
     Good,
     /// 1: failed.
@@ -30,18 +30,18 @@ pub(crate) enum Said {
     Unknown,
 }
 
-impl From<bool> for Said {
+impl From<bool> for CommandResult {
     fn from(good: bool) -> Self {
-        if good { Said::Good } else { Said::Bad }
+        if good { CommandResult::Good } else { CommandResult::Bad }
     }
 }
 
-impl From<&Verdict> for Said {
+impl From<&Verdict> for CommandResult {
     fn from(verdict: &Verdict) -> Self {
         match verdict {
-            Verdict::Valid => Said::Good,
-            Verdict::Invalid(_) => Said::Bad,
-            Verdict::Unknown(_) => Said::Unknown,
+            Verdict::Valid => CommandResult::Good,
+            Verdict::Invalid(_) => CommandResult::Bad,
+            Verdict::Unknown(_) => CommandResult::Unknown,
         }
     }
 }
@@ -55,8 +55,8 @@ fn named<T: Copy>(known: &[(&'static str, T)], name: &str) -> Result<T, String> 
     })
 }
 
-fn through(name: &str) -> Result<Through, String> {
-    named(&Through::ALL, name)
+fn through(name: &str) -> Result<ClientInterface, String> {
+    named(&ClientInterface::ALL, name)
 }
 
 /// Parses a workload's name, and lists the names in `--help`.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use jepsen_style_tests::checker::transactions::Model;
-use jepsen_style_tests::client::{Through, Workload};
-use jepsen_style_tests::judge::Promise;
+use jepsen_style_tests::client::{ClientInterface, Workload};
+use jepsen_style_tests::judge::Guarantees;
 use jepsen_style_tests::level::Level;
 use jepsen_style_tests::live::Outcome;
 use jepsen_style_tests::nemesis::FaultKind;
@@ -14,7 +14,7 @@ use jepsen_style_tests::report::{Page, Part};
 use jepsen_style_tests::sim::{SeedOptions, SeedOutcome, run_seed};
 use jepsen_style_tests::{live, shapes};
 
-use super::{Said, coverage};
+use super::{CommandResult, coverage};
 
 /// The simulator requires a fixed number of operations in the last fifth of a run.
 const SHORT_RUN: Duration = Duration::from_secs(30);
@@ -57,7 +57,7 @@ pub(crate) struct Run {
     seed: u64,
     /// How clients speak to the simulated database: sql or kv.
     #[arg(long, value_parser = super::through, default_value = "sql")]
-    through: Through,
+    through: ClientInterface,
     /// The isolation level of SQL clients, or mixed: serializable, with occasional weaker levels
     /// where they suffice.
     #[arg(long, value_parser = parse_isolation, default_value = "serializable")]
@@ -171,13 +171,13 @@ impl Run {
 
     fn in_the_simulated_world(&self) -> anyhow::Result<Outcome> {
         let needs_sql = self.workloads.iter().find(|workload| workload.needs_sql());
-        if let Some(workload) = needs_sql.filter(|_| self.through == Through::Kv) {
+        if let Some(workload) = needs_sql.filter(|_| self.through == ClientInterface::Kv) {
             bail!("the workload {} requires --through sql", workload.name());
         }
         let level = match (self.through, &self.isolation[..]) {
-            (Through::Kv, "serializable") | (_, live::MIXED) => None,
-            (Through::Kv, _) => bail!("--isolation requires --through sql"),
-            (Through::Sql, name) => Some(super::level(name).map_err(anyhow::Error::msg)?),
+            (ClientInterface::Kv, "serializable") | (_, live::MIXED) => None,
+            (ClientInterface::Kv, _) => bail!("--isolation requires --through sql"),
+            (ClientInterface::Sql, name) => Some(super::level(name).map_err(anyhow::Error::msg)?),
         };
         let outcome = run_seed(&SeedOptions {
             seed: self.seed,
@@ -252,7 +252,7 @@ impl Run {
 }
 
 /// Runs it, and writes the report.
-pub(crate) fn run(run: &Run) -> anyhow::Result<Said> {
+pub(crate) fn run(run: &Run) -> anyhow::Result<CommandResult> {
     let world = match run.world {
         World::Sim => "sim",
         World::Processes => "processes",
@@ -266,7 +266,7 @@ pub(crate) fn run(run: &Run) -> anyhow::Result<Said> {
         World::Processes | World::Url => run.on_real_servers(&output)?,
     };
     super::write_histories(&output, &outcome.histories)?;
-    let promise = Promise { model: run.model(), locks_from: outcome.locks_from };
+    let promise = Guarantees { model: run.model(), locks_from: outcome.locks_from };
     let page = Page {
         title: format!(
             "{world}, {} s, nemesis: {}, seed {}",
@@ -285,5 +285,5 @@ pub(crate) fn run(run: &Run) -> anyhow::Result<Said> {
     std::fs::write(&report, page.html())?;
     print!("{}", page.text());
     println!("report: {}", report.display());
-    Ok(Said::from(&page.verdict()))
+    Ok(CommandResult::from(&page.verdict()))
 }

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use jepsen_style_tests::client::Through;
+use jepsen_style_tests::client::ClientInterface;
 use jepsen_style_tests::level::Level;
 use jepsen_style_tests::observer::PathCounts;
 use jepsen_style_tests::report::Summary;
-use jepsen_style_tests::sim::{Hunts, Parts, SeedOptions, SeedOutcome, run_seed};
+use jepsen_style_tests::sim::{Parts, SearchQueue, SeedOptions, SeedOutcome, run_seed};
 use kv::mutant::Mutant;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -31,7 +31,7 @@ pub(crate) struct Sim {
     seed: u64,
     /// The client interface: sql or kv. By default, odd seeds use sql.
     #[arg(long, value_parser = super::through)]
-    through: Option<Through>,
+    through: Option<ClientInterface>,
     /// The cluster places its replicas itself, while nodes join, leave and are lost for good.
     #[arg(long)]
     grow: bool,
@@ -194,7 +194,7 @@ fn report_paths(paths: &PathCounts, sim: &Sim) -> bool {
 
 /// Looks for deliberate bugs. True iff each was found.
 fn hunt(sim: &Sim, mutants: &[Mutant]) -> bool {
-    let hunts = Mutex::new(Hunts::new(mutants, sim.finds));
+    let hunts = Mutex::new(SearchQueue::new(mutants, sim.finds));
     std::thread::scope(|scope| {
         for _ in 0..sim.jobs.clamp(1, 64) {
             scope.spawn(|| {

@@ -6,7 +6,7 @@ use super::Run;
 use super::grammar::{Grammar, Table};
 use super::oracle::{self, Oracle, PARTED_BY};
 use super::rules;
-use super::session::{Said, Session};
+use super::session::{Response, Session};
 use super::tree::Tree;
 use super::verdict::{Verdict, compare};
 use super::writes::{self, Schema};
@@ -28,8 +28,8 @@ const ROWS: std::ops::RangeInclusive<usize> = 4..=200;
 const TIED: &str = "min or max beside WITH TIES";
 
 /// Detects a PostgreSQL 15 bug: its LIMIT subquery for min or max inherits the query's WITH TIES.
-fn is_tied_in_error(text: &str, theirs: &Said) -> bool {
-    matches!(theirs, Said::Refused(_, what) if what.starts_with("more than one row"))
+fn is_tied_in_error(text: &str, theirs: &Response) -> bool {
+    matches!(theirs, Response::Refused(_, what) if what.starts_with("more than one row"))
         && text.contains("WITH TIES")
 }
 
@@ -138,7 +138,9 @@ impl Pair {
             let (ours, theirs) = self.both(&text).await;
             return match (&ours, &theirs) {
                 // The unpartitioned query lacks the predicate that may have failed.
-                (Said::Refused(state, _), _) if text.contains(PARTED_BY) && state != "XX000" => {
+                (Response::Refused(state, _), _)
+                    if text.contains(PARTED_BY) && state != "XX000" =>
+                {
                     Verdict::Aside("a condition that is refused".into())
                 }
                 _ if is_tied_in_error(&text, &theirs) => Verdict::Aside(TIED.into()),
@@ -160,11 +162,12 @@ impl Pair {
         let verdict = match (&ours, &theirs) {
             _ if is_tied_in_error(&text, &theirs) => Verdict::Aside(TIED.into()),
             // Meridian lets rows swap unique keys in any order (docs/sql.md).
-            (Said::Rows(_), Said::Refused(state, _)) if state == "23505" && is_update => {
+            (Response::Rows(_), Response::Refused(state, _)) if state == "23505" && is_update => {
                 Verdict::Aside("unique keys of rows that are updated".into())
             }
             // The join order decides whether a key is freed before another row takes it.
-            (Said::Rows(_), Said::Refused(state, _)) | (Said::Refused(state, _), Said::Rows(_))
+            (Response::Rows(_), Response::Refused(state, _))
+            | (Response::Refused(state, _), Response::Rows(_))
                 if state == "23505" && is_merge =>
             {
                 Verdict::Aside("unique keys of rows that are merged".into())
@@ -172,7 +175,9 @@ impl Pair {
             _ => compare(&ours, &theirs, false, tables),
         };
         let is_enough = match &ours {
-            Said::Rows(answers) => answers[tables..].iter().all(|rows| ROWS.contains(&rows.len())),
+            Response::Rows(answers) => {
+                answers[tables..].iter().all(|rows| ROWS.contains(&rows.len()))
+            }
             _ => false,
         };
         let stays = stays && statement.stays && is_enough && verdict == Verdict::Same;
@@ -183,7 +188,7 @@ impl Pair {
         }
     }
 
-    async fn both(&self, text: &str) -> (Said, Said) {
+    async fn both(&self, text: &str) -> (Response, Response) {
         let [ours, theirs] = oracle::questions(text);
         tokio::join!(self.ours.ask(&ours), self.theirs.ask(&theirs))
     }

@@ -16,7 +16,7 @@ const STATEMENT_MS: u32 = 1000;
 
 /// A server's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Said {
+pub(super) enum Response {
     /// Each statement's rows as text, and its row count.
     Rows(Vec<Vec<String>>),
     /// An SQLSTATE and message.
@@ -54,21 +54,21 @@ impl Session {
     }
 
     /// Sends a statement, or several.
-    pub(super) async fn ask(&self, text: &str) -> Said {
+    pub(super) async fn ask(&self, text: &str) -> Response {
         let answer = match tokio::time::timeout(PATIENCE, self.client.simple_query(text)).await {
             Ok(answer) => answer,
-            Err(_) => return Said::Nothing("no answer in time".into()),
+            Err(_) => return Response::Nothing("no answer in time".into()),
         };
         match answer {
-            Ok(messages) => Said::Rows(shown(&messages)),
+            Ok(messages) => Response::Rows(shown(&messages)),
             Err(error) => said(error),
         }
     }
 
     /// Returns the first column of a statement's result.
-    pub(super) async fn values(&self, text: &str) -> Result<Vec<Option<String>>, Said> {
+    pub(super) async fn values(&self, text: &str) -> Result<Vec<Option<String>>, Response> {
         let answer = tokio::time::timeout(PATIENCE, self.client.simple_query(text)).await;
-        let answer = answer.map_err(|_| Said::Nothing("no answer in time".into()))?;
+        let answer = answer.map_err(|_| Response::Nothing("no answer in time".into()))?;
         let messages = answer.map_err(said)?;
         let rows = messages.iter().filter_map(|message| match message {
             // Invalid UTF-8 must show up as a difference.
@@ -99,17 +99,17 @@ impl Session {
         let said = self.ask(text).await;
         self.client.batch_execute(&format!("SET statement_timeout = {STATEMENT_MS}")).await?;
         match said {
-            Said::Rows(_) => Ok(()),
-            Said::Refused(state, message) => anyhow::bail!("{text}: {state} {message}"),
-            Said::Nothing(why) => anyhow::bail!("{text}: {why}"),
+            Response::Rows(_) => Ok(()),
+            Response::Refused(state, message) => anyhow::bail!("{text}: {state} {message}"),
+            Response::Nothing(why) => anyhow::bail!("{text}: {why}"),
         }
     }
 }
 
-fn said(error: tokio_postgres::Error) -> Said {
+fn said(error: tokio_postgres::Error) -> Response {
     match error.as_db_error() {
-        Some(refusal) => Said::Refused(refusal.code().code().into(), refusal.message().into()),
-        None => Said::Nothing(error.to_string()),
+        Some(refusal) => Response::Refused(refusal.code().code().into(), refusal.message().into()),
+        None => Response::Nothing(error.to_string()),
     }
 }
 

@@ -322,7 +322,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_statement_shrinks_to_what_matters() {
+    fn statement_shrinks_to_a_minimal_case() {
         let int = |text: &str| Tree::text(Sort::Value(Type::Int), text);
         let sum =
             Tree::text(Sort::Value(Type::Int), "(").list([int("2"), int("bad")], " + ").and(")");

@@ -1,6 +1,6 @@
 //! How two answers compare.
 
-use super::session::Said;
+use super::session::Response;
 
 /// Prefix of a difference that leaves Meridian's session unusable.
 pub(super) const SILENT: &str = "nothing is said here";
@@ -34,9 +34,14 @@ fn is_of_data(state: &str) -> bool {
 
 /// Compares responses, as multisets unless `is_ordered`. Results from index `tables` on are the
 /// final table contents.
-pub(super) fn compare(ours: &Said, theirs: &Said, is_ordered: bool, tables: usize) -> Verdict {
+pub(super) fn compare(
+    ours: &Response,
+    theirs: &Response,
+    is_ordered: bool,
+    tables: usize,
+) -> Verdict {
     match (ours, theirs) {
-        (Said::Rows(ours), Said::Rows(theirs)) => {
+        (Response::Rows(ours), Response::Rows(theirs)) => {
             if ours.len() != theirs.len() {
                 return Verdict::Different(format!("{} answers, not {}", ours.len(), theirs.len()));
             }
@@ -48,27 +53,27 @@ pub(super) fn compare(ours: &Said, theirs: &Said, is_ordered: bool, tables: usiz
             }
             Verdict::Same
         }
-        (Said::Nothing(why), _) => Verdict::Different(format!("{SILENT}: {why}")),
-        (_, Said::Nothing(why)) => Verdict::Aside(format!("the other says nothing: {why}")),
+        (Response::Nothing(why), _) => Verdict::Different(format!("{SILENT}: {why}")),
+        (_, Response::Nothing(why)) => Verdict::Aside(format!("the other says nothing: {why}")),
         // Always report internal errors, since the reference may be Meridian too.
-        (Said::Refused(state, what), _) if state == "XX000" => {
+        (Response::Refused(state, what), _) if state == "XX000" => {
             Verdict::Different(format!("refused here: {state} {what}"))
         }
         // PostgreSQL 15 finds no order for some lateral joins beside a full one.
-        (_, Said::Refused(_, what)) if what.starts_with("failed to build any") => {
+        (_, Response::Refused(_, what)) if what.starts_with("failed to build any") => {
             Verdict::Aside("no plan there".into())
         }
-        (Said::Refused(ours, _), Said::Refused(theirs, _)) if ours == theirs => {
+        (Response::Refused(ours, _), Response::Refused(theirs, _)) if ours == theirs => {
             Verdict::BothRefuse(ours.clone())
         }
-        (Said::Refused(state, what), _) if state == "0A000" => {
+        (Response::Refused(state, what), _) if state == "0A000" => {
             Verdict::Aside(format!("0A000 {what}"))
         }
         // Beside ANY or ALL a subquery may use an expression that is grouped by (docs/sql.md).
-        (_, Said::Refused(_, what)) if what.starts_with("subquery uses ungrouped column") => {
+        (_, Response::Refused(_, what)) if what.starts_with("subquery uses ungrouped column") => {
             Verdict::Aside("a group's key in a subquery".into())
         }
-        (Said::Refused(ours, what), Said::Refused(theirs, why)) => {
+        (Response::Refused(ours, what), Response::Refused(theirs, why)) => {
             let is_order = is_of_data(ours) && is_of_data(theirs) || ours[..2] == theirs[..2];
             let is_open = is_cut_short(ours) || is_cut_short(theirs);
             match is_loose(ours, what) && is_loose(theirs, why) || is_order || is_open {
@@ -76,11 +81,11 @@ pub(super) fn compare(ours: &Said, theirs: &Said, is_ordered: bool, tables: usiz
                 false => Verdict::Different(format!("{ours} {what}, and not {theirs}")),
             }
         }
-        (Said::Refused(state, what), Said::Rows(_)) => match is_loose(state, what) {
+        (Response::Refused(state, what), Response::Rows(_)) => match is_loose(state, what) {
             true => Verdict::Aside(format!("{state} here: {}", kind(what))),
             false => Verdict::Different(format!("refused here: {state} {what}")),
         },
-        (Said::Rows(_), Said::Refused(state, what)) => match is_loose(state, what) {
+        (Response::Rows(_), Response::Refused(state, what)) => match is_loose(state, what) {
             true => Verdict::Aside(format!("{state} there: {}", kind(what))),
             false => Verdict::Different(format!("refused there: {state} {what}")),
         },
@@ -119,8 +124,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_internal_error_is_a_difference_whatever_the_other_says() {
-        let refused = |state: &str| Said::Refused(state.into(), String::new());
+    fn internal_error_is_always_a_difference() {
+        let refused = |state: &str| Response::Refused(state.into(), String::new());
         for theirs in ["XX000", "57014"] {
             let verdict = compare(&refused("XX000"), &refused(theirs), false, 0);
             assert!(matches!(verdict, Verdict::Different(_)), "{verdict:?}");

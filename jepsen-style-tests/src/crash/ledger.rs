@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_is_there_with_or_without_the_open_transaction() {
+    fn acknowledged_writes_are_valid_with_or_without_the_open_transaction() {
         let rng = SeedRng::stream(1, "ledger", 0);
         for with_open in [false, true] {
             let mut ledger = ledger(&rng);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_less_is_a_loss() {
+    fn missing_acknowledged_writes_are_a_loss() {
         let rng = SeedRng::stream(2, "ledger", 0);
         let (last, rows) = found(&ledger(&rng).settled);
         let rng = SeedRng::stream(2, "ledger", 0);

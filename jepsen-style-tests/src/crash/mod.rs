@@ -37,7 +37,7 @@ use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage, SimpleQueryRow};
 use crate::preload;
 use crate::rng::SeedRng;
 use crate::shapes::server::Server;
-use crate::sql_client::{Trouble, judge};
+use crate::sql_client::{AttemptError, judge};
 use disk::Disk;
 use ledger::{Ledger, Row};
 
@@ -125,11 +125,11 @@ impl Writer {
                     self.ledger.end(true);
                 }
                 Err(error) => match judge(&error, true) {
-                    Trouble::Unknown(_) => return Ok(()),
-                    Trouble::Retry(_) => self.ledger.end(false),
+                    AttemptError::Unknown(_) => return Ok(()),
+                    AttemptError::Retry(_) => self.ledger.end(false),
                     // The server reports a lost disk with these codes.
-                    Trouble::Fail(said) if said.starts_with("5") => self.ledger.end(false),
-                    Trouble::Fail(said) => bail!("writer {}: {said}: {text}", self.id),
+                    AttemptError::Fail(said) if said.starts_with("5") => self.ledger.end(false),
+                    AttemptError::Fail(said) => bail!("writer {}: {said}: {text}", self.id),
                 },
             }
         }

@@ -186,14 +186,14 @@ async fn world(
 
 /// A summary of the node's responses.
 #[derive(Debug, Default)]
-struct Said {
+struct ResponseSummary {
     /// SQLSTATE and message of each.
     errors: Vec<String>,
     completed: u64,
 }
 
 /// Sends `bytes` and reads responses until the node disconnects.
-async fn talk(cluster: &Cluster, bytes: &[u8], watch: &Watch) -> Result<Said, String> {
+async fn talk(cluster: &Cluster, bytes: &[u8], watch: &Watch) -> Result<ResponseSummary, String> {
     let pipe = cluster.dial(NODE).await.ok_or("the node is down")?;
     let (mut hears, mut says) = tokio::io::split(pipe);
     let speak = async {
@@ -222,8 +222,8 @@ async fn talk(cluster: &Cluster, bytes: &[u8], watch: &Watch) -> Result<Said, St
 }
 
 /// Parses the responses, which must be well-formed (Z3).
-fn understand(mut heard: &[u8]) -> Result<Said, String> {
-    let mut said = Said::default();
+fn understand(mut heard: &[u8]) -> Result<ResponseSummary, String> {
+    let mut said = ResponseSummary::default();
     // The answers to requests for encryption have no length.
     while let [b'N', rest @ ..] = heard
         && rest.first().is_none_or(|next| *next != 0)

@@ -62,7 +62,7 @@ fn exports_are_jepsen_op_maps() {
 }
 
 #[test]
-fn what_was_written_is_read_again() {
+fn histories_round_trip() {
     let history = recorded();
     let (mut edn, mut json) = (Vec::new(), Vec::new());
     history.write_edn(&mut edn).expect("memory takes it");
@@ -78,7 +78,7 @@ fn what_was_written_is_read_again() {
 }
 
 #[test]
-fn histories_of_others_are_read() {
+fn external_histories_are_parsed() {
     let jepsen = "#jepsen.history.Op{:type :invoke, :process 0, :f :txn, :value [[:r 1 nil]], :index 4}
         #jepsen.history.Op{:type :info, :process :nemesis, :f :kill, :value {\"n1\" #{\"n2\"}}, :time 3.5}
         #_ :left-out {:type :info, :process 0, :f :txn, :value nil, :error [:timeout 5]}";

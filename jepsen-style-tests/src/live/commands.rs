@@ -39,7 +39,7 @@ mod tests {
     use crate::nemesis::Fault;
 
     #[tokio::test]
-    async fn a_command_hears_what_to_do_and_its_failure_is_told() {
+    async fn fault_command_receives_its_arguments_and_reports_failure() {
         let complain = Commands("say() { echo \"$@\" >&2; false; }; say".to_owned());
         let cut = Action::Inflict(Fault::CutOneWay { from: NodeId(1), to: NodeId(3) });
         for (action, said) in [

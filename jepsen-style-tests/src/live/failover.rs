@@ -32,7 +32,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A leaseholder failure mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Going {
+pub enum FailureMode {
     /// By `kill -9`.
     Killed,
     /// By SIGSTOP.
@@ -47,32 +47,32 @@ pub enum Going {
     Told,
 }
 
-impl Going {
+impl FailureMode {
     /// All failure modes with their names.
-    pub const ALL: [(&'static str, Going); 6] = [
-        ("kill", Going::Killed),
-        ("stop", Going::Stopped),
-        ("silent", Going::Silent),
-        ("mute", Going::Mute),
-        ("deaf", Going::Deaf),
-        ("term", Going::Told),
+    pub const ALL: [(&'static str, FailureMode); 6] = [
+        ("kill", FailureMode::Killed),
+        ("stop", FailureMode::Stopped),
+        ("silent", FailureMode::Silent),
+        ("mute", FailureMode::Mute),
+        ("deaf", FailureMode::Deaf),
+        ("term", FailureMode::Told),
     ];
 
     fn faults(self, holder: NodeId, others: &[NodeId]) -> Vec<Fault> {
         let cuts = others.iter().copied();
         match self {
-            Going::Killed => vec![Fault::Crash(holder)],
-            Going::Stopped => vec![Fault::Pause(holder)],
-            Going::Silent => vec![Fault::BlackHole(holder)],
-            Going::Mute => cuts.map(|to| Fault::CutOneWay { from: holder, to }).collect(),
-            Going::Deaf => cuts.map(|from| Fault::CutOneWay { from, to: holder }).collect(),
-            Going::Told => vec![Fault::Drain(holder)],
+            FailureMode::Killed => vec![Fault::Crash(holder)],
+            FailureMode::Stopped => vec![Fault::Pause(holder)],
+            FailureMode::Silent => vec![Fault::BlackHole(holder)],
+            FailureMode::Mute => cuts.map(|to| Fault::CutOneWay { from: holder, to }).collect(),
+            FailureMode::Deaf => cuts.map(|from| Fault::CutOneWay { from, to: holder }).collect(),
+            FailureMode::Told => vec![Fault::Drain(holder)],
         }
     }
 }
 
 /// Per node: the time of the last acknowledgement, and the longest gap in this round.
-type Heard = Rc<RefCell<BTreeMap<NodeId, (Instant, Duration)>>>;
+type AckGaps = Rc<RefCell<BTreeMap<NodeId, (Instant, Duration)>>>;
 
 /// Fails the leaseholder `rounds` times in each mode, and passes the stalls to `tell`.
 ///
@@ -80,9 +80,9 @@ type Heard = Rc<RefCell<BTreeMap<NodeId, (Instant, Duration)>>>;
 /// When the cluster does not start or stops making progress.
 pub fn measure(
     (binary, directory): (PathBuf, PathBuf),
-    ways: &[Going],
+    ways: &[FailureMode],
     rounds: usize,
-    tell: &mut dyn FnMut(Going, Vec<Duration>),
+    tell: &mut dyn FnMut(FailureMode, Vec<Duration>),
 ) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(LocalSet::new().run_until(async {
@@ -90,7 +90,7 @@ pub fn measure(
         let nodes = processes.nodes();
         let table = "CREATE TABLE t (node bigint PRIMARY KEY, n bigint); INSERT INTO t VALUES (1, 0), (2, 0), (3, 0)";
         connect(&processes, nodes[0]).await.batch_execute(table).await?;
-        let heard = Heard::default();
+        let heard = AckGaps::default();
         for node in nodes {
             spawn_local(write(processes.clone(), node, heard.clone()));
         }
@@ -112,7 +112,11 @@ pub fn measure(
 }
 
 /// The longest stall while the lease holder is gone.
-async fn round(processes: &Processes, heard: &Heard, going: Going) -> anyhow::Result<Duration> {
+async fn round(
+    processes: &Processes,
+    heard: &AckGaps,
+    going: FailureMode,
+) -> anyhow::Result<Duration> {
     let mut others = processes.nodes();
     let ranges = connect(processes, others[0]).await.query("SHOW RANGES FROM TABLE t", &[]).await?;
     let holder: i64 = ranges.first().context("the table has no range")?.try_get("lease_holder")?;
@@ -133,7 +137,7 @@ async fn round(processes: &Processes, heard: &Heard, going: Going) -> anyhow::Re
 }
 
 /// Waits until the clients of these nodes are answered again.
-async fn all_write(heard: &Heard, nodes: &[NodeId]) -> anyhow::Result<()> {
+async fn all_write(heard: &AckGaps, nodes: &[NodeId]) -> anyhow::Result<()> {
     let since = Instant::now();
     let writes = |node| heard.borrow().get(node).is_some_and(|(last, _)| *last > since);
     while let Some(node) = nodes.iter().find(|node| !writes(node)) {
@@ -146,7 +150,7 @@ async fn all_write(heard: &Heard, nodes: &[NodeId]) -> anyhow::Result<()> {
 }
 
 /// The client of a node.
-async fn write(processes: Rc<Processes>, node: NodeId, heard: Heard) {
+async fn write(processes: Rc<Processes>, node: NodeId, heard: AckGaps) {
     let update = format!("UPDATE t SET n = n + 1 WHERE node = {}", node.0);
     loop {
         let client = connect(&processes, node).await;

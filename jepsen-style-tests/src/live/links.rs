@@ -16,7 +16,7 @@ const CHUNK: usize = 64 << 10;
 
 /// The state of a directed link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Passage {
+pub(super) enum LinkState {
     /// Bytes arrive after this delay.
     Open(Duration),
     /// Bytes are silently held until the link reopens, as with TCP.
@@ -30,16 +30,16 @@ type Link = (NodeId, NodeId);
 
 /// All links of a cluster.
 #[derive(Clone, Default)]
-pub(super) struct Links(Rc<RefCell<BTreeMap<Link, Passage>>>);
+pub(super) struct Links(Rc<RefCell<BTreeMap<Link, LinkState>>>);
 
 impl Links {
     /// From now on this holds of the links named, and all others are open.
-    pub(super) fn set(&self, links: BTreeMap<Link, Passage>) {
+    pub(super) fn set(&self, links: BTreeMap<Link, LinkState>) {
         *self.0.borrow_mut() = links;
     }
 
-    fn passage(&self, link: Link) -> Passage {
-        self.0.borrow().get(&link).copied().unwrap_or(Passage::Open(Duration::ZERO))
+    fn passage(&self, link: Link) -> LinkState {
+        self.0.borrow().get(&link).copied().unwrap_or(LinkState::Open(Duration::ZERO))
     }
 
     /// Starts a proxy to `address` for this link and returns the proxy's address.
@@ -79,21 +79,22 @@ impl Links {
     async fn opens(&self, link: Link) -> bool {
         loop {
             match self.passage(link) {
-                Passage::Open(delay) => {
+                LinkState::Open(delay) => {
                     if !delay.is_zero() {
                         tokio::time::sleep(delay).await;
                     }
                     return true;
                 }
-                Passage::Silent => tokio::time::sleep(POLL).await,
-                Passage::Refused => return false,
+                LinkState::Silent => tokio::time::sleep(POLL).await,
+                LinkState::Refused => return false,
             }
         }
     }
 
     /// Waits until either direction is refused.
     async fn refused(&self, (from, to): Link) {
-        while [(from, to), (to, from)].iter().all(|link| self.passage(*link) != Passage::Refused) {
+        while [(from, to), (to, from)].iter().all(|link| self.passage(*link) != LinkState::Refused)
+        {
             tokio::time::sleep(POLL).await;
         }
     }

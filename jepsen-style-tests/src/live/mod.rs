@@ -17,8 +17,8 @@
     reason = "real servers have sockets, files and real time"
 )]
 
-mod asking;
 mod commands;
+mod configured;
 pub mod failover;
 mod links;
 mod machine;
@@ -41,11 +41,11 @@ use crate::history::History;
 use crate::nemesis::{Action, FaultKind, FaultPlan, Limits};
 use crate::rng::SeedRng;
 use crate::sql_client::{self, Servers, SqlClient};
-use crate::worker::{Loads, Pace, Way, drain};
+use crate::worker::{DbClient, Loads, Pace, drain};
 
-use asking::Asking;
-pub use asking::MIXED;
 use commands::Commands;
+use configured::ConfiguredServers;
+pub use configured::MIXED;
 pub use processes::Processes;
 pub use servers::Url;
 
@@ -150,7 +150,7 @@ async fn load(
 ) -> anyhow::Result<Outcome> {
     let (seed, workloads) = (options.seed, &options.workloads);
     let (isolation, commit_wait) = (options.isolation.clone(), options.commit_wait);
-    let servers: Rc<dyn Servers> = Rc::new(Asking { servers, isolation, commit_wait });
+    let servers: Rc<dyn Servers> = Rc::new(ConfiguredServers { servers, isolation, commit_wait });
     let rows = workloads.iter().flat_map(|workload| generator::initial_rows(*workload));
     let rows: Vec<(Key, i64)> = rows.collect();
     let creation = workloads.iter().flat_map(|workload| sql_client::creation(*workload));
@@ -163,7 +163,7 @@ async fn load(
     let start = Instant::now();
     let nodes = servers.nodes();
     let clients = servers.clone();
-    let way = move |name: String, rng: SeedRng| -> Rc<dyn Way> {
+    let way = move |name: String, rng: SeedRng| -> Rc<dyn DbClient> {
         Rc::new(SqlClient::new(name, clients.clone(), rng))
     };
     let generator = GeneratorConfig {

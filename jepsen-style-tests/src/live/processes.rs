@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio_postgres::Config;
 
 use super::Nemesis;
-use super::links::{Links, Passage};
+use super::links::{LinkState, Links};
 use super::machine::{self, Machines};
 use super::servers::{COMPLAINTS_MAX, is_bearable};
 use crate::nemesis::{Action, Fault, FaultKind};
@@ -49,7 +49,7 @@ const POLL: Duration = Duration::from_millis(50);
 const SLOWNESS: Duration = Duration::from_micros(500);
 
 /// A node: where it listens, and its process if it runs.
-struct Seat {
+struct NodeProcess {
     sql: SocketAddr,
     rpc: SocketAddr,
     store: PathBuf,
@@ -61,7 +61,7 @@ pub struct Processes {
     binary: PathBuf,
     links: Links,
     machines: Option<Machines>,
-    seats: RefCell<BTreeMap<NodeId, Seat>>,
+    hosts: RefCell<BTreeMap<NodeId, NodeProcess>>,
     in_force: RefCell<Vec<Fault>>,
     complaints: RefCell<Vec<String>>,
     _ports: Vec<SparePort>,
@@ -92,16 +92,16 @@ impl Processes {
         // Members are numbered by their addresses.
         addresses.sort_unstable();
         let (rpc, sql) = addresses.split_at(NODES.len());
-        let seat = |(place, id): (usize, &NodeId)| {
+        let host = |(place, id): (usize, &NodeId)| {
             let store = directory.join(format!("n{}", id.0));
-            (*id, Seat { sql: sql[place], rpc: rpc[place], store, process: None })
+            (*id, NodeProcess { sql: sql[place], rpc: rpc[place], store, process: None })
         };
-        let seats = NODES.iter().enumerate().map(seat).collect();
+        let hosts = NODES.iter().enumerate().map(host).collect();
         let processes = Processes {
             binary,
             links: Links::default(),
             machines,
-            seats: RefCell::new(seats),
+            hosts: RefCell::new(hosts),
             in_force: RefCell::default(),
             complaints: RefCell::default(),
             _ports: ports,
@@ -120,7 +120,7 @@ impl Processes {
 
     /// Retries `meridian init` until it succeeds.
     async fn create(&self) -> anyhow::Result<()> {
-        let rpc = self.seats.borrow()[&NODES[0]].rpc.to_string();
+        let rpc = self.hosts.borrow()[&NODES[0]].rpc.to_string();
         let mut said = String::new();
         for _ in 0..START_MAX.as_millis() / POLL.as_millis() {
             let init = Command::new(&self.binary)
@@ -155,7 +155,7 @@ impl Processes {
             self.end(id).await?;
         }
         let rpc: BTreeMap<NodeId, SocketAddr> =
-            self.seats.borrow().iter().map(|(id, seat)| (*id, seat.rpc)).collect();
+            self.hosts.borrow().iter().map(|(id, host)| (*id, host.rpc)).collect();
         for from in NODES {
             let mut file = StoreFile::open(&self.store(from), &*os_rng()?)?;
             let StoreState::Founded(own, mut membership) = file.state().clone() else {
@@ -176,30 +176,30 @@ impl Processes {
     }
 
     fn store(&self, id: NodeId) -> PathBuf {
-        self.seats.borrow()[&id].store.clone()
+        self.hosts.borrow()[&id].store.clone()
     }
 
     fn restart(&self, id: NodeId) -> anyhow::Result<()> {
-        let mut seats = self.seats.borrow_mut();
-        let join: Vec<String> = seats.values().map(|seat| seat.rpc.to_string()).collect();
-        let seat = seats.get_mut(&id).context("one of NODES")?;
-        if seat.process.is_some() {
+        let mut hosts = self.hosts.borrow_mut();
+        let join: Vec<String> = hosts.values().map(|host| host.rpc.to_string()).collect();
+        let host = hosts.get_mut(&id).context("one of NODES")?;
+        if host.process.is_some() {
             return Ok(());
         }
-        let log = File::options().create(true).append(true).open(log_of(&seat.store))?;
+        let log = File::options().create(true).append(true).open(log_of(&host.store))?;
         let mut command = Command::new(&self.binary);
         command.args(["start", "--insecure", "--join", &join.join(",")]);
-        command.args(["--sql-addr", &seat.sql.to_string(), "--rpc-addr", &seat.rpc.to_string()]);
-        command.arg("--store").arg(&seat.store).stdin(Stdio::null()).stderr(log);
+        command.args(["--sql-addr", &host.sql.to_string(), "--rpc-addr", &host.rpc.to_string()]);
+        command.arg("--store").arg(&host.store).stdin(Stdio::null()).stderr(log);
         self.machines.iter().for_each(|machines| machines.house(id, &mut command));
         let process = command.spawn().with_context(|| self.binary.display().to_string())?;
-        seat.process = Some(process);
+        host.process = Some(process);
         Ok(())
     }
 
     fn signal(&self, id: NodeId, signal: &str) -> anyhow::Result<()> {
-        let seats = self.seats.borrow();
-        if let Some(process) = &seats[&id].process {
+        let hosts = self.hosts.borrow();
+        if let Some(process) = &hosts[&id].process {
             Command::new("kill").args([signal, &process.id().to_string()]).status()?;
         }
         Ok(())
@@ -207,7 +207,7 @@ impl Processes {
 
     /// As `kill -9` does.
     fn kill(&self, id: NodeId) -> anyhow::Result<()> {
-        let process = self.seats.borrow_mut().get_mut(&id).and_then(|seat| seat.process.take());
+        let process = self.hosts.borrow_mut().get_mut(&id).and_then(|host| host.process.take());
         if let Some(mut process) = process {
             process.kill()?;
             process.wait()?;
@@ -218,7 +218,7 @@ impl Processes {
     /// Tells a node to end, and waits until it has.
     async fn end(&self, id: NodeId) -> anyhow::Result<()> {
         self.signal(id, "-TERM")?;
-        let process = self.seats.borrow_mut().get_mut(&id).and_then(|seat| seat.process.take());
+        let process = self.hosts.borrow_mut().get_mut(&id).and_then(|host| host.process.take());
         let Some(mut process) = process else { return Ok(()) };
         let mut waited = Duration::ZERO;
         while process.try_wait()?.is_none() {
@@ -244,12 +244,12 @@ impl Processes {
     fn revive(&self) {
         for id in NODES.into_iter().filter(|id| !self.may_end(*id)) {
             let mut ended = None;
-            if let Some(seat) = self.seats.borrow_mut().get_mut(&id)
-                && let Some(process) = &mut seat.process
+            if let Some(host) = self.hosts.borrow_mut().get_mut(&id)
+                && let Some(process) = &mut host.process
                 && let Ok(Some(status)) = process.try_wait()
             {
-                seat.process = None;
-                ended = Some((status, log_of(&seat.store)));
+                host.process = None;
+                ended = Some((status, log_of(&host.store)));
             }
             if let Some((status, log)) = ended {
                 self.complain(format!("{id} has ended by itself: {status}; see {}", log.display()));
@@ -313,8 +313,8 @@ impl Processes {
     }
 
     fn runs(&self, id: NodeId) -> anyhow::Result<bool> {
-        let mut seats = self.seats.borrow_mut();
-        let process = seats.get_mut(&id).and_then(|seat| seat.process.as_mut());
+        let mut hosts = self.hosts.borrow_mut();
+        let process = hosts.get_mut(&id).and_then(|host| host.process.as_mut());
         Ok(process.map(Child::try_wait).transpose()?.is_some_and(|ended| ended.is_none()))
     }
 
@@ -333,14 +333,14 @@ impl Processes {
         for fault in in_force.iter() {
             if let Fault::SlowLinks { factor } = fault {
                 let all = NODES.iter().flat_map(|from| NODES.iter().map(|to| (*from, *to)));
-                links.extend(all.map(|link| (link, Passage::Open(SLOWNESS * *factor))));
+                links.extend(all.map(|link| (link, LinkState::Open(SLOWNESS * *factor))));
             }
         }
         for fault in in_force.iter() {
             let passage = match fault {
                 // TCP gets no error from a one-way cut.
-                Fault::BlackHole(_) | Fault::CutOneWay { .. } => Passage::Silent,
-                _ => Passage::Refused,
+                Fault::BlackHole(_) | Fault::CutOneWay { .. } => LinkState::Silent,
+                _ => LinkState::Refused,
             };
             links.extend(fault.cut_links(&NODES).into_iter().map(|link| (link, passage)));
         }
@@ -371,7 +371,7 @@ impl Servers for Processes {
     }
 
     fn dial(&self, at: NodeId) -> LocalBoxFuture<'_, Option<Box<dyn Pipe>>> {
-        let address = self.seats.borrow()[&at].sql;
+        let address = self.hosts.borrow()[&at].sql;
         Box::pin(async move {
             let stream = TcpStream::connect(address).await.ok()?;
             stream.set_nodelay(true).ok()?;
@@ -401,8 +401,8 @@ impl Servers for Processes {
 
 impl Drop for Processes {
     fn drop(&mut self) {
-        for seat in self.seats.get_mut().values_mut() {
-            if let Some(process) = &mut seat.process {
+        for host in self.hosts.get_mut().values_mut() {
+            if let Some(process) = &mut host.process {
                 // The process may already have exited.
                 let _ = process.kill();
                 let _ = process.wait();

@@ -29,7 +29,7 @@ pub(super) fn applied(
     let (before, after) = (range.at(index - 1)?.shape.clone(), range.at(index)?);
     require!(
         after.matches(state),
-        "V1 of store::check",
+        "V1 of store::consistency",
         "{id} at index {index} is {:?} here and {after:?} elsewhere",
         Position::of(state)
     );
@@ -95,11 +95,11 @@ fn extend(
 
     // Use the old bounds: a merge inherits the right side's GC threshold after this event.
     require!(
-        state.applied.floor >= model.floors.max(old.span()),
-        "I6 of kv::seam",
+        state.applied.gc_threshold >= model.floors.max(old.span()),
+        "I6 of kv::api",
         "{id} has a lower floor than its keys had before"
     );
-    model.floors.raise(old.span(), state.applied.floor);
+    model.floors.raise(old.span(), state.applied.gc_threshold);
 
     let Some(command) = command else { return Ok(()) };
     closed::check_command(model, &command, &before)?;

@@ -8,13 +8,13 @@ use raft::eraftpb::MessageType;
 
 use super::model::{Election, Model};
 use super::paths::Path;
-use super::{Check, support};
+use super::{Check, store_liveness};
 
 pub(super) fn sent(model: &mut Model, node: NodeId, message: &RaftMessage, clock: &Clock) -> Check {
     let &RaftMessage { from, to, index, .. } = message;
     let id = RangeId(message.range_id);
     let is = |kind: MessageType| message.kind == kind as i32 && !message.reject;
-    support::sent(model, node, message);
+    store_liveness::sent(model, node, message);
     let replica = model.replica(node, id);
     replica.id = replica.id.max(from);
     if is(MessageType::MsgAppend) || is(MessageType::MsgHeartbeat) {
@@ -35,10 +35,10 @@ pub(super) fn sent(model: &mut Model, node: NodeId, message: &RaftMessage, clock
     } else if is(MessageType::MsgRequestVote) || is(MessageType::MsgRequestVoteResponse) {
         let candidate = if is(MessageType::MsgRequestVote) { from } else { to };
         voted(model, node, message, candidate)?;
-        support::voted(model, node, message, clock.now())?;
+        store_liveness::voted(model, node, message, clock.now())?;
     } else if is(MessageType::MsgRequestPreVote) {
         // A replica that stands for election no longer regards itself as pledged.
-        support::voted(model, node, message, clock.now())?;
+        store_liveness::voted(model, node, message, clock.now())?;
     }
     Ok(())
 }

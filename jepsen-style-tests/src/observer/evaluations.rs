@@ -13,7 +13,7 @@ use super::model::{Fate, Model, TxnId, time, txn_id};
 use super::paths::Path;
 use super::span_map::{Span, bounds};
 use super::versions::{decide, fingerprint, surviving};
-use super::{Check, calm, locks};
+use super::{Check, fault_free, locks};
 
 pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Check {
     match event {
@@ -46,14 +46,14 @@ pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Chec
             let id = txn_id(id);
             ended(model, id);
             if model.txn(id).has_written {
-                decide(model, id, Fate::Committed(ts.raw()), "G1 of coordinator::stage")?;
+                decide(model, id, Fate::Committed(ts.raw()), "G1 of coordinator::parallel_commit")?;
             }
         }
         TxnEvent::Failed { id, code, message } => {
-            if *code != calm::UNKNOWN_OUTCOME {
+            if *code != fault_free::UNKNOWN_OUTCOME {
                 decide(model, txn_id(id), Fate::Aborted, "M3 of coordinator::commit")?;
             }
-            calm::failed(model, node, txn_id(id), code, message)?;
+            fault_free::failed(model, node, txn_id(id), code, message)?;
         }
     }
     Ok(())
@@ -92,7 +92,7 @@ fn evaluated(model: &mut Model, node: NodeId, evaluated: &Evaluated) -> Check {
     if is_current {
         locks::check_memory(model, node, evaluated)?;
     }
-    calm::evaluated(model, node, evaluated)?;
+    fault_free::evaluated(model, node, evaluated)?;
     let Outcome::Answered(responses) = &evaluated.outcome else { return Ok(()) };
     let kinds = evaluated.request.requests.iter().flat_map(|request| &request.kind);
     let anonymous = TxnMeta::default();
@@ -259,8 +259,8 @@ fn check_rows(
 ) -> Check {
     let began = model.txn(txn_id(&reader.id)).began;
     let mut rows = rows.iter().peekable();
-    let erasures: Vec<_> = model
-        .erasures
+    let range_tombstones: Vec<_> = model
+        .range_tombstones
         .iter()
         .filter(|(at, start, end)| *at <= ts && &start[..] < span.1 && span.0 < &end[..])
         .collect();
@@ -277,7 +277,7 @@ fn check_rows(
                 owner.passed_over = owner.passed_over.max(ts);
             }
         }
-        let erased = erasures.iter().rfind(|(_, start, end)| start <= key && key < end);
+        let erased = range_tombstones.iter().rfind(|(_, start, end)| start <= key && key < end);
         let newest = state.versions.range(erased.map_or(0, |erased| erased.0)..=ts).next_back();
         require!(
             found == newest.and_then(|(_, version)| version.0),

@@ -5,6 +5,7 @@
 //! `transitions` judges whatever the copy accepts.
 
 use bytes::Bytes;
+use kv::api::WriteBatch;
 use kv::engine::EngineBatch;
 use kv::keys::{Space, successor};
 use kv::mutant::Mutant;
@@ -13,9 +14,8 @@ use kv::range::command::{
 };
 use kv::range::descriptor::{RangeDescriptor, Replica, ReplicaKind};
 use kv::range::lease::Lease;
-use kv::range::merge::{Frozen, Takes};
+use kv::range::merge::{Frozen, MergeSource};
 use kv::range::state::RangeState;
-use kv::seam::WriteBatch;
 use raft::eraftpb::{Entry, EntryType};
 
 use super::model::Position;
@@ -165,7 +165,10 @@ fn splits_and_merges(state: &RangeState) -> Vec<CommandKind> {
         CommandKind::Freeze(Freeze { frozen: Frozen { into: UNUSED, lease_index }, generation })
     };
     let prepare = |generation, right| {
-        CommandKind::PrepareMerge(PrepareMerge { takes: Takes { right, sequence: 1 }, generation })
+        CommandKind::PrepareMerge(PrepareMerge {
+            takes: MergeSource { right, sequence: 1 },
+            generation,
+        })
     };
     let right = part(UNUSED, &range.end, &beyond, current);
     vec![

@@ -10,7 +10,7 @@ use kv::range::lease::Lease;
 
 use super::model::{Model, Position, Shape, time};
 use super::paths::Path;
-use super::{Check, support};
+use super::{Check, store_liveness};
 
 pub(super) fn opened(model: &mut Model, node: NodeId, incarnation: u64) -> Check {
     model.process(node).incarnation = incarnation;
@@ -32,7 +32,7 @@ pub(super) fn admitted(model: &mut Model, node: NodeId, admission: &Admission<'_
     );
     require!(
         shape.span().0 <= span.0 && span.1 <= shape.span().1,
-        "I1 of kv::seam",
+        "I1 of kv::api",
         "{id} served keys outside its bounds"
     );
     let (start, end) = (time(lease.start), time(lease.expiration));
@@ -69,14 +69,14 @@ pub(super) fn claimed(model: &mut Model, node: NodeId, id: RangeId, index: u64, 
     let lease = shape.lease();
     require!(
         !range.surrendered.contains(&lease.sequence),
-        "I1 of store::hand_over",
+        "I1 of store::lease_transfer",
         "the holder of {id} uses a lease that was transferred or frozen"
     );
     range.drained.remove(&lease.incarnation);
     if end <= lease.expiration {
         return Ok(());
     }
-    support::claimed(model, node, id, (index, end))?;
+    store_liveness::claimed(model, node, id, (index, end))?;
     for (_, start) in model.taken_over.runs(shape.span()) {
         require!(
             start <= lease.start || end <= start,
@@ -95,7 +95,7 @@ pub(super) fn check_logged(model: &Model, shape: &Shape) -> Check {
     let (logged, relied) = (time(shape.lease().expiration), time(model.leased.max(shape.span())));
     require!(
         logged >= relied,
-        "Q4 of store::support",
+        "Q4 of store::store_liveness",
         "{} changed with a lease until {logged}, but its holder relied on {relied}",
         shape.descriptor.id()
     );
@@ -107,7 +107,7 @@ pub(super) fn surrendered(model: &mut Model, id: RangeId, lease: &Lease) -> Chec
     let range = model.range(id)?;
     require!(
         range.drained.contains(&lease.incarnation),
-        "I1 of store::hand_over",
+        "I1 of store::lease_transfer",
         "the holder of {id} served while it gave up its lease"
     );
     range.surrendered.insert(lease.sequence);
@@ -124,7 +124,7 @@ pub(super) fn changed(
     let (id, start) = (shape.descriptor.id(), time(next.start));
     require!(
         model.incarnations.get(&next.incarnation) == Some(&NodeId(next.node_id)),
-        "I3 of store::hand_over",
+        "I3 of store::lease_transfer",
         "{next:?} of {id} names no process of its node"
     );
     let Some(old) = change.previous.as_ref().filter(|old| old.sequence != next.sequence) else {
@@ -134,7 +134,7 @@ pub(super) fn changed(
         surrendered(model, id, old)?;
         require!(
             (old.sequence, next.start) >= model.range(id)?.last_admitted,
-            "I2 of store::hand_over",
+            "I2 of store::lease_transfer",
             "the lease on {id} starts at {start}, when the old holder was still serving"
         );
         model.reach(node, Path::LeaseTransferred);
@@ -147,7 +147,7 @@ pub(super) fn changed(
     let earliest = if is_gone { relied.saturating_sub(model.max_offset) } else { relied };
     require!(
         start >= earliest,
-        "Q2 of store::support",
+        "Q2 of store::store_liveness",
         "a lease on {id} starts at {start}, but its predecessor lasts until {relied}"
     );
     if old.incarnation != next.incarnation {
@@ -157,7 +157,7 @@ pub(super) fn changed(
         let promised = time(votes.map(|(_, vote)| vote.1).min().unwrap_or(0));
         require!(
             start >= promised,
-            "Q2 of store::support",
+            "Q2 of store::store_liveness",
             "a lease on {id} starts at {start}, but its voters promised {promised}"
         );
     }

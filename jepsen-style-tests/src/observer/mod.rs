@@ -23,11 +23,11 @@ macro_rules! require {
 }
 
 mod application;
-mod calm;
 mod closed;
 mod durability;
 mod elections;
 mod evaluations;
+mod fault_free;
 mod guards;
 mod leases;
 mod locks;
@@ -35,7 +35,7 @@ mod model;
 mod paths;
 mod proposals;
 mod span_map;
-mod support;
+mod store_liveness;
 mod taps;
 mod transitions;
 mod versions;
@@ -49,7 +49,7 @@ use kv::range::descriptor::RangeDescriptor;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-pub(crate) use calm::SETTLE;
+pub(crate) use fault_free::SETTLE;
 use model::{Model, Trap};
 pub use paths::{Path, PathCounts};
 pub(crate) use taps::Tap;
@@ -143,6 +143,6 @@ impl Observer {
 
     /// Describes a merge, a membership change or a catch-up that is unfinished, if there is one.
     pub(crate) fn unfinished(&self) -> Option<String> {
-        calm::unfinished(&self.model())
+        fault_free::unfinished(&self.model())
     }
 }

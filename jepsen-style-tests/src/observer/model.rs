@@ -64,7 +64,7 @@ pub(super) struct Model {
     pub(super) reads: SpanMap<(u64, Option<TxnId>)>,
     pub(super) keys: BTreeMap<Vec<u8>, Key>,
     /// Range tombstones with their timestamps.
-    pub(super) erasures: BTreeSet<(u64, Vec<u8>, Vec<u8>)>,
+    pub(super) range_tombstones: BTreeSet<(u64, Vec<u8>, Vec<u8>)>,
     pub(super) txns: BTreeMap<TxnId, Txn>,
     pub(super) locks: BTreeMap<Vec<u8>, Vec<Lock>>,
     pub(super) replicated_locks: BTreeSet<(Vec<u8>, TxnId)>,
@@ -156,7 +156,7 @@ pub(super) struct Range {
     /// Synced entries that no replica has applied, by index and term.
     pub(super) copies: BTreeMap<(u64, u64), Unapplied>,
     pub(super) elections: BTreeMap<u64, Election>,
-    pub(super) pledges: Vec<Pledge>,
+    pub(super) fortifications: Vec<Fortification>,
     /// The index and the expiration of the latest claim beyond the lease in the log.
     pub(super) supported: Option<(u64, u64)>,
     /// Processes, by incarnation, that have drained the range and admitted nothing since.
@@ -194,7 +194,7 @@ pub(super) struct Election {
 }
 
 /// A follower's fortification of its leader.
-pub(super) struct Pledge {
+pub(super) struct Fortification {
     pub(super) leader: NodeId,
     pub(super) follower: NodeId,
     pub(super) incarnation: u64,

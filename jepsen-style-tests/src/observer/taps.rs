@@ -17,8 +17,8 @@ use raft::eraftpb::Entry;
 use super::model::Model;
 use super::paths::Path;
 use super::{
-    Check, Observer, application, calm, closed, durability, elections, evaluations, leases,
-    proposals, support,
+    Check, Observer, application, closed, durability, elections, evaluations, fault_free, leases,
+    proposals, store_liveness,
 };
 
 /// The observer's connection to one process.
@@ -123,7 +123,7 @@ fn dispatch(model: &mut Model, node: NodeId, event: Event<'_>) -> Check {
             model.range(range)?.drained.insert(incarnation);
             Ok(())
         }
-        Event::FellAsleep(range) => support::fell_asleep(model, node, range),
+        Event::FellAsleep(range) => store_liveness::fell_asleep(model, node, range),
         Event::Status(status) => {
             let (range, index) = (status.range, status.index);
             if let Some(end) = status.lease_end {
@@ -133,9 +133,9 @@ fn dispatch(model: &mut Model, node: NodeId, event: Event<'_>) -> Check {
             if status.lease_end.is_some() {
                 closed::check_holder(model, range, index, status.closed.raw())?;
             }
-            support::check_status(model, node, &status)?;
+            store_liveness::check_status(model, node, &status)?;
             durability::check_status(model, node, range)?;
-            calm::check_status(model, node, &status)
+            fault_free::check_status(model, node, &status)
         }
         Event::Upper(event) => {
             let event = event.downcast_ref().ok_or("an event has an unknown type")?;
@@ -203,7 +203,7 @@ impl Transport for Tapped<dyn Transport> {
         Box::pin(async move {
             let response = call.await?;
             if let Some(ResponseBody::Support(answer)) = &response.body {
-                support::received(&mut observer.model(), node, to, *answer);
+                store_liveness::received(&mut observer.model(), node, to, *answer);
             }
             Ok(response)
         })

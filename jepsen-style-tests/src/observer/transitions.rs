@@ -94,7 +94,7 @@ fn effect(before: &Position, kind: &CommandKind, new: &Shape) -> Result<Shape, S
         PrepareMerge(prepare) => {
             let right = &prepare.takes.right;
             let fits = range.end == right.start
-                && seats(range) == seats(right)
+                && hosts(range) == hosts(right)
                 && prepare.generation == range.generation
                 && !shape.is_joint();
             require!(fits, "M1 of range::merge", "{range:?} prepared to take {right:?}");
@@ -166,7 +166,7 @@ fn divides(range: &RangeDescriptor, Split { left, right }: &Split) -> bool {
         })
 }
 
-fn seats(range: &RangeDescriptor) -> BTreeSet<(u64, i32)> {
+fn hosts(range: &RangeDescriptor) -> BTreeSet<(u64, i32)> {
     range.replicas.iter().map(|member| (member.node_id, member.kind)).collect()
 }
 

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kv::api::BatchOp;
 use kv::ids::NodeId;
 use kv::keys::Space;
 use kv::range::span_entry::SpanEntry;
-use kv::seam::BatchOp;
 use prost::Message;
 use txn::api::{SequenceRange, TxnMeta, TxnRecord, TxnStatus};
 use txn::mvcc::{Intent, Version};
@@ -62,7 +62,7 @@ pub(super) fn written(model: &mut Model, node: NodeId, ops: &[BatchOp]) -> Check
                 let entry = SpanEntry::of(op.key.clone(), op.suffix.clone(), value.clone());
                 let entry = entry.ok_or("an erasure cannot be decoded")?;
                 let ts = entry.value.first_chunk().map_or(0, |ts| u64::from_be_bytes(*ts));
-                model.erasures.insert((ts, entry.start.to_vec(), entry.end.to_vec()));
+                model.range_tombstones.insert((ts, entry.start.to_vec(), entry.end.to_vec()));
             }
             // The model keeps collected versions, so a read notices if it needed one.
             _ => {}
@@ -158,7 +158,7 @@ fn resolved(model: &mut Model, key: &[u8], version: Option<Version>) -> Check {
     let (txn, ts) = (model.txn(id), version.ts.raw());
     require!(
         txn.is_commit_evaluated,
-        "G3 of coordinator::stage",
+        "G3 of coordinator::parallel_commit",
         "the intent on {shown} was committed before its record"
     );
     require!(ts >= intent.txn.write_ts, "I2 of txn::mvcc", "{shown} committed below its intent");
@@ -205,7 +205,9 @@ fn record_written(model: &mut Model, node: NodeId, id: TxnId, record: Option<Txn
     }
     match new.0 {
         TxnStatus::Committed => decide(model, id, Fate::Committed(new.1), "I2 of server::records")?,
-        TxnStatus::Aborted => decide(model, id, Fate::Aborted, "G1 of coordinator::stage")?,
+        TxnStatus::Aborted => {
+            decide(model, id, Fate::Aborted, "G1 of coordinator::parallel_commit")?
+        }
         TxnStatus::Staging => model.reach(node, Path::Staged),
         TxnStatus::Pending | TxnStatus::Unrecorded => {}
     }

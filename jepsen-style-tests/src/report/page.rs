@@ -11,7 +11,7 @@ use crate::checker::linearizable::{self, Stuck};
 use crate::checker::transactions::{self, Analysis, Model};
 use crate::client::Workload;
 use crate::history::{Counts, History};
-use crate::judge::{Promise, judge};
+use crate::judge::{Guarantees, judge};
 
 /// Violations of one workload that the text for a terminal spells out.
 const SHOWN_MAX: usize = 5;
@@ -32,7 +32,7 @@ pub struct Part<'a> {
 
 impl<'a> Part<'a> {
     /// Judges the history of a workload.
-    pub fn judged(workload: Workload, history: &'a History, promise: &Promise) -> Self {
+    pub fn judged(workload: Workload, history: &'a History, promise: &Guarantees) -> Self {
         let name = workload.name();
         let part = |verdict| Part { name, history, verdict, analysis: None, stuck: Vec::new() };
         match workload {
@@ -59,7 +59,7 @@ impl<'a> Part<'a> {
     }
 
     /// Checks several histories.
-    pub fn judged_all(histories: &'a [(Workload, History)], promise: &Promise) -> Vec<Self> {
+    pub fn judged_all(histories: &'a [(Workload, History)], promise: &Guarantees) -> Vec<Self> {
         histories
             .iter()
             .map(|(workload, history)| Self::judged(*workload, history, promise))
@@ -123,7 +123,7 @@ impl Page<'_> {
         for part in &self.parts {
             let violations = part.violations(self.model);
             line(format!("{}: {}", part.name, headline(&part.verdict, violations)));
-            line(format!("  {}", figures(part)));
+            line(format!("  {}", stats(part)));
             if let Some(analysis) = &part.analysis {
                 line(format!("  {}", models(analysis)));
                 for (phenomenon, count) in &analysis.counts {
@@ -170,9 +170,9 @@ impl Page<'_> {
         ));
         self.availability.iter().for_each(|line| add(format_args!("<p>{}</p>", escape(line))));
         for part in &self.parts {
-            let (name, figures) = (escape(part.name), figures(part));
+            let (name, stats) = (escape(part.name), stats(part));
             let badge = badge(&part.verdict, part.violations(self.model));
-            add(format_args!("<h2>{name} {badge}</h2><p>{figures}</p>"));
+            add(format_args!("<h2>{name} {badge}</h2><p>{stats}</p>"));
             let Some(analysis) = &part.analysis else {
                 // Each register violation has a timeline.
                 let mut pictures = part.stuck.iter().map(timeline::picture);
@@ -244,7 +244,7 @@ fn badge(verdict: &Verdict, violations: usize) -> String {
 }
 
 /// Outcomes and latencies in a line.
-fn figures(part: &Part<'_>) -> String {
+fn stats(part: &Part<'_>) -> String {
     let ended = plot::ended(std::iter::once(part.history));
     let ok = ended.iter().filter(|op| op.kind == crate::history::Kind::Ok);
     let mut times: Vec<f64> = ok.map(|op| op.took).collect();
@@ -323,9 +323,9 @@ mod tests {
     }
 
     #[test]
-    fn a_page_is_whole_and_asks_for_nothing_else() {
+    fn page_is_self_contained() {
         let history = skewed();
-        let promise = Promise { model: Model::Serializable, ..Promise::default() };
+        let promise = Guarantees { model: Model::Serializable, ..Guarantees::default() };
         let part = Part::judged(Workload::ListAppend, &history, &promise);
         let page = Page {
             title: "a <b> & c".into(),
@@ -368,7 +368,7 @@ mod tests {
             recorder.ok(0, ms(at + 1), of(value));
         }
         let history = recorder.finish(ms(9));
-        let part = Part::judged(Workload::Register, &history, &Promise::default());
+        let part = Part::judged(Workload::Register, &history, &Guarantees::default());
         let [stuck] = &part.stuck[..] else { panic!("{}", part.verdict) };
         let picture = timeline::picture(stuck);
         let bars = picture.split("<rect class=\"").skip(1).filter_map(|bar| bar.split('"').next());

@@ -22,13 +22,13 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// A server.
 pub struct Server {
     address: String,
-    own: Option<Own>,
+    own: Option<ManagedProcess>,
     /// The process id, if known.
     id: Option<u32>,
 }
 
 /// A managed process and its start options.
-struct Own {
+struct ManagedProcess {
     binary: PathBuf,
     store: PathBuf,
     nodes: u64,
@@ -51,7 +51,8 @@ impl Server {
         let port = SparePort::claim()?;
         let address = port.address().to_string();
         let store = directory.join("store");
-        let own = Own { binary, store, nodes: 1, preload: None, process: None, _port: port };
+        let own =
+            ManagedProcess { binary, store, nodes: 1, preload: None, process: None, _port: port };
         Ok(Server { address, own: Some(own), id: None })
     }
 

@@ -9,11 +9,11 @@ use kv::env::Rng;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::{linger, reshaped, settings};
+use super::{long_txns, settings, table_rewrite};
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::NODES;
-use crate::sql_client::{Servers, SqlClient, Trouble, read_every_way};
+use crate::sql_client::{AttemptError, Servers, SqlClient, read_every_way};
 
 /// Idempotent schema changes.
 const CHANGES: [&str; 9] = [
@@ -63,22 +63,33 @@ pub(crate) fn disturb(
         [calm, end],
     ))];
     for table in 0..linger::TABLES {
-        let (rng, changes) = (rng(1 + table), linger::changes(table));
+        let (rng, changes) = (rng(1 + table), long_txns::changes(table));
         let changing = change_schema(cluster.clone(), rng, changes, (PAUSE / 5, &[]), [calm, end]);
         tasks.push(tokio::task::spawn_local(changing));
     }
     for number in 0..linger::CLIENTS {
         let rng = SeedRng::stream(seed, "linger", number.unsigned_abs().into());
-        let lingering = linger::linger(cluster.clone(), rng, number, end);
+        let lingering = long_txns::linger(cluster.clone(), rng, number, end);
         tasks.push(tokio::task::spawn_local(lingering));
     }
-    let (rng, changes) = (rng(1 + linger::TABLES), reshaped::CHANGES.map(str::to_owned).to_vec());
-    let changing =
-        change_schema(cluster.clone(), rng, changes, (PAUSE / 2, reshaped::REFUSALS), [calm, end]);
+    let (rng, changes) =
+        (rng(1 + long_txns::TABLES), table_rewrite::CHANGES.map(str::to_owned).to_vec());
+    let changing = change_schema(
+        cluster.clone(),
+        rng,
+        changes,
+        (PAUSE / 2, table_rewrite::REFUSALS),
+        [calm, end],
+    );
     tasks.push(tokio::task::spawn_local(changing));
     for number in 0..reshaped::CLIENTS {
         let rng = SeedRng::stream(seed, "reshaped", number);
-        tasks.push(tokio::task::spawn_local(reshaped::write(cluster.clone(), rng, number, end)));
+        tasks.push(tokio::task::spawn_local(table_rewrite::write(
+            cluster.clone(),
+            rng,
+            number,
+            end,
+        )));
     }
     tasks
 }
@@ -136,7 +147,7 @@ async fn succeed(
                 client.keep(link);
                 match done {
                     Ok(_) => return,
-                    Err(Trouble::Fail(said))
+                    Err(AttemptError::Fail(said))
                         if refusals.iter().any(|code| said.starts_with(code)) =>
                     {
                         return;
@@ -164,22 +175,22 @@ pub(crate) async fn final_check(cluster: &Rc<Cluster>, rng: SeedRng) -> Vec<Stri
             link.run(INDEX, &[]).await?;
             read_every_way(&mut link).await?;
             for table in 0..linger::TABLES {
-                link.run(&linger::index(table), &[]).await?;
-                linger::check(&mut link, table).await?;
+                link.run(&long_txns::index(table), &[]).await?;
+                long_txns::check(&mut link, table).await?;
             }
-            reshaped::final_check(&mut link).await
+            table_rewrite::final_check(&mut link).await
         };
         // Allow time per table: with one-key batches, an index lookup takes a round trip per row.
-        match tokio::time::timeout(PATIENCE * (linger::TABLES as u32 + 2), work).await {
+        match tokio::time::timeout(PATIENCE * (long_txns::TABLES as u32 + 2), work).await {
             Ok(Ok(_)) => return Vec::new(),
             // The client cancelled the statement itself, so restart the deadline.
-            Ok(Err(Trouble::Fail(said)))
+            Ok(Err(AttemptError::Fail(said)))
                 if said.starts_with("57014") && cancelled < CANCELS_MAX =>
             {
                 (deadline, cancelled) = (Instant::now() + GATE, cancelled + 1);
             }
             Ok(Err(trouble)) => last = Some(trouble),
-            Err(_) => last = Some(Trouble::Fail("timeout".into())),
+            Err(_) => last = Some(AttemptError::Fail("timeout".into())),
         }
     }
     vec![format!("a healed cluster makes no index: {last:?}")]

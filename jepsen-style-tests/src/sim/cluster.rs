@@ -29,8 +29,8 @@ use txn::db::Db;
 use crate::level::Level;
 use crate::observer::{Observer, Tap};
 use crate::rng::SeedRng;
+use crate::sim::mutant_bias;
 use crate::sim::settings::{self, ALL, Distances, Growth, NODES};
-use crate::sim::sought;
 use crate::sql_client::{Pipe, Servers};
 
 /// Largest difference between two clocks.
@@ -46,19 +46,19 @@ const DRAIN_PATIENCE: Duration = Duration::from_secs(3);
 const CLUSTER_ID: u64 = 0x006d_6572_6964_6961;
 
 /// A node's persistent state, and its current process if it is running.
-struct Seat {
+struct SimHost {
     id: NodeId,
     disk: Arc<SimDisk>,
     time: SimTime,
     lives: u64,
-    life: Option<Life>,
+    life: Option<Incarnation>,
     /// A store failure is expected because of an injected fault.
     failing: bool,
     /// The node is permanently lost.
     is_lost: bool,
 }
 
-struct Life {
+struct Incarnation {
     node: Node,
     scope: SimScope,
     engine: Arc<SimEngine>,
@@ -85,7 +85,7 @@ pub struct Cluster {
     pub(super) growth: Option<Growth>,
     start: Instant,
     sink: Option<TraceSink>,
-    seats: RefCell<Vec<Seat>>,
+    hosts: RefCell<Vec<SimHost>>,
     /// How far apart the nodes are: see [`Cluster::shape_links`].
     pub(super) distances: Cell<Distances>,
     /// The sum of the steps that all clocks have made together, in milliseconds.
@@ -126,12 +126,12 @@ impl Cluster {
     ) -> Cluster {
         let rng = Arc::new(SeedRng::stream(seed, "network", 0));
         let network = SimNetwork::new(rng, sink.clone());
-        if sought::keeps_clocks_apart(seed, mutant) {
+        if mutant_bias::keeps_clocks_apart(seed, mutant) {
             network.keep_clocks_apart();
         }
         let start = Instant::now();
         let founders = growth.as_ref().map_or(&NODES[..], |growth| growth.founders);
-        let mut seats = Vec::new();
+        let mut hosts = Vec::new();
         for id in ALL {
             let disk = SimDisk::new();
             let engine = SimEngine::open(disk.clone()).expect("an empty disk opens");
@@ -148,7 +148,7 @@ impl Cluster {
                 range: settings::sync_latency(seed, id),
             };
             disk.set_latency(Some(latency));
-            seats.push(Seat {
+            hosts.push(SimHost {
                 id,
                 disk,
                 time,
@@ -169,7 +169,7 @@ impl Cluster {
             growth,
             start,
             sink,
-            seats: RefCell::new(seats),
+            hosts: RefCell::new(hosts),
             distances: Cell::default(),
             clock_steps_ms: Cell::default(),
             strict: Cell::default(),
@@ -185,15 +185,15 @@ impl Cluster {
 
     /// Returns the node's current process.
     pub fn node(&self, id: NodeId) -> Option<(Node, SimScope)> {
-        let seats = self.seats.borrow();
-        let life = seats.iter().find(|seat| seat.id == id)?.life.as_ref()?;
+        let hosts = self.hosts.borrow();
+        let life = hosts.iter().find(|host| host.id == id)?.life.as_ref()?;
         Some((life.node.clone(), life.scope.clone()))
     }
 
     /// Connects to a running node's SQL port. The connection ends with the process.
     fn connect(&self, id: NodeId) -> Option<DuplexStream> {
-        let seats = self.seats.borrow();
-        let life = seats.iter().find(|seat| seat.id == id)?.life.as_ref()?;
+        let hosts = self.hosts.borrow();
+        let life = hosts.iter().find(|host| host.id == id)?.life.as_ref()?;
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
         let server = life.server.clone();
         let serve = async move { server.serve(far).await };
@@ -203,8 +203,8 @@ impl Cluster {
 
     /// Returns the engine of the node's current process.
     pub fn engine(&self, id: NodeId) -> Option<Arc<SimEngine>> {
-        let seats = self.seats.borrow();
-        Some(seats.iter().find(|seat| seat.id == id)?.life.as_ref()?.engine.clone())
+        let hosts = self.hosts.borrow();
+        Some(hosts.iter().find(|host| host.id == id)?.life.as_ref()?.engine.clone())
     }
 
     /// Runs `work` as a node task, which a crash aborts. Returns `None` if the node is down or the
@@ -243,8 +243,8 @@ impl Cluster {
 
     /// The node's clock.
     pub fn time(&self, id: NodeId) -> SimTime {
-        let seats = self.seats.borrow();
-        seats.iter().find(|seat| seat.id == id).expect("one of ALL").time.clone()
+        let hosts = self.hosts.borrow();
+        hosts.iter().find(|host| host.id == id).expect("one of ALL").time.clone()
     }
 
     /// Sets the node's clock to true time plus `error_ms`, discarding accumulated drift.
@@ -257,21 +257,21 @@ impl Cluster {
 
     /// The node's disk.
     pub fn disk(&self, id: NodeId) -> Arc<SimDisk> {
-        let seats = self.seats.borrow();
-        seats.iter().find(|seat| seat.id == id).expect("one of ALL").disk.clone()
+        let hosts = self.hosts.borrow();
+        hosts.iter().find(|host| host.id == id).expect("one of ALL").disk.clone()
     }
 
     /// Sets whether a store failure is expected. If so, [`Cluster::end_failed`] ends the failed
     /// process.
     pub fn set_failing(&self, id: NodeId, failing: bool) {
-        let mut seats = self.seats.borrow_mut();
-        seats.iter_mut().find(|seat| seat.id == id).expect("one of ALL").failing = failing;
+        let mut hosts = self.hosts.borrow_mut();
+        hosts.iter_mut().find(|host| host.id == id).expect("one of ALL").failing = failing;
     }
 
     /// Starts draining the node. [`Cluster::end_failed`] then ends its process.
     pub fn drain(&self, id: NodeId) {
-        let seats = self.seats.borrow();
-        let life = seats.iter().find(|seat| seat.id == id).and_then(|seat| seat.life.as_ref());
+        let hosts = self.hosts.borrow();
+        let life = hosts.iter().find(|host| host.id == id).and_then(|host| host.life.as_ref());
         let Some(life) = life else { return };
         let (store, drained) = (life.node.store().clone(), life.drained.clone());
         let drain = async move {
@@ -289,11 +289,11 @@ impl Cluster {
             return;
         }
         let (store, range) = (node.store().clone(), self.moves.pick(&held).id());
-        let hand_over = async move {
+        let transfer_lease = async move {
             // The transfer may legitimately be refused.
-            let _ = store.hand_over(range).await;
+            let _ = store.transfer_lease(range).await;
         };
-        scope.spawn("hand-over", Box::pin(hand_over));
+        scope.spawn("hand-over", Box::pin(transfer_lease));
     }
 
     /// Ends drained processes and those with an expected store failure, as an exit without power
@@ -301,12 +301,12 @@ impl Cluster {
     pub async fn end_failed(&self) {
         for id in ALL {
             let failed = {
-                let seats = self.seats.borrow();
-                seats.iter().any(|seat| {
-                    let failure = seat.life.as_ref().and_then(|life| life.node.store().failure());
+                let hosts = self.hosts.borrow();
+                hosts.iter().any(|host| {
+                    let failure = host.life.as_ref().and_then(|life| life.node.store().failure());
                     let drained =
-                        seat.life.as_ref().is_some_and(|life| life.drained.load(Ordering::SeqCst));
-                    seat.id == id && (drained || seat.failing && failure.is_some())
+                        host.life.as_ref().is_some_and(|life| life.drained.load(Ordering::SeqCst));
+                    host.id == id && (drained || host.failing && failure.is_some())
                 })
             };
             if failed {
@@ -340,31 +340,31 @@ impl Cluster {
         disk.crash(&*self.chaos);
     }
 
-    fn take_life(&self, id: NodeId) -> Option<(Life, Arc<SimDisk>)> {
-        let mut seats = self.seats.borrow_mut();
-        let seat = seats.iter_mut().find(|seat| seat.id == id)?;
-        Some((seat.life.take()?, seat.disk.clone()))
+    fn take_life(&self, id: NodeId) -> Option<(Incarnation, Arc<SimDisk>)> {
+        let mut hosts = self.hosts.borrow_mut();
+        let host = hosts.iter_mut().find(|host| host.id == id)?;
+        Some((host.life.take()?, host.disk.clone()))
     }
 
     /// Starts the node from its disk, unless it is running or permanently lost.
     pub fn restart(&self, id: NodeId) {
-        let mut seats = self.seats.borrow_mut();
-        let seat = seats.iter_mut().find(|seat| seat.id == id).expect("one of ALL");
-        if seat.life.is_some() || seat.is_lost {
+        let mut hosts = self.hosts.borrow_mut();
+        let host = hosts.iter_mut().find(|host| host.id == id).expect("one of ALL");
+        if host.life.is_some() || host.is_lost {
             return;
         }
-        seat.lives += 1;
+        host.lives += 1;
         let observer = self.observer.borrow().clone();
-        match live((self.seed, self.mutant), &self.network, seat, self.growth.as_ref(), observer) {
-            Ok(life) => seat.life = Some(life),
+        match live((self.seed, self.mutant), &self.network, host, self.growth.as_ref(), observer) {
+            Ok(life) => host.life = Some(life),
             Err(why) => self.complain(format!("{id} does not start: {why}")),
         }
     }
 
     /// Returns true if bulk deletes leave range tombstones: spans stay in one range and GC does not
     /// run.
-    pub fn keeps_erasures(&self) -> bool {
-        settings::keeps_erasures(self.seed)
+    pub fn keeps_range_tombstones(&self) -> bool {
+        settings::keeps_range_tombstones(self.seed)
     }
 
     /// Returns the elapsed simulated time.
@@ -374,20 +374,20 @@ impl Cluster {
 
     /// Marks a node as permanently lost. Returns false if it already was.
     pub(super) fn lose(&self, id: NodeId) -> bool {
-        let mut seats = self.seats.borrow_mut();
-        let seat = seats.iter_mut().find(|seat| seat.id == id).expect("one of ALL");
-        !std::mem::replace(&mut seat.is_lost, true)
+        let mut hosts = self.hosts.borrow_mut();
+        let host = hosts.iter_mut().find(|host| host.id == id).expect("one of ALL");
+        !std::mem::replace(&mut host.is_lost, true)
     }
 
     /// Looks for panics and failed stores.
-    fn note_trouble(&self, id: NodeId, life: &Life) {
+    fn note_trouble(&self, id: NodeId, life: &Incarnation) {
         let installed = life.node.store().snapshots_installed();
         self.snapshots.set(self.snapshots.get() + installed);
         let mut faults = self.faults.borrow_mut();
         for task in life.scope.panicked() {
             faults.push(format!("{id}: a task panicked: {task}"));
         }
-        let failing = self.seats.borrow().iter().any(|seat| seat.id == id && seat.failing);
+        let failing = self.hosts.borrow().iter().any(|host| host.id == id && host.failing);
         if let Some(why) = life.node.store().failure().filter(|_| !failing) {
             faults.push(format!("{id}: the store failed: {why}"));
         }
@@ -463,22 +463,22 @@ impl Servers for Cluster {
 fn live(
     (seed, mutant): (u64, Option<Mutant>),
     network: &Arc<SimNetwork>,
-    seat: &Seat,
+    host: &SimHost,
     growth: Option<&Growth>,
     observer: Option<Observer>,
-) -> Result<Life, String> {
+) -> Result<Incarnation, String> {
     let unsafe_log = mutant == Some(Mutant::AckBeforeFsync);
-    let engine = Arc::new(SimEngine::open(seat.disk.clone()).map_err(|error| error.to_string())?);
-    let log = SimLog::open(seat.disk.clone(), unsafe_log).map_err(|error| error.to_string())?;
-    let rng = SeedRng::stream(seed, &format!("preemptions {}", seat.id), seat.lives);
+    let engine = Arc::new(SimEngine::open(host.disk.clone()).map_err(|error| error.to_string())?);
+    let log = SimLog::open(host.disk.clone(), unsafe_log).map_err(|error| error.to_string())?;
+    let rng = SeedRng::stream(seed, &format!("preemptions {}", host.id), host.lives);
     let scope = SimScope::new().preempted(Arc::new(rng), settings::preemptions_per_mille(seed));
-    let clock = Clock::new(Arc::new(seat.time.clone()), MAX_OFFSET);
-    let transport = SimTransport::connect(network, seat.id, clock.clone(), Arc::new(scope.clone()));
+    let clock = Clock::new(Arc::new(host.time.clone()), MAX_OFFSET);
+    let transport = SimTransport::connect(network, host.id, clock.clone(), Arc::new(scope.clone()));
     let mut env = Env {
-        node_id: seat.id,
+        node_id: host.id,
         clock: clock.clone(),
         // Each process has its own stream: incarnations and transaction ids must not repeat.
-        rng: Arc::new(SeedRng::stream(seed, &format!("node {}", seat.id), seat.lives)),
+        rng: Arc::new(SeedRng::stream(seed, &format!("node {}", host.id), host.lives)),
         transport: transport.clone() as Arc<dyn Transport>,
         tasks: Arc::new(scope.clone()),
         mutant,
@@ -486,7 +486,7 @@ fn live(
     let mut log: Arc<dyn RaftLog> = Arc::new(log);
     let mut store_engine: Arc<dyn Engine> = engine.clone();
     let tap = observer
-        .map(|observer| Tap::attach(&observer, &seat.time, &mut env, &mut store_engine, &mut log));
+        .map(|observer| Tap::attach(&observer, &host.time, &mut env, &mut store_engine, &mut log));
     let mut store = settings::store_config(seed);
     if growth.is_some_and(|growth| growth.has_slow_snapshots) {
         (store.snapshot_part_bytes, store.snapshot_bytes_per_second) = (1_000, 1_000);
@@ -497,8 +497,8 @@ fn live(
         garbage: settings::garbage_config(seed),
         members: ALL.to_vec(),
         own: NodeReport {
-            identity: seat.id.0,
-            locality: growth.map(|growth| growth.locality(seat.id)).unwrap_or_default(),
+            identity: host.id.0,
+            locality: growth.map(|growth| growth.locality(host.id)).unwrap_or_default(),
             ..NodeReport::default()
         },
         placement: growth.map(|growth| growth.policy.clone()),
@@ -511,5 +511,5 @@ fn live(
     let (rng, limits) = (node.env().rng.clone(), Limits::recommended());
     let server =
         Arc::new(Server::new(Sessions::new(&node, DEFAULT_NODE_BYTES), clock, rng, limits));
-    Ok(Life { node, scope, engine, server, drained: Arc::default() })
+    Ok(Incarnation { node, scope, engine, server, drained: Arc::default() })
 }

@@ -21,7 +21,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use txn::coordinator::TxnError;
 use txn::db::{Db, TxnOptions};
-use txn::feed::{FeedOptions, Portion};
+use txn::feed::{FeedBatch, FeedOptions};
 
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
@@ -37,18 +37,18 @@ const THINK: Duration = Duration::from_millis(400);
 /// Timeout for an operation or a feed batch.
 const PATIENCE: Duration = Duration::from_secs(15);
 /// Maximum batches per subscription.
-const PORTIONS: usize = 30;
+const BATCHES: usize = 30;
 const LINES_MAX: usize = 5;
 
 /// A write's timestamp and key.
-type Place = (Timestamp, Bytes);
+type WritePosition = (Timestamp, Bytes);
 
 #[derive(Default)]
 struct History {
-    committed: BTreeMap<Place, Bytes>,
+    committed: BTreeMap<WritePosition, Bytes>,
     /// Values of indeterminate writes.
     unknown: Vec<Bytes>,
-    given: BTreeMap<Place, Bytes>,
+    given: BTreeMap<WritePosition, Bytes>,
     resolved: Timestamp,
     wrong: Vec<String>,
 }
@@ -127,26 +127,26 @@ impl Follower {
             let from = self.history.borrow().resolved;
             let mut feed = node.db().subscribe(key(0)..key(KEYS), from, FeedOptions { behind });
             drop(node);
-            let (sender, mut portions) = mpsc::channel(1);
+            let (sender, mut batches) = mpsc::channel(1);
             let work = async move {
-                for _ in 0..PORTIONS {
+                for _ in 0..BATCHES {
                     // On error the subscriber tries another node.
-                    let Ok(portion) = feed.next().await else { return };
-                    if sender.send(portion).await.is_err() {
+                    let Ok(batch) = feed.next().await else { return };
+                    if sender.send(batch).await.is_err() {
                         return;
                     }
                 }
             };
             scope.spawn("feed", Box::pin(work));
             while Instant::now() < end
-                && let Ok(Some(portion)) = tokio::time::timeout(PATIENCE, portions.recv()).await
+                && let Ok(Some(batch)) = tokio::time::timeout(PATIENCE, batches.recv()).await
             {
-                self.take(portion);
+                self.take(batch);
             }
         }
     }
 
-    fn take(&self, Portion { changes, resolved }: Portion) {
+    fn take(&self, FeedBatch { changes, resolved }: FeedBatch) {
         let mut history = self.history.borrow_mut();
         let mut last = history.resolved;
         for change in changes {

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 
 use kv::env::{Rng, TaskScope};
 use kv::ids::NodeId;
-use kv::range::nodes::Standing;
-use kv::rpc::{NodeStanding, NodeWish, NodesRequest};
+use kv::range::nodes::MembershipStatus;
+use kv::rpc::{MembershipChange, NodeOperation, NodesRequest};
 
 use crate::nemesis::FaultKind;
 use crate::sim::cluster::Cluster;
@@ -35,9 +35,12 @@ impl Cluster {
     /// Occasionally decommissions or recommissions a random node.
     pub(super) fn unsettle(&self) {
         if self.moves.below(LOOKS) == 0 {
-            let standing =
-                if self.moves.below(2) == 0 { Standing::Leaving } else { Standing::Member };
-            self.tell(*self.moves.pick(&ALL), standing);
+            let membership_status = if self.moves.below(2) == 0 {
+                MembershipStatus::Leaving
+            } else {
+                MembershipStatus::Member
+            };
+            self.tell(*self.moves.pick(&ALL), membership_status);
         }
     }
 
@@ -46,23 +49,30 @@ impl Cluster {
         let Some((node, _)) = NODES.iter().find_map(|id| self.node(*id)) else { return };
         let known = node.store().nodes();
         for id in ALL {
-            let wanted = if NODES.contains(&id) { Standing::Member } else { Standing::Leaving };
-            if known.get(id).is_some_and(|node| node.standing() != wanted) {
+            let wanted = if NODES.contains(&id) {
+                MembershipStatus::Member
+            } else {
+                MembershipStatus::Leaving
+            };
+            if known.get(id).is_some_and(|node| node.membership_status() != wanted) {
                 return self.tell(id, wanted);
             }
         }
     }
 
     /// Sets a node's membership status, unless another change is in progress.
-    fn tell(&self, node: NodeId, standing: Standing) {
+    fn tell(&self, node: NodeId, membership_status: MembershipStatus) {
         let Some((gateway, scope)) = self.node(*self.moves.pick(&NODES)) else { return };
         if self.is_moving.swap(true, Ordering::SeqCst) {
             return;
         }
         let busy = self.busy();
-        let change = NodeStanding { node_id: node.0, standing: standing as i32 };
-        let request =
-            NodesRequest { wish: Some(NodeWish::Stand(change)), ..NodesRequest::default() };
+        let change =
+            MembershipChange { node_id: node.0, membership_status: membership_status as i32 };
+        let request = NodesRequest {
+            operation: Some(NodeOperation::Stand(change)),
+            ..NodesRequest::default()
+        };
         let router = gateway.router().clone();
         let work = async move {
             // May fail if the node is unknown or the range is unavailable. A later call retries.

@@ -23,7 +23,7 @@ use crate::generator::ACCOUNTS;
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sql_client::Servers;
-use crate::worker::{ATTEMPTS_MAX, Failure, OP_TIMEOUT, Way, retry_pause};
+use crate::worker::{ATTEMPTS_MAX, DbClient, Failure, OP_TIMEOUT, retry_pause};
 
 /// A client that runs its operations within the nodes.
 pub(super) struct KvClient {
@@ -31,7 +31,7 @@ pub(super) struct KvClient {
     pub(super) rng: SeedRng,
 }
 
-impl Way for KvClient {
+impl DbClient for KvClient {
     fn nodes(&self) -> Vec<NodeId> {
         self.cluster.nodes()
     }

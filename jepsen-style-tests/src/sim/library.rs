@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::cluster::Cluster;
 use super::settings::NODES;
 use crate::rng::SeedRng;
-use crate::sql_client::{Enough, Link, Param, SqlClient, Trouble};
+use crate::sql_client::{AttemptError, Link, MinIsolation, Param, SqlClient};
 use crate::worker::{Failure, OP_TIMEOUT};
 
 const CLIENTS: u64 = 4;
@@ -105,11 +105,11 @@ impl Library {
         }
     }
 
-    async fn act(&self, link: &mut Link) -> Result<(), Trouble> {
+    async fn act(&self, link: &mut Link) -> Result<(), AttemptError> {
         let reader = Param::key(link.roll(READERS));
         let name = Param::key(link.roll(NAMES));
-        let seat = self.cluster.age().as_millis() / SEAT.as_millis();
-        let ticket = [link.roll(1 << 31), seat as u64].map(Param::key).to_vec();
+        let host = self.cluster.age().as_millis() / SEAT.as_millis();
+        let ticket = [link.roll(1 << 31), host as u64].map(Param::key).to_vec();
         let (text, params) = match link.roll(19) {
             0..3 => ("INSERT INTO reader (id, name) VALUES ($1, $2)", vec![reader, name]),
             3 => ("UPDATE reader SET name = $2 WHERE id = $1", vec![reader, name]),
@@ -128,7 +128,7 @@ impl Library {
         link.expect(if may_be_taken { &TAKEN } else { &REFERRED });
         let in_block = link.roll(2) == 0;
         if in_block {
-            link.begin_at(Enough::ReadCommitted).await?;
+            link.begin_at(MinIsolation::ReadCommitted).await?;
         }
         let given = link.run(text, &params).await?.rows;
         if in_block {
@@ -149,8 +149,8 @@ impl Library {
     }
 
     /// Takes the first unlocked task.
-    async fn take(&self, link: &mut Link) -> Result<(), Trouble> {
-        link.begin_at(Enough::ReadCommitted).await?;
+    async fn take(&self, link: &mut Link) -> Result<(), AttemptError> {
+        link.begin_at(MinIsolation::ReadCommitted).await?;
         let first = "SELECT id FROM task ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED";
         let Some(task) = link.run(first, &[]).await?.value() else { return link.commit().await };
         link.run("DELETE FROM task WHERE id = $1", &[Param::Big(task)]).await?;
@@ -160,7 +160,7 @@ impl Library {
             Ok(()) if !seen.done.insert(task) => {
                 link.complain(format!("task {task} is done twice"))
             }
-            Err(Trouble::Unknown(_)) => seen.is_any_unknown = true,
+            Err(AttemptError::Unknown(_)) => seen.is_any_unknown = true,
             _ => {}
         }
         committed
@@ -183,7 +183,7 @@ impl Library {
                     return self.judge_tasks(&left.rows.into_iter().flatten().flatten().collect());
                 }
                 Ok(Err(trouble)) => last = Some(trouble),
-                Err(_) => last = Some(Trouble::Fail("timeout".into())),
+                Err(_) => last = Some(AttemptError::Fail("timeout".into())),
             }
             link.leave_block().await;
             client.keep(link);
@@ -203,8 +203,8 @@ impl Library {
 }
 
 /// Checks that the constraints hold (K1).
-async fn look(link: &mut Link) -> Result<(), Trouble> {
-    link.begin_at(Enough::RepeatableRead).await?;
+async fn look(link: &mut Link) -> Result<(), AttemptError> {
+    link.begin_at(MinIsolation::RepeatableRead).await?;
     for text in BROKEN {
         let found = link.run(text, &[]).await?.rows;
         if !found.is_empty() {

@@ -25,36 +25,36 @@
     reason = "the world outside the nodes has no clock but tokio's"
 )]
 
+mod bulk_delete;
 mod changer;
 mod clock_faults;
 pub(crate) mod cluster;
+mod current_reads;
 mod drills;
 mod feed;
 mod growth;
+mod historical_reads;
 mod kv_client;
 mod library;
-mod linger;
 mod log;
+mod long_txns;
 mod moves;
+mod mutant_bias;
 mod mutants;
 mod nemesis;
 mod night;
-mod parcels;
-mod past;
-mod present;
 mod replicas;
-mod reshaped;
 mod restore;
 mod schema;
 mod seed;
 mod settings;
-mod sought;
-mod sweep;
-mod talk;
+mod table_rewrite;
 #[cfg(test)]
 mod tests;
+mod wire_atomicity;
+mod wire_client;
 
 pub use cluster::Cluster;
-pub use mutants::Hunts;
+pub use mutants::SearchQueue;
 pub use seed::{Parts, SeedOptions, SeedOutcome, run_seed};
 pub use settings::NODES;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kv::env::Rng;
 use kv::ids::NodeId;
 use kv::range::descriptor::{RangeDescriptor, Replica, ReplicaKind};
-use kv::range::members::Place;
+use kv::range::members::ReplicaTarget;
 use tokio::time::Instant;
 
 use crate::sim::cluster::Cluster;
@@ -20,9 +20,9 @@ const PAUSE: Duration = Duration::from_millis(50);
 const OWED_BYTES: usize = 2_000_000;
 
 /// Guard that allows one move at a time.
-pub(super) struct Busy(Arc<AtomicBool>);
+pub(super) struct MoveGuard(Arc<AtomicBool>);
 
-impl Drop for Busy {
+impl Drop for MoveGuard {
     fn drop(&mut self) {
         self.0.store(false, Ordering::SeqCst);
     }
@@ -30,8 +30,8 @@ impl Drop for Busy {
 
 impl Cluster {
     /// Returns a guard that clears `is_moving` on drop.
-    pub(super) fn busy(&self) -> Busy {
-        Busy(self.is_moving.clone())
+    pub(super) fn busy(&self) -> MoveGuard {
+        MoveGuard(self.is_moving.clone())
     }
 
     /// Moves a random range to three random nodes, sometimes with a fourth, non-voting replica.
@@ -47,7 +47,8 @@ impl Cluster {
         self.moves.shuffle(&mut nodes);
         let follows = self.moves.below(4) == 0;
         nodes.truncate(NODES.len() + usize::from(follows));
-        let mut places: Vec<Place> = nodes.into_iter().map(Place::first_of).collect();
+        let mut places: Vec<ReplicaTarget> =
+            nodes.into_iter().map(ReplicaTarget::first_of).collect();
         places.iter_mut().skip(NODES.len()).for_each(|place| place.follows = true);
         self.ask_to_move(self.moves.pick(&ranges), places);
     }
@@ -59,7 +60,7 @@ impl Cluster {
         if self.growth.is_some() {
             self.call_home();
         } else if let Some(away) = away {
-            self.ask_to_move(away, NODES.into_iter().map(Place::first_of).collect());
+            self.ask_to_move(away, NODES.into_iter().map(ReplicaTarget::first_of).collect());
         }
         away.is_none() && self.strays().is_empty()
     }
@@ -106,7 +107,7 @@ impl Cluster {
     }
 
     /// Asks through some node that runs, unless another range is being moved.
-    fn ask_to_move(&self, range: &RangeDescriptor, places: Vec<Place>) {
+    fn ask_to_move(&self, range: &RangeDescriptor, places: Vec<ReplicaTarget>) {
         let Some((node, scope)) = self.node(*self.moves.pick(&NODES)) else { return };
         if self.is_moving.swap(true, Ordering::SeqCst) {
             return;

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::fmt;
 
-use kv::mutant::{Mutant, Sought};
+use kv::mutant::{DetectedBy, Mutant};
 
-use crate::client::Through;
+use crate::client::ClientInterface;
 use crate::sim::seed::{SeedOptions, SeedOutcome};
 
 /// Number of hardest-to-find mutants listed.
@@ -13,7 +13,7 @@ const SLOWEST: usize = 5;
 
 /// The search state of one mutant.
 #[derive(Clone, Debug)]
-struct Hunt {
+struct MutantSearch {
     mutant: Mutant,
     /// Seeds that were tried.
     tried: u64,
@@ -26,39 +26,39 @@ struct Hunt {
 
 /// A work queue of seeds for several mutants. It runs breadth-first, as most need only one seed.
 #[derive(Debug)]
-pub struct Hunts {
-    hunts: Vec<Hunt>,
+pub struct SearchQueue {
+    hunts: Vec<MutantSearch>,
     left: VecDeque<(Mutant, u64)>,
     /// Number of seeds that must find each mutant.
     finds: usize,
 }
 
-impl Hunts {
+impl SearchQueue {
     /// Queues each mutant's declared number of seeds, multiplied by `finds`.
     pub fn new(mutants: &[Mutant], finds: usize) -> Self {
-        let last = |mutant: &Mutant| mutant.sought().1 * finds.max(1) as u64;
+        let last = |mutant: &Mutant| mutant.detected_by().1 * finds.max(1) as u64;
         let seeds =
             mutants.iter().flat_map(|mutant| (1..=last(mutant)).map(|seed| (*mutant, seed)));
         let mut left: Vec<_> = seeds.collect();
         left.sort_by_key(|(_, seed)| *seed);
-        let hunt = |mutant: &Mutant| Hunt {
+        let hunt = |mutant: &Mutant| MutantSearch {
             mutant: *mutant,
             tried: 0,
             reached: 0,
             found: Vec::new(),
             seen: String::new(),
         };
-        Hunts { hunts: mutants.iter().map(hunt).collect(), left: left.into(), finds }
+        SearchQueue { hunts: mutants.iter().map(hunt).collect(), left: left.into(), finds }
     }
 
     /// The next seed to run, until everything is found or tried.
     pub fn next_seed(&mut self) -> Option<SeedOptions> {
         let (mutant, seed) = self.left.pop_front()?;
-        let through = match mutant.sought().0 {
-            Sought::Sql => Through::Sql,
-            Sought::Keys | Sought::Strict | Sought::Nowhere => Through::Kv,
+        let through = match mutant.detected_by().0 {
+            DetectedBy::Sql => ClientInterface::Sql,
+            DetectedBy::Keys | DetectedBy::Strict | DetectedBy::Nowhere => ClientInterface::Kv,
         };
-        let strict = mutant.sought().0 == Sought::Strict;
+        let strict = mutant.detected_by().0 == DetectedBy::Strict;
         let (mutant, through) = (Some(mutant), Some(through));
         Some(SeedOptions { seed, mutant, through, strict, ..SeedOptions::default() })
     }
@@ -90,7 +90,7 @@ impl Hunts {
     }
 }
 
-impl Hunt {
+impl MutantSearch {
     /// How many seeds it takes: the median of the distances from one that finds it to the next.
     fn median(&self) -> Option<u64> {
         let mut found = self.found.clone();
@@ -104,11 +104,11 @@ impl Hunt {
 
     /// Returns true if the mutant was found or no seed can find it.
     fn is_over(&self) -> bool {
-        !self.found.is_empty() || self.mutant.sought().0 == Sought::Nowhere
+        !self.found.is_empty() || self.mutant.detected_by().0 == DetectedBy::Nowhere
     }
 }
 
-impl fmt::Display for Hunt {
+impl fmt::Display for MutantSearch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let median = self.median().map_or("-".into(), |median| median.to_string());
         let seen = match (self.found.is_empty(), self.reached) {
@@ -122,17 +122,17 @@ impl fmt::Display for Hunt {
     }
 }
 
-impl fmt::Display for Hunts {
+impl fmt::Display for SearchQueue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, median) = ("deliberate bug", "median");
         writeln!(f, "{name:<40} {median:>6} {:>5} {:>5}  seen as", "found", "of")?;
         self.hunts.iter().try_for_each(|hunt| writeln!(f, "{hunt}"))?;
         let found = self.hunts.iter().filter(|hunt| !hunt.found.is_empty()).count();
-        let sought = self.hunts.iter().filter(|hunt| hunt.mutant.sought().1 > 0).count();
-        let mut slowest: Vec<&Hunt> = self.hunts.iter().collect();
+        let detected_by = self.hunts.iter().filter(|hunt| hunt.mutant.detected_by().1 > 0).count();
+        let mut slowest: Vec<&MutantSearch> = self.hunts.iter().collect();
         slowest.sort_by_key(|hunt| std::cmp::Reverse(hunt.median()));
         let named = slowest.iter().take(SLOWEST).map(|hunt| hunt.mutant.name());
         writeln!(f, "the slowest: {}", named.collect::<Vec<_>>().join(", "))?;
-        write!(f, "{found} of {sought} found")
+        write!(f, "{found} of {detected_by} found")
     }
 }

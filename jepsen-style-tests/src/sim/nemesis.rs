@@ -39,7 +39,7 @@ const AIM_MAX: Duration = Duration::from_secs(1);
 
 /// The faults in force, from which links and profiles are computed anew after every step.
 #[derive(Default)]
-struct InForce(Vec<Fault>);
+struct ActiveFaults(Vec<Fault>);
 
 /// Carries out the whole plan. `note` hears of every step, and when it is done.
 pub(super) async fn run(
@@ -48,7 +48,7 @@ pub(super) async fn run(
     start: Instant,
     note: impl Fn(Duration, &Action),
 ) {
-    let mut in_force = InForce::default();
+    let mut in_force = ActiveFaults::default();
     let mut restore = Restore::default();
     let observer = cluster.observer.borrow().clone();
     let aims = SeedRng::stream(cluster.seed, "aims", cluster.age().as_secs());
@@ -219,7 +219,7 @@ async fn heal(cluster: &Cluster, fault: &Fault) {
     }
 }
 
-impl InForce {
+impl ActiveFaults {
     fn shape_network(&self, cluster: &Cluster) {
         let mut profile = LinkProfile::LAN;
         for fault in &self.0 {

@@ -18,7 +18,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use kv::seam::{Ranges, Size};
+use kv::api::{Ranges, Size};
 use txn::garbage::GarbageConfig;
 
 use crate::rng::SeedRng;
@@ -86,7 +86,8 @@ fn look(cluster: &Cluster) -> Vec<String> {
             let (id, size) = (range.descriptor.id(), range.size);
             let promised = rules.of(&range.descriptor.start).garbage_age;
             let promised = promised.unwrap_or(GarbageConfig::default().age);
-            let kept = Duration::from_millis(now.wall_ms().saturating_sub(range.floor.wall_ms()));
+            let kept =
+                Duration::from_millis(now.wall_ms().saturating_sub(range.gc_threshold.wall_ms()));
             if let Some(what) = judge_garbage([kept, promised], size, cluster.age()) {
                 found.push(format!("{id} {what}: {size:?}"));
             }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kv::engine::{Engine, EngineSnapshot};
 use kv::ids::RangeId;
 use kv::keys::{self, Space};
-use kv::range::size::{Measure, Size};
+use kv::range::size::{Size, SizeScan};
 use kv::range::state::RangeState;
 
 use crate::sim::cluster::Cluster;
@@ -76,7 +76,7 @@ fn machines(snapshot: &dyn EngineSnapshot) -> BTreeMap<RangeId, RangeState> {
 
 /// Measures the size of a range's versions.
 fn size(snapshot: Arc<dyn EngineSnapshot>, machine: &RangeState) -> Size {
-    let mut measure = Measure::new(snapshot, &machine.descriptor, u64::MAX);
+    let mut measure = SizeScan::new(snapshot, &machine.descriptor, u64::MAX);
     while measure.slice(usize::MAX).expect("a running node's engine is readable") {}
     measure.size()
 }

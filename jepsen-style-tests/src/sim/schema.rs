@@ -8,7 +8,7 @@ use sql::catalog::descriptor::{FIRST_INDEX, IndexId, TableId};
 use sql::row::{encode_key_datum, index_prefix};
 use sql::types::{Datum, SqlType};
 
-use super::{library, linger, parcels, reshaped, sweep};
+use super::{bulk_delete, library, long_txns, table_rewrite, wire_atomicity};
 use crate::client::{Key, Workload};
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
@@ -34,11 +34,13 @@ pub(super) async fn load(
     let tables =
         ALWAYS.iter().chain(workloads).flat_map(|workload| sql_client::creation(*workload));
     let mut creation: Vec<String> =
-        tables.chain(&sweep::CREATION).map(|text| (*text).to_owned()).collect();
+        tables.chain(&bulk_delete::CREATION).map(|text| (*text).to_owned()).collect();
     if cluster.mixes_levels() {
-        creation.splice(..0, (0..linger::TABLES).flat_map(linger::creation));
-        creation.extend(library::CREATION.into_iter().chain(parcels::CREATION).map(str::to_owned));
-        creation.extend(reshaped::creation(cluster.seed));
+        creation.splice(..0, (0..linger::TABLES).flat_map(long_txns::creation));
+        creation.extend(
+            library::CREATION.into_iter().chain(wire_atomicity::CREATION).map(str::to_owned),
+        );
+        creation.extend(table_rewrite::creation(cluster.seed));
     }
     let mut statements: Vec<_> = creation.into_iter().map(|text| (text, Vec::new())).collect();
     statements.extend(rows.iter().map(|(key, value)| sql_client::first_row(*key, *value)));
@@ -93,7 +95,7 @@ fn split_keys(
         key(account, SECOND_INDEX, &[int(0), balance]),
         key(account, SECOND_INDEX, &[int(1)]),
         key(pair, FIRST_INDEX, &[int(0), int(2)]),
-        key(swept, FIRST_INDEX, &[int(sweep::MIDDLE as i32)]),
+        key(swept, FIRST_INDEX, &[int(bulk_delete::MIDDLE as i32)]),
         key(swept, FIRST_INDEX, &[int(2)]),
         key(list, FIRST_INDEX, &[int(10)]),
         key(list, SECOND_INDEX, &[]),

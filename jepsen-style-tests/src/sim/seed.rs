@@ -16,28 +16,28 @@ use tokio::time::Instant;
 
 use crate::checker::Verdict;
 use crate::checker::transactions::Model;
-use crate::client::{Key, Through, Workload};
+use crate::client::{ClientInterface, Key, Workload};
 use crate::generator;
 use crate::history::{Counts, History};
-use crate::judge::{Promise, judge};
+use crate::judge::{Guarantees, judge};
 use crate::level::Level;
 use crate::nemesis::{Action, FaultKind, FaultPlan, Limits};
 use crate::observer::{Observer, PathCounts};
 use crate::report::{OPERATIONS_MIN, SeedReport};
 use crate::rng::SeedRng;
+use crate::sim::bulk_delete::BulkDeletes;
 use crate::sim::cluster::{Cluster, MAX_OFFSET};
+use crate::sim::current_reads::Watch;
 use crate::sim::feed::Follower;
+use crate::sim::historical_reads::HistoricalReads;
 use crate::sim::kv_client::{self, KvClient};
 use crate::sim::library::Library;
-use crate::sim::parcels::Parcels;
-use crate::sim::past::Historian;
-use crate::sim::present::Watch;
 use crate::sim::replicas::ReplicaCheck;
 use crate::sim::settings::{self, ALL, NODES};
-use crate::sim::sweep::Sweeps;
-use crate::sim::{changer, drills, growth, nemesis, night, schema, sought};
+use crate::sim::wire_atomicity::Parcels;
+use crate::sim::{changer, drills, growth, mutant_bias, nemesis, night, schema};
 use crate::sql_client::SqlClient;
-use crate::worker::{Loads, Pace, Way, drain};
+use crate::worker::{DbClient, Loads, Pace, drain};
 
 /// Simulated time of a seed's faults and load, unless it is asked to be shorter.
 const DURATION: Duration = Duration::from_secs(60);
@@ -90,7 +90,7 @@ pub struct SeedOptions {
     /// A deliberate bug.
     pub mutant: Option<Mutant>,
     /// The client interface. By default it follows from the seed.
-    pub through: Option<Through>,
+    pub through: Option<ClientInterface>,
     /// Collect a trace of every message and operation.
     pub trace: bool,
     /// Print node logs up to this level to standard error.
@@ -125,9 +125,9 @@ impl SeedOptions {
 
     fn chosen_workloads(&self) -> Vec<Workload> {
         self.workloads.clone().unwrap_or_else(|| match self.level {
-            Some(level) => sought::workloads_at(self.seed, level),
+            Some(level) => mutant_bias::workloads_at(self.seed, level),
             None if self.strict => OBSERVERS.to_vec(),
-            None => sought::workloads_of(self.seed, self.mutant),
+            None => mutant_bias::workloads_of(self.seed, self.mutant),
         })
     }
 
@@ -139,8 +139,11 @@ impl SeedOptions {
     }
 
     /// How its clients speak to the database.
-    pub fn through(&self) -> Through {
-        self.level.map(|_| Through::Sql).or(self.through).unwrap_or(Through::of_seed(self.seed))
+    pub fn through(&self) -> ClientInterface {
+        self.level
+            .map(|_| ClientInterface::Sql)
+            .or(self.through)
+            .unwrap_or(ClientInterface::of_seed(self.seed))
     }
 }
 
@@ -283,7 +286,7 @@ async fn run_part(
         Cluster::start_observed(seed, options.mutant, sink.clone(), growth, attached).await;
     cluster.strict.set(options.strict);
     cluster.level.set(options.level);
-    cluster.distances.set(sought::distances_of(seed, options.mutant));
+    cluster.distances.set(mutant_bias::distances_of(seed, options.mutant));
     cluster.shape_links(LinkProfile::default());
     let cluster = Rc::new(cluster);
     disks.extend(ALL.map(|node| Arc::downgrade(&cluster.disk(node))));
@@ -318,10 +321,10 @@ async fn run_workloads(
     let (workloads, model) = (options.chosen_workloads(), options.model());
     let loads = {
         let cluster = cluster.clone();
-        let way = move |name: String, rng: SeedRng| -> Rc<dyn Way> {
+        let way = move |name: String, rng: SeedRng| -> Rc<dyn DbClient> {
             match through {
-                Through::Kv => Rc::new(KvClient { cluster: cluster.clone(), rng }),
-                Through::Sql => Rc::new(SqlClient::new(name, cluster.clone(), rng)),
+                ClientInterface::Kv => Rc::new(KvClient { cluster: cluster.clone(), rng }),
+                ClientInterface::Sql => Rc::new(SqlClient::new(name, cluster.clone(), rng)),
             }
         };
         let pace = Pace {
@@ -341,7 +344,7 @@ async fn run_workloads(
     let load_start = start.elapsed();
     let end = load_start + options.duration;
     let limits = Limits { max_offset: MAX_OFFSET, ..Limits::new(options.duration) };
-    let asked = options.faults.or_else(|| sought::faults_of(options.mutant));
+    let asked = options.faults.or_else(|| mutant_bias::faults_of(options.mutant));
     let asked = asked.or_else(|| cluster.growth.as_ref().map(|_| growth::faults()));
     let plan_of = |round| {
         let rng = SeedRng::stream(seed, "nemesis", round);
@@ -353,10 +356,10 @@ async fn run_workloads(
     let mut tasks = loads.begin(end);
     tasks.push(tokio::task::spawn_local(merge(cluster.clone(), seed, splits.clone(), end)));
     tasks.push(tokio::task::spawn_local(split(cluster.clone(), seed, splits)));
-    let historian = (through == Through::Kv).then(|| Historian::new(&cluster));
-    let mixes_levels = through == Through::Sql && options.level.is_none();
+    let historian = (through == ClientInterface::Kv).then(|| HistoricalReads::new(&cluster));
+    let mixes_levels = through == ClientInterface::Sql && options.level.is_none();
     let follower = (!mixes_levels).then(|| Follower::new(&cluster));
-    let watch = (through == Through::Kv).then(|| Watch::new(&cluster));
+    let watch = (through == ClientInterface::Kv).then(|| Watch::new(&cluster));
     if let Some(watch) = &watch {
         tasks.extend(watch.start(seed, start + end));
     }
@@ -366,7 +369,7 @@ async fn run_workloads(
     if let Some(follower) = &follower {
         tasks.extend(follower.start(seed, start + end));
     }
-    let sweeps = mixes_levels.then(|| Sweeps::new(&cluster));
+    let sweeps = mixes_levels.then(|| BulkDeletes::new(&cluster));
     if let Some(sweeps) = &sweeps {
         let calm = start + load_start + limits.calm_from();
         tasks.extend(changer::disturb(&cluster, seed, calm, start + end));
@@ -431,13 +434,13 @@ async fn run_workloads(
         violations.extend(parcels.judge(SeedRng::stream(seed, "last look", 2)).await);
     }
     violations.extend(watch.iter().flat_map(Watch::judge));
-    violations.extend(historian.iter().flat_map(Historian::judge));
+    violations.extend(historian.iter().flat_map(HistoricalReads::judge));
     violations.extend(follower.iter().flat_map(Follower::judge));
     let loads = Rc::into_inner(loads).expect("the nemesis has ended");
     let availability = loads.availability();
     let (unanswered, histories) = loads.finish().await;
     violations.extend(unanswered);
-    let promise = Promise { model, locks_from: calm_from + LEASES_SETTLE };
+    let promise = Guarantees { model, locks_from: calm_from + LEASES_SETTLE };
     let mut counts = Counts::default();
     let mut progress = 0;
     let mut verdict = Verdict::Valid;
@@ -483,7 +486,7 @@ async fn run_workloads(
 
 /// Writes the first rows. Returns where the ranges may be cut.
 async fn load_rows(
-    through: Through,
+    through: ClientInterface,
     cluster: &Rc<Cluster>,
     seed: u64,
     workloads: &[Workload],
@@ -491,12 +494,12 @@ async fn load_rows(
     let rows: Vec<(Key, i64)> =
         workloads.iter().flat_map(|workload| generator::initial_rows(*workload)).collect();
     match through {
-        Through::Kv => {
+        ClientInterface::Kv => {
             let (first, _) = cluster.node(NODES[0]).ok_or("a fresh cluster is down")?;
             kv_client::load(&first, &rows).await.map_err(|error| error.to_string())?;
             Ok(kv_client::split_keys())
         }
-        Through::Sql => {
+        ClientInterface::Sql => {
             let rng = SeedRng::stream(seed, "load", 0);
             schema::load(cluster, rng, workloads, &rows).await
         }

@@ -186,13 +186,13 @@ pub(super) fn store_config(seed: u64) -> StoreConfig {
         config.sync_interval = Duration::from_millis(times.between(20, 2_000));
     }
     // In half of the seeds, append batching starts at a lower load than in production.
-    let thrift = SeedRng::stream(seed, "thrift", 0);
-    if thrift.below(2) == 0 {
-        config.thrift_period = Duration::from_millis(thrift.between(10, 80));
+    let append_batcher = SeedRng::stream(seed, "thrift", 0);
+    if append_batcher.below(2) == 0 {
+        config.append_batch_period = Duration::from_millis(append_batcher.between(10, 80));
     }
     // In most seeds, ranges quiesce between writes.
     if rng.below(4) > 0 {
-        config.sleep_after = Duration::from_millis(100 + rng.below(1_000));
+        config.quiesce_after = Duration::from_millis(100 + rng.below(1_000));
     }
     // In half of the seeds, consistency checks run during the load.
     if rng.below(2) == 0 {
@@ -218,7 +218,7 @@ pub(super) fn garbage_config(seed: u64) -> GarbageConfig {
 }
 
 /// Ranges are as large as by default, and old versions outlast the seed.
-pub(super) fn keeps_erasures(seed: u64) -> bool {
+pub(super) fn keeps_range_tombstones(seed: u64) -> bool {
     !is_long(seed)
         && store_config(seed).range_bytes_max == StoreConfig::recommended().range_bytes_max
         && garbage_config(seed).age == GarbageConfig::default().age

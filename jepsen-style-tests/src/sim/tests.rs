@@ -36,7 +36,7 @@ use crate::sim::nemesis;
 use crate::sim::schema;
 use crate::sim::settings::{self, ALL, NODES};
 use crate::sql_client::SqlClient;
-use crate::worker::{Loads, OP_TIMEOUT, Pace, Way, Worker, drain};
+use crate::worker::{DbClient, Loads, OP_TIMEOUT, Pace, Worker, drain};
 
 fn in_the_world<'t, T: 't>(test: impl Future<Output = T> + 't) -> LocalBoxFuture<'t, T> {
     Box::pin(async move { LocalSet::new().run_until(test).await })
@@ -126,7 +126,7 @@ async fn longest_stall(cluster: Rc<Cluster>, id: NodeId, writes: bool, end: Inst
 
 /// A drain transfers the leases first, so other nodes' clients stall for at most 500 ms.
 #[tokio::test(start_paused = true)]
-async fn a_lease_holder_that_is_told_to_end_is_hardly_missed() {
+async fn graceful_leaseholder_shutdown_barely_stalls_clients() {
     in_the_world(async {
         for seed in 1..=10 {
             let cluster = Rc::new(Cluster::start(seed, None, None).await);
@@ -224,7 +224,7 @@ async fn stall_beside_a_broken_link(seed: u64, mutant: Option<Mutant>) -> Durati
     longest
 }
 
-/// A gateway reaches the leaseholder through a third node (D5 of `router::detour`). Otherwise it
+/// A gateway reaches the leaseholder through a third node (D5 of `router::relay`). Otherwise it
 /// would stall, and its locks would block other clients.
 #[tokio::test(start_paused = true)]
 async fn a_lease_holder_behind_a_broken_link_is_reached_by_way_of_the_third() {
@@ -243,8 +243,9 @@ async fn a_lease_holder_behind_a_broken_link_is_reached_by_way_of_the_third() {
 async fn lists_without_pauses(cluster: &Rc<Cluster>, crowd: usize) -> Loads {
     schema::load(cluster, SeedRng::stream(cluster.seed, "load", 0), &[], &[]).await.unwrap();
     let servers = cluster.clone();
-    let way =
-        move |name, rng| -> Rc<dyn Way> { Rc::new(SqlClient::new(name, servers.clone(), rng)) };
+    let way = move |name, rng| -> Rc<dyn DbClient> {
+        Rc::new(SqlClient::new(name, servers.clone(), rng))
+    };
     let generator = GeneratorConfig { slow_lists_percent: 0, ..GeneratorConfig::default() };
     let pace = Pace { generator, crowd, ..Pace::default() };
     Loads::new(cluster.seed, Instant::now(), &[Workload::ListAppend], pace, Box::new(way))
@@ -265,7 +266,7 @@ async fn longest_without_faults(mutant: Option<Mutant>) -> Duration {
 /// Interrupted commits are cleaned up (C3 of `coordinator::cleanup`). Faults hide this in regular
 /// seeds.
 #[tokio::test(start_paused = true)]
-async fn without_faults_nobody_waits_for_a_transaction_to_be_taken_for_dead() {
+async fn no_wait_needs_transaction_expiry_without_faults() {
     in_the_world(async {
         let longest = Box::pin(longest_without_faults(None)).await;
         assert!(longest < TXN_EXPIRY / 2, "{longest:?}");
@@ -275,7 +276,7 @@ async fn without_faults_nobody_waits_for_a_transaction_to_be_taken_for_dead() {
     .await;
 }
 
-/// Tests the disk reserve (O1 and O2 of `kv::store::room`).
+/// Tests the disk reserve (O1 and O2 of `kv::store::disk_reserve`).
 #[tokio::test(start_paused = true)]
 async fn a_disk_that_is_nearly_full_takes_no_rows_until_there_is_room() {
     in_the_world(async {
@@ -323,7 +324,7 @@ async fn a_disk_that_is_nearly_full_takes_no_rows_until_there_is_room() {
 /// Returns whether a 20 kB range gets a voter on a new node, with snapshots at 1 kB/s.
 async fn slow_move_ends(mutant: Option<Mutant>) -> bool {
     // Pick a seed whose ranges do not split.
-    let seed = (1..).find(|seed| settings::keeps_erasures(*seed)).unwrap();
+    let seed = (1..).find(|seed| settings::keeps_range_tombstones(*seed)).unwrap();
     let mut growth = settings::growth_of(seed);
     (growth.founders, growth.has_slow_snapshots) = (&NODES, true);
     let cluster = Cluster::start_with(seed, mutant, None, Some(growth)).await;
@@ -360,7 +361,7 @@ async fn a_move_outlasts_the_request_that_asks_for_it() {
 /// A node with a bad clock must be detected even if a restarted peer rejects its connections and
 /// has nothing to send it. Otherwise only one node of three contradicts the clock.
 #[tokio::test(start_paused = true)]
-async fn a_clock_beyond_the_offset_is_found_out_although_its_node_has_given_another_up() {
+async fn excessive_clock_offset_is_detected_with_a_peer_down() {
     in_the_world(async {
         for seed in 1..=10 {
             let cluster = Rc::new(Cluster::start(seed, None, None).await);
@@ -431,7 +432,7 @@ async fn a_leadership_returns_to_the_lease() {
 
 /// The leaseholder leads a split's right side as soon as the other replicas know of it.
 #[tokio::test(start_paused = true)]
-async fn a_split_stalls_nobody() {
+async fn split_does_not_stall_clients() {
     in_the_world(async {
         let mut longest = Duration::ZERO;
         for seed in 1..=20 {

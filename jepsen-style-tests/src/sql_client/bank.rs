@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use super::link::{Enough, Link};
-use super::outcome::Trouble;
+use super::link::{Link, MinIsolation};
+use super::outcome::AttemptError;
 use super::statement::{Param, Reply};
 use super::tables::branch_of;
 use crate::client::{Answer, ReadMode};
@@ -20,7 +20,7 @@ const UPDATE: &str = "UPDATE account SET balance = $2 WHERE id = $1";
 const INSERT: &str = "INSERT INTO account (id, branch, balance) VALUES ($1, $3, $2)";
 
 /// Reads every account.
-pub(super) async fn read(link: &mut Link, scan: bool) -> Result<Answer, Trouble> {
+pub(super) async fn read(link: &mut Link, scan: bool) -> Result<Answer, AttemptError> {
     if !scan {
         return read_one_by_one(link).await;
     }
@@ -40,8 +40,8 @@ pub(super) async fn read(link: &mut Link, scan: bool) -> Result<Answer, Trouble>
 }
 
 /// Reads by table, by index, in reverse and as a sum. All must agree in one transaction (Q3).
-pub async fn read_every_way(link: &mut Link) -> Result<Answer, Trouble> {
-    link.begin_at(Enough::RepeatableRead).await?;
+pub async fn read_every_way(link: &mut Link) -> Result<Answer, AttemptError> {
+    link.begin_at(MinIsolation::RepeatableRead).await?;
     let table = link.run(&format!("{BY_TABLE} ORDER BY id"), &[]).await?.rows;
     let mut index = by_index(link).await?;
     index.sort();
@@ -75,7 +75,7 @@ pub async fn read_every_way(link: &mut Link) -> Result<Answer, Trouble> {
     Ok(answer(table))
 }
 
-async fn read_one_by_one(link: &mut Link) -> Result<Answer, Trouble> {
+async fn read_one_by_one(link: &mut Link) -> Result<Answer, AttemptError> {
     link.begin().await?;
     let mut rows = Vec::new();
     for id in 0..ACCOUNTS {
@@ -86,7 +86,7 @@ async fn read_one_by_one(link: &mut Link) -> Result<Answer, Trouble> {
     Ok(answer(rows))
 }
 
-async fn by_index(link: &mut Link) -> Result<Vec<Vec<Option<i64>>>, Trouble> {
+async fn by_index(link: &mut Link) -> Result<Vec<Vec<Option<i64>>>, AttemptError> {
     let mut rows = Vec::new();
     for branch in 0..=1 {
         rows.extend(link.run(BY_INDEX, &[Param::Int(branch)]).await?.rows);
@@ -110,7 +110,7 @@ fn answer(rows: Vec<Vec<Option<i64>>>) -> Answer {
 }
 
 /// The sum of all balances.
-pub(super) async fn total(link: &mut Link) -> Result<Answer, Trouble> {
+pub(super) async fn total(link: &mut Link) -> Result<Answer, AttemptError> {
     Ok(Answer::Total(link.run(TOTAL, &[]).await?.value().unwrap_or(0)))
 }
 
@@ -121,7 +121,7 @@ pub(super) async fn transfer(
     amount: i64,
     mode: ReadMode,
     pause: Duration,
-) -> Result<Answer, Trouble> {
+) -> Result<Answer, AttemptError> {
     match (link.roll(10), mode) {
         (0, _) if pause.is_zero() => transfer_at_once(link, accounts, amount).await,
         (1..=5, ReadMode::Locking) => transfer_by_adding(link, accounts, amount).await,
@@ -133,13 +133,13 @@ async fn transfer_at_once(
     link: &mut Link,
     (from, to): (u64, u64),
     amount: i64,
-) -> Result<Answer, Trouble> {
+) -> Result<Answer, AttemptError> {
     let text = "UPDATE account SET balance = balance + CASE id WHEN $1 THEN 0 - $3 ELSE $3 END \
                 WHERE id IN ($1, $2) \
                 AND (SELECT count(*) FROM account WHERE id IN ($1, $2)) = 2";
     let params = [Param::key(from), Param::key(to), Param::Big(amount)];
     match link.run(text, &params).await?.count {
-        0 => Err(Trouble::Fail("an account has no row".into())),
+        0 => Err(AttemptError::Fail("an account has no row".into())),
         2 => Ok(Answer::Done),
         count => {
             link.complain(format!("a transfer between two accounts changed {count}"));
@@ -152,12 +152,12 @@ async fn transfer_by_adding(
     link: &mut Link,
     (from, to): (u64, u64),
     amount: i64,
-) -> Result<Answer, Trouble> {
-    link.begin_at(Enough::ReadCommitted).await?;
+) -> Result<Answer, AttemptError> {
+    link.begin_at(MinIsolation::ReadCommitted).await?;
     let take = "UPDATE account SET balance = balance - $2 WHERE id = $1 RETURNING balance";
     let left = link.run(take, &[Param::key(from), Param::Big(amount)]).await?;
     match left.value() {
-        None => return Err(Trouble::Fail("insufficient funds".into())),
+        None => return Err(AttemptError::Fail("insufficient funds".into())),
         Some(0) => delete(link, from).await?,
         Some(_) => {}
     }
@@ -175,17 +175,17 @@ async fn transfer_by_reading(
     amount: i64,
     mode: ReadMode,
     pause: Duration,
-) -> Result<Answer, Trouble> {
+) -> Result<Answer, AttemptError> {
     match mode {
         ReadMode::Plain => link.begin().await?,
-        ReadMode::Locking => link.begin_at(Enough::ReadCommitted).await?,
+        ReadMode::Locking => link.begin_at(MinIsolation::ReadCommitted).await?,
     }
     let paying = balance(link, from, mode).await?;
     let receiving = balance(link, to, mode).await?;
     tokio::time::sleep(pause).await;
     let left = paying.unwrap_or(0) - amount;
     if left < 0 {
-        return Err(Trouble::Fail("insufficient funds".into()));
+        return Err(AttemptError::Fail("insufficient funds".into()));
     }
     let wrong = "UPDATE account SET balance = balance + 1000 WHERE id = $1";
     link.detour(wrong, &[Param::key(to)]).await?;
@@ -195,7 +195,7 @@ async fn transfer_by_reading(
     Ok(Answer::Done)
 }
 
-async fn balance(link: &mut Link, id: u64, mode: ReadMode) -> Result<Option<i64>, Trouble> {
+async fn balance(link: &mut Link, id: u64, mode: ReadMode) -> Result<Option<i64>, AttemptError> {
     let text = match mode {
         ReadMode::Plain => "SELECT balance FROM account WHERE id = $1",
         ReadMode::Locking => "SELECT balance FROM account WHERE id = $1 FOR UPDATE",
@@ -204,7 +204,7 @@ async fn balance(link: &mut Link, id: u64, mode: ReadMode) -> Result<Option<i64>
 }
 
 /// Sets a balance, of an account that was found to have a row or not.
-async fn store(link: &mut Link, id: u64, exists: bool, balance: i64) -> Result<(), Trouble> {
+async fn store(link: &mut Link, id: u64, exists: bool, balance: i64) -> Result<(), AttemptError> {
     let params = [Param::key(id), Param::Big(balance), branch_of(id)];
     let Reply { count, .. } = match (exists, link.roll(2)) {
         (true, _) if balance == 0 => return delete(link, id).await,
@@ -222,7 +222,7 @@ async fn store(link: &mut Link, id: u64, exists: bool, balance: i64) -> Result<(
     Ok(())
 }
 
-async fn delete(link: &mut Link, id: u64) -> Result<(), Trouble> {
+async fn delete(link: &mut Link, id: u64) -> Result<(), AttemptError> {
     let Reply { count, .. } =
         link.run("DELETE FROM account WHERE id = $1", &[Param::key(id)]).await?;
     if count != 1 {

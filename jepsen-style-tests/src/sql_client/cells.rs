@@ -2,12 +2,12 @@
 //! scan.
 
 use super::link::Link;
-use super::outcome::Trouble;
+use super::outcome::AttemptError;
 use super::statement::Param;
 use crate::client::Answer;
 
 /// Reads a register's value, if any.
-pub(super) async fn get(link: &mut Link, key: u64) -> Result<Vec<i64>, Trouble> {
+pub(super) async fn get(link: &mut Link, key: u64) -> Result<Vec<i64>, AttemptError> {
     let condition = match link.roll(16) {
         0 => "k + twin = 2 * $1",
         1..3 => "k BETWEEN $1 AND $1",
@@ -23,7 +23,7 @@ pub(super) async fn get(link: &mut Link, key: u64) -> Result<Vec<i64>, Trouble> 
 }
 
 /// Sets a register.
-pub(super) async fn put(link: &mut Link, key: u64, value: i64) -> Result<(), Trouble> {
+pub(super) async fn put(link: &mut Link, key: u64, value: i64) -> Result<(), AttemptError> {
     let (table, params) = (key % 2, [Param::key(key), Param::Big(value)]);
     let update = format!("UPDATE cell_{table} SET v = $2 WHERE twin = $1");
     if link.roll(3) > 0 || link.run(&update, &params).await?.count == 0 {
@@ -37,7 +37,7 @@ pub(super) async fn put(link: &mut Link, key: u64, value: i64) -> Result<(), Tro
 }
 
 /// Creates even-keyed registers by COPY, in an implicit or explicit transaction.
-pub(super) async fn copy(link: &mut Link, keys: &[u64]) -> Result<Answer, Trouble> {
+pub(super) async fn copy(link: &mut Link, keys: &[u64]) -> Result<Answer, AttemptError> {
     let in_block = link.roll(2) == 0;
     if in_block {
         link.begin().await?;

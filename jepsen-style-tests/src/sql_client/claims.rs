@@ -1,7 +1,7 @@
 //! Exclusive claims on keys, guarded by a search or a constraint.
 
-use super::link::{Enough, Link};
-use super::outcome::Trouble;
+use super::link::{Link, MinIsolation};
+use super::outcome::AttemptError;
 use super::statement::Param;
 use crate::client::{Answer, Guard, Side};
 
@@ -14,7 +14,7 @@ pub(super) async fn claim(
     key: u64,
     side: Side,
     guard: Guard,
-) -> Result<Answer, Trouble> {
+) -> Result<Answer, AttemptError> {
     let key = Param::key(key);
     let (text, params) = match (guard, side) {
         (Guard::Search, _) => return search(link, key, side).await,
@@ -36,10 +36,10 @@ pub(super) async fn claim(
     }
     let in_block = link.roll(2) == 0;
     if in_block {
-        link.begin_at(Enough::ReadCommitted).await?;
+        link.begin_at(MinIsolation::ReadCommitted).await?;
     }
     if link.run(text, &params).await?.count == 0 {
-        return Err(Trouble::Fail("taken".into()));
+        return Err(AttemptError::Fail("taken".into()));
     }
     if in_block {
         link.commit().await?;
@@ -52,14 +52,14 @@ fn row(link: &Link) -> Param {
 }
 
 /// Inserts a row for the key if neither table has one that counts.
-async fn search(link: &mut Link, key: Param, side: Side) -> Result<Answer, Trouble> {
+async fn search(link: &mut Link, key: Param, side: Side) -> Result<Answer, AttemptError> {
     link.begin().await?;
     for text in [
         "SELECT id FROM claim_a WHERE k = $1 AND v % 3 = 0",
         "SELECT id FROM claim_b WHERE k = $1 AND v % 3 = 0",
     ] {
         if !link.run(text, &[key]).await?.rows.is_empty() {
-            return Err(Trouble::Fail("taken".into()));
+            return Err(AttemptError::Fail("taken".into()));
         }
     }
     let insert = match side {

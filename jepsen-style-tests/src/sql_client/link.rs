@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use tokio_postgres::NoTls;
 use tokio_postgres::error::Error;
 
-use super::outcome::{Trouble, describe, is_bearable, judge};
+use super::outcome::{AttemptError, describe, is_bearable, judge};
 use super::servers::Servers;
 use super::statement::{Param, Reply, Statements};
 use crate::level::Level;
@@ -30,7 +30,7 @@ const CHANGED_SINCE: &str = "what was read";
 
 /// The weakest level that is enough for a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Enough {
+pub enum MinIsolation {
     /// Each statement is correct on its own or because of earlier locks.
     ReadCommitted,
     /// Reads need a single snapshot.
@@ -185,7 +185,7 @@ impl Link {
     }
 
     /// Runs a statement, by any of the three protocols.
-    pub async fn run(&mut self, text: &str, params: &[Param]) -> Result<Reply, Trouble> {
+    pub async fn run(&mut self, text: &str, params: &[Param]) -> Result<Reply, AttemptError> {
         if self.rng.percent(CANCEL_PERCENT) {
             self.cancel_within(Duration::from_millis(8));
         }
@@ -210,7 +210,7 @@ impl Link {
     }
 
     /// Runs a COPY FROM STDIN, with its rows as text.
-    pub(super) async fn copy(&mut self, text: &str, rows: String) -> Result<Reply, Trouble> {
+    pub(super) async fn copy(&mut self, text: &str, rows: String) -> Result<Reply, AttemptError> {
         self.doubt(text);
         let result = self.statements.copy(text, rows).await;
         // If COPY fails to start, the driver sends a second Sync and mistakes its response for the
@@ -225,7 +225,7 @@ impl Link {
     }
 
     /// Runs a whole transaction as one simple query.
-    pub async fn run_block(&mut self, text: &str) -> Result<(), Trouble> {
+    pub async fn run_block(&mut self, text: &str) -> Result<(), AttemptError> {
         // An error within leaves the block open.
         self.in_block = true;
         self.doubt(text);
@@ -246,7 +246,7 @@ impl Link {
         text: &str,
         params: &[Param],
         result: Result<Reply, Error>,
-    ) -> Result<Reply, Trouble> {
+    ) -> Result<Reply, AttemptError> {
         let said = || match &result {
             Ok(reply) => format!("{:?}, {}", reply.rows, reply.count),
             Err(error) => describe(error),
@@ -271,13 +271,13 @@ impl Link {
     }
 
     /// Begins a transaction. If levels are mixed, it sometimes uses one as weak as `enough`.
-    pub async fn begin_at(&mut self, enough: Enough) -> Result<(), Trouble> {
+    pub async fn begin_at(&mut self, enough: MinIsolation) -> Result<(), AttemptError> {
         if !self.servers.mixes_levels() {
             return self.begin().await;
         }
         let text = match (self.roll(4), enough) {
             (0, _) => "BEGIN ISOLATION LEVEL REPEATABLE READ",
-            (1 | 2, Enough::ReadCommitted) => "BEGIN ISOLATION LEVEL READ COMMITTED",
+            (1 | 2, MinIsolation::ReadCommitted) => "BEGIN ISOLATION LEVEL READ COMMITTED",
             _ => return self.begin().await,
         };
         self.in_block = true;
@@ -287,7 +287,7 @@ impl Link {
     }
 
     /// Begins a transaction.
-    pub async fn begin(&mut self) -> Result<(), Trouble> {
+    pub async fn begin(&mut self) -> Result<(), AttemptError> {
         let level = self.servers.isolation().unwrap_or("serializable");
         let with_level = format!("BEGIN ISOLATION LEVEL {level}");
         let text = *self.rng.pick(&["BEGIN", "START TRANSACTION", &with_level]);
@@ -298,11 +298,11 @@ impl Link {
     }
 
     /// Commits, or occasionally disconnects before sending COMMIT or receiving its response.
-    pub async fn commit(&mut self) -> Result<(), Trouble> {
+    pub async fn commit(&mut self) -> Result<(), AttemptError> {
         let roll = self.roll(1_000);
         if roll < HANG_UP_BEFORE {
             self.cut();
-            return Err(Trouble::Fail("the client hung up before its commit".into()));
+            return Err(AttemptError::Fail("the client hung up before its commit".into()));
         }
         if roll < HANG_UP_BEFORE + HANG_UP_AFTER {
             let patience = self.rng.duration_between(Duration::ZERO, Duration::from_millis(5));
@@ -311,7 +311,7 @@ impl Link {
                 Ok(result) => self.committed(result),
                 Err(_) => {
                     self.cut();
-                    Err(Trouble::Unknown("the client hung up at its commit".into()))
+                    Err(AttemptError::Unknown("the client hung up at its commit".into()))
                 }
             };
         }
@@ -319,7 +319,7 @@ impl Link {
         self.committed(result)
     }
 
-    fn committed(&mut self, result: Result<Reply, Trouble>) -> Result<(), Trouble> {
+    fn committed(&mut self, result: Result<Reply, AttemptError>) -> Result<(), AttemptError> {
         // A COMMIT cancelled before it starts leaves the transaction open and failed.
         (self.in_block, self.read_committed) = (result.is_err(), false);
         result.map(|_| ())
@@ -337,7 +337,7 @@ impl Link {
     }
 
     /// Occasionally runs a statement and rolls it back to a savepoint.
-    pub async fn detour(&mut self, text: &str, params: &[Param]) -> Result<(), Trouble> {
+    pub async fn detour(&mut self, text: &str, params: &[Param]) -> Result<(), AttemptError> {
         if !self.rng.percent(8) {
             return Ok(());
         }

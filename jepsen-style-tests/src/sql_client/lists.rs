@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::cells;
 use super::link::Link;
-use super::outcome::Trouble;
+use super::outcome::AttemptError;
 use super::statement::Param;
 use crate::client::{Access, Answer};
 
@@ -19,7 +19,7 @@ pub(super) async fn run(
     link: &mut Link,
     accesses: &[Access],
     pause: Duration,
-) -> Result<Answer, Trouble> {
+) -> Result<Answer, AttemptError> {
     let mut lists = Vec::with_capacity(accesses.len());
     let alone = accesses.len() == 1 && !has_rows(accesses[0].key()) && link.roll(2) == 0;
     if !alone {
@@ -49,7 +49,7 @@ pub(super) async fn run(
 }
 
 /// Runs a schema change that must not affect the lists.
-pub(super) async fn alter(link: &mut Link) -> Result<Answer, Trouble> {
+pub(super) async fn alter(link: &mut Link) -> Result<Answer, AttemptError> {
     const CHANGES: [&str; 8] = [
         "CREATE INDEX IF NOT EXISTS list_twin ON list (twin)",
         "DROP INDEX IF EXISTS list_twin",
@@ -66,7 +66,7 @@ pub(super) async fn alter(link: &mut Link) -> Result<Answer, Trouble> {
     link.run(change, &[]).await.map(|_| Answer::Done)
 }
 
-async fn read(link: &mut Link, key: u64) -> Result<Vec<i64>, Trouble> {
+async fn read(link: &mut Link, key: u64) -> Result<Vec<i64>, AttemptError> {
     let param = [Param::key(key)];
     let text = match (has_rows(key), link.roll(16)) {
         (true, 0..8) => "SELECT v FROM item WHERE k = $1 ORDER BY place",
@@ -91,7 +91,7 @@ async fn read(link: &mut Link, key: u64) -> Result<Vec<i64>, Trouble> {
 }
 
 /// Appends an element in one statement or by read-modify-write.
-async fn append(link: &mut Link, key: u64, element: i64, alone: bool) -> Result<(), Trouble> {
+async fn append(link: &mut Link, key: u64, element: i64, alone: bool) -> Result<(), AttemptError> {
     let params = [Param::key(key), Param::Big(element)];
     if has_rows(key) {
         let insert = "INSERT INTO item (k, place, v) \
@@ -119,7 +119,7 @@ async fn append(link: &mut Link, key: u64, element: i64, alone: bool) -> Result<
     }
 }
 
-async fn one(link: &mut Link, key: u64, text: &str, params: &[Param]) -> Result<(), Trouble> {
+async fn one(link: &mut Link, key: u64, text: &str, params: &[Param]) -> Result<(), AttemptError> {
     let count = link.run(text, params).await?.count;
     if count != 1 {
         link.complain(format!("an append to list {key} wrote {count} rows"));

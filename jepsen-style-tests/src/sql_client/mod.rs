@@ -43,12 +43,12 @@ use kv::ids::NodeId;
 
 use crate::client::{Answer, ClientOp};
 use crate::rng::SeedRng;
-use crate::worker::{ATTEMPTS_MAX, Failure, OP_TIMEOUT, Way, retry_pause};
+use crate::worker::{ATTEMPTS_MAX, DbClient, Failure, OP_TIMEOUT, retry_pause};
 
 pub use bank::{BY_INDEX, read_every_way};
-pub use link::{Enough, Link};
+pub use link::{Link, MinIsolation};
 pub(crate) use outcome::judge;
-pub use outcome::{Trouble, bears};
+pub use outcome::{AttemptError, bears};
 pub use servers::{Pipe, Servers};
 pub use statement::{Param, Reply};
 pub use tables::{creation, first_row, load, tables};
@@ -114,18 +114,18 @@ impl SqlClient {
             };
             link.leave_block().await;
             match trouble {
-                Trouble::Unknown(why) => return Err(Failure::Info(why)),
-                Trouble::Fail(why) => return Err(Failure::Fail(why)),
-                Trouble::Retry(why) if attempt == ATTEMPTS_MAX || !link.is_usable() => {
+                AttemptError::Unknown(why) => return Err(Failure::Info(why)),
+                AttemptError::Fail(why) => return Err(Failure::Fail(why)),
+                AttemptError::Retry(why) if attempt == ATTEMPTS_MAX || !link.is_usable() => {
                     return Err(Failure::Fail(why));
                 }
-                Trouble::Retry(_) => tokio::time::sleep(retry_pause(&self.rng)).await,
+                AttemptError::Retry(_) => tokio::time::sleep(retry_pause(&self.rng)).await,
             }
         }
     }
 }
 
-impl Way for SqlClient {
+impl DbClient for SqlClient {
     fn nodes(&self) -> Vec<NodeId> {
         self.servers.nodes()
     }
@@ -153,7 +153,7 @@ impl Way for SqlClient {
 }
 
 /// Runs one attempt of an operation.
-async fn body(link: &mut Link, op: &ClientOp) -> Result<Answer, Trouble> {
+async fn body(link: &mut Link, op: &ClientOp) -> Result<Answer, AttemptError> {
     match *op {
         ClientOp::Txn { ref accesses, pause } => lists::run(link, accesses, pause).await,
         ClientOp::Hold { lock, pause } => rows::hold(link, lock, pause).await,

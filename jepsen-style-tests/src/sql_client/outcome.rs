@@ -14,7 +14,7 @@ const BEARABLE: [&str; 9] =
 
 /// Why an attempt did not succeed.
 #[derive(Debug)]
-pub enum Trouble {
+pub enum AttemptError {
     /// 40001 or 40P01: nothing happened, and another attempt may succeed.
     Retry(String),
     /// The attempt definitely had no effect.
@@ -24,7 +24,7 @@ pub enum Trouble {
 }
 
 /// Classifies an error as failed or indeterminate (Q1). `doubt` means the statement may commit.
-pub(crate) fn judge(error: &Error, doubt: bool) -> Trouble {
+pub(crate) fn judge(error: &Error, doubt: bool) -> AttemptError {
     let said = describe(error);
     // A FATAL error closes the connection and may follow a commit, as in PostgreSQL.
     let is_fatal = error.as_db_error().is_some_and(|error| error.severity() == "FATAL");
@@ -33,12 +33,14 @@ pub(crate) fn judge(error: &Error, doubt: bool) -> Trouble {
             if [SqlState::T_R_SERIALIZATION_FAILURE, SqlState::T_R_DEADLOCK_DETECTED]
                 .contains(code) =>
         {
-            Trouble::Retry(said)
+            AttemptError::Retry(said)
         }
-        Some(code) if *code == SqlState::T_R_STATEMENT_COMPLETION_UNKNOWN => Trouble::Unknown(said),
-        Some(_) => Trouble::Fail(said),
-        None if doubt => Trouble::Unknown(said),
-        None => Trouble::Fail(said),
+        Some(code) if *code == SqlState::T_R_STATEMENT_COMPLETION_UNKNOWN => {
+            AttemptError::Unknown(said)
+        }
+        Some(_) => AttemptError::Fail(said),
+        None if doubt => AttemptError::Unknown(said),
+        None => AttemptError::Fail(said),
     }
 }
 

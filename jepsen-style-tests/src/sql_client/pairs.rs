@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::link::Link;
-use super::outcome::Trouble;
+use super::outcome::AttemptError;
 use super::statement::Param;
 use crate::client::{Answer, ClientOp, ReadMode, Side};
 
@@ -11,7 +11,7 @@ use crate::client::{Answer, ClientOp, ReadMode, Side};
 type Values = (Option<i64>, Option<i64>);
 
 /// Reads both values.
-pub(super) async fn read(link: &mut Link, pair: u64) -> Result<Answer, Trouble> {
+pub(super) async fn read(link: &mut Link, pair: u64) -> Result<Answer, AttemptError> {
     let (a, b) = match link.roll(4) {
         0 => {
             link.begin().await?;
@@ -32,7 +32,7 @@ pub(super) async fn change(
     side: Side,
     mode: ReadMode,
     pause: Duration,
-) -> Result<(i64, i64), Trouble> {
+) -> Result<(i64, i64), AttemptError> {
     link.begin().await?;
     let found = both(link, pair, mode).await?;
     tokio::time::sleep(pause).await;
@@ -47,7 +47,7 @@ pub(super) async fn change(
     Ok((a, b))
 }
 
-async fn both(link: &mut Link, pair: u64, mode: ReadMode) -> Result<Values, Trouble> {
+async fn both(link: &mut Link, pair: u64, mode: ReadMode) -> Result<Values, AttemptError> {
     match (link.roll(4), mode) {
         (0 | 1, _) => return at_once(link, pair, mode).await,
         (2, ReadMode::Plain) => {
@@ -67,7 +67,7 @@ async fn both(link: &mut Link, pair: u64, mode: ReadMode) -> Result<Values, Trou
 
 /// Reads one side by a one-row reverse scan. A write to that row, or an insert into the scanned gap
 /// before it, conflicts with the read.
-async fn last_up_to(link: &mut Link, side: Param, pair: u64) -> Result<Option<i64>, Trouble> {
+async fn last_up_to(link: &mut Link, side: Param, pair: u64) -> Result<Option<i64>, AttemptError> {
     let last =
         "SELECT id::bigint, v FROM pair WHERE side = $1 AND id <= $2 ORDER BY id DESC LIMIT 1";
     let rows = link.run(last, &[side, Param::key(pair)]).await?.rows;
@@ -75,7 +75,7 @@ async fn last_up_to(link: &mut Link, side: Param, pair: u64) -> Result<Option<i6
     Ok(mine.and_then(|row| *row.get(1)?))
 }
 
-async fn at_once(link: &mut Link, pair: u64, mode: ReadMode) -> Result<Values, Trouble> {
+async fn at_once(link: &mut Link, pair: u64, mode: ReadMode) -> Result<Values, AttemptError> {
     let text = match mode {
         ReadMode::Plain => "SELECT side, v FROM pair WHERE id = $1 AND side IN (0, 1)",
         ReadMode::Locking => "SELECT side, v FROM pair WHERE id = $1 AND side IN (0, 1) FOR UPDATE",
@@ -96,7 +96,7 @@ async fn store(
     row: [Param; 2],
     old: Option<i64>,
     value: i64,
-) -> Result<(), Trouble> {
+) -> Result<(), AttemptError> {
     let [side, id] = row;
     let written = match (old, link.roll(2)) {
         (Some(_), 0) if value == 0 => {

@@ -1,7 +1,7 @@
 //! Registers: one row each, usually without an index, so that most commits are one-phase.
 
-use super::link::{Enough, Link};
-use super::outcome::Trouble;
+use super::link::{Link, MinIsolation};
+use super::outcome::AttemptError;
 use super::statement::Param;
 use crate::client::Answer;
 
@@ -11,7 +11,7 @@ const UPSERT: &str =
     "INSERT INTO register (k, v) VALUES ($1, $2) ON CONFLICT (k) DO UPDATE SET v = excluded.v";
 
 /// Reads a register.
-pub(super) async fn read(link: &mut Link, key: u64) -> Result<Answer, Trouble> {
+pub(super) async fn read(link: &mut Link, key: u64) -> Result<Answer, AttemptError> {
     let key = [Param::key(key)];
     if link.roll(10) > 0 {
         return Ok(Answer::Register(link.run(READ, &key).await?.value()));
@@ -33,7 +33,7 @@ pub(super) async fn read(link: &mut Link, key: u64) -> Result<Answer, Trouble> {
 }
 
 /// Sets a register.
-pub(super) async fn write(link: &mut Link, key: u64, value: i64) -> Result<Answer, Trouble> {
+pub(super) async fn write(link: &mut Link, key: u64, value: i64) -> Result<Answer, AttemptError> {
     let params = [Param::key(key), Param::Big(value)];
     match link.roll(10) {
         0 => {
@@ -71,8 +71,13 @@ pub(super) async fn write(link: &mut Link, key: u64, value: i64) -> Result<Answe
 }
 
 /// Sets a register if it holds `old`.
-pub(super) async fn cas(link: &mut Link, key: u64, old: i64, new: i64) -> Result<Answer, Trouble> {
-    let mismatch = || Trouble::Fail("mismatch".into());
+pub(super) async fn cas(
+    link: &mut Link,
+    key: u64,
+    old: i64,
+    new: i64,
+) -> Result<Answer, AttemptError> {
+    let mismatch = || AttemptError::Fail("mismatch".into());
     let params = [Param::key(key), Param::Big(old), Param::Big(new)];
     if link.roll(2) == 0 {
         let cas = "UPDATE register SET v = $3 WHERE k = $1 AND v = $2";
@@ -85,7 +90,7 @@ pub(super) async fn cas(link: &mut Link, key: u64, old: i64, new: i64) -> Result
         link.begin().await?;
         READ
     } else {
-        link.begin_at(Enough::ReadCommitted).await?;
+        link.begin_at(MinIsolation::ReadCommitted).await?;
         "SELECT v FROM register WHERE k = $1 FOR UPDATE"
     };
     if link.run(text, &params[..1]).await?.value() != Some(old) {

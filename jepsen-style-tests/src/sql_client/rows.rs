@@ -5,12 +5,16 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::link::Link;
-use super::outcome::Trouble;
+use super::outcome::AttemptError;
 use super::statement::Param;
 use crate::client::Answer;
 
 /// Locks a row, waits, and commits.
-pub(super) async fn hold(link: &mut Link, lock: u64, pause: Duration) -> Result<Answer, Trouble> {
+pub(super) async fn hold(
+    link: &mut Link,
+    lock: u64,
+    pause: Duration,
+) -> Result<Answer, AttemptError> {
     link.begin().await?;
     let text = match link.roll(3) {
         0 => "SELECT v FROM lockable WHERE id IN ($1) FOR UPDATE",
@@ -33,7 +37,7 @@ pub(super) async fn hold_advisory(
     link: &mut Link,
     lock: u64,
     pause: Duration,
-) -> Result<Answer, Trouble> {
+) -> Result<Answer, AttemptError> {
     let (param, is_of_session) = ([Param::key(lock)], link.roll(2) == 0);
     // A session is terminated if it lost its locks while its node was unreachable.
     link.expect(&["57P01"]);
@@ -50,7 +54,7 @@ pub(super) async fn hold_advisory(
         if !is_of_session {
             link.commit().await?;
         } else if link.run("SELECT pg_advisory_unlock($1)::int", &param).await?.value() != Some(1) {
-            return Err(Trouble::Fail("the lock was lost".into()));
+            return Err(AttemptError::Fail("the lock was lost".into()));
         }
         Ok(Answer::Held(locked.elapsed(), ending.elapsed()))
     };
@@ -63,7 +67,7 @@ pub(super) async fn hold_advisory(
 }
 
 /// Writes a row that others lock.
-pub(super) async fn store(link: &mut Link, lock: u64) -> Result<Answer, Trouble> {
+pub(super) async fn store(link: &mut Link, lock: u64) -> Result<Answer, AttemptError> {
     let text = match link.roll(2) {
         0 => "UPDATE lockable SET v = v + 1 WHERE id = $1",
         _ => "INSERT INTO lockable (id, v) VALUES ($1, 1) ON CONFLICT (id) DO UPDATE SET v = 1",
@@ -76,7 +80,7 @@ pub(super) async fn store(link: &mut Link, lock: u64) -> Result<Answer, Trouble>
 }
 
 /// Adds an element to a set.
-pub(super) async fn add(link: &mut Link, set: u64, element: i64) -> Result<Answer, Trouble> {
+pub(super) async fn add(link: &mut Link, set: u64, element: i64) -> Result<Answer, AttemptError> {
     let params = [Param::key(set), Param::Big(element)];
     let insert = "INSERT INTO element (s, v) VALUES ($1, $2)";
     if link.roll(3) > 0 {
@@ -90,7 +94,7 @@ pub(super) async fn add(link: &mut Link, set: u64, element: i64) -> Result<Answe
 }
 
 /// Reads a whole set.
-pub(super) async fn read_set(link: &mut Link, set: u64) -> Result<Answer, Trouble> {
+pub(super) async fn read_set(link: &mut Link, set: u64) -> Result<Answer, AttemptError> {
     let text = match link.roll(3) {
         0 => "SELECT v FROM element WHERE s = $1 ORDER BY v DESC",
         1 => "SELECT v FROM element WHERE s = $1 AND v >= 0",
@@ -101,7 +105,7 @@ pub(super) async fn read_set(link: &mut Link, set: u64) -> Result<Answer, Troubl
 }
 
 /// Adds one to a counter.
-pub(super) async fn increment(link: &mut Link, counter: u64) -> Result<Answer, Trouble> {
+pub(super) async fn increment(link: &mut Link, counter: u64) -> Result<Answer, AttemptError> {
     let params = [Param::key(counter)];
     let update = "UPDATE counter SET v = v + 1 WHERE id = $1 RETURNING v";
     let value = if link.roll(2) == 0 {
@@ -117,18 +121,18 @@ pub(super) async fn increment(link: &mut Link, counter: u64) -> Result<Answer, T
     };
     value.map(Answer::Counted).ok_or_else(|| {
         link.complain(format!("counter {counter} has no row"));
-        Trouble::Fail("no row".into())
+        AttemptError::Fail("no row".into())
     })
 }
 
 /// Takes a number from a sequence, with a row or by itself.
-pub(super) async fn generate(link: &mut Link) -> Result<Answer, Trouble> {
+pub(super) async fn generate(link: &mut Link) -> Result<Answer, AttemptError> {
     let text = match link.roll(2) {
         0 => "INSERT INTO numbered DEFAULT VALUES RETURNING id",
         _ => "SELECT nextval('numbered_id_seq')",
     };
     link.run(text, &[]).await?.value().map(Answer::Counted).ok_or_else(|| {
         link.complain(format!("{text} gives no number"));
-        Trouble::Fail("no number".into())
+        AttemptError::Fail("no number".into())
     })
 }

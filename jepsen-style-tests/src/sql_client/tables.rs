@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::link::Link;
 use super::servers::Servers;
 use super::statement::Param;
-use super::{SqlClient, Trouble};
+use super::{AttemptError, SqlClient};
 use crate::client::{Key, Workload};
 use crate::rng::SeedRng;
 
@@ -120,7 +120,8 @@ pub async fn load(
         let mut attempts = 0;
         while let Err(trouble) = link.run(&text, &params).await {
             attempts += 1;
-            let (Trouble::Retry(why) | Trouble::Fail(why) | Trouble::Unknown(why)) = trouble;
+            let (AttemptError::Retry(why) | AttemptError::Fail(why) | AttemptError::Unknown(why)) =
+                trouble;
             if !link.is_usable() || attempts == ATTEMPTS {
                 return Err(format!("{text}: {why}"));
             }

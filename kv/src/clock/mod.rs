@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_future_does_not_get_into_timestamps() {
+    fn forward_clock_jump_does_not_affect_timestamps() {
         let (source, clock) = clock();
         clock.set_members(3);
         clock.now();
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_was_asleep_follows_what_the_others_show() {
+    fn resumed_node_follows_peer_clocks() {
         let (source, clock) = clock();
         clock.set_members(3);
         clock.now();
@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_agrees_with_nobody_is_wrong() {
+    fn clock_that_disagrees_with_all_peers_is_faulty() {
         let (_, clock) = clock();
         clock.set_members(3);
         clock.observe(NodeId(2), reading(T0 + 700, 0));

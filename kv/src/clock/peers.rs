@@ -38,7 +38,7 @@ pub struct ClockReading {
     pub lead_course: u64,
 }
 
-struct Seen {
+struct OffsetSample {
     at: Duration,
     course: u64,
     /// How far the peer is ahead, at least.
@@ -56,7 +56,7 @@ pub(super) struct Peers {
     members: usize,
     /// The local clock epoch.
     course: u64,
-    seen: BTreeMap<NodeId, Seen>,
+    seen: BTreeMap<NodeId, OffsetSample>,
 }
 
 impl Peers {
@@ -90,7 +90,7 @@ impl Peers {
         let wall_ahead_ms = ahead_ms.saturating_add(reading.jump_ms);
         let is_known = reading.lead_course == self.course;
         let behind_ms = if is_known { reading.lead_ms } else { i64::MIN };
-        let seen = Seen { at, course: reading.course, ahead_ms, wall_ahead_ms, behind_ms };
+        let seen = OffsetSample { at, course: reading.course, ahead_ms, wall_ahead_ms, behind_ms };
         self.seen.insert(peer, seen);
     }
 
@@ -132,7 +132,7 @@ impl Peers {
         max_offset: Duration,
     ) -> bool {
         let tolerated = tolerated_ms(max_offset);
-        let agrees = |seen: &Seen| {
+        let agrees = |seen: &OffsetSample| {
             seen.wall_ahead_ms.saturating_sub(jump_ms).unsigned_abs() <= tolerated.unsigned_abs()
         };
         let agree = self.fresh(since, now).filter(|(_, seen)| agrees(seen)).count();
@@ -142,7 +142,7 @@ impl Peers {
     /// Describes the offsets if the local clock agrees with no majority (P1).
     pub(super) fn complaint(&self, now: Duration, max_offset: Duration) -> Option<String> {
         let tolerated = tolerated_ms(max_offset);
-        let off: Vec<(&NodeId, &Seen)> =
+        let off: Vec<(&NodeId, &OffsetSample)> =
             self.fresh(Duration::ZERO, now).filter(|(_, seen)| seen.is_off(tolerated)).collect();
         let nodes = self.nodes(now);
         if self.alone() || off.is_empty() || (nodes - off.len()) * 2 > nodes {
@@ -171,13 +171,13 @@ impl Peers {
         &self,
         since: Duration,
         now: Duration,
-    ) -> impl Iterator<Item = (&NodeId, &Seen)> + use<'_> {
+    ) -> impl Iterator<Item = (&NodeId, &OffsetSample)> + use<'_> {
         let since = since.max(now.saturating_sub(FRESH));
         self.seen.iter().filter(move |(_, seen)| seen.at >= since)
     }
 }
 
-impl Seen {
+impl OffsetSample {
     fn is_off(&self, tolerated_ms: i64) -> bool {
         self.ahead_ms.max(self.behind_ms) > tolerated_ms
     }
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn it_says_by_how_much_and_what_was_seen_long_ago_says_nothing() {
+    fn offset_is_reported_and_stale_samples_are_ignored() {
         let peers = peers(3, &[-612, -45_000]);
         let said = peers.complaint(NOW, MAX_OFFSET).unwrap();
         assert!(said.contains("612 ms ahead of n2's and 45000 ms ahead of n3's"), "{said}");
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_seen_of_an_earlier_life_says_nothing() {
+    fn samples_from_an_earlier_incarnation_are_ignored() {
         let mut peers = Peers::new(T0);
         peers.set_members(3);
         for lead_course in [T0 - 1, T0] {
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_is_judged_by_what_was_seen_since() {
+    fn jump_is_judged_by_later_samples() {
         let peers = peers(3, &[3_600_000, 10]);
         assert!(peers.confirm(NOW, NOW, MAX_OFFSET), "one agrees with the steady time");
         assert!(peers.confirm_wall(3_600_100, NOW, NOW, MAX_OFFSET), "and one with the wall");

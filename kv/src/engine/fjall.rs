@@ -42,7 +42,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::fjall_hot::{HotKeys, Part};
 use super::fjall_journal::JournalSync;
 use super::fjall_pressure::{MEMTABLE_BYTES, Pressure};
-use super::fjall_reclaim::{self, Ages};
+use super::fjall_reclaim::{self, SnapshotEpochs};
 use super::fjall_repair::repair;
 use super::fjall_rows::RowCache;
 use super::read_pool::{ReadPool, pooled, pooled_scan};
@@ -98,19 +98,19 @@ pub struct FjallEngine {
     db: Database,
     space: Keyspace,
     hot: Arc<HotKeys>,
-    ages: Ages,
+    ages: SnapshotEpochs,
     pressure: Pressure,
     journal: JournalSync,
     /// Held while applying a batch.
     applying: Mutex<()>,
     rows: Arc<RowCache>,
-    shown: Mutex<Shown>,
+    shown: Mutex<VisibleState>,
     pool: Option<Arc<dyn ReadPool>>,
 }
 
 /// The state visible to readers.
 #[derive(Default)]
-struct Shown {
+struct VisibleState {
     /// Batches that were applied since the engine was opened.
     batches: u64,
     /// Lazily created snapshot after those batches. Readers use it during the next batch (F5).
@@ -134,7 +134,7 @@ impl FjallEngine {
             .worker_threads(options.worker_threads)
             .open()?;
         let space = db.keyspace(KEYSPACE, KeyspaceCreateOptions::default)?;
-        let (hot, ages) = (Arc::default(), Ages::default());
+        let (hot, ages) = (Arc::default(), SnapshotEpochs::default());
         let (applying, shown) = (Mutex::default(), Mutex::default());
         let rows = Arc::new(RowCache::new(options.row_cache_bytes));
         let pressure = Pressure::new(&db, options.memtable_bytes, options.journal_bytes)?;
@@ -154,14 +154,14 @@ impl FjallEngine {
         })
     }
 
-    fn shown(&self) -> MutexGuard<'_, Shown> {
+    fn shown(&self) -> MutexGuard<'_, VisibleState> {
         // Poisoning is harmless: each update is a single operation.
         self.shown.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the snapshot shared by all readers between two batches.
     fn present(&self) -> Arc<FjallSnapshot> {
-        let Shown { batches, snapshot } = &mut *self.shown();
+        let VisibleState { batches, snapshot } = &mut *self.shown();
         let take = || {
             // Enter the epoch first, so that the view is no older than it.
             let _age = self.ages.enter();
@@ -246,7 +246,7 @@ impl Engine for FjallEngine {
         let batches = before.batches + 1;
         self.rows.write(batches, &ops);
         writes.commit().map_err(|error| self.explain(error))?;
-        *self.shown() = Shown { batches, snapshot: None };
+        *self.shown() = VisibleState { batches, snapshot: None };
         self.pressure.seal_if_full(&self.db, &self.space).map_err(|error| self.explain(error))
     }
 
@@ -300,7 +300,7 @@ fn last_of_each_key(ops: Vec<EngineOp>) -> Vec<EngineOp> {
 
 struct FjallSnapshot {
     view: fjall::Snapshot,
-    /// See [`Shown::batches`].
+    /// See [`VisibleState::batches`].
     batches: u64,
     space: Keyspace,
     hot: Arc<HotKeys>,

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn scans_go_around_what_is_written_often() {
+    fn scans_skip_old_versions_of_hot_keys() {
         let hot = HotKeys::default();
         writes(&hot, "c", 10);
         assert_eq!(parts(&hot, "a", "z"), "a-z");

@@ -6,7 +6,7 @@
 //! or deletes are rewritten.
 //!
 //! An obsolete table is deleted once no snapshot can read it. fjall does not expose its oldest
-//! snapshot, so the engine approximates it with epochs (`Ages`), each with a first sequence number
+//! snapshot, so the engine approximates it with epochs (`SnapshotEpochs`), each with a first sequence number
 //! and a count of open snapshots.
 
 use std::collections::VecDeque;
@@ -16,15 +16,15 @@ use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Database, Keyspace, SeqNo};
 
 /// Snapshot epochs. Each snapshot holds a reference to its epoch.
-pub(super) struct Ages(Mutex<VecDeque<(SeqNo, Arc<()>)>>);
+pub(super) struct SnapshotEpochs(Mutex<VecDeque<(SeqNo, Arc<()>)>>);
 
-impl Default for Ages {
+impl Default for SnapshotEpochs {
     fn default() -> Self {
-        Ages(Mutex::new([(0, Arc::default())].into()))
+        SnapshotEpochs(Mutex::new([(0, Arc::default())].into()))
     }
 }
 
-impl Ages {
+impl SnapshotEpochs {
     fn ages(&self) -> MutexGuard<'_, VecDeque<(SeqNo, Arc<()>)>> {
         // Poisoning is harmless: each update is a single operation.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -52,7 +52,11 @@ pub(super) fn begin(space: &Keyspace) -> Result<(), fjall::Error> {
 }
 
 /// Runs one compaction step. Returns false when finished.
-pub(super) fn step(db: &Database, space: &Keyspace, ages: &Ages) -> Result<bool, fjall::Error> {
+pub(super) fn step(
+    db: &Database,
+    space: &Keyspace,
+    ages: &SnapshotEpochs,
+) -> Result<bool, fjall::Error> {
     if space.sealed_memtable_count() > 0 {
         return Ok(true);
     }
@@ -75,8 +79,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_age_with_a_snapshot_counts() {
-        let ages = Ages::default();
+    fn oldest_epoch_with_a_snapshot_counts() {
+        let ages = SnapshotEpochs::default();
         let first = ages.enter();
         assert_eq!(ages.turn(10), 0);
         let second = ages.enter();

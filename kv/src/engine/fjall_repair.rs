@@ -49,7 +49,7 @@ const TRAILER: &[u8] = b"FJL\x03";
 
 /// The result of scanning a journal.
 #[derive(Debug, PartialEq, Eq)]
-struct Examined {
+struct JournalScan {
     /// Length of the prefix of valid batches.
     valid: usize,
     /// Non-zero bytes follow that prefix.
@@ -106,12 +106,12 @@ pub(super) fn journals(dir: &Path) -> Result<Vec<(u64, PathBuf)>, EngineError> {
     Ok(found)
 }
 
-fn examine(bytes: &[u8]) -> Examined {
+fn examine(bytes: &[u8]) -> JournalScan {
     let mut rest = bytes;
     while let Some(behind) = batch(rest) {
         rest = behind;
     }
-    Examined { valid: bytes.len() - rest.len(), torn: end_of_data(rest) > 0 }
+    JournalScan { valid: bytes.len() - rest.len(), torn: end_of_data(rest) > 0 }
 }
 
 /// Skips one valid batch and returns the remaining bytes.

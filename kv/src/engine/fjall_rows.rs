@@ -164,7 +164,7 @@ mod tests {
     use crate::sim::testing::Seeded;
 
     #[test]
-    fn snapshots_of_any_age_read_what_they_would_without_it() {
+    fn row_cache_does_not_change_snapshot_reads() {
         const BYTES: u64 = 8 << 10;
         let (rng, cache) = (Seeded::new(1), RowCache::new(BYTES));
         let key = || Bytes::from(vec![Space::Lock as u8 + rng.below(2) as u8, rng.below(40) as u8]);

@@ -111,5 +111,5 @@ pub struct ReplicaStatus {
     /// As [`Admission::closed`].
     pub closed: Timestamp,
     /// It leads the range and does not tick.
-    pub is_asleep: bool,
+    pub is_quiesced: bool,
 }

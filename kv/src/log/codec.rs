@@ -156,7 +156,7 @@ mod tests {
     use crate::sim::damage::damaged;
 
     #[test]
-    fn damaged_records_are_refused_or_understood() {
+    fn damaged_records_decode_without_panic() {
         let hard_state = HardState { term: 3, vote: 2, commit: 300, ..HardState::default() };
         let entry = Entry { term: 3, index: 301, data: vec![1, 2, 3].into(), ..Entry::default() };
         let write = GroupWrite {

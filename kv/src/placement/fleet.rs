@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Host;
 use super::locality::{Locality, TIERS_MAX};
-use super::rules::Terms;
+use super::zone_config::ResolvedZoneConfig;
 use crate::ids::NodeId;
 
 /// Maximum concurrent incoming replicas per node.
@@ -23,7 +23,7 @@ const _: () = assert!(16 * 15 / 2 < 1 << PAIRS_BITS && TIERS_MAX as u32 * PAIRS_
 
 /// A node.
 #[derive(Clone, Debug)]
-pub(super) struct Seat {
+pub(super) struct Candidate {
     pub(super) node: NodeId,
     pub(super) is_up: bool,
     pub(super) stays: bool,
@@ -74,27 +74,27 @@ pub(super) struct Score {
 
 /// Maps node IDs to host indexes. Queried for every replica in every round.
 #[derive(Debug)]
-pub(super) struct SeatNumbers(Vec<(NodeId, usize)>);
+pub(super) struct CandidateIndex(Vec<(NodeId, usize)>);
 
-impl SeatNumbers {
-    pub(super) fn of(hosts: &[Host]) -> SeatNumbers {
+impl CandidateIndex {
+    pub(super) fn of(hosts: &[Host]) -> CandidateIndex {
         let mut numbers: Vec<_> = hosts.iter().map(|host| host.node).zip(0..).collect();
         numbers.sort_unstable();
-        SeatNumbers(numbers)
+        CandidateIndex(numbers)
     }
 
     pub(super) fn find(&self, node: NodeId) -> Option<usize> {
         // Node IDs are consecutive and never unregistered, so direct indexing usually works.
         let guessed = self.0.get(node.0.wrapping_sub(1) as usize).filter(|(own, _)| *own == node);
         let searched = || self.0.get(self.0.binary_search_by_key(&node, |(own, _)| *own).ok()?);
-        guessed.or_else(searched).map(|(_, seat)| *seat)
+        guessed.or_else(searched).map(|(_, candidate)| *candidate)
     }
 }
 
 #[derive(Debug)]
 pub(super) struct Fleet {
-    seats: Vec<Seat>,
-    by_node: SeatNumbers,
+    candidates: Vec<Candidate>,
+    by_node: CandidateIndex,
     groups: Vec<Group>,
     /// Weight above which a node is overloaded.
     full: u64,
@@ -105,7 +105,7 @@ impl Fleet {
         let mut numbers: BTreeMap<&str, u32> = BTreeMap::new();
         let mut by_place: BTreeMap<&Locality, usize> = BTreeMap::new();
         let mut groups = Vec::new();
-        let mut seats = Vec::with_capacity(hosts.len());
+        let mut candidates = Vec::with_capacity(hosts.len());
         for host in hosts {
             let group = *by_place.entry(&host.locality).or_insert_with(|| {
                 let mut tiers = [0; TIERS_MAX];
@@ -119,9 +119,9 @@ impl Fleet {
             });
             let (node, is_up, stays) = (host.node, host.is_up, host.stays);
             let is_taker = is_up && stays && host.has_room;
-            seats.push(Seat { node, is_up, stays, group, is_taker, weight: 0, takes: 0 });
+            candidates.push(Candidate { node, is_up, stays, group, is_taker, weight: 0, takes: 0 });
         }
-        Fleet { seats, by_node: SeatNumbers::of(hosts), groups, full: u64::MAX }
+        Fleet { candidates, by_node: CandidateIndex::of(hosts), groups, full: u64::MAX }
     }
 
     /// Returns a node's index, if known.
@@ -129,41 +129,45 @@ impl Fleet {
         self.by_node.find(node)
     }
 
-    pub(super) fn seat(&self, seat: usize) -> &Seat {
-        &self.seats[seat]
+    pub(super) fn candidate(&self, candidate: usize) -> &Candidate {
+        &self.candidates[candidate]
     }
 
-    pub(super) fn seats(&self) -> &[Seat] {
-        &self.seats
+    pub(super) fn candidates(&self) -> &[Candidate] {
+        &self.candidates
     }
 
-    fn change(&mut self, at: usize, change: impl FnOnce(&mut Seat)) {
-        let seat = &mut self.seats[at];
-        let before = seat.weight;
-        change(seat);
-        let (group, after) = (seat.group, seat.weight);
+    fn change(&mut self, at: usize, change: impl FnOnce(&mut Candidate)) {
+        let candidate = &mut self.candidates[at];
+        let before = candidate.weight;
+        change(candidate);
+        let (group, after) = (candidate.group, candidate.weight);
         if before != after && self.groups[group].takers.remove(&(before, at)) {
             self.groups[group].takers.insert((after, at));
         }
     }
 
     /// Adds a replica's weight to a node. `comes` marks it as incoming.
-    pub(super) fn add(&mut self, seat: usize, weight: u64, comes: bool) {
-        self.change(seat, |seat| {
-            seat.weight += weight;
-            seat.takes += usize::from(comes);
+    pub(super) fn add(&mut self, candidate: usize, weight: u64, comes: bool) {
+        self.change(candidate, |candidate| {
+            candidate.weight += weight;
+            candidate.takes += usize::from(comes);
         });
     }
 
     /// Removes a replica's weight from a node.
-    pub(super) fn remove(&mut self, seat: usize, weight: u64) {
-        self.change(seat, |seat| seat.weight = seat.weight.saturating_sub(weight));
+    pub(super) fn remove(&mut self, candidate: usize, weight: u64) {
+        self.change(candidate, |candidate| {
+            candidate.weight = candidate.weight.saturating_sub(weight)
+        });
     }
 
     /// Indexes the eligible nodes and returns their average weight. Call after adding all replicas.
     pub(super) fn settle(&mut self) -> u64 {
-        for (at, seat) in self.seats.iter().enumerate().filter(|(_, seat)| seat.is_taker) {
-            self.groups[seat.group].takers.insert((seat.weight, at));
+        for (at, candidate) in
+            self.candidates.iter().enumerate().filter(|(_, candidate)| candidate.is_taker)
+        {
+            self.groups[candidate.group].takers.insert((candidate.weight, at));
         }
         let takers = self.groups.iter().flat_map(|group| &group.takers);
         let count = takers.clone().count() as u64;
@@ -173,13 +177,13 @@ impl Fleet {
     }
 
     /// Evaluates a zone configuration against these nodes.
-    pub(super) fn fit(&self, terms: &Terms) -> Fit {
+    pub(super) fn fit(&self, terms: &ResolvedZoneConfig) -> Fit {
         let places = || self.groups.iter().map(|group| &group.place);
         let for_all = || terms.constraints.iter().filter(|demand| demand.replicas == 0);
         let allowed: Vec<bool> =
             places().map(|place| for_all().all(|demand| demand.is_met_by(place))).collect();
         let some = terms.constraints.iter().filter(|demand| demand.replicas > 0);
-        let share = |demand: &super::Demand| {
+        let share = |demand: &super::ConstraintGroup| {
             let met = places().map(|place| demand.is_met_by(place)).collect();
             (demand.replicas as usize, met)
         };
@@ -198,36 +202,47 @@ impl Fleet {
         fit
     }
 
-    pub(super) fn is_allowed(&self, fit: &Fit, seat: usize) -> bool {
-        fit.allowed[self.seats[seat].group]
+    pub(super) fn is_allowed(&self, fit: &Fit, candidate: usize) -> bool {
+        fit.allowed[self.candidates[candidate].group]
     }
 
     /// Scores a placement on the given nodes.
-    pub(super) fn score(&self, fit: &Fit, seats: &[usize]) -> Score {
-        let group = |seat: &usize| self.seats[*seat].group;
+    pub(super) fn score(&self, fit: &Fit, candidates: &[usize]) -> Score {
+        let group = |candidate: &usize| self.candidates[*candidate].group;
         let mut crowd = 0;
-        for (at, one) in seats.iter().enumerate() {
-            for other in &seats[..at] {
+        for (at, one) in candidates.iter().enumerate() {
+            for other in &candidates[..at] {
                 crowd += self.nearness(group(one), group(other));
             }
         }
         let missing = fit.shares.iter().map(|(wanted, there)| {
-            wanted.saturating_sub(seats.iter().filter(|seat| there[group(seat)]).count())
+            wanted.saturating_sub(
+                candidates.iter().filter(|candidate| there[group(candidate)]).count(),
+            )
         });
         Score { deficit: missing.sum(), crowd }
     }
 
     /// Returns true if moving a replica from `from` to `to` does not worsen the score.
-    pub(super) fn lie_as_well(&self, fit: &Fit, seats: &[usize], from: usize, to: usize) -> bool {
-        let (before, after) = (self.seats[from].group, self.seats[to].group);
+    pub(super) fn lie_as_well(
+        &self,
+        fit: &Fit,
+        candidates: &[usize],
+        from: usize,
+        to: usize,
+    ) -> bool {
+        let (before, after) = (self.candidates[from].group, self.candidates[to].group);
         if fit.shares.is_empty() {
-            let others = seats.iter().filter(|seat| **seat != from);
-            let near = |group| others.clone().map(move |seat| (group, self.seats[*seat].group));
+            let others = candidates.iter().filter(|candidate| **candidate != from);
+            let near = |group| {
+                others.clone().map(move |candidate| (group, self.candidates[*candidate].group))
+            };
             let crowd = |group| near(group).map(|(a, b)| self.nearness(a, b)).sum::<u64>();
             return crowd(after) <= crowd(before);
         }
-        let then = seats.iter().map(|seat| if *seat == from { to } else { *seat });
-        self.score(fit, &then.collect::<Vec<_>>()) <= self.score(fit, seats)
+        let then =
+            candidates.iter().map(|candidate| if *candidate == from { to } else { *candidate });
+        self.score(fit, &then.collect::<Vec<_>>()) <= self.score(fit, candidates)
     }
 
     /// Returns a value with 1 in the bit field of each tier that two groups share.
@@ -251,21 +266,21 @@ impl Fleet {
         let mut with = chosen.to_vec();
         with.push(0);
         let best = self.groups.iter().enumerate().filter_map(|(number, group)| {
-            let (weight, seat) = self.lightest(group, &taken, now)?;
+            let (weight, candidate) = self.lightest(group, &taken, now)?;
             if !fit.allowed[number] {
                 return None;
             }
-            *with.last_mut()? = seat;
+            *with.last_mut()? = candidate;
             let Score { deficit, crowd } = self.score(fit, &with);
-            Some((deficit, weight > self.full, crowd, weight, seat))
+            Some((deficit, weight > self.full, crowd, weight, candidate))
         });
-        best.min().map(|(.., seat)| seat)
+        best.min().map(|(.., candidate)| candidate)
     }
 
     fn lightest(&self, group: &Group, members: &[usize], now: bool) -> Option<(u64, usize)> {
-        let has_room = |seat: usize| !now || self.seats[seat].takes < TAKES_MAX;
+        let has_room = |candidate: usize| !now || self.candidates[candidate].takes < TAKES_MAX;
         let mut takers = group.takers.iter();
-        takers.find(|(_, seat)| !members.contains(seat) && has_room(*seat)).copied()
+        takers.find(|(_, candidate)| !members.contains(candidate) && has_room(*candidate)).copied()
     }
 
     /// Returns the groups that can accept a replica now, ordered by their lightest nodes.
@@ -278,7 +293,8 @@ impl Fleet {
 
     /// Returns the group's lightest available non-member, if constraints allow the group.
     pub(super) fn open_seat(&self, fit: &Fit, group: usize, members: &[usize]) -> Option<usize> {
-        let seat = fit.allowed[group].then(|| self.lightest(&self.groups[group], members, true));
-        seat.flatten().map(|(_, seat)| seat)
+        let candidate =
+            fit.allowed[group].then(|| self.lightest(&self.groups[group], members, true));
+        candidate.flatten().map(|(_, candidate)| candidate)
     }
 }

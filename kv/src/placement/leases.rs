@@ -2,10 +2,10 @@
 //!
 //! Three criteria apply, in order of priority:
 //!
-//! 1. *Lease preferences* (`Terms::lease_preferences`): only replicas that match the first
+//! 1. *Lease preferences* (`ResolvedZoneConfig::lease_preferences`): only replicas that match the first
 //!    satisfiable preference are eligible. Planned here, and respected by other transfers.
 //! 2. *Follow-the-workload*: a lease moves to a dominant gateway after four seconds
-//!    (`store::follow`). It is not rebalanced while over half of its requests are local.
+//!    (`store::follow_workload`). It is not rebalanced while over half of its requests are local.
 //! 3. *Balance*: the remaining shared or idle ranges' leases move to less loaded nodes. Planned
 //!    here.
 //!
@@ -19,7 +19,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::fleet::SeatNumbers;
+use super::fleet::CandidateIndex;
 use super::{Host, RangeView};
 use crate::ids::{NodeId, RangeId};
 use crate::range::descriptor::Replica;
@@ -33,7 +33,7 @@ const SLACK_MIN: [u64; 2] = [500, 50];
 
 /// Why a lease moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LeaseWhy {
+pub enum LeaseMoveReason {
     /// A lease preference favours another node.
     Preferred,
     /// Rebalancing to a less loaded node.
@@ -48,11 +48,11 @@ pub struct LeaseMove {
     /// The target node.
     pub to: NodeId,
     /// The reason for the transfer.
-    pub why: LeaseWhy,
+    pub why: LeaseMoveReason,
 }
 
 /// A range with a known leaseholder and other replicas.
-struct Held<'r> {
+struct LeasedRange<'r> {
     view: RangeView<'r>,
     holder: usize,
     /// The load dimension: 0 for requests, 1 for idle ranges.
@@ -61,9 +61,9 @@ struct Held<'r> {
 }
 
 /// Lease load per node, including planned transfers.
-struct Serving<'h> {
+struct LeaseLoad<'h> {
     hosts: &'h [Host],
-    by_node: SeatNumbers,
+    by_node: CandidateIndex,
     /// Requests a second, and idle ranges.
     loads: Vec<[u64; 2]>,
     /// Tolerated imbalance in each dimension.
@@ -77,9 +77,9 @@ pub fn plan_leases<'r>(
     resting: &BTreeSet<RangeId>,
     most: usize,
 ) -> Vec<LeaseMove> {
-    let by_node = SeatNumbers::of(hosts);
-    let mut serving = Serving { hosts, by_node, loads: vec![[0; 2]; hosts.len()], slack: [0; 2] };
-    let held: Vec<Held<'r>> = ranges.filter_map(|view| serving.count(view)).collect();
+    let by_node = CandidateIndex::of(hosts);
+    let mut serving = LeaseLoad { hosts, by_node, loads: vec![[0; 2]; hosts.len()], slack: [0; 2] };
+    let held: Vec<LeasedRange<'r>> = ranges.filter_map(|view| serving.count(view)).collect();
     serving.settle();
     let mut moves = Vec::new();
     let free = || held.iter().filter(|held| !resting.contains(&held.view.range.id()));
@@ -88,11 +88,11 @@ pub fn plan_leases<'r>(
             return moves;
         }
         if let Some(to) = serving.preferred(held) {
-            moves.push(serving.give(held, to, LeaseWhy::Preferred));
+            moves.push(serving.give(held, to, LeaseMoveReason::Preferred));
         }
     }
     let moved: BTreeSet<RangeId> = moves.iter().map(|lease| lease.range).collect();
-    let gain = |(at, held): (usize, &Held<'r>)| {
+    let gain = |(at, held): (usize, &LeasedRange<'r>)| {
         if held.is_at_home() || moved.contains(&held.view.range.id()) {
             return None;
         }
@@ -101,38 +101,38 @@ pub fn plan_leases<'r>(
     };
     let mut gains: Vec<_> = free().enumerate().filter_map(gain).collect();
     gains.sort_unstable();
-    let free: Vec<&Held<'r>> = free().collect();
+    let free: Vec<&LeasedRange<'r>> = free().collect();
     for (.., at) in gains {
         if moves.len() == most {
             break;
         }
         if let Some((_, to)) = serving.lighter(free[at]) {
-            moves.push(serving.give(free[at], to, LeaseWhy::Levels));
+            moves.push(serving.give(free[at], to, LeaseMoveReason::Levels));
         }
     }
     moves
 }
 
-impl Held<'_> {
+impl LeasedRange<'_> {
     /// Returns true if most requests come from the leaseholder's own clients.
     fn is_at_home(&self) -> bool {
-        let figures = &self.view.figures;
-        figures.foreign * 2 < figures.requests
+        let stats = &self.view.stats;
+        stats.foreign * 2 < stats.requests
     }
 }
 
-impl Serving<'_> {
+impl LeaseLoad<'_> {
     /// Adds a range to its leaseholder's load, and returns it if the lease can move.
-    fn count<'r>(&mut self, view: RangeView<'r>) -> Option<Held<'r>> {
-        let holder = self.by_node.find(view.figures.holder?)?;
-        let (by, weight) = match view.figures.requests {
+    fn count<'r>(&mut self, view: RangeView<'r>) -> Option<LeasedRange<'r>> {
+        let holder = self.by_node.find(view.stats.holder?)?;
+        let (by, weight) = match view.stats.requests {
             0..BUSY => (1, 1),
             requests => (0, requests),
         };
         self.loads[holder][by] += weight;
         let is_member = |member: &Replica| member.node() == self.hosts[holder].node;
         (view.range.replicas.len() > 1 && view.range.replicas.iter().any(is_member))
-            .then_some(Held { view, holder, by, weight })
+            .then_some(LeasedRange { view, holder, by, weight })
     }
 
     /// Computes the tolerated imbalance after all ranges are counted.
@@ -147,33 +147,36 @@ impl Serving<'_> {
     }
 
     /// The others that could serve a range.
-    fn others(&self, held: &Held<'_>) -> impl Iterator<Item = usize> {
+    fn others(&self, held: &LeasedRange<'_>) -> impl Iterator<Item = usize> {
         let voters = held.view.range.voters();
-        let seats = voters.filter_map(|member| self.by_node.find(member.node()));
-        seats.filter(move |seat| *seat != held.holder && self.hosts[*seat].serves())
+        let candidates = voters.filter_map(|member| self.by_node.find(member.node()));
+        candidates
+            .filter(move |candidate| *candidate != held.holder && self.hosts[*candidate].serves())
     }
 
     /// Returns a node that matches the lease preferences better than the leaseholder.
-    fn preferred(&self, held: &Held<'_>) -> Option<usize> {
+    fn preferred(&self, held: &LeasedRange<'_>) -> Option<usize> {
         if held.view.terms.lease_preferences.is_empty() {
             return None;
         }
-        let rank = |seat: usize| held.view.terms.rank(&self.hosts[seat].locality);
-        let best = self.others(held).min_by_key(|seat| (rank(*seat), self.loads[*seat], *seat))?;
+        let rank = |candidate: usize| held.view.terms.rank(&self.hosts[candidate].locality);
+        let best = self
+            .others(held)
+            .min_by_key(|candidate| (rank(*candidate), self.loads[*candidate], *candidate))?;
         (rank(best) < rank(held.holder)).then_some(best)
     }
 
     /// Returns the load difference and target of a worthwhile rebalance (L1).
-    fn lighter(&self, held: &Held<'_>) -> Option<(u64, usize)> {
-        let rank = |seat: usize| held.view.terms.rank(&self.hosts[seat].locality);
-        let load = |seat: usize| self.loads[seat][held.by];
-        let alike = self.others(held).filter(|seat| rank(*seat) <= rank(held.holder));
-        let lightest = alike.min_by_key(|seat| (load(*seat), *seat))?;
+    fn lighter(&self, held: &LeasedRange<'_>) -> Option<(u64, usize)> {
+        let rank = |candidate: usize| held.view.terms.rank(&self.hosts[candidate].locality);
+        let load = |candidate: usize| self.loads[candidate][held.by];
+        let alike = self.others(held).filter(|candidate| rank(*candidate) <= rank(held.holder));
+        let lightest = alike.min_by_key(|candidate| (load(*candidate), *candidate))?;
         let gain = load(held.holder).saturating_sub(load(lightest));
         (gain > held.weight + self.slack[held.by]).then_some((gain, lightest))
     }
 
-    fn give(&mut self, held: &Held<'_>, to: usize, why: LeaseWhy) -> LeaseMove {
+    fn give(&mut self, held: &LeasedRange<'_>, to: usize, why: LeaseMoveReason) -> LeaseMove {
         self.loads[held.holder][held.by] -= held.weight;
         self.loads[to][held.by] += held.weight;
         LeaseMove { range: held.view.range.id(), to: self.hosts[to].node, why }

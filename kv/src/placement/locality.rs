@@ -15,7 +15,7 @@ pub struct Locality(Vec<String>);
 /// A locality parse error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct NoLocality(String);
+pub struct ParseLocalityError(String);
 
 impl Locality {
     /// Returns true if the locality includes `tier`, such as `region=eu`.
@@ -35,9 +35,9 @@ impl Locality {
 }
 
 impl FromStr for Locality {
-    type Err = NoLocality;
+    type Err = ParseLocalityError;
 
-    fn from_str(text: &str) -> Result<Self, NoLocality> {
+    fn from_str(text: &str) -> Result<Self, ParseLocalityError> {
         if text.is_empty() {
             return Ok(Locality::default());
         }
@@ -49,14 +49,14 @@ impl FromStr for Locality {
             });
             if !is_good || tier.len() > TIER_BYTES_MAX {
                 let text = format!("\"{tier}\" is no tier: a locality is like region=eu,zone=a");
-                return Err(NoLocality(text));
+                return Err(ParseLocalityError(text));
             }
             if tiers[..at].iter().any(|other| key(other) == key(tier)) {
-                return Err(NoLocality(format!("the tier {} is there twice", key(tier))));
+                return Err(ParseLocalityError(format!("the tier {} is there twice", key(tier))));
             }
         }
         if tiers.len() > TIERS_MAX {
-            return Err(NoLocality(format!("a locality has {TIERS_MAX} tiers at most")));
+            return Err(ParseLocalityError(format!("a locality has {TIERS_MAX} tiers at most")));
         }
         Ok(Locality(tiers))
     }

@@ -16,12 +16,12 @@
 //! - D5. A move continues while [`is_possible`], and a new plan prefers existing learners.
 //! - D6. Nodes are balanced by bytes and replica count, and each rebalance must justify its cost. A
 //!   new node receives its share without moves among the others.
-//! - D7. Replicas are placed only where the zone configuration allows ([`rules`]). Counted
+//! - D7. Replicas are placed only where the zone configuration allows ([`zone_config`]). Counted
 //!   constraints take priority over the following goals.
 //! - D8. Replicas are spread over as many localities as possible, widest tier first ([`locality`]):
 //!   three regions rather than two, or three zones in one region. A node with three times the
 //!   average load is a last resort.
-//! - D9. The zone configuration sets the voter count ([`rules::Terms::votes`]). Voters are spread
+//! - D9. The zone configuration sets the voter count ([`zone_config::ResolvedZoneConfig::votes`]). Voters are spread
 //!   too, and are all added before any non-voter.
 //!
 //! A round visits each range once, and each locality for ranges that move, so its cost is linear in
@@ -32,25 +32,27 @@
 
 mod fleet;
 pub mod leases;
-mod level;
 pub mod locality;
+mod rebalance;
 mod replicas;
-pub mod rules;
+pub mod zone_config;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use fleet::{Fit, Fleet};
-pub use leases::{LeaseMove, LeaseWhy, plan_leases};
+pub use leases::{LeaseMove, LeaseMoveReason, plan_leases};
 pub use locality::Locality;
-use replicas::{Case, has_voted};
-pub use rules::{Constraint, Demand, Demands, Rule, SpanRules, Terms};
+use replicas::{RangeInputs, has_voted};
+pub use zone_config::{
+    Constraint, ConstraintGroup, ConstraintGroups, ResolvedZoneConfig, ZoneConfig, ZoneConfigMap,
+};
 
 use crate::ids::{NodeId, RangeId};
 use crate::range::descriptor::RangeDescriptor;
-use crate::range::members::Place;
-use crate::range::nodes::{NodeDescriptor, Nodes, Room, Standing};
+use crate::range::members::ReplicaTarget;
+use crate::range::nodes::{DiskStatus, MembershipStatus, NodeDescriptor, Nodes};
 
 /// A large cluster allows one concurrent move per this many nodes.
 const MOVERS: usize = 4;
@@ -125,14 +127,15 @@ pub fn hosts(
 ) -> Vec<Host> {
     let host = |node: &NodeDescriptor| {
         let silence = node.silence(now_ms);
-        let is_up = heard.contains(&node.id()) && node.standing() != Standing::Removed;
+        let is_up =
+            heard.contains(&node.id()) && node.membership_status() != MembershipStatus::Removed;
         let is_dead = !is_up && silence.is_some_and(|silence| silence >= policy.dead_after);
         Host {
             node: node.id(),
             is_up,
-            stays: node.standing() == Standing::Member && !is_dead,
+            stays: node.membership_status() == MembershipStatus::Member && !is_dead,
             is_draining: draining.contains(&node.id()),
-            has_room: node.room() == Room::Enough,
+            has_room: node.room() == DiskStatus::Enough,
             locality: Locality::known(&node.locality),
         }
     };
@@ -141,7 +144,7 @@ pub fn hosts(
 
 /// Range statistics reported by the leaseholder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Figures {
+pub struct RangeStats {
     /// The leaseholder, or `None` before any report.
     pub holder: Option<NodeId>,
     /// Bytes of versions.
@@ -158,14 +161,14 @@ pub struct RangeView<'r> {
     /// The descriptor in the directory.
     pub range: &'r RangeDescriptor,
     /// The resolved zone configuration.
-    pub terms: &'r Arc<Terms>,
+    pub terms: &'r Arc<ResolvedZoneConfig>,
     /// The reported statistics.
-    pub figures: Figures,
+    pub stats: RangeStats,
 }
 
 /// The reason for a move, most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Why {
+pub enum MoveReason {
     /// A replica is on a node that is dead.
     Lost,
     /// An earlier move was interrupted.
@@ -190,50 +193,51 @@ pub struct Move {
     /// The range.
     pub range: RangeId,
     /// The target placement.
-    pub places: Vec<Place>,
+    pub places: Vec<ReplicaTarget>,
     /// The reason for the move.
-    pub why: Why,
+    pub why: MoveReason,
 }
 
 /// Plans the next moves, given the targets of the ranges already `moving`.
 pub fn plan<'r>(
     hosts: &[Host],
     ranges: impl Iterator<Item = RangeView<'r>>,
-    moving: &BTreeMap<RangeId, Vec<Place>>,
+    moving: &BTreeMap<RangeId, Vec<ReplicaTarget>>,
     policy: &Policy,
 ) -> Vec<Move> {
     let mut fleet = Fleet::new(hosts);
     let mut resting = Vec::with_capacity(ranges.size_hint().0);
     // Store all ranges' node indexes in one vector. Adjacent ranges usually share a configuration.
-    let mut seats = Vec::with_capacity(resting.capacity() * policy.replicas);
-    let mut terms: Vec<&Arc<Terms>> = Vec::new();
+    let mut candidates = Vec::with_capacity(resting.capacity() * policy.replicas);
+    let mut terms: Vec<&Arc<ResolvedZoneConfig>> = Vec::new();
     for view in ranges {
         let weight = replicas::weight(&view);
         if let Some(places) = moving.get(&view.range.id()) {
             fleet.count_move(view.range, weight, places);
             continue;
         }
-        let first = seats.len();
-        seats.extend(view.range.replicas.iter().filter_map(|member| fleet.find(member.node())));
-        seats[first..].iter().for_each(|seat| fleet.add(*seat, weight, false));
-        if seats.len() - first < view.range.replicas.len() {
-            seats.truncate(first);
+        let first = candidates.len();
+        candidates
+            .extend(view.range.replicas.iter().filter_map(|member| fleet.find(member.node())));
+        candidates[first..].iter().for_each(|candidate| fleet.add(*candidate, weight, false));
+        if candidates.len() - first < view.range.replicas.len() {
+            candidates.truncate(first);
         }
         if terms.last() != Some(&view.terms) {
             terms.push(view.terms);
         }
-        resting.push((view.range, terms.len() - 1, weight, first..seats.len()));
+        resting.push((view.range, terms.len() - 1, weight, first..candidates.len()));
     }
     let average = fleet.settle();
     let fits: Vec<Fit> = terms.iter().map(|terms| fleet.fit(terms)).collect();
-    let cases = resting.into_iter().map(|(range, terms, weight, own)| Case {
+    let cases = resting.into_iter().map(|(range, terms, weight, own)| RangeInputs {
         range,
         fit: &fits[terms],
         weight,
-        seats: &seats[own],
+        candidates: &candidates[own],
     });
-    let cases: Vec<Case<'_>> = cases.collect();
-    let mut needs: Vec<(Why, usize)> = cases
+    let cases: Vec<RangeInputs<'_>> = cases.collect();
+    let mut needs: Vec<(MoveReason, usize)> = cases
         .iter()
         .enumerate()
         .filter_map(|(number, case)| Some((fleet.need(case)?, number)))
@@ -256,7 +260,7 @@ pub fn plan<'r>(
         moves.extend(levels.into_iter().map(|(number, places)| Move {
             range: cases[number].range.id(),
             places,
-            why: Why::Levels,
+            why: MoveReason::Levels,
         }));
     }
     moves
@@ -264,7 +268,7 @@ pub fn plan<'r>(
 
 /// Returns true if a move can still finish: all targets are live and staying, and new ones have
 /// space.
-pub fn is_possible(hosts: &[Host], range: &RangeDescriptor, places: &[Place]) -> bool {
+pub fn is_possible(hosts: &[Host], range: &RangeDescriptor, places: &[ReplicaTarget]) -> bool {
     places.iter().all(|place| {
         let node = NodeId(place.node_id);
         let has_data = || range.replicas.iter().any(|own| own.node() == node && has_voted(own));

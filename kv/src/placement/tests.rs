@@ -28,17 +28,17 @@ fn member(id: u64, text: &str) -> Answer<Replica> {
 }
 
 /// `+region=eu,-zone=a:1 -region=us`: demands for some replicas or for all.
-fn demands(text: &str) -> Answer<Vec<Demand>> {
+fn demands(text: &str) -> Answer<Vec<ConstraintGroup>> {
     let demand = |text: &str| {
         let (constraints, replicas) = text.split_once(':').unwrap_or((text, "0"));
         let constraints = constraints.split(',').map(str::parse).collect::<Result<_, _>>()?;
-        Ok(Demand { replicas: replicas.parse()?, constraints })
+        Ok(ConstraintGroup { replicas: replicas.parse()?, constraints })
     };
     text.split_whitespace().map(demand).collect()
 }
 
-fn places_text(places: &[Place], between: &str) -> String {
-    let place = |place: &Place| {
+fn places_text(places: &[ReplicaTarget], between: &str) -> String {
+    let place = |place: &ReplicaTarget| {
         let node = NodeId(place.node_id);
         if place.follows { format!("({node})") } else { node.to_string() }
     };
@@ -92,7 +92,7 @@ impl goldenscript::Runner for World {
             // Example: `terms 1-5 replicas=5 constraints="+region=eu:2" leases="+zone=a +zone=b"`.
             "terms" => {
                 let ids = some_ranges(self, args.next_pos().unwrap_or_default())?;
-                let mut terms = Terms::default();
+                let mut terms = ResolvedZoneConfig::default();
                 if let Some(replicas) = args.take_key("replicas") {
                     terms.replicas = replicas.parse()?;
                 }
@@ -104,18 +104,18 @@ impl goldenscript::Runner for World {
                     self.ranges.get_mut(&id).ok_or("no such range")?.terms = terms.clone();
                 }
             }
-            // Example: `figures 1-5 holder=2 mib=64 requests=900 foreign=800`.
+            // Example: `stats 1-5 holder=2 mib=64 requests=900 foreign=800`.
             "figures" => {
                 let ids = some_ranges(self, args.next_pos().unwrap_or_default())?;
                 let mut number = |key| args.take_key(key).map(str::parse::<u64>).transpose();
-                let figures = Figures {
+                let stats = RangeStats {
                     holder: number("holder")?.map(NodeId),
                     bytes: number("mib")?.unwrap_or(0) << 20,
                     requests: number("requests")?.unwrap_or(0),
                     foreign: number("foreign")?.unwrap_or(0),
                 };
                 for id in ids {
-                    self.ranges.get_mut(&id).ok_or("no such range")?.figures = figures;
+                    self.ranges.get_mut(&id).ok_or("no such range")?.stats = stats;
                 }
             }
             // A range moves to these nodes already.
@@ -123,7 +123,7 @@ impl goldenscript::Runner for World {
                 let range = RangeId(args.next_pos().unwrap_or_default().parse()?);
                 let mut places = Vec::new();
                 while let Some(node) = args.next_pos() {
-                    places.push(Place::first_of(NodeId(node.parse()?)));
+                    places.push(ReplicaTarget::first_of(NodeId(node.parse()?)));
                 }
                 match places.is_empty() {
                     true => drop(self.moving.remove(&range)),
@@ -154,9 +154,9 @@ impl goldenscript::Runner for World {
             "where" => {
                 for (range, known) in &self.ranges {
                     let members = known.range.replicas.iter();
-                    let mut places: Vec<Place> = members.map(Place::of).collect();
+                    let mut places: Vec<ReplicaTarget> = members.map(ReplicaTarget::of).collect();
                     places.sort_unstable();
-                    let holder = known.figures.holder;
+                    let holder = known.stats.holder;
                     let holder = holder.map(|node| format!(", {node} serves")).unwrap_or_default();
                     writeln!(out, "{range}: [{}]{holder}", places_text(&places, ", "))?;
                 }
@@ -191,7 +191,7 @@ fn scripts() {
 /// Nodes in three zones join, fail, leave and return while ranges move. No step loses a quorum
 /// (`World::carry_out`), and the final placement is complete, valid and balanced.
 #[test]
-fn whatever_comes_and_goes_it_ends_well() {
+fn placement_converges_after_random_membership_changes() {
     for seed in 0..60 {
         let rng = Seeded::new(seed);
         let has_zones = seed % 2 == 0;
@@ -202,15 +202,16 @@ fn whatever_comes_and_goes_it_ends_well() {
         for id in 1..=20 {
             world.range_on(RangeId(id), &[NodeId(1)]);
         }
-        let pinned = Terms {
+        let pinned = ResolvedZoneConfig {
             constraints: demands("-zone=z2 +zone=z1:1").expect("demands"),
-            ..Terms::default()
+            ..ResolvedZoneConfig::default()
         };
         if has_zones && let Some(known) = world.ranges.get_mut(&RangeId(20)) {
             known.terms = Arc::new(pinned);
         }
         // One range has a fourth, non-voting replica.
-        let followed = Terms { replicas: 4, voters: Some(3), ..Terms::default() };
+        let followed =
+            ResolvedZoneConfig { replicas: 4, voters: Some(3), ..ResolvedZoneConfig::default() };
         if let Some(known) = world.ranges.get_mut(&RangeId(19)) {
             known.terms = Arc::new(followed);
         }

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_change_is_what_lies_between() {
+    fn change_is_the_difference_between_configurations() {
         let conf = |voters: &[u64], outgoing: &[u64], learners: &[u64]| ConfState {
             voters: voters.to_vec(),
             voters_outgoing: outgoing.to_vec(),

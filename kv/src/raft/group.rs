@@ -761,7 +761,7 @@ mod tests {
     }
 
     #[test]
-    fn spare_is_whom_the_last_commit_has_done_without() {
+    fn follower_outside_the_last_quorum_is_spare() {
         let mut world = World::new();
         world.win();
         // The replicas get one more entry on their disks in this order; 1 leads.
@@ -788,7 +788,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proposal_overwritten_by_a_later_one_of_the_same_replica_still_hears_of_its_fate() {
+    fn overwritten_proposal_receives_its_outcome() {
         let mut world = World::new();
         world.win();
         for name in ["first", "second"] {
@@ -810,7 +810,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_room_waits_in_the_log_and_comes_in_order() {
+    fn entries_over_the_apply_budget_wait_and_stay_ordered() {
         let mut world = World::new();
         world.win();
         let names = ["a", "b", "c", "d"];
@@ -843,7 +843,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_far_behind_in_applying_does_not_stand_until_it_has_caught_up() {
+    fn replica_with_apply_backlog_does_not_campaign() {
         let mut world = World::new();
         world.win();
         world.room = 0;
@@ -875,7 +875,7 @@ mod tests {
     /// A split can apply after its right replica was removed and re-added. The new, uninitialised
     /// replica must not campaign in the old one's place.
     #[test]
-    fn a_replica_without_data_does_not_stand() {
+    fn uninitialised_replica_does_not_campaign() {
         let log = Arc::new(SimLog::open(SimDisk::new(), false).unwrap());
         let storage = GroupStorage::uninitialised(log, RangeId(7), Arc::default()).unwrap();
         let rng = Arc::new(Seeded::new(1));

@@ -34,16 +34,16 @@
 
 mod conf;
 mod contradiction;
+mod entry_cache;
 mod group;
+mod log_size;
 mod peers;
-mod recent;
 mod storage;
-mod weight;
 pub(crate) mod wire;
 
+pub(crate) use entry_cache::EntryCacheBytes;
 pub(crate) use group::{
     ELECTION_TICKS, Follower, FollowerState, Group, UNCOMMITTED_BYTES_MAX, bytes_of,
 };
 pub(crate) use peers::{Address, Peers};
-pub(crate) use recent::RecentBytes;
 pub(crate) use storage::{GroupStorage, SnapshotGate};

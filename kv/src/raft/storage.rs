@@ -7,8 +7,8 @@ use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::storage::{GetEntriesContext, RaftState, Storage};
 use raft::{Error, StorageError};
 
-use super::recent::{Recent, RecentBytes};
-use super::weight::Weight;
+use super::entry_cache::{EntryCache, EntryCacheBytes};
+use super::log_size::LogSize;
 use crate::ids::RangeId;
 use crate::log::{GroupState, INITIAL_INDEX, INITIAL_TERM, LogError, RaftLog};
 
@@ -20,8 +20,8 @@ pub(crate) struct GroupStorage {
     hard_state: HardState,
     truncated: (u64, u64),
     last_index: u64,
-    recent: Recent,
-    weight: Weight,
+    recent: EntryCache,
+    weight: LogSize,
     /// Index and term of the last entry that was applied.
     applied: (u64, u64),
     gate: Arc<SnapshotGate>,
@@ -48,7 +48,7 @@ impl GroupStorage {
         range: RangeId,
         conf_state: ConfState,
         (applied, applied_term): (u64, u64),
-        recent: Arc<RecentBytes>,
+        recent: Arc<EntryCacheBytes>,
         gate: Arc<SnapshotGate>,
     ) -> Result<Self, LogError> {
         let initial = || {
@@ -87,8 +87,8 @@ impl GroupStorage {
             hard_state: state.hard_state,
             truncated: state.truncated,
             last_index: state.last_index,
-            recent: Recent::new(recent),
-            weight: Weight::default(),
+            recent: EntryCache::new(recent),
+            weight: LogSize::default(),
             applied: (applied, applied_term),
             gate,
             is_paused: false,
@@ -100,7 +100,7 @@ impl GroupStorage {
     pub(crate) fn uninitialised(
         log: Arc<dyn RaftLog>,
         range: RangeId,
-        recent: Arc<RecentBytes>,
+        recent: Arc<EntryCacheBytes>,
     ) -> Result<Self, LogError> {
         let known = log.state(range)?.map(|state| state.hard_state).unwrap_or_default();
         Ok(GroupStorage {
@@ -110,8 +110,8 @@ impl GroupStorage {
             hard_state: HardState { commit: 0, ..known },
             truncated: (0, 0),
             last_index: 0,
-            recent: Recent::new(recent),
-            weight: Weight::default(),
+            recent: EntryCache::new(recent),
+            weight: LogSize::default(),
             applied: (0, 0),
             gate: Arc::default(),
             is_paused: false,

@@ -44,7 +44,7 @@ pub(crate) fn join_appends(
     let mut joined: Vec<RaftMessage> = Vec::new();
     // Where the last append to a replica is, and its bytes.
     let mut last: BTreeMap<(u64, u64), (usize, usize)> = BTreeMap::new();
-    let said = |message: &RaftMessage| (message.term, message.pledge, message.promised);
+    let said = |message: &RaftMessage| (message.term, message.fortification, message.promised);
     for message in messages {
         if !message.is_append() {
             joined.push(message);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn appends_that_go_on_are_one_message_and_others_are_left_alone() {
+    fn only_contiguous_appends_are_coalesced() {
         let append = |to, term, index: u64, count: u64, commit| {
             let entry = |n| Entry { term, index: index + n, ..Entry::default() };
             let entries: Vec<_> = (1..=count).map(entry).collect();

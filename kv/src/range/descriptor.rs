@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_votes_is_said_by_the_kinds() {
+    fn replica_kinds_determine_voters() {
         let conf = |kinds: &[ReplicaKind]| {
             let replica = |(id, kind): (u64, &ReplicaKind)| Replica {
                 kind: *kind as i32,

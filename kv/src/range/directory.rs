@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rule_of_acceptance_by_looking_at_everything() {
+    fn acceptance_matches_exhaustive_check() {
         use crate::env::Rng;
         // Compare with a brute-force search, over four IDs and ten keys.
         let rng = crate::sim::testing::Seeded::new(7);

@@ -17,13 +17,13 @@ pub struct Load {
     requests: AtomicU64,
     /// Requests from other nodes since the store was opened.
     foreign: AtomicU64,
-    sample: Mutex<Vec<Asked>>,
+    sample: Mutex<Vec<RequestSpan>>,
     /// The last attempt to split the range by size found no split key.
     pub(crate) is_unsplittable: AtomicBool,
 }
 
 /// The half-open span of a request's keys.
-type Asked = (Bytes, Bytes);
+type RequestSpan = (Bytes, Bytes);
 
 impl Load {
     /// Records a request for a half-open span.
@@ -56,7 +56,7 @@ impl Load {
     }
 
     /// How many requests there were since this was called last, and a sample of them.
-    pub fn take(&self) -> (u64, Vec<Asked>) {
+    pub fn take(&self) -> (u64, Vec<RequestSpan>) {
         let requests = self.requests.swap(0, Ordering::Relaxed);
         let mut sample = self.sample.lock().unwrap_or_else(PoisonError::into_inner);
         (requests, std::mem::take(&mut *sample))
@@ -65,7 +65,7 @@ impl Load {
 
 /// Returns the split key that best balances the sample. Returns `None` if a side would get less
 /// than a quarter, as with a single hot key or full scans.
-pub fn fair_cut(sample: &[Asked]) -> Option<Bytes> {
+pub fn fair_cut(sample: &[RequestSpan]) -> Option<Bytes> {
     let rate = |cut: &Bytes| {
         let left = sample.iter().filter(|(_, end)| end <= cut).count();
         let right = sample.iter().filter(|(start, _)| start >= cut).count();
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sample_is_of_all_since_the_last_look() {
+    fn sample_covers_all_requests_since_the_last_scan() {
         let load = Load::default();
         for _ in 0..2 {
             for n in 0..10_000 {
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_leaves_each_side_its_share() {
+    fn split_key_leaves_load_on_both_sides() {
         let even: Vec<_> = (0..60).map(|n| (key(n), key(n + 1))).collect();
         assert_eq!(fair_cut(&even), Some(key(30)));
         let one_key: Vec<_> = (0..60).map(|_| (key(7), key(8))).collect();

@@ -113,7 +113,7 @@ impl RangeState {
             {
                 return Err(Rejection::LeaseIndex);
             }
-            if command.write_ts != 0 && command.write_ts <= self.applied.floor {
+            if command.write_ts != 0 && command.write_ts <= self.applied.gc_threshold {
                 return Err(Rejection::Floor);
             }
         }

@@ -27,7 +27,7 @@ use crate::range::descriptor::{RangeDescriptor, Replica, ReplicaKind};
 
 /// A target store for a replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
-pub struct Place {
+pub struct ReplicaTarget {
     /// The node.
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
@@ -39,16 +39,16 @@ pub struct Place {
     pub follows: bool,
 }
 
-impl Place {
+impl ReplicaTarget {
     /// The first store of a node.
-    pub fn first_of(node: NodeId) -> Place {
-        Place { node_id: node.0, store_id: node.0, follows: false }
+    pub fn first_of(node: NodeId) -> ReplicaTarget {
+        ReplicaTarget { node_id: node.0, store_id: node.0, follows: false }
     }
 
     /// Returns the target that keeps a replica's store and its current or pending role.
-    pub fn of(member: &Replica) -> Place {
+    pub fn of(member: &Replica) -> ReplicaTarget {
         let follows = matches!(member.kind(), ReplicaKind::Learner | ReplicaKind::Demoting);
-        Place { node_id: member.node_id, store_id: member.store().0, follows }
+        ReplicaTarget { node_id: member.node_id, store_id: member.store().0, follows }
     }
 
     fn store(&self) -> StoreId {
@@ -58,7 +58,7 @@ impl Place {
 
 /// The next step towards the target placement.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Next {
+pub enum NextStep {
     /// The placement is complete.
     Nothing,
     /// Change to this descriptor.
@@ -114,7 +114,7 @@ impl RangeDescriptor {
     }
 
     /// Returns the descriptor with a learner added.
-    fn with_learner(&self, place: &Place) -> RangeDescriptor {
+    fn with_learner(&self, place: &ReplicaTarget) -> RangeDescriptor {
         let id = self.next_id();
         let learner = Replica {
             replica_id: id.0,
@@ -151,7 +151,7 @@ impl RangeDescriptor {
         }
         let added = next.replicas.last().filter(|last| self.member(last.id()).is_none());
         if let Some(added) = added {
-            let place = Place::of(added);
+            let place = ReplicaTarget::of(added);
             return self.replica_on(place.store()).is_none() && *next == self.with_learner(&place);
         }
         let gone = self.replicas.iter().find(|member| next.member(member.id()).is_none());
@@ -169,34 +169,36 @@ impl RangeDescriptor {
     }
 
     /// Returns the next step towards `places`, which must include a voter. `holder` has the lease.
-    pub fn towards(&self, places: &[Place], holder: ReplicaId) -> Next {
+    pub fn towards(&self, places: &[ReplicaTarget], holder: ReplicaId) -> NextStep {
         if self.is_joint() {
-            return Next::Step(self.after_joint());
+            return NextStep::Step(self.after_joint());
         }
-        let wish = |member: &Replica| places.iter().find(|place| place.store() == member.store());
-        let is_to_vote = |member: &Replica| wish(member).is_some_and(|place| !place.follows);
+        let operation =
+            |member: &Replica| places.iter().find(|place| place.store() == member.store());
+        let is_to_vote = |member: &Replica| operation(member).is_some_and(|place| !place.follows);
         let learns = |member: &Replica| member.kind() == ReplicaKind::Learner;
-        let stray = self.replicas.iter().find(|member| learns(member) && wish(member).is_none());
+        let stray =
+            self.replicas.iter().find(|member| learns(member) && operation(member).is_none());
         if let Some(stray) = stray {
-            return Next::Step(self.without(stray.id()));
+            return NextStep::Step(self.without(stray.id()));
         }
         if let Some(place) = places.iter().find(|place| self.replica_on(place.store()).is_none()) {
-            return Next::Step(self.with_learner(place));
+            return NextStep::Step(self.with_learner(place));
         }
         let next = self.with_kinds(|member| match (learns(member), is_to_vote(member)) {
             (true, true) => ReplicaKind::Incoming,
             (true, false) => ReplicaKind::Learner,
             (false, true) => ReplicaKind::Voter,
             (false, false) if member.id() == holder => ReplicaKind::Voter,
-            (false, false) if wish(member).is_some() => ReplicaKind::Demoting,
+            (false, false) if operation(member).is_some() => ReplicaKind::Demoting,
             (false, false) => ReplicaKind::Outgoing,
         });
         if next.is_joint() {
-            return Next::Step(next);
+            return NextStep::Step(next);
         }
         match self.member(holder).is_some_and(is_to_vote) {
-            true => Next::Nothing,
-            false => Next::HandOver,
+            true => NextStep::Nothing,
+            false => NextStep::HandOver,
         }
     }
 }
@@ -228,19 +230,19 @@ mod tests {
 
     #[test]
     fn a_replica_is_replaced_step_by_step_and_the_holder_goes_last() {
-        let places = [2, 3, 4].map(|node| Place::first_of(NodeId(node)));
+        let places = [2, 3, 4].map(|node| ReplicaTarget::first_of(NodeId(node)));
         let mut range = range(&[1, 2, 3]);
         let mut holder = ReplicaId(1);
         let mut steps = Vec::new();
         loop {
             match range.towards(&places, holder) {
-                Next::Nothing => break,
-                Next::Step(next) => {
+                NextStep::Nothing => break,
+                NextStep::Step(next) => {
                     assert!(range.may_become(&next), "{range:?} {next:?}");
                     steps.push(shown(&next));
                     range = next;
                 }
-                Next::HandOver => {
+                NextStep::HandOver => {
                     holder = ReplicaId(2);
                     steps.push("hand over".into());
                 }
@@ -260,12 +262,12 @@ mod tests {
 
     /// Even as targets change, steps are legal, quorums intersect and the move terminates.
     #[test]
-    fn every_way_ends_and_majorities_always_meet() {
+    fn membership_changes_terminate_and_quorums_intersect() {
         let rng = Seeded::new(3);
         for _ in 0..500 {
             let mut range = range(&[1, 2, 3]);
             let mut holder = ReplicaId(1);
-            let mut places = vec![Place::first_of(NodeId(1))];
+            let mut places = vec![ReplicaTarget::first_of(NodeId(1))];
             let mut steps = 0;
             for turn in 0..60 {
                 if turn < 20 && rng.below(4) == 0 {
@@ -273,21 +275,22 @@ mod tests {
                     nodes.push(1 + rng.below(5));
                     nodes.sort_unstable();
                     nodes.dedup();
-                    places = nodes.iter().map(|node| Place::first_of(NodeId(*node))).collect();
+                    places =
+                        nodes.iter().map(|node| ReplicaTarget::first_of(NodeId(*node))).collect();
                     // Keep at least one voter.
-                    let follows = |place: &mut Place| place.follows = rng.below(3) == 0;
+                    let follows = |place: &mut ReplicaTarget| place.follows = rng.below(3) == 0;
                     places.iter_mut().skip(1).for_each(follows);
                 }
                 match range.towards(&places, holder) {
-                    Next::Nothing => continue,
-                    Next::HandOver => {
+                    NextStep::Nothing => continue,
+                    NextStep::HandOver => {
                         let mut others = range
                             .replicas
                             .iter()
                             .filter(|member| member.id() != holder && range.may_lead(member.id()));
                         holder = others.next_back().expect("somebody is to vote").id();
                     }
-                    Next::Step(next) => {
+                    NextStep::Step(next) => {
                         assert!(range.may_become(&next) && next.may_lead(holder));
                         assert!(do_meet(&range, &next), "{} {}", shown(&range), shown(&next));
                         range = next;
@@ -295,7 +298,8 @@ mod tests {
                     }
                 }
             }
-            let mut there: Vec<Place> = range.replicas.iter().map(Place::of).collect();
+            let mut there: Vec<ReplicaTarget> =
+                range.replicas.iter().map(ReplicaTarget::of).collect();
             there.sort_unstable();
             assert_eq!(there, places);
             assert!(steps > 0 && !range.is_joint());
@@ -328,11 +332,11 @@ mod tests {
     }
 
     #[test]
-    fn who_was_removed_is_said_by_what_came_later() {
+    fn later_descriptor_proves_removal() {
         let old = range(&[1, 2, 3]);
-        let learns = old.with_learner(&Place::first_of(NodeId(4)));
+        let learns = old.with_learner(&ReplicaTarget::first_of(NodeId(4)));
         let gone = learns.without(ReplicaId(4));
-        let again = gone.with_learner(&Place::first_of(NodeId(4)));
+        let again = gone.with_learner(&ReplicaTarget::first_of(NodeId(4)));
         let store = StoreId(4);
         assert_eq!(learns.removed_by(&learns, store), None);
         assert_eq!(learns.removed_by(&old, store), None, "that was before it came");
@@ -344,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_step_is_refused() {
+    fn invalid_steps_are_rejected() {
         let old = range(&[1, 2, 3]);
         let mut swapped = old.clone();
         swapped.generation += 1;
@@ -355,11 +359,14 @@ mod tests {
             !old.may_become(&old.without(ReplicaId(3))),
             "a voter goes by way of a joint configuration"
         );
-        let learner = old.with_learner(&Place::first_of(NodeId(4)));
+        let learner = old.with_learner(&ReplicaTarget::first_of(NodeId(4)));
         assert!(old.may_become(&learner));
         assert!(!old.may_become(&RangeDescriptor { generation: 3, ..learner.clone() }));
         assert!(!old.may_become(&RangeDescriptor { next_replica_id: 4, ..learner.clone() }));
-        assert!(!old.may_become(&old.with_learner(&Place::first_of(NodeId(3)))), "one a store");
+        assert!(
+            !old.may_become(&old.with_learner(&ReplicaTarget::first_of(NodeId(3)))),
+            "one a store"
+        );
         let voter = learner.with_kinds(|_| ReplicaKind::Voter);
         assert!(!learner.may_become(&voter), "nor does one come at once");
     }

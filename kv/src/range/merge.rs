@@ -37,7 +37,7 @@ use crate::range::rejection::Rejection;
 pub enum Merging {
     /// The prepared left range.
     #[prost(message, tag = "8")]
-    Takes(Takes),
+    Takes(MergeSource),
     /// The frozen right range.
     #[prost(message, tag = "9")]
     Frozen(Frozen),
@@ -45,7 +45,7 @@ pub enum Merging {
 
 /// The right range of a prepared merge.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Takes {
+pub struct MergeSource {
     /// The descriptor expected at the freeze.
     #[prost(message, required, tag = "1")]
     pub right: RangeDescriptor,
@@ -65,7 +65,7 @@ pub struct Frozen {
     pub lease_index: u64,
 }
 
-impl Takes {
+impl MergeSource {
     /// Returns true if the right range's descriptor or lease rules out the freeze (M4).
     pub fn is_void(&self, now: &RangeDescriptor, lease: Option<&Lease>) -> bool {
         now.generation > self.right.generation
@@ -115,7 +115,7 @@ mod tests {
 
     /// After any splits and merges, exactly the merged-away ranges are superseded.
     #[test]
-    fn a_range_is_superseded_iff_it_is_no_more() {
+    fn range_is_superseded_only_if_it_no_longer_exists() {
         let rng = Seeded::new(5);
         for _ in 0..200 {
             let whole = RangeDescriptor {

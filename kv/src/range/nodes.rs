@@ -22,7 +22,7 @@ pub const NODES_MAX: usize = 10_000;
 /// A node's membership status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
-pub enum Standing {
+pub enum MembershipStatus {
     /// Holds replicas and accepts new ones.
     Member = 0,
     /// Decommissioning: its replicas are moving away.
@@ -31,10 +31,10 @@ pub enum Standing {
     Removed = 2,
 }
 
-/// Disk space status, ordered by increasing severity. See `store::room`.
+/// Disk space status, ordered by increasing severity. See `store::disk_reserve`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
-pub enum Room {
+pub enum DiskStatus {
     /// All writes are allowed.
     Enough = 0,
     /// Rows can be deleted but not written.
@@ -59,8 +59,8 @@ pub struct NodeDescriptor {
     #[prost(string, tag = "4")]
     pub address: String,
     /// Membership status.
-    #[prost(enumeration = "Standing", tag = "5")]
-    pub standing: i32,
+    #[prost(enumeration = "MembershipStatus", tag = "5")]
+    pub membership_status: i32,
     /// Start of the node's silence in Unix milliseconds, or zero if it is live.
     #[prost(uint64, tag = "6")]
     pub silent_since_ms: u64,
@@ -71,7 +71,7 @@ pub struct NodeDescriptor {
     #[prost(string, tag = "8")]
     pub locality: String,
     /// Last reported disk space status.
-    #[prost(enumeration = "Room", tag = "9")]
+    #[prost(enumeration = "DiskStatus", tag = "9")]
     pub room: i32,
 }
 
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_changes_of_the_same_one_applies() {
+    fn only_one_of_two_concurrent_changes_applies() {
         let mut nodes = Nodes::default();
         assert!(nodes.change(node(1, 1)));
         assert!(nodes.change(node(2, 2)));
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_older_is_not_learnt() {
+    fn stale_descriptors_are_ignored() {
         let mut nodes = Nodes::default();
         nodes.learn(node(1, 5));
         nodes.learn(node(1, 3));

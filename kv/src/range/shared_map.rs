@@ -109,7 +109,7 @@ mod tests {
     use crate::sim::testing::Seeded;
 
     #[test]
-    fn it_is_a_map_and_copies_stay_as_they_were() {
+    fn behaves_as_a_map_with_independent_clones() {
         let rng = Seeded::new(3);
         let (mut map, mut model) = (SharedMap::default(), BTreeMap::new());
         let mut copies = Vec::new();

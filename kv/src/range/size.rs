@@ -4,7 +4,7 @@
 //! and intents ([`Space::Lock`]). Records, replicated locks and span entries hold no row values and
 //! are left out. Each batch carries its own growth, so all replicas reach the same sum.
 //!
-//! - Z1. A *counted* size exactly equals the result of [`Measure`] at the same applied index.
+//! - Z1. A *counted* size exactly equals the result of [`SizeScan`] at the same applied index.
 //! - Z2. A split assigns half to each side and marks both uncounted. The leaseholder then scans the
 //!   range and replicates the difference (`range::command::Recount`), which concurrent writes do
 //!   not affect.
@@ -81,7 +81,7 @@ impl Sub for Size {
 }
 
 /// A walk through all versions and intents of a range, slice by slice.
-pub struct Measure {
+pub struct SizeScan {
     view: Arc<dyn EngineSnapshot>,
     /// Stack of spans still to scan.
     left: Vec<(Space, Range<Bytes>)>,
@@ -100,13 +100,17 @@ struct Part {
     bytes: u64,
 }
 
-impl Measure {
+impl SizeScan {
     /// Starts measuring a range. Finds its midpoint to within about `part_bytes`.
-    pub fn new(view: Arc<dyn EngineSnapshot>, range: &RangeDescriptor, part_bytes: u64) -> Measure {
+    pub fn new(
+        view: Arc<dyn EngineSnapshot>,
+        range: &RangeDescriptor,
+        part_bytes: u64,
+    ) -> SizeScan {
         let span = |space| (space, keys::engine_span(space, &range.start, &range.end));
         let left = vec![span(Space::Lock), span(Space::History), span(Space::Data)];
         let (parts, intent_parts) = (Vec::new(), Vec::new());
-        Measure { view, left, size: Size::default(), part_bytes, parts, intent_parts, at: 0 }
+        SizeScan { view, left, size: Size::default(), part_bytes, parts, intent_parts, at: 0 }
     }
 
     /// Scans up to `versions` entries. Returns false when finished.
@@ -193,7 +197,7 @@ mod tests {
     use crate::sim::engine::SimEngine;
 
     /// Measures rows given as (name, data bytes, history bytes), `slice` entries at a time.
-    fn measure(rows: &[(&str, usize, usize)], slice: usize) -> Measure {
+    fn measure(rows: &[(&str, usize, usize)], slice: usize) -> SizeScan {
         let engine = SimEngine::open(SimDisk::new()).unwrap();
         let mut batch = EngineBatch::default();
         for (name, data, history) in rows {
@@ -206,7 +210,7 @@ mod tests {
         }
         engine.apply(batch).unwrap();
         let range = RangeDescriptor { start: "b".into(), end: "y".into(), ..Default::default() };
-        let mut measure = Measure::new(engine.snapshot(), &range, 10);
+        let mut measure = SizeScan::new(engine.snapshot(), &range, 10);
         while measure.slice(slice).unwrap() {}
         measure
     }

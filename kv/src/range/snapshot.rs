@@ -103,7 +103,7 @@ mod tests {
     use crate::sim::engine::SimEngine;
 
     #[test]
-    fn the_parts_are_the_range_and_nothing_else() {
+    fn parts_contain_exactly_the_range() {
         let engine = SimEngine::open(SimDisk::new()).unwrap();
         let mut batch = EngineBatch::default();
         let range = RangeDescriptor {
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_that_was_cut_is_none() {
+    fn truncated_part_is_rejected() {
         let mut part = BytesMut::new();
         put(&mut part, b"key", b"value");
         let part = part.freeze();

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_round_trip_and_damage_is_none() {
+    fn entries_round_trip_and_damage_is_rejected() {
         let stored = entry("a", "b", 1).stored();
         let of = |stored: Bytes| SpanEntry::of("a".into(), Bytes::from_static(&[1]), stored);
         assert_eq!(of(stored.clone()), Some(entry("a", "b", 1)));
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_overlaps_is_what_comparing_all_of_them_finds() {
+    fn overlap_search_matches_linear_scan() {
         let keys = ["a", "b", "c", "d", "e", "f", "g"];
         let mut random = 7_u64;
         let mut below = |n: usize| {
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn both_sides_of_a_split_have_what_is_said_of_their_keys() {
+    fn split_keeps_the_entries_of_both_sides() {
         let mut spans = SpanEntries::default();
         for entry in
             [entry("a", "c", 1), entry("b", "z", 2), entry("c", "m", 3), entry("m", "n", 4)]
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_changed_since_lies_within_one_span() {
+    fn one_span_covers_all_later_changes() {
         let mut spans = SpanEntries::default();
         spans.put(entry("b", "x", 1));
         let parts = |spans: &SpanEntries| {
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn of_what_was_loaded_all_may_have_changed() {
+    fn loaded_entries_count_as_changed() {
         use crate::engine::{Engine, EngineBatch};
         let engine = crate::sim::engine::SimEngine::open(crate::sim::disk::SimDisk::new()).unwrap();
         let mut batch = EngineBatch::default();

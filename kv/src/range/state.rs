@@ -44,7 +44,7 @@ pub struct AppliedState {
     pub lease_index: u64,
     /// The GC threshold. Writes at or below it are rejected.
     #[prost(fixed64, tag = "4")]
-    pub floor: u64,
+    pub gc_threshold: u64,
     /// The closed timestamp. No later command writes at or below it.
     #[prost(fixed64, tag = "5")]
     pub closed_ts: u64,
@@ -82,12 +82,16 @@ pub struct RangeState {
 
 impl RangeState {
     /// A range at the beginning of its log, without a key.
-    pub fn initial(descriptor: RangeDescriptor, lease: Option<Lease>, floor: Timestamp) -> Self {
+    pub fn initial(
+        descriptor: RangeDescriptor,
+        lease: Option<Lease>,
+        gc_threshold: Timestamp,
+    ) -> Self {
         let applied = AppliedState {
             index: INITIAL_INDEX,
             term: INITIAL_TERM,
             lease_index: 0,
-            floor: floor.raw(),
+            gc_threshold: gc_threshold.raw(),
             closed_ts: 0,
             size: Size::default(),
             is_counted: true,
@@ -143,14 +147,14 @@ impl RangeState {
     }
 
     /// Reads a range's GC threshold from an engine snapshot. Fails if the range is absent.
-    pub(crate) fn floor_in(
+    pub(crate) fn gc_threshold_in(
         engine: &dyn EngineSnapshot,
         range: RangeId,
     ) -> Result<Timestamp, EngineError> {
         let applied = engine.get(&keys::range_id_key(range, APPLIED))?;
         let applied = applied.ok_or_else(|| damaged("missing applied state", range))?;
         let applied: AppliedState = decode(&applied, range)?;
-        Ok(Timestamp::from_raw(applied.floor))
+        Ok(Timestamp::from_raw(applied.gc_threshold))
     }
 
     /// A range's state in the engine, if it has one.
@@ -245,7 +249,7 @@ impl RangeState {
             batch.delete(keys::range_id_key(range, name));
         }
         let applied = &mut self.applied;
-        applied.floor = applied.floor.max(right.applied.floor);
+        applied.gc_threshold = applied.gc_threshold.max(right.applied.gc_threshold);
         applied.size += right.applied.size;
         applied.is_counted &= right.applied.is_counted;
         self.spans = Arc::new(self.spans.with(&right.spans));

@@ -15,7 +15,7 @@
 //! - I3. No slot is taken under a revoked lease, and none remains after draining.
 //!
 //! HAZARD: after a split, the right range's tracker does not know of requests that began on the
-//! left. Only the transaction layer's latches cover those ([`crate::seam::RangeObserver`]).
+//! left. Only the transaction layer's latches cover those ([`crate::api::RangeObserver`]).
 //!
 //! Two buckets suffice: the older one holds back the closed timestamp, and the newer replaces it
 //! when it empties. The delay is at most two evaluations, and a slot costs two additions.
@@ -36,7 +36,7 @@ pub struct Tracker {
     open: AtomicU64,
     begun: AtomicU64,
     /// The applied GC threshold.
-    floor: AtomicU64,
+    gc_threshold: AtomicU64,
     /// Leases through this sequence are revoked.
     revoked: AtomicU64,
     /// End of the local lease as extended by store liveness.
@@ -145,13 +145,13 @@ impl Tracker {
     }
 
     /// Returns the GC threshold. New reads must be above it.
-    pub fn floor(&self) -> Timestamp {
-        Timestamp::from_raw(self.floor.load(Ordering::SeqCst))
+    pub fn gc_threshold(&self) -> Timestamp {
+        Timestamp::from_raw(self.gc_threshold.load(Ordering::SeqCst))
     }
 
-    /// Raises the GC threshold to at least `floor`.
-    pub fn raise_floor(&self, floor: Timestamp) {
-        self.floor.fetch_max(floor.raw(), Ordering::SeqCst);
+    /// Raises the GC threshold to at least `gc_threshold`.
+    pub fn raise_gc_threshold(&self, gc_threshold: Timestamp) {
+        self.gc_threshold.fetch_max(gc_threshold.raw(), Ordering::SeqCst);
     }
 
     /// Returns the end of the local lease as extended by store liveness.
@@ -274,7 +274,7 @@ mod tests {
     const RANGE: RangeId = RangeId(7);
 
     #[test]
-    fn a_cohort_is_left_with_what_it_had_and_joined_for_no_gain() {
+    fn leaving_a_cohort_keeps_its_bounds_and_joining_gains_nothing() {
         let (tracker, cohort) = (Arc::new(Tracker::default()), Arc::new(Cohort::default()));
         let move_to = |closed| (cohort.close(ts(closed)), cohort.last_until(ts(closed + 5)));
         let times = || (tracker.close(ts(0)).raw(), tracker.lasts().raw());
@@ -302,7 +302,7 @@ mod tests {
     /// Races leaving with closing (I1 of `range::cohort`), which the single-threaded simulator
     /// cannot.
     #[test]
-    fn who_leaves_a_cohort_on_another_thread_writes_above_what_was_closed_for_it() {
+    fn writer_leaving_a_cohort_writes_above_its_closed_timestamp() {
         for _ in 0..2_000 {
             let (tracker, cohort) = (Arc::new(Tracker::default()), Arc::new(Cohort::default()));
             assert!(tracker.join(&cohort, RANGE, 1));
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_closed_at_or_above_whoever_writes() {
+    fn closed_timestamp_stays_below_writers() {
         for seed in 0..200 {
             let rng = Seeded::new(seed);
             let tracker = Arc::new(Tracker::default());
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn those_who_come_later_hold_up_closing_no_longer_than_two_generations() {
+    fn later_writers_delay_closing_by_at_most_two_generations() {
         let tracker = Arc::new(Tracker::default());
         let mut last = tracker.enter(1, Some(ts(1))).unwrap();
         for now in 2..100 {
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn under_a_revoked_lease_nobody_begins_and_those_who_have_are_waited_for() {
+    fn revoked_lease_rejects_new_evaluations_and_drains_running_ones() {
         let tracker = Arc::new(Tracker::default());
         let (reader, writer) = (tracker.enter(3, None), tracker.enter(3, Some(ts(9))));
         assert!(tracker.revoke(3) && !tracker.revoke(3));

@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Refusal, Service, invalid};
+use super::{RangeError, Service, invalid};
+use crate::api::Protocol;
 use crate::env::Env;
 use crate::ids::RangeId;
 use crate::range::descriptor::RangeDescriptor;
-use crate::range::members::Place;
-use crate::seam::Protocol;
-use crate::store::{Apart, Looks, Pair, StoreConfig, StoreHandle};
+use crate::range::members::ReplicaTarget;
+use crate::store::{MergeError, Pair, RangeScanner, StoreConfig, StoreHandle};
 
 /// Consecutive checks in which a pair must be small and idle.
 const LOOKS: u32 = 3;
@@ -37,7 +37,7 @@ const LOOK: Duration = Duration::from_secs(1);
 
 /// Neighbours that are small together.
 #[derive(Default)]
-struct Small {
+struct MergeCandidate {
     /// Consecutive idle checks, by left range.
     idle: BTreeMap<RangeId, u32>,
     /// Each range's request count at the last check.
@@ -46,7 +46,7 @@ struct Small {
     brought: BTreeMap<RangeId, Duration>,
 }
 
-impl Small {
+impl MergeCandidate {
     /// Returns the pairs ready to merge. `waited` is the time since the last check.
     fn take(
         &mut self,
@@ -85,8 +85,8 @@ impl<P: Protocol> Service<P> {
     /// Keeps the ranges that this node holds from becoming too many.
     pub async fn merge_loop(self, env: Env, config: StoreConfig) {
         let shared = self.store.shared();
-        let mut looks = Small::default();
-        let (mut waited, mut unfinished) = (Duration::ZERO, Looks::default());
+        let mut looks = MergeCandidate::default();
+        let (mut waited, mut unfinished) = (Duration::ZERO, RangeScanner::default());
         loop {
             let since = env.clock.monotonic();
             // Wake on acquiring a lease with a pending merge, whose right range may be unavailable.
@@ -111,7 +111,12 @@ impl<P: Protocol> Service<P> {
     }
 
     /// Merges a small, idle pair, or first fetches the right range's lease.
-    async fn merge_small(&self, env: &Env, Pair { left, elsewhere, .. }: Pair, looks: &mut Small) {
+    async fn merge_small(
+        &self,
+        env: &Env,
+        Pair { left, elsewhere, .. }: Pair,
+        looks: &mut MergeCandidate,
+    ) {
         if let Some(right) = elsewhere {
             // The right range's load is visible only once its lease is here.
             if let Ok(()) = self.router.give_lease(&right, self.store.node()).await {
@@ -131,8 +136,8 @@ impl<P: Protocol> Service<P> {
     }
 
     /// Merges a locally leased range with its right neighbour, colocating them as needed.
-    pub(super) async fn merge(&self, range: RangeId) -> Result<RangeDescriptor, Refusal> {
-        let mut why = Apart::NotHere;
+    pub(super) async fn merge(&self, range: RangeId) -> Result<RangeDescriptor, RangeError> {
+        let mut why = MergeError::NotHere;
         for _ in 0..ATTEMPTS {
             let left = self.store.held_range(range).ok_or_else(|| self.store.not_holder(range))?;
             why = match self.store.merge(range).await {
@@ -140,12 +145,12 @@ impl<P: Protocol> Service<P> {
                 Err(why) => why,
             };
             let is_ready = match &why {
-                Apart::Served(right) => {
+                MergeError::Served(right) => {
                     self.router.give_lease(right, self.store.node()).await.is_ok()
                 }
-                Apart::Placed => self.bring(left.end.clone(), &left).await,
-                Apart::NotHere => return Err(self.store.not_holder(range)),
-                Apart::Never | Apart::Later(_) => false,
+                MergeError::Placed => self.bring(left.end.clone(), &left).await,
+                MergeError::NotHere => return Err(self.store.not_holder(range)),
+                MergeError::Never | MergeError::Later(_) => false,
             };
             if !is_ready {
                 break;
@@ -157,7 +162,7 @@ impl<P: Protocol> Service<P> {
 
     /// Colocates the range starting at `start` with `to`.
     async fn bring(&self, start: Bytes, to: &RangeDescriptor) -> bool {
-        let places = to.replicas.iter().map(Place::of).collect();
+        let places = to.replicas.iter().map(ReplicaTarget::of).collect();
         match self.router.move_replicas(start, places).await {
             // Update the directory, or placement would plan from the old descriptor.
             Ok(now) => self.router.report(now).await.is_ok(),

@@ -15,8 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
-use super::figures::{Known, Tally};
+use super::range_stats::{ReportedStats, StatsReporter};
 use super::{Service, health, invalid};
+use crate::api::{Protocol, SendError};
 use crate::env::Env;
 use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId};
@@ -25,12 +26,11 @@ use crate::range::bootstrap::META_RANGE;
 use crate::range::command::CommandKind;
 use crate::range::descriptor::{Replica, ReplicaKind};
 use crate::range::directory::Directory;
-use crate::range::nodes::{NODES_MAX, NodeDescriptor, Nodes, Standing};
+use crate::range::nodes::{MembershipStatus, NODES_MAX, NodeDescriptor, Nodes};
 use crate::rpc::{
-    NodeReport, NodeStanding, NodeWish, NodesAnswer, NodesRequest, ProgressRequest, Refusal,
-    RefusalReason, RequestBody, ResponseBody,
+    MembershipChange, NodeOperation, NodeReport, NodesAnswer, NodesRequest, ProgressRequest,
+    RangeError, RangeErrorReason, RequestBody, ResponseBody,
 };
-use crate::seam::{Protocol, SendError};
 
 /// Interval between a node's status reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,14 +52,14 @@ const DRAIN_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The reports received by the meta range's leaseholder.
 #[derive(Default)]
-pub(super) struct Census {
-    heard: Mutex<Heard>,
+pub(super) struct NodeReports {
+    heard: Mutex<ReportState>,
     /// Serializes registry changes, since each builds on the previous revision.
     turn: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
-struct Heard {
+struct ReportState {
     /// Monotonic time at which this node began collecting reports.
     since: Option<Duration>,
     /// Identifies this collection period by the time of its first response.
@@ -69,17 +69,17 @@ struct Heard {
     /// Each node's latest report and its arrival time.
     reports: BTreeMap<NodeId, (Duration, NodeReport)>,
     /// Reported range statistics.
-    figures: Known,
+    stats: ReportedStats,
 }
 
-impl Census {
-    fn heard(&self) -> MutexGuard<'_, Heard> {
+impl NodeReports {
+    fn heard(&self) -> MutexGuard<'_, ReportState> {
         self.heard.lock().expect("no panic while reports are held")
     }
 
     /// Discards all reports after losing the meta lease, since they would become stale.
     pub(super) fn forget(&self) {
-        *self.heard() = Heard::default();
+        *self.heard() = ReportState::default();
     }
 
     /// The nodes that give their leases away, and take none.
@@ -90,36 +90,36 @@ impl Census {
     }
 
     /// Calls `look` with the statistics of the directory's ranges.
-    pub(super) fn with_figures<T>(
+    pub(super) fn with_stats<T>(
         &self,
         directory: &Directory,
-        look: impl FnOnce(&Known) -> T,
+        look: impl FnOnce(&ReportedStats) -> T,
     ) -> T {
         let mut heard = self.heard();
-        heard.figures.sweep(directory);
-        look(&heard.figures)
+        heard.stats.sweep(directory);
+        look(&heard.stats)
     }
 
     /// Records a lease transfer.
     pub(super) fn given(&self, range: RangeId, to: NodeId) {
-        self.heard().figures.given(range, to);
+        self.heard().stats.given(range, to);
     }
 }
 
 impl<P: Protocol> Service<P> {
     /// Handles a node registry request.
-    pub(super) async fn nodes(&self, request: NodesRequest) -> Result<NodesAnswer, Refusal> {
-        match request.wish {
-            Some(NodeWish::Drain(node) | NodeWish::CheckStop(node))
+    pub(super) async fn nodes(&self, request: NodesRequest) -> Result<NodesAnswer, RangeError> {
+        match request.operation {
+            Some(NodeOperation::Drain(node) | NodeOperation::CheckStop(node))
                 if NodeId(node) != self.store.node() =>
             {
                 return self.forward(NodeId(node), request).await;
             }
-            Some(NodeWish::Drain(_)) => {
+            Some(NodeOperation::Drain(_)) => {
                 self.store.drain(DRAIN_PATIENCE).await;
                 return Ok(NodesAnswer::default());
             }
-            Some(NodeWish::CheckStop(_)) => {
+            Some(NodeOperation::CheckStop(_)) => {
                 let obstacles =
                     Some(Box::pin(health::check_stop(self.router.env(), &self.store)).await);
                 return Ok(NodesAnswer { obstacles, ..NodesAnswer::default() });
@@ -131,33 +131,33 @@ impl<P: Protocol> Service<P> {
                 return Err(self.store.not_holder(META_RANGE));
             }
             let onwards = NodesRequest { pass_on: false, ..request };
-            return self.router.nodes(onwards).await.map_err(to_refusal);
+            return self.router.nodes(onwards).await.map_err(to_range_error);
         }
         // Read the epoch first, since the report may be discarded before the response.
         let now = self.store.clock().now().raw();
-        let census = *self.census.heard().number.get_or_insert(now);
-        let joined_as = match request.wish {
-            Some(NodeWish::Report(report)) => {
+        let node_reports = *self.node_reports.heard().number.get_or_insert(now);
+        let joined_as = match request.operation {
+            Some(NodeOperation::Report(report)) => {
                 self.hear(report).await?;
                 0
             }
-            Some(NodeWish::Join(newcomer)) => self.admit(&newcomer).await?.0,
-            Some(NodeWish::Stand(change)) => {
+            Some(NodeOperation::Join(newcomer)) => self.admit(&newcomer).await?.0,
+            Some(NodeOperation::Stand(change)) => {
                 self.stand(change).await?;
                 0
             }
-            Some(NodeWish::CheckRemoval(node)) => {
+            Some(NodeOperation::CheckRemoval(node)) => {
                 let check = health::check_removal(self.router.env(), &self.store, NodeId(node));
                 let obstacles = Some(Box::pin(check).await);
                 return Ok(NodesAnswer { obstacles, ..NodesAnswer::default() });
             }
-            Some(NodeWish::Drain(_) | NodeWish::CheckStop(_)) | None => 0,
+            Some(NodeOperation::Drain(_) | NodeOperation::CheckStop(_)) | None => 0,
         };
         let suspects = if request.with_reports { self.suspects().await } else { Vec::new() };
         let nodes = self.store.nodes();
         let reports = if request.with_reports { self.reports(&nodes) } else { Vec::new() };
         let nodes = nodes.since(request.known_revision).cloned().collect();
-        Ok(NodesAnswer { nodes, reports, joined_as, census, suspects, obstacles: None })
+        Ok(NodesAnswer { nodes, reports, joined_as, node_reports, suspects, obstacles: None })
     }
 
     /// The nodes whose report is overdue and that do not answer a probe. The probe lets a new
@@ -166,7 +166,7 @@ impl<P: Protocol> Service<P> {
         let (now, nodes) = (self.store.clock().monotonic(), self.store.nodes());
         let mut overdue = health::peers(&self.store);
         overdue.retain(|id| {
-            let last = self.census.heard().reports.get(id).map(|(at, _)| *at);
+            let last = self.node_reports.heard().reports.get(id).map(|(at, _)| *at);
             nodes.get(*id).is_some_and(|node| node.silent_since_ms == 0)
                 && last.is_none_or(|at| now.saturating_sub(at) > OVERDUE_AFTER)
         });
@@ -180,13 +180,14 @@ impl<P: Protocol> Service<P> {
     fn reports(&self, nodes: &Nodes) -> Vec<NodeReport> {
         let mut replicas: BTreeMap<u64, u64> = BTreeMap::new();
         let directory = self.store.shared().directory();
-        let rules = self.store.shared().rules();
+        let rules = self.store.shared().zone_configs();
         for range in directory.from(&[]) {
             let terms = rules.as_ref().map(|rules| rules.of(&range.start));
             let has_followers = terms.is_some_and(|terms| terms.votes() < terms.replicas);
             for member in &range.replicas {
-                let leaves =
-                    nodes.get(member.node()).is_some_and(|n| n.standing() != Standing::Member);
+                let leaves = nodes
+                    .get(member.node())
+                    .is_some_and(|n| n.membership_status() != MembershipStatus::Member);
                 let counts = match member.kind() {
                     ReplicaKind::Learner => has_followers,
                     ReplicaKind::Incoming => false,
@@ -197,8 +198,9 @@ impl<P: Protocol> Service<P> {
                 }
             }
         }
-        let heard = self.census.heard();
-        let there = nodes.iter().filter(|node| node.standing() != Standing::Removed);
+        let heard = self.node_reports.heard();
+        let there =
+            nodes.iter().filter(|node| node.membership_status() != MembershipStatus::Removed);
         let report = |node: &NodeDescriptor| {
             let said = heard.reports.get(&node.id()).map(|(_, report)| report.clone());
             let replicas = replicas.get(&node.node_id).copied().unwrap_or(0);
@@ -210,12 +212,12 @@ impl<P: Protocol> Service<P> {
     /// Replicates the change computed from the current registry, unless `change` returns `None`.
     async fn change_nodes(
         &self,
-        change: impl Fn(&Nodes) -> Result<Option<NodeDescriptor>, Refusal>,
-    ) -> Result<(), Refusal> {
+        change: impl Fn(&Nodes) -> Result<Option<NodeDescriptor>, RangeError>,
+    ) -> Result<(), RangeError> {
         if change(&self.store.nodes())?.is_none() {
             return Ok(());
         }
-        let _turn = self.census.turn.lock().await;
+        let _turn = self.node_reports.turn.lock().await;
         for _ in 0..ATTEMPTS {
             let nodes = self.store.nodes();
             let Some(next) = change(&nodes)? else { return Ok(()) };
@@ -232,7 +234,7 @@ impl<P: Protocol> Service<P> {
     }
 
     /// Records a node's status report.
-    async fn hear(&self, mut report: NodeReport) -> Result<(), Refusal> {
+    async fn hear(&self, mut report: NodeReport) -> Result<(), RangeError> {
         if report.node_id == 0 {
             return Err(invalid("report has no node ID"));
         }
@@ -243,9 +245,9 @@ impl<P: Protocol> Service<P> {
         }
         let now = self.store.clock().monotonic();
         {
-            let mut heard = self.census.heard();
+            let mut heard = self.node_reports.heard();
             let served = std::mem::take(&mut report.served);
-            served.iter().for_each(|range| heard.figures.hear(id, range));
+            served.iter().for_each(|range| heard.stats.hear(id, range));
             heard.reports.insert(id, (now, report.clone()));
         }
         self.change_nodes(|nodes| {
@@ -266,15 +268,15 @@ impl<P: Protocol> Service<P> {
     }
 
     /// Registers an empty store as a node. A repeated request gets the same ID.
-    async fn admit(&self, newcomer: &NodeReport) -> Result<NodeId, Refusal> {
+    async fn admit(&self, newcomer: &NodeReport) -> Result<NodeId, RangeError> {
         if newcomer.identity == 0 {
             return Err(invalid("a store without an identity cannot join"));
         }
         let known = |nodes: &Nodes| {
             nodes.iter().find(|node| node.identity == newcomer.identity).map(|node| {
-                match node.standing() {
-                    Standing::Removed => Err(invalid(&removed(node.id()))),
-                    Standing::Member | Standing::Leaving => Ok(node.id()),
+                match node.membership_status() {
+                    MembershipStatus::Removed => Err(invalid(&removed(node.id()))),
+                    MembershipStatus::Member | MembershipStatus::Leaving => Ok(node.id()),
                 }
             })
         };
@@ -312,10 +314,10 @@ impl<P: Protocol> Service<P> {
     }
 
     /// Changes a node's membership status.
-    async fn stand(&self, change: NodeStanding) -> Result<(), Refusal> {
+    async fn stand(&self, change: MembershipChange) -> Result<(), RangeError> {
         let id = NodeId(change.node_id);
-        let standing =
-            Standing::try_from(change.standing).map_err(|_| invalid("unknown node status"))?;
+        let membership_status = MembershipStatus::try_from(change.membership_status)
+            .map_err(|_| invalid("unknown node status"))?;
         let directory = self.store.shared().directory();
         let replicas = || {
             let members = directory.from(&[]).flat_map(|range| &range.replicas);
@@ -327,25 +329,32 @@ impl<P: Protocol> Service<P> {
                     "there is no {id} in this cluster: see \"meridian node status\""
                 )));
             };
-            match (known.standing(), standing) {
+            match (known.membership_status(), membership_status) {
                 (now, next) if now == next => return Ok(None),
-                (Standing::Removed, _) => return Err(invalid(&removed(id))),
-                (Standing::Member, Standing::Removed) => {
+                (MembershipStatus::Removed, _) => return Err(invalid(&removed(id))),
+                (MembershipStatus::Member, MembershipStatus::Removed) => {
                     return Err(invalid(&format!("{id} must be decommissioning first")));
                 }
-                (_, Standing::Removed) if replicas() > 0 => {
+                (_, MembershipStatus::Removed) if replicas() > 0 => {
                     let what = format!("{id} still has {} replicas", replicas());
                     return Err(invalid(&what));
                 }
                 _ => {}
             }
-            Ok(Some(NodeDescriptor { standing: standing as i32, ..known.clone() }))
+            Ok(Some(NodeDescriptor {
+                membership_status: membership_status as i32,
+                ..known.clone()
+            }))
         })
         .await
     }
 
     /// Passes a request on to the node that it concerns.
-    async fn forward(&self, node: NodeId, request: NodesRequest) -> Result<NodesAnswer, Refusal> {
+    async fn forward(
+        &self,
+        node: NodeId,
+        request: NodesRequest,
+    ) -> Result<NodesAnswer, RangeError> {
         match self.router.ask_node(node, RequestBody::Nodes(request)).await {
             Ok(ResponseBody::Nodes(answer)) => Ok(answer),
             Ok(_) | Err(_) => Err(invalid(&format!("{node} does not answer"))),
@@ -358,25 +367,25 @@ impl<P: Protocol> Service<P> {
         &self,
         env: &Env,
         policy: &Policy,
-    ) -> Result<Option<BTreeSet<NodeId>>, Refusal> {
+    ) -> Result<Option<BTreeSet<NodeId>>, RangeError> {
         let now = env.clock.monotonic();
-        let since = *self.census.heard().since.get_or_insert(now);
+        let since = *self.node_reports.heard().since.get_or_insert(now);
         let silent_after =
             (policy.dead_after / SILENT_PART).clamp(*SILENT_AFTER.start(), *SILENT_AFTER.end());
         let (nodes, directory) = (self.store.nodes(), self.store.shared().directory());
         let mut all = BTreeSet::new();
         let seen = Arc::downgrade(&directory);
-        if !self.census.heard().directory.ptr_eq(&seen) {
+        if !self.node_reports.heard().directory.ptr_eq(&seen) {
             let members = directory.from(&[]).flat_map(|range| &range.replicas);
             all.extend(members.map(Replica::node).filter(|id| nodes.get(*id).is_none()));
         }
         if all.is_empty() {
-            self.census.heard().directory = seen;
+            self.node_reports.heard().directory = seen;
         }
         all.extend(nodes.iter().map(NodeDescriptor::id));
         let mut there = BTreeSet::new();
         for id in all {
-            let heard = self.census.heard().reports.get(&id).map(|(at, _)| *at);
+            let heard = self.node_reports.heard().reports.get(&id).map(|(at, _)| *at);
             let silence = now.saturating_sub(heard.unwrap_or(since));
             if heard.is_some() && silence <= THERE_FOR {
                 there.insert(id);
@@ -387,7 +396,7 @@ impl<P: Protocol> Service<P> {
                     return Ok(Some(NodeDescriptor { node_id: id.0, ..Default::default() }));
                 };
                 let is_news = known.silent_since_ms == 0
-                    && known.standing() != Standing::Removed
+                    && known.membership_status() != MembershipStatus::Removed
                     && silence > silent_after;
                 let silent = NodeDescriptor { silent_since_ms: silent_since, ..known.clone() };
                 Ok(is_news.then_some(silent))
@@ -400,25 +409,25 @@ impl<P: Protocol> Service<P> {
     /// Reports this node's status periodically and fetches registry changes. `own` has the static
     /// fields.
     pub async fn presence_loop(self, env: Env, own: NodeReport) {
-        let mut tally = Tally::default();
+        let mut tally = StatsReporter::default();
         loop {
             let report = tally.report(&self.store, &own);
             let request = NodesRequest {
                 known_revision: self.store.nodes().revision(),
-                wish: Some(NodeWish::Report(report)),
+                operation: Some(NodeOperation::Report(report)),
                 ..NodesRequest::default()
             };
             // On failure, retry in the next round.
             let answer = self.router.nodes(request).await.ok();
-            tally.was_heard(answer.as_ref().map(|answer| answer.census));
+            tally.was_heard(answer.as_ref().map(|answer| answer.node_reports));
             if let Some(answer) = answer {
                 self.store.learn_nodes(answer.nodes);
             }
             let nodes = self.store.nodes();
             if let Some(entry) = nodes.get(env.node_id).filter(|entry| !is_same(entry, &own)) {
-                let what = match entry.standing() {
-                    Standing::Removed => removed(env.node_id),
-                    Standing::Member | Standing::Leaving => {
+                let what = match entry.membership_status() {
+                    MembershipStatus::Removed => removed(env.node_id),
+                    MembershipStatus::Member | MembershipStatus::Leaving => {
                         format!("node ID {} belongs to a different store", env.node_id)
                     }
                 };
@@ -433,20 +442,20 @@ impl<P: Protocol> Service<P> {
 /// Returns true if the report matches a registered node that has not been removed.
 fn is_same(known: &NodeDescriptor, report: &NodeReport) -> bool {
     let is_it = known.identity == 0 || known.identity == report.identity;
-    is_it && known.standing() != Standing::Removed
+    is_it && known.membership_status() != MembershipStatus::Removed
 }
 
 fn removed(node: NodeId) -> String {
     format!("{node} was decommissioned, and is not a node of this cluster any more")
 }
 
-fn to_refusal(error: SendError) -> Refusal {
+fn to_range_error(error: SendError) -> RangeError {
     match error {
         SendError::Invalid(message) => invalid(&message),
-        error => Refusal {
-            reason: RefusalReason::Unavailable as i32,
+        error => RangeError {
+            reason: RangeErrorReason::Unavailable as i32,
             message: error.to_string(),
-            ..Refusal::default()
+            ..RangeError::default()
         },
     }
 }

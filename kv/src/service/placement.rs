@@ -15,17 +15,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::Service;
+use crate::api::{Protocol, SendError};
 use crate::env::Env;
 use crate::ids::{NodeId, RangeId};
 use crate::mutant::Mutant;
 use crate::placement::{
-    Host, LeaseMove, LeaseWhy, Move, Policy, RangeView, SpanRules, hosts, is_possible, plan,
-    plan_leases,
+    Host, LeaseMove, LeaseMoveReason, Move, Policy, RangeView, ZoneConfigMap, hosts, is_possible,
+    plan, plan_leases,
 };
 use crate::range::bootstrap::META_RANGE;
 use crate::range::directory::Directory;
-use crate::range::members::Place;
-use crate::seam::{Protocol, SendError};
+use crate::range::members::ReplicaTarget;
 
 /// Interval between planning rounds.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -42,15 +42,15 @@ const MOVE_MAX: Duration = Duration::from_secs(600);
 
 /// State shared between the loop and its running moves.
 #[derive(Clone, Default)]
-struct Moving {
+struct ActiveMoves {
     /// The ranges that move, and where they go.
-    ranges: Arc<Mutex<BTreeMap<RangeId, Vec<Place>>>>,
+    ranges: Arc<Mutex<BTreeMap<RangeId, Vec<ReplicaTarget>>>>,
     /// The nodes as of the last round; none while this node does not plan.
     hosts: Arc<Mutex<Vec<Host>>>,
 }
 
-impl Moving {
-    fn ranges(&self) -> MutexGuard<'_, BTreeMap<RangeId, Vec<Place>>> {
+impl ActiveMoves {
+    fn ranges(&self) -> MutexGuard<'_, BTreeMap<RangeId, Vec<ReplicaTarget>>> {
         self.ranges.lock().expect("no panic while moves are held")
     }
 
@@ -60,12 +60,12 @@ impl Moving {
 }
 
 /// Marks a range as moving until dropped.
-struct Busy {
-    moving: Moving,
+struct MoveGuard {
+    moving: ActiveMoves,
     range: RangeId,
 }
 
-impl Drop for Busy {
+impl Drop for MoveGuard {
     fn drop(&mut self) {
         self.moving.ranges().remove(&self.range);
     }
@@ -73,22 +73,22 @@ impl Drop for Busy {
 
 /// The inputs of the last round.
 #[derive(Default)]
-struct Last {
+struct LastRound {
     hosts: Vec<Host>,
     directory: Arc<Directory>,
-    rules: Arc<SpanRules>,
+    rules: Arc<ZoneConfigMap>,
     has_planned: bool,
     skipped: u32,
 }
 
-impl Last {
+impl LastRound {
     /// Returns true if the round can be skipped: many ranges, unchanged inputs and an empty last
     /// plan.
     fn is_calm(
         &mut self,
         hosts: &[Host],
         directory: &Arc<Directory>,
-        rules: &Arc<SpanRules>,
+        rules: &Arc<ZoneConfigMap>,
     ) -> bool {
         let is_same = directory.len() > MANY
             && !self.has_planned
@@ -108,22 +108,22 @@ impl Last {
 impl<P: Protocol> Service<P> {
     /// Runs replica and lease placement whenever this node holds the meta lease.
     pub async fn placement_loop(self, env: Env, policy: Policy) {
-        let moving = Moving::default();
+        let moving = ActiveMoves::default();
         // End of each moved lease's cooldown.
         let mut rested: BTreeMap<RangeId, Duration> = BTreeMap::new();
-        let mut last = Last::default();
+        let mut last = LastRound::default();
         loop {
             env.clock.pace(INTERVAL).await;
             if self.store.held_range(META_RANGE).is_none() {
-                self.census.forget();
+                self.node_reports.forget();
                 moving.hosts().clear();
                 continue;
             }
             // Register new and silent nodes before planning.
             let Ok(Some(heard)) = self.judge(&env, &policy).await else { continue };
-            let Some(rules) = self.store.shared().rules() else { continue };
+            let Some(rules) = self.store.shared().zone_configs() else { continue };
             let (nodes, directory) = (self.store.nodes(), self.store.shared().directory());
-            let (draining, now_ms) = (self.census.draining(), env.clock.now().wall_ms());
+            let (draining, now_ms) = (self.node_reports.draining(), env.clock.now().wall_ms());
             let hosts = hosts(&nodes, &heard, &draining, now_ms, &policy);
             moving.hosts().clone_from(&hosts);
             if last.is_calm(&hosts, &directory, &rules) {
@@ -145,7 +145,7 @@ impl<P: Protocol> Service<P> {
             let most = policy.lease_moves_among(hosts.len(), views.len());
             for lease in plan_leases(&hosts, views.iter().copied(), &resting, most) {
                 last.has_planned = true;
-                let rest = if lease.why == LeaseWhy::Levels { REST } else { RETRY };
+                let rest = if lease.why == LeaseMoveReason::Levels { REST } else { RETRY };
                 rested.insert(lease.range, now + rest);
                 let Some(range) = directory.of(lease.range).cloned() else { continue };
                 let service = self.clone();
@@ -154,7 +154,7 @@ impl<P: Protocol> Service<P> {
                     match service.router.give_lease(&range, to).await {
                         Ok(()) => {
                             tracing::info!(range = %id, %to, ?why, "a lease was moved");
-                            service.census.given(id, to);
+                            service.node_reports.given(id, to);
                         }
                         Err(error) => tracing::debug!(range = %id, %to, %error, "lease not moved"),
                     }
@@ -165,12 +165,12 @@ impl<P: Protocol> Service<P> {
     }
 
     /// Returns all ranges with their configurations and statistics.
-    fn views<'r>(&self, directory: &'r Directory, rules: &'r SpanRules) -> Vec<RangeView<'r>> {
-        self.census.with_figures(directory, |figures| {
+    fn views<'r>(&self, directory: &'r Directory, rules: &'r ZoneConfigMap) -> Vec<RangeView<'r>> {
+        self.node_reports.with_stats(directory, |stats| {
             let view = |range| RangeView {
                 range,
                 terms: rules.of(&range.start),
-                figures: figures.of(range.id()),
+                stats: stats.of(range.id()),
             };
             directory.from(&[]).map(view).collect()
         })
@@ -182,11 +182,11 @@ impl<P: Protocol> Service<P> {
         env: Env,
         start: bytes::Bytes,
         planned: Move,
-        moving: Moving,
+        moving: ActiveMoves,
     ) -> impl Future<Output = ()> + Send + 'static {
         let Move { range, places, why } = planned;
         moving.ranges().insert(range, places.clone());
-        let busy = Busy { moving, range };
+        let busy = MoveGuard { moving, range };
         async move {
             tracing::info!(%range, to = ?nodes_of(&places), ?why, "replicas move");
             let deadline = env.clock.monotonic() + MOVE_MAX;
@@ -221,6 +221,6 @@ impl<P: Protocol> Service<P> {
     }
 }
 
-fn nodes_of(places: &[Place]) -> Vec<NodeId> {
+fn nodes_of(places: &[ReplicaTarget]) -> Vec<NodeId> {
     places.iter().map(|place| NodeId(place.node_id)).collect()
 }

@@ -17,14 +17,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 
-use super::{Refusal, Service};
+use super::{RangeError, Service};
+use crate::api::{Protocol, Ranges};
 use crate::env::Env;
 use crate::ids::RangeId;
 use crate::range::command::{CommandKind, Recount};
 use crate::range::load::fair_cut;
-use crate::range::size::Measure;
-use crate::seam::{Protocol, Ranges};
-use crate::store::{Looks, StoreConfig};
+use crate::range::size::SizeScan;
+use crate::store::{RangeScanner, StoreConfig};
 
 /// Versions scanned between yields: about a millisecond of work.
 const SLICE: usize = 4_096;
@@ -47,7 +47,7 @@ impl<P: Protocol> Service<P> {
         let mut stuck: BTreeMap<RangeId, u64> = BTreeMap::new();
         // Request samples of overloaded ranges, one per check.
         let mut busy: BTreeMap<RangeId, Vec<Vec<(Bytes, Bytes)>>> = BTreeMap::new();
-        let (shared, mut looks) = (self.store.shared(), Looks::default());
+        let (shared, mut looks) = (self.store.shared(), RangeScanner::default());
         loop {
             env.clock.pace(interval).await;
             if config.range_requests_max > 0 {
@@ -67,7 +67,7 @@ impl<P: Protocol> Service<P> {
             // Recheck these ranges regardless of the outcome.
             looks.look_again(bordered.iter().map(|(range, _)| *range));
             looks.look_again(large.iter().map(|(range, ..)| *range));
-            self.divide_by_rules(bordered).await;
+            self.split_at_zone_boundaries(bordered).await;
             stuck.retain(|range, _| large.iter().any(|(large, ..)| large == range));
             let is_free = |(range, size, _): &(RangeId, u64, u64)| {
                 stuck.get(range).is_none_or(|from| size >= from)
@@ -80,12 +80,14 @@ impl<P: Protocol> Service<P> {
                 let divided = join_all(divided).await;
                 for ((range, ..), divided) in some.iter().zip(divided) {
                     if let (Ok(divided), Some(shown)) = (&divided, shared.published(*range)) {
-                        let is_stuck = matches!(divided, Divided::Stuck(_));
+                        let is_stuck = matches!(divided, SplitOutcome::Stuck(_));
                         shown.load.is_unsplittable.store(is_stuck, Ordering::Relaxed);
                     }
                     match divided {
-                        Ok(Divided::Stuck(size)) => drop(stuck.insert(*range, size + size / 8)),
-                        Ok(Divided::Done) => {}
+                        Ok(SplitOutcome::Stuck(size)) => {
+                            stuck.insert(*range, size + size / 8);
+                        }
+                        Ok(SplitOutcome::Done) => {}
                         // The lease has moved, or the meta range is unavailable.
                         Err(refusal) => tracing::debug!(%range, why = refusal.message, "not split"),
                     }
@@ -94,8 +96,8 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// Splits ranges at zone configuration boundaries (U2 of `placement::rules`).
-    async fn divide_by_rules(&self, bordered: Vec<(RangeId, Bytes)>) {
+    /// Splits ranges at zone configuration boundaries (U2 of `placement::zone_config`).
+    async fn split_at_zone_boundaries(&self, bordered: Vec<(RangeId, Bytes)>) {
         for (range, border) in bordered {
             match self.split(range, border, 0).await {
                 Ok(_) => tracing::info!(%range, "split range at a zone configuration boundary"),
@@ -115,14 +117,19 @@ impl<P: Protocol> Service<P> {
     }
 
     /// Scans a range, corrects its size, and splits it if too large.
-    async fn divide(&self, env: &Env, range: RangeId, bytes_max: u64) -> Result<Divided, Refusal> {
+    async fn divide(
+        &self,
+        env: &Env,
+        range: RangeId,
+        bytes_max: u64,
+    ) -> Result<SplitOutcome, RangeError> {
         let broken = |error| {
             self.store.damaged(&error);
             super::unknown("the engine failed")
         };
         let (state, view) = self.store.view(range).map_err(broken)?;
-        let Some(state) = state else { return Ok(Divided::Done) };
-        let mut measure = Measure::new(view, &state.descriptor, bytes_max / PARTS);
+        let Some(state) = state else { return Ok(SplitOutcome::Done) };
+        let mut measure = SizeScan::new(view, &state.descriptor, bytes_max / PARTS);
         while measure.slice(SLICE).map_err(broken)? {
             env.tasks.give_way().await;
         }
@@ -135,22 +142,22 @@ impl<P: Protocol> Service<P> {
         }
         let size = measure.size().total();
         if size <= bytes_max {
-            return Ok(Divided::Done);
+            return Ok(SplitOutcome::Done);
         }
         let boundaries = measure.cuts().into_iter().map(|key| self.policy.boundary(&key));
         let Some(key) = boundaries.into_iter().find(|key| *key > state.descriptor.start) else {
             tracing::info!(%range, bytes = size, "single-row range is too large but cannot split");
-            return Ok(Divided::Stuck(size));
+            return Ok(SplitOutcome::Stuck(size));
         };
         drop(measure);
         self.split(range, key, 0).await?;
         tracing::info!(%range, bytes = size, "a large range was split");
-        Ok(Divided::Done)
+        Ok(SplitOutcome::Done)
     }
 }
 
 /// The outcome of a size check.
-enum Divided {
+enum SplitOutcome {
     Done,
     /// The range has this size and no valid split key.
     Stuck(u64),

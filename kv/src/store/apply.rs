@@ -2,7 +2,7 @@
 //!
 //! It also stages and installs snapshots, interleaving installation batches with entries.
 
-mod taken;
+mod subsumed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -14,6 +14,7 @@ use raft::eraftpb::Entry;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TryRecvError;
 
+use crate::api::{RangeEvent, RangeObserver};
 use crate::engine::{Engine, EngineBatch, EngineError, EngineOp};
 use crate::env::{Env, Event};
 use crate::ids::{NodeId, RangeId, StoreId};
@@ -23,11 +24,10 @@ use crate::range::command::{Command, LeaseReplaced};
 use crate::range::lease::Holder;
 use crate::range::state::RangeState;
 use crate::rpc::SnapshotHead;
-use crate::seam::{RangeEvent, RangeObserver};
-use crate::store::gone;
 use crate::store::install_note::parts_span;
+use crate::store::merge_tombstone;
 use crate::store::proposal::{ProposalResult, Waiter};
-use crate::store::removal::Remains;
+use crate::store::removal::PendingRemovals;
 use crate::store::shared::{Answer, Installed, SharedRef, Staged, StopOnPanic};
 use crate::store::snapshot::install::{self, Install};
 use crate::store::snapshot::{Stage, Staging, check};
@@ -84,7 +84,7 @@ pub(crate) struct Applier {
     /// The snapshot that is being installed.
     pub(crate) installing: Option<(Install, Answer)>,
     /// Removed replicas whose data awaits deletion.
-    pub(crate) remains: Remains,
+    pub(crate) remains: PendingRemovals,
     /// Subsumed ranges, whose remaining entries are skipped.
     pub(crate) gone: BTreeSet<RangeId>,
 }
@@ -116,7 +116,7 @@ struct Done {
     truncate: Option<u64>,
     answers: Vec<(Waiter, ProposalResult)>,
     /// Subsumed ranges.
-    ended: Vec<taken::Ended>,
+    ended: Vec<subsumed::SubsumedReplica>,
     /// It has a new leader's first entry.
     begins_term: bool,
 }
@@ -135,14 +135,14 @@ impl Applier {
             let done = match next {
                 Next::Work(first) => self.take(first).await,
                 Next::Stage(stage) => self.stage(stage),
-                Next::Portion => self.portion(),
+                Next::Portion => self.chunk(),
                 Next::Over => return,
             };
             if let Err(error) = done {
                 self.shared.fail((&error).into());
                 return;
             }
-            if self.has_portions() {
+            if self.has_batches() {
                 // Yield during long background work.
                 self.env.tasks.give_way().await;
             }
@@ -155,11 +155,11 @@ impl Applier {
             if let Ok(stage) = self.stages.try_recv() {
                 return Next::Stage(stage);
             }
-            if self.has_portions() {
+            if self.has_batches() {
                 return Next::Portion;
             }
         }
-        if self.has_portions() {
+        if self.has_batches() {
             return match self.tasks.try_recv() {
                 Ok(work) => Next::Work(work),
                 Err(TryRecvError::Empty) => Next::Portion,
@@ -223,7 +223,7 @@ impl Applier {
                     self.remains.add(state);
                 }
                 self.gone.remove(&range);
-                gone::forget(&*self.engine, range)
+                merge_tombstone::forget(&*self.engine, range)
             }
         }
     }
@@ -284,23 +284,23 @@ impl Applier {
         tracing::info!(%range, index, "a snapshot is being installed");
         let ended = note.superseded.iter().map(|old| (old.id(), old.next_id())).collect();
         self.installing = Some((Install::begin(&*self.engine, note)?, answer));
-        taken::tell_ended(&self.shared, ended);
+        subsumed::tell_ended(&self.shared, ended);
         Ok(())
     }
 
     /// True iff a snapshot is being installed, or something is left of a replica that was removed.
-    pub(super) fn has_portions(&self) -> bool {
+    pub(super) fn has_batches(&self) -> bool {
         self.installing.is_some() || !self.remains.is_empty()
     }
 
     /// Runs one batch of a removal, or else of an installation. Publishes the replica when
     /// installed.
-    pub(super) fn portion(&mut self) -> Result<(), EngineError> {
+    pub(super) fn chunk(&mut self) -> Result<(), EngineError> {
         if !self.remains.is_empty() {
-            return self.remains.portion(&*self.engine);
+            return self.remains.chunk(&*self.engine);
         }
         let Some((install, _)) = &mut self.installing else { return Ok(()) };
-        if install.portion(&*self.engine)? {
+        if install.chunk(&*self.engine)? {
             return Ok(());
         }
         let Some((install, answer)) = self.installing.take() else { return Ok(()) };
@@ -513,7 +513,7 @@ impl Applier {
     fn complete(&self, done: Done) {
         // The core must react at once to a split, a membership change, a lease or a new term.
         let is_awaited = !done.reports.is_empty() || !done.events.is_empty() || done.begins_term;
-        taken::tell_ended(&self.shared, done.ended);
+        subsumed::tell_ended(&self.shared, done.ended);
         let begins = |event: &RangeEvent| matches!(event, RangeEvent::LeaseAcquired { .. });
         let state = self.states.get(&done.range);
         if done.events.iter().any(begins) && state.is_some_and(|s| s.applied.merging.is_some()) {

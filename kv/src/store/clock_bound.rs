@@ -6,7 +6,7 @@
 //! - B1. A store supports no lease, its own included, for serving beyond its durable bound. If the
 //!   bound falls behind, leases are extended in the log, which is durable too.
 //! - B2. After a restart, the store takes no lease before the bound and passes the bound on with
-//!   its votes (Q5 of `store::support`). Its transactions are uncertain up to the bound.
+//!   its votes (Q5 of `store::store_liveness`). Its transactions are uncertain up to the bound.
 //! - B3. The bound advances only while a peer corroborates the clock. Otherwise one start with a
 //!   clock in the future would keep the node from starting after the clock is corrected.
 //!
@@ -20,7 +20,7 @@ use crate::clock::{Clock, Timestamp};
 use crate::engine::{Engine, EngineBatch, EngineError};
 use crate::keys;
 use crate::range::bootstrap::META_RANGE;
-use crate::range::nodes::Standing;
+use crate::range::nodes::MembershipStatus;
 use crate::store::StoreConfig;
 use crate::store::shared::Shared;
 
@@ -133,6 +133,6 @@ fn remaining_wait(clock: &Clock) -> Duration {
 
 fn is_only_node(shared: &Shared) -> bool {
     let nodes = shared.nodes();
-    nodes.iter().filter(|node| node.standing() != Standing::Removed).count() <= 1
+    nodes.iter().filter(|node| node.membership_status() != MembershipStatus::Removed).count() <= 1
         && shared.published(META_RANGE).is_some_and(|meta| meta.descriptor.replicas.len() == 1)
 }

@@ -7,11 +7,11 @@
 //! - I1. A leader proposes a lease only after applying an entry of its own term, so it knows the
 //!   current lease.
 //! - I2. The lease of another replica or an earlier incarnation is replaced only after it expires
-//!   by the local clock, or by a transfer ([`super::hand_over`]). A leaseholder never serves the
+//!   by the local clock, or by a transfer ([`super::lease_transfer`]). A leaseholder never serves the
 //!   last maximum offset of its lease, so no clock within the offset sees two holders of a
 //!   timestamp.
 //! - I3. A lease is extended when [`StoreConfig::lease_renewal`] remains, unless fortification
-//!   ([`pledges`]) sustains it. A group has at most one lease proposal in flight.
+//!   ([`fortification`]) sustains it. A group has at most one lease proposal in flight.
 //! - I4. Leadership follows the lease, since only the leaseholder serves and only the leader
 //!   proposes. A leader transfers leadership to the leaseholder if the lease will outlast the
 //!   transfer, and does so immediately after a lease transfer. A leaseholder without a leader
@@ -24,18 +24,18 @@
 //!   acknowledged when applied.
 //!
 //! See also [`uninitialised`] replicas, [`snapshots`], membership ([`members`]) and quiescence
-//! ([`sleep`]).
+//! ([`quiesce`]).
 //!
 //! HAZARD: raft-rs drops proposals during a leadership transfer and aborts it only after an
 //! election timeout. The core therefore starts none that could overlap the lease's expiration.
 
-mod closing;
+mod closed_ts;
+mod fortification;
 mod leases;
 mod members;
 mod merges;
-mod pledges;
-mod sleep;
-mod sleepers;
+mod quiesce;
+mod quiesced_ranges;
 mod snapshots;
 mod uninitialised;
 
@@ -53,7 +53,7 @@ use crate::ids::{NodeId, RangeId, ReplicaId, StoreId};
 use crate::log::{LogBatch, LogError, RaftLog};
 use crate::mutant::Mutant;
 use crate::raft::{
-    Address, FollowerState, Group, GroupStorage, Peers, RecentBytes, SnapshotGate,
+    Address, EntryCacheBytes, FollowerState, Group, GroupStorage, Peers, SnapshotGate,
     UNCOMMITTED_BYTES_MAX, bytes_of,
 };
 use crate::range::command::{Command, CommandKind, MAX_COMMAND_BYTES, Truncate};
@@ -62,9 +62,9 @@ use crate::range::rejection::Rejection;
 use crate::rpc::RaftMessage;
 use crate::store::StoreConfig;
 use crate::store::apply::{ApplyTask, Work};
-use crate::store::credit::{Applying, Taken};
+use crate::store::backpressure::{Applying, Reservation};
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
-use crate::store::shared::{Place, Published, SharedRef};
+use crate::store::shared::{LogPosition, Published, SharedRef};
 use crate::store::truncation::{self, Bounds, Length};
 
 /// Maximum undecided proposals per group.
@@ -84,7 +84,7 @@ const GONE_TICKS: u64 = 30;
 /// An input to the core.
 pub(crate) enum Input {
     /// Messages of other nodes' replicas, and their bytes in the queue.
-    Raft(Vec<RaftMessage>, Option<Taken>),
+    Raft(Vec<RaftMessage>, Option<Reservation>),
     /// A command to replicate, if this replica leads.
     Propose(Box<Proposal>),
     /// A unit of time has passed.
@@ -97,7 +97,7 @@ pub(crate) enum Input {
 #[derive(Default)]
 pub(crate) struct Effects {
     pub(crate) messages: BTreeMap<NodeId, Vec<RaftMessage>>,
-    /// Nodes with a message that must not be delayed for batching: see [`super::thrift`].
+    /// Nodes with a message that must not be delayed for batching: see [`super::append_batching`].
     pub(crate) awaited: BTreeSet<NodeId>,
     pub(crate) log: LogBatch,
     pub(crate) must_sync: bool,
@@ -156,12 +156,12 @@ struct Replica {
     /// The tick in which the log was last cut.
     truncated_in: u64,
     /// Log position at the last closed timestamp side-channel update.
-    closed_at: Place,
+    closed_at: LogPosition,
     /// Log position at which the range was last announced as idle.
-    said_quiet: Option<Place>,
+    said_quiet: Option<LogPosition>,
     /// Tick at which probing began for each follower.
     probed: BTreeMap<ReplicaId, u64>,
-    pledges: pledges::Pledges,
+    fortifications: fortification::FortificationState,
     /// Last tick with activity other than lease maintenance.
     busy_in: u64,
 }
@@ -196,10 +196,10 @@ impl Replica {
             quiet_until: Timestamp::ZERO,
             has_grown: true,
             truncated_in: 0,
-            closed_at: Place::default(),
+            closed_at: LogPosition::default(),
             said_quiet: None,
             probed: BTreeMap::new(),
-            pledges: pledges::Pledges::default(),
+            fortifications: fortification::FortificationState::default(),
             busy_in: 0,
         }
     }
@@ -298,7 +298,7 @@ pub(crate) struct Core {
     shared: SharedRef,
     holder: Holder,
     own: Address,
-    recent: Arc<RecentBytes>,
+    recent: Arc<EntryCacheBytes>,
     replicas: BTreeMap<RangeId, Replica>,
     /// Number of groups created so far.
     groups: u64,
@@ -322,7 +322,7 @@ pub(crate) struct Core {
     /// Groups that tick. The rest are fortified followers or quiesced leaders.
     awake: BTreeSet<RangeId>,
     /// Quiesced ranges led by this store.
-    sleepers: sleepers::Sleepers,
+    quiesced_ranges: quiesced_ranges::QuiescedRanges,
     /// Ranges announced as idle whose lease this store no longer holds.
     unsaid: BTreeSet<RangeId>,
     /// Upper bound, by the local clock, on support promised before a restart. Zero for a new store.
@@ -336,8 +336,8 @@ pub(crate) struct Core {
     /// Groups whose committed entries await apply budget.
     waiting: BTreeSet<RangeId>,
     ticks: u64,
-    /// [`StoreConfig::sleep_after`] in ticks.
-    sleep_ticks: u64,
+    /// [`StoreConfig::quiesce_after`] in ticks.
+    quiesce_ticks: u64,
 }
 
 impl Core {
@@ -354,8 +354,8 @@ impl Core {
             true => Timestamp::ZERO,
             false => env.clock.now().saturating_add(config.support_duration),
         };
-        let sleep_ticks = config.sleep_after.as_millis() / config.tick.as_millis().max(1);
-        let sleep_ticks = u64::try_from(sleep_ticks).unwrap_or(u64::MAX);
+        let quiesce_ticks = config.quiesce_after.as_millis() / config.tick.as_millis().max(1);
+        let quiesce_ticks = u64::try_from(quiesce_ticks).unwrap_or(u64::MAX);
         Core {
             env,
             config,
@@ -376,7 +376,7 @@ impl Core {
             paused: BTreeMap::new(),
             refused: Vec::new(),
             awake: BTreeSet::new(),
-            sleepers: sleepers::Sleepers::default(),
+            quiesced_ranges: quiesced_ranges::QuiescedRanges::default(),
             unsaid: BTreeSet::new(),
             promised_before,
             active: BTreeSet::new(),
@@ -384,7 +384,7 @@ impl Core {
             applying: Applying::default(),
             waiting: BTreeSet::new(),
             ticks: 0,
-            sleep_ticks,
+            quiesce_ticks,
         }
     }
 
@@ -418,9 +418,9 @@ impl Core {
         self.uninitialised.remove(&range);
         self.leaving.forget(range);
         let before = self.let_go(range);
-        let (peers, before) = before.map(|old| (old.peers, old.pledges)).unwrap_or_default();
-        let pledges = pledges::Pledges::after(before, self.ticks);
-        self.add(range, group, Some(state), peers).pledges = pledges;
+        let (peers, before) = before.map(|old| (old.peers, old.fortifications)).unwrap_or_default();
+        let fortifications = fortification::FortificationState::after(before, self.ticks);
+        self.add(range, group, Some(state), peers).fortifications = fortifications;
         Ok(())
     }
 
@@ -504,7 +504,7 @@ impl Core {
                 return;
             }
             if needs_plain_lease && !state.is_plain() && replica.lease_in_flight.is_none() {
-                // The lease must first be extended in the log (Q4 of `store::support`).
+                // The lease must first be extended in the log (Q4 of `store::store_liveness`).
                 waiter.settle(ProposalResult::Overloaded);
                 return;
             }
@@ -525,7 +525,7 @@ impl Core {
         } else if matches!(&command.kind, Some(CommandKind::Lease(change)) if change.handed_over_by.is_some())
             && !self.env.mutation(Mutant::HandOverForgetsClosed)
         {
-            // A lease transfer carries the closed timestamp (P3 of `store::closing`).
+            // A lease transfer carries the closed timestamp (P3 of `store::closed_ts`).
             command.closed_ts = state.tracker.close(Timestamp::ZERO).raw();
         }
         drop(slot);
@@ -562,18 +562,18 @@ impl Core {
         let looks_at_logs = self.ticks.is_multiple_of(TRUNCATION_TICKS);
         self.release_the_leaderless(now);
         let outlook = self.outlook(now);
-        self.keep_sleeping(&outlook);
+        self.maintain_quiesced(&outlook);
         let (mut due, mut idle) = (Vec::new(), Vec::new());
         self.awake.retain(|&range| {
             let Some(replica) = self.replicas.get_mut(&range) else { return false };
-            if replica.pledges.follows() {
+            if replica.fortifications.follows() {
                 return false;
             }
             if replica.is_installing {
                 return true;
             }
             replica.group.tick();
-            replica.keep_pledges(&outlook);
+            replica.maintain_fortification(&outlook);
             if replica.group.has_turn() {
                 self.active.insert(range);
             }
@@ -583,7 +583,7 @@ impl Core {
             };
             if is_due {
                 due.push(range);
-            } else if replica.may_sleep(&outlook) {
+            } else if replica.may_quiesce(&outlook) {
                 idle.push(range);
             }
             true
@@ -592,11 +592,11 @@ impl Core {
             self.look(range, now, looks_at_logs);
         }
         for range in idle {
-            if !self.truncate_before_sleep(range, now) {
+            if !self.truncate_before_quiescing(range, now) {
                 self.lie_down(range);
             }
         }
-        if self.ticks.is_multiple_of(closing::CLOSING_TICKS) {
+        if self.ticks.is_multiple_of(closed_ts::CLOSED_TS_TICKS) {
             self.close_quiet(now);
         }
         self.end_pauses();
@@ -613,7 +613,7 @@ impl Core {
         let Some(state) = replica.state.clone().filter(|state| !state.is_frozen()) else { return };
         if !replica.group.is_leader() {
             let holds = |lease: &Lease| lease.is_held_by(self.holder) && now < state.lease_end();
-            if state.lease.as_ref().is_some_and(holds) || replica.pledges.is_heir {
+            if state.lease.as_ref().is_some_and(holds) || replica.fortifications.is_heir {
                 replica.group.campaign();
                 self.active.insert(range);
             }
@@ -624,7 +624,7 @@ impl Core {
         {
             return;
         }
-        if !self.rests_on_pledges(range, now, &state) {
+        if !self.rests_on_fortification(range, now, &state) {
             self.keep_lease(range, now, &state);
         }
         if state.descriptor.is_joint() {
@@ -701,7 +701,7 @@ impl Core {
                 replica.durable_to_log |= self.env.mutation(Mutant::LogCutBeforeSync);
                 replica.quiet_until = Timestamp::ZERO;
                 replica.has_grown = true;
-                replica.pledges.is_heir = false;
+                replica.fortifications.is_heir = false;
                 self.active.insert(range);
                 // Move leadership to a new leaseholder, or acquire the lease as a new leader,
                 // immediately.
@@ -786,7 +786,7 @@ impl Core {
                         if message.is_snapshot() {
                             snapshots.push((range, message));
                         } else if replica.address(self.own, &mut message) {
-                            replica.tell_pledges(&mut message, promised_before);
+                            replica.send_fortifications(&mut message, promised_before);
                             let (node, to) = (NodeId(message.to_node), ReplicaId(message.to));
                             if !(message.is_append() && replica.group.is_spare(to)) {
                                 effects.awaited.insert(node);

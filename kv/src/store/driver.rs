@@ -6,12 +6,12 @@
 //! ```
 //!
 //! Under light load, thread wakeups are a write's main cost besides fsync. A caller that delivers a
-//! proposal, message or completed write therefore runs the next turn itself if the [`Seat`] lock is
+//! proposal, message or completed write therefore runs the next turn itself if the [`DriverLock`] lock is
 //! free.
 //!
 //! - D1. Turns run one at a time, under the lock.
 //! - D2. Only the loop awaits while holding the lock. Other callers leave unfinished work in the
-//!   [`Driver`] as [`Due`] and wake the loop, which completes it first.
+//!   [`Driver`] as [`DeferredEffects`] and wake the loop, which completes it first.
 //! - D3. The loop handles inputs that arrive while the lock is held.
 //! - D4. The loop runs all turns if recent ones had more than [`CROWD`] inputs, so that they share
 //!   fsyncs. It also does so after an fsync slower than [`BRIEF`], so that session threads do not
@@ -38,10 +38,10 @@ use crate::ids::{NodeId, RangeId};
 use crate::log::{LogBatch, LogError, RaftLog};
 use crate::mutant::Mutant;
 use crate::rpc::{MAX_MESSAGE_BYTES, RaftMessage};
+use crate::store::append_batching::AppendBatcher;
 use crate::store::apply::Work;
 use crate::store::core::{Core, Effects, Input};
 use crate::store::shared::{Shared, SharedRef, StopOnPanic};
-use crate::store::thrift::Thrift;
 use crate::store::writer::{Write, Writes, bytes_in};
 
 /// Inputs taken in before the log is written.
@@ -68,11 +68,11 @@ pub(crate) struct Driver {
     apply: mpsc::Sender<Work>,
     /// Buffered apply work in order, and its size in bytes (D5).
     gathered: (Vec<Work>, usize),
-    thrift: Thrift,
-    /// When the loop wakes to send the appends buffered in `thrift`.
+    append_batcher: AppendBatcher,
+    /// When the loop wakes to send the appends buffered in `append_batcher`.
     alarm: Option<Duration>,
     /// The rest of a turn.
-    due: Option<Due>,
+    due: Option<DeferredEffects>,
     /// Consecutive non-busy turns.
     calm: u32,
     /// The last fsync here was a brief one.
@@ -80,7 +80,7 @@ pub(crate) struct Driver {
 }
 
 /// The remainder of a turn after its messages and entries are dispatched.
-struct Due {
+struct DeferredEffects {
     /// `None` once appended to the log.
     log: Option<LogBatch>,
     write: Write,
@@ -91,9 +91,9 @@ struct Due {
 }
 
 /// The lock that serializes turns (D1).
-pub(crate) struct Seat(Mutex<Driver>);
+pub(crate) struct DriverLock(Mutex<Driver>);
 
-impl Seat {
+impl DriverLock {
     pub(crate) fn new(
         env: Env,
         core: Core,
@@ -102,8 +102,8 @@ impl Seat {
         inputs: mpsc::Receiver<Input>,
         apply: mpsc::Sender<Work>,
     ) -> Self {
-        Seat(Mutex::new(Driver {
-            thrift: Thrift::new(core.config().thrift_period),
+        DriverLock(Mutex::new(Driver {
+            append_batcher: AppendBatcher::new(core.config().append_batch_period),
             alarm: None,
             env,
             core,
@@ -153,8 +153,8 @@ impl Seat {
     }
 
     /// Runs a turn inline after queuing an input, or else wakes the loop.
-    pub(crate) fn offer_turn(seat: Option<&Weak<Seat>>, shared: &Shared) {
-        if !seat.and_then(Weak::upgrade).is_some_and(|seat| seat.take_turn()) {
+    pub(crate) fn offer_turn(driver_lock: Option<&Weak<DriverLock>>, shared: &Shared) {
+        if !driver_lock.and_then(Weak::upgrade).is_some_and(|driver_lock| driver_lock.take_turn()) {
             shared.wake.notify_one();
         }
     }
@@ -189,16 +189,16 @@ impl Driver {
 
     /// Returns true if buffered appends are due before the loop's alarm.
     fn needs_alarm(&self) -> bool {
-        self.thrift.due().is_some_and(|due| self.alarm.is_none_or(|alarm| due < alarm))
+        self.append_batcher.due().is_some_and(|due| self.alarm.is_none_or(|alarm| due < alarm))
     }
 
     /// Sends overdue appends and returns a timer for the next deadline.
     fn send_overdue(&mut self) -> BoxFuture<'static, ()> {
         let now = self.env.clock.monotonic();
-        for (node, messages) in self.thrift.overdue(now) {
+        for (node, messages) in self.append_batcher.overdue(now) {
             self.env.transport.send_raft(node, messages);
         }
-        self.alarm = self.thrift.due();
+        self.alarm = self.append_batcher.due();
         self.alarm.map_or_else(|| pending().boxed(), |due| self.env.clock.sleep(due - now))
     }
 
@@ -258,7 +258,7 @@ impl Driver {
         for (node, messages) in effects.messages {
             check_size(node, &messages)?;
             let (now, is_awaited) = (self.env.clock.monotonic(), effects.awaited.contains(&node));
-            if let Some(messages) = self.thrift.offer(now, node, messages, is_awaited) {
+            if let Some(messages) = self.append_batcher.offer(now, node, messages, is_awaited) {
                 self.env.transport.send_raft(node, messages);
             }
         }
@@ -276,7 +276,7 @@ impl Driver {
         for (node, messages) in &write.after_sync {
             check_size(*node, messages)?;
         }
-        self.due = Some(Due {
+        self.due = Some(DeferredEffects {
             log: Some(effects.log),
             write,
             is_alone: effects.is_alone || !orders.is_empty(),
@@ -316,7 +316,9 @@ impl Driver {
 
     /// Completes a turn after its log write.
     fn written(&mut self) -> Result<(), LogError> {
-        let Some(Due { write, orders, is_alone, .. }) = self.due.take() else { return Ok(()) };
+        let Some(DeferredEffects { write, orders, is_alone, .. }) = self.due.take() else {
+            return Ok(());
+        };
         self.core.persisted(write.persisting);
         for (node, messages) in write.after_sync {
             self.env.transport.send_raft(node, messages);

@@ -10,6 +10,10 @@ use futures::future::BoxFuture;
 use prost::Message;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::api::{
+    Access, DiskShortage, DiskStatus, Eval, HeldRange, ProposalCallbacks, ProposeError,
+    RangeSnapshot, Ranges, WriteBatch,
+};
 use crate::clock::{Clock, Timestamp};
 use crate::engine::{Engine, EngineError, EngineSnapshot};
 use crate::env::{Admission, Env, Event, WriteId};
@@ -17,7 +21,7 @@ use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId};
 use crate::keys;
 use crate::mutant::Mutant;
-use crate::placement::{Rule, SpanRules, Terms};
+use crate::placement::{ResolvedZoneConfig, ZoneConfig, ZoneConfigMap};
 use crate::range::bootstrap::META_RANGE;
 use crate::range::command::{Command, CommandKind, MAX_COMMAND_BYTES};
 use crate::range::descriptor::RangeDescriptor;
@@ -26,14 +30,12 @@ use crate::range::nodes::{NodeDescriptor, Nodes};
 use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 use crate::range::tracker::Slot;
-use crate::rpc::{NodeReport, RaftMessage, RangeStatus, Refusal, RefusalReason, SnapshotPart};
-use crate::seam::{
-    Access, Consequences, Eval, HeldRange, ProposeError, RangeSnapshot, Ranges, Room, Shortage,
-    WriteBatch,
+use crate::rpc::{
+    NodeReport, RaftMessage, RangeError, RangeErrorReason, RangeStatus, SnapshotPart,
 };
+use crate::store::backpressure::QueuedBytes;
 use crate::store::core::Input;
-use crate::store::credit::QueuedBytes;
-use crate::store::driver::{CROWD, Seat};
+use crate::store::driver::{CROWD, DriverLock};
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::{Published, SharedRef};
 use crate::store::snapshot::Stage;
@@ -77,7 +79,7 @@ pub struct Running {
     pub(super) shared: SharedRef,
     pub(super) inputs: mpsc::Sender<Input>,
     /// Set when the store starts.
-    pub(super) seat: OnceLock<Weak<Seat>>,
+    pub(super) driver_lock: OnceLock<Weak<DriverLock>>,
     /// The reference count tracks waiting proposers.
     proposers: Arc<()>,
     parts: mpsc::Sender<Stage>,
@@ -101,7 +103,7 @@ impl StoreHandle {
             engine,
             shared,
             inputs,
-            seat: OnceLock::new(),
+            driver_lock: OnceLock::new(),
             proposers: Arc::default(),
             parts,
             holder,
@@ -141,19 +143,19 @@ impl StoreHandle {
 
     /// Runs a turn inline after queuing an input, or else wakes the consensus loop.
     pub(super) fn take_turn(&self) {
-        Seat::offer_turn(self.seat.get(), &self.shared);
+        DriverLock::offer_turn(self.driver_lock.get(), &self.shared);
     }
 
     /// Stages a snapshot part. For the last part, returns the result of installation.
-    pub(crate) async fn take_part(&self, part: SnapshotPart) -> Result<(), Refusal> {
+    pub(crate) async fn take_part(&self, part: SnapshotPart) -> Result<(), RangeError> {
         let (answer, taken) = oneshot::channel();
-        let refuse = |message: String| Refusal {
-            reason: RefusalReason::Unavailable as i32,
+        let refuse = |message: String| RangeError {
+            reason: RangeErrorReason::Unavailable as i32,
             message,
-            ..Refusal::default()
+            ..RangeError::default()
         };
-        if self.shared.room() == Room::Out {
-            // A full disk accepts no snapshots (O3 of `store::room`).
+        if self.shared.room() == DiskStatus::Out {
+            // A full disk accepts no snapshots (O3 of `store::disk_reserve`).
             return Err(refuse("the disk is full".into()));
         }
         if self.parts.try_send(Stage { part, answer }).is_err() {
@@ -244,7 +246,7 @@ impl StoreHandle {
     /// Returns the size and limit of each locally leased range in `among` that is uncounted or too
     /// large. Skips the meta range, which has no keys.
     pub(crate) fn large_ranges(&self, among: &[Arc<Published>]) -> Vec<(RangeId, u64, u64)> {
-        let (rules, base) = (self.shared.rules(), self.shared.terms());
+        let (rules, base) = (self.shared.zone_configs(), self.shared.default_zone_config());
         let large = |shown: &Published| {
             let terms = rules.as_ref().map(|rules| rules.of(&shown.descriptor.start));
             let (bytes, bytes_max) = (shown.size.total(), terms.unwrap_or(&base).range_bytes_max);
@@ -257,7 +259,7 @@ impl StoreHandle {
     /// Returns the locally leased ranges in `among` that cross a zone boundary, with the first such
     /// key.
     pub(crate) fn bordered_ranges(&self, among: &[Arc<Published>]) -> Vec<(RangeId, Bytes)> {
-        let Some(rules) = self.shared.rules().filter(|rules| rules.has_borders()) else {
+        let Some(rules) = self.shared.zone_configs().filter(|rules| rules.has_borders()) else {
             return Vec::new();
         };
         let border = |Published { descriptor: range, .. }: &Published| {
@@ -279,8 +281,8 @@ impl StoreHandle {
     }
 
     /// Sets the default zone configuration. Call this before serving.
-    pub fn set_terms(&self, terms: Terms) {
-        self.shared.set_terms(terms);
+    pub fn set_default_zone_config(&self, terms: ResolvedZoneConfig) {
+        self.shared.set_default_zone_config(terms);
     }
 
     /// Visits up to `most` ranges starting at `from`. Returns statistics for those leased here, and
@@ -337,7 +339,7 @@ impl StoreHandle {
     }
 
     /// Returns the status of a range leased to this node.
-    pub(crate) fn status(&self, range: RangeId) -> Result<RangeStatus, Refusal> {
+    pub(crate) fn status(&self, range: RangeId) -> Result<RangeStatus, RangeError> {
         let published = self.shared.published(range);
         let now = self.env.clock.now();
         let held = published.as_ref().filter(|shown| self.usable_lease(shown, now).is_some());
@@ -476,10 +478,10 @@ impl StoreHandle {
         &self,
         range: RangeId,
         published: Option<&Published>,
-        reason: RefusalReason,
-    ) -> Refusal {
+        reason: RangeErrorReason,
+    ) -> RangeError {
         let leader = published.and_then(|p| p.descriptor.node_of(p.leader?));
-        Refusal {
+        RangeError {
             reason: reason as i32,
             lease: published.and_then(|p| p.lease.clone()),
             leader_node: leader.map_or(0, |node| node.0),
@@ -490,13 +492,15 @@ impl StoreHandle {
 
     /// Builds the refusal for a non-leaseholder. Distinguishes a missing range, the only case in
     /// which a router reloads the directory.
-    pub(crate) fn not_holder(&self, range: RangeId) -> Refusal {
+    pub(crate) fn not_holder(&self, range: RangeId) -> RangeError {
         let published = self.shared.published(range);
         let is_here =
             |p: &Arc<Published>| p.descriptor.replicas.iter().any(|r| r.node() == self.env.node_id);
         match published.filter(is_here) {
-            Some(published) => self.refuse(range, Some(&published), RefusalReason::NotLeaseHolder),
-            None => self.refuse(range, None, RefusalReason::WrongRange),
+            Some(published) => {
+                self.refuse(range, Some(&published), RangeErrorReason::NotLeaseHolder)
+            }
+            None => self.refuse(range, None, RangeErrorReason::WrongRange),
         }
     }
 
@@ -506,10 +510,10 @@ impl StoreHandle {
         range: RangeId,
         published: Option<&Published>,
         (start, end): (&[u8], &[u8]),
-    ) -> Refusal {
+    ) -> RangeError {
         let descriptors = self.shared.overlapping(start, end, REFUSAL_DESCRIPTORS_MAX);
-        let refusal = self.refuse(range, published, RefusalReason::WrongRange);
-        Refusal { descriptors, ..refusal }
+        let refusal = self.refuse(range, published, RangeErrorReason::WrongRange);
+        RangeError { descriptors, ..refusal }
     }
 
     /// Replicates a command under the current lease, including directory changes on the meta range.
@@ -539,14 +543,14 @@ impl StoreHandle {
         range: RangeId,
         command: Command,
         slot: Option<Slot>,
-        consequences: Option<Box<dyn Consequences>>,
+        consequences: Option<Box<dyn ProposalCallbacks>>,
     ) -> Result<u64, ProposeError> {
         let bytes = command.encoded_len();
         if bytes > MAX_COMMAND_BYTES {
             // Evaluation should prevent this. An oversized entry would block the log forever.
             tracing::error!(%range, bytes, "command too large");
             let published = self.shared.published(range);
-            let mut refusal = self.refuse(range, published.as_deref(), RefusalReason::Invalid);
+            let mut refusal = self.refuse(range, published.as_deref(), RangeErrorReason::Invalid);
             refusal.message = format!("a command of {bytes} bytes for {range}");
             return Err(ProposeError::Rejected(refusal));
         }
@@ -558,10 +562,10 @@ impl StoreHandle {
         };
         let queued = self.shared.credits.proposed.take(bytes);
         if queued.is_none() || self.shared.disk.is_suspected() {
-            return Err(rejected(RefusalReason::Unavailable));
+            return Err(rejected(RangeErrorReason::Unavailable));
         }
         let Ok(place) = self.inputs.try_reserve() else {
-            return Err(rejected(RefusalReason::Unavailable));
+            return Err(rejected(RangeErrorReason::Unavailable));
         };
         let (waiter, result) = Waiter::new(consequences);
         let proposal = Proposal { range, command, span: span.clone(), waiter, slot, queued };
@@ -569,7 +573,7 @@ impl StoreHandle {
         let proposers = self.proposers.clone();
         if Arc::strong_count(&proposers) > CROWD + 1 {
             // Yield so that other proposals can share the turn (D6 of `store::driver`).
-            let _turn = OwedTurn(self);
+            let _turn = WakeGuard(self);
             self.env.tasks.give_way().await;
         } else {
             self.take_turn();
@@ -582,31 +586,33 @@ impl StoreHandle {
                 let span = (&start[..], &keys::successor(&last)[..]);
                 Err(ProposeError::Rejected(self.refuse_span(range, published.as_deref(), span)))
             }
-            Ok(ProposalResult::Rejected(Rejection::Floor)) => Err(rejected(RefusalReason::Invalid)),
+            Ok(ProposalResult::Rejected(Rejection::Floor)) => {
+                Err(rejected(RangeErrorReason::Invalid))
+            }
             Ok(ProposalResult::Rejected(Rejection::Closed)) => {
                 // This store violated its closed timestamp and cannot be trusted
                 // (I6 of `range::machine`).
                 let what = format!("a write to {range} at a timestamp that was closed");
                 self.shared.fail(Failure::new(FailureKind::Bug, what));
-                Err(rejected(RefusalReason::Unavailable))
+                Err(rejected(RangeErrorReason::Unavailable))
             }
             Ok(
                 ProposalResult::Rejected(Rejection::Lease | Rejection::Members)
                 | ProposalResult::Superseded,
-            ) => Err(rejected(RefusalReason::NotLeaseHolder)),
+            ) => Err(rejected(RangeErrorReason::NotLeaseHolder)),
             Ok(
                 ProposalResult::Rejected(Rejection::LeaseIndex | Rejection::Merging)
                 | ProposalResult::Overloaded,
-            ) => Err(rejected(RefusalReason::Unavailable)),
+            ) => Err(rejected(RangeErrorReason::Unavailable)),
             Err(_) if self.env.mutation(Mutant::UnknownTakenForRefused) => {
-                Err(rejected(RefusalReason::NotLeaseHolder))
+                Err(rejected(RangeErrorReason::NotLeaseHolder))
             }
             Err(_) => Err(ProposeError::Unknown),
         }
     }
 
     /// Checks the lease: the first half of [`Ranges::begin`].
-    fn admit(&self, range: RangeId, access: &Access<'_>) -> Result<Admitted, Refusal> {
+    fn admit(&self, range: RangeId, access: &Access<'_>) -> Result<Admitted, RangeError> {
         let hidden = self.shared.hidden();
         match self.shared.published(range) {
             Some(published) => self.admit_to(published, hidden, access),
@@ -619,12 +625,12 @@ impl StoreHandle {
         published: Arc<Published>,
         hidden: u64,
         access: &Access<'_>,
-    ) -> Result<Admitted, Refusal> {
+    ) -> Result<Admitted, RangeError> {
         let (range, (start, end)) = (published.descriptor.id(), access.span);
         if self.shared.failure.get().is_some() {
-            return Err(self.refuse(range, None, RefusalReason::Unavailable));
+            return Err(self.refuse(range, None, RangeErrorReason::Unavailable));
         }
-        let not_holder = || self.refuse(range, Some(&published), RefusalReason::NotLeaseHolder);
+        let not_holder = || self.refuse(range, Some(&published), RangeErrorReason::NotLeaseHolder);
         let lease = self.usable_lease(&published, access.ts).ok_or_else(not_holder)?;
         // Take the slot before the snapshot, because lease revocation waits for slots.
         let slot = published.tracker.enter(lease.sequence, access.min_write_ts);
@@ -651,7 +657,7 @@ impl StoreHandle {
     }
 
     /// The second half of [`Ranges::begin`]: the snapshot.
-    fn eval(&self, admitted: Admitted, access: &Access<'_>) -> Result<Eval, Refusal> {
+    fn eval(&self, admitted: Admitted, access: &Access<'_>) -> Result<Eval, RangeError> {
         let Admitted { published, hidden, lease, slot } = admitted;
         let (range, (start, end)) = (published.descriptor.id(), access.span);
         let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
@@ -660,14 +666,14 @@ impl StoreHandle {
             .with_spans(published.spans.clone());
         if self.shared.hidden() != hidden {
             // The snapshot may show a replaced replica (S7 of `store::snapshot`).
-            return Err(self.refuse(range, Some(&published), RefusalReason::Unavailable));
+            return Err(self.refuse(range, Some(&published), RangeErrorReason::Unavailable));
         }
         // Read the GC threshold after the snapshot, which may already reflect a recent collection.
-        let floor = published.tracker.floor();
-        if access.oldest_read.is_some_and(|ts| ts <= floor) {
-            return Err(self.refuse(range, Some(&published), RefusalReason::BelowFloor));
+        let gc_threshold = published.tracker.gc_threshold();
+        if access.oldest_read.is_some_and(|ts| ts <= gc_threshold) {
+            return Err(self.refuse(range, Some(&published), RangeErrorReason::BelowFloor));
         }
-        Ok(Eval { lease, descriptor: published.descriptor.clone(), snapshot, slot, floor })
+        Ok(Eval { lease, descriptor: published.descriptor.clone(), snapshot, slot, gc_threshold })
     }
 
     /// Splits a locally leased range at `key`, preventing automatic merges until `kept_until_ms`.
@@ -700,9 +706,9 @@ impl StoreHandle {
 }
 
 /// Wakes the consensus loop on drop if inputs remain queued.
-struct OwedTurn<'h>(&'h StoreHandle);
+struct WakeGuard<'h>(&'h StoreHandle);
 
-impl Drop for OwedTurn<'_> {
+impl Drop for WakeGuard<'_> {
     fn drop(&mut self) {
         if self.0.inputs.capacity() < self.0.inputs.max_capacity() {
             self.0.shared.wake.notify_one();
@@ -720,7 +726,7 @@ struct Admitted {
 }
 
 impl Ranges for StoreHandle {
-    fn begin(&self, range: RangeId, access: &Access<'_>) -> Result<Eval, Refusal> {
+    fn begin(&self, range: RangeId, access: &Access<'_>) -> Result<Eval, RangeError> {
         self.eval(self.admit(range, access)?, access)
     }
 
@@ -729,7 +735,7 @@ impl Ranges for StoreHandle {
         range: RangeId,
         access: &'a Access<'a>,
         preemption: BoxFuture<'static, ()>,
-    ) -> BoxFuture<'a, Result<Eval, Refusal>> {
+    ) -> BoxFuture<'a, Result<Eval, RangeError>> {
         Box::pin(async move {
             let admitted = self.admit(range, access)?;
             preemption.await;
@@ -748,15 +754,15 @@ impl Ranges for StoreHandle {
         range: RangeId,
         span: (&[u8], &[u8]),
         ts: Timestamp,
-    ) -> Result<Option<RangeSnapshot>, Refusal> {
-        self.view_of_past(range, span, ts)
+    ) -> Result<Option<RangeSnapshot>, RangeError> {
+        self.historical_view(range, span, ts)
     }
 
     fn held(&self) -> Vec<HeldRange> {
         let held = self.all_held().into_iter();
         held.map(|shown| HeldRange {
             applied_index: shown.applied_index,
-            floor: shown.tracker.floor(),
+            gc_threshold: shown.tracker.gc_threshold(),
             size: shown.size,
             span_entries: shown.spans.len(),
             descriptor: shown.descriptor.clone(),
@@ -764,31 +770,31 @@ impl Ranges for StoreHandle {
         .collect()
     }
 
-    fn rules(&self) -> Option<Arc<SpanRules>> {
-        self.shared.rules()
+    fn zone_configs(&self) -> Option<Arc<ZoneConfigMap>> {
+        self.shared.zone_configs()
     }
 
-    fn learn_rules(&self, rules: Vec<(Range<Bytes>, Rule)>) {
-        self.shared.learn_rules(rules);
+    fn reload_zone_configs(&self, rules: Vec<(Range<Bytes>, ZoneConfig)>) {
+        self.shared.reload_zone_configs(rules);
     }
 
-    fn raise_floor(
+    fn raise_gc_threshold(
         &self,
         range: RangeId,
-        floor: Timestamp,
+        gc_threshold: Timestamp,
     ) -> BoxFuture<'static, Result<Timestamp, ProposeError>> {
         let handle = self.clone();
         Box::pin(async move {
             // Timestamps above the closed timestamp may still be written.
             let published = handle.shared.published(range);
-            let closed = published.map_or(Timestamp::ZERO, |p| p.tracker.close(floor));
-            let floor = floor.min(closed);
-            handle.propose_command(range, CommandKind::SetFloor(floor.raw())).await?;
-            Ok(floor)
+            let closed = published.map_or(Timestamp::ZERO, |p| p.tracker.close(gc_threshold));
+            let gc_threshold = gc_threshold.min(closed);
+            handle.propose_command(range, CommandKind::SetGcThreshold(gc_threshold.raw())).await?;
+            Ok(gc_threshold)
         })
     }
 
-    fn shortage(&self, range: &RangeDescriptor) -> Option<Shortage> {
+    fn shortage(&self, range: &RangeDescriptor) -> Option<DiskShortage> {
         self.least_room(range)
     }
 
@@ -808,7 +814,7 @@ impl Ranges for StoreHandle {
         eval: Eval,
         batch: WriteBatch,
         write_ts: Timestamp,
-        consequences: Box<dyn Consequences>,
+        consequences: Box<dyn ProposalCallbacks>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
         let range = eval.descriptor.id();
         let handle = self.clone();
@@ -830,9 +836,9 @@ impl Ranges for StoreHandle {
             if too_late || too_long || too_early || is_read {
                 let published = handle.shared.published(range);
                 let reason = match (too_long || is_read, too_late) {
-                    (true, _) => RefusalReason::Invalid,
-                    (false, true) => RefusalReason::NotLeaseHolder,
-                    (false, false) => RefusalReason::Unavailable,
+                    (true, _) => RangeErrorReason::Invalid,
+                    (false, true) => RangeErrorReason::NotLeaseHolder,
+                    (false, false) => RangeErrorReason::Unavailable,
                 };
                 return Err(ProposeError::Rejected(handle.refuse(
                     range,

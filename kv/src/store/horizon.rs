@@ -22,7 +22,7 @@ use crate::env::Env;
 use crate::ids::NodeId;
 use crate::mutant::Mutant;
 use crate::range::descriptor::RangeDescriptor;
-use crate::range::nodes::Standing;
+use crate::range::nodes::MembershipStatus;
 use crate::rpc::{HorizonReport, RequestBody, ResponseBody, RpcRequest};
 use crate::store::handle::StoreHandle;
 use crate::store::shared::Shared;
@@ -107,7 +107,7 @@ fn report(env: &Env, shared: &Shared) -> Option<HorizonReport> {
     let heard = clock.heard_within(RECENT + 2 * clock.max_offset());
     let mut unheard = shared.supports().neighbours().clone();
     let nodes = shared.nodes();
-    let members = nodes.iter().filter(|node| node.standing() != Standing::Removed);
+    let members = nodes.iter().filter(|node| node.membership_status() != MembershipStatus::Removed);
     unheard.extend(members.map(|node| node.id()));
     unheard.retain(|node| *node != env.node_id && !heard.contains(node));
     Some(HorizonReport {
@@ -122,9 +122,10 @@ fn report(env: &Env, shared: &Shared) -> Option<HorizonReport> {
 /// The largest number of nodes that is a minority of every range, if this node has the directory.
 /// The directory can lag, so this also counts the sizes to which placement may be shrinking ranges.
 fn largest_minority(shared: &Shared) -> Option<u64> {
-    let (directory, rules, nodes) = (shared.directory(), shared.rules()?, shared.nodes());
+    let (directory, rules, nodes) = (shared.directory(), shared.zone_configs()?, shared.nodes());
     let present = directory.from(&[]).map(|range| range.voters().count()).min()?;
-    let staying = nodes.iter().filter(|node| node.standing() == Standing::Member).count();
+    let staying =
+        nodes.iter().filter(|node| node.membership_status() == MembershipStatus::Member).count();
     // No nodes are registered where placement is off.
     let possible = if nodes.revision() == 0 { present } else { staying };
     Some(present.min(possible).min(rules.fewest_voters()).saturating_sub(1) as u64 / 2)

@@ -29,12 +29,12 @@ use crate::range::command::{
     Command, CommandKind, CommitMerge, Freeze, PrepareMerge, RollbackMerge,
 };
 use crate::range::descriptor::{RangeDescriptor, Replica};
-use crate::range::merge::{Frozen, Merging, Takes};
+use crate::range::merge::{Frozen, MergeSource, Merging};
 use crate::range::rejection::Rejection;
-use crate::rpc::{Refusal, RefusalReason, RequestBody, ResponseBody, RpcRequest};
+use crate::rpc::{RangeError, RangeErrorReason, RequestBody, ResponseBody, RpcRequest};
 use crate::store::core::Input;
-use crate::store::hand_over::{Revoked, STEP_TIMEOUT};
 use crate::store::handle::StoreHandle;
+use crate::store::lease_transfer::{Revoked, STEP_TIMEOUT};
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::{Published, Shared, SharedRef};
 
@@ -51,7 +51,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 /// Why a merge did not complete.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
-pub(crate) enum Apart {
+pub(crate) enum MergeError {
     /// This node is not the leaseholder.
     #[error("the range is not served here")]
     NotHere,
@@ -88,7 +88,7 @@ impl Shared {
 }
 
 /// Why the right side is not frozen.
-enum Thawed {
+enum FreezeError {
     /// The attempt definitely failed.
     Never(&'static str),
     /// The outcome is not yet known.
@@ -98,12 +98,12 @@ enum Thawed {
 impl StoreHandle {
     /// Merges `range` with its right neighbour, or resumes an unfinished merge. Requires both
     /// leases. Returns the resulting descriptor.
-    pub(crate) async fn merge(&self, range: RangeId) -> Result<RangeDescriptor, Apart> {
+    pub(crate) async fn merge(&self, range: RangeId) -> Result<RangeDescriptor, MergeError> {
         if !self.shared.merges().insert(range) {
-            return Err(Apart::Later("it is being merged already"));
+            return Err(MergeError::Later("it is being merged already"));
         }
         let _turn = Turn { shared: self.shared.clone(), range };
-        let left = self.held_now(range).ok_or(Apart::NotHere)?;
+        let left = self.held_now(range).ok_or(MergeError::NotHere)?;
         let known = match left.merging {
             Some(_) => None,
             None => Some(self.prepare(&left).await?),
@@ -125,47 +125,47 @@ impl StoreHandle {
 
     /// Prepares the left range. Returns the lease index that all right replicas have applied (M1
     /// and M2 of `range::merge`).
-    async fn prepare(&self, left: &Published) -> Result<u64, Apart> {
+    async fn prepare(&self, left: &Published) -> Result<u64, MergeError> {
         let right = self.shared.table().beginning_at(&left.descriptor.end).cloned();
-        let right = right.ok_or(Apart::Placed)?;
+        let right = right.ok_or(MergeError::Placed)?;
         if left.descriptor.id() == META_RANGE || FOUNDERS.contains(&right.descriptor.id()) {
-            return Err(Apart::Never);
+            return Err(MergeError::Never);
         }
         match left.descriptor.may_take(&right.descriptor) {
             Ok(()) => {}
-            Err(Rejection::Members) => return Err(Apart::Placed),
-            Err(_) => return Err(Apart::Never),
+            Err(Rejection::Members) => return Err(MergeError::Placed),
+            Err(_) => return Err(MergeError::Never),
         }
         if right.merging.is_some() {
-            return Err(Apart::Later("its neighbour is already merging"));
+            return Err(MergeError::Later("its neighbour is already merging"));
         }
-        let elsewhere = || Apart::Served((*right.descriptor).clone());
+        let elsewhere = || MergeError::Served((*right.descriptor).clone());
         let lease = self.usable_lease(&right, self.env.clock.now()).ok_or_else(elsewhere)?;
         let right = self.made_plain(right).await?;
         if !self.all_have(&left.descriptor, 0).await {
-            return Err(Apart::Later("one of its replicas does not answer"));
+            return Err(MergeError::Later("one of its replicas does not answer"));
         }
         if !self.all_have(&right.descriptor, right.applied_index).await {
-            return Err(Apart::Later("one of its neighbour's replicas lacks something"));
+            return Err(MergeError::Later("one of its neighbour's replicas lacks something"));
         }
-        let takes = Takes { right: (*right.descriptor).clone(), sequence: lease.sequence };
+        let takes = MergeSource { right: (*right.descriptor).clone(), sequence: lease.sequence };
         let generation = left.descriptor.generation;
         let prepare = CommandKind::PrepareMerge(PrepareMerge { takes, generation });
         let prepared = self.propose_command(left.descriptor.id(), prepare).await;
-        prepared.map_err(|_| Apart::Later("the range has changed"))?;
+        prepared.map_err(|_| MergeError::Later("the range has changed"))?;
         Ok(right.lease_index)
     }
 
     /// Proposes a no-op if needed, to record the lease's full expiration in the log.
-    async fn made_plain(&self, right: Arc<Published>) -> Result<Arc<Published>, Apart> {
+    async fn made_plain(&self, right: Arc<Published>) -> Result<Arc<Published>, MergeError> {
         if right.is_plain() {
             return Ok(right);
         }
         let (range, later) = (right.descriptor.id(), "its neighbour's lease is not extended");
-        let done = self.propose_command(range, CommandKind::SetFloor(0)).await;
-        done.map_err(|_| Apart::Later(later))?;
-        let right = self.shared.published(range).ok_or(Apart::Placed)?;
-        if right.is_plain() { Ok(right) } else { Err(Apart::Later(later)) }
+        let done = self.propose_command(range, CommandKind::SetGcThreshold(0)).await;
+        done.map_err(|_| MergeError::Later(later))?;
+        let right = self.shared.published(range).ok_or(MergeError::Placed)?;
+        if right.is_plain() { Ok(right) } else { Err(MergeError::Later(later)) }
     }
 
     /// Waits briefly for all members to apply `index` durably. Returns whether they did.
@@ -210,22 +210,26 @@ impl StoreHandle {
     }
 
     /// Syncs the engine and returns the range's durable applied index.
-    pub(crate) async fn make_durable(&self, range: RangeId) -> Result<u64, Refusal> {
+    pub(crate) async fn make_durable(&self, range: RangeId) -> Result<u64, RangeError> {
         let Some(shown) = self.shared.published(range) else { return Err(self.not_holder(range)) };
         self.shared.synced().await;
         match self.shared.failure.get() {
             None => Ok(shown.applied_index),
-            Some(_) => Err(self.refuse(range, Some(&shown), RefusalReason::Unavailable)),
+            Some(_) => Err(self.refuse(range, Some(&shown), RangeErrorReason::Unavailable)),
         }
     }
 
     /// Continues a prepared merge. All right replicas have applied lease index `known`.
-    async fn carry_on(&self, range: RangeId, known: Option<u64>) -> Result<RangeDescriptor, Apart> {
+    async fn carry_on(
+        &self,
+        range: RangeId,
+        known: Option<u64>,
+    ) -> Result<RangeDescriptor, MergeError> {
         let deadline = self.env.clock.monotonic() + PATIENCE;
         // Keep the right range latched until the merge applies (J3).
         let mut _latched = None;
         loop {
-            let left = self.held_now(range).ok_or(Apart::NotHere)?;
+            let left = self.held_now(range).ok_or(MergeError::NotHere)?;
             let Some(Merging::Takes(takes)) = &left.merging else {
                 return Ok((*left.descriptor).clone());
             };
@@ -242,26 +246,26 @@ impl StoreHandle {
                 }
                 Some((right, _)) if takes.is_void(&right.descriptor, right.lease.as_ref()) => {
                     self.roll_back(range, takes).await;
-                    return Err(Apart::Later("its neighbour has changed"));
+                    return Err(MergeError::Later("its neighbour has changed"));
                 }
                 Some((right, _)) if self.is_elsewhere(right) => {
                     // Transferring the lease here changes its sequence and voids this merge
                     // (M4 of `range::merge`).
-                    return Err(Apart::Served((*right.descriptor).clone()));
+                    return Err(MergeError::Served((*right.descriptor).clone()));
                 }
                 Some((right, _)) => match self.freeze(range, takes, right, known).await {
                     Ok(held) => _latched = Some(held),
-                    Err(Thawed::Never(why)) => {
+                    Err(FreezeError::Never(why)) => {
                         self.roll_back(range, takes).await;
-                        return Err(Apart::Later(why));
+                        return Err(MergeError::Later(why));
                     }
-                    Err(Thawed::Unknown) => self.env.clock.sleep(PAUSE).await,
+                    Err(FreezeError::Unknown) => self.env.clock.sleep(PAUSE).await,
                 },
                 // The local right replica is about to be published.
                 None => self.env.clock.sleep(PAUSE).await,
             }
             if self.env.clock.monotonic() >= deadline {
-                return Err(Apart::Later("the merge timed out"));
+                return Err(MergeError::Later("the merge timed out"));
             }
         }
     }
@@ -272,7 +276,7 @@ impl StoreHandle {
         shown.lease.as_ref().is_some_and(|lease| !lease.is_held_by(self.holder))
     }
 
-    async fn roll_back(&self, range: RangeId, takes: &Takes) {
+    async fn roll_back(&self, range: RangeId, takes: &MergeSource) {
         let right_id = takes.right.range_id;
         let kind = CommandKind::RollbackMerge(RollbackMerge { right_id });
         // A later attempt retries on failure.
@@ -284,31 +288,31 @@ impl StoreHandle {
     async fn freeze(
         &self,
         into: RangeId,
-        takes: &Takes,
+        takes: &MergeSource,
         right: &Published,
         known: Option<u64>,
-    ) -> Result<Box<dyn Send>, Thawed> {
+    ) -> Result<Box<dyn Send>, FreezeError> {
         let (range, sequence) = (right.descriptor.id(), takes.sequence);
         if self.usable_lease(right, self.env.clock.now()).is_none()
             || !right.tracker.revoke(sequence)
         {
-            return Err(Thawed::Unknown);
+            return Err(FreezeError::Unknown);
         }
         let tracker = right.tracker.clone();
         let mut revoked = Revoked { tracker: tracker.clone(), sequence, restores: true };
-        let observer = self.shared.observer().ok_or(Thawed::Never("the store is stopping"))?;
+        let observer = self.shared.observer().ok_or(FreezeError::Never("the store is stopping"))?;
         let quiet = async {
             tracker.drained().await;
             self.env.observe(|| Event::Drained(range));
-            observer.hand_over(&right.descriptor).await
+            observer.prepare_transfer(&right.descriptor).await
         };
         let served = self.env.clock.timeout(STEP_TIMEOUT, quiet).await;
-        let served = served.ok_or(Thawed::Never("its neighbour is busy"))?;
-        let now = self.shared.published(range).ok_or(Thawed::Unknown)?;
+        let served = served.ok_or(FreezeError::Never("its neighbour is busy"))?;
+        let now = self.shared.published(range).ok_or(FreezeError::Unknown)?;
         if known != Some(now.lease_index)
             && !self.all_have(&now.descriptor, now.applied_index).await
         {
-            return Err(Thawed::Never("one of its neighbour's replicas lacks something"));
+            return Err(FreezeError::Never("one of its neighbour's replicas lacks something"));
         }
         let frozen = Frozen { into: into.0, lease_index: now.lease_index };
         let kind = CommandKind::Freeze(Freeze { frozen, generation: takes.right.generation });
@@ -316,7 +320,7 @@ impl StoreHandle {
         let (waiter, result) = Waiter::new(None);
         let proposal = Proposal::of_store(range, command, waiter);
         if self.inputs.try_send(Input::Propose(Box::new(proposal))).is_err() {
-            return Err(Thawed::Never("proposal queue is full"));
+            return Err(FreezeError::Never("proposal queue is full"));
         }
         self.take_turn();
         revoked.restores = false;
@@ -328,9 +332,9 @@ impl StoreHandle {
                 | ProposalResult::Overloaded,
             )) => {
                 revoked.restores = true;
-                Err(Thawed::Never("its neighbour is in use"))
+                Err(FreezeError::Never("its neighbour is in use"))
             }
-            Some(Err(_)) | None => Err(Thawed::Unknown),
+            Some(Err(_)) | None => Err(FreezeError::Unknown),
         }
     }
 
@@ -340,7 +344,7 @@ impl StoreHandle {
         left: &Published,
         right: &Published,
         frozen: Frozen,
-    ) -> Result<(), Apart> {
+    ) -> Result<(), MergeError> {
         let clock = &self.env.clock;
         let lease = right.lease.clone().unwrap_or_default();
         if !lease.is_held_by(self.holder) {
@@ -353,7 +357,7 @@ impl StoreHandle {
         // In-flight writes to the left range may be below the right's closed timestamp.
         while left.tracker.close(right.closed_ts) < right.closed_ts {
             clock.sleep(PAUSE).await;
-            self.held_now(left.descriptor.id()).ok_or(Apart::NotHere)?;
+            self.held_now(left.descriptor.id()).ok_or(MergeError::NotHere)?;
         }
         let mut commit = CommitMerge {
             right_id: right.descriptor.range_id,
@@ -388,7 +392,7 @@ impl StoreHandle {
     /// Returns merge candidates whose left range is leased here: small neighbours with the same
     /// zone configuration and no unexpired manual split.
     pub(crate) fn small_pairs(&self, now_ms: u64) -> Vec<Pair> {
-        let Some(rules) = self.shared.rules() else { return Vec::new() };
+        let Some(rules) = self.shared.zone_configs() else { return Vec::new() };
         let is_small = |left: &Published, right: &Published| {
             let (from, to) = (&left.descriptor.start, &right.descriptor.end);
             let size = left.size.total().saturating_add(right.size.total());

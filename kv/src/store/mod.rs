@@ -11,25 +11,25 @@
 //!
 //! - The [`core`] is sans-I/O: it turns inputs and time into effects.
 //! - The *consensus loop* ([`driver`]) executes effects; under light load, callers do so inline. It
-//!   never waits for the engine: excess entries stay in the log ([`credit`]). A leader does not
+//!   never waits for the engine: excess entries stay in the log ([`backpressure`]). A leader does not
 //!   wait for its own log either ([`writer`]). Appends that the quorum does not need are batched
-//!   ([`thrift`]).
+//!   ([`append_batching`]).
 //! - The *apply loop* ([`apply`]) owns the range states and the engine.
 //! - The *sync loop* ([`sync`]) syncs the engine periodically and reports durable indexes to the
 //!   log.
-//! - Leases are transferred when draining ([`hand_over`]) or to follow the workload ([`follow`]).
-//! - Closed timestamps let any replica serve historical reads ([`closing`]).
-//! - Consistency checks compare replicas periodically ([`check`]).
-//! - Store liveness sustains leases and lets idle ranges quiesce ([`support`]).
+//! - Leases are transferred when draining ([`lease_transfer`]) or to follow the workload ([`follow_workload`]).
+//! - Closed timestamps let any replica serve historical reads ([`closed_ts`]).
+//! - Consistency checks compare replicas periodically ([`consistency`]).
+//! - Store liveness sustains leases and lets idle ranges quiesce ([`store_liveness`]).
 //! - A durable [`clock_bound`] protects against clocks that are behind after a restart.
 //! - Readers ask all nodes for the commit [`horizon`] to end their uncertainty.
 //! - A replica that needs truncated entries receives a [`snapshot`].
-//! - [`merges`] combines adjacent ranges, leaving merge tombstones ([`gone`]).
+//! - [`merges`] combines adjacent ranges, leaving merge tombstones ([`merge_tombstone`]).
 //! - [`removal`] destroys removed replicas, and [`reclaim`] frees disk space.
 //! - Old log files are deleted by [`purge`]; a damaged log is restarted by [`log_reset`].
 //! - Peers refuse an outdated copy of a store by its [`stamps`].
-//! - A nearly full disk rejects row writes ([`room`]).
-//! - [`StoreHandle`] provides [`crate::seam::Ranges`] to the transaction server, and administration
+//! - A nearly full disk rejects row writes ([`disk_reserve`]).
+//! - [`StoreHandle`] provides [`crate::api::Ranges`] to the transaction server, and administration
 //!   to the node.
 //!
 //! Invariants:
@@ -37,24 +37,26 @@
 //! - I1. A command is applied and acknowledged only after commit. It is acknowledged before local
 //!   application only if that cannot fail (I5 of [`core`]).
 //! - I2. The observer receives an event before the resulting state is published and served.
-//! - I3. Any failed log or engine operation ([`watched`]) or disk stall ([`stall`]) stops the
+//! - I3. Any failed log or engine operation ([`fail_stop`]) or disk stall ([`stall`]) stops the
 //!   store's loops and all serving. [`StoreHandle::failure`] reports the cause.
 
+mod append_batching;
 pub(crate) mod apply;
-mod check;
+mod backpressure;
 mod clock_bound;
-mod closing;
+mod closed_ts;
+mod consistency;
 pub(crate) mod core;
-mod credit;
+mod disk_reserve;
 pub(crate) mod driver;
-mod follow;
-mod gone;
-mod hand_over;
+mod fail_stop;
+mod follow_workload;
 mod handle;
 pub(crate) mod horizon;
 mod install_note;
+mod lease_transfer;
 mod log_reset;
-mod looks;
+mod merge_tombstone;
 mod merges;
 mod moves;
 mod open;
@@ -62,33 +64,31 @@ pub(crate) mod proposal;
 mod purge;
 mod reclaim;
 mod removal;
-mod room;
+mod scanner;
 #[cfg(test)]
 mod scripts;
 mod shared;
 mod snapshot;
 mod stall;
 mod stamps;
-mod support;
+mod store_liveness;
 mod sync;
 #[cfg(test)]
 mod tests;
-mod thrift;
 mod truncation;
-mod watched;
 pub(crate) mod writer;
 
 use std::time::Duration;
 
-pub use check::Difference;
-pub use credit::QueuedBytes;
-pub use hand_over::Kept;
+pub use backpressure::QueuedBytes;
+pub use consistency::Difference;
 pub(crate) use handle::Counts;
 pub use handle::StoreHandle;
+pub use lease_transfer::TransferError;
 pub use log_reset::LogReset;
-pub(crate) use looks::Looks;
-pub(crate) use merges::{Apart, Pair};
+pub(crate) use merges::{MergeError, Pair};
 pub use open::{OpenError, Store};
+pub(crate) use scanner::RangeScanner;
 pub(crate) use shared::SharedRef;
 pub use stall::{ENDED_AFTER, SUSPECTED_AFTER};
 
@@ -106,12 +106,12 @@ pub struct StoreConfig {
     /// long. Shorter than `lease_duration`.
     pub support_duration: Duration,
     /// A leader fortifies after this long with only batches, and quiesces after this long idle.
-    pub sleep_after: Duration,
+    pub quiesce_after: Duration,
     /// Lag of the closed timestamp. Writes of older transactions are pushed to a later timestamp.
     pub closed_lag: Duration,
     /// How long a busy leader batches appends to followers that the quorum does not need. Zero
     /// disables it.
-    pub thrift_period: Duration,
+    pub append_batch_period: Duration,
     /// Pause between two engine syncs.
     pub sync_interval: Duration,
     /// Log length above which the leader retains no entries for unresponsive replicas.
@@ -150,9 +150,9 @@ impl StoreConfig {
             lease_duration: Duration::from_secs(2),
             lease_renewal: Duration::from_millis(1_250),
             support_duration: Duration::from_millis(1_750),
-            sleep_after: Duration::from_secs(1),
+            quiesce_after: Duration::from_secs(1),
             closed_lag: Duration::from_secs(3),
-            thrift_period: Duration::from_millis(8),
+            append_batch_period: Duration::from_millis(8),
             sync_interval: Duration::from_millis(500),
             log_entries_max: 4_096,
             log_bytes_max: 16 << 20,

@@ -8,8 +8,8 @@ use std::time::Duration;
 use crate::ids::{RangeId, ReplicaId};
 use crate::range::command::CommandKind;
 use crate::range::descriptor::RangeDescriptor;
-use crate::range::members::{Next, Place};
-use crate::rpc::{Refusal, RefusalReason};
+use crate::range::members::{NextStep, ReplicaTarget};
+use crate::rpc::{RangeError, RangeErrorReason};
 use crate::store::handle::StoreHandle;
 
 /// Time limit per request. A new replica may need longer to catch up.
@@ -26,8 +26,8 @@ impl StoreHandle {
     pub(crate) async fn move_replicas(
         &self,
         range: RangeId,
-        places: &[Place],
-    ) -> Result<RangeDescriptor, Refusal> {
+        places: &[ReplicaTarget],
+    ) -> Result<RangeDescriptor, RangeError> {
         let deadline = self.env.clock.monotonic() + PATIENCE;
         while self.env.clock.monotonic() < deadline {
             let published = self.shared.published(range);
@@ -37,17 +37,17 @@ impl StoreHandle {
             let Some((state, lease)) = usable else { return Err(self.not_holder(range)) };
             let descriptor = &state.descriptor;
             match descriptor.towards(places, ReplicaId(lease.replica_id)) {
-                Next::Nothing => return Ok((**descriptor).clone()),
+                NextStep::Nothing => return Ok((**descriptor).clone()),
                 // The core leaves joint configurations automatically.
-                Next::Step(_) if descriptor.is_joint() => {}
-                Next::Step(next) => {
+                NextStep::Step(_) if descriptor.is_joint() => {}
+                NextStep::Step(next) => {
                     let change = CommandKind::ChangeReplicas(next);
                     if self.propose_command(range, change).await.is_ok() {
                         continue;
                     }
                 }
-                Next::HandOver => {
-                    if self.hand_over(range).await.is_ok() {
+                NextStep::HandOver => {
+                    if self.transfer_lease(range).await.is_ok() {
                         continue;
                     }
                 }
@@ -55,7 +55,7 @@ impl StoreHandle {
             self.env.clock.sleep(PAUSE).await;
         }
         let published = self.shared.published(range);
-        let refusal = self.refuse(range, published.as_deref(), RefusalReason::Unavailable);
-        Err(Refusal { message: format!("replicas of {range} are still moving"), ..refusal })
+        let refusal = self.refuse(range, published.as_deref(), RangeErrorReason::Unavailable);
+        Err(RangeError { message: format!("replicas of {range} are still moving"), ..refusal })
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
+use crate::api::RangeObserver;
 use crate::engine::{Engine, EngineError};
 use crate::env::Env;
 use crate::ids::RangeId;
@@ -14,29 +15,28 @@ use crate::mutant::Mutant;
 use crate::range::bootstrap::{self, IdentError, StoreIdent};
 use crate::range::lease::Holder;
 use crate::range::state::RangeState;
-use crate::seam::RangeObserver;
 use crate::store::apply::Applier;
+use crate::store::backpressure::{APPLY_TASKS_MAX, ORDERS_MAX};
 use crate::store::clock_bound::{ClockBehind, ClockBound};
-use crate::store::closing::closing_loop;
+use crate::store::closed_ts::closed_ts_loop;
 use crate::store::core::{Core, Input};
-use crate::store::credit::{APPLY_TASKS_MAX, ORDERS_MAX};
-use crate::store::driver::Seat;
-use crate::store::follow::follow_loop;
+use crate::store::disk_reserve::disk_reserve_loop;
+use crate::store::driver::DriverLock;
+use crate::store::fail_stop::{FailStopEngine, FailStopLog};
+use crate::store::follow_workload::follow_loop;
 use crate::store::handle::StoreHandle;
 use crate::store::install_note::InstallNote;
 use crate::store::purge::purge_loop;
 use crate::store::reclaim::reclaim_loop;
-use crate::store::removal::{Remains, is_removed};
-use crate::store::room::room_loop;
+use crate::store::removal::{PendingRemovals, is_removed};
 use crate::store::shared::{Installed, Shared};
 use crate::store::snapshot::install::{self, Install};
 use crate::store::snapshot::{Stage, send_loop};
 use crate::store::stall::watch_loop;
-use crate::store::support::support_loop;
+use crate::store::store_liveness::support_loop;
 use crate::store::sync::sync_loop;
-use crate::store::watched::{WatchedEngine, WatchedLog};
 use crate::store::writer::writer;
-use crate::store::{StoreConfig, gone};
+use crate::store::{StoreConfig, merge_tombstone};
 
 /// Inputs waiting for the consensus loop; more proposals are refused and more messages dropped.
 const INPUTS_MAX: usize = 16_384;
@@ -80,7 +80,7 @@ pub struct Store {
     engine: Arc<dyn Engine>,
     log: Arc<dyn RaftLog>,
     states: BTreeMap<RangeId, RangeState>,
-    remains: Remains,
+    remains: PendingRemovals,
     pub(super) core: Core,
     pub(super) inputs: mpsc::Receiver<Input>,
     handle: StoreHandle,
@@ -119,8 +119,8 @@ impl Store {
         }
         install::forget_staged(&*engine)?;
         // Resume cleanup of subsumed ranges (M6 of `range::merge`).
-        let gone = gone::load_all(&*engine.snapshot())?;
-        let mut remains = Remains::default();
+        let gone = merge_tombstone::load_all(&*engine.snapshot())?;
+        let mut remains = PendingRemovals::default();
         for state in RangeState::load_all(&*engine.snapshot())? {
             let range = state.descriptor.id();
             let known = log.state(range)?.unwrap_or_default();
@@ -151,8 +151,8 @@ impl Store {
         }
         bootstrap::renew_ident(&*engine, &ident)?;
         // From here on, any I/O error stops the store.
-        let engine: Arc<dyn Engine> = Arc::new(WatchedEngine { engine, shared: shared.clone() });
-        let log: Arc<dyn RaftLog> = Arc::new(WatchedLog { log, shared: shared.clone() });
+        let engine: Arc<dyn Engine> = Arc::new(FailStopEngine { engine, shared: shared.clone() });
+        let log: Arc<dyn RaftLog> = Arc::new(FailStopLog { log, shared: shared.clone() });
         let (own, told) = (ident.store(), shared.clone());
         let mut core = Core::new(env.clone(), config.clone(), log.clone(), told, holder, own);
         let mut resets = BTreeSet::new();
@@ -242,12 +242,13 @@ impl Store {
         let (writes, writer) = writer(self.env.clone(), self.log.clone(), shared.clone());
         let purge = purge_loop(self.env.clone(), self.log.clone(), shared.clone());
         let log = (self.log, writes);
-        let seat = Seat::new(self.env.clone(), self.core, log, shared.clone(), self.inputs, apply);
-        let seat = Arc::new(seat);
-        let _ = self.handle.seat.set(Arc::downgrade(&seat));
-        let (beside, told) = (Arc::downgrade(&seat), shared.clone());
-        let writer = writer.run(move || Seat::offer_turn(Some(&beside), &told));
-        let consensus = seat.run(self.env.clone(), shared.clone(), self.config.tick);
+        let driver_lock =
+            DriverLock::new(self.env.clone(), self.core, log, shared.clone(), self.inputs, apply);
+        let driver_lock = Arc::new(driver_lock);
+        let _ = self.handle.driver_lock.set(Arc::downgrade(&driver_lock));
+        let (beside, told) = (Arc::downgrade(&driver_lock), shared.clone());
+        let writer = writer.run(move || DriverLock::offer_turn(Some(&beside), &told));
+        let consensus = driver_lock.run(self.env.clone(), shared.clone(), self.config.tick);
         let applier = Applier {
             env: self.env.clone(),
             store: self.ident.store(),
@@ -268,7 +269,7 @@ impl Store {
         self.env.tasks.spawn("snapshots", Box::pin(send));
         let follow = follow_loop(self.env.clone(), self.handle, self.config.clone());
         self.env.tasks.spawn("follow", Box::pin(follow));
-        let close = closing_loop(self.env.clone(), shared.clone(), self.holder.incarnation);
+        let close = closed_ts_loop(self.env.clone(), shared.clone(), self.holder.incarnation);
         self.env.tasks.spawn_urgent("closed", Box::pin(close));
         let duration = self.config.support_duration;
         let incarnation = self.holder.incarnation;
@@ -276,7 +277,7 @@ impl Store {
         self.env.tasks.spawn_urgent("support", Box::pin(support));
         let watch = watch_loop(self.env.clone(), shared.clone());
         let reclaim = reclaim_loop(self.env.clone(), self.engine.clone(), shared.clone());
-        let room = room_loop(self.env.clone(), self.engine.clone(), shared.clone());
+        let room = disk_reserve_loop(self.env.clone(), self.engine.clone(), shared.clone());
         self.clock_bound.limit_support(&shared);
         let sync = sync_loop(
             self.env.clone(),

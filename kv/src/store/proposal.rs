@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
+use crate::api::{ProposalCallbacks, ProposalOutcome};
 use crate::ids::RangeId;
 use crate::range::command::Command;
 use crate::range::rejection::Rejection;
 use crate::range::tracker::Slot;
-use crate::seam::{Consequences, Settled};
-use crate::store::credit::Taken;
+use crate::store::backpressure::Reservation;
 
 /// The outcome of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(crate) enum ProposalResult {
 /// A proposal's response channel and callbacks. Dropping it reports an unknown outcome.
 pub(crate) struct Waiter {
     answer: Option<oneshot::Sender<ProposalResult>>,
-    consequences: Option<Box<dyn Consequences>>,
+    consequences: Option<Box<dyn ProposalCallbacks>>,
     /// No earlier entry can make the proposal fail, so commit implies success.
     pub(crate) is_certain: bool,
 }
@@ -34,7 +34,7 @@ pub(crate) struct Waiter {
 impl Waiter {
     /// Creates a waiter with optional callbacks.
     pub(crate) fn new(
-        consequences: Option<Box<dyn Consequences>>,
+        consequences: Option<Box<dyn ProposalCallbacks>>,
     ) -> (Waiter, oneshot::Receiver<ProposalResult>) {
         let (answer, result) = oneshot::channel();
         (Waiter { answer: Some(answer), consequences, is_certain: false }, result)
@@ -62,10 +62,10 @@ impl Waiter {
     pub(crate) fn settle(mut self, result: ProposalResult) {
         if let Some(consequences) = self.consequences.take() {
             consequences.settled(match result {
-                ProposalResult::Applied(_) => Settled::Applied,
+                ProposalResult::Applied(_) => ProposalOutcome::Applied,
                 ProposalResult::Rejected(_)
                 | ProposalResult::Superseded
-                | ProposalResult::Overloaded => Settled::Never,
+                | ProposalResult::Overloaded => ProposalOutcome::Never,
             });
         }
         if let Some(answer) = self.answer.take() {
@@ -77,7 +77,7 @@ impl Waiter {
 impl Drop for Waiter {
     fn drop(&mut self) {
         if let Some(consequences) = self.consequences.take() {
-            consequences.settled(Settled::Unknown);
+            consequences.settled(ProposalOutcome::Unknown);
         }
     }
 }
@@ -92,7 +92,7 @@ pub(crate) struct Proposal {
     /// The evaluation's slot, released once the command has a log position.
     pub(crate) slot: Option<Slot>,
     /// Input queue reservation, released when the core receives the proposal.
-    pub(crate) queued: Option<Taken>,
+    pub(crate) queued: Option<Reservation>,
 }
 
 impl Proposal {

@@ -38,11 +38,11 @@ const BEHIND_DESCRIPTOR: &[u8] = b"e";
 
 /// Removed replicas whose data awaits deletion.
 #[derive(Default)]
-pub(crate) struct Remains {
-    by_range: BTreeMap<RangeId, Remainder>,
+pub(crate) struct PendingRemovals {
+    by_range: BTreeMap<RangeId, PendingRemoval>,
 }
 
-struct Remainder {
+struct PendingRemoval {
     state: RangeState,
     /// Stack of spans to delete.
     wipes: Vec<Range<Bytes>>,
@@ -53,7 +53,7 @@ pub(crate) fn is_removed(descriptor: &RangeDescriptor, store: StoreId, floor: u6
     descriptor.heir_on(store).0 <= floor
 }
 
-impl Remains {
+impl PendingRemovals {
     /// Queues a replica's data for deletion.
     pub(crate) fn add(&mut self, state: RangeState) {
         let range = state.descriptor.id();
@@ -61,7 +61,7 @@ impl Remains {
         let behind = keys::range_id_key(range, BEHIND_DESCRIPTOR)..all.end.clone();
         let mut wipes = vec![all, behind];
         wipes.extend(keyed_spans(&state.descriptor.start, &state.descriptor.end));
-        self.by_range.insert(range, Remainder { state, wipes });
+        self.by_range.insert(range, PendingRemoval { state, wipes });
     }
 
     /// Returns the states awaiting deletion, for overlap checks.
@@ -74,7 +74,7 @@ impl Remains {
     }
 
     /// Deletes one batch of keys.
-    pub(crate) fn portion(&mut self, engine: &dyn Engine) -> Result<(), EngineError> {
+    pub(crate) fn chunk(&mut self, engine: &dyn Engine) -> Result<(), EngineError> {
         let Some(mut first) = self.by_range.first_entry() else { return Ok(()) };
         if let Some(span) = first.get_mut().wipes.last_mut() {
             if !wipe(engine, span)? {

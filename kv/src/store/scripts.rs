@@ -4,11 +4,11 @@
 //! The stores are real, but this module replaces their loops so that scripts control timing.
 //! Messages arrive within the same tick unless a node is partitioned.
 
-mod check;
+mod consistency;
+mod follower_read;
 mod members;
 mod merges;
-mod past;
-mod sleep;
+mod quiesce;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::error::Error;
@@ -25,6 +25,10 @@ use goldenscript::Command as Line;
 use raft::eraftpb::MessageType;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::api::{
+    Access, Eval, LeaseTransferState, ProposeError, RangeEvent, RangeObserver, Ranges, ReadSummary,
+    WriteBatch,
+};
 use crate::clock::{Clock, TimeSource, Timestamp};
 use crate::engine::Engine;
 use crate::env::{Env, RpcError, TaskScope, Transport};
@@ -35,23 +39,20 @@ use crate::mutant::Mutant;
 use crate::range::bootstrap::{FIRST_DATA_RANGE, StoreIdent, bootstrap};
 use crate::range::command::{Command, CommandKind, Split};
 use crate::range::descriptor::RangeDescriptor;
-use crate::range::members::Place;
+use crate::range::members::ReplicaTarget;
 use crate::range::state::RangeState;
 use crate::rpc::{Descriptors, RaftMessage, RequestBody, ResponseBody, RpcRequest, RpcResponse};
-use crate::seam::{
-    Access, Eval, ProposeError, RangeEvent, RangeObserver, Ranges, ReadSummary, Served, WriteBatch,
-};
 use crate::sim::disk::SimDisk;
 use crate::sim::engine::SimEngine;
 use crate::sim::log::SimLog;
 use crate::sim::testing::{Seeded, assert_finds, each_file};
 use crate::store::apply::{Applier, Work};
-use crate::store::closing::Teller;
+use crate::store::closed_ts::ClosedTsSender;
 use crate::store::core::{Core, Effects, Input};
 use crate::store::handle::StoreHandle;
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
-use crate::store::shared::Order;
-use crate::store::snapshot::{Sending, Stage};
+use crate::store::shared::SnapshotRequest;
+use crate::store::snapshot::{OutgoingSnapshot, Stage};
 use crate::store::sync::tell;
 use crate::store::writer::Write;
 use crate::store::{Store, StoreConfig};
@@ -148,9 +149,9 @@ impl TaskScope for Nothing {
 
 /// The event log.
 #[derive(Clone, Default)]
-struct Told(Arc<Mutex<Vec<String>>>);
+struct EventLog(Arc<Mutex<Vec<String>>>);
 
-impl Told {
+impl EventLog {
     fn tell(&self, line: String) {
         self.0.lock().unwrap().push(line);
     }
@@ -160,15 +161,19 @@ impl Told {
 struct Watcher {
     node: NodeId,
     time: Arc<Time>,
-    told: Told,
+    told: EventLog,
     running: Running,
 }
 
 impl RangeObserver for Watcher {
-    fn hand_over(&self, range: &RangeDescriptor) -> BoxFuture<'static, Served> {
+    fn prepare_transfer(&self, range: &RangeDescriptor) -> BoxFuture<'static, LeaseTransferState> {
         self.told.tell(format!("{}: {} is handed over", self.node, range.id()));
         let summary = ReadSummary(format!("what {} has served", self.node).into());
-        Box::pin(std::future::ready(Served { summary, is_whole: true, held: Box::new(()) }))
+        Box::pin(std::future::ready(LeaseTransferState {
+            summary,
+            is_whole: true,
+            held: Box::new(()),
+        }))
     }
 
     fn on_event(&self, event: &RangeEvent) {
@@ -211,14 +216,14 @@ struct Node {
     inputs: mpsc::Receiver<Input>,
     /// Apply work deferred by `hold`.
     held: Option<Vec<Work>>,
-    /// Snapshot installation advances only on `portion` commands.
+    /// Snapshot installation advances only on `chunk` commands.
     is_slow: bool,
     /// Log writes pending during a stall.
     writing: Option<Vec<Write>>,
     /// Log writes completed since the stall.
     written: Vec<Write>,
     /// The closed timestamp sender.
-    teller: Teller,
+    sender: ClosedTsSender,
     /// An input would have woken the consensus loop.
     is_woken: bool,
     /// Pending proposals with their descriptions.
@@ -231,7 +236,7 @@ type Arrival = oneshot::Receiver<Result<(), String>>;
 /// Three nodes.
 pub(super) struct World {
     time: Arc<Time>,
-    told: Told,
+    told: EventLog,
     disks: BTreeMap<NodeId, Arc<SimDisk>>,
     nodes: BTreeMap<NodeId, Node>,
     cut: BTreeSet<NodeId>,
@@ -244,7 +249,7 @@ pub(super) struct World {
     evals: BTreeMap<String, Eval>,
     starts: u64,
     /// Fully sent snapshots awaiting a result.
-    sending: Vec<(NodeId, Order, Arrival)>,
+    sending: Vec<(NodeId, SnapshotRequest, Arrival)>,
     config: StoreConfig,
     /// The deliberate bug of nodes that start.
     mutant: Option<Mutant>,
@@ -269,7 +274,7 @@ impl World {
         let ids = [1, 2, 3].map(NodeId);
         let mut world = World {
             time: Arc::new(Time(Arc::default(), AtomicBool::new(false))),
-            told: Told::default(),
+            told: EventLog::default(),
             disks: ids.into_iter().map(|id| (id, SimDisk::new())).collect(),
             nodes: BTreeMap::new(),
             cut: BTreeSet::new(),
@@ -283,7 +288,7 @@ impl World {
                 snapshot_part_bytes: 64,
                 lease_duration: Duration::from_secs(4),
                 lease_renewal: Duration::from_secs(2),
-                sleep_after: Duration::from_secs(3),
+                quiesce_after: Duration::from_secs(3),
                 ..StoreConfig::recommended()
             },
             mutant,
@@ -334,7 +339,7 @@ impl World {
                 is_slow: false,
                 writing: None,
                 written: Vec::new(),
-                teller: Teller::new(self.starts),
+                sender: ClosedTsSender::new(self.starts),
                 is_woken: true,
                 waiting: Vec::new(),
             },
@@ -409,8 +414,8 @@ impl World {
                     }
                 }
                 node.core.publish_leaders();
-                while !node.is_slow && node.applier.has_portions() {
-                    node.applier.portion()?;
+                while !node.is_slow && node.applier.has_batches() {
+                    node.applier.chunk()?;
                 }
                 let told = &self.told;
                 node.waiting.retain_mut(|(what, result)| {
@@ -476,12 +481,12 @@ impl World {
         Ok(has_news)
     }
 
-    fn send_snapshot(&mut self, id: NodeId, order: Order) -> Answer<()> {
+    fn send_snapshot(&mut self, id: NodeId, order: SnapshotRequest) -> Answer<()> {
         let (range, to) = (order.range, order.address.node);
         let view = self.nodes[&id].engine.snapshot();
         self.starts += 1;
         let bytes_max = self.config.snapshot_part_bytes;
-        let sending = Sending::begin(view, &order, self.starts, bytes_max)?;
+        let sending = OutgoingSnapshot::begin(view, &order, self.starts, bytes_max)?;
         let mut sending = sending.ok_or("nothing to send")?;
         let is_cut = self.cut.contains(&id) || self.cut.contains(&to);
         loop {
@@ -512,7 +517,7 @@ impl World {
         }
     }
 
-    fn snapshot_ended(&mut self, from: NodeId, order: &Order, what: Result<(), String>) {
+    fn snapshot_ended(&mut self, from: NodeId, order: &SnapshotRequest, what: Result<(), String>) {
         let (range, to) = (order.range, order.to);
         let told = match &what {
             Ok(()) => format!("{from}: {range} has arrived at {to}"),
@@ -761,7 +766,7 @@ impl goldenscript::Runner for World {
                 let handle = self.nodes[&id].handle.clone();
                 let to = args.take_key("to").map(|to| node(Some(to))).transpose()?;
                 let future = async move {
-                    match handle.hand_over_to(range, to).await {
+                    match handle.transfer_lease_to(range, to).await {
                         Ok(node) => format!("to {node}"),
                         Err(why) => format!("{why:?}"),
                     }
@@ -814,7 +819,7 @@ impl goldenscript::Runner for World {
                 let id = node(args.next_pos())?;
                 let count: u64 = args.next_pos().map_or(Ok(1), str::parse)?;
                 for _ in 0..count {
-                    self.node_mut(id)?.applier.portion()?;
+                    self.node_mut(id)?.applier.chunk()?;
                 }
                 self.settle()?;
             }
@@ -888,16 +893,21 @@ impl goldenscript::Runner for World {
             "tell" => self.tell(),
             // Try a follower read on each node at the given millisecond.
             "past" => return self.past(range, args.next_pos().ok_or("at what time?")?.parse()?),
-            "floor" => self.floor(node(here)?, range, args.next_pos().unwrap_or("?").parse()?)?,
+            "floor" => {
+                self.gc_threshold(node(here)?, range, args.next_pos().unwrap_or("?").parse()?)?
+            }
             "join" => self.join(node(args.next_pos())?)?,
             // Take one step towards replicas on exactly these nodes, with an optional non-voter.
             "step" => {
                 let mut places = Vec::new();
                 if let Some(name) = args.take_key("follows") {
-                    places.push(Place { follows: true, ..Place::first_of(node(Some(name))?) });
+                    places.push(ReplicaTarget {
+                        follows: true,
+                        ..ReplicaTarget::first_of(node(Some(name))?)
+                    });
                 }
                 while let Some(name) = args.next_pos() {
-                    places.push(Place::first_of(node(Some(name))?));
+                    places.push(ReplicaTarget::first_of(node(Some(name))?));
                 }
                 return self.step(node(here)?, range, &places);
             }

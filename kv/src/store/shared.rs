@@ -3,11 +3,11 @@
 //! The submodules hold data only: the range [`table`], [`notices`] between loops, and per-protocol
 //! state. Protocols depend on [`Shared`], never the reverse.
 
-mod closings;
+mod closed_ts;
 mod demand;
 mod disk;
 mod notices;
-mod supports;
+mod store_liveness;
 mod table;
 mod views;
 
@@ -19,26 +19,26 @@ use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use self::supports::Supports;
+use self::store_liveness::StoreLiveness;
 use self::views::Views;
+use crate::api::RangeObserver;
 use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId, ReplicaId};
 use crate::lineage::Lineage;
-use crate::placement::{Locality, Rule, SpanRules, Terms};
+use crate::placement::{Locality, ResolvedZoneConfig, ZoneConfig, ZoneConfigMap};
 use crate::range::bootstrap::META_RANGE;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::directory::Directory;
 use crate::range::nodes::{NodeDescriptor, Nodes};
 use crate::range::state::RangeState;
-use crate::seam::RangeObserver;
-use crate::store::credit::Credits;
+use crate::store::backpressure::Credits;
 use crate::sync::Mutex;
 
-pub(crate) use closings::{Changes, Closings, Place, Quiet};
-pub(crate) use demand::{Demand, Favourite};
-pub(crate) use disk::{Disk, Work};
-pub(crate) use notices::{Answer, Installed, Notices, Order, Staged, Unsynced};
-pub(crate) use supports::{Ended, Had, Promise};
+pub(crate) use closed_ts::{Changes, ClosedTsReceiver, IdleRanges, LogPosition};
+pub(crate) use demand::{Demand, TopRequester};
+pub(crate) use disk::{Disk, DiskOperation};
+pub(crate) use notices::{Answer, Installed, Notices, SnapshotRequest, Staged, Unsynced};
+pub(crate) use store_liveness::{Promise, ReceivedSupport, WithdrawnSupport};
 pub(crate) use table::{Published, Table};
 
 /// State shared between the loops and the handles.
@@ -58,7 +58,7 @@ pub(crate) struct Shared {
     pub(crate) sync_due: Notify,
     synced: Notify,
     /// The snapshot that is to be sent next.
-    order: Mutex<Option<Order>>,
+    order: Mutex<Option<SnapshotRequest>>,
     ordered: Notify,
     /// Counts unpublished ranges, so that readers can detect a stale table lookup.
     hidden: AtomicU64,
@@ -71,7 +71,7 @@ pub(crate) struct Shared {
     /// The dominant remote requester of each range.
     demand: Mutex<Demand>,
     /// The default zone configuration, and the per-span ones once loaded.
-    rules: Mutex<(Arc<Terms>, Option<Arc<SpanRules>>)>,
+    rules: Mutex<(Arc<ResolvedZoneConfig>, Option<Arc<ZoneConfigMap>>)>,
     /// Ranges to report to the directory.
     reportable: Mutex<BTreeSet<RangeId>>,
     reports: Notify,
@@ -79,7 +79,7 @@ pub(crate) struct Shared {
     doubted: Mutex<BTreeSet<RangeId>>,
     doubts: Notify,
     /// Store liveness support given and received.
-    pub(super) supports: Mutex<Supports>,
+    pub(super) supports: Mutex<StoreLiveness>,
     /// The others are to be asked for their support.
     pub(crate) support_due: Notify,
     /// Views of the engine by which replicas are compared.
@@ -89,7 +89,7 @@ pub(crate) struct Shared {
     /// Signals an inherited, unfinished merge.
     pub(crate) merge_due: Notify,
     /// Closed timestamps from the side channel.
-    closings: Mutex<Closings>,
+    closed_ts_receiver: Mutex<ClosedTsReceiver>,
     /// Signals a new closed timestamp for local idle ranges.
     pub(crate) quiet_closed: Notify,
     pub(crate) credits: Credits,
@@ -97,7 +97,7 @@ pub(crate) struct Shared {
     pub(crate) removed: AtomicU64,
     /// Bytes of committed entries that are on their way through the engine.
     pub(crate) applying: AtomicUsize,
-    /// How much room the disk has: a [`crate::range::nodes::Room`].
+    /// How much room the disk has: a [`crate::range::nodes::DiskStatus`].
     pub(super) room: AtomicI32,
     pub(crate) failure: OnceLock<Failure>,
     /// The node is draining and accepts no leases.
@@ -234,24 +234,24 @@ impl Shared {
     }
 
     /// Returns the zone configurations, or `None` before they are loaded.
-    pub(crate) fn rules(&self) -> Option<Arc<SpanRules>> {
+    pub(crate) fn zone_configs(&self) -> Option<Arc<ZoneConfigMap>> {
         self.rules.lock().expect("no panic while rules are held").1.clone()
     }
 
     /// Sets the default zone configuration, once, before serving.
-    pub(crate) fn set_terms(&self, terms: Terms) {
+    pub(crate) fn set_default_zone_config(&self, terms: ResolvedZoneConfig) {
         self.rules.lock().expect("no panic while rules are held").0 = Arc::new(terms);
     }
 
     /// Returns the default zone configuration.
-    pub(crate) fn terms(&self) -> Arc<Terms> {
+    pub(crate) fn default_zone_config(&self) -> Arc<ResolvedZoneConfig> {
         self.rules.lock().expect("no panic while rules are held").0.clone()
     }
 
     /// Replaces all zone configurations.
-    pub(crate) fn learn_rules(&self, rules: Vec<(Range<Bytes>, Rule)>) {
+    pub(crate) fn reload_zone_configs(&self, rules: Vec<(Range<Bytes>, ZoneConfig)>) {
         let mut shown = self.rules.lock().expect("no panic while rules are held");
-        shown.1 = Some(Arc::new(SpanRules::new(shown.0.clone(), rules)));
+        shown.1 = Some(Arc::new(ZoneConfigMap::new(shown.0.clone(), rules)));
         drop(shown);
         // Any range's configuration may have changed.
         self.table().note_all_changed();
@@ -259,7 +259,7 @@ impl Shared {
 
     /// Ranks a node by the range's lease preferences. Zero is best.
     pub(crate) fn rank(&self, range: &RangeDescriptor, node: NodeId) -> usize {
-        let Some(rules) = self.rules() else { return 0 };
+        let Some(rules) = self.zone_configs() else { return 0 };
         let terms = rules.of(&range.start);
         if terms.lease_preferences.is_empty() {
             return 0;
@@ -283,17 +283,17 @@ impl Shared {
     }
 
     /// Schedules an outgoing snapshot. Only one can be pending.
-    pub(crate) fn order_snapshot(&self, order: Order) {
+    pub(crate) fn order_snapshot(&self, order: SnapshotRequest) {
         *self.order.lock().expect("no panic while an order is held") = Some(order);
         self.ordered.notify_one();
     }
 
-    pub(crate) fn take_snapshot_order(&self) -> Option<Order> {
+    pub(crate) fn take_snapshot_order(&self) -> Option<SnapshotRequest> {
         self.order.lock().expect("no panic while an order is held").take()
     }
 
     /// Waits for a snapshot that is to be sent.
-    pub(crate) async fn snapshot_order(&self) -> Order {
+    pub(crate) async fn snapshot_order(&self) -> SnapshotRequest {
         loop {
             let news = self.ordered.notified();
             if let Some(order) = self.take_snapshot_order() {
@@ -316,8 +316,8 @@ impl Shared {
         self.views.lock().expect("no panic while views are held")
     }
 
-    pub(crate) fn closings(&self) -> MutexGuard<'_, Closings> {
-        self.closings.lock().expect("no panic while closings are held")
+    pub(crate) fn closed_ts_receiver(&self) -> MutexGuard<'_, ClosedTsReceiver> {
+        self.closed_ts_receiver.lock().expect("no panic while closings are held")
     }
 
     pub(crate) fn directory(&self) -> Arc<Directory> {

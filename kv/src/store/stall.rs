@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use crate::env::Env;
 use crate::failure::{Failure, FailureKind};
-use crate::store::shared::{Disk, SharedRef, Work};
+use crate::store::shared::{Disk, DiskOperation, SharedRef};
 
 /// Interval between checks.
 const LOOK: Duration = Duration::from_millis(500);
@@ -32,13 +32,13 @@ pub const ENDED_AFTER: Duration = LOOK.saturating_mul(ENDED_LOOKS);
 
 /// Per operation kind, the current busy period and the checks that it has lasted.
 #[derive(Default)]
-struct Looks([(Option<u64>, u32); 3]);
+struct StallDetector([(Option<u64>, u32); 3]);
 
-impl Looks {
+impl StallDetector {
     /// Returns the longest-running operation and its age in checks.
     fn look(&mut self, disk: &Disk) -> (&'static str, u32) {
         let mut oldest = ("", 0);
-        for (work, name) in Work::ALL {
+        for (work, name) in DiskOperation::ALL {
             let (number, looks) = &mut self.0[work as usize];
             let now = disk.busy_period(work);
             let same = now == *number && now.is_some();
@@ -53,7 +53,7 @@ impl Looks {
 
 /// Watches the disk, until the store has failed.
 pub(crate) async fn watch_loop(env: Env, shared: SharedRef) {
-    let mut looks = Looks::default();
+    let mut looks = StallDetector::default();
     while shared.failure.get().is_none() {
         env.clock.pace(LOOK).await;
         let (work, count) = looks.look(&shared.disk);
@@ -81,12 +81,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_work_is_old_by_looks_and_not_by_what_others_do() {
-        let (disk, mut looks) = (Disk::default(), Looks::default());
-        let slow = disk.begin(Work::Apply);
+    fn stall_age_counts_checks_per_operation() {
+        let (disk, mut looks) = (Disk::default(), StallDetector::default());
+        let slow = disk.begin(DiskOperation::Apply);
         for count in 0..10 {
-            drop(disk.begin(Work::Log));
-            let busy = disk.begin(Work::Sync);
+            drop(disk.begin(DiskOperation::Log));
+            let busy = disk.begin(DiskOperation::Sync);
             let (work, looks) = looks.look(&disk);
             drop(busy);
             assert_eq!(looks, count);
@@ -94,22 +94,22 @@ mod tests {
         }
         drop(slow);
         // A new operation starts at age zero.
-        let _next = disk.begin(Work::Apply);
+        let _next = disk.begin(DiskOperation::Apply);
         assert_eq!(looks.look(&disk), ("", 0));
     }
 
     #[test]
     fn a_second_writer_does_not_hide_a_stall() {
-        let (disk, mut looks) = (Disk::default(), Looks::default());
-        let _stalled = disk.begin(Work::Apply);
+        let (disk, mut looks) = (Disk::default(), StallDetector::default());
+        let _stalled = disk.begin(DiskOperation::Apply);
         for count in 0..3 {
-            let _second = disk.begin(Work::Apply);
+            let _second = disk.begin(DiskOperation::Apply);
             assert_eq!(looks.look(&disk).1, count);
         }
     }
 
     #[test]
-    fn whoever_waits_for_a_suspicion_hears_of_it() {
+    fn waiters_are_notified_of_a_suspected_stall() {
         let disk = Disk::default();
         let mut early = Box::pin(disk.suspected());
         assert_eq!(early.as_mut().now_or_never(), None);

@@ -12,6 +12,10 @@ use protobuf::ProtobufEnum;
 use raft::eraftpb::MessageType;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::api::{
+    Eval, MAX_BATCH_BYTES, ProposalCallbacks, ProposalOutcome, ProposeError, RangeSnapshot, Ranges,
+    WriteBatch,
+};
 use crate::clock::{Clock, TimeSource, Timestamp};
 use crate::engine::{Engine, EngineBatch};
 use crate::env::{Env, RpcError, TaskScope, Transport};
@@ -27,10 +31,7 @@ use crate::range::lease::Lease;
 use crate::range::state::RangeState;
 use crate::range::tracker::Tracker;
 use crate::rpc::{
-    LogEntry, MAX_MESSAGE_BYTES, RaftMessage, RefusalReason, RpcRequest, RpcResponse,
-};
-use crate::seam::{
-    Consequences, Eval, MAX_BATCH_BYTES, ProposeError, RangeSnapshot, Ranges, Settled, WriteBatch,
+    LogEntry, MAX_MESSAGE_BYTES, RaftMessage, RangeErrorReason, RpcRequest, RpcResponse,
 };
 use crate::sim::damage::damaged;
 use crate::sim::disk::{SimDisk, Stall};
@@ -39,17 +40,17 @@ use crate::sim::log::SimLog;
 use crate::sim::testing::Seeded;
 use crate::store::apply::{ApplyTask, Work};
 use crate::store::core::Input;
-use crate::store::driver::{Seat, check_size};
+use crate::store::driver::{DriverLock, check_size};
 use crate::store::install_note::InstallNote;
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::Staged;
 use crate::store::writer::writer;
-use crate::store::{QueuedBytes, Store, StoreConfig, gone};
+use crate::store::{QueuedBytes, Store, StoreConfig, merge_tombstone};
 
 /// An environment with a frozen clock and no network.
-struct Still;
+struct FrozenEnv;
 
-impl TimeSource for Still {
+impl TimeSource for FrozenEnv {
     fn wall_ms(&self) -> u64 {
         1_800_000_000_000
     }
@@ -61,14 +62,14 @@ impl TimeSource for Still {
     }
 }
 
-impl Transport for Still {
+impl Transport for FrozenEnv {
     fn send_raft(&self, _: NodeId, _: Vec<RaftMessage>) {}
     fn call(&self, _: NodeId, _: RpcRequest) -> BoxFuture<'static, Result<RpcResponse, RpcError>> {
         Box::pin(std::future::pending())
     }
 }
 
-impl TaskScope for Still {
+impl TaskScope for FrozenEnv {
     fn spawn(&self, _: &'static str, _: BoxFuture<'static, ()>) {}
 }
 
@@ -88,10 +89,10 @@ fn store_with(disk: Arc<SimDisk>, mutant: Option<Mutant>) -> (Store, Arc<SimLog>
     let log = Arc::new(SimLog::open(disk, false).unwrap());
     let env = Env {
         node_id: NodeId(1),
-        clock: Clock::new(Arc::new(Still), Duration::from_millis(500)),
+        clock: Clock::new(Arc::new(FrozenEnv), Duration::from_millis(500)),
         rng: Arc::new(Seeded::new(1)),
-        transport: Arc::new(Still),
-        tasks: Arc::new(Still),
+        transport: Arc::new(FrozenEnv),
+        tasks: Arc::new(FrozenEnv),
         mutant,
     };
     let engine: Arc<dyn Engine> = Arc::new(engine);
@@ -151,7 +152,7 @@ fn propose(store: &mut Store, kind: CommandKind) -> oneshot::Receiver<ProposalRe
 /// A split must reach the directory even while the lease is briefly unusable. Otherwise a gateway
 /// without replicas cannot route its keys.
 #[test]
-fn a_holder_speaks_for_its_range_while_it_may_not_serve() {
+fn leaseholder_reports_its_range_while_unable_to_serve() {
     let (handle, id) = (store().0.handle(), FIRST_DATA_RANGE);
     assert_eq!(handle.own_range(id), None);
     let shown = handle.shared.published(id).expect("it is here");
@@ -167,7 +168,7 @@ fn a_holder_speaks_for_its_range_while_it_may_not_serve() {
 }
 
 #[test]
-fn a_lease_passes_when_others_have_to_wait_for_what_is_not_committed() {
+fn lease_commands_bypass_proposal_backpressure() {
     let (mut store, log, _) = store();
     elect(&mut store, &log);
     let large = || CommandKind::Batch(batch(MAX_BATCH_BYTES - 100).into());
@@ -191,7 +192,7 @@ fn a_lease_passes_when_others_have_to_wait_for_what_is_not_committed() {
 
 /// With a blocked engine, consensus continues and committed entries wait in the log.
 #[test]
-fn what_the_engine_has_no_room_for_waits_in_the_log_and_comes_in_order() {
+fn entries_wait_in_order_under_engine_backpressure() {
     let (mut store, log, _) = store();
     let mut waiting = Vec::new();
     for _ in 0..25 {
@@ -241,13 +242,13 @@ fn what_the_engine_has_no_room_for_waits_in_the_log_and_comes_in_order() {
 
 /// Records a proposal's callbacks.
 #[derive(Clone, Default)]
-struct Heard(Arc<Mutex<Vec<String>>>);
+struct CallbackLog(Arc<Mutex<Vec<String>>>);
 
-impl Consequences for Heard {
+impl ProposalCallbacks for CallbackLog {
     fn certain(&mut self) {
         self.0.lock().unwrap().push("certain".into());
     }
-    fn settled(self: Box<Self>, outcome: Settled) {
+    fn settled(self: Box<Self>, outcome: ProposalOutcome) {
         self.0.lock().unwrap().push(format!("{outcome:?}"));
     }
 }
@@ -261,7 +262,7 @@ fn a_batch_is_answered_when_it_is_committed_and_nothing_before_it_can_make_it_fa
             applied(&mut store, &task);
         }
     }
-    let heard = Heard::default();
+    let heard = CallbackLog::default();
     let write = |store: &mut Store, lease_sequence, key: &'static [u8]| {
         let kind = Some(CommandKind::Batch(batch(1).into()));
         let command = Command { lease_sequence, write_ts: 9, kind, ..Command::default() };
@@ -311,7 +312,7 @@ fn a_batch_is_answered_when_it_is_committed_and_nothing_before_it_can_make_it_fa
 }
 
 #[test]
-fn messages_beyond_the_bound_are_dropped_but_for_heartbeats() {
+fn full_queue_drops_all_messages_except_heartbeats() {
     let (store, ..) = store();
     let handle = store.handle();
     let message = |bytes: usize| RaftMessage {
@@ -339,7 +340,7 @@ fn messages_beyond_the_bound_are_dropped_but_for_heartbeats() {
 }
 
 #[test]
-fn a_command_that_no_message_holds_is_never_proposed() {
+fn oversized_command_is_never_proposed() {
     let (store, _, engine) = store();
     let handle = store.handle();
     let descriptor = handle.descriptors().into_iter().find(|d| d.id() == FIRST_DATA_RANGE).unwrap();
@@ -351,14 +352,14 @@ fn a_command_that_no_message_holds_is_never_proposed() {
             descriptor: descriptor.clone(),
             snapshot: RangeSnapshot::new(engine.snapshot(), start, end),
             slot: Arc::<Tracker>::default().enter(1, Some(Timestamp::from_raw(ts))).unwrap(),
-            floor: Timestamp::ZERO,
+            gc_threshold: Timestamp::ZERO,
         }
     };
     let proposed =
         |bytes| handle.propose(eval(1), batch(bytes), Timestamp::from_raw(1), Box::new(()));
     let refused = proposed(MAX_COMMAND_BYTES).now_or_never().expect("at once");
     let Err(ProposeError::Rejected(refusal)) = refused else { panic!("{refused:?}") };
-    assert_eq!(refusal.reason(), RefusalReason::Invalid);
+    assert_eq!(refusal.reason(), RangeErrorReason::Invalid);
     let largest = batch(MAX_BATCH_BYTES - 100);
     assert!(largest.bytes() > MAX_BATCH_BYTES - 100 && largest.bytes() <= MAX_BATCH_BYTES);
     assert!(proposed(MAX_BATCH_BYTES - 100).now_or_never().is_none(), "under way");
@@ -366,11 +367,11 @@ fn a_command_that_no_message_holds_is_never_proposed() {
     let early = handle.propose(eval(2), batch(1), Timestamp::from_raw(1), Box::new(()));
     let refused = early.now_or_never().expect("at once");
     let Err(ProposeError::Rejected(refusal)) = refused else { panic!("{refused:?}") };
-    assert_eq!(refusal.reason(), RefusalReason::Unavailable);
+    assert_eq!(refusal.reason(), RangeErrorReason::Unavailable);
 }
 
 #[test]
-fn a_batch_counts_what_its_command_has() {
+fn batch_size_matches_its_command() {
     use prost::Message;
     let mut batch = batch(1_000);
     for n in 0..300u32 {
@@ -440,7 +441,7 @@ fn a_replica_that_is_being_installed_keeps_its_place() {
 }
 
 #[test]
-fn whoever_proposes_takes_the_turn_where_little_happens() {
+fn proposer_runs_the_turn_inline_under_light_load() {
     let disk = SimDisk::new();
     let (mut store, log, _) = store_on(disk.clone());
     elect(&mut store, &log);
@@ -449,10 +450,17 @@ fn whoever_proposes_takes_the_turn_where_little_happens() {
     let shared = handle.shared();
     let (writes, _writer) = writer(env.clone(), log.clone(), shared.clone());
     let (apply, mut tasks) = mpsc::channel(100);
-    let seat =
-        Seat::new(env.clone(), store.core, (log, writes), shared.clone(), store.inputs, apply);
-    let seat = Arc::new(seat);
-    let mut consensus = Box::pin(seat.clone().run(env, shared.clone(), Duration::from_secs(1)));
+    let driver_lock = DriverLock::new(
+        env.clone(),
+        store.core,
+        (log, writes),
+        shared.clone(),
+        store.inputs,
+        apply,
+    );
+    let driver_lock = Arc::new(driver_lock);
+    let mut consensus =
+        Box::pin(driver_lock.clone().run(env, shared.clone(), Duration::from_secs(1)));
     let mut wake_loop = || {
         shared.wake.notify_one();
         assert!((&mut consensus).now_or_never().is_none(), "it goes on");
@@ -470,31 +478,31 @@ fn whoever_proposes_takes_the_turn_where_little_happens() {
         tasks.map(|work| if let Work::Apply(task) = work { task.entries.len() } else { 0 }).sum()
     };
     propose(1);
-    assert!(!seat.take_turn(), "many may come");
+    assert!(!driver_lock.take_turn(), "many may come");
     (0..8).for_each(|_| wake_loop());
     assert_eq!(committed(), 1);
     propose(1);
-    assert!(seat.take_turn());
+    assert!(driver_lock.take_turn());
     assert_eq!(committed(), 1, "without the loop");
     // An inline turn that would block is left to the loop (D2 of `store::driver`).
     disk.set_stalled(Some(Stall::All));
     propose(1);
-    assert!(!seat.take_turn());
+    assert!(!driver_lock.take_turn());
     assert_eq!(committed(), 0);
     disk.set_stalled(None);
     wake_loop();
     assert_eq!(committed(), 1, "the loop has done the rest");
     // Under load, the loop runs all turns (D4).
     propose(4);
-    assert!(!seat.take_turn());
+    assert!(!driver_lock.take_turn());
     wake_loop();
     assert_eq!(committed(), 4);
     propose(1);
-    assert!(!seat.take_turn());
+    assert!(!driver_lock.take_turn());
 }
 
 #[test]
-fn a_clock_that_is_far_ahead_drags_no_store_along() {
+fn far_future_clock_does_not_advance_the_store() {
     let is_dragged = |mutant| {
         let handle = store_with(SimDisk::new(), mutant).0.handle();
         let far = handle.now().saturating_add(Duration::from_secs(60));
@@ -507,13 +515,13 @@ fn a_clock_that_is_far_ahead_drags_no_store_along() {
 
 /// All that a store reads of its engine when it starts.
 #[tokio::test(start_paused = true)]
-async fn what_a_store_knows_of_itself_is_refused_or_understood_when_it_is_damaged() {
+async fn damaged_store_metadata_decodes_without_panic() {
     let engine = SimEngine::open(SimDisk::new()).expect("an empty disk opens");
     bootstrap(&engine, &StoreIdent::first(1, NodeId(1)), &[NodeId(1)]).await.expect("it has room");
     let descriptor =
         RangeState::load_all(&*engine.snapshot()).expect("it is whole")[0].descriptor.clone();
     let mut notes = EngineBatch::default();
-    gone::note(&descriptor, &mut notes);
+    merge_tombstone::note(&descriptor, &mut notes);
     InstallNote { descriptor, ..InstallNote::default() }.save(&mut notes);
     engine.apply(notes).expect("it has room");
     let is_read_with = |key: &Bytes, value: Bytes| {
@@ -523,7 +531,7 @@ async fn what_a_store_knows_of_itself_is_refused_or_understood_when_it_is_damage
         let view = engine.snapshot();
         read_ident(&engine).is_ok()
             & RangeState::load_all(&*view).is_ok()
-            & gone::load_all(&*view).is_ok()
+            & merge_tombstone::load_all(&*view).is_ok()
             & InstallNote::load_all(&*view).is_ok()
     };
     let all = Bytes::new()..Bytes::from_static(&[Space::RangeLocal as u8]);

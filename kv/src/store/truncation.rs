@@ -29,7 +29,7 @@ const SLEEPING_ENTRIES: u64 = 32;
 const SLEEPING_BYTES: u64 = 64 << 10;
 
 /// Whether a log of this length is truncated before its range sleeps (T6).
-pub(crate) fn is_due_before_sleep(entries: u64, bytes: u64) -> bool {
+pub(crate) fn is_due_before_quiescing(entries: u64, bytes: u64) -> bool {
     // A truncation leaves its own entry behind, and `bytes` drops only after the next engine sync.
     entries >= SLEEPING_ENTRIES || entries > 1 && bytes >= SLEEPING_BYTES
 }
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_gone_keeps_nothing_and_who_is_slow_a_few_times_the_bounds() {
+    fn truncation_ignores_dead_followers_and_allows_for_slow_ones() {
         use FollowerState::{Follows, Gone, Probed, TakesSnapshot};
         assert_eq!(cut_of(110, 0, 0, &[(Gone, 12, 0), (Follows, 108, 0)]), 108);
         assert_eq!(cut_of(110, 0, 0, &[(TakesSnapshot, 50, 0), (Follows, 108, 0)]), 50);

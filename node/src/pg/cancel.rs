@@ -126,12 +126,12 @@ pub struct Signals {
 }
 
 /// The handle through which other sessions cancel or terminate a connection.
-pub(super) struct Reach {
+pub(super) struct CancelHandle {
     pub(super) signals: Signals,
     pub(super) addresses: Option<Addresses>,
 }
 
-impl Remote for Reach {
+impl Remote for CancelHandle {
     fn cancel(&self) {
         self.signals.cancel.raise();
     }

@@ -8,7 +8,7 @@ use std::io;
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 
-use super::codec::{Frame, FrameError, Taken, tags, take_frame, take_startup};
+use super::codec::{Frame, FrameError, InputItem, tags, take_frame, take_startup};
 
 /// Buffers above this capacity are freed between messages.
 const BUFFER_BYTES_KEPT: usize = 256 << 10;
@@ -118,8 +118,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
                 }
             } else {
                 match take_frame(&mut self.input)? {
-                    Some(Taken::Frame(frame)) => return Ok(Some(frame)),
-                    Some(Taken::TooLong { tag, length }) => {
+                    Some(InputItem::Frame(frame)) => return Ok(Some(frame)),
+                    Some(InputItem::TooLong { tag, length }) => {
                         self.excess = Some(Excess { tag, length, left: length });
                         continue;
                     }

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sessions_get_what_storage_and_peers_leave() {
+    fn sessions_get_the_remaining_file_budget() {
         let sessions = [0, 256, 1_024, 2_048, usize::MAX].map(|n| FileBudget::within(n).sessions);
         assert_eq!(sessions, [64, 64, 560, 1_000, 1_000]);
     }

@@ -44,7 +44,7 @@ impl<F: SessionFactory> SqlListener<F> {
         let server = Server::new(factory, env.clock.clone(), env.rng.clone(), limits);
         let server = Arc::new(server.with_cancels(node.cancels().clone()));
         let sockets = Arc::new(Semaphore::new(limits.sessions + files.sql_handshakes));
-        let doors = Doors { server: server.clone(), tasks, work: env.tasks.clone(), sockets };
+        let doors = Acceptor { server: server.clone(), tasks, work: env.tasks.clone(), sockets };
         doors.tasks.clone().spawn("sql.listen", Box::pin(doors.accept(listener)));
         Ok(SqlListener { server, env, address })
     }
@@ -78,7 +78,7 @@ impl<F: SessionFactory> SqlListener<F> {
 }
 
 /// State of the accept loop.
-struct Doors<F> {
+struct Acceptor<F> {
     server: Arc<Server<F>>,
     /// Runs handshakes.
     tasks: ScopeHandle,
@@ -87,7 +87,7 @@ struct Doors<F> {
     sockets: Arc<Semaphore>,
 }
 
-impl<F: SessionFactory> Doors<F> {
+impl<F: SessionFactory> Acceptor<F> {
     async fn accept(self, listener: TcpListener) {
         loop {
             let Ok(permit) = self.sockets.clone().acquire_owned().await else { return };

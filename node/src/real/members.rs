@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv::ids::NodeId;
-use kv::range::nodes::{NodeDescriptor, Standing};
+use kv::range::nodes::{MembershipStatus, NodeDescriptor};
 
 use super::setup::{Membership, StoreFile, members_by, who_is};
 use super::transport::RealTransport;
@@ -131,7 +131,7 @@ fn take(
     changed: &NodeDescriptor,
     is_known: bool,
 ) {
-    let is_gone = changed.standing() == Standing::Removed;
+    let is_gone = changed.membership_status() == MembershipStatus::Removed;
     // A founder that has never reported (identity 0) keeps its initial address.
     let is_nowhere = changed.address.is_empty() && changed.identity != 0 && !is_known;
     if is_gone || is_nowhere {

@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_that_linger_are_in_nobodys_way() {
+    fn lingering_connections_do_not_block_the_port() {
         let port = SparePort::claim().unwrap();
         let listener = TcpListener::bind(port.address()).unwrap();
         let _client = TcpStream::connect(port.address()).unwrap();

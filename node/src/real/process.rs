@@ -55,14 +55,14 @@ pub struct ProcessOptions {
     /// The node's locality.
     pub locality: Locality,
     /// Range maintenance settings.
-    pub upkeep: Upkeep,
+    pub range_options: RangeOptions,
     /// How many files it may keep open.
     pub files: FileBudget,
 }
 
 /// Range maintenance settings. Keep them equal on all nodes: each range follows its leaseholder's.
 #[derive(Clone, Debug)]
-pub struct Upkeep {
+pub struct RangeOptions {
     /// Bytes of versions beyond which a range is split.
     pub range_bytes_max: u64,
     /// Requests per second above which a range is split. Zero disables load-based splitting.
@@ -73,17 +73,17 @@ pub struct Upkeep {
     pub placement: Policy,
 }
 
-impl Default for Upkeep {
+impl Default for RangeOptions {
     fn default() -> Self {
         let StoreConfig { range_bytes_max, range_requests_max, .. } = StoreConfig::recommended();
         let (garbage_age, placement) = (GarbageConfig::default().age, Policy::default());
-        Upkeep { range_bytes_max, range_requests_max, garbage_age, placement }
+        RangeOptions { range_bytes_max, range_requests_max, garbage_age, placement }
     }
 }
 
-impl Upkeep {
+impl RangeOptions {
     fn config(&self) -> NodeConfig {
-        let Upkeep { range_bytes_max, range_requests_max, .. } = *self;
+        let RangeOptions { range_bytes_max, range_requests_max, .. } = *self;
         let recommended = StoreConfig::recommended();
         let store = StoreConfig { range_bytes_max, range_requests_max, ..recommended };
         let garbage = GarbageConfig::with_age(self.garbage_age);
@@ -166,7 +166,7 @@ impl<F: SessionFactory> Process<F> {
         // Listen before serving peers: clients may connect as soon as a peer reports this node as
         // up.
         let sql = bind(options.sql_address).await?;
-        let mut config = options.upkeep.config();
+        let mut config = options.range_options.config();
         config.own.locality = options.locality.to_string();
         let place = (node_id, membership, told);
         start(options.store, file, place, (rpc, sql), config, options.files, sessions).await
@@ -221,7 +221,7 @@ pub async fn start_cluster<F: SessionFactory>(
     directory: &Path,
     nodes: u64,
     sql_address: SocketAddr,
-    upkeep: &Upkeep,
+    range_options: &RangeOptions,
     sessions: impl Fn(&Node) -> F,
 ) -> Result<Vec<Process<F>>, ProcessError> {
     let rng = os_rng()?;
@@ -251,7 +251,8 @@ pub async fn start_cluster<F: SessionFactory>(
             _ => bind(any_port(sql_address)).await?,
         };
         let store = directory.join(id.to_string());
-        let (place, mut config) = ((id, membership.clone(), BTreeSet::new()), upkeep.config());
+        let (place, mut config) =
+            ((id, membership.clone(), BTreeSet::new()), range_options.config());
         config.own.locality = format!("zone=z{}", id.0);
         let process = start(store, file, place, (rpc, sql), config, budget, &sessions).await?;
         processes.push(process);

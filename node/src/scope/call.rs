@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_caller_that_goes_takes_the_call_along() {
+    async fn dropping_the_caller_drops_the_call() {
         let (scope, alive) = (scope(), Arc::new(()));
         let mut call = scope.enter(endless(&alive));
         assert!(futures::poll!(&mut call).is_pending());

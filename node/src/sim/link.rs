@@ -93,7 +93,7 @@ pub(super) struct Link {
 }
 
 /// When a message arrives: once, twice, or not at all.
-pub(super) enum Fate {
+pub(super) enum Delivery {
     Lost,
     Arrives(Instant),
     ArrivesTwice(Instant, Instant),
@@ -123,17 +123,17 @@ impl Link {
     }
 
     /// Draws the fate of one message that is sent now.
-    pub(super) fn send(&mut self, lane: Lane, rng: &dyn Rng) -> Fate {
+    pub(super) fn send(&mut self, lane: Lane, rng: &dyn Rng) -> Delivery {
         let profile = self.profile;
         if chance(rng, profile.loss) {
-            return Fate::Lost;
+            return Delivery::Lost;
         }
         let first = self.arrival(lane, rng);
         if chance(rng, profile.duplicate) {
             // The duplicate does not delay later messages.
-            return Fate::ArrivesTwice(first, first + profile.delay(rng));
+            return Delivery::ArrivesTwice(first, first + profile.delay(rng));
         }
-        Fate::Arrives(first)
+        Delivery::Arrives(first)
     }
 
     fn arrival(&mut self, lane: Lane, rng: &dyn Rng) -> Instant {

@@ -30,7 +30,7 @@
 mod link;
 mod nemesis;
 mod network;
-mod parcel;
+mod packet;
 mod rng;
 mod tasks;
 mod time;

@@ -27,8 +27,8 @@ use kv::store::StoreHandle;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use super::link::{Fate, Lane, Link, LinkProfile, chance};
-use super::parcel::{Body, CallResult, Parcel};
+use super::link::{Delivery, Lane, Link, LinkProfile, chance};
+use super::packet::{Body, CallResult, Packet};
 use crate::inbound::{ClockGate, InboundSlot};
 use crate::liveness::{KEEPALIVE, RETRY_MAX};
 
@@ -68,7 +68,7 @@ pub struct SimNetwork {
 #[derive(Default)]
 pub(super) struct State {
     next_number: u64,
-    under_way: BTreeMap<(Instant, u64), Box<Parcel>>,
+    under_way: BTreeMap<(Instant, u64), Box<Packet>>,
     /// The profile for new links.
     pub(super) profile: LinkProfile,
     pub(super) links: BTreeMap<(NodeId, NodeId), Link>,
@@ -96,7 +96,7 @@ struct PendingCall {
 }
 
 /// A call on its way.
-pub(super) struct Begun {
+pub(super) struct StartedCall {
     pub(super) call: u64,
     pub(super) answer: oneshot::Receiver<CallResult>,
     pub(super) alive: Arc<Notify>,
@@ -188,16 +188,16 @@ impl SimNetwork {
     ) {
         let mut state = self.state();
         for message in messages {
-            let parcel = state.parcel(from, to, clock, Body::Raft(message));
-            self.trace(|| parcel.line("send"));
-            if !state.is_alive(from, life) || parcel.life == 0 {
-                self.drop_parcel(&mut state, &parcel, "down");
-            } else if parcel.is_too_large() {
-                self.drop_parcel(&mut state, &parcel, "too large");
+            let packet = state.packet(from, to, clock, Body::Raft(message));
+            self.trace(|| packet.line("send"));
+            if !state.is_alive(from, life) || packet.life == 0 {
+                self.drop_parcel(&mut state, &packet, "down");
+            } else if packet.is_too_large() {
+                self.drop_parcel(&mut state, &packet, "too large");
             } else if from != to && state.link(from, to).raft_in_flight >= IN_FLIGHT_MAX {
-                self.drop_parcel(&mut state, &parcel, "full");
+                self.drop_parcel(&mut state, &packet, "full");
             } else {
-                self.dispatch(&mut state, parcel, Lane::Raft);
+                self.dispatch(&mut state, packet, Lane::Raft);
             }
         }
     }
@@ -210,7 +210,7 @@ impl SimNetwork {
         to: NodeId,
         clock: &Clock,
         request: RpcRequest,
-    ) -> Result<Begun, RpcError> {
+    ) -> Result<StartedCall, RpcError> {
         let mut state = self.state();
         let pending = state.calls.values().filter(|call| (call.from, call.to) == (from, to));
         let is_full = state.calls.len() >= IN_FLIGHT_MAX && pending.count() >= IN_FLIGHT_MAX;
@@ -224,29 +224,29 @@ impl SimNetwork {
         state.next_number += 1;
         let call = state.next_number;
         let lane = if request.is_bulk() { Lane::Bulk } else { Lane::Calls };
-        let parcel = state.parcel(from, to, clock, Body::Request { call, request });
-        self.trace(|| parcel.line("send"));
-        if parcel.is_too_large() {
-            self.drop_parcel(&mut state, &parcel, "too large");
+        let packet = state.packet(from, to, clock, Body::Request { call, request });
+        self.trace(|| packet.line("send"));
+        if packet.is_too_large() {
+            self.drop_parcel(&mut state, &packet, "too large");
             return Err(RpcError::NotSent);
         }
         let link = state.link(from, to);
         let (cut, black_hole) = (link.cut, link.black_hole);
-        let broken = (parcel.life == 0 || cut) && !black_hole;
+        let broken = (packet.life == 0 || cut) && !black_hole;
         if broken && chance(&*self.rng, NOTICED) {
-            self.drop_parcel(&mut state, &parcel, "not sent");
+            self.drop_parcel(&mut state, &packet, "not sent");
             return Err(RpcError::NotSent);
         }
         let (sender, answer) = oneshot::channel();
         let alive = Arc::new(Notify::new());
         let pending = PendingCall { from, to, answer: Some(sender), alive: alive.clone() };
         state.calls.insert(call, pending);
-        if parcel.life == 0 {
-            self.drop_parcel(&mut state, &parcel, "down");
+        if packet.life == 0 {
+            self.drop_parcel(&mut state, &packet, "down");
         } else {
-            self.dispatch(&mut state, parcel, lane);
+            self.dispatch(&mut state, packet, lane);
         }
-        Ok(Begun { call, answer, alive })
+        Ok(StartedCall { call, answer, alive })
     }
 
     /// Redials a silent node in the background, at most once per [`RETRY_MAX`].
@@ -257,12 +257,12 @@ impl SimNetwork {
             return;
         }
         link.silent_until = Some(now + RETRY_MAX);
-        let parcel = state.parcel(from, to, clock, Body::Dial);
-        self.trace(|| parcel.line("send"));
-        if parcel.life == 0 {
-            self.drop_parcel(state, &parcel, "down");
+        let packet = state.packet(from, to, clock, Body::Dial);
+        self.trace(|| packet.line("send"));
+        if packet.life == 0 {
+            self.drop_parcel(state, &packet, "down");
         } else {
-            self.dispatch(state, parcel, Lane::Calls);
+            self.dispatch(state, packet, Lane::Calls);
         }
     }
 
@@ -275,9 +275,9 @@ impl SimNetwork {
         let others: Vec<NodeId> = state.nodes.keys().copied().filter(|id| *id != node).collect();
         for other in others {
             if state.link(other, node).silent_until.is_none() {
-                let parcel = state.parcel(node, other, clock, Body::Alive { call: 0 });
-                self.trace(|| parcel.line("send"));
-                self.dispatch(&mut state, parcel, Lane::Calls);
+                let packet = state.packet(node, other, clock, Body::Alive { call: 0 });
+                self.trace(|| packet.line("send"));
+                self.dispatch(&mut state, packet, Lane::Calls);
             }
             if state.link(node, other).silent_until.is_some() {
                 self.dial_again(&mut state, node, other, clock);
@@ -311,44 +311,44 @@ impl SimNetwork {
         }
     }
 
-    fn drop_parcel(&self, state: &mut State, parcel: &Parcel, why: &str) {
+    fn drop_parcel(&self, state: &mut State, packet: &Packet, why: &str) {
         state.stats.dropped += 1;
-        self.trace(|| format!("{} ({why})", parcel.line("drop")));
+        self.trace(|| format!("{} ({why})", packet.line("drop")));
     }
 
     /// Applies link faults and schedules delivery.
-    fn dispatch(&self, state: &mut State, parcel: Box<Parcel>, lane: Lane) {
-        let (from, to) = (parcel.from, parcel.to);
+    fn dispatch(&self, state: &mut State, packet: Box<Packet>, lane: Lane) {
+        let (from, to) = (packet.from, packet.to);
         if from == to {
-            return self.enqueue(state, Instant::now(), parcel);
+            return self.enqueue(state, Instant::now(), packet);
         }
         let link = state.link(from, to);
         if link.cut {
-            return self.drop_parcel(state, &parcel, "cut");
+            return self.drop_parcel(state, &packet, "cut");
         }
         match link.send(lane, &*self.rng) {
-            Fate::Lost => self.drop_parcel(state, &parcel, "lost"),
-            Fate::Arrives(at) => self.enqueue(state, at, parcel),
+            Delivery::Lost => self.drop_parcel(state, &packet, "lost"),
+            Delivery::Arrives(at) => self.enqueue(state, at, packet),
             // Calls use a connection and are never duplicated; only Raft messages are.
-            Fate::ArrivesTwice(at, _) if lane != Lane::Raft => self.enqueue(state, at, parcel),
-            Fate::ArrivesTwice(first, second) => {
+            Delivery::ArrivesTwice(at, _) if lane != Lane::Raft => self.enqueue(state, at, packet),
+            Delivery::ArrivesTwice(first, second) => {
                 state.stats.duplicated += 1;
-                self.trace(|| parcel.line("duplicate"));
-                self.enqueue(state, first, parcel.clone());
-                self.enqueue(state, second, parcel);
+                self.trace(|| packet.line("duplicate"));
+                self.enqueue(state, first, packet.clone());
+                self.enqueue(state, second, packet);
             }
         }
     }
 
-    fn enqueue(&self, state: &mut State, at: Instant, parcel: Box<Parcel>) {
-        if matches!(parcel.body, Body::Raft(_)) {
-            state.link(parcel.from, parcel.to).raft_in_flight += 1;
+    fn enqueue(&self, state: &mut State, at: Instant, packet: Box<Packet>) {
+        if matches!(packet.body, Body::Raft(_)) {
+            state.link(packet.from, packet.to).raft_in_flight += 1;
         }
         // Break ties by send order. A duplicate gets its own key.
         state.next_number += 1;
         let key = (at, state.next_number);
         let earliest = state.under_way.first_key_value().is_none_or(|(first, _)| key < *first);
-        state.under_way.insert(key, parcel);
+        state.under_way.insert(key, packet);
         if earliest {
             self.wake.notify_one();
         }
@@ -358,34 +358,34 @@ impl SimNetwork {
     fn deliver_due(self: &Arc<Self>) -> Option<Instant> {
         let now = Instant::now();
         for _ in 0..DELIVERIES_MAX {
-            let (parcel, endpoint) = {
+            let (packet, endpoint) = {
                 let mut state = self.state();
                 let at = state.under_way.first_key_value()?.0.0;
                 if at > now {
                     return Some(at);
                 }
-                let (_, parcel) = state.under_way.pop_first()?;
-                if matches!(parcel.body, Body::Raft(_)) {
-                    state.link(parcel.from, parcel.to).raft_in_flight -= 1;
+                let (_, packet) = state.under_way.pop_first()?;
+                if matches!(packet.body, Body::Raft(_)) {
+                    state.link(packet.from, packet.to).raft_in_flight -= 1;
                 }
-                let endpoint = state.nodes.get(&parcel.to).cloned();
-                let cut = state.link(parcel.from, parcel.to).cut;
-                let Some(endpoint) = endpoint.filter(|to| to.life == parcel.life && !cut) else {
-                    self.drop_parcel(&mut state, &parcel, if cut { "cut" } else { "down" });
+                let endpoint = state.nodes.get(&packet.to).cloned();
+                let cut = state.link(packet.from, packet.to).cut;
+                let Some(endpoint) = endpoint.filter(|to| to.life == packet.life && !cut) else {
+                    self.drop_parcel(&mut state, &packet, if cut { "cut" } else { "down" });
                     continue;
                 };
-                (parcel, endpoint)
+                (packet, endpoint)
             };
             // Not under the lock: the receiver may send at once.
-            self.deliver(*parcel, &endpoint);
+            self.deliver(*packet, &endpoint);
         }
         Some(now)
     }
 
     /// Whether the receiver accepts the sender's store. The first message of a life stands in for
     /// the handshake of a real link, in which both nodes check each other.
-    fn admits_store(&self, parcel: &Parcel, receiver: &StoreHandle) -> bool {
-        let &Parcel { from, to, stamp, .. } = parcel;
+    fn admits_store(&self, packet: &Packet, receiver: &StoreHandle) -> bool {
+        let &Packet { from, to, stamp, .. } = packet;
         let observe = || receiver.observe_peer(from, stamp.run, stamp.progress);
         if from == to || observe() {
             return true;
@@ -398,31 +398,31 @@ impl SimNetwork {
         sender.slot.with_store(handshake) == Some(Ok(())) && observe()
     }
 
-    fn deliver(self: &Arc<Self>, parcel: Parcel, endpoint: &Arc<Endpoint>) {
-        if endpoint.slot.with_store(|store| self.admits_store(&parcel, store)) == Some(false) {
-            return self.drop_parcel(&mut self.state(), &parcel, "store");
+    fn deliver(self: &Arc<Self>, packet: Packet, endpoint: &Arc<Endpoint>) {
+        if endpoint.slot.with_store(|store| self.admits_store(&packet, store)) == Some(false) {
+            return self.drop_parcel(&mut self.state(), &packet, "store");
         }
         let inbound = endpoint.slot.get();
-        let reading = (parcel.from != parcel.to).then_some(parcel.reading);
-        let admitted = endpoint.gate.admit(parcel.from, parcel.ts, reading);
+        let reading = (packet.from != packet.to).then_some(packet.reading);
+        let admitted = endpoint.gate.admit(packet.from, packet.ts, reading);
         {
             let mut state = self.state();
-            let is_inbound = matches!(parcel.body, Body::Raft(_) | Body::Request { .. });
+            let is_inbound = matches!(packet.body, Body::Raft(_) | Body::Request { .. });
             if !admitted {
-                self.drop_parcel(&mut state, &parcel, "clock");
+                self.drop_parcel(&mut state, &packet, "clock");
             } else if inbound.is_none() && is_inbound {
-                self.drop_parcel(&mut state, &parcel, "unregistered");
+                self.drop_parcel(&mut state, &packet, "unregistered");
             } else {
                 state.stats.delivered += 1;
                 // Only a response proves that both directions work. A rejection neither reopens the
                 // link nor changes the redial time.
-                if matches!(parcel.body, Body::Alive { .. } | Body::Answer { .. }) {
-                    state.link(parcel.to, parcel.from).silent_until = None;
+                if matches!(packet.body, Body::Alive { .. } | Body::Answer { .. }) {
+                    state.link(packet.to, packet.from).silent_until = None;
                 }
-                self.trace(|| parcel.line("deliver"));
+                self.trace(|| packet.line("deliver"));
             }
         }
-        let Parcel { from, to, body, .. } = parcel;
+        let Packet { from, to, body, .. } = packet;
         match (body, inbound.filter(|_| admitted)) {
             (Body::Raft(message), Some(inbound)) => inbound.raft(from, vec![message]),
             (Body::Raft(_), None) => {
@@ -492,19 +492,19 @@ impl SimNetwork {
     /// Sends something back to the caller.
     fn reply(&self, endpoint: &Endpoint, from: NodeId, to: NodeId, body: Body) {
         let mut state = self.state();
-        let mut parcel = state.parcel(from, to, endpoint.gate.clock(), body);
-        self.trace(|| parcel.line("send"));
-        if let Body::Answer { call, .. } = parcel.body
-            && parcel.is_too_large()
+        let mut packet = state.packet(from, to, endpoint.gate.clock(), body);
+        self.trace(|| packet.line("send"));
+        if let Body::Answer { call, .. } = packet.body
+            && packet.is_too_large()
         {
             // Report an unknown outcome instead.
-            self.drop_parcel(&mut state, &parcel, "too large");
-            parcel.body = Body::Answer { call, result: Err(RpcError::Unknown) };
+            self.drop_parcel(&mut state, &packet, "too large");
+            packet.body = Body::Answer { call, result: Err(RpcError::Unknown) };
         }
-        if !state.is_alive(from, endpoint.life) || parcel.life == 0 {
-            self.drop_parcel(&mut state, &parcel, "down");
+        if !state.is_alive(from, endpoint.life) || packet.life == 0 {
+            self.drop_parcel(&mut state, &packet, "down");
         } else {
-            self.dispatch(&mut state, parcel, Lane::Calls);
+            self.dispatch(&mut state, packet, Lane::Calls);
         }
     }
 }
@@ -525,7 +525,7 @@ impl State {
         self.nodes.get(&node).is_some_and(|endpoint| endpoint.life == life)
     }
 
-    fn parcel(&mut self, from: NodeId, to: NodeId, clock: &Clock, body: Body) -> Box<Parcel> {
+    fn packet(&mut self, from: NodeId, to: NodeId, clock: &Clock, body: Body) -> Box<Packet> {
         self.stats.sent += 1;
         self.next_number += 1;
         let life = self.nodes.get(&to).map_or(0, |endpoint| endpoint.life);
@@ -534,7 +534,7 @@ impl State {
         let stamp = sender
             .and_then(|sender| sender.slot.with_store(StoreHandle::stamp))
             .unwrap_or_default();
-        Box::new(Parcel { number: self.next_number, from, to, life, ts, reading, stamp, body })
+        Box::new(Packet { number: self.next_number, from, to, life, ts, reading, stamp, body })
     }
 }
 

@@ -28,13 +28,13 @@ struct Node {
     served: Arc<Mutex<u64>>,
 }
 
-struct Ear {
+struct RecordingInbound {
     clock: Clock,
     raft: Arc<Mutex<Vec<(NodeId, u64)>>>,
     served: Arc<Mutex<u64>>,
 }
 
-impl Inbound for Ear {
+impl Inbound for RecordingInbound {
     fn raft(&self, from: NodeId, messages: Vec<RaftMessage>) {
         self.raft.lock().unwrap().extend(messages.iter().map(|message| (from, message.index)));
     }
@@ -55,7 +55,11 @@ fn start(network: &Arc<SimNetwork>, id: u64) -> Node {
     let clock = Clock::new(Arc::new(time.clone()), Duration::from_millis(500));
     let transport = SimTransport::connect(network, id, clock.clone(), Arc::new(scope.clone()));
     let (raft, served) = (Arc::default(), Arc::default());
-    let ear = Ear { clock: clock.clone(), raft: Arc::clone(&raft), served: Arc::clone(&served) };
+    let ear = RecordingInbound {
+        clock: clock.clone(),
+        raft: Arc::clone(&raft),
+        served: Arc::clone(&served),
+    };
     transport.register(Arc::new(ear));
     Node { id, time, clock, scope, transport, raft, served }
 }
@@ -161,7 +165,7 @@ async fn messages_keep_their_order_unless_told_otherwise() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cut_works_in_one_direction_and_on_what_is_under_way() {
+async fn cut_is_directional_and_drops_in_flight_messages() {
     let (network, [n1, n2, _]) = cluster(2);
     n1.transport.send_raft(n2.id, messages(1));
     network.cut(n1.id, n2.id);
@@ -201,7 +205,7 @@ async fn a_raft_message_may_arrive_twice_and_a_request_may_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crash_ends_calls_and_what_was_sent_to_one_life_never_reaches_the_next() {
+async fn crash_ends_calls_and_messages_never_reach_the_next_incarnation() {
     let (network, [n1, n2, _]) = cluster(4);
     let call = n1.call(&n2);
     let crash = async {
@@ -259,7 +263,7 @@ async fn run_ahead(nodes: &[Node; 3]) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_clock_runs_ahead_finds_out_although_nobody_has_to_say_anything() {
+async fn fast_clock_is_detected_on_idle_links() {
     let (_network, nodes) = cluster(7);
     pass(600).await;
     run_ahead(&nodes).await;

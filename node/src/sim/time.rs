@@ -177,20 +177,20 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_sleeper_feels_a_change_of_the_rate() {
+    async fn rate_change_affects_running_sleeps() {
         let time = SimTime::new(BASE);
         let world = Instant::now();
-        let sleeper = tokio::spawn(time.sleep(Duration::from_secs(10)));
+        let quiesced_range = tokio::spawn(time.sleep(Duration::from_secs(10)));
         tokio::time::sleep(Duration::from_secs(1)).await;
         time.set_rate_ppm(9 * RATE_TRUE_PPM);
-        sleeper.await.expect("the sleeper does not panic");
+        quiesced_range.await.expect("the sleeper does not panic");
         assert_eq!(world.elapsed().as_millis(), 2_001);
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_longest_sleep_does_not_overflow() {
         let time = SimTime::new(BASE);
-        let sleeper = time.sleep(Duration::MAX);
-        assert!(tokio::time::timeout(Duration::from_secs(1), sleeper).await.is_err());
+        let quiesced_range = time.sleep(Duration::MAX);
+        assert!(tokio::time::timeout(Duration::from_secs(1), quiesced_range).await.is_err());
     }
 }

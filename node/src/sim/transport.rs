@@ -11,7 +11,7 @@ use kv::ids::NodeId;
 use kv::rpc::{RaftMessage, RpcRequest, RpcResponse};
 use tokio::sync::oneshot;
 
-use super::network::{Begun, Endpoint, SimNetwork};
+use super::network::{Endpoint, SimNetwork, StartedCall};
 use crate::inbound::Inbound;
 use crate::liveness::SILENCE_MAX;
 
@@ -83,7 +83,7 @@ impl Transport for SimTransport {
         let (network, node) = (self.network.clone(), self.node);
         let (life, clock) = (self.endpoint.life, self.endpoint.gate.clock().clone());
         Box::pin(async move {
-            let Begun { call, mut answer, alive } =
+            let StartedCall { call, mut answer, alive } =
                 match network.begin_call(node, life, to, &clock, request) {
                     Ok(begun) => begun,
                     Err(error) => {

@@ -190,7 +190,7 @@ mod tests {
 
     /// Compares the cache with a per-key model.
     #[test]
-    fn of_each_key_it_is_known_what_was_said_last_or_less() {
+    fn cache_never_claims_more_than_the_latest_update() {
         for seed in 0..300 {
             let (rng, dead) = (TestRng::new(seed), DeadSpans::default());
             let mut model: Vec<Option<Timestamp>> = vec![None; KEYS as usize];

@@ -23,7 +23,7 @@ fn numbered(txn_id: &[u8], number: u32) -> Vec<u8> {
 
 /// The last transactions that ended.
 #[derive(Debug, Default)]
-pub struct Ended(Shards<State>);
+pub struct EndedTxns(Shards<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -37,7 +37,7 @@ impl State {
     }
 }
 
-impl Ended {
+impl EndedTxns {
     /// Records that a transaction has committed or aborted.
     pub fn add(&self, txn_id: &[u8]) {
         let mut state = self.0.of(txn_id);
@@ -84,8 +84,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_ones_are_remembered() {
-        let ended = Ended::default();
+    fn recently_ended_transactions_are_remembered() {
+        let ended = EndedTxns::default();
         for n in 0..2 * CAPACITY {
             ended.add(&n.to_be_bytes());
             ended.add(&n.to_be_bytes());

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_conflict_is_what_comparing_all_pairs_finds() {
+    fn conflicts_match_pairwise_comparison() {
         let rng = TestRng::new(3);
         let spans = || -> Vec<LatchSpan> {
             let span = |_| {
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_goes_on_exactly_when_the_earlier_ones_in_its_way_are_gone() {
+    fn request_proceeds_once_earlier_conflicts_are_released() {
         let (rng, latches) = (TestRng::new(5), Latches::default());
         let span = |_| {
             let start = b'a' + rng.below(20) as u8;

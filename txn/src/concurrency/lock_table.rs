@@ -3,11 +3,11 @@
 //! Conflicting requests acquire a key in arrival order. Non-locking readers wait only for intents.
 //! Except for replicated locks (I7), the table is best effort and lost on a crash. It provides
 //! fairness, while serializability rests on intents, the timestamp cache and refreshes. Lease
-//! transfers carry the locks along ([`handed_over`]).
+//! transfers carry the locks along ([`transfer`]).
 //!
 //! A key has compatible holders: transactions that made a locking read (known only here), or one
 //! whose intent an evaluation discovered (the lock space is authoritative). A blocked request keeps
-//! a [`Place`] in the key's queue until it finishes, and is admitted only if no earlier entry
+//! a [`QueueGuard`] in the key's queue until it finishes, and is admitted only if no earlier entry
 //! conflicts.
 //!
 //! - I1. Holders are added and resolved under the key's latch, so an intent is never added after
@@ -30,10 +30,10 @@
 //! replicated ones, and a discovered intent evicts unreplicated entries without waiters. Each
 //! request adds at most one waiter, and each lock has a bounded list of numbers.
 
-mod handed_over;
 mod replicated;
+mod transfer;
 
-pub use handed_over::TxnLocks;
+pub use transfer::TxnLocks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -120,7 +120,7 @@ struct Waiter {
 
 /// A request's place in a key's queue, or among its readers. Left on drop.
 #[derive(Debug)]
-pub struct Place {
+pub struct QueueGuard {
     table: LockTable,
     key: Bytes,
     number: (u64, u64),
@@ -130,7 +130,7 @@ pub struct Place {
     strength: Option<LockStrength>,
 }
 
-impl Place {
+impl QueueGuard {
     /// The key that is waited for.
     pub fn key(&self) -> &Bytes {
         &self.key
@@ -178,7 +178,7 @@ impl LockTable {
         key: &[u8],
         txn_id: &[u8],
         strength: LockStrength,
-        place: Option<&Place>,
+        place: Option<&QueueGuard>,
     ) -> bool {
         let own = place.filter(|place| place.strength.is_some()).map(|place| place.number);
         self.with(key, |state| state.keys.get(key).is_none_or(|k| k.admits(txn_id, strength, own)))
@@ -190,7 +190,7 @@ impl LockTable {
         (start, end): (&Bytes, &Bytes),
         txn_id: &[u8],
         strength: LockStrength,
-        place: Option<&Place>,
+        place: Option<&QueueGuard>,
     ) -> Option<Bytes> {
         let own = place.filter(|place| place.strength.is_some());
         let first = self.shards(start, end).filter_map(|state| {
@@ -217,7 +217,7 @@ impl LockTable {
         txn: &TxnMeta,
         strength: Option<LockStrength>,
         earlier: Option<u64>,
-    ) -> Place {
+    ) -> QueueGuard {
         let key = Bytes::copy_from_slice(key);
         let number = self.with(&key, |state| {
             let next = self.0.places.fetch_add(1, Ordering::Relaxed) + 1;
@@ -234,11 +234,11 @@ impl LockTable {
             state.places.insert((txn.connection, number.1), (key.clone(), number));
             number
         });
-        Place { table: self.clone(), key, number, connection: txn.connection, strength }
+        QueueGuard { table: self.clone(), key, number, connection: txn.connection, strength }
     }
 
     /// Returns the request's blockers, or `None` if it may retry immediately.
-    pub fn block(&self, place: &Place, txn_id: &[u8]) -> Option<Blocked> {
+    pub fn block(&self, place: &QueueGuard, txn_id: &[u8]) -> Option<Blocked> {
         self.with(&place.key, |state| {
             let key = state.keys.get_mut(&place.key)?;
             let (sender, wake) = oneshot::channel();
@@ -568,7 +568,7 @@ fn wake(sender: oneshot::Sender<()>) {
     let _ = sender.send(());
 }
 
-impl Drop for Place {
+impl Drop for QueueGuard {
     fn drop(&mut self) {
         self.table.with(&self.key, |state| {
             state.places.remove(&(self.connection, self.number.1));
@@ -599,7 +599,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_what_it_has_asked_for_before() {
+    fn request_never_waits_for_a_later_one() {
         let (table, key) = (LockTable::default(), Bytes::from_static(b"k"));
         acquire(&table, &key, 1, 0, KeyShare);
         let _given_up = table.enqueue(&key, &txn(2), Some(Update), None);

@@ -19,9 +19,9 @@ mod waits;
 mod watchers;
 
 pub use dead_spans::{DeadSpan, DeadSpans, without};
-pub use ended::Ended;
+pub use ended::EndedTxns;
 pub use latches::{LatchGuard, LatchSpan, Latches};
-pub use lock_table::{Blocked, Holder, LockTable, Place, TxnLocks, owned};
+pub use lock_table::{Blocked, Holder, LockTable, QueueGuard, TxnLocks, owned};
 pub use timestamp_cache::{Mark, Marked, TimestampCache};
 pub use waits::{Search, Waiting, Waits, order};
 pub use watchers::{Wake, Watch, Watchers};
@@ -30,7 +30,7 @@ use crate::api::MAX_ONE_PHASE_WRITES;
 
 /// Settings for a leaseholder's in-memory caches.
 #[derive(Clone, Copy, Debug)]
-pub struct Memory {
+pub struct CacheConfig {
     /// Timestamp cache capacity. It exceeds the number of keys in a one-phase commit: evicting that
     /// transaction's own reads would push its timestamp and force a full refresh.
     pub read_spans: usize,
@@ -41,8 +41,12 @@ pub struct Memory {
     pub reads_unlooked: u64,
 }
 
-impl Default for Memory {
+impl Default for CacheConfig {
     fn default() -> Self {
-        Memory { read_spans: 3 * MAX_ONE_PHASE_WRITES / 2, dead_keys: 32, reads_unlooked: 1_000 }
+        CacheConfig {
+            read_spans: 3 * MAX_ONE_PHASE_WRITES / 2,
+            dead_keys: 32,
+            reads_unlooked: 1_000,
+        }
     }
 }

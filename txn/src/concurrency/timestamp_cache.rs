@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_of_a_span_covers_all_that_was_read_there() {
+    fn span_summary_covers_all_reads() {
         for seed in 0..100 {
             let rng = TestRng::new(seed);
             let (cache, other) = (TimestampCache::new(30), TimestampCache::new(1_000));
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_is_covered_by_the_low_water_mark() {
+    fn low_water_mark_covers_evicted_reads() {
         let rng = TestRng::new(7);
         let cache = TimestampCache::new(50);
         let mut model: BTreeMap<Bytes, Timestamp> = BTreeMap::new();

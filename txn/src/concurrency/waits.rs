@@ -180,13 +180,13 @@ impl Waits {
     /// Searches for a cycle through a transaction and picks a victim.
     pub fn search(&self, txn_id: &[u8], now: Duration) -> Search {
         let mut state = self.state();
-        let Some(circle) = state.circle(txn_id, now) else { return Search::NoCircle };
+        let Some(cycle) = state.cycle(txn_id, now) else { return Search::NoCircle };
         // A cycle of only intra-session edges is stale.
-        let waits = circle.iter().filter(|link| !link.within_session);
+        let waits = cycle.iter().filter(|link| !link.within_session);
         let Some(last) = waits.max_by_key(|link| order(&link.waiter)) else {
             return Search::NoCircle;
         };
-        let detail = describe(&circle);
+        let detail = describe(&cycle);
         let Some(entry) = state.take(&last.waiter.id, last.number) else {
             return Search::NoCircle;
         };
@@ -283,7 +283,7 @@ impl State {
     }
 
     /// Returns the shortest cycle through `start`.
-    fn circle(&self, start: &[u8], now: Duration) -> Option<Vec<Link>> {
+    fn cycle(&self, start: &[u8], now: Duration) -> Option<Vec<Link>> {
         // The predecessor and edge by which each transaction was reached.
         let mut reached: BTreeMap<&Bytes, (&Waiter, &Entry)> = BTreeMap::new();
         let mut next = VecDeque::from([self.waiters.get(start)?]);
@@ -331,7 +331,7 @@ fn links(start: &Bytes, reached: &BTreeMap<&Bytes, (&Waiter, &Entry)>) -> Vec<Li
 }
 
 /// Describes a cycle, one line per edge.
-fn describe(circle: &[Link]) -> String {
+fn describe(cycle: &[Link]) -> String {
     let name = |id: &[u8]| {
         id.iter().take(4).fold(String::new(), |mut name, byte| {
             let _ = write!(name, "{byte:02x}");
@@ -342,7 +342,7 @@ fn describe(circle: &[Link]) -> String {
         let (waiter, holder) = (name(&link.waiter.id), name(&link.holder));
         format!("Transaction {waiter} waits for a lock of transaction {holder}.")
     };
-    let waits = circle.iter().filter(|link| !link.within_session);
+    let waits = cycle.iter().filter(|link| !link.within_session);
     waits.map(line).collect::<Vec<_>>().join("\n")
 }
 
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_a_circle_gives_up_whoever_closes_it() {
+    fn deadlock_victim_is_independent_of_wait_order() {
         for closing in 1..=3 {
             let waits = Waits::default();
             let mut all = Vec::new();
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_are_believed_for_a_while_and_broken_where_the_wait_is() {
+    fn reported_waits_expire_and_are_broken_at_their_source() {
         let (here, there) = (Waits::default(), Waits::default());
         let (_waiting, verdict) = there.enter(&txn(2, 0), vec![txn(1, 0)], &key());
         here.report(&txn(2, 0), &there.of(&[2], NOW)[0], NOW, LATER);

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_watches_a_written_key_is_woken_once_and_nobody_else() {
+    fn write_wakes_only_its_watchers_once() {
         let watchers = Watchers::default();
         let key = |key: &'static str| Bytes::from_static(key.as_bytes());
         let (a, c) = (key("a"), key("c"));

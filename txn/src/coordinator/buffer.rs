@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn rolling_back_restores_what_the_savepoint_saw() {
+    fn rollback_restores_the_savepoint_state() {
         let mut buffer = WriteBuffer::new(100, 1_000);
         put(&mut buffer, "a", "1");
         let before = buffer.bytes();
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sent_leaves_with_what_savepoints_may_ask_for() {
+    fn flushed_writes_include_values_needed_by_savepoints() {
         let mut buffer = WriteBuffer::new(100, 1_000);
         let sent = |buffer: &mut WriteBuffer| {
             let puts = buffer.send();

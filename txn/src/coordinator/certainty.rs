@@ -89,7 +89,7 @@ impl Txn {
 
     /// The horizon to which a stable snapshot must catch up at `now` in order to stay stable.
     pub(super) async fn catch_up_horizon(&self, now: Timestamp) -> Option<Timestamp> {
-        if !self.is_stable() || !self.has_read() || self.state.is_past {
+        if !self.is_stable() || !self.has_read() || self.state.is_historical {
             return None;
         }
         Some(Box::pin(self.horizon(self.sender.env.clock.uncertainty_limit(now))).await)
@@ -99,7 +99,7 @@ impl Txn {
     pub(super) fn is_pinned_by_unrecorded_reads(&self) -> bool {
         self.certainty.is_read_only
             && self.is_stable()
-            && !self.state.is_past
+            && !self.state.is_historical
             && !self.state.is_uncertain()
             && !self.has_read()
     }

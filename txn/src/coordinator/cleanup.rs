@@ -13,10 +13,10 @@
 
 use bytes::Bytes;
 use futures::future;
+use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
-use kv::seam::SendError;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;

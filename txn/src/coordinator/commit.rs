@@ -3,13 +3,13 @@
 //! A transaction without writes has nothing to commit. One confined to a single range commits in
 //! one batch and one replicated command (one-phase commit). Otherwise the coordinator writes
 //! intents on each range and a record at the anchor. With few buffered writes it sends both
-//! together (parallel commit, [`super::stage`]). With many, the record follows the intents and is
+//! together (parallel commit, [`super::parallel_commit`]). With many, the record follows the intents and is
 //! the commit point (two-phase commit). Span deletions have no intents and require a one-phase
 //! commit.
 //!
 //! - M1. `phase` is `Committing` from before a commit is sent until its outcome is known. Even if
 //!   this future is dropped, the gateway therefore lets the record decide (C3 of `cleanup`) and
-//!   never assumes an abort. A parallel commit (`stage`) does not set it: until all responses
+//!   never assumes an abort. A parallel commit (`parallel_commit`) does not set it: until all responses
 //!   arrive, the client has no acknowledgement and the record may still be aborted.
 //! - M2. A commit is sent with `read_ts == write_ts` and all reads valid at that timestamp. For a
 //!   one-phase commit without reads, the server chooses the timestamp.
@@ -65,10 +65,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
-use kv::seam::SendError;
 
 use super::cleanup::{Outcome, Unresolved, commit_resolving};
 use super::deadline::CommitDeadline;

@@ -25,7 +25,7 @@ use super::{Isolation, Txn};
 /// Returns the timestamp, if any, that all clocks must pass before a commit at `ts` is
 /// acknowledged. Call before the transaction ends.
 pub(super) async fn target(txn: &mut Txn, ts: Timestamp) -> Option<Timestamp> {
-    if !txn.commit_wait || txn.state.is_past {
+    if !txn.commit_wait || txn.state.is_historical {
         return None;
     }
     if !txn.buffer.is_empty() || txn.flushed || !txn.erased.is_empty() {

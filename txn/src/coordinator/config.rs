@@ -6,7 +6,7 @@ use kv::clock::Timestamp;
 
 use super::isolation::Isolation;
 use crate::api::{MAX_ONE_PHASE_BYTES, MAX_ONE_PHASE_WRITES};
-use crate::concurrency::Memory;
+use crate::concurrency::CacheConfig;
 
 /// Bounds and intervals of a gateway's transactions.
 #[derive(Clone, Debug)]
@@ -59,7 +59,7 @@ pub struct Config {
     /// Maximum key bytes listed in a record. Beyond this, it stores covering spans.
     pub max_record_bytes: usize,
     /// Cache settings for this node as a leaseholder.
-    pub memory: Memory,
+    pub memory: CacheConfig,
 }
 
 impl Default for Config {
@@ -87,7 +87,7 @@ impl Default for Config {
             one_phase_bytes: MAX_ONE_PHASE_BYTES,
             staged_writes: 256,
             max_record_bytes: 256 << 10,
-            memory: Memory::default(),
+            memory: CacheConfig::default(),
         }
     }
 }

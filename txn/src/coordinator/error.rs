@@ -1,7 +1,7 @@
 //! Transaction errors, classified by how the caller should react.
 
+use kv::api::SendError;
 use kv::failure::Failure;
-use kv::seam::SendError;
 
 use crate::api::{BatchError, ErrorKind, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 

@@ -10,45 +10,45 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::{Either, FutureExt, select};
+use kv::api::SendError;
 use kv::env::Env;
-use kv::seam::SendError;
 
 use super::deadline::CommitDeadline;
 use super::error::TxnError;
+use super::heartbeat_state::{Due, FirstHeartbeats, HeartbeatState};
 use super::sender::{Sender, request};
-use super::signs::{Due, FirstBeats, Signs};
 use crate::api::{
     BatchRequest, BatchResponse, ErrorKind, Heartbeat, RequestKind, TxnMeta, TxnRecord, TxnStatus,
 };
 
 /// Keeps a transaction alive until it is dropped.
 pub(crate) struct Heartbeater {
-    first_beats: Arc<FirstBeats>,
+    first_beats: Arc<FirstHeartbeats>,
     due: Due,
-    signs: Arc<Signs>,
+    heartbeat_state: Arc<HeartbeatState>,
 }
 
 impl Heartbeater {
     /// Schedules the first heartbeat one interval from now. The anchor must be final.
     pub(crate) fn start(sender: &Sender, meta: TxnMeta) -> Self {
-        let signs = Arc::new(Signs::default());
+        let heartbeat_state = Arc::new(HeartbeatState::default());
         let due = sender.deadline_in(sender.config.heartbeat_interval);
         let (due, is_watched) = {
             let mut queue = sender.first_beats.queue();
             queue.next += 1;
             let due = (due, queue.next);
-            queue.waiting.insert(due, (meta, signs.clone()));
+            queue.waiting.insert(due, (meta, heartbeat_state.clone()));
             (due, std::mem::replace(&mut queue.is_watched, true))
         };
         if !is_watched {
             sender.env.tasks.spawn("txn-first-beats", watch(sender.clone()).boxed());
         }
-        Heartbeater { first_beats: sender.first_beats.clone(), due, signs }
+        Heartbeater { first_beats: sender.first_beats.clone(), due, heartbeat_state }
     }
 
     /// Another transaction, or the anchor's lease holder, has aborted this one.
     pub(crate) fn is_aborted(&self) -> bool {
-        self.signs.aborted.load(Ordering::SeqCst)
+        self.heartbeat_state.aborted.load(Ordering::SeqCst)
     }
 
     /// Returns whether the first heartbeat is still queued.
@@ -59,12 +59,12 @@ impl Heartbeater {
     /// Returns the time before which the transaction cannot expire. Each acknowledged heartbeat
     /// extends it.
     pub(crate) fn lasts(&self) -> CommitDeadline {
-        self.signs.lasts.clone()
+        self.heartbeat_state.lasts.clone()
     }
 
     /// Extends `lasts` from a record returned by the anchor.
     pub(crate) fn learn(&self, record: &TxnRecord, env: &Env) {
-        self.signs.learn(record, env);
+        self.heartbeat_state.learn(record, env);
     }
 
     /// Sends an extra heartbeat. Fails unless the anchor confirms that the transaction is live.
@@ -74,7 +74,7 @@ impl Heartbeater {
         meta: &TxnMeta,
         deadline: Duration,
     ) -> Result<(), TxnError> {
-        let answer = beat_once(sender, meta, &self.signs, deadline).await;
+        let answer = beat_once(sender, meta, &self.heartbeat_state, deadline).await;
         let answer = answer.map_err(TxnError::from_send)?;
         match &answer.error {
             _ if self.is_aborted() => Err(aborted_error()),
@@ -88,7 +88,7 @@ impl Heartbeater {
         &self,
         future: impl Future<Output = T>,
     ) -> Result<T, TxnError> {
-        let abort = std::pin::pin!(self.signs.until(&self.signs.aborted));
+        let abort = std::pin::pin!(self.heartbeat_state.until(&self.heartbeat_state.aborted));
         match select(std::pin::pin!(future), abort).await {
             Either::Left((output, _)) => Ok(output),
             Either::Right(_) => Err(aborted_error()),
@@ -98,7 +98,7 @@ impl Heartbeater {
 
 impl Drop for Heartbeater {
     fn drop(&mut self) {
-        self.signs.set(&self.signs.ended);
+        self.heartbeat_state.set(&self.heartbeat_state.ended);
         self.first_beats.queue().waiting.remove(&self.due);
     }
 }
@@ -109,10 +109,10 @@ pub(crate) fn aborted_error() -> TxnError {
 }
 
 /// Sends a heartbeat now and after every interval.
-async fn beat(sender: Sender, meta: TxnMeta, signs: &Signs) {
+async fn beat(sender: Sender, meta: TxnMeta, heartbeat_state: &HeartbeatState) {
     let interval = sender.config.heartbeat_interval;
     loop {
-        let answer = beat_once(&sender, &meta, signs, sender.deadline_in(interval)).await;
+        let answer = beat_once(&sender, &meta, heartbeat_state, sender.deadline_in(interval)).await;
         let said = answer.ok().as_ref().and_then(status);
         if matches!(said, Some(TxnStatus::Aborted | TxnStatus::Committed)) {
             return;
@@ -125,7 +125,7 @@ async fn beat(sender: Sender, meta: TxnMeta, signs: &Signs) {
 async fn beat_once(
     sender: &Sender,
     meta: &TxnMeta,
-    signs: &Signs,
+    heartbeat_state: &HeartbeatState,
     deadline: Duration,
 ) -> Result<BatchResponse, SendError> {
     let now = sender.env.clock.now().raw();
@@ -137,9 +137,9 @@ async fn beat_once(
     let answer = sender.send_to_key(&meta.anchor, Arc::new(batch), true, deadline).await?.response;
     let record = answer.responses.first().and_then(|response| response.record.as_ref());
     match status(&answer) {
-        Some(TxnStatus::Aborted) => signs.set(&signs.aborted),
+        Some(TxnStatus::Aborted) => heartbeat_state.set(&heartbeat_state.aborted),
         Some(TxnStatus::Committed) => {}
-        _ => record.into_iter().for_each(|record| signs.learn(record, &sender.env)),
+        _ => record.into_iter().for_each(|record| heartbeat_state.learn(record, &sender.env)),
     }
     Ok(answer)
 }
@@ -171,12 +171,12 @@ async fn watch(sender: Sender) {
             let later = queue.waiting.split_off(&(now, u64::MAX));
             std::mem::replace(&mut queue.waiting, later)
         };
-        for (meta, signs) in due.into_values() {
+        for (meta, heartbeat_state) in due.into_values() {
             let sender_of_beats = sender.clone();
             let beats = async move {
-                let beats = std::pin::pin!(beat(sender_of_beats, meta, &signs));
+                let beats = std::pin::pin!(beat(sender_of_beats, meta, &heartbeat_state));
                 // Poll `ended` first, so that no heartbeat starts after it is set.
-                select(std::pin::pin!(signs.until(&signs.ended)), beats).await;
+                select(std::pin::pin!(heartbeat_state.until(&heartbeat_state.ended)), beats).await;
             };
             sender.env.tasks.spawn("txn-heartbeat", beats.boxed());
         }

@@ -37,6 +37,7 @@
 //! one.
 
 use bytes::Bytes;
+use kv::clock::Timestamp;
 use kv::keys::successor;
 use kv::mutant::Mutant;
 
@@ -70,7 +71,7 @@ impl Txn {
 
     /// Sets the isolation level. Call before any read or lock. Ignored by historical transactions.
     pub fn set_isolation(&mut self, isolation: Isolation) {
-        if !self.state.is_past {
+        if !self.state.is_historical {
             self.isolation = isolation;
         }
     }

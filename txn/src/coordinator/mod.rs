@@ -13,9 +13,9 @@
 //!    wait at the leaseholder (`wait`).
 //! 3. `refresh` advances the read timestamp when a server requires it, after checking that the read
 //!    set (`spans`) is unchanged. `certainty` avoids this for read-only work.
-//! 4. `erase` deletes whole spans, as a transaction's only write.
+//! 4. `delete_span` deletes whole spans, as a transaction's only write.
 //! 5. `commit` uses one phase on a single range. Otherwise it writes intents and a record, in
-//!    parallel (`stage`) or in sequence. `heartbeat` keeps the transaction alive, `cleanup`
+//!    parallel (`parallel_commit`) or in sequence. `heartbeat` keeps the transaction alive, `cleanup`
 //!    resolves intents after the acknowledgement, and `commit_wait` optionally delays the
 //!    acknowledgement.
 //! 6. `state` holds the timestamps and observed clock readings.
@@ -49,11 +49,13 @@ mod commit;
 mod commit_wait;
 pub(crate) mod config;
 mod deadline;
-mod erase;
+mod delete_span;
 mod error;
 mod flush;
 mod heartbeat;
+mod heartbeat_state;
 mod isolation;
+mod parallel_commit;
 mod pipeline;
 mod read;
 mod refresh;
@@ -61,9 +63,7 @@ mod row_lock;
 mod running;
 pub(crate) mod sender;
 mod session;
-mod signs;
 mod spans;
-mod stage;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -85,7 +85,7 @@ pub use flush::Suspended;
 pub use isolation::Isolation;
 pub use row_lock::RowLock;
 pub use session::SessionLocks;
-pub(crate) use session::shown as shown_locks;
+pub(crate) use session::shown as list_locks;
 pub(crate) use state::new_id;
 use tokio::sync::oneshot;
 pub(crate) use wait::tell as report_wait;
@@ -100,12 +100,12 @@ use buffer::WriteBuffer;
 use certainty::Certainty;
 use cleanup::{Outcome, Unresolved};
 use heartbeat::{Heartbeater, aborted_error};
-use pipeline::Flight;
-use running::Runs;
+use pipeline::InFlightWrites;
+use running::RunningGuard;
 use sender::Sender;
 use spans::SpanSet;
 use state::TxnState;
-use wait::NumberLine;
+use wait::LockNumbering;
 
 /// Maximum number of ignored sequence ranges, which arise from rolling back sent writes.
 const MAX_IGNORED: usize = 10_000;
@@ -131,7 +131,7 @@ pub struct Txn {
     /// Keys with unreplicated FOR KEY SHARE locks, which need a stricter refresh
     /// (V5 of `isolation`).
     kept: BTreeSet<Bytes>,
-    lock_numbers: NumberLine,
+    lock_numbers: LockNumbering,
     lock_timeout: Option<Duration>,
     /// The transaction that owns this session's advisory locks.
     session: Option<TxnMeta>,
@@ -157,7 +157,7 @@ pub struct Txn {
     /// Covers the keys of writes that have left the buffer.
     laid: SpanSet,
     /// Pipelined writes that are not yet confirmed as intents.
-    flight: Option<Flight>,
+    flight: Option<InFlightWrites>,
     /// Intents may exist: in `laid`, and for the buffered writes.
     flushed: bool,
     /// Plain reads see the transaction's own writes only up to this sequence number. See
@@ -175,7 +175,7 @@ pub struct Txn {
     commit_deadlines: Vec<CommitDeadline>,
     deadline: Option<Duration>,
     /// Holds back garbage collection until the transaction ends.
-    runs: Option<Runs>,
+    runs: Option<RunningGuard>,
 }
 
 impl Txn {
@@ -198,7 +198,7 @@ impl Txn {
             buffer,
             locks: BTreeMap::new(),
             kept: BTreeSet::new(),
-            lock_numbers: NumberLine::new(),
+            lock_numbers: LockNumbering::new(),
             lock_timeout: Some(config.lock_timeout),
             session: None,
             wait_observer: None,
@@ -346,7 +346,7 @@ impl Txn {
             return Ok(None);
         }
         self.see_until(self.pinned);
-        Ok(self.glance(key, true))
+        Ok(self.fast_read(key, true))
     }
 
     /// Like [`Txn::get_for_update`] with the given lock. A skipped key yields `None`.
@@ -646,7 +646,7 @@ impl Txn {
 
     /// Rejects writes and locks in a historical transaction.
     fn ensure_writes(&self) -> Result<(), TxnError> {
-        match self.state.is_past {
+        match self.state.is_historical {
             true => Err(TxnError::ReadOnly),
             false => Ok(()),
         }

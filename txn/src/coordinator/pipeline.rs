@@ -39,7 +39,7 @@ use super::wait::LockWait;
 use crate::api::{BatchRequest, Put};
 
 /// Writes that have left the buffer but are unconfirmed. Dropping this stops further sends.
-pub(super) struct Flight {
+pub(super) struct InFlightWrites {
     /// Ascending by key and number.
     puts: Arc<[Put]>,
     /// `None` if a failed `land` has consumed the report.
@@ -55,7 +55,7 @@ struct Report {
     write_ts: Timestamp,
 }
 
-impl Flight {
+impl InFlightWrites {
     /// The first key in flight that is not below this one.
     fn first_from(&self, key: &Bytes) -> Option<&Bytes> {
         self.puts.get(self.puts.partition_point(|put| put.key < key)).map(|put| &put.key)
@@ -105,7 +105,7 @@ impl Txn {
             let _ = tell.send(report);
         };
         self.sender.env.tasks.spawn("pipelined-writes", Box::pin(fly));
-        self.flight = Some(Flight { puts, report: Some(report) });
+        self.flight = Some(InFlightWrites { puts, report: Some(report) });
         Ok(())
     }
 

@@ -18,11 +18,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::keys::successor;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
-use kv::seam::SendError;
 
 use super::Txn;
 use super::error::TxnError;
@@ -47,7 +47,7 @@ pub(super) struct KeysRead {
 
 /// Which range a read goes to.
 #[derive(Clone, Copy)]
-enum At<'k> {
+enum ReadTarget<'k> {
     /// The range that contains the key.
     Key(&'k Bytes),
     /// The range that contains the last keys of a span, given as `(end, start)`.
@@ -70,15 +70,15 @@ impl Txn {
             self.land().await?;
         }
         if lock.is_none()
-            && let Some(value) = self.glance(&key, false)
+            && let Some(value) = self.fast_read(&key, false)
         {
             return Ok(value);
         }
-        let portion = std::slice::from_ref(&key);
-        self.may_lock(lock, portion)?;
+        let chunk = std::slice::from_ref(&key);
+        self.may_lock(lock, chunk)?;
         let locked = lock.map(|lock| (lock, self.replicates()));
         let (mut responses, _) =
-            self.read(At::Key(&key), lock, self.gets(portion, locked, None)).await?;
+            self.read(ReadTarget::Key(&key), lock, self.gets(chunk, locked, None)).await?;
         let response = responses.pop().expect("the sender counts answers");
         if response.skipped {
             return Ok(None);
@@ -91,13 +91,13 @@ impl Txn {
     }
 
     /// Tries the local fast path for a point read. Returns `None` if a request is needed.
-    pub(super) fn glance(&mut self, key: &Bytes, to_write: bool) -> Option<Option<Bytes>> {
-        if self.state.is_past || self.is_in_flight(key) || self.must_end_uncertainty() {
+    pub(super) fn fast_read(&mut self, key: &Bytes, to_write: bool) -> Option<Option<Bytes>> {
+        if self.state.is_historical || self.is_in_flight(key) || self.must_end_uncertainty() {
             return None;
         }
         let observed = self.state.observed(self.sender.env.node_id);
         let here = self.sender.here()?;
-        let sight = here.glance(&self.state.meta, observed, key, to_write)?;
+        let sight = here.fast_read(&self.state.meta, observed, key, to_write)?;
         if !self.has_its_intents() {
             return None;
         }
@@ -132,13 +132,13 @@ impl Txn {
         let mut own = Vec::new();
         let mut rest = asked.as_slice();
         while let Some(first) = rest.first() {
-            let portion = self.portion(rest);
-            self.may_lock(lock, portion)?;
+            let chunk = self.chunk(rest);
+            self.may_lock(lock, chunk)?;
             let locked = lock.map(|lock| (lock, self.replicates()));
-            let gets = self.gets(portion, locked, look);
-            let (responses, _) = self.read(At::Key(first), lock, gets).await?;
+            let gets = self.gets(chunk, locked, look);
+            let (responses, _) = self.read(ReadTarget::Key(first), lock, gets).await?;
             let mut read = 0;
-            for (key, response) in portion.iter().zip(responses) {
+            for (key, response) in chunk.iter().zip(responses) {
                 if !response.resume.is_empty() {
                     break;
                 }
@@ -224,7 +224,7 @@ impl Txn {
     }
 
     /// Returns the longest prefix of `keys` that fits in a batch.
-    fn portion<'k>(&self, keys: &'k [Bytes]) -> &'k [Bytes] {
+    fn chunk<'k>(&self, keys: &'k [Bytes]) -> &'k [Bytes] {
         let config = &self.sender.config;
         let mut bytes = 0;
         let fits = |key: &&Bytes| {
@@ -277,8 +277,8 @@ impl Txn {
                 })]
             };
             let at = match order {
-                Order::Ascending => At::Key(&start),
-                Order::Descending => At::Before(&end, &start),
+                Order::Ascending => ReadTarget::Key(&start),
+                Order::Descending => ReadTarget::Before(&end, &start),
             };
             let (mut responses, range) = self.read(at, lock, scan).await?;
             let response = responses.pop().expect("the sender counts answers");
@@ -334,7 +334,7 @@ impl Txn {
     /// as required. The caller must record them before sending anything else.
     async fn read(
         &mut self,
-        at: At<'_>,
+        at: ReadTarget<'_>,
         lock: Option<RowLock>,
         read_on: impl Fn(&RangeDescriptor) -> Vec<RequestKind>,
     ) -> Result<(Vec<Response>, RangeDescriptor), TxnError> {
@@ -347,8 +347,10 @@ impl Txn {
         let mut moves = 0;
         loop {
             let range = match at {
-                At::Key(key) => self.sender.lookup(key, deadline).await,
-                At::Before(end, start) => self.sender.lookup_before(end, start, deadline).await,
+                ReadTarget::Key(key) => self.sender.lookup(key, deadline).await,
+                ReadTarget::Before(end, start) => {
+                    self.sender.lookup_before(end, start, deadline).await
+                }
             };
             let range = range.map_err(TxnError::from_send)?;
             let mut requests: Vec<_> = read_on(&range).into_iter().map(request).collect();
@@ -442,13 +444,13 @@ impl Txn {
     }
 
     async fn bytes_read(&mut self, span: Range<Bytes>) -> Result<u64, TxnError> {
-        const PORTION: usize = 1_000;
+        const BATCH_SIZE: usize = 1_000;
         let (mut bytes, mut next) = (0, span.start);
         loop {
-            let rows = self.scan(next, span.end.clone(), PORTION).await?;
+            let rows = self.scan(next, span.end.clone(), BATCH_SIZE).await?;
             bytes += rows.iter().map(|row| (row.key.len() + row.value.len()) as u64).sum::<u64>();
-            match rows.last().filter(|_| rows.len() == PORTION) {
-                Some(last) => next = kv::keys::successor(&last.key),
+            match rows.last().filter(|_| rows.len() == BATCH_SIZE) {
+                Some(last) => next = successor(&last.key),
                 None => return Ok(bytes),
             }
         }

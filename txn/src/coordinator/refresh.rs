@@ -21,7 +21,7 @@ impl Txn {
         deadline: Duration,
     ) -> Result<(), TxnError> {
         let from = self.state.read_ts();
-        if to <= from || self.state.is_past {
+        if to <= from || self.state.is_historical {
             return Ok(());
         }
         if !self.state.reads.is_empty() && !self.sender.env.mutation(Mutant::SkipReadRefresh) {

@@ -9,24 +9,24 @@ use crate::sync::{Mutex, MutexGuard};
 
 /// The number of running transactions per start timestamp.
 #[derive(Debug, Default)]
-pub(crate) struct Running(Mutex<BTreeMap<Timestamp, usize>>);
+pub(crate) struct RunningTxns(Mutex<BTreeMap<Timestamp, usize>>);
 
 /// Keeps a transaction registered until dropped.
 #[derive(Debug)]
-pub(crate) struct Runs {
-    among: Arc<Running>,
+pub(crate) struct RunningGuard {
+    among: Arc<RunningTxns>,
     since: Timestamp,
 }
 
-impl Running {
+impl RunningTxns {
     fn times(&self) -> MutexGuard<'_, BTreeMap<Timestamp, usize>> {
         self.0.lock().expect("no panic under this lock")
     }
 
     /// Registers a transaction that reads at or above `since`.
-    pub(crate) fn enter(self: &Arc<Self>, since: Timestamp) -> Runs {
+    pub(crate) fn enter(self: &Arc<Self>, since: Timestamp) -> RunningGuard {
         *self.times().entry(since).or_default() += 1;
-        Runs { among: self.clone(), since }
+        RunningGuard { among: self.clone(), since }
     }
 
     /// Returns the oldest registered timestamp.
@@ -35,7 +35,7 @@ impl Running {
     }
 }
 
-impl Drop for Runs {
+impl Drop for RunningGuard {
     fn drop(&mut self) {
         let mut times = self.among.times();
         if let Some(count) = times.get_mut(&self.since) {

@@ -11,15 +11,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::StreamExt;
+use kv::api::{Routing, SendError};
 use kv::env::Env;
 use kv::ids::NodeId;
 use kv::range::descriptor::RangeDescriptor;
-use kv::seam::{Routing, SendError};
 
-use crate::api::{AtHand, BatchRequest, BatchResponse, Batches, Put, Request, RequestKind, Span};
+use crate::api::{
+    BatchProtocol, BatchRequest, BatchResponse, LocalServer, Put, Request, RequestKind, Span,
+};
 use crate::coordinator::config::Config;
-use crate::coordinator::running::Running;
-use crate::coordinator::signs::FirstBeats;
+use crate::coordinator::heartbeat_state::FirstHeartbeats;
+use crate::coordinator::running::RunningTxns;
 
 /// Maximum concurrent batches per fan-out. Other transactions queue behind them at a range.
 const FAN_OUT: usize = 8;
@@ -29,11 +31,11 @@ const FAN_OUT: usize = 8;
 pub(crate) struct Sender {
     pub(crate) env: Env,
     pub(crate) config: Arc<Config>,
-    pub(crate) first_beats: Arc<FirstBeats>,
-    pub(crate) running: Arc<Running>,
-    routing: Arc<dyn Routing<Batches>>,
+    pub(crate) first_beats: Arc<FirstHeartbeats>,
+    pub(crate) running: Arc<RunningTxns>,
+    routing: Arc<dyn Routing<BatchProtocol>>,
     /// The local transaction server. Weak, so that a gateway does not keep the engine's files open.
-    here: Option<Weak<dyn AtHand>>,
+    here: Option<Weak<dyn LocalServer>>,
 }
 
 /// A lease holder's answer.
@@ -134,7 +136,7 @@ impl Backoff {
 }
 
 impl Sender {
-    pub(crate) fn new(env: Env, routing: Arc<dyn Routing<Batches>>, config: Config) -> Self {
+    pub(crate) fn new(env: Env, routing: Arc<dyn Routing<BatchProtocol>>, config: Config) -> Self {
         Sender {
             env,
             routing,
@@ -146,17 +148,17 @@ impl Sender {
     }
 
     /// Enables fast-path reads from the local server.
-    pub(crate) fn beside(self, here: Weak<dyn AtHand>) -> Self {
+    pub(crate) fn beside(self, here: Weak<dyn LocalServer>) -> Self {
         Sender { here: Some(here), ..self }
     }
 
     /// Returns the local server, if configured and still running.
-    pub(crate) fn here(&self) -> Option<Arc<dyn AtHand>> {
+    pub(crate) fn here(&self) -> Option<Arc<dyn LocalServer>> {
         self.here.as_ref()?.upgrade()
     }
 
     /// Returns the range router.
-    pub(crate) fn routing(&self) -> &dyn Routing<Batches> {
+    pub(crate) fn routing(&self) -> &dyn Routing<BatchProtocol> {
         &*self.routing
     }
 

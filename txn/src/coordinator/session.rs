@@ -24,9 +24,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::range::descriptor::RangeDescriptor;
-use kv::seam::SendError;
 
 use super::cleanup::{Outcome, Unresolved};
 use super::deadline::CommitDeadline;
@@ -38,8 +38,8 @@ use super::spans::SpanSet;
 use super::state::TxnState;
 use super::wait::{LockWait, Released, release, tell};
 use crate::api::{
-    BatchRequest, ErrorKind, Get, Heartbeat, LockMode, LockNumbers, RequestKind, ShowLocks,
-    ShownLock, Span, TxnMeta,
+    BatchRequest, ErrorKind, Get, Heartbeat, LockInfo, LockMode, LockNumbers, RequestKind,
+    ShowLocks, Span, TxnMeta,
 };
 use crate::sync::{Mutex, MutexGuard};
 
@@ -61,14 +61,14 @@ struct State {
 }
 
 /// Releases a requested lock if the request is cancelled (S3).
-struct Asked<'l> {
+struct LockRequestGuard<'l> {
     locks: &'l SessionLocks,
     number: u32,
     key: &'l Bytes,
     is_answered: bool,
 }
 
-impl Drop for Asked<'_> {
+impl Drop for LockRequestGuard<'_> {
     fn drop(&mut self) {
         if !self.is_answered {
             self.locks.state().has_locked = true;
@@ -100,7 +100,7 @@ impl SessionLocks {
         txn: Option<&TxnMeta>,
     ) -> Result<u32, TxnError> {
         let number = self.begin(key);
-        let mut asked = Asked { locks: self, number, key, is_answered: false };
+        let mut asked = LockRequestGuard { locks: self, number, key, is_answered: false };
         let mut wait = LockWait::default();
         let mut backoff = Backoff::new();
         let mut deadline = self.sender.deadline_in(self.sender.config.op_timeout);
@@ -257,7 +257,7 @@ impl Drop for SessionLocks {
 }
 
 /// Lists the held and awaited locks in a span. The result may be slightly stale.
-pub(crate) async fn shown(sender: &Sender, span: Span) -> Result<Vec<ShownLock>, TxnError> {
+pub(crate) async fn shown(sender: &Sender, span: Span) -> Result<Vec<LockInfo>, TxnError> {
     let bound = FanOutDeadline { each: sender.config.op_timeout, end: Duration::MAX };
     let sent = sender.fan_out(vec![span], bound, |spans| {
         let show = |span: &Span| request(RequestKind::ShowLocks(ShowLocks { span: span.clone() }));

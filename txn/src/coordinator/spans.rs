@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_laid_is_covered_whatever_the_names_are() {
+    fn record_spans_cover_all_intents() {
         let config = Config { batch_requests: 2, max_record_bytes: 10, ..Config::default() };
         let mut laid = SpanSet::default();
         laid.cover(&["a", "b", "b\0", "q", "r"].map(Bytes::from), &config);
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn condensing_covers_what_was_there() {
+    fn condensed_spans_cover_the_originals() {
         let mut spans = set(&[("a", "b"), ("c1", "c2"), ("c3", "c4"), ("c5", "c6"), ("i", "j")]);
         spans.condense(5, usize::MAX, 0);
         assert_eq!(spans.len(), 5);

@@ -25,7 +25,7 @@ pub(crate) struct TxnState {
     pub(crate) meta: TxnMeta,
     pub(crate) reads: SpanSet,
     /// A historical transaction, whose read timestamp is fixed (T4).
-    pub(crate) is_past: bool,
+    pub(crate) is_historical: bool,
     /// Other transactions read the same snapshot, so a read must not advance it.
     pub(crate) is_shared: bool,
     observed: BTreeMap<NodeId, Timestamp>,
@@ -56,7 +56,13 @@ impl TxnState {
         };
         // The read timestamp is a reading of this node's own clock.
         let observed = BTreeMap::from([(env.node_id, now)]);
-        TxnState { meta, reads: SpanSet::default(), is_past: false, is_shared: false, observed }
+        TxnState {
+            meta,
+            reads: SpanSet::default(),
+            is_historical: false,
+            is_shared: false,
+            observed,
+        }
     }
 
     /// Chooses the anchor, unless there is one. No server can have left a marker for the
@@ -77,7 +83,7 @@ impl TxnState {
 
     /// Reads as of `ts` from here on. It has not read or written anything yet.
     pub(crate) fn look_back(&mut self, ts: Timestamp) {
-        self.is_past = true;
+        self.is_historical = true;
         let meta = &mut self.meta;
         (meta.read_ts, meta.write_ts, meta.global_limit) = (ts.raw(), ts.raw(), ts.raw());
     }
@@ -110,7 +116,7 @@ impl TxnState {
     /// Restarts the uncertainty interval at the local clock reading `now`, so that reads see all
     /// commits acknowledged before it. Ignored for historical (T4) and shared snapshots.
     pub(crate) fn renew_uncertainty(&mut self, env: &Env, now: Timestamp) {
-        if self.is_past || self.is_shared {
+        if self.is_historical || self.is_shared {
             return;
         }
         self.meta.global_limit = env.clock.uncertainty_limit(now).raw();
@@ -170,9 +176,9 @@ impl TxnState {
         BatchRequest {
             txn: Some(self.meta.clone()),
             observed_ts: 0,
-            can_forward: self.reads.is_empty() && !self.is_past && !self.is_shared,
+            can_forward: self.reads.is_empty() && !self.is_historical && !self.is_shared,
             packs_rows: true,
-            of_past: self.is_past,
+            of_past: self.is_historical,
             requests,
             observed: observed
                 .map(|(node, ts)| ObservedTs { node_id: node.0, ts: ts.raw() })

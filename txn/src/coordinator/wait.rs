@@ -226,7 +226,7 @@ impl Txn {
 
 /// Numbers locks by the interval between savepoints in which they were taken.
 #[derive(Debug)]
-pub(super) struct NumberLine {
+pub(super) struct LockNumbering {
     current: u32,
     /// Something was locked with the current number.
     used: bool,
@@ -234,9 +234,9 @@ pub(super) struct NumberLine {
     marks: Vec<(Savepoint, u32)>,
 }
 
-impl NumberLine {
+impl LockNumbering {
     pub(super) fn new() -> Self {
-        NumberLine { current: 1, used: false, marks: Vec::new() }
+        LockNumbering { current: 1, used: false, marks: Vec::new() }
     }
 
     /// The number of a lock that is taken now.
@@ -289,7 +289,7 @@ mod tests {
     #[test]
     fn a_savepoint_costs_a_number_only_if_something_is_locked() {
         let mut buffer = WriteBuffer::new(10, 10);
-        let mut line = NumberLine::new();
+        let mut line = LockNumbering::new();
         for _ in 0..3 {
             let savepoint = buffer.savepoint().unwrap();
             line.mark(savepoint);

@@ -72,10 +72,10 @@ async fn follow(cluster: &Arc<LocalCluster>, rng: &TestRng, behind: Duration) ->
             feed = db.subscribe(span.clone(), feed.resolved(), options);
         }
         let before = feed.resolved();
-        let portion = feed.next().await.expect("nothing is collected");
-        for Change { key, ts, value } in portion.changes {
+        let batch = feed.next().await.expect("nothing is collected");
+        for Change { key, ts, value } in batch.changes {
             let here = (ts, key.clone());
-            if here <= last || ts <= before.raw() || portion.resolved.raw() < ts {
+            if here <= last || ts <= before.raw() || batch.resolved.raw() < ts {
                 return false;
             }
             last = here;
@@ -86,7 +86,7 @@ async fn follow(cluster: &Arc<LocalCluster>, rng: &TestRng, behind: Duration) ->
             }
         }
         let mut reader =
-            db.begin(TxnOptions { as_of: Some(portion.resolved), ..TxnOptions::default() });
+            db.begin(TxnOptions { as_of: Some(batch.resolved), ..TxnOptions::default() });
         let rows = reader.scan(span.start.clone(), span.end.clone(), 99).await.expect("read");
         let found: State = rows.into_iter().map(|row| (row.key, row.value)).collect();
         if found != state {
@@ -128,14 +128,14 @@ async fn run(seed: u64, mutant: Option<Mutant>) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_feed_tells_is_what_readers_find() {
+async fn feed_matches_reads() {
     for seed in 0..20 {
         assert!(run(seed, None).await, "seed {seed}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_feed_that_keeps_nobody_off_misses_commits() {
+async fn feed_that_does_not_fence_writers_misses_commits() {
     let mut missed = 0;
     for seed in 0..20 {
         missed += usize::from(!run(seed, Some(Mutant::FeedWithoutReads)).await);
@@ -161,17 +161,17 @@ async fn large_commits_come_in_parts() {
             txn.commit().await.expect("committed");
             sleep(1).await;
         }
-        let (mut keys, mut portions, mut resolved) = (Vec::new(), 0, 0);
+        let (mut keys, mut batches, mut resolved) = (Vec::new(), 0, 0);
         while keys.len() < 10 {
             let before = feed.resolved();
-            let portion = feed.next().await.expect("given out");
-            portions += 1;
-            resolved += usize::from(portion.resolved > before);
-            keys.extend(portion.changes.into_iter().map(|change| change.key));
+            let batch = feed.next().await.expect("given out");
+            batches += 1;
+            resolved += usize::from(batch.resolved > before);
+            keys.extend(batch.changes.into_iter().map(|change| change.key));
         }
         assert_eq!(keys, (0..10).map(key).collect::<Vec<_>>());
-        assert!(portions > 1, "{portions}");
-        assert_eq!(resolved, if commits == 1 { 1 } else { portions });
+        assert!(batches > 1, "{batches}");
+        assert_eq!(resolved, if commits == 1 { 1 } else { batches });
     }
     assert!(from < cluster.env.clock.now());
 }

@@ -9,17 +9,17 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use kv::api::RangeSnapshot;
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys::{self, Space};
-use kv::seam::RangeSnapshot;
 
-use super::erasure::Erasures;
 use super::finished::Finished;
 use super::intent;
 use super::layout::{self, Order};
+use super::range_tombstone::RangeTombstones;
 use super::read::MAX_CONFLICTS;
-use super::version::{Seen, Version};
+use super::version::{Version, VersionRef};
 use crate::api::Change;
 use crate::mvcc::Intent;
 
@@ -52,15 +52,15 @@ pub(crate) fn changes(
     (start, end): (&Bytes, &Bytes),
     (from, to): (Timestamp, Timestamp),
 ) -> Result<Changed, EngineError> {
-    let erasures = Erasures::over(snapshot, start, end)?;
+    let range_tombstones = RangeTombstones::over(snapshot, start, end)?;
     let is_within = |ts: Timestamp| from < ts && ts <= to;
     // Possibly changed keys, each with its newest stored version and the version of a committed but
     // unresolved intent.
     let mut touched: BTreeMap<Bytes, (Option<Version>, Option<Version>)> = BTreeMap::new();
     let (mut visits, mut reach) = (0, end.clone());
     snapshot.visit(Space::Data, (start, end), false, &mut |key, stored| {
-        let is_erased = || erasures.of(key).iter().any(|at| is_within(at.ts));
-        if Seen::of(stored)?.ts > from || is_erased() {
+        let is_erased = || range_tombstones.of(key).iter().any(|at| is_within(at.ts));
+        if VersionRef::of(stored)?.ts > from || is_erased() {
             let newest = Version::decode(Bytes::copy_from_slice(stored))?;
             touched.insert(Bytes::copy_from_slice(key), (Some(newest), None));
         }
@@ -106,7 +106,7 @@ pub(crate) fn changes(
         let mut older = Vec::new();
         let (mut size, mut had_value) = (0, false);
         if let Some(newest) = newest {
-            let tombstones = erasures.of(key);
+            let tombstones = range_tombstones.of(key);
             layout::find(snapshot, key, newest.clone(), tombstones, to, |version| {
                 if version.ts <= from {
                     had_value = version.value.is_some();

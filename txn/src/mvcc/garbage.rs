@@ -1,6 +1,6 @@
 //! Finds and removes MVCC garbage.
 //!
-//! Reads at or below a range's GC threshold (`floor`) are refused. Of a key's versions at or below
+//! Reads at or below a range's GC threshold are refused. Of a key's versions at or below
 //! it, only the newest is needed, and only if it is not a tombstone. Versions hidden by a range
 //! tombstone at or below the threshold are garbage too.
 //!
@@ -12,14 +12,14 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use kv::api::{RangeSnapshot, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys::{self, Space};
-use kv::seam::{RangeSnapshot, WriteBatch};
 
-use super::erasure::Erasures;
 use super::layout;
-use super::version::{Seen, Times};
+use super::range_tombstone::RangeTombstones;
+use super::version::{Times, VersionRef};
 
 /// Maximum versions scanned per batch.
 const VISITS: usize = 4_096;
@@ -29,21 +29,21 @@ const BYTES: usize = 128 << 10;
 const KEYS: usize = 256;
 
 /// Returns whether a range tombstone at or below the GC threshold hides a version at `ts`.
-fn is_erased(tombstones: &[Times], ts: Timestamp, floor: Timestamp) -> bool {
-    tombstones.iter().any(|at| ts < at.ts && at.ts <= floor)
+fn is_erased(tombstones: &[Times], ts: Timestamp, gc_threshold: Timestamp) -> bool {
+    tombstones.iter().any(|at| ts < at.ts && at.ts <= gc_threshold)
 }
 
 /// A resumable pass over a span's history at a fixed GC threshold.
 pub(crate) struct HistoryWalk {
-    floor: Timestamp,
+    gc_threshold: Timestamp,
     /// The key and suffix to resume from.
     next: (Bytes, Bytes),
     end: Bytes,
-    here: Option<Here>,
+    here: Option<CurrentKey>,
 }
 
 /// State for the current key.
-struct Here {
+struct CurrentKey {
     key: Bytes,
     /// A newer version is at or below the GC threshold, so the remaining ones are garbage.
     is_covered: bool,
@@ -52,8 +52,13 @@ struct Here {
 }
 
 impl HistoryWalk {
-    pub(crate) fn new((start, end): (&Bytes, &Bytes), floor: Timestamp) -> Self {
-        HistoryWalk { floor, next: (start.clone(), Bytes::new()), end: end.clone(), here: None }
+    pub(crate) fn new((start, end): (&Bytes, &Bytes), gc_threshold: Timestamp) -> Self {
+        HistoryWalk {
+            gc_threshold,
+            next: (start.clone(), Bytes::new()),
+            end: end.clone(),
+            here: None,
+        }
     }
 
     /// Returns the remaining span.
@@ -64,12 +69,12 @@ impl HistoryWalk {
 
     /// Adds the next removals to `batch`. Returns false when done. The next call needs a snapshot
     /// that includes this batch.
-    pub(crate) fn portion(
+    pub(crate) fn chunk(
         &mut self,
         snapshot: &RangeSnapshot,
         batch: &mut WriteBatch,
     ) -> Result<bool, EngineError> {
-        let erasures = Erasures::over(snapshot, &self.next.0, &self.end)?;
+        let range_tombstones = RangeTombstones::over(snapshot, &self.next.0, &self.end)?;
         let from = (&self.next.0[..], &self.next.1[..]);
         let entries = snapshot.scan_from(Space::History, from, &self.end);
         for (visits, entry) in entries.enumerate() {
@@ -78,18 +83,18 @@ impl HistoryWalk {
                 self.next = (key, suffix);
                 return Ok(true);
             }
-            let version = Seen::of(&stored)?;
-            let tombstones = erasures.of(&key);
+            let version = VersionRef::of(&stored)?;
+            let tombstones = range_tombstones.of(&key);
             if self.here.as_ref().is_none_or(|here| here.key != key) {
                 self.leave(batch);
                 let newest = layout::newest(snapshot, &key)?;
-                let is_covered = newest.is_some_and(|newest| newest.ts <= self.floor);
-                self.here = Some(Here { key: key.clone(), is_covered, deletion: None });
+                let is_covered = newest.is_some_and(|newest| newest.ts <= self.gc_threshold);
+                self.here = Some(CurrentKey { key: key.clone(), is_covered, deletion: None });
             }
             let here = self.here.as_mut().expect("entered above");
-            if here.is_covered || is_erased(tombstones, version.ts, self.floor) {
+            if here.is_covered || is_erased(tombstones, version.ts, self.gc_threshold) {
                 batch.remove(Space::History, key, suffix, stored.len());
-            } else if version.ts <= self.floor {
+            } else if version.ts <= self.gc_threshold {
                 here.is_covered = true;
                 here.deletion = version.value.is_none().then(|| (suffix, stored.len()));
             }
@@ -100,7 +105,7 @@ impl HistoryWalk {
 
     /// Removes the current key's pending tombstone, now that its older versions are removed.
     fn leave(&mut self, batch: &mut WriteBatch) {
-        if let Some(Here { key, deletion: Some((suffix, len)), .. }) = self.here.take() {
+        if let Some(CurrentKey { key, deletion: Some((suffix, len)), .. }) = self.here.take() {
             batch.remove(Space::History, key, suffix, len);
         }
     }
@@ -111,12 +116,12 @@ impl HistoryWalk {
 pub(crate) fn dead_keys(
     snapshot: &RangeSnapshot,
     (start, end): (&Bytes, &Bytes),
-    floor: Timestamp,
+    gc_threshold: Timestamp,
 ) -> Result<(Vec<Bytes>, Option<Bytes>), EngineError> {
-    let erasures = Erasures::over(snapshot, start, end)?;
+    let range_tombstones = RangeTombstones::over(snapshot, start, end)?;
     let (mut dead, mut visits, mut next) = (Vec::new(), 0, None);
     snapshot.visit(Space::Data, (start, end), false, &mut |key, stored| {
-        if is_dead(Seen::of(stored)?, erasures.of(key), floor) {
+        if is_dead(VersionRef::of(stored)?, range_tombstones.of(key), gc_threshold) {
             dead.push(Bytes::copy_from_slice(key));
         }
         visits += 1;
@@ -129,9 +134,9 @@ pub(crate) fn dead_keys(
     Ok((dead, next))
 }
 
-fn is_dead(newest: Seen<'_>, tombstones: &[Times], floor: Timestamp) -> bool {
-    let is_deletion = newest.value.is_none() && newest.ts <= floor;
-    is_deletion || is_erased(tombstones, newest.ts, floor)
+fn is_dead(newest: VersionRef<'_>, tombstones: &[Times], gc_threshold: Timestamp) -> bool {
+    let is_deletion = newest.value.is_none() && newest.ts <= gc_threshold;
+    is_deletion || is_erased(tombstones, newest.ts, gc_threshold)
 }
 
 /// Removes a key's newest version if it is garbage. Call with the key latched. Returns false if
@@ -140,11 +145,11 @@ pub(crate) fn remove_dead(
     snapshot: &RangeSnapshot,
     batch: &mut WriteBatch,
     key: &Bytes,
-    floor: Timestamp,
+    gc_threshold: Timestamp,
 ) -> Result<bool, EngineError> {
     let Some(stored) = snapshot.get(Space::Data, key, &[])? else { return Ok(true) };
-    let erasures = Erasures::over_key(snapshot, key)?;
-    if !is_dead(Seen::of(&stored)?, erasures.of(key), floor) {
+    let range_tombstones = RangeTombstones::over_key(snapshot, key)?;
+    if !is_dead(VersionRef::of(&stored)?, range_tombstones.of(key), gc_threshold) {
         // It was written since.
         return Ok(true);
     }
@@ -156,14 +161,14 @@ pub(crate) fn remove_dead(
 }
 
 /// Removes range tombstones at or below the GC threshold. Call after collecting their spans (G3).
-pub(crate) fn remove_erasures(
+pub(crate) fn remove_range_tombstones(
     snapshot: &RangeSnapshot,
     batch: &mut WriteBatch,
     (start, end): (&Bytes, &Bytes),
-    floor: Timestamp,
+    gc_threshold: Timestamp,
 ) -> Result<(), EngineError> {
-    for (entry, at) in super::erasure::entries(snapshot, start, end)? {
-        if at.ts <= floor {
+    for (entry, at) in super::range_tombstone::entries(snapshot, start, end)? {
+        if at.ts <= gc_threshold {
             batch.delete(Space::Erased, entry.start.clone(), entry.suffix.clone());
         }
     }

@@ -1,10 +1,10 @@
 //! Intents: provisional writes that also act as exclusive locks.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use kv::api::{RangeSnapshot, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys::Space;
-use kv::seam::{RangeSnapshot, WriteBatch};
 use prost::Message;
 
 use super::layout::{self, Order};
@@ -15,7 +15,7 @@ const FORMAT: u8 = 1;
 
 /// An earlier write of the same transaction to the same key.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Earlier {
+pub struct EarlierWrite {
     /// Its number within the transaction.
     #[prost(uint32, tag = "1")]
     pub sequence: u32,
@@ -41,7 +41,7 @@ pub struct Intent {
     pub value: Option<Bytes>,
     /// Earlier writes, ascending by sequence.
     #[prost(message, repeated, tag = "5")]
-    pub history: Vec<Earlier>,
+    pub history: Vec<EarlierWrite>,
 }
 
 impl Intent {
@@ -110,7 +110,7 @@ impl Intent {
             return;
         }
         if sequence > self.sequence {
-            let superseded = Earlier { sequence: self.sequence, value: self.value.take() };
+            let superseded = EarlierWrite { sequence: self.sequence, value: self.value.take() };
             if superseded.sequence <= keep {
                 self.history.push(superseded);
             }
@@ -118,7 +118,7 @@ impl Intent {
             self.value = value;
         } else {
             let at = self.history.partition_point(|e| e.sequence < sequence);
-            self.history.insert(at, Earlier { sequence, value });
+            self.history.insert(at, EarlierWrite { sequence, value });
         }
     }
 

@@ -3,7 +3,7 @@
 //! The newest version is in the data space under the bare key. When superseded, it moves to the
 //! history space under the key and its inverted timestamp, so newer versions sort first. A current
 //! read is thus one point lookup, a current scan meets no old versions, and a deleted key costs one
-//! entry however long its history. A range tombstone ([`super::erasure`]) is one entry, ordered
+//! entry however long its history. A range tombstone ([`super::range_tombstone`]) is one entry, ordered
 //! among a key's versions by timestamp alone.
 //!
 //! - I1. A key with stored versions has its newest in the data space, and only older ones in the
@@ -12,13 +12,13 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use kv::api::{RangeEntry, RangeSnapshot, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys::{self, Space};
-use kv::seam::{RangeEntry, RangeSnapshot, WriteBatch};
 
-use super::erasure::Erasures;
-use super::version::{Seen, Times, Version};
+use super::range_tombstone::RangeTombstones;
+use super::version::{Times, Version, VersionRef};
 
 fn suffix(ts: Timestamp) -> Bytes {
     Bytes::copy_from_slice(&(!ts.raw()).to_be_bytes())
@@ -31,8 +31,8 @@ pub(crate) fn newest(snapshot: &RangeSnapshot, key: &[u8]) -> Result<Option<Vers
 
 /// Returns the timestamp of the newest range tombstone over a key, or zero.
 pub(crate) fn erased_at(snapshot: &RangeSnapshot, key: &[u8]) -> Result<Timestamp, EngineError> {
-    let erasures = Erasures::over_key(snapshot, key)?;
-    Ok(erasures.of(key).first().map_or(Timestamp::ZERO, |newest| newest.ts))
+    let range_tombstones = RangeTombstones::over_key(snapshot, key)?;
+    Ok(range_tombstones.of(key).first().map_or(Timestamp::ZERO, |newest| newest.ts))
 }
 
 /// Stored versions that are older than the newest one and at most `at_most`, newest first. Lazy.
@@ -95,15 +95,15 @@ pub(crate) fn newest_ts_of_span(
     (start, end): (&[u8], &[u8]),
     most: usize,
 ) -> Result<(Timestamp, Option<Bytes>), EngineError> {
-    let erasures = Erasures::over(snapshot, start, end)?;
-    let mut newest = erasures.tombstones().map(|at| at.ts).max().unwrap_or_default();
+    let range_tombstones = RangeTombstones::over(snapshot, start, end)?;
+    let mut newest = range_tombstones.tombstones().map(|at| at.ts).max().unwrap_or_default();
     let (mut left, mut resume) = (most, None);
-    for (from, to) in erasures.rest_of((start, end), newest) {
+    for (from, to) in range_tombstones.rest_of((start, end), newest) {
         if left == 0 {
             break;
         }
         snapshot.visit(Space::Data, (&from, &to), false, &mut |key, stored| {
-            newest = newest.max(Seen::of(stored)?.ts);
+            newest = newest.max(VersionRef::of(stored)?.ts);
             left -= 1;
             if left > 0 {
                 return Ok(ControlFlow::Continue(()));

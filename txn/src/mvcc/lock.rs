@@ -1,9 +1,9 @@
 //! Storage of replicated locks: a separate space with one entry per locked key and transaction ID.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use kv::api::{RangeSnapshot, WriteBatch};
 use kv::engine::EngineError;
 use kv::keys::Space;
-use kv::seam::{RangeSnapshot, WriteBatch};
 use prost::Message;
 
 use crate::api::KeyLocks;

@@ -16,27 +16,27 @@
 //! [`garbage`] removes versions that can no longer be read.
 
 mod changes;
-mod erasure;
+mod describe;
 mod finished;
 pub(crate) mod garbage;
 pub mod intent;
 mod layout;
 pub mod lock;
+mod range_tombstone;
 mod read;
 pub mod record;
-mod shown;
 #[cfg(test)]
 mod tests;
 mod version;
 mod write;
 
 pub(crate) use changes::{Changed, changes};
-pub use erasure::Erasure;
+pub use describe::describe;
 pub use finished::Finished;
 pub use intent::Intent;
 pub use layout::Order;
 pub(crate) use layout::{erased_at, newest, newest_ts_of_span, put as put_version_over};
+pub use range_tombstone::RangeTombstone;
 pub use read::{Outcome, Reader, Uncertainty};
-pub use shown::describe;
 pub use version::{Times, Version};
 pub use write::{Refreshed, put_version, refresh, resolve};

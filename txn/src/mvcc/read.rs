@@ -17,16 +17,16 @@ use std::iter::Peekable;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use kv::api::RangeSnapshot;
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys::{self, Space};
-use kv::seam::RangeSnapshot;
 
-use super::erasure::Erasures;
 use super::finished::Finished;
 use super::intent;
 use super::layout::{self, Order};
-use super::version::{Seen, Times, Version};
+use super::range_tombstone::RangeTombstones;
+use super::version::{Times, Version, VersionRef};
 use crate::api::SequenceRange;
 use crate::concurrency::{DeadSpan, without};
 use crate::mvcc::Intent;
@@ -37,7 +37,7 @@ pub(super) const MAX_CONFLICTS: usize = 256;
 /// Result size at which a scan stops with a resume key.
 const MAX_BYTES: usize = 4 << 20;
 /// Maximum versions that a scan reads before checking their span for intents.
-const PORTION: usize = 1_024;
+const BATCH_SIZE: usize = 1_024;
 
 /// The limits of a reader's uncertainty interval.
 #[derive(Clone, Copy, Debug)]
@@ -123,26 +123,26 @@ impl Outcome {
 
 /// A buffer of encoded newest versions that a scan has yet to process.
 #[derive(Default)]
-struct Portion {
+struct ScanBuffer {
     bytes: Vec<u8>,
-    entries: Vec<PortionEntry>,
+    entries: Vec<ScanBufferEntry>,
 }
 
 /// Offsets of a key and its encoded version in the buffer.
-struct PortionEntry {
+struct ScanBufferEntry {
     start: usize,
     key_end: usize,
     end: usize,
 }
 
-impl Portion {
+impl ScanBuffer {
     /// Appends a version whose encoding has been validated.
     fn push(&mut self, key: &[u8], stored: &[u8]) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(stored);
         let end = self.bytes.len();
-        self.entries.push(PortionEntry { start, key_end: start + key.len(), end });
+        self.entries.push(ScanBufferEntry { start, key_end: start + key.len(), end });
     }
 
     fn clear(&mut self) {
@@ -150,12 +150,12 @@ impl Portion {
         self.entries.clear();
     }
 
-    fn seen(&self, entry: &PortionEntry) -> (&[u8], Seen<'_>) {
-        let seen = Seen::of(&self.bytes[entry.key_end..entry.end]);
+    fn seen(&self, entry: &ScanBufferEntry) -> (&[u8], VersionRef<'_>) {
+        let seen = VersionRef::of(&self.bytes[entry.key_end..entry.end]);
         (&self.bytes[entry.start..entry.key_end], seen.expect("validated before push"))
     }
 
-    fn version(&self, entry: &PortionEntry) -> (Bytes, Version) {
+    fn version(&self, entry: &ScanBufferEntry) -> (Bytes, Version) {
         let (key, seen) = self.seen(entry);
         let value = seen.value.map(Bytes::copy_from_slice);
         (Bytes::copy_from_slice(key), Version { ts: seen.ts, local_ts: seen.local_ts, value })
@@ -243,8 +243,8 @@ impl Reader<'_> {
             None => None,
         };
         let newest = layout::newest(self.snapshot, key)?;
-        let erasures = Erasures::over_key(self.snapshot, key)?;
-        let value = self.read_key(key, intent, newest, &erasures, &mut outcome)?;
+        let range_tombstones = RangeTombstones::over_key(self.snapshot, key)?;
+        let value = self.read_key(key, intent, newest, &range_tombstones, &mut outcome)?;
         Ok((value, outcome))
     }
 
@@ -264,14 +264,14 @@ impl Reader<'_> {
             return self.get(&Bytes::copy_from_slice(start));
         }
         let mut outcome = Outcome::default();
-        let erasures = Erasures::over(self.snapshot, start, end)?;
+        let range_tombstones = RangeTombstones::over(self.snapshot, start, end)?;
         // The unread remainder of the span.
         let (mut from, mut to) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
-        let mut portion = Portion::default();
-        let mut size = limit.clamp(1, PORTION);
+        let mut buffer = ScanBuffer::default();
+        let mut size = limit.clamp(1, BATCH_SIZE);
         let mut last = None;
         let reverse = order == Order::Descending;
-        let mut rest = without(erasures.rest_of((start, end), self.read_ts), self.dead);
+        let mut rest = without(range_tombstones.rest_of((start, end), self.read_ts), self.dead);
         if reverse {
             rest.reverse();
         }
@@ -286,20 +286,25 @@ impl Reader<'_> {
             run.begin((&start, &end), self.dead.iter().any(follows));
             let mut is_whole = true;
             self.snapshot.visit(Space::Data, (&start, &end), reverse, &mut |key, stored| {
-                let newest = Seen::of(stored)?;
-                if !erasures.is_empty() && self.is_erased(newest.ts, erasures.of(key)) {
-                    run.add(key, erasures.of(key).first().map_or(newest.ts, |erased| erased.ts));
+                let newest = VersionRef::of(stored)?;
+                if !range_tombstones.is_empty()
+                    && self.is_erased(newest.ts, range_tombstones.of(key))
+                {
+                    run.add(
+                        key,
+                        range_tombstones.of(key).first().map_or(newest.ts, |erased| erased.ts),
+                    );
                     return Ok(ControlFlow::Continue(()));
                 }
                 match newest.value.is_none() && newest.ts <= self.read_ts {
                     true => run.add(key, newest.ts),
                     false => run.end(None, self.dead_min, &mut dead),
                 }
-                portion.push(key, stored);
-                if portion.entries.len() < size {
+                buffer.push(key, stored);
+                if buffer.entries.len() < size {
                     return Ok(ControlFlow::Continue(()));
                 }
-                size = (size * 2).min(PORTION);
+                size = (size * 2).min(BATCH_SIZE);
                 let part = match order {
                     Order::Ascending => {
                         let after = keys::successor(key);
@@ -310,9 +315,10 @@ impl Reader<'_> {
                         (here.clone(), std::mem::replace(&mut to, here))
                     }
                 };
-                let found = self.part(&part, order, (&portion, &erasures), limit, &mut outcome)?;
+                let found =
+                    self.part(&part, order, (&buffer, &range_tombstones), limit, &mut outcome)?;
                 (last, has_intents) = (found.0, has_intents || found.1);
-                portion.clear();
+                buffer.clear();
                 let is_over = last.is_some() || from >= to;
                 is_whole = !is_over;
                 Ok(if is_over { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
@@ -321,7 +327,7 @@ impl Reader<'_> {
             run.end(Some(far).filter(|_| is_whole), self.dead_min, &mut dead);
         }
         if last.is_none() && from < to {
-            let versions = (&portion, &erasures);
+            let versions = (&buffer, &range_tombstones);
             let found = self.part(&(from, to), order, versions, limit, &mut outcome)?;
             (last, has_intents) = (found.0, has_intents || found.1);
         }
@@ -348,26 +354,29 @@ impl Reader<'_> {
         &self,
         part: &(Bytes, Bytes),
         order: Order,
-        (portion, erasures): (&Portion, &Erasures),
+        (buffer, range_tombstones): (&ScanBuffer, &RangeTombstones),
         limit: usize,
         outcome: &mut Outcome,
     ) -> Result<(Option<Bytes>, bool), EngineError> {
         let mut locks = intent::scan_all(self.snapshot, part, self.dead, order).peekable();
         let mut overlay = self.overlay.range::<Bytes, _>(&part.0..&part.1);
         if locks.peek().is_some() || overlay.next().is_some() {
-            let versions = (portion.versions(), erasures);
+            let versions = (buffer.versions(), range_tombstones);
             return Ok((self.merge(part, order, locks, versions, limit, outcome)?, true));
         }
-        for entry in &portion.entries {
-            let (key, seen) = portion.seen(entry);
-            let is_newest = erasures.of(key).first().is_none_or(|erased| erased.ts < seen.ts);
+        for entry in &buffer.entries {
+            let (key, seen) = buffer.seen(entry);
+            let is_newest =
+                range_tombstones.of(key).first().is_none_or(|erased| erased.ts < seen.ts);
             if seen.ts <= self.read_ts && is_newest {
                 if let Some(value) = seen.value {
                     outcome.push(key, value);
                 }
             } else {
-                let (key, version) = portion.version(entry);
-                if let Some(value) = self.read_key(&key, None, Some(version), erasures, outcome)? {
+                let (key, version) = buffer.version(entry);
+                if let Some(value) =
+                    self.read_key(&key, None, Some(version), range_tombstones, outcome)?
+                {
                     outcome.push(&key, &value);
                 }
             }
@@ -385,7 +394,7 @@ impl Reader<'_> {
         (from, to): &(Bytes, Bytes),
         order: Order,
         mut locks: Peekable<layout::Entries<'_, Intent>>,
-        (versions, erasures): (impl Iterator<Item = (Bytes, Version)>, &Erasures),
+        (versions, range_tombstones): (impl Iterator<Item = (Bytes, Version)>, &RangeTombstones),
         limit: usize,
         outcome: &mut Outcome,
     ) -> Result<Option<Bytes>, EngineError> {
@@ -415,7 +424,7 @@ impl Reader<'_> {
                 None => stored,
             };
             let newest = versions.next_if(|(k, _)| *k == key).map(|(_, version)| version);
-            if let Some(value) = self.read_key(&key, intent, newest, erasures, outcome)? {
+            if let Some(value) = self.read_key(&key, intent, newest, range_tombstones, outcome)? {
                 outcome.push(&key, &value);
             }
             if outcome.is_full(limit) {
@@ -429,7 +438,7 @@ impl Reader<'_> {
         key: &Bytes,
         intent: Option<Intent>,
         newest: Option<Version>,
-        erasures: &Erasures,
+        range_tombstones: &RangeTombstones,
         outcome: &mut Outcome,
     ) -> Result<Option<Bytes>, EngineError> {
         if let Some(intent) = intent {
@@ -451,7 +460,7 @@ impl Reader<'_> {
             }
         }
         let Some(newest) = newest else { return Ok(None) };
-        let tombstones = erasures.of(key);
+        let tombstones = range_tombstones.of(key);
         let (last, is_live) = match tombstones.first() {
             Some(erased) if newest.ts < erased.ts => (*erased, false),
             _ => (newest.times(), newest.value.is_some()),
@@ -529,10 +538,10 @@ mod tests {
     use std::ops::Range;
     use std::sync::{Arc, Mutex};
 
+    use kv::api::WriteBatch;
     use kv::clock::Timestamp;
     use kv::engine::{Engine, EngineBatch, EngineIter, EngineSnapshot};
     use kv::keys::Space;
-    use kv::seam::WriteBatch;
 
     use super::*;
     use crate::api::TxnMeta;

@@ -2,9 +2,9 @@
 //! that they follow their anchor in a split.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use kv::api::{RangeSnapshot, WriteBatch};
 use kv::engine::EngineError;
 use kv::keys::Space;
-use kv::seam::{RangeSnapshot, WriteBatch};
 use prost::Message;
 
 use crate::api::{TxnRecord, TxnStatus};

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv::api::{RangeSnapshot, Size, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::{Engine, EngineBatch};
 use kv::env::Rng;
 use kv::keys::{self, Space};
 use kv::range::descriptor::RangeDescriptor;
-use kv::range::size::Measure;
+use kv::range::size::SizeScan;
 use kv::range::spans::SpanEntries;
-use kv::seam::{RangeSnapshot, Size, WriteBatch};
 
-use super::garbage::{HistoryWalk, dead_keys, remove_dead, remove_erasures};
+use super::garbage::{HistoryWalk, dead_keys, remove_dead, remove_range_tombstones};
 use super::*;
 use crate::api::TxnMeta;
 use crate::concurrency::DeadSpans;
@@ -213,7 +213,7 @@ impl World {
         }
         self.engine.apply(changes).unwrap();
         let whole = RangeDescriptor { start: "a".into(), end: "z".into(), ..Default::default() };
-        let mut measure = Measure::new(self.engine.snapshot(), &whole, 10);
+        let mut measure = SizeScan::new(self.engine.snapshot(), &whole, 10);
         while measure.slice(1 + self.rng.below(9) as usize).unwrap() {}
         assert_eq!(self.size, measure.size(), "the batches say by how much the range grows");
     }
@@ -226,7 +226,7 @@ impl World {
         let mut walk = HistoryWalk::new(span, self.floor);
         loop {
             let mut batch = WriteBatch::default();
-            let goes_on = walk.portion(&self.snapshot(), &mut batch).unwrap();
+            let goes_on = walk.chunk(&self.snapshot(), &mut batch).unwrap();
             self.apply(batch);
             if !goes_on {
                 break;
@@ -238,7 +238,7 @@ impl World {
         for key in &dead {
             assert!(remove_dead(&self.snapshot(), &mut batch, key, self.floor).unwrap());
         }
-        remove_erasures(&self.snapshot(), &mut batch, span, self.floor).unwrap();
+        remove_range_tombstones(&self.snapshot(), &mut batch, span, self.floor).unwrap();
         self.apply(batch);
         // Every remaining version at or below the GC threshold must still be visible.
         for space in [Space::Data, Space::History] {
@@ -342,7 +342,9 @@ impl World {
                 assert_eq!(floor.max(self.floor), expected.max(self.floor));
                 let (ts, clock) = self.some_ts_above(floor);
                 let at = Times::new(ts, clock);
-                batch.put_span(&Erasure { start: start.clone(), end: end.clone(), at }.entry());
+                batch.put_span(
+                    &RangeTombstone { start: start.clone(), end: end.clone(), at }.entry(),
+                );
                 self.model.erase(&start, &end, at);
             }
             _ => {
@@ -431,7 +433,7 @@ impl World {
 }
 
 #[test]
-fn what_is_read_is_what_a_tombstone_on_every_key_would_show() {
+fn range_tombstones_read_like_point_tombstones() {
     for seed in 0..400 {
         let mut world = World::new(seed);
         for _ in 0..60 {

@@ -83,7 +83,7 @@ impl Version {
 
     /// The inverse of [`Version::encode`]; the payload shares the buffer.
     pub fn decode(stored: Bytes) -> Result<Self, EngineError> {
-        let seen = Seen::of(&stored)?;
+        let seen = VersionRef::of(&stored)?;
         let value = seen.value.map(|value| stored.slice_ref(value));
         Ok(Version { ts: seen.ts, local_ts: seen.local_ts, value })
     }
@@ -91,13 +91,13 @@ impl Version {
 
 /// A zero-copy view of an encoded [`Version`].
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Seen<'a> {
+pub(super) struct VersionRef<'a> {
     pub(super) ts: Timestamp,
     pub(super) local_ts: Timestamp,
     pub(super) value: Option<&'a [u8]>,
 }
 
-impl<'a> Seen<'a> {
+impl<'a> VersionRef<'a> {
     pub(super) fn of(mut stored: &'a [u8]) -> Result<Self, EngineError> {
         let damaged = || EngineError::Corrupt("undecodable version".into());
         if stored.len() < 10 || stored.get_u8() != FORMAT {
@@ -110,7 +110,7 @@ impl<'a> Seen<'a> {
         } else {
             ts
         };
-        Ok(Seen { ts, local_ts, value: (flags & FLAG_TOMBSTONE == 0).then_some(stored) })
+        Ok(VersionRef { ts, local_ts, value: (flags & FLAG_TOMBSTONE == 0).then_some(stored) })
     }
 }
 

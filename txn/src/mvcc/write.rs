@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kv::api::{RangeSnapshot, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
-use kv::seam::{RangeSnapshot, WriteBatch};
 
-use super::erasure::Erasures;
 use super::finished::Finished;
 use super::intent;
 use super::layout::{self, Order};
+use super::range_tombstone::RangeTombstones;
 use super::read::MAX_CONFLICTS;
 use super::version::Version;
 use crate::concurrency::without;
@@ -76,11 +76,11 @@ pub fn refresh(
     from: Timestamp,
     to: Timestamp,
 ) -> Result<Refreshed, EngineError> {
-    let erasures = Erasures::over(snapshot, start, end)?;
-    if erasures.tombstones().any(|at| from < at.ts && at.ts <= to) {
+    let range_tombstones = RangeTombstones::over(snapshot, start, end)?;
+    if range_tombstones.tombstones().any(|at| from < at.ts && at.ts <= to) {
         return Ok(Refreshed::Changed(Bytes::copy_from_slice(start)));
     }
-    let rest = without(erasures.rest_of((start, end), from), dead);
+    let rest = without(range_tombstones.rest_of((start, end), from), dead);
     let newest = |(start, end): &(Bytes, Bytes)| {
         layout::newest_of_span(snapshot, start, end, Order::Ascending)
     };

@@ -10,8 +10,8 @@ use kv::mutant::Mutant;
 use tokio::runtime::Runtime;
 
 use super::Answer;
-use super::shown::Shown;
-use crate::testing::{Fate, LocalCluster};
+use super::printer::Printer;
+use crate::testing::{LocalCluster, ProposalFault};
 
 /// The runtime of a script.
 pub(super) fn runtime() -> Runtime {
@@ -40,7 +40,7 @@ pub(super) fn mutant(name: &str) -> Answer<Mutant> {
 /// Runs a cluster command. Returns `None` for other commands.
 pub(super) fn command(
     (runtime, cluster): (&Runtime, &Arc<LocalCluster>),
-    shown: &Shown,
+    shown: &Printer,
     line: &Line,
 ) -> Answer<Option<String>> {
     let mut args = line.consume_args();
@@ -63,9 +63,9 @@ pub(super) fn command(
         "keep" => cluster.keep_since(shown.at(first.parse()?)),
         // Sets the outcome of the next proposal.
         "fate" => cluster.next_proposal(match first {
-            "rejected" => Fate::Rejected,
-            "applied" => Fate::UnknownApplied,
-            "lost" => Fate::UnknownLost,
+            "rejected" => ProposalFault::Rejected,
+            "applied" => ProposalFault::UnknownApplied,
+            "lost" => ProposalFault::UnknownLost,
             other => return Err(format!("no fate {other}").into()),
         }),
         // Sets the delay for applying proposals.

@@ -8,8 +8,8 @@
 //! The lock table's scripts are in `txn/testdata/locks`.
 
 mod cluster;
+mod printer;
 mod server;
-mod shown;
 mod transactions;
 
 use std::error::Error;

@@ -12,12 +12,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use goldenscript::Command as Line;
 use kv::clock::Timestamp;
-use kv::rpc::Refusal;
+use kv::rpc::RangeError;
 use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
-use super::shown::{Shown, text};
+use super::printer::{Printer, text};
 use super::{Answer, cluster};
 use crate::api::*;
 use crate::testing::{LocalCluster, MAX_OFFSET};
@@ -28,7 +28,7 @@ pub(super) struct World {
     cluster: Arc<LocalCluster>,
     /// The target of lease transfers.
     heir: Arc<LocalCluster>,
-    shown: Arc<Shown>,
+    shown: Arc<Printer>,
     clients: BTreeMap<String, Arc<Mutex<Client>>>,
     /// Client names by connection ID, starting at 1.
     names: Vec<String>,
@@ -236,7 +236,7 @@ impl Client {
     }
 
     /// Sends a batch and formats the response.
-    async fn ask(&mut self, cluster: &LocalCluster, shown: &Shown, sent: Sent) -> String {
+    async fn ask(&mut self, cluster: &LocalCluster, shown: &Printer, sent: Sent) -> String {
         let Sent { at, mut batch, again } = sent;
         let response = loop {
             match cluster.try_send(&at, batch.clone()).await {
@@ -246,7 +246,7 @@ impl Client {
                     }
                     _ => break response,
                 },
-                Err(refusal) => return format!("no answer: {:?}", Refusal::reason(&refusal)),
+                Err(refusal) => return format!("no answer: {:?}", RangeError::reason(&refusal)),
             }
         };
         if let Some(error) = &response.error {
@@ -283,7 +283,7 @@ impl Client {
 }
 
 /// Formats a batch error.
-fn refused(shown: &Shown, error: &BatchError, locked: &[Bytes]) -> String {
+fn refused(shown: &Printer, error: &BatchError, locked: &[Bytes]) -> String {
     let mut line = format!("refused: {:?}", error.kind());
     if error.retry_ts > 0 {
         line += &format!(" {}", shown.ts(error.retry_ts));
@@ -303,7 +303,7 @@ fn refused(shown: &Shown, error: &BatchError, locked: &[Bytes]) -> String {
 }
 
 /// Formats the response to one request.
-fn answered(shown: &Shown, kind: &RequestKind, answer: Response) -> String {
+fn answered(shown: &Printer, kind: &RequestKind, answer: Response) -> String {
     let (skipped, resume) = (answer.skipped, answer.resume.clone());
     match kind {
         RequestKind::Get(_) if skipped => "left out".into(),
@@ -341,7 +341,7 @@ impl World {
             let begin = cluster.env.clock.now();
             (cluster, LocalCluster::new(), begin)
         });
-        let shown = Arc::new(Shown::new(begin));
+        let shown = Arc::new(Printer::new(begin));
         let (clients, running) = (BTreeMap::new(), BTreeMap::new());
         World { runtime, cluster, heir, shown, clients, names: Vec::new(), running }
     }
@@ -478,7 +478,7 @@ impl World {
             (None, None) => LocalCluster::new(),
         };
         (self.cluster, self.heir) = self.runtime.block_on(async { (build(), build()) });
-        self.shown = Arc::new(Shown::new(self.cluster.env.clock.now()));
+        self.shown = Arc::new(Printer::new(self.cluster.env.clock.now()));
         self.clients.clear();
         Ok(())
     }
@@ -526,7 +526,8 @@ impl goldenscript::Runner for World {
             "merge" => self.cluster.merge(first.as_bytes()),
             // Transfers the lease to another node, which receives all further requests.
             "hand_over" => {
-                let summary = self.runtime.block_on(self.cluster.hand_over(first.as_bytes()));
+                let summary =
+                    self.runtime.block_on(self.cluster.prepare_transfer(first.as_bytes()));
                 self.heir.take_over(first.as_bytes(), summary);
                 std::mem::swap(&mut self.cluster, &mut self.heir);
             }

@@ -11,29 +11,29 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use goldenscript::Command as Line;
+use kv::api::Ranges;
 use kv::clock::Timestamp;
 use kv::env::Env;
-use kv::placement::Rule;
-use kv::seam::Ranges;
+use kv::placement::ZoneConfig;
 use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
-use super::shown::{Shown, since, text};
+use super::printer::{Printer, since, text};
 use super::{Answer, cluster};
 use crate::api::{BatchRequest, Change, RequestKind};
 use crate::coordinator::{CommitDeadline, RowLock, Savepoint, Txn, TxnError};
 use crate::db::{Config, Db, Isolation, LockStrength, SessionLocks, TxnOptions, WaitPolicy};
-use crate::feed::{Feed, FeedOptions, Portion};
+use crate::feed::{Feed, FeedBatch, FeedOptions};
 use crate::garbage::{Collector, GarbageConfig};
 use crate::mvcc::Order;
-use crate::testing::{LocalCluster, Meeting, Mortal};
+use crate::testing::{CrashableScope, FaultTrigger, LocalCluster};
 
 /// One node, and transactions by name.
 pub(super) struct World {
     runtime: Runtime,
     cluster: Arc<LocalCluster>,
-    shown: Shown,
+    shown: Printer,
     txns: BTreeMap<String, Arc<Mutex<Open>>>,
     feeds: BTreeMap<String, Arc<Mutex<Feed>>>,
     running: BTreeMap<String, JoinHandle<String>>,
@@ -44,7 +44,7 @@ pub(super) struct World {
 struct Open {
     txn: Txn,
     db: Db,
-    gateway: Arc<Mortal>,
+    gateway: Arc<CrashableScope>,
     savepoints: BTreeMap<String, Savepoint>,
     session: Held,
 }
@@ -116,14 +116,14 @@ fn lock(line: &Line) -> Answer<RowLock> {
 }
 
 /// Formats a batch of feed changes.
-fn given(begin: Timestamp, portion: &Portion) -> String {
+fn given(begin: Timestamp, chunk: &FeedBatch) -> String {
     let mut shown = String::new();
-    for Change { key, ts, value } in &portion.changes {
+    for Change { key, ts, value } in &chunk.changes {
         let value = value.as_ref().map_or("deleted".into(), |value| text(value));
         let at = since(begin, Timestamp::from_raw(*ts));
         shown += &format!("{}={value} at {at}, ", key.escape_ascii());
     }
-    shown + &format!("resolved {}", since(begin, portion.resolved))
+    shown + &format!("resolved {}", since(begin, chunk.resolved))
 }
 
 impl Open {
@@ -238,7 +238,7 @@ impl World {
             let begin = cluster.env.clock.now();
             (cluster, begin)
         });
-        let shown = Shown::new(begin);
+        let shown = Printer::new(begin);
         World {
             runtime,
             cluster,
@@ -254,7 +254,7 @@ impl World {
         self.txns.clear();
         cluster::settle(&self.runtime);
         self.cluster = self.runtime.block_on(async { cluster() });
-        self.shown = Shown::new(self.cluster.env.clock.now());
+        self.shown = Printer::new(self.cluster.env.clock.now());
         self.seen = 0;
     }
 
@@ -437,7 +437,7 @@ impl World {
         let begin = self.shown.begin();
         let run = async move {
             match feed.lock().await.next().await {
-                Ok(portion) => given(begin, &portion),
+                Ok(chunk) => given(begin, &chunk),
                 Err(error) => format!("error: {error}"),
             }
         };
@@ -452,7 +452,7 @@ impl World {
 
     fn of_txn(&mut self, name: &str, line: &Line, goes_on: bool) -> Answer<String> {
         if line.name == "begin" {
-            let gateway = Arc::new(Mortal::default());
+            let gateway = Arc::new(CrashableScope::default());
             let env = Env { tasks: gateway.clone(), ..self.cluster.env.clone() };
             // Scripts default to two-phase commit. `staged=8` enables parallel commit for up to 8
             // writes.
@@ -573,7 +573,10 @@ impl World {
                 let end = args.next_pos().ok_or("up to where?")?;
                 let span = Bytes::from(first.to_owned())..Bytes::from(end.to_owned());
                 let garbage_seconds = Some(args.take_key("seconds").ok_or("how long?")?.parse()?);
-                self.cluster.learn_rules(vec![(span, Rule { garbage_seconds, ..Rule::default() })]);
+                self.cluster.reload_zone_configs(vec![(
+                    span,
+                    ZoneConfig { garbage_seconds, ..ZoneConfig::default() },
+                )]);
             }
             // The next answer gets lost.
             "lose" => self.cluster.lose_answers(1),
@@ -584,7 +587,7 @@ impl World {
                 cluster::settle(&self.runtime);
                 return Ok(self.sent());
             }
-            "meet" => self.cluster.meet(Meeting {
+            "meet" => self.cluster.meet(FaultTrigger {
                 request: first.into(),
                 fate: args.next_pos().ok_or("what?")?.parse()?,
                 times: args.take_key("times").unwrap_or("1").parse()?,

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
+use kv::api::Ranges;
 use kv::clock::Clock;
 use kv::ids::RangeId;
-use kv::seam::Ranges;
 
 use crate::api::{BatchRequest, RequestKind};
 

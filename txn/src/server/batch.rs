@@ -7,10 +7,10 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 
-use super::ahead::Window;
 use super::command;
 use super::evaluation::{Evaluation, Mode, Stop, committed_answers, error};
 use super::markers::Creation;
+use super::prefetch::Window;
 use crate::api::{ErrorKind, Request, RequestKind, Response};
 use crate::concurrency::owned;
 use crate::mvcc::intent;

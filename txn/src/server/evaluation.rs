@@ -4,20 +4,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use kv::api::{DiskShortage, Eval, MAX_BATCH_BYTES, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::mutant::Mutant;
-use kv::seam::{Eval, MAX_BATCH_BYTES, Shortage, WriteBatch};
 
-use super::Inner;
-use super::ahead::Window;
+use super::ServerState;
 use super::markers::committed_record;
 use super::plan::Plan;
+use super::prefetch::Window;
 use crate::api::{
     BatchError, BatchRequest, ErrorKind, LockMode, LockNumbers, LockStrength, Response, Span,
     TxnMeta, WaitPolicy,
 };
-use crate::concurrency::Place;
+use crate::concurrency::QueueGuard;
 use crate::mvcc::{Finished, Intent, Version};
 
 /// How a request wants to lock its keys.
@@ -140,11 +140,11 @@ pub(super) struct NewVersion {
 
 /// One evaluation of a batch.
 pub(super) struct Evaluation<'a> {
-    pub(super) server: &'a Inner,
+    pub(super) server: &'a ServerState,
     pub(super) eval: &'a Eval,
     pub(super) request: &'a BatchRequest,
     /// The request's place in the queue of a lock, if it has been waiting.
-    pub(super) place: Option<&'a Place>,
+    pub(super) place: Option<&'a QueueGuard>,
     /// Transactions that are not finished, as far as is known.
     pub(super) alive: &'a BTreeSet<Bytes>,
     /// Conflicting transactions known to be finished.
@@ -152,7 +152,7 @@ pub(super) struct Evaluation<'a> {
     /// There may be intents on the range.
     pub(super) has_intents: bool,
     /// The replica's node that is low on disk space, if any.
-    pub(super) shortage: Option<Shortage>,
+    pub(super) shortage: Option<DiskShortage>,
     /// Keys that this attempt has locked.
     pub(super) locked: BTreeSet<Bytes>,
     /// The transaction as the lock table keeps it, if this attempt has locked a key.
@@ -187,11 +187,11 @@ pub(super) struct Evaluation<'a> {
 impl<'a> Evaluation<'a> {
     /// Creates an empty evaluation.
     pub(super) fn new(
-        server: &'a Inner,
+        server: &'a ServerState,
         eval: &'a Eval,
         request: &'a BatchRequest,
         plan: &Plan,
-        place: Option<&'a Place>,
+        place: Option<&'a QueueGuard>,
         (alive, finished): (&'a BTreeSet<Bytes>, &'a BTreeMap<Bytes, Finished>),
         (now, read_ts, write_ts): (Timestamp, Timestamp, Timestamp),
     ) -> Self {

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_latest_are_remembered() {
+    fn recent_outcomes_are_cached() {
         let memory = FinishedTxns::default();
         let id = |n: usize| n.to_be_bytes();
         for n in 0..CAPACITY + 5 {

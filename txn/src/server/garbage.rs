@@ -16,18 +16,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::api::{Access, Eval, RangeSnapshot, WriteBatch};
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use kv::keys;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
-use kv::rpc::Refusal;
-use kv::seam::{Access, Eval, RangeSnapshot, WriteBatch};
+use kv::rpc::RangeError;
 
-use super::{Inner, Server, refused};
+use super::{Server, ServerState, refused};
 use crate::api::{Span, TxnMeta, TxnRecord};
 use crate::concurrency::{LatchGuard, LatchSpan};
-use crate::mvcc::garbage::{HistoryWalk, dead_keys, remove_dead, remove_erasures};
+use crate::mvcc::garbage::{HistoryWalk, dead_keys, remove_dead, remove_range_tombstones};
 use crate::mvcc::{Finished, Order, intent, record};
 
 /// Pause between batches, to let other requests run.
@@ -42,7 +42,7 @@ pub(crate) type Record = (Bytes, Bytes, TxnRecord);
 
 impl Server {
     /// Removes the data that no read above the GC threshold can see. Returns the bytes freed.
-    pub(crate) async fn collect(&self, range: &RangeDescriptor) -> Result<u64, Refusal> {
+    pub(crate) async fn collect(&self, range: &RangeDescriptor) -> Result<u64, RangeError> {
         self.0.collect(range).await
     }
 
@@ -52,7 +52,7 @@ impl Server {
         &self,
         range: &RangeDescriptor,
         before: Timestamp,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, RangeError> {
         self.0.resolve_abandoned(range, before).await
     }
 
@@ -62,18 +62,18 @@ impl Server {
         &self,
         range: &RangeDescriptor,
         before: Timestamp,
-    ) -> Result<(Vec<Record>, bool), Refusal> {
+    ) -> Result<(Vec<Record>, bool), RangeError> {
         self.0.old_records(range, before).await
     }
 }
 
-impl Inner {
+impl ServerState {
     /// Begins an evaluation that removes data from a span, if the range still contains it.
     fn begin_removal(
         &self,
         range: RangeId,
         (start, end): (&Bytes, &Bytes),
-    ) -> Result<Eval, Refusal> {
+    ) -> Result<Eval, RangeError> {
         let now = self.env.clock.now();
         let span = (&start[..], &end[..]);
         let access = Access { span, ts: now, oldest_read: None, min_write_ts: Some(now) };
@@ -85,7 +85,7 @@ impl Inner {
         &self,
         range: RangeId,
         (start, end): (&Bytes, &Bytes),
-    ) -> Result<RangeSnapshot, Refusal> {
+    ) -> Result<RangeSnapshot, RangeError> {
         let span = (&start[..], &end[..]);
         let ts = self.env.clock.now();
         let access = Access { span, ts, oldest_read: None, min_write_ts: None };
@@ -97,7 +97,7 @@ impl Inner {
         eval: Eval,
         batch: WriteBatch,
         guards: Vec<LatchGuard>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RangeError> {
         if batch.is_empty() {
             return Ok(());
         }
@@ -106,17 +106,18 @@ impl Inner {
         self.propose(range, eval, batch, ts, Vec::new(), guards).await.map_err(refused)
     }
 
-    async fn collect(self: &Arc<Self>, range: &RangeDescriptor) -> Result<u64, Refusal> {
+    async fn collect(self: &Arc<Self>, range: &RangeDescriptor) -> Result<u64, RangeError> {
         let (id, whole) = (range.id(), (&range.start, &range.end));
-        let floor = match self.env.mutation(Mutant::CollectVisible) {
+        let gc_threshold = match self.env.mutation(Mutant::CollectVisible) {
             true => self.env.clock.now(),
-            false => self.begin_removal(id, whole)?.floor,
+            false => self.begin_removal(id, whole)?.gc_threshold,
         };
-        let mut bytes = self.collect_history(range, floor).await?;
+        let mut bytes = self.collect_history(range, gc_threshold).await?;
         let (mut from, mut is_clean) = (Some(range.start.clone()), true);
         while let Some(start) = from {
             let snapshot = self.look(id, (&start, &range.end))?;
-            let (keys, next) = self.sound(dead_keys(&snapshot, (&start, &range.end), floor))?;
+            let (keys, next) =
+                self.sound(dead_keys(&snapshot, (&start, &range.end), gc_threshold))?;
             drop(snapshot);
             if let (Some(first), Some(last)) = (keys.first(), keys.last()) {
                 let end = keys::successor(last);
@@ -129,7 +130,8 @@ impl Inner {
                 let eval = self.begin_removal(id, (first, &end))?;
                 let mut batch = WriteBatch::default();
                 for key in &keys {
-                    is_clean &= self.sound(remove_dead(&eval.snapshot, &mut batch, key, floor))?;
+                    is_clean &=
+                        self.sound(remove_dead(&eval.snapshot, &mut batch, key, gc_threshold))?;
                 }
                 bytes -= batch.growth().data;
                 self.remove(eval, batch, vec![guard]).await?;
@@ -139,11 +141,16 @@ impl Inner {
         }
         if is_clean {
             let mut batch = WriteBatch::default();
-            self.sound(remove_erasures(&self.look(id, whole)?, &mut batch, whole, floor))?;
+            self.sound(remove_range_tombstones(
+                &self.look(id, whole)?,
+                &mut batch,
+                whole,
+                gc_threshold,
+            ))?;
             if !batch.is_empty() {
                 // Concurrent writes may have moved hidden versions into the history (X4).
                 if !self.env.mutation(Mutant::ErasuresGoFirst) {
-                    bytes += self.collect_history(range, floor).await?;
+                    bytes += self.collect_history(range, gc_threshold).await?;
                 }
                 let eval = self.begin_removal(id, whole)?;
                 self.remove(eval, batch, Vec::new()).await?;
@@ -156,10 +163,10 @@ impl Inner {
     async fn collect_history(
         self: &Arc<Self>,
         range: &RangeDescriptor,
-        floor: Timestamp,
-    ) -> Result<i64, Refusal> {
+        gc_threshold: Timestamp,
+    ) -> Result<i64, RangeError> {
         let mut bytes = 0;
-        let mut walk = HistoryWalk::new((&range.start, &range.end), floor);
+        let mut walk = HistoryWalk::new((&range.start, &range.end), gc_threshold);
         let mut is_over = false;
         while !is_over {
             let (start, end) = walk.rest();
@@ -167,7 +174,7 @@ impl Inner {
             let guard = self.latch_in_time(&self.collections, &[span]).await?;
             let eval = self.begin_removal(range.id(), (&start, &end))?;
             let mut batch = WriteBatch::default();
-            is_over = !self.sound(walk.portion(&eval.snapshot, &mut batch))?;
+            is_over = !self.sound(walk.chunk(&eval.snapshot, &mut batch))?;
             bytes -= batch.growth().history;
             self.remove(eval, batch, vec![guard]).await?;
             self.env.clock.sleep(PAUSE).await;
@@ -182,7 +189,7 @@ impl Inner {
         self: &Arc<Self>,
         range: &RangeDescriptor,
         before: Timestamp,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, RangeError> {
         let (id, whole) = (range.id(), (&range.start, &range.end));
         // Each transaction with the first key on which it has an intent.
         let mut owners: BTreeMap<Bytes, (TxnMeta, Timestamp, Bytes)> = BTreeMap::new();
@@ -210,7 +217,7 @@ impl Inner {
         self: &Arc<Self>,
         range: &RangeDescriptor,
         before: Timestamp,
-    ) -> Result<(Vec<Record>, bool), Refusal> {
+    ) -> Result<(Vec<Record>, bool), RangeError> {
         let whole = (&range.start, &range.end);
         let (snapshot, mut has_none) = (self.look(range.id(), whole)?, true);
         let mut old = Vec::new();
@@ -238,10 +245,13 @@ impl Inner {
     }
 
     /// Stops the store if an engine read failed.
-    pub(super) fn sound<T>(&self, read: Result<T, kv::engine::EngineError>) -> Result<T, Refusal> {
+    pub(super) fn sound<T>(
+        &self,
+        read: Result<T, kv::engine::EngineError>,
+    ) -> Result<T, RangeError> {
         read.map_err(|error| {
             self.ranges.damaged(&error);
-            super::refusal(kv::rpc::RefusalReason::Unavailable, &error.to_string())
+            super::refusal(kv::rpc::RangeErrorReason::Unavailable, &error.to_string())
         })
     }
 }

@@ -21,7 +21,7 @@ use futures::future::FutureExt;
 use kv::ids::RangeId;
 use kv::range::descriptor::RangeDescriptor;
 
-use super::Inner;
+use super::ServerState;
 use crate::mvcc::{Order, intent};
 use crate::sync::{Mutex, MutexGuard};
 
@@ -126,7 +126,7 @@ impl Known {
     }
 }
 
-impl Inner {
+impl ServerState {
     /// Returns whether the range may have intents. The caller must have latched its keys, which
     /// excludes concurrent resolution.
     pub(super) fn may_have_intents(&self, range: &Arc<RangeDescriptor>) -> bool {
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_on_its_way_when_it_was_looked_counts_when_it_arrives() {
+    fn intents_in_flight_during_a_scan_count_once_applied() {
         let intents = Intents::new(READS_MIN);
         let (reads, number) = wait(&intents);
         assert_eq!(reads, READS_MIN);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_outcome_is_never_over_before_the_lease_is() {
+    fn unknown_outcome_lasts_until_the_lease_ends() {
         let intents = Intents::new(READS_MIN);
         let (_, number) = wait(&intents);
         intents.note(RANGE, true);

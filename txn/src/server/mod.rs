@@ -28,23 +28,23 @@
 //! HAZARD: coordinators act on the timestamps in responses. A response must carry the clock reading
 //! from the start of the batch. One from the end would hide writes acknowledged meanwhile.
 //!
-//! Most local point reads bypass these steps ([`glance`]). Follower reads skip most of them and
-//! need no lease ([`past`]). A scan may latch only part of its span ([`near`]).
+//! Most local point reads bypass these steps ([`fast_read`]). Follower reads skip most of them and
+//! need no lease ([`follower_read`]). A scan may latch only part of its span ([`bounded_scan`]).
 
-mod ahead;
 mod backpressure;
 mod batch;
+mod bounded_scan;
 mod command;
 mod evaluation;
+mod fast_read;
 mod finished;
+mod follower_read;
 mod garbage;
-mod glance;
 mod intents;
 mod markers;
-mod near;
 mod observed;
-mod past;
 mod plan;
+mod prefetch;
 mod propose;
 mod quarantine;
 mod read;
@@ -65,6 +65,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
+use kv::api::{
+    Access, LeaseTransferState, ProposeError, RangeEvent, RangeObserver, RangeService, Ranges,
+    Routing,
+};
 use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::ids::RangeId;
@@ -72,10 +76,7 @@ use kv::keys::{self, Space};
 use kv::mutant::Mutant;
 use kv::range::command::MAX_COMMAND_BYTES;
 use kv::range::descriptor::RangeDescriptor;
-use kv::rpc::{Refusal, RefusalReason};
-use kv::seam::{
-    Access, ProposeError, RangeEvent, RangeObserver, RangeService, Ranges, Routing, Served,
-};
+use kv::rpc::{RangeError, RangeErrorReason};
 use prost::Message;
 
 use self::evaluation::{Evaluation, Stop, committed_answers};
@@ -84,15 +85,15 @@ use self::intents::Intents;
 use self::markers::{Creation, Markers};
 use self::plan::Plan;
 use self::quarantine::Quarantine;
-use self::replicated::Unread;
-use self::wait::{Failed, MAX_WAIT};
+use self::replicated::UnloadedRanges;
+use self::wait::{MAX_WAIT, WaitError};
 use crate::api::{
-    AtHand, BatchError, BatchRequest, BatchResponse, Batches, ErrorKind, RequestKind, Response,
-    TxnMeta,
+    BatchError, BatchProtocol, BatchRequest, BatchResponse, ErrorKind, LocalServer, RequestKind,
+    Response, TxnMeta,
 };
 use crate::concurrency::{
-    DeadSpans, Ended, LatchGuard, LatchSpan, Latches, LockTable, Memory, Place, TimestampCache,
-    Waits, Watchers,
+    CacheConfig, DeadSpans, EndedTxns, LatchGuard, LatchSpan, Latches, LockTable, QueueGuard,
+    TimestampCache, Waits, Watchers,
 };
 use crate::mvcc::Finished;
 use crate::sync::Mutex;
@@ -111,14 +112,14 @@ const EVALUATION_PAUSE: Duration = Duration::from_millis(1);
 const FIRST_LEASE: u64 = 1;
 
 /// The transaction server of a node.
-pub struct Server(Arc<Inner>);
+pub struct Server(Arc<ServerState>);
 
-struct Inner {
+struct ServerState {
     /// A self-reference for spawned tasks.
-    own: Weak<Inner>,
+    own: Weak<ServerState>,
     env: Env,
     ranges: Arc<dyn Ranges>,
-    routing: Arc<dyn Routing<Batches>>,
+    routing: Arc<dyn Routing<BatchProtocol>>,
     latches: Latches,
     /// Latches on transaction records. Acquired after `latches`.
     record_latches: Latches,
@@ -126,7 +127,7 @@ struct Inner {
     collections: Latches,
     locks: LockTable,
     waits: Waits,
-    ended: Ended,
+    ended: EndedTxns,
     watchers: Watchers,
     reads: TimestampCache,
     dead: DeadSpans,
@@ -136,7 +137,7 @@ struct Inner {
     markers: Markers,
     quarantine: Quarantine,
     finished: FinishedTxns,
-    unread: Unread,
+    unread: UnloadedRanges,
     /// Transactions whose intents are being resolved because readers have met them.
     sweeps: Mutex<BTreeSet<Bytes>>,
 }
@@ -148,7 +149,7 @@ type Proposed = BoxFuture<'static, Result<(), ProposeError>>;
 struct Attempt {
     read_ts: Timestamp,
     write_ts: Timestamp,
-    place: Option<Place>,
+    place: Option<QueueGuard>,
     /// Conflicting transactions known to be finished.
     finished: BTreeMap<Bytes, Finished>,
     /// Conflicting transactions found to be live, for requests that do not wait.
@@ -170,11 +171,11 @@ impl Server {
     pub fn new(
         env: Env,
         ranges: Arc<dyn Ranges>,
-        routing: Arc<dyn Routing<Batches>>,
-        memory: Memory,
+        routing: Arc<dyn Routing<BatchProtocol>>,
+        memory: CacheConfig,
     ) -> Arc<Server> {
         let is_silent = env.mutation(Mutant::ReadsForgotten);
-        Arc::new(Server(Arc::new_cyclic(|own| Inner {
+        Arc::new(Server(Arc::new_cyclic(|own| ServerState {
             own: own.clone(),
             env,
             ranges,
@@ -184,7 +185,7 @@ impl Server {
             collections: Latches::default(),
             locks: LockTable::default(),
             waits: Waits::default(),
-            ended: Ended::default(),
+            ended: EndedTxns::default(),
             watchers: Watchers::default(),
             reads: TimestampCache::new(memory.read_spans).silent(is_silent),
             dead: DeadSpans::default(),
@@ -193,14 +194,14 @@ impl Server {
             markers: Markers::new(),
             quarantine: Quarantine::default(),
             finished: FinishedTxns::default(),
-            unread: Unread::default(),
+            unread: UnloadedRanges::default(),
             sweeps: Mutex::default(),
         })))
     }
 
     /// Returns the direct-call interface for local gateways.
-    pub fn at_hand(&self) -> Weak<dyn AtHand> {
-        let inner: Arc<dyn AtHand> = self.0.clone();
+    pub fn local_server(&self) -> Weak<dyn LocalServer> {
+        let inner: Arc<dyn LocalServer> = self.0.clone();
         Arc::downgrade(&inner)
     }
 
@@ -217,16 +218,16 @@ impl Server {
     }
 }
 
-impl RangeService<Batches> for Server {
+impl RangeService<BatchProtocol> for Server {
     fn execute(
         &self,
         range: RangeId,
         request: Arc<BatchRequest>,
-    ) -> BoxFuture<'static, Result<BatchResponse, Refusal>> {
+    ) -> BoxFuture<'static, Result<BatchResponse, RangeError>> {
         let inner = self.0.clone();
         async move {
             if request.encoded_len() > MAX_REQUEST_BYTES {
-                return Err(refusal(RefusalReason::Invalid, "the batch is too large"));
+                return Err(refusal(RangeErrorReason::Invalid, "the batch is too large"));
             }
             backpressure::admit(&*inner.ranges, &inner.env.clock, range, &request).await;
             inner.run(range, &request).await
@@ -236,7 +237,7 @@ impl RangeService<Batches> for Server {
 }
 
 impl RangeObserver for Server {
-    fn hand_over(&self, range: &RangeDescriptor) -> BoxFuture<'static, Served> {
+    fn prepare_transfer(&self, range: &RangeDescriptor) -> BoxFuture<'static, LeaseTransferState> {
         let (inner, range) = (self.0.clone(), range.clone());
         async move {
             // Wait for requests in progress, which hold latches until their in-memory effects are
@@ -248,7 +249,7 @@ impl RangeObserver for Server {
             let records = inner.record_latches.acquire(whole((records.start, records.end))).await;
             let (summary, is_whole) =
                 summary::of_range(&range, &inner.reads, &inner.markers, &inner.locks);
-            Served { summary, is_whole, held: Box::new((latches, records)) }
+            LeaseTransferState { summary, is_whole, held: Box::new((latches, records)) }
         }
         .boxed()
     }
@@ -321,15 +322,15 @@ impl RangeObserver for Server {
     }
 }
 
-fn refusal(reason: RefusalReason, message: &str) -> Refusal {
-    Refusal { reason: reason as i32, message: message.into(), ..Refusal::default() }
+fn refusal(reason: RangeErrorReason, message: &str) -> RangeError {
+    RangeError { reason: reason as i32, message: message.into(), ..RangeError::default() }
 }
 
-fn refused(error: ProposeError) -> Refusal {
+fn refused(error: ProposeError) -> RangeError {
     match error {
         ProposeError::Rejected(refusal) => refusal,
         ProposeError::Unknown => {
-            refusal(RefusalReason::Unknown, "the proposal's outcome is unknown")
+            refusal(RangeErrorReason::Unknown, "the proposal's outcome is unknown")
         }
     }
 }
@@ -343,13 +344,13 @@ fn span_answer(now: Timestamp, answer: Result<Bytes, BatchError>) -> BatchRespon
     BatchResponse { now: now.raw(), responses, error, ..BatchResponse::default() }
 }
 
-impl Inner {
+impl ServerState {
     /// Boxes `run` for recursive calls.
     fn run_boxed<'a>(
         self: &'a Arc<Self>,
         range: RangeId,
         request: &'a BatchRequest,
-    ) -> BoxFuture<'a, Result<BatchResponse, Refusal>> {
+    ) -> BoxFuture<'a, Result<BatchResponse, RangeError>> {
         self.run(range, request).boxed()
     }
 
@@ -357,7 +358,7 @@ impl Inner {
         self: &Arc<Self>,
         range: RangeId,
         request: &BatchRequest,
-    ) -> Result<BatchResponse, Refusal> {
+    ) -> Result<BatchResponse, RangeError> {
         for one in &request.requests {
             if let Some(RequestKind::PushTxn(push)) = &one.kind {
                 // Ignore a clock that is too far ahead.
@@ -383,7 +384,7 @@ impl Inner {
         if let Some(changes) = watch::waiting_request(request) {
             return Box::pin(watch::long_poll(self, range, request, changes)).await;
         }
-        if let Some(resolve) = Inner::resolved_spans(request) {
+        if let Some(resolve) = ServerState::resolved_spans(request) {
             let answer = Box::pin(self.resolve_spans(range, resolve)).await?;
             return Ok(span_answer(now, answer));
         }
@@ -424,7 +425,7 @@ impl Inner {
         txn: &TxnMeta,
         plan: &Plan,
         attempt: &mut Attempt,
-    ) -> Result<Result<Vec<Response>, BatchError>, Refusal> {
+    ) -> Result<Result<Vec<Response>, BatchError>, RangeError> {
         let mut evaluations = 0;
         let mut tries_near = true;
         loop {
@@ -437,7 +438,7 @@ impl Inner {
             let guards = self.latch(its_plan).await?;
             self.env.preemption().await;
             let evaluated = self.evaluate(range, part, its_plan, attempt, guards).await?;
-            if near.is_some() && !near::suffices(&evaluated) {
+            if near.is_some() && !bounded_scan::suffices(&evaluated) {
                 tries_near = false;
                 continue;
             }
@@ -454,8 +455,8 @@ impl Inner {
                 Stop::Conflict(conflict) => {
                     match Box::pin(self.wait(range, (txn, &plan.end), conflict, attempt)).await {
                         Ok(()) => continue,
-                        Err(Failed::Stop(stop)) => stop,
-                        Err(Failed::Refused(refusal)) => return Err(refusal),
+                        Err(WaitError::Stop(stop)) => stop,
+                        Err(WaitError::Refused(refusal)) => return Err(refusal),
                     }
                 }
                 stop => stop,
@@ -481,7 +482,7 @@ impl Inner {
                 }
                 Stop::Engine(error) => {
                     self.ranges.damaged(&error);
-                    return Err(refusal(RefusalReason::Unavailable, &error.to_string()));
+                    return Err(refusal(RangeErrorReason::Unavailable, &error.to_string()));
                 }
                 Stop::UnreadLocks => Box::pin(self.read_locks(range)).await?,
                 Stop::Conflict(_) => unreachable!("waited for above"),
@@ -499,7 +500,7 @@ impl Inner {
         plan: &Plan,
         attempt: &mut Attempt,
         mut guards: Vec<LatchGuard>,
-    ) -> Result<Result<(Vec<Response>, Option<Proposed>), Stop>, Refusal> {
+    ) -> Result<Result<(Vec<Response>, Option<Proposed>), Stop>, RangeError> {
         let now = self.env.clock.now();
         // A transaction from a node with a fast clock may have a `min_ts` above `now`.
         let now_served = plan.acts.map(|at_least| now.max(at_least));
@@ -559,7 +560,7 @@ impl Inner {
         Ok(Ok((responses, Some(proposal))))
     }
 
-    async fn latch(&self, plan: &Plan) -> Result<Vec<LatchGuard>, Refusal> {
+    async fn latch(&self, plan: &Plan) -> Result<Vec<LatchGuard>, RangeError> {
         let mut guards = Vec::new();
         for (latches, spans) in
             [(&self.latches, &plan.spans), (&self.record_latches, &plan.records)]
@@ -575,12 +576,12 @@ impl Inner {
         &self,
         latches: &Latches,
         spans: &[LatchSpan],
-    ) -> Result<LatchGuard, Refusal> {
+    ) -> Result<LatchGuard, RangeError> {
         let (guard, wait) = latches.enter(spans);
         if let Some(wait) = wait
             && self.env.clock.timeout(MAX_LATCH_WAIT, wait).await.is_none()
         {
-            return Err(refusal(RefusalReason::Unavailable, "latch wait timed out"));
+            return Err(refusal(RangeErrorReason::Unavailable, "latch wait timed out"));
         }
         Ok(guard)
     }
@@ -595,7 +596,7 @@ impl Inner {
         plan: &Plan,
         attempt: &mut Attempt,
         error: BatchError,
-    ) -> Result<Result<Vec<Response>, BatchError>, Refusal> {
+    ) -> Result<Result<Vec<Response>, BatchError>, RangeError> {
         let _guard = self.latch_in_time(&self.record_latches, &plan.records).await?;
         // Check the lease: a marker on a node that no longer serves would block nothing.
         let (now, min_ts) = (self.env.clock.now(), Timestamp::from_raw(txn.min_ts));

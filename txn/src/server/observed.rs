@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv::api::Eval;
 use kv::clock::Timestamp;
-use kv::seam::Eval;
 
-use super::Inner;
+use super::ServerState;
 use super::evaluation::{Conflict, Stop};
 use super::markers::Creation;
 use crate::api::{BatchRequest, Response, TxnMeta};
 use crate::observer::{self, Evaluated, Outcome, ServerMemory, TxnEvent};
 
-impl Inner {
+impl ServerState {
     /// Reports an evaluation if the node has an observer.
     pub(super) fn report_evaluation(
         self: &Arc<Self>,
@@ -43,7 +43,7 @@ impl Inner {
     }
 }
 
-impl ServerMemory for Inner {
+impl ServerMemory for ServerState {
     fn last_read(&self, key: &Bytes) -> Timestamp {
         self.reads.max(key).0
     }

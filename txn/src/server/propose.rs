@@ -15,20 +15,20 @@
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, FutureExt};
+use kv::api::{BatchOp, Eval, ProposalCallbacks, ProposalOutcome, ProposeError, WriteBatch};
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use kv::keys::Space;
 use kv::mutant::Mutant;
-use kv::seam::{BatchOp, Consequences, Eval, ProposeError, Settled, WriteBatch};
 
-use super::Inner;
+use super::ServerState;
 use super::evaluation::Effect;
 use super::quarantine::quarantine_time;
 use crate::concurrency::{LatchGuard, Wake};
 
 /// The latches and effects attached to a proposal.
-struct Hanging {
-    inner: Arc<Inner>,
+struct PendingProposal {
+    inner: Arc<ServerState>,
     range: RangeId,
     /// Expiration of the lease under which the batch was evaluated.
     expiration: Timestamp,
@@ -40,7 +40,7 @@ struct Hanging {
     has_intents: bool,
 }
 
-impl Consequences for Hanging {
+impl ProposalCallbacks for PendingProposal {
     fn certain(&mut self) {
         self.inner.apply(std::mem::take(&mut self.effects));
         if self.inner.env.mutation(Mutant::LatchesOffAtCommit) {
@@ -48,20 +48,20 @@ impl Consequences for Hanging {
         }
     }
 
-    fn settled(mut self: Box<Self>, outcome: Settled) {
+    fn settled(mut self: Box<Self>, outcome: ProposalOutcome) {
         if self.has_intents && !self.inner.env.mutation(Mutant::IntentsUnderWay) {
-            self.inner.intents.note(self.range, outcome == Settled::Unknown);
+            self.inner.intents.note(self.range, outcome == ProposalOutcome::Unknown);
         }
         match outcome {
-            Settled::Applied => {
+            ProposalOutcome::Applied => {
                 self.certain();
                 // Release the latches first, because the watchers read immediately.
                 self.guards.clear();
                 self.watchers.iter().for_each(|watcher| watcher.notify_one());
             }
-            Settled::Never => {}
-            Settled::Unknown if self.inner.env.mutation(Mutant::LatchesOffWhenUnknown) => {}
-            Settled::Unknown => {
+            ProposalOutcome::Never => {}
+            ProposalOutcome::Unknown if self.inner.env.mutation(Mutant::LatchesOffWhenUnknown) => {}
+            ProposalOutcome::Unknown => {
                 self.inner.assume_applied(std::mem::take(&mut self.effects));
                 let guards = std::mem::take(&mut self.guards);
                 self.inner.quarantine(self.range, self.expiration, guards);
@@ -70,7 +70,7 @@ impl Consequences for Hanging {
     }
 }
 
-impl Inner {
+impl ServerState {
     /// Proposes a batch, holding its latches until it is settled.
     pub(super) fn propose(
         self: &Arc<Self>,
@@ -97,7 +97,8 @@ impl Inner {
             self.intents.note(range, false);
         }
         let inner = self.clone();
-        let hanging = Hanging { inner, range, expiration, effects, guards, watchers, has_intents };
+        let hanging =
+            PendingProposal { inner, range, expiration, effects, guards, watchers, has_intents };
         self.ranges.propose(eval, batch, batch_ts, Box::new(hanging))
     }
 

@@ -14,13 +14,13 @@ use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 use kv::range::lease::Lease;
 
-use super::Inner;
+use super::ServerState;
 use super::evaluation::{Conflict, Evaluation, Mode, Stop, error};
 use crate::api::{BatchRequest, ErrorKind, ObservedTs, Response, TxnMeta, WaitPolicy};
 use crate::concurrency::owned;
 use crate::mvcc::{Intent, Outcome, Reader, Uncertainty};
 
-impl Inner {
+impl ServerState {
     /// Computes the uncertainty limits. Writes on this node after `observed` were not acknowledged
     /// when the transaction began. That says nothing about the previous leaseholder's writes, so
     /// `observed` is raised to the lease start, which is above them.

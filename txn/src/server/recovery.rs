@@ -12,11 +12,11 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use kv::clock::Timestamp;
 
-use super::Inner;
+use super::ServerState;
 use super::wait::alone;
 use crate::api::{InFlight, QueryWrites, Recover, RequestKind, TxnMeta, TxnRecord};
 
-impl Inner {
+impl ServerState {
     /// Finalizes a staging record. Returns `None` if a required range is unreachable.
     pub(super) async fn recover(&self, txn: &TxnMeta, record: TxnRecord) -> Option<TxnRecord> {
         let staged_ts = Timestamp::from_raw(record.commit_ts);

@@ -3,7 +3,7 @@
 //! A locking read that requests replication takes its lock in the lock table, also writes it to the
 //! range ([`lock`]), and responds once that write has taken effect. Releasing the lock removes it
 //! from the range. A new leaseholder loads the range's locks before it evaluates any request
-//! ([`Unread`]).
+//! ([`UnloadedRanges`]).
 //!
 //! - L1. No request is evaluated under a lease before the range's locks are loaded, so a replicated
 //!   lock excludes conflicting locks across lease changes.
@@ -16,7 +16,7 @@
 //!   V1 of `coordinator::isolation`.)
 //!
 //! HAZARD: a request that arrives after its transaction ended or rolled back to a savepoint can
-//! leave an orphaned lock. [`crate::concurrency::Ended`] prevents this for a while. A live
+//! leave an orphaned lock. [`crate::concurrency::EndedTxns`] prevents this for a while. A live
 //! session's request that arrives later, or at another leaseholder, keeps the key locked until the
 //! session ends.
 
@@ -25,16 +25,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use kv::api::Access;
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use kv::keys::successor;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
-use kv::rpc::{Refusal, RefusalReason};
-use kv::seam::Access;
+use kv::rpc::{RangeError, RangeErrorReason};
 
 use super::evaluation::{Effect, Evaluation, Stop, error};
-use super::{Inner, refusal};
+use super::{ServerState, refusal};
 use crate::api::{ErrorKind, LockNumbers};
 use crate::concurrency::LatchSpan;
 use crate::mvcc::lock;
@@ -42,7 +42,7 @@ use crate::sync::{Mutex, MutexGuard};
 
 /// Ranges leased by this node whose replicated locks are not loaded yet.
 #[derive(Default)]
-pub(super) struct Unread {
+pub(super) struct UnloadedRanges {
     /// Each descriptor has the bounds of the part still to load.
     ranges: Mutex<BTreeMap<RangeId, RangeDescriptor>>,
     /// The length of `ranges`, usually zero.
@@ -52,7 +52,7 @@ pub(super) struct Unread {
     split_at: Mutex<BTreeMap<RangeId, u64>>,
 }
 
-impl Unread {
+impl UnloadedRanges {
     fn change<T>(&self, f: impl FnOnce(&mut BTreeMap<RangeId, RangeDescriptor>) -> T) -> T {
         let mut ranges: MutexGuard<'_, _> = self.ranges.lock().expect("no panic under this lock");
         let changed = f(&mut ranges);
@@ -123,9 +123,9 @@ impl Unread {
     }
 }
 
-impl Inner {
+impl ServerState {
     /// Loads a range's replicated locks once per lease. The caller must hold no latches.
-    pub(super) async fn read_locks(self: &Arc<Self>, range: RangeId) -> Result<(), Refusal> {
+    pub(super) async fn read_locks(self: &Arc<Self>, range: RangeId) -> Result<(), RangeError> {
         while let Some(descriptor) = self.unread.find(range) {
             let (start, end) = (descriptor.start.clone(), descriptor.end.clone());
             let whole = [LatchSpan { start: start.clone(), end: end.clone(), write: true }];
@@ -141,7 +141,7 @@ impl Inner {
                 for found in lock::scan(&eval.snapshot, &start, &end) {
                     let (key, locks) = found.map_err(|error| {
                         self.ranges.damaged(&error);
-                        refusal(RefusalReason::Unavailable, &error.to_string())
+                        refusal(RangeErrorReason::Unavailable, &error.to_string())
                     })?;
                     self.locks.restore(&key, &locks);
                 }

@@ -13,33 +13,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::api::Access;
 use kv::ids::RangeId;
-use kv::rpc::{Refusal, RefusalReason};
-use kv::seam::Access;
+use kv::rpc::{RangeError, RangeErrorReason};
 
-use super::{Inner, refusal};
+use super::{ServerState, refusal};
 use crate::api::{BatchError, BatchRequest, Request, RequestKind, Resolve, Span};
 use crate::concurrency::LatchSpan;
 use crate::mvcc::{Finished, Order, intent};
 
 /// Maximum intents resolved per batch.
-const PORTION: usize = 1_000;
+const BATCH_SIZE: usize = 1_000;
 /// Maximum intents scanned per batch.
 const VISITS: usize = 4_000;
 /// Batches that a blocked request resolves before it retries.
-const PORTIONS_AT_ONCE: usize = 10;
+const CONCURRENT_BATCHES: usize = 10;
 /// Delay before background resolution, so that the owner's gateway can go first and the reader can
 /// finish.
 const SWEEP_DELAY: Duration = Duration::from_secs(1);
 /// Maximum concurrent background resolutions.
 const MAX_SWEEPS: usize = 16;
 /// Maximum batches per background resolution.
-const SWEEP_PORTIONS: usize = 1_000;
+const SWEEP_BATCHES: usize = 1_000;
 
 /// A resolution's resume key (empty when complete) or error.
 type Answer = Result<Bytes, BatchError>;
 
-impl Inner {
+impl ServerState {
     /// Returns the request if the batch is a single span resolution.
     pub(super) fn resolved_spans(request: &BatchRequest) -> Option<&Resolve> {
         match &request.requests[..] {
@@ -57,7 +57,7 @@ impl Inner {
         self: &Arc<Self>,
         range: RangeId,
         resolve: &Resolve,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Answer, RangeError> {
         if let Err(message) = check(resolve) {
             return Ok(Err(BatchError { message, ..BatchError::default() }));
         }
@@ -73,8 +73,8 @@ impl Inner {
         drop(latch);
         self.add_locked(resolve, &mut keys, &mut resume);
         if !keys.is_empty() {
-            let portion = Resolve { keys, spans: Vec::new(), ..resolve.clone() };
-            let answer = self.run_boxed(range, &of_one(portion)).await?;
+            let batch = Resolve { keys, spans: Vec::new(), ..resolve.clone() };
+            let answer = self.run_boxed(range, &of_one(batch)).await?;
             if let Some(error) = answer.error {
                 return Ok(Err(error));
             }
@@ -99,7 +99,7 @@ impl Inner {
         &self,
         range: RangeId,
         resolve: &Resolve,
-    ) -> Result<(Vec<Bytes>, Bytes), Refusal> {
+    ) -> Result<(Vec<Bytes>, Bytes), RangeError> {
         let (Some(first), Some(last)) = (resolve.spans.first(), resolve.spans.last()) else {
             return Ok((Vec::new(), Bytes::new()));
         };
@@ -113,8 +113,8 @@ impl Inner {
         for span in &resolve.spans {
             for entry in intent::scan(&eval.snapshot, &span.start, &span.end, Order::Ascending) {
                 let (key, found) = entry
-                    .map_err(|error| refusal(RefusalReason::Unavailable, &error.to_string()))?;
-                if keys.len() == PORTION || visits == VISITS {
+                    .map_err(|error| refusal(RangeErrorReason::Unavailable, &error.to_string()))?;
+                if keys.len() == BATCH_SIZE || visits == VISITS {
                     return Ok((keys, key));
                 }
                 visits += 1;
@@ -131,7 +131,7 @@ impl Inner {
         let mut locked = Vec::new();
         for Span { start, end } in &resolve.spans {
             let end = if resume.is_empty() { end } else { end.min(resume) };
-            let left = (PORTION + 1).saturating_sub(locked.len());
+            let left = (BATCH_SIZE + 1).saturating_sub(locked.len());
             if start < end {
                 locked.extend(self.locks.replicated_in((start, end), &resolve.txn_id, left));
             }
@@ -139,7 +139,7 @@ impl Inner {
         if locked.is_empty() {
             return;
         }
-        if locked.len() > PORTION
+        if locked.len() > BATCH_SIZE
             && let Some(next) = locked.pop()
         {
             *resume = next;
@@ -150,18 +150,18 @@ impl Inner {
         keys.dedup();
     }
 
-    /// Resolves up to `PORTIONS_AT_ONCE` batches of a finished transaction's intents in a span.
+    /// Resolves up to `CONCURRENT_BATCHES` batches of a finished transaction's intents in a span.
     pub(super) async fn resolve_for(
         self: &Arc<Self>,
         range: RangeId,
         id: &Bytes,
         finished: &Finished,
         span: Span,
-    ) -> Result<(), Refusal> {
-        self.resolve_portions(range, id, finished, span, PORTIONS_AT_ONCE).await
+    ) -> Result<(), RangeError> {
+        self.resolve_batches(range, id, finished, span, CONCURRENT_BATCHES).await
     }
 
-    /// Like [`Inner::resolve_for`], in the background. The reader does not need this, but
+    /// Like [`ServerState::resolve_for`], in the background. The reader does not need this, but
     /// unresolved intents slow every later reader.
     pub(super) fn sweep(
         self: &Arc<Self>,
@@ -181,21 +181,21 @@ impl Inner {
         let sweep = async move {
             inner.env.clock.sleep(SWEEP_DELAY).await;
             // After a failure, the next reader that meets the intents starts again.
-            let _ = inner.resolve_portions(range, &id, &finished, span, SWEEP_PORTIONS).await;
+            let _ = inner.resolve_batches(range, &id, &finished, span, SWEEP_BATCHES).await;
             inner.sweeps.lock().expect("no panic under this lock").remove(&id);
         };
         self.env.tasks.spawn("resolve-met-intents", Box::pin(sweep));
     }
 
-    async fn resolve_portions(
+    async fn resolve_batches(
         self: &Arc<Self>,
         range: RangeId,
         id: &Bytes,
         finished: &Finished,
         mut span: Span,
-        portions: usize,
-    ) -> Result<(), Refusal> {
-        for _ in 0..portions {
+        batches: usize,
+    ) -> Result<(), RangeError> {
+        for _ in 0..batches {
             let resolve = Resolve {
                 txn_id: id.clone(),
                 commit_ts: finished.commit_ts.unwrap_or_default().raw(),
@@ -208,7 +208,7 @@ impl Inner {
                 Ok(_) => break,
                 // The intents remain. Refuse the request, so that it retries later instead of
                 // spinning.
-                Err(error) => return Err(refusal(RefusalReason::Unavailable, &error.message)),
+                Err(error) => return Err(refusal(RangeErrorReason::Unavailable, &error.message)),
             }
         }
         Ok(())

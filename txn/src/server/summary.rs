@@ -12,11 +12,11 @@
 //! HAZARD: because of I3, a new summary version must not be sent until all nodes can decode it.
 
 use bytes::Bytes;
+use kv::api::ReadSummary;
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys::{self, Space};
 use kv::range::descriptor::RangeDescriptor;
-use kv::seam::ReadSummary;
 use prost::Message;
 
 use super::markers::{Creation, Markers};
@@ -32,9 +32,9 @@ const LOCK_BYTES_MAX: usize = 256 << 10;
 #[derive(Clone, PartialEq, Message)]
 struct Summary {
     #[prost(message, required, tag = "1")]
-    reads: Memory,
+    reads: CacheSummary,
     #[prost(message, required, tag = "2")]
-    markers: Memory,
+    markers: CacheSummary,
     /// The unreplicated locks.
     #[prost(message, repeated, tag = "3")]
     locks: Vec<TxnLocks>,
@@ -46,7 +46,7 @@ struct Summary {
 
 /// The summary of a timestamp cache.
 #[derive(Clone, PartialEq, Message)]
-struct Memory {
+struct CacheSummary {
     /// Upper bound for all entries not in `spans`.
     #[prost(fixed64, tag = "1")]
     low_water: u64,
@@ -75,7 +75,7 @@ pub(super) fn of_range(
     locks: &LockTable,
 ) -> (ReadSummary, bool) {
     let records = keys::engine_span(Space::RangeLocal, &range.start, &range.end);
-    let locks = locks.hand_over(&range.start, &range.end, LOCK_BYTES_MAX);
+    let locks = locks.prepare_transfer(&range.start, &range.end, LOCK_BYTES_MAX);
     let is_whole = locks.is_some();
     let mut summary = Summary {
         reads: memory(reads, &range.start, &range.end),
@@ -117,7 +117,7 @@ pub(super) fn learn(
     Ok(summary.locks)
 }
 
-fn memory(cache: &TimestampCache, start: &Bytes, end: &Bytes) -> Memory {
+fn memory(cache: &TimestampCache, start: &Bytes, end: &Bytes) -> CacheSummary {
     let (low_water, spans) = cache.of_span(start, end, BYTES_MAX);
     let span = |Marked { start, end, mark: (ts, owner) }| MarkedSpan {
         start,
@@ -125,10 +125,10 @@ fn memory(cache: &TimestampCache, start: &Bytes, end: &Bytes) -> Memory {
         ts: ts.raw(),
         owner: owner.unwrap_or_default(),
     };
-    Memory { low_water: low_water.raw(), spans: spans.into_iter().map(span).collect() }
+    CacheSummary { low_water: low_water.raw(), spans: spans.into_iter().map(span).collect() }
 }
 
-fn remember(cache: &TimestampCache, memory: Memory, start: &Bytes, end: &Bytes) {
+fn remember(cache: &TimestampCache, memory: CacheSummary, start: &Bytes, end: &Bytes) {
     cache.add(start, end, Timestamp::from_raw(memory.low_water), None);
     for MarkedSpan { start, end, ts, owner } in memory.spans {
         let owner = (!owner.is_empty()).then_some(owner);
@@ -144,7 +144,7 @@ mod tests {
     use crate::api::{LockStrength, TxnMeta};
 
     #[test]
-    fn a_damaged_summary_is_understood_or_refused() {
+    fn damaged_summary_decodes_without_panic() {
         let key = |text: &'static str| Bytes::from_static(text.as_bytes());
         let range =
             RangeDescriptor { start: key("a"), end: key("z"), ..RangeDescriptor::default() };

@@ -31,16 +31,16 @@ use futures::future::{self, Either};
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use kv::range::descriptor::RangeDescriptor;
-use kv::rpc::Refusal;
+use kv::rpc::RangeError;
 use tokio::sync::oneshot;
 
 use super::evaluation::{Conflict, Mode, Stop, error};
-use super::{Attempt, Inner};
+use super::{Attempt, ServerState};
 use crate::api::{
     BatchError, BatchRequest, BreakWait, ErrorKind, PushTxn, Request, RequestKind, Response, Span,
     Ticket, TxnMeta, TxnRecord, TxnStatus, Wait, WaitPolicy,
 };
-use crate::concurrency::{Blocked, Holder, Place, Search, Waiting};
+use crate::concurrency::{Blocked, Holder, QueueGuard, Search, Waiting};
 use crate::mvcc::{Finished, Intent};
 
 /// Maximum total lock wait for one delivery of a batch.
@@ -56,13 +56,13 @@ const CHASE_MAX: usize = 32;
 const PUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a wait failed.
-pub(super) enum Failed {
+pub(super) enum WaitError {
     Stop(Stop),
-    Refused(Refusal),
+    Refused(RangeError),
 }
 
 /// The conflict that a request waits on.
-struct Obstacle<'a> {
+struct AwaitedConflict<'a> {
     key: &'a Bytes,
     /// None: a plain reader waits for an intent.
     mode: Option<Mode>,
@@ -71,7 +71,7 @@ struct Obstacle<'a> {
 }
 
 /// The event that ends a wait.
-enum Heard {
+enum WakeReason {
     /// The request should retry.
     Woken,
     /// The transaction is a deadlock victim.
@@ -79,13 +79,13 @@ enum Heard {
 }
 
 /// A wait in the graph.
-struct Entered {
+struct RegisteredWait {
     holders: Vec<Bytes>,
     _waiting: Waiting,
     verdict: Option<oneshot::Receiver<String>>,
 }
 
-impl Inner {
+impl ServerState {
     /// Waits until it is worth evaluating again.
     pub(super) async fn wait(
         self: &Arc<Self>,
@@ -93,18 +93,18 @@ impl Inner {
         (txn, end): (&TxnMeta, &Bytes),
         conflict: Conflict,
         attempt: &mut Attempt,
-    ) -> Result<(), Failed> {
+    ) -> Result<(), WaitError> {
         match conflict {
             Conflict::Locked(key, mode) => {
-                let obstacle = Obstacle { key: &key, mode: Some(mode), end };
-                self.wait_for(range, txn, obstacle, attempt).await
+                let blocker = AwaitedConflict { key: &key, mode: Some(mode), end };
+                self.wait_for(range, txn, blocker, attempt).await
             }
             Conflict::Intents { found, mode } => {
                 let is_news = attempt.recall(self, &found);
                 let Some((key, _)) = found.first() else { return Ok(()) };
                 // A non-locking reader treats the intents of finished transactions as resolved.
                 if mode.is_some() || !is_news {
-                    self.wait_for(range, txn, Obstacle { key, mode, end }, attempt).await?;
+                    self.wait_for(range, txn, AwaitedConflict { key, mode, end }, attempt).await?;
                 }
                 if mode.is_none() {
                     self.sweep_met(range, end, &found, attempt);
@@ -120,7 +120,7 @@ impl Inner {
                 if attempt.learn(self, &intent.txn.id, pushed.map(|(record, _)| record)) {
                     return Ok(());
                 }
-                Err(Failed::Stop(error(
+                Err(WaitError::Stop(error(
                     ErrorKind::RefreshFailed,
                     Timestamp::ZERO,
                     "what was read is being changed",
@@ -153,32 +153,32 @@ impl Inner {
         self: &Arc<Self>,
         range: RangeId,
         txn: &TxnMeta,
-        obstacle: Obstacle<'_>,
+        blocker: AwaitedConflict<'_>,
         attempt: &mut Attempt,
-    ) -> Result<(), Failed> {
-        if let Some(mode) = obstacle.mode
+    ) -> Result<(), WaitError> {
+        if let Some(mode) = blocker.mode
             && mode.policy != WaitPolicy::Block
         {
-            return self.ask(range, txn, obstacle, mode, attempt).await;
+            return self.ask(range, txn, blocker, mode, attempt).await;
         }
-        attempt.begin_waiting(obstacle.key, self.env.clock.monotonic());
+        attempt.begin_waiting(blocker.key, self.env.clock.monotonic());
         let mut pause = FIRST_ROUND;
-        let mut entered: Option<Entered> = None;
+        let mut entered: Option<RegisteredWait> = None;
         let mut has_asked = false;
         loop {
-            let Some(mut blocked) = self.block(txn, &obstacle, attempt) else { return Ok(()) };
+            let Some(mut blocked) = self.block(txn, &blocker, attempt) else { return Ok(()) };
             let now = self.env.clock.monotonic();
             let left = attempt.deadline.saturating_sub(now);
             // Act on a push result even after the wait limit (I5).
             if std::mem::take(&mut has_asked) || !left.is_zero() {
                 for holder in &blocked.holders {
-                    if self.resolve_finished(range, &obstacle, holder, attempt).await? {
+                    if self.resolve_finished(range, &blocker, holder, attempt).await? {
                         return Ok(());
                     }
                 }
             }
             if left.is_zero() {
-                return Err(Failed::Stop(attempt.still_waiting(obstacle.key, now)));
+                return Err(WaitError::Stop(attempt.still_waiting(blocker.key, now)));
             }
             let holders = blocked.holders.iter().map(|holder| holder.txn.clone());
             let others: Vec<TxnMeta> = holders.chain(blocked.before).collect();
@@ -186,18 +186,18 @@ impl Inner {
             if entered.as_ref().is_none_or(|entered| entered.holders != ids) {
                 // Remove the old edges first.
                 drop(entered.take());
-                entered = self.enter(txn, obstacle.key, &others, ids);
+                entered = self.enter(txn, blocker.key, &others, ids);
                 pause = FIRST_ROUND;
             }
             let mut none = None;
             let verdict = entered.as_mut().map_or(&mut none, |entered| &mut entered.verdict);
             let heard = hear(&mut blocked.wake, verdict);
             let Some(heard) = self.env.clock.timeout(pause.min(left), heard).await else {
-                let round = pin!(self.round(txn, obstacle.key, &others, &blocked.asks));
+                let round = pin!(self.round(txn, blocker.key, &others, &blocked.asks));
                 let heard = pin!(hear(&mut blocked.wake, verdict));
                 match future::select(heard, round).await {
-                    Either::Left((Heard::Woken, _)) => return Ok(()),
-                    Either::Left((Heard::Doomed(detail), _)) => return Err(doomed(detail)),
+                    Either::Left((WakeReason::Woken, _)) => return Ok(()),
+                    Either::Left((WakeReason::Doomed(detail), _)) => return Err(doomed(detail)),
                     Either::Right((learned, _)) => {
                         for (id, record) in learned {
                             attempt.learn(self, &id, Some(record));
@@ -209,8 +209,8 @@ impl Inner {
                 continue;
             };
             match heard {
-                Heard::Woken => return Ok(()),
-                Heard::Doomed(detail) => return Err(doomed(detail)),
+                WakeReason::Woken => return Ok(()),
+                WakeReason::Doomed(detail) => return Err(doomed(detail)),
             }
         }
     }
@@ -218,11 +218,11 @@ impl Inner {
     fn block(
         &self,
         txn: &TxnMeta,
-        obstacle: &Obstacle<'_>,
+        blocker: &AwaitedConflict<'_>,
         attempt: &mut Attempt,
     ) -> Option<Blocked> {
-        let (key, strength) = (obstacle.key, obstacle.mode.map(|mode| mode.strength));
-        let has = |place: &Place| place.key() == key && place.strength() == strength;
+        let (key, strength) = (blocker.key, blocker.mode.map(|mode| mode.strength));
+        let has = |place: &QueueGuard| place.key() == key && place.strength() == strength;
         if !attempt.place.as_ref().is_some_and(has) {
             // Leave the old queue first: a request holds one position at a time.
             attempt.place = None;
@@ -240,18 +240,18 @@ impl Inner {
         key: &Bytes,
         others: &[TxnMeta],
         ids: Vec<Bytes>,
-    ) -> Option<Entered> {
+    ) -> Option<RegisteredWait> {
         if txn.anchor.is_empty() || ids.is_empty() {
             return None;
         }
         let (waiting, verdict) = self.waits.enter(txn, others.to_vec(), key);
         self.waits.update(&ids, |waiter, key| self.locks.awaited(waiter, key));
-        self.break_circle(&txn.id);
-        Some(Entered { holders: ids, _waiting: waiting, verdict: Some(verdict) })
+        self.break_cycle(&txn.id);
+        Some(RegisteredWait { holders: ids, _waiting: waiting, verdict: Some(verdict) })
     }
 
     /// Breaks a deadlock through this transaction, if the whole cycle is known here.
-    pub(super) fn break_circle(&self, txn_id: &[u8]) {
+    pub(super) fn break_cycle(&self, txn_id: &[u8]) {
         let Search::Elsewhere(wait) = self.waits.search(txn_id, self.env.clock.monotonic()) else {
             return;
         };
@@ -270,7 +270,7 @@ impl Inner {
     pub(super) fn note_report(&self, txn: &TxnMeta, wait: &Wait) {
         let now = self.env.clock.monotonic();
         self.waits.report(txn, wait, now, now + REPORT);
-        self.break_circle(&txn.id);
+        self.break_cycle(&txn.id);
     }
 
     /// Ends the wait of a deadlock's victim.
@@ -331,7 +331,7 @@ impl Inner {
             let waits = self.waits.of(&other.id, self.env.clock.monotonic());
             next.extend(waits.into_iter().map(|wait| (wait.holder, None)));
         }
-        seen.iter().for_each(|id| self.break_circle(id));
+        seen.iter().for_each(|id| self.break_cycle(id));
         finished
     }
 
@@ -340,11 +340,11 @@ impl Inner {
         self: &Arc<Self>,
         range: RangeId,
         txn: &TxnMeta,
-        obstacle: Obstacle<'_>,
+        blocker: AwaitedConflict<'_>,
         mode: Mode,
         attempt: &mut Attempt,
-    ) -> Result<(), Failed> {
-        for holder in self.locks.in_the_way(obstacle.key, &txn.id, mode.strength) {
+    ) -> Result<(), WaitError> {
+        for holder in self.locks.in_the_way(blocker.key, &txn.id, mode.strength) {
             let id = &holder.txn.id;
             let mut pause = FIRST_ROUND;
             while !attempt.finished.contains_key(id) && !attempt.alive.contains(id) {
@@ -361,7 +361,7 @@ impl Inner {
                 self.env.clock.sleep(pause).await;
                 pause *= 2;
             }
-            if self.resolve_finished(range, &obstacle, &holder, attempt).await? {
+            if self.resolve_finished(range, &blocker, &holder, attempt).await? {
                 return Ok(());
             }
             // An unanswered push also counts as live.
@@ -370,8 +370,8 @@ impl Inner {
         match mode.policy {
             WaitPolicy::Skip => Ok(()),
             WaitPolicy::Error | WaitPolicy::Block => {
-                let ticket = Some(Ticket { key: obstacle.key.clone(), number: 0 });
-                Err(Failed::Stop(Stop::Error(BatchError {
+                let ticket = Some(Ticket { key: blocker.key.clone(), number: 0 });
+                Err(WaitError::Stop(Stop::Error(BatchError {
                     kind: ErrorKind::Locked as i32,
                     message: "lock not available".into(),
                     ticket,
@@ -425,15 +425,15 @@ impl Inner {
     async fn resolve_finished(
         self: &Arc<Self>,
         range: RangeId,
-        obstacle: &Obstacle<'_>,
+        blocker: &AwaitedConflict<'_>,
         holder: &Holder,
         attempt: &Attempt,
-    ) -> Result<bool, Failed> {
+    ) -> Result<bool, WaitError> {
         let id = &holder.txn.id;
         let Some(finished) = attempt.finished.get(id) else { return Ok(false) };
-        if obstacle.mode.is_some() {
-            let span = Span { start: obstacle.key.clone(), end: obstacle.end.clone() };
-            self.resolve_for(range, id, finished, span).await.map_err(Failed::Refused)?;
+        if blocker.mode.is_some() {
+            let span = Span { start: blocker.key.clone(), end: blocker.end.clone() };
+            self.resolve_for(range, id, finished, span).await.map_err(WaitError::Refused)?;
         }
         Ok(true)
     }
@@ -443,8 +443,8 @@ pub(super) fn alone(txn: Option<TxnMeta>, kind: RequestKind) -> BatchRequest {
     BatchRequest { txn, requests: vec![Request { kind: Some(kind) }], ..BatchRequest::default() }
 }
 
-fn doomed(detail: String) -> Failed {
-    Failed::Stop(error(ErrorKind::Deadlock, Timestamp::ZERO, &detail))
+fn doomed(detail: String) -> WaitError {
+    WaitError::Stop(error(ErrorKind::Deadlock, Timestamp::ZERO, &detail))
 }
 
 /// Waits for a wakeup or a deadlock verdict. The wakeup wins, since it means that the cycle is
@@ -452,13 +452,13 @@ fn doomed(detail: String) -> Failed {
 async fn hear(
     wake: &mut oneshot::Receiver<()>,
     verdict: &mut Option<oneshot::Receiver<String>>,
-) -> Heard {
+) -> WakeReason {
     poll_fn(|cx| {
         if wake.poll_unpin(cx).is_ready() {
-            return Poll::Ready(Heard::Woken);
+            return Poll::Ready(WakeReason::Woken);
         }
         match verdict.as_mut().map(|verdict| verdict.poll_unpin(cx)) {
-            Some(Poll::Ready(Ok(detail))) => Poll::Ready(Heard::Doomed(detail)),
+            Some(Poll::Ready(Ok(detail))) => Poll::Ready(WakeReason::Doomed(detail)),
             Some(Poll::Ready(Err(_))) => {
                 *verdict = None;
                 Poll::Pending
@@ -475,7 +475,7 @@ fn is_finished(record: &TxnRecord) -> bool {
 
 impl Attempt {
     /// Caches a transaction's outcome. Returns whether it is finished.
-    fn learn(&mut self, server: &Inner, id: &Bytes, record: Option<TxnRecord>) -> bool {
+    fn learn(&mut self, server: &ServerState, id: &Bytes, record: Option<TxnRecord>) -> bool {
         let Some(finished) = record.as_ref().and_then(Finished::of_record) else { return false };
         server.finished.learn(id, &finished);
         self.finished.insert(id.clone(), finished);
@@ -483,7 +483,7 @@ impl Attempt {
     }
 
     /// Loads the cached outcomes of the intents' owners. Returns whether any is new to this batch.
-    fn recall(&mut self, server: &Inner, found: &[(Bytes, Intent)]) -> bool {
+    fn recall(&mut self, server: &ServerState, found: &[(Bytes, Intent)]) -> bool {
         let mut is_news = false;
         for (_, intent) in found {
             let id = &intent.txn.id;
@@ -509,7 +509,7 @@ impl Attempt {
             return error(ErrorKind::LockTimeout, Timestamp::ZERO, "waited too long for a lock");
         }
         let place = self.place.as_ref().filter(|place| place.key() == key);
-        let number = place.map_or(0, Place::number);
+        let number = place.map_or(0, QueueGuard::number);
         let since = self.waiting.as_ref().map_or(now, |(_, since)| *since);
         Stop::Error(BatchError {
             kind: ErrorKind::Waiting as i32,

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv::ids::RangeId;
-use kv::rpc::Refusal;
+use kv::rpc::RangeError;
 
-use super::Inner;
+use super::ServerState;
 use crate::api::{BatchRequest, BatchResponse, Changes, Request, RequestKind};
 
 /// Cap on the requested wait, so that the caller can detect a dead node.
@@ -27,11 +27,11 @@ pub(super) fn waiting_request(request: &BatchRequest) -> Option<&Changes> {
 
 /// Answers when there are changes.
 pub(super) async fn long_poll(
-    server: &Arc<Inner>,
+    server: &Arc<ServerState>,
     range: RangeId,
     request: &BatchRequest,
     changes: &Changes,
-) -> Result<BatchResponse, Refusal> {
+) -> Result<BatchResponse, RangeError> {
     let clock = &server.env.clock;
     let wait = Duration::from_millis(changes.wait_ms.into()).min(MAX_WAIT);
     let end = clock.monotonic() + wait;
@@ -45,13 +45,9 @@ pub(super) async fn long_poll(
             (txn.read_ts, txn.write_ts, txn.global_limit) = (now, now, now);
         }
         let response = server.run_boxed(range, &look).await?;
-        let is_empty =
-            |one: &crate::api::Response| one.changes.is_empty() && one.resume.is_empty();
+        let is_empty = |one: &crate::api::Response| one.changes.is_empty() && one.resume.is_empty();
         let left = end.saturating_sub(clock.monotonic());
-        if response.error.is_some()
-            || !response.responses.iter().all(is_empty)
-            || left.is_zero()
-        {
+        if response.error.is_some() || !response.responses.iter().all(is_empty) || left.is_zero() {
             return Ok(response);
         }
         // Read again after either a wakeup or a timeout.

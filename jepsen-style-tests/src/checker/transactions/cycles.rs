@@ -34,10 +34,10 @@ impl Order {
 }
 
 /// A cycle and its classification.
-type Found = (Shape, Order, Cycle);
+type ClassifiedCycle = (Shape, Order, Cycle);
 
 /// Returns the shortest cycle found for each kind and strongly connected component.
-pub(super) fn find(graph: &Graph) -> Vec<Found> {
+pub(super) fn find(graph: &Graph) -> Vec<ClassifiedCycle> {
     let mut found = Vec::new();
     let mut scratch = graph.scratch();
     for order in [Order::Data, Order::Process, Order::Realtime] {
@@ -48,18 +48,18 @@ pub(super) fn find(graph: &Graph) -> Vec<Found> {
             continue;
         }
         let writes = Rule { then: WW | then, rw: 0, adjacent: true };
-        let writes = Hunt::new(graph, writes, WW | then);
-        keep(&mut found, order, writes.cycles(&mut scratch, Hunt::through));
-        let seen = Hunt::new(graph, Rule { rw: 0, ..every }, WR);
-        keep(&mut found, order, seen.cycles(&mut scratch, Hunt::through));
-        let apart = Hunt::new(graph, Rule { adjacent: false, ..every }, rw);
-        keep(&mut found, order, apart.cycles(&mut scratch, Hunt::through_one_rw));
-        keep(&mut found, order, apart.cycles(&mut scratch, Hunt::through));
-        let every = Hunt { graph, rule: every, sets, first: rw };
-        keep(&mut found, order, every.cycles(&mut scratch, Hunt::through_two_rw));
+        let writes = CycleSearch::new(graph, writes, WW | then);
+        keep(&mut found, order, writes.cycles(&mut scratch, CycleSearch::through));
+        let seen = CycleSearch::new(graph, Rule { rw: 0, ..every }, WR);
+        keep(&mut found, order, seen.cycles(&mut scratch, CycleSearch::through));
+        let apart = CycleSearch::new(graph, Rule { adjacent: false, ..every }, rw);
+        keep(&mut found, order, apart.cycles(&mut scratch, CycleSearch::through_one_rw));
+        keep(&mut found, order, apart.cycles(&mut scratch, CycleSearch::through));
+        let every = CycleSearch { graph, rule: every, sets, first: rw };
+        keep(&mut found, order, every.cycles(&mut scratch, CycleSearch::through_two_rw));
         if !found.iter().any(|(_, other, _)| *other == order) {
             // The budget ran out before finding adjacent anti-dependencies. Accept any cycle.
-            keep(&mut found, order, every.cycles(&mut scratch, Hunt::through));
+            keep(&mut found, order, every.cycles(&mut scratch, CycleSearch::through));
         }
     }
     found.sort_by(|(a, less, one), (b, more, other)| {
@@ -71,7 +71,7 @@ pub(super) fn find(graph: &Graph) -> Vec<Found> {
 }
 
 /// Keeps the cycles that need `order` and whose shape was not found under a weaker order.
-fn keep(found: &mut Vec<Found>, order: Order, cycles: Vec<Cycle>) {
+fn keep(found: &mut Vec<ClassifiedCycle>, order: Order, cycles: Vec<Cycle>) {
     for mut cycle in cycles {
         let (shape, needs) = classify(&cycle);
         let known = found.iter().any(|(other, less, _)| *other == shape && *less < order);
@@ -109,7 +109,7 @@ fn classify(cycle: &Cycle) -> (Shape, Order) {
 }
 
 /// The search for cycles of one rule.
-struct Hunt<'a> {
+struct CycleSearch<'a> {
     graph: &'a Graph,
     rule: Rule,
     sets: Sets,
@@ -117,9 +117,9 @@ struct Hunt<'a> {
     first: Kinds,
 }
 
-impl<'a> Hunt<'a> {
+impl<'a> CycleSearch<'a> {
     fn new(graph: &'a Graph, rule: Rule, first: Kinds) -> Self {
-        Hunt { graph, rule, sets: graph.components(rule), first }
+        CycleSearch { graph, rule, sets: graph.components(rule), first }
     }
 
     /// Returns the highest-priority kind in `kinds` that the rule allows.

@@ -30,9 +30,9 @@ pub(super) struct Rule {
 }
 
 /// A search state: a transaction, and whether an anti-dependency may follow.
-type Place = usize;
+type SearchState = usize;
 
-fn place(txn: usize, free: bool) -> Place {
+fn place(txn: usize, free: bool) -> SearchState {
     2 * txn + usize::from(free)
 }
 
@@ -49,12 +49,12 @@ pub(super) struct Scratch {
     /// For each place: the search that was there last, and where it came from.
     seen: Vec<(u32, u32)>,
     search: u32,
-    queue: Vec<Place>,
+    queue: Vec<SearchState>,
     /// Edges looked at, in all searches.
     pub(super) steps: u64,
 }
 
-/// Maps each `Place` to its strongly connected component, or to zero if it is on no cycle.
+/// Maps each `SearchState` to its strongly connected component, or to zero if it is on no cycle.
 pub(super) struct Sets(Vec<u32>);
 
 impl Sets {
@@ -107,7 +107,7 @@ impl Graph {
     }
 
     /// Where a dependency leads from a place, if a walk may take it.
-    fn step(rule: Rule, free: bool, (to, kinds): (u32, Kinds)) -> Option<Place> {
+    fn step(rule: Rule, free: bool, (to, kinds): (u32, Kinds)) -> Option<SearchState> {
         if kinds & rule.then != 0 {
             Some(place(to as usize, true))
         } else if kinds & rule.rw != 0 && free {
@@ -126,8 +126,8 @@ impl Graph {
         let mut low = vec![NEW; places];
         let mut sets = vec![0; places];
         let (mut found, mut set) = (0, 0);
-        let mut path: Vec<(Place, usize, u32)> = Vec::new();
-        let mut open: Vec<Place> = Vec::new();
+        let mut path: Vec<(SearchState, usize, u32)> = Vec::new();
+        let mut open: Vec<SearchState> = Vec::new();
         for root in 0..places {
             if low[root] != NEW {
                 continue;
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn walks_are_the_shortest_and_respect_what_follows() {
+    fn walks_are_shortest_and_respect_edge_rules() {
         let edges = vec![
             (0, 1, RW),
             (1, 2, RW),

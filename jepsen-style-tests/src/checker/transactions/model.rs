@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_forbid_what_adya_says() {
+    fn levels_forbid_adyas_anomalies() {
         let forbidden = |shape, order| -> Vec<&str> {
             let phenomenon = Phenomenon::Cycle(shape, order);
             let by = Model::ALL.into_iter().filter(|(_, model)| model.forbids(phenomenon));

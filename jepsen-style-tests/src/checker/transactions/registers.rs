@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::findings::Findings;
 use super::graph::{Kinds, RW, RW_REALTIME, WR, WW, WW_REALTIME};
 use super::model::Phenomenon;
-use super::txn::{Act, Txn, Txns};
+use super::txn::{Act, ParsedTxn, Txns};
 use crate::history::Kind;
 
 /// Maximum writers per key, in invocation order, that are ordered after the initial version.
@@ -141,7 +141,7 @@ fn in_real_time(
 ) {
     let mut events: Vec<(u64, bool, Touch)> = Vec::new();
     for touch in touches {
-        let Txn { invoked, completed, .. } = &txns.txns[touch.txn];
+        let ParsedTxn { invoked, completed, .. } = &txns.txns[touch.txn];
         events.push((*invoked, true, *touch));
         events.extend(completed.map(|completed| (completed, false, *touch)));
     }

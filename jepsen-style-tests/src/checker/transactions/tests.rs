@@ -133,7 +133,7 @@ fn each_anomaly_of_registers_has_its_name() {
 }
 
 #[test]
-fn a_cycle_is_told_step_by_step() {
+fn cycle_is_explained_step_by_step() {
     let skew = ["[[:r 1 []] [:append 2 1]]", "[[:r 2 []] [:append 1 1]]"];
     let analysis = analyse(&overlapping(&skew)).expect("it can be judged");
     let expected = "G2-item: T1 before T2 before T1\n  \
@@ -146,7 +146,7 @@ fn a_cycle_is_told_step_by_step() {
 }
 
 #[test]
-fn what_says_nothing_is_unknown() {
+fn uninformative_history_is_unknown() {
     let unknown =
         |history: &History| matches!(check(history, Model::Serializable), Verdict::Unknown(_));
     assert!(unknown(&overlapping(&[])));
@@ -158,7 +158,7 @@ fn what_says_nothing_is_unknown() {
 
 /// Compares verdicts with the `adya` crate, on serializable histories and four weaker kinds.
 #[test]
-fn another_judge_says_the_same_of_a_thousand_histories() {
+fn independent_checker_agrees_on_a_thousand_histories() {
     use adya::r#gen::{GenOpts, Kind as Objects};
     use adya::sim::{Isolation, SimOpts};
     let levels = [

@@ -41,7 +41,7 @@ pub(super) struct Access {
 
 /// A transaction.
 #[derive(Clone, Debug)]
-pub(super) struct Txn {
+pub(super) struct ParsedTxn {
     /// Index of the invocation.
     pub(super) invoked: u64,
     /// Index of the completion, if it is `ok`.
@@ -51,7 +51,7 @@ pub(super) struct Txn {
     pub(super) accesses: Vec<Access>,
 }
 
-impl Txn {
+impl ParsedTxn {
     /// Returns the known results of the transaction's reads of `key`, in order.
     pub(super) fn reads_of(&self, key: usize) -> impl Iterator<Item = &[i64]> {
         self.accesses.iter().filter_map(move |access| match &access.act {
@@ -90,7 +90,7 @@ pub(super) struct Write {
 pub(super) struct Txns {
     pub(super) objects: Objects,
     /// In the order of their invocations.
-    pub(super) txns: Vec<Txn>,
+    pub(super) txns: Vec<ParsedTxn>,
     /// The keys in EDN.
     pub(super) keys: Vec<String>,
     /// The writer of each value, by key.
@@ -125,7 +125,7 @@ impl Txns {
                 let key = *keys.entry(key.edn()).or_insert(number);
                 accesses.push(Access { key, act });
             }
-            txns.push(Txn {
+            txns.push(ParsedTxn {
                 invoked: call.invoke.index,
                 completed: ok.map(|ok| ok.index),
                 process: call.invoke.process,
@@ -165,9 +165,9 @@ fn written(value: &Value) -> Option<Act> {
     value.as_int().map(Act::Write)
 }
 
-fn writes(txns: &[Txn], keys: &[String]) -> Result<Vec<BTreeMap<i64, Write>>, String> {
+fn writes(txns: &[ParsedTxn], keys: &[String]) -> Result<Vec<BTreeMap<i64, Write>>, String> {
     let mut writes: Vec<BTreeMap<i64, Write>> = vec![BTreeMap::new(); keys.len()];
-    for (txn, Txn { accesses, .. }) in txns.iter().enumerate() {
+    for (txn, ParsedTxn { accesses, .. }) in txns.iter().enumerate() {
         for (place, Access { key, act }) in accesses.iter().enumerate() {
             let Act::Write(value) = act else { continue };
             let overwritten =

@@ -1,7 +1,7 @@
 //! Wraps any call so that it yields one server-independent value per row of table `v`.
 
 use super::Expression;
-use super::registry::{How, Kind};
+use super::registry::{CallSyntax, Kind};
 
 /// Wrappers for results that cannot be compared directly, by name prefix. `{}` is the call.
 const FORMS: &[(&[&str], &str)] = &[
@@ -83,10 +83,10 @@ const DIFFERENT: &[&str] = &[
 pub(super) fn is_different(call: &Expression) -> bool {
     let Expression::Call(callable, arguments, gives) = call else { return false };
     match &callable.how {
-        How::Function(name) => DIFFERENT.contains(&name.as_str()),
-        How::Operator(_) => false,
+        CallSyntax::Function(name) => DIFFERENT.contains(&name.as_str()),
+        CallSyntax::Operator(_) => false,
         // PostgreSQL's internal functions have no names here, and it parses `1-2` as two oids.
-        How::Cast => matches!(
+        CallSyntax::Cast => matches!(
             (arguments[0].gives(), gives.as_str()),
             ("int4", "regproc" | "regprocedure") | ("text", "oidvector")
         ),
@@ -101,8 +101,8 @@ pub(super) fn text(call: &Expression) -> String {
     let text = call.text(None);
     let Expression::Call(callable, arguments, _) = call else { return text };
     let name = match &callable.how {
-        How::Function(name) | How::Operator(name) => name.as_str(),
-        How::Cast => "",
+        CallSyntax::Function(name) | CallSyntax::Operator(name) => name.as_str(),
+        CallSyntax::Cast => "",
     };
     let form = FORMS.iter().find(|(names, _)| names.iter().any(|begins| name.starts_with(begins)));
     if let Some((_, form)) = form {

@@ -27,10 +27,10 @@ use std::fmt::{self, Write as _};
 
 use kv::env::Rng;
 pub use record::script;
-use registry::{Callable, How};
+use registry::{CallSyntax, Callable};
 
 use super::Run;
-use super::session::{Said, Session};
+use super::session::{Response, Session};
 use crate::rng::SeedRng;
 
 /// Row count. The first row is all NULL; each of the last rows has one NULL column per type.
@@ -88,7 +88,7 @@ impl Expression {
     /// True iff it has `width_bucket` of two bounds in it (E2).
     fn has_buckets(&self) -> bool {
         let Expression::Call(callable, arguments, _) = self else { return false };
-        matches!(&callable.how, How::Function(name) if name == "width_bucket" && arguments.len() == 4)
+        matches!(&callable.how, CallSyntax::Function(name) if name == "width_bucket" && arguments.len() == 4)
             || arguments.iter().any(Expression::has_buckets)
     }
 
@@ -104,16 +104,16 @@ impl Expression {
                 let arguments: Vec<String> =
                     arguments.iter().map(|argument| argument.text(row)).collect();
                 match (&callable.how, &arguments[..]) {
-                    (How::Function(name), _) => {
+                    (CallSyntax::Function(name), _) => {
                         let is_standard = name.starts_with("_pg_");
                         let schema = if is_standard { "information_schema" } else { "pg_catalog" };
                         format!("{schema}.\"{name}\"({})", arguments.join(", "))
                     }
-                    (How::Operator(name), [right]) => format!("({name} {right})"),
-                    (How::Operator(name), _) => {
+                    (CallSyntax::Operator(name), [right]) => format!("({name} {right})"),
+                    (CallSyntax::Operator(name), _) => {
                         format!("({})", arguments.join(&format!(" {name} ")))
                     }
-                    (How::Cast, _) => {
+                    (CallSyntax::Cast, _) => {
                         format!("CAST({} AS {})", arguments.join(", "), values::named(gives))
                     }
                 }
@@ -126,9 +126,9 @@ impl Expression {
         let Expression::Call(callable, arguments, gives) = self else { return "a value".into() };
         let takes: Vec<&str> = arguments.iter().map(Expression::gives).collect();
         match &callable.how {
-            How::Function(name) => format!("{name}({})", takes.join(", ")),
-            How::Operator(name) => format!("{name} ({})", takes.join(", ")),
-            How::Cast => format!("{} AS {gives}", takes.join(", ")),
+            CallSyntax::Function(name) => format!("{name}({})", takes.join(", ")),
+            CallSyntax::Operator(name) => format!("{name} ({})", takes.join(", ")),
+            CallSyntax::Cast => format!("{} AS {gives}", takes.join(", ")),
         }
     }
 }
@@ -214,11 +214,11 @@ impl Answer {
             return Answer::Value(Some(field.into()));
         };
         let mut value = String::with_capacity(quoted.len());
-        let mut signs = quoted.chars();
-        while let Some(sign) = signs.next() {
+        let mut heartbeat_state = quoted.chars();
+        while let Some(sign) = heartbeat_state.next() {
             // Quotes and backslashes are doubled.
             if matches!(sign, '"' | '\\') {
-                signs.next();
+                heartbeat_state.next();
             }
             value.push(sign);
         }
@@ -247,14 +247,14 @@ impl Answer {
 }
 
 /// Makes expressions.
-struct Maker<'a> {
+struct ExpressionGenerator<'a> {
     rng: &'a SeedRng,
     known: &'a [Callable],
     /// Indexes into `known`, by result type.
     giving: &'a BTreeMap<String, Vec<usize>>,
 }
 
-impl Maker<'_> {
+impl ExpressionGenerator<'_> {
     /// An expression that calls something.
     fn call(&self, callable: &Callable, depth: u32) -> Expression {
         let family = self.rng.pick(values::FAMILIES);
@@ -341,16 +341,18 @@ impl fmt::Display for Outcome {
 }
 
 /// The two servers, with the table.
-struct Both {
+struct ServerPair {
     ours: Session,
     theirs: Session,
 }
 
-impl Both {
-    async fn connect(run: &Run, number: u64) -> anyhow::Result<Both> {
+impl ServerPair {
+    async fn connect(run: &Run, number: u64) -> anyhow::Result<ServerPair> {
         let url = run.theirs.as_ref().unwrap_or(&run.ours);
-        let both =
-            Both { ours: Session::connect(&run.ours).await?, theirs: Session::connect(url).await? };
+        let both = ServerPair {
+            ours: Session::connect(&run.ours).await?,
+            theirs: Session::connect(url).await?,
+        };
         for side in [&both.ours, &both.theirs] {
             let schema = format!("expressions{number}");
             side.must(&format!("CREATE SCHEMA IF NOT EXISTS {schema}; SET search_path = {schema}"))
@@ -368,7 +370,7 @@ impl Both {
     async fn expected(&self, expression: &str) -> Option<Vec<Answer>> {
         let question = format!("SELECT tried('{}')", expression.replace('\'', "''"));
         match self.theirs.ask(&question).await {
-            Said::Rows(mut answers) => {
+            Response::Rows(mut answers) => {
                 let mut rows = answers.pop()?;
                 rows.pop();
                 Some(rows.iter().map(|row| Answer::read(row)).collect())
@@ -380,16 +382,16 @@ impl Both {
     async fn given(&self, text: &str) -> Vec<Answer> {
         match self.ours.values(text).await {
             Ok(rows) => rows.into_iter().map(Answer::Value).collect(),
-            Err(Said::Refused(state, what)) => vec![Answer::Error(state, what)],
+            Err(Response::Refused(state, what)) => vec![Answer::Error(state, what)],
             Err(said) => vec![Answer::Error("gone".into(), format!("{said:?}"))],
         }
     }
 
     /// Compares Meridian's results in each execution mode with PostgreSQL's.
-    async fn differences(&self, expression: &Expression, row: usize) -> Option<Judged> {
+    async fn differences(&self, expression: &Expression, row: usize) -> Option<Comparison> {
         let over_table = expression.text(None);
         let mut expected = self.expected(&over_table).await?;
-        let mut judged = Judged::default();
+        let mut judged = Comparison::default();
         if matches!(expected[row], Answer::Error(..)) {
             let of_constants = self.expected(&expression.text(Some(row))).await;
             if let Some(null @ Answer::Value(None)) = of_constants.into_iter().flatten().next() {
@@ -467,14 +469,14 @@ impl Both {
 
 /// The comparison result for one expression.
 #[derive(Default)]
-struct Judged {
+struct Comparison {
     /// Values and errors.
     same: [u64; 2],
     aside: u64,
     different: Option<(&'static str, usize, Answer, Answer)>,
 }
 
-impl Judged {
+impl Comparison {
     /// Compares one row's result in one execution mode with PostgreSQL's.
     fn look(
         &mut self,
@@ -500,7 +502,7 @@ impl Judged {
 /// # Errors
 /// When a server is unreachable or rejects the table.
 pub async fn run(run: &Run, tell: &mut dyn FnMut(&str, &str)) -> anyhow::Result<Outcome> {
-    let first = Both::connect(run, 0).await?;
+    let first = ServerPair::connect(run, 0).await?;
     let mut known = registry::common(&first.ours, &first.theirs).await?;
     known.retain(Callable::is_comparable);
     let mut giving: BTreeMap<String, Vec<usize>> = BTreeMap::new();
@@ -513,11 +515,11 @@ pub async fn run(run: &Run, tell: &mut dyn FnMut(&str, &str)) -> anyhow::Result<
     let workers = (0..connections).map(|worker| {
         let (known, giving, found) = (&known, &giving, &found);
         async move {
-            let both = Both::connect(run, worker).await?;
+            let both = ServerPair::connect(run, worker).await?;
             let numbers = run.first..run.first + run.statements;
             for number in numbers.skip(worker as usize).step_by(connections as usize) {
                 let rng = SeedRng::stream(run.seed, "expression", number);
-                let maker = Maker { rng: &rng, known, giving };
+                let maker = ExpressionGenerator { rng: &rng, known, giving };
                 // Rotate through the callables so that all are covered.
                 let callable = &known[number as usize % known.len()];
                 let expression = maker.call(callable, rng.below(u64::from(DEPTH_MAX)) as u32);
@@ -586,7 +588,7 @@ mod tests {
     #[test]
     fn an_expression_is_written_over_a_table_and_with_constants() {
         let takes = vec!["int4".to_owned(), "int4".to_owned()];
-        let how = How::Operator("+".into());
+        let how = CallSyntax::Operator("+".into());
         let plus = Callable::plain(how, takes, "int4");
         let arguments =
             vec![Expression::Column("int4", 0), Expression::Constant("int4".into(), None)];

@@ -11,8 +11,10 @@ use std::fmt::Write as _;
 use anyhow::Context;
 
 use super::super::Run;
-use super::registry::How;
-use super::{Answer, Both, COLUMNS, Expression, Maker, forms, registry, table, values};
+use super::registry::CallSyntax;
+use super::{
+    Answer, COLUMNS, Expression, ExpressionGenerator, ServerPair, forms, registry, table, values,
+};
 use crate::rng::SeedRng;
 
 /// Bytes of a value that a record has at most.
@@ -35,7 +37,7 @@ fn over_columns(call: Expression) -> Expression {
     }
     // These declare `anyelement` but accept only rows.
     let wants_row =
-        matches!(&callable.how, How::Function(name) if name.contains("_populate_record"));
+        matches!(&callable.how, CallSyntax::Function(name) if name.contains("_populate_record"));
     let column = |(at, argument): (usize, Expression)| {
         let of = if at == 0 && wants_row { "pair" } else { argument.gives() };
         let known = values::TYPES.iter().find(|(name, _)| *name == of);
@@ -45,7 +47,7 @@ fn over_columns(call: Expression) -> Expression {
 }
 
 /// The records of one call.
-async fn records(both: &Both, call: &Expression) -> anyhow::Result<String> {
+async fn records(both: &ServerPair, call: &Expression) -> anyhow::Result<String> {
     let (text, mut out) = (forms::text(call), String::new());
     let expected = both.expected(&text).await.with_context(|| format!("no answer to {text}"))?;
     let (mut left_out, mut states) = (Vec::new(), BTreeSet::new());
@@ -86,7 +88,7 @@ async fn records(both: &Both, call: &Expression) -> anyhow::Result<String> {
 /// # Errors
 /// When a server cannot be reached, or PostgreSQL refuses a record's query.
 pub async fn script(run: &Run) -> anyhow::Result<String> {
-    let both = Both::connect(run, 0).await?;
+    let both = ServerPair::connect(run, 0).await?;
     for side in [&both.ours, &both.theirs] {
         side.must("SET TimeZone = 'UTC'").await?;
     }
@@ -96,7 +98,7 @@ pub async fn script(run: &Run) -> anyhow::Result<String> {
     for callable in &known {
         // Seed by signature, so that adding a function leaves the other records unchanged.
         let rng = SeedRng::stream(run.seed, &format!("{callable:?}"), 0);
-        let maker = Maker { rng: &rng, known: &known, giving: &BTreeMap::new() };
+        let maker = ExpressionGenerator { rng: &rng, known: &known, giving: &BTreeMap::new() };
         out += &records(&both, &over_columns(maker.call(callable, 0))).await?;
     }
     Ok(out)

@@ -8,7 +8,7 @@ use super::values;
 /// Something that can be called.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Callable {
-    pub(super) how: How,
+    pub(super) how: CallSyntax,
     /// Argument type names, including polymorphic ones.
     pub(super) takes: Vec<String>,
     pub(super) gives: String,
@@ -19,17 +19,17 @@ pub(super) struct Callable {
 
 impl Callable {
     /// Creates a scalar, non-variadic callable.
-    pub(super) fn plain(how: How, takes: Vec<String>, gives: &str) -> Callable {
+    pub(super) fn plain(how: CallSyntax, takes: Vec<String>, gives: &str) -> Callable {
         Callable { how, takes, gives: gives.into(), is_variadic: false, kind: Kind::Plain }
     }
 
     /// Returns true if both servers must agree for all arguments.
     pub(super) fn is_comparable(&self) -> bool {
         let is_own = match &self.how {
-            How::Function(name) => !is_comparable(name),
+            CallSyntax::Function(name) => !is_comparable(name),
             // The same as cbrt.
-            How::Operator(name) => name == "||/",
-            How::Cast => false,
+            CallSyntax::Operator(name) => name == "||/",
+            CallSyntax::Cast => false,
         };
         // Catalog oids differ between servers.
         let is_own = is_own || self.gives.starts_with("reg") || self.gives == "aclitem";
@@ -60,7 +60,7 @@ pub(super) enum Kind {
 
 /// The call syntax.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum How {
+pub(super) enum CallSyntax {
     Function(String),
     Operator(String),
     Cast,
@@ -157,9 +157,9 @@ pub(super) async fn common(ours: &Session, theirs: &Session) -> anyhow::Result<V
     for row in theirs.rows(QUESTION).await?.iter().filter(|row| ours.contains(&row[..3])) {
         let [what, takes, gives, variadic, kind] = &row[..] else { continue };
         let how = match what.split_at(1) {
-            ("f", name) => How::Function(name.into()),
-            ("o", name) => How::Operator(name.into()),
-            _ => How::Cast,
+            ("f", name) => CallSyntax::Function(name.into()),
+            ("o", name) => CallSyntax::Operator(name.into()),
+            _ => CallSyntax::Cast,
         };
         let kind = match kind.as_str() {
             "window" => Kind::Window,
@@ -184,7 +184,7 @@ pub(super) async fn common(ours: &Session, theirs: &Session) -> anyhow::Result<V
     // Every type can be read from a text, and be written as one.
     for (of, _) in values::TYPES {
         for (from, to) in [("text", *of), (*of, "text")] {
-            found.push(Callable::plain(How::Cast, vec![from.to_owned()], to));
+            found.push(Callable::plain(CallSyntax::Cast, vec![from.to_owned()], to));
         }
     }
     found.sort();

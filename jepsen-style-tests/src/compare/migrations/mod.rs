@@ -11,7 +11,7 @@ mod types;
 
 use std::path::PathBuf;
 
-use super::session::{Said, Session};
+use super::session::{Response, Session};
 use crate::rng::SeedRng;
 use schema::Schema;
 use statements::Generator;
@@ -80,20 +80,21 @@ impl Pair {
     async fn step(&self, text: &str, outcome: &mut Outcome) -> anyhow::Result<()> {
         self.theirs.rows("BEGIN").await?;
         let expected = self.theirs.ask(text).await;
-        let is_skipped = matches!(expected, Said::Rows(_))
+        let is_skipped = matches!(expected, Response::Rows(_))
             && (text.contains("(LIKE ") || text.contains(" PARTITION "))
             && !self.theirs.rows(INDEXES_WITH_FORMER_NAMES).await?.is_empty();
         let mut end = "ROLLBACK";
         match &expected {
             _ if is_skipped => {}
-            Said::Nothing(why) => anyhow::bail!("PostgreSQL did not answer: {why}"),
+            Response::Nothing(why) => anyhow::bail!("PostgreSQL did not answer: {why}"),
             // Meridian must enforce constraints and dependencies. Other errors are the generator's.
-            Said::Refused(state, _) if !state.starts_with("23") && state != "2BP01" => {}
+            Response::Refused(state, _) if !state.starts_with("23") && state != "2BP01" => {}
             _ => match (&expected, self.ours.ask(text).await) {
-                (Said::Rows(_), Said::Refused(state, message)) if state == "0A000" => {
+                (Response::Rows(_), Response::Refused(state, message)) if state == "0A000" => {
                     outcome.unsupported.push(message);
                 }
-                (Said::Refused(..), Said::Refused(state, _)) if !state.starts_with("XX") => {}
+                (Response::Refused(..), Response::Refused(state, _))
+                    if !state.starts_with("XX") => {}
                 (_, actual) => {
                     outcome.script.push(text.to_owned());
                     if actual == expected {
@@ -114,9 +115,9 @@ impl Pair {
             let mut answers = [self.theirs.ask(&query).await, self.ours.ask(&query).await];
             for answer in &mut answers {
                 match answer {
-                    Said::Rows(results) => results.iter_mut().for_each(|rows| rows.sort()),
-                    Said::Refused(_, message) => message.clear(),
-                    Said::Nothing(_) => {}
+                    Response::Rows(results) => results.iter_mut().for_each(|rows| rows.sort()),
+                    Response::Refused(_, message) => message.clear(),
+                    Response::Nothing(_) => {}
                 }
             }
             if answers[0] != answers[1] {
@@ -131,8 +132,8 @@ impl Pair {
     }
 }
 
-fn describe(text: &str, expected: &Said, actual: &Said) -> String {
-    if let (Said::Rows(expected), Said::Rows(actual)) = (expected, actual) {
+fn describe(text: &str, expected: &Response, actual: &Response) -> String {
+    if let (Response::Rows(expected), Response::Rows(actual)) = (expected, actual) {
         let rows = dump::difference(&expected.concat(), &actual.concat());
         return format!("{text}\n{}", rows.unwrap_or_default());
     }

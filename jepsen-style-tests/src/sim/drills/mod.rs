@@ -4,9 +4,9 @@
 //! drill starts one operation and strikes when the observer sees it reach a chosen step. The
 //! observer judges safety. After each drill the faults are healed and the cluster must recover.
 
-mod calm;
+mod fault_free;
+mod fixture;
 mod leases;
-mod stage;
 mod stalled_write;
 mod steps;
 
@@ -16,29 +16,29 @@ use crate::observer::Observer;
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::NODES;
 use crate::sql_client::Servers;
-use stage::Stage;
-use stalled_write::Meanwhile;
+use fixture::Fixture;
+use stalled_write::ConcurrentEvent;
 
 /// Two clocks this far from the true time are still within the maximum offset of each other.
 const CLOCK_ERROR_MS: u64 = 180;
 
 #[derive(Clone, Copy, Debug)]
 enum Drill {
-    AtStep(steps::Aim),
+    AtStep(steps::TargetedFault),
     LeaseOnOneFollower,
     LateLeaderTransfer,
     LaggingFollower,
     AbsentFollower,
     SlowNewLeader,
     LeaseOnFourthReplica,
-    StalledWrite(Meanwhile),
+    StalledWrite(ConcurrentEvent),
     Calm,
 }
 
 /// Runs every drill once, in the seed's order. An error names a drill that failed.
 pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<(), String> {
     use Drill::*;
-    let stage = Stage::new(cluster, observer);
+    let fixture = Fixture::new(cluster, observer);
     let mut drills = vec![
         LeaseOnOneFollower,
         LateLeaderTransfer,
@@ -46,35 +46,36 @@ pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<(), 
         AbsentFollower,
         SlowNewLeader,
         LeaseOnFourthReplica,
-        StalledWrite(Meanwhile::Surrender),
-        StalledWrite(Meanwhile::LeaseReturns),
-        StalledWrite(Meanwhile::Merge),
+        StalledWrite(ConcurrentEvent::Surrender),
+        StalledWrite(ConcurrentEvent::LeaseReturns),
+        StalledWrite(ConcurrentEvent::Merge),
         Calm,
     ];
-    drills.extend(steps::aims(&stage.rng).into_iter().map(AtStep));
-    stage.rng.shuffle(&mut drills);
-    if stage.rng.percent(50) {
+    drills.extend(steps::aims(&fixture.rng).into_iter().map(AtStep));
+    fixture.rng.shuffle(&mut drills);
+    if fixture.rng.percent(50) {
         for node in NODES {
-            let error_ms = stage.rng.between(0, 2 * CLOCK_ERROR_MS) as i64 - CLOCK_ERROR_MS as i64;
-            stage.cluster.set_clock_error(node, error_ms);
+            let error_ms =
+                fixture.rng.between(0, 2 * CLOCK_ERROR_MS) as i64 - CLOCK_ERROR_MS as i64;
+            fixture.cluster.set_clock_error(node, error_ms);
         }
     }
-    stage.recover().await?;
+    fixture.recover().await?;
     for drill in drills {
-        stage.cluster.note(&|| format!("drill {drill:?}"));
+        fixture.cluster.note(&|| format!("drill {drill:?}"));
         let run = async {
             match drill {
-                AtStep(aim) => steps::run(&stage, aim).await,
-                LeaseOnOneFollower => leases::on_one_follower(&stage).await,
-                LateLeaderTransfer => leases::late_leader_transfer(&stage).await,
-                LaggingFollower => leases::lagging_follower(&stage).await,
-                AbsentFollower => leases::absent_follower(&stage).await,
-                SlowNewLeader => leases::slow_new_leader(&stage).await,
-                LeaseOnFourthReplica => leases::on_fourth_replica(&stage).await,
-                StalledWrite(meanwhile) => stalled_write::run(&stage, meanwhile).await?,
-                Calm => calm::run(&stage).await?,
+                AtStep(aim) => steps::run(&fixture, aim).await,
+                LeaseOnOneFollower => leases::on_one_follower(&fixture).await,
+                LateLeaderTransfer => leases::late_leader_transfer(&fixture).await,
+                LaggingFollower => leases::lagging_follower(&fixture).await,
+                AbsentFollower => leases::absent_follower(&fixture).await,
+                SlowNewLeader => leases::slow_new_leader(&fixture).await,
+                LeaseOnFourthReplica => leases::on_fourth_replica(&fixture).await,
+                StalledWrite(meanwhile) => stalled_write::run(&fixture, meanwhile).await?,
+                Calm => fault_free::run(&fixture).await?,
             }
-            stage.recover().await
+            fixture.recover().await
         };
         run.await.map_err(|problem| format!("{problem} (in drill {drill:?})"))?;
     }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use kv::api::Ranges;
 use kv::ids::NodeId;
-use kv::range::members::Place;
-use kv::seam::Ranges;
+use kv::range::members::ReplicaTarget;
 use kv::sim::disk::Stall;
 use node::node::Node;
 use tokio::sync::oneshot;
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use txn::coordinator::TxnError;
 use txn::db::TxnOptions;
 
-use super::stage::{EXTRA, LEFT, RIGHT, Stage, key, update};
+use super::fixture::{EXTRA, Fixture, LEFT, RIGHT, key, update};
 use crate::observer::Path;
 use crate::rng::SeedRng;
 use crate::sim::settings::{ALL, NODES};
@@ -22,7 +22,7 @@ const STEP_MAX: Duration = Duration::from_secs(5);
 /// Long enough for a replica to be removed before its engine has synced a split.
 const SLOW_SYNC: Duration = Duration::from_secs(2);
 /// Older than any read of a drill.
-const FLOOR_AGE: Duration = Duration::from_secs(60);
+const GC_AGE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Operation {
@@ -41,7 +41,7 @@ enum Operation {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Strike {
+enum StepFault {
     Nothing,
     Crash,
     Restart,
@@ -58,34 +58,34 @@ enum Strike {
 
 /// A fault for the node that reaches a step of an operation.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Aim(Operation, Path, Strike);
+pub(super) struct TargetedFault(Operation, Path, StepFault);
 
 /// One drill for each recovery path, and some random combinations.
-pub(super) fn aims(rng: &SeedRng) -> Vec<Aim> {
+pub(super) fn aims(rng: &SeedRng) -> Vec<TargetedFault> {
     use Operation::*;
-    use Strike::*;
+    use StepFault::*;
     let loss = || *rng.pick(&[Crash, Isolate, Pause]);
     let any =
         || *rng.pick(&[Crash, Restart, Isolate, Pause, CrashOther, CrashAll, Deafen, StallEngine]);
-    let at_any = |operation, steps: &[Path]| Aim(operation, *rng.pick(steps), any());
+    let at_any = |operation, steps: &[Path]| TargetedFault(operation, *rng.pick(steps), any());
     vec![
-        Aim(Transfer, Path::LeaseTransferred, Nothing),
-        Aim(Transfer, Path::TransferProposed, *rng.pick(&[Deafen, StallEngine])),
-        Aim(Merge, Path::FreezeProposed, *rng.pick(&[Deafen, StallEngine])),
-        Aim(
+        TargetedFault(Transfer, Path::LeaseTransferred, Nothing),
+        TargetedFault(Transfer, Path::TransferProposed, *rng.pick(&[Deafen, StallEngine])),
+        TargetedFault(Merge, Path::FreezeProposed, *rng.pick(&[Deafen, StallEngine])),
+        TargetedFault(
             Merge,
             *rng.pick(&[Path::MergePrepared, Path::FreezeProposed]),
             *rng.pick(&[MoveLease(LEFT), MoveLease(LEFT), MoveLease(RIGHT)]),
         ),
-        Aim(SplitAndShrink, Path::ReplicaRemoved, CrashAll),
-        Aim(Merge, Path::MergePrepared, Isolate),
-        Aim(Merge, Path::Frozen, Isolate),
-        Aim(MergeAndMove, Path::Frozen, CrashOther),
-        Aim(Move, Path::JointEntered, Isolate),
-        Aim(Move, Path::SnapshotInstalled, Restart),
-        Aim(OnePhaseCommit, Path::OnePhaseEvaluated, loss()),
-        Aim(StagedCommit, Path::Staged, Isolate),
-        Aim(BlockedCommit, Path::Staged, Crash),
+        TargetedFault(SplitAndShrink, Path::ReplicaRemoved, CrashAll),
+        TargetedFault(Merge, Path::MergePrepared, Isolate),
+        TargetedFault(Merge, Path::Frozen, Isolate),
+        TargetedFault(MergeAndMove, Path::Frozen, CrashOther),
+        TargetedFault(Move, Path::JointEntered, Isolate),
+        TargetedFault(Move, Path::SnapshotInstalled, Restart),
+        TargetedFault(OnePhaseCommit, Path::OnePhaseEvaluated, loss()),
+        TargetedFault(StagedCommit, Path::Staged, Isolate),
+        TargetedFault(BlockedCommit, Path::Staged, Crash),
         at_any(Transfer, &[Path::TransferProposed, Path::LeaseTransferred, Path::VoteGranted]),
         at_any(Split, &[Path::Split, Path::VoteGranted]),
         at_any(Merge, &[Path::MergePrepared, Path::FreezeProposed, Path::Frozen, Path::Merged]),
@@ -96,71 +96,72 @@ pub(super) fn aims(rng: &SeedRng) -> Vec<Aim> {
     ]
 }
 
-pub(super) async fn run(stage: &Stage, Aim(operation, step, strike): Aim) {
-    if stage.rng.percent(30) {
+pub(super) async fn run(fixture: &Fixture, TargetedFault(operation, step, strike): TargetedFault) {
+    if fixture.rng.percent(30) {
         // Gives splits, merges and snapshots a GC threshold to carry over.
-        let (range, holder) = stage.range(RIGHT);
-        stage.start(holder, |node: Node| {
-            let floor = node.env().clock.now().saturating_sub(FLOOR_AGE);
-            node.store().raise_floor(range.id(), floor)
+        let (range, holder) = fixture.range(RIGHT);
+        fixture.start(holder, |node: Node| {
+            let gc_threshold = node.env().clock.now().saturating_sub(GC_AGE);
+            node.store().raise_gc_threshold(range.id(), gc_threshold)
         });
     }
     let is_commit = matches!(step, Path::Staged | Path::OnePhaseEvaluated);
-    if !is_commit && stage.rng.percent(60) {
-        stage.idle().await;
+    if !is_commit && fixture.rng.percent(60) {
+        fixture.idle().await;
     }
-    let locks = hold_locks(stage).await;
-    let trap = stage.observer.trap(&[step], &ALL);
-    begin(stage, operation);
+    let locks = hold_locks(fixture).await;
+    let trap = fixture.observer.trap(&[step], &ALL);
+    begin(fixture, operation);
     let Ok(Ok(mut victim)) = timeout(STEP_MAX, trap).await else { return };
-    let cluster = &stage.cluster;
+    let cluster = &fixture.cluster;
     match strike {
-        Strike::Nothing => {}
-        Strike::Crash | Strike::Restart => cluster.crash(victim).await,
-        Strike::Isolate => stage.isolate(victim),
-        Strike::Pause => cluster.node(victim).iter().for_each(|(_, scope)| scope.pause()),
-        Strike::Deafen => {
+        StepFault::Nothing => {}
+        StepFault::Crash | StepFault::Restart => cluster.crash(victim).await,
+        StepFault::Isolate => fixture.isolate(victim),
+        StepFault::Pause => cluster.node(victim).iter().for_each(|(_, scope)| scope.pause()),
+        StepFault::Deafen => {
             for other in ALL.into_iter().filter(|other| *other != victim) {
                 cluster.network.cut(other, victim);
             }
         }
-        Strike::StallEngine => cluster.disk(victim).set_stalled(Some(Stall::Engine)),
-        Strike::MoveLease(side) => {
-            let (range, holder) = stage.range(side);
-            stage.start(holder, |node| async move { node.store().hand_over(range.id()).await });
+        StepFault::StallEngine => cluster.disk(victim).set_stalled(Some(Stall::Engine)),
+        StepFault::MoveLease(side) => {
+            let (range, holder) = fixture.range(side);
+            fixture
+                .start(holder, |node| async move { node.store().transfer_lease(range.id()).await });
         }
-        Strike::CrashOther => {
-            [victim, _] = stage.others(victim);
+        StepFault::CrashOther => {
+            [victim, _] = fixture.others(victim);
             cluster.crash(victim).await;
         }
-        Strike::CrashAll => {
+        StepFault::CrashAll => {
             for node in ALL {
                 cluster.crash(node).await;
             }
         }
     }
-    if matches!(strike, Strike::Restart | Strike::CrashAll) {
+    if matches!(strike, StepFault::Restart | StepFault::CrashAll) {
         ALL.into_iter().for_each(|node| cluster.restart(node));
     }
-    stage.keep_reading(victim);
+    fixture.keep_reading(victim);
     // The survivors must take over and handle the victim's leftover state.
-    let [survivor, _] = stage.others(victim);
-    stage.pause(0, 500).await;
+    let [survivor, _] = fixture.others(victim);
+    fixture.pause(0, 500).await;
     let keys = vec![key(LEFT, "a"), key(RIGHT, "a")];
-    let _ = timeout(2 * STEP_MAX, stage.start(survivor, |node| update(node, keys))).await;
+    let _ = timeout(2 * STEP_MAX, fixture.start(survivor, |node| update(node, keys))).await;
     if operation == Operation::MergeAndMove {
-        let _ = timeout(STEP_MAX, move_away(stage, LEFT, victim)).await;
+        let _ = timeout(STEP_MAX, move_away(fixture, LEFT, victim)).await;
     }
     drop(locks);
 }
 
 /// Holds a plain and a replicated lock on the right range until the result is dropped.
-async fn hold_locks(stage: &Stage) -> oneshot::Sender<()> {
+async fn hold_locks(fixture: &Fixture) -> oneshot::Sender<()> {
     let ((release, released), (ready, locked)) = (oneshot::channel(), oneshot::channel());
     // A replicated lock is a write, which unquiesces the range.
-    let replicates = stage.rng.percent(40);
-    let gateway = *stage.rng.pick(&NODES);
-    stage.start(gateway, move |node| async move {
+    let replicates = fixture.rng.percent(40);
+    let gateway = *fixture.rng.pick(&NODES);
+    fixture.start(gateway, move |node| async move {
         let mut txn = node.db().begin(TxnOptions::default());
         txn.get_for_update(key(RIGHT, "locked")).await?;
         txn.replicate_locks(replicates);
@@ -174,37 +175,38 @@ async fn hold_locks(stage: &Stage) -> oneshot::Sender<()> {
 }
 
 /// Starts an operation. It may fail; the drill checks the resulting state.
-fn begin(stage: &Stage, operation: Operation) {
-    let ((right, holder), (_, left_holder)) = (stage.range(RIGHT), stage.range(LEFT));
-    let [other, _] = stage.others(holder);
+fn begin(fixture: &Fixture, operation: Operation) {
+    let ((right, holder), (_, left_holder)) = (fixture.range(RIGHT), fixture.range(LEFT));
+    let [other, _] = fixture.others(holder);
     match operation {
         Operation::Transfer => {
-            stage.start(holder, |node| async move { node.store().hand_over(right.id()).await });
+            fixture
+                .start(holder, |node| async move { node.store().transfer_lease(right.id()).await });
         }
         Operation::Split => {
-            stage.start(holder, |node| async move { node.router().split(key(EXTRA, "")).await });
+            fixture.start(holder, |node| async move { node.router().split(key(EXTRA, "")).await });
         }
         Operation::SplitAndShrink => {
-            stage.observer.delay_engine_syncs(SLOW_SYNC);
-            stage.start(holder, |node| async move {
+            fixture.observer.delay_engine_syncs(SLOW_SYNC);
+            fixture.start(holder, |node| async move {
                 node.router().split(key(EXTRA, "")).await?;
-                let places = [holder, other].map(Place::first_of).to_vec();
+                let places = [holder, other].map(ReplicaTarget::first_of).to_vec();
                 node.router().move_replicas(right.start, places).await
             });
         }
         Operation::Merge | Operation::MergeAndMove => {
-            stage
+            fixture
                 .start(left_holder, |node| async move { node.router().merge(key(LEFT, "")).await });
         }
-        Operation::Move => drop(move_away(stage, RIGHT, *stage.rng.pick(&NODES))),
+        Operation::Move => drop(move_away(fixture, RIGHT, *fixture.rng.pick(&NODES))),
         Operation::OnePhaseCommit => {
-            stage.start(other, |node| update(node, vec![key(RIGHT, "a")]));
+            fixture.start(other, |node| update(node, vec![key(RIGHT, "a")]));
         }
         Operation::StagedCommit => {
-            stage.start(left_holder, |node| update(node, vec![key(LEFT, "a"), key(RIGHT, "a")]));
+            fixture.start(left_holder, |node| update(node, vec![key(LEFT, "a"), key(RIGHT, "a")]));
         }
         Operation::BlockedCommit => {
-            stage.start(left_holder, |node| {
+            fixture.start(left_holder, |node| {
                 update(node, vec![key(LEFT, "a"), key(RIGHT, "locked")])
             });
         }
@@ -212,10 +214,11 @@ fn begin(stage: &Stage, operation: Operation) {
 }
 
 /// Replaces a range's replica on `from` by one on a spare node.
-fn move_away(stage: &Stage, side: &str, from: NodeId) -> oneshot::Receiver<()> {
-    let ([first, second], start) = (stage.others(from), stage.range(side).0.start);
-    let places = [first, second, *stage.rng.pick(&ALL[NODES.len()..])].map(Place::first_of);
-    stage.start(first, |node: Node| async move {
+fn move_away(fixture: &Fixture, side: &str, from: NodeId) -> oneshot::Receiver<()> {
+    let ([first, second], start) = (fixture.others(from), fixture.range(side).0.start);
+    let places =
+        [first, second, *fixture.rng.pick(&ALL[NODES.len()..])].map(ReplicaTarget::first_of);
+    fixture.start(first, |node: Node| async move {
         let _ = node.router().move_replicas(start, places.to_vec()).await;
     })
 }

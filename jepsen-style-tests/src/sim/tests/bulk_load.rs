@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv::placement::Terms;
+use kv::placement::ResolvedZoneConfig;
 use tokio::time::sleep;
 use txn::db::TxnOptions;
 
@@ -21,7 +21,10 @@ async fn an_uncommitted_load_is_split_as_it_grows_and_is_not_merged() {
     in_the_world(async {
         let cluster = Cluster::start(plain_seed(), None, None).await;
         for (node, _) in ALL.into_iter().filter_map(|id| cluster.node(id)) {
-            node.store().set_terms(Terms { range_bytes_max: RANGE_BYTES, ..Terms::default() });
+            node.store().set_default_zone_config(ResolvedZoneConfig {
+                range_bytes_max: RANGE_BYTES,
+                ..ResolvedZoneConfig::default()
+            });
         }
         let (node, _) = cluster.node(holder(&cluster).await).unwrap();
         let key = |n: u8| Bytes::from([KEY, &[n]].concat());

@@ -13,7 +13,7 @@ use txn::db::TxnOptions;
 use super::{KEY, holder, in_the_world, lists_without_pauses};
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::{self, NODES};
-use crate::sim::talk::Talk;
+use crate::sim::wire_client::WireClient;
 use crate::worker::drain;
 
 /// From a leader to its followers and back: far longer than all else takes.
@@ -30,7 +30,7 @@ async fn a_read_takes_no_round_of_consensus_and_a_commit_takes_one() {
     in_the_world(async {
         let cluster = Cluster::start(plain_seed(), None, None).await;
         let at = holder(&cluster).await;
-        let mut talk = Talk::open(&cluster, at).await.unwrap();
+        let mut talk = WireClient::open(&cluster, at).await.unwrap();
         let entries = || -> u64 {
             let applied = cluster.node(at).unwrap().0.store().applied_indexes().into_iter();
             applied.filter(|(range, _)| *range >= FIRST_DATA_RANGE).map(|(_, index)| index).sum()
@@ -70,7 +70,7 @@ async fn a_read_takes_no_round_of_consensus_and_a_commit_takes_one() {
 /// Despite contention and deadlocks on six lists, 8 clients commit 4.5 times as much as one, and 16
 /// commit 5.3 times as much.
 #[tokio::test(start_paused = true)]
-async fn many_clients_of_lists_commit_several_times_what_one_does() {
+async fn list_throughput_scales_with_clients() {
     in_the_world(async {
         let mut committed = Vec::new();
         for clients in [1, 8, 16] {
@@ -88,7 +88,7 @@ async fn many_clients_of_lists_commit_several_times_what_one_does() {
     .await;
 }
 
-/// The spare follower takes over quickly if the other stalls (T2 of `kv::store::thrift`).
+/// The spare follower takes over quickly if the other stalls (T2 of `kv::store::append_batching`).
 #[tokio::test(start_paused = true)]
 async fn a_spare_replica_syncs_little_and_steps_in_at_once() {
     in_the_world(async {

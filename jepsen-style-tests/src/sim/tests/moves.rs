@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::api::{Routing, SendError};
 use kv::ids::NodeId;
 use kv::range::bootstrap::DATA_PREFIX;
-use kv::range::members::Place;
-use kv::seam::{Routing, SendError};
+use kv::range::members::ReplicaTarget;
 use kv::store::StoreConfig;
 use tokio::time::{Instant, sleep};
 
@@ -25,8 +25,8 @@ async fn cluster() -> Cluster {
 }
 
 /// Returns the initial placement plus one replica.
-fn places() -> Vec<Place> {
-    NODES.into_iter().chain([NodeId(4)]).map(Place::first_of).collect()
+fn places() -> Vec<ReplicaTarget> {
+    NODES.into_iter().chain([NodeId(4)]).map(ReplicaTarget::first_of).collect()
 }
 
 /// A request for a range that was merged away must not follow leaseholder redirects forever.

@@ -14,7 +14,7 @@ use super::costs::plain_seed;
 use super::{KEY, holder, in_the_world};
 use crate::sim::cluster::{Cluster, MAX_OFFSET};
 use crate::sim::settings::NODES;
-use crate::sim::talk::{Heard, Talk};
+use crate::sim::wire_client::{Responses, WireClient};
 
 const ROWS: usize = 36;
 const WRITERS: usize = 6;
@@ -23,20 +23,20 @@ const SUM: &str = "SELECT sum(v) FROM t";
 const STREAM: &str = "SELECT v, repeat('x', 4000) FROM t WHERE k < 12 \
                       UNION ALL SELECT v, '' FROM t WHERE k >= 12";
 
-pub(super) async fn run(talk: &mut Talk, text: &str) -> Heard {
+pub(super) async fn run(talk: &mut WireClient, text: &str) -> Responses {
     let heard = talk.query(text).await.unwrap();
     assert_eq!(heard.error, None, "{text}");
     heard
 }
 
 /// The sum of the first column.
-pub(super) fn total(heard: Heard) -> i64 {
+pub(super) fn total(heard: Responses) -> i64 {
     assert_eq!(heard.error, None);
     heard.rows.iter().map(|row| row[0].as_ref().unwrap().parse::<i64>().unwrap()).sum()
 }
 
 /// Creates a table of six ranges whose leases are spread over the nodes.
-async fn create_accounts(cluster: &Cluster, talk: &mut Talk) {
+async fn create_accounts(cluster: &Cluster, talk: &mut WireClient) {
     run(talk, "CREATE TABLE t (k INT PRIMARY KEY, v INT)").await;
     run(talk, &format!("INSERT INTO t SELECT g - 1, 1 FROM generate_series(1, {ROWS}) g")).await;
     run(talk, "ALTER TABLE t SPLIT AT VALUES (6), (12), (18), (24), (30)").await;
@@ -50,7 +50,7 @@ async fn create_accounts(cluster: &Cluster, talk: &mut Talk) {
 
 /// Transfers between rows that no other writer uses, so that only a reader could make it fail.
 async fn transfer(cluster: &Cluster, writer: usize, is_done: &Cell<bool>) -> usize {
-    let mut talk = Talk::open(cluster, NODES[writer % NODES.len()]).await.unwrap();
+    let mut talk = WireClient::open(cluster, NODES[writer % NODES.len()]).await.unwrap();
     let mut commits = 0;
     while !is_done.get() {
         let from = (writer + (writer + commits) * WRITERS) % ROWS;
@@ -62,7 +62,7 @@ async fn transfer(cluster: &Cluster, writer: usize, is_done: &Cell<bool>) -> usi
     commits
 }
 
-async fn read_in_every_way(talk: &mut Talk) {
+async fn read_in_every_way(talk: &mut WireClient) {
     let expected = ROWS as i64;
     for text in [SUM, STREAM, &format!("SELECT 0; {STREAM}")] {
         assert_eq!(total(run(talk, text).await), expected, "{text}");
@@ -70,7 +70,7 @@ async fn read_in_every_way(talk: &mut Talk) {
     talk.add(STREAM);
     talk.say(b'S', &[]);
     talk.send().await.unwrap();
-    assert_eq!(total(talk.hear(Heard::is_over).await.unwrap()), expected);
+    assert_eq!(total(talk.hear(Responses::is_over).await.unwrap()), expected);
     assert_eq!(
         run(talk, &format!("COPY ({STREAM}) TO STDOUT")).await.done,
         [format!("COPY {ROWS}")]
@@ -99,7 +99,7 @@ async fn read_in_every_way(talk: &mut Talk) {
 async fn read_only_work_completes_beside_transfers() {
     in_the_world(async {
         let cluster = Cluster::start(plain_seed(), None, None).await;
-        let mut talk = Talk::open(&cluster, NODES[0]).await.unwrap();
+        let mut talk = WireClient::open(&cluster, NODES[0]).await.unwrap();
         create_accounts(&cluster, &mut talk).await;
         cluster.shape_links(LinkProfile { base: Duration::from_millis(5), ..LinkProfile::LAN });
         let is_done = Cell::new(false);

@@ -1,5 +1,5 @@
 //! Makes each replica keep an engine snapshot at this entry for a consistency check
-//! (`store::check`).
+//! (`store::consistency`).
 
 use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};

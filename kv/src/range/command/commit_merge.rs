@@ -2,7 +2,7 @@
 //!
 //! Each store has both replicas, and the apply loop combines them ([`RangeState::absorb`]).
 
-use super::{Kind, SideEffects, Taken};
+use super::{Kind, SideEffects, SubsumedRange};
 use crate::engine::{EngineBatch, EngineError};
 use crate::range::merge::Merging;
 use crate::range::rejection::Rejection;
@@ -58,7 +58,7 @@ impl Kind for CommitMerge {
         old.end = takes.right.end.clone();
         state.save_descriptor(batch);
         state.save_lease(batch);
-        let taken = Taken { right: takes.right, lease_index: body.lease_index };
+        let taken = SubsumedRange { right: takes.right, lease_index: body.lease_index };
         Ok(SideEffects { taken: Some(Box::new(taken)), ..SideEffects::default() })
     }
 }

@@ -11,8 +11,8 @@ mod batch;
 mod checksum;
 mod commit_merge;
 mod directory;
-mod floor;
 mod freeze;
+mod gc_threshold;
 mod ids;
 mod lease;
 mod node;
@@ -95,7 +95,7 @@ pub struct SideEffects {
     /// The right range created by a split.
     pub created: Option<Box<RangeState>>,
     /// The right range of a merge, to be passed to [`RangeState::absorb`].
-    pub taken: Option<Box<Taken>>,
+    pub taken: Option<Box<SubsumedRange>>,
     /// Membership changed.
     pub members: bool,
     /// The log up to this index is no longer needed.
@@ -108,7 +108,7 @@ pub struct SideEffects {
 
 /// A range subsumed by a merge.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Taken {
+pub struct SubsumedRange {
     /// The range's final descriptor.
     pub right: RangeDescriptor,
     /// A replica that has applied this lease index has all of the range's data.
@@ -206,7 +206,7 @@ commands! {
     /// The log up to an index is no longer needed by any replica.
     message("7") Truncate(Truncate) by Truncate;
     /// Raises the GC threshold, at or below which writes are rejected.
-    fixed64("8") SetFloor(u64) by floor::SetFloor;
+    fixed64("8") SetGcThreshold(u64) by gc_threshold::SetGcThreshold;
     /// Records a descriptor in the meta range's directory.
     message("9") DirectoryUpsert(RangeDescriptor) by directory::DirectoryUpsert;
     /// On the meta range: takes this many fresh ids.
@@ -246,12 +246,12 @@ impl Command {
     /// Returns true if the entry is a [`Batch`], without decoding its operations.
     pub fn is_batch(data: &Bytes) -> bool {
         #[derive(Message)]
-        struct Glimpse {
+        struct PartialCommand {
             #[prost(bytes = "bytes", optional, tag = "4")]
             batch: Option<Bytes>,
         }
         data.first() == Some(&VERSION)
-            && Glimpse::decode(data.slice(1..)).is_ok_and(|glimpse| glimpse.batch.is_some())
+            && PartialCommand::decode(data.slice(1..)).is_ok_and(|glimpse| glimpse.batch.is_some())
     }
 
     /// Decodes an entry, sharing its buffer. Returns `None` if it is corrupt or from a newer

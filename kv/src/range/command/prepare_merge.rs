@@ -2,7 +2,7 @@
 
 use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
-use crate::range::merge::{Merging, Takes};
+use crate::range::merge::{MergeSource, Merging};
 use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 
@@ -11,7 +11,7 @@ use crate::range::state::RangeState;
 pub struct PrepareMerge {
     /// The right range, and the lease under which it must be frozen.
     #[prost(message, required, tag = "1")]
-    pub takes: Takes,
+    pub takes: MergeSource,
     /// This range's descriptor generation, whose members have all responded.
     #[prost(uint64, tag = "2")]
     pub generation: u64,

@@ -53,8 +53,8 @@ impl Kind for Split {
         state: &mut RangeState,
         batch: &mut EngineBatch,
     ) -> Result<SideEffects, EngineError> {
-        let floor = Timestamp::from_raw(state.applied.floor);
-        let mut right = RangeState::initial(split.right, state.lease.clone(), floor);
+        let gc_threshold = Timestamp::from_raw(state.applied.gc_threshold);
+        let mut right = RangeState::initial(split.right, state.lease.clone(), gc_threshold);
         // Both sides continue from this command's closed timestamp.
         right.applied.closed_ts = state.applied.closed_ts;
         let size = state.applied.size;

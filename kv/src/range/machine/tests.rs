@@ -19,7 +19,7 @@ use crate::range::command::{
 };
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::{Lease, ReadSummary};
-use crate::range::merge::{Frozen, Merging, Takes};
+use crate::range::merge::{Frozen, MergeSource, Merging};
 use crate::range::nodes::NodeDescriptor;
 use crate::range::size::Size;
 use crate::range::span_entry::SpanEntry;
@@ -113,7 +113,7 @@ impl goldenscript::Runner for World {
                     applied.index,
                     applied.term,
                     applied.lease_index,
-                    applied.floor,
+                    applied.gc_threshold,
                     applied.closed_ts
                 ));
             }
@@ -198,7 +198,7 @@ impl goldenscript::Runner for World {
             "prepare" => {
                 let right = self.right.as_ref().ok_or("there is no right side")?;
                 let sequence = first.parse()?;
-                let takes = Takes { right: right.descriptor.clone(), sequence };
+                let takes = MergeSource { right: right.descriptor.clone(), sequence };
                 let generation = self.state.descriptor.generation;
                 let generation = args.take_key("generation").map_or(Ok(generation), str::parse)?;
                 CommandKind::PrepareMerge(PrepareMerge { takes, generation })
@@ -222,7 +222,7 @@ impl goldenscript::Runner for World {
             }
             "rollback" => CommandKind::RollbackMerge(RollbackMerge { right_id: first.parse()? }),
             "truncate" => CommandKind::Truncate(Truncate { index: first.parse()? }),
-            "floor" => CommandKind::SetFloor(first.parse()?),
+            "floor" => CommandKind::SetGcThreshold(first.parse()?),
             "ids" => CommandKind::AllocateIds(first.parse()?),
             "upsert" => {
                 let mut bound =
@@ -299,7 +299,7 @@ fn effects_text(effects: &SideEffects) -> Answer<String> {
             out,
             ", created {}, lease {lease}, floor {}, closed {}",
             range_text(&right.descriptor),
-            right.applied.floor,
+            right.applied.gc_threshold,
             right.applied.closed_ts
         )?;
         for line in spans_text(right).lines() {

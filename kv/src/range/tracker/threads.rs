@@ -83,7 +83,7 @@ fn a_writer_that_races_a_cohort_writes_above_what_the_cohort_closed_for_it() {
     });
 }
 
-/// Q4 of `store::support`.
+/// Q4 of `store::store_liveness`.
 #[test]
 fn a_lease_does_not_shrink_while_its_range_leaves_a_cohort() {
     explore(SCHEDULES, || {

@@ -8,7 +8,7 @@ use crate::env::Env;
 use crate::ids::{NodeId, RangeId};
 use crate::placement::Locality;
 use crate::range::descriptor::ReplicaKind;
-use crate::range::nodes::{NodeDescriptor, Room, Standing};
+use crate::range::nodes::{DiskStatus, MembershipStatus, NodeDescriptor};
 use crate::rpc::{Obstacles, ProgressRequest, ReplicaProgress};
 use crate::store::StoreHandle;
 
@@ -144,7 +144,8 @@ pub(in crate::service) async fn check_removal(
     node: NodeId,
 ) -> Obstacles {
     let (shared, nodes) = (store.shared(), store.nodes());
-    let (directory, rules, base) = (shared.directory(), shared.rules(), shared.terms());
+    let (directory, rules, base) =
+        (shared.directory(), shared.zone_configs(), shared.default_zone_config());
     let ranges: Vec<_> = directory
         .from(&[])
         .filter(|range| range.replicas.iter().any(|replica| replica.node() == node))
@@ -159,7 +160,7 @@ pub(in crate::service) async fn check_removal(
     }
     let others: Vec<(&NodeDescriptor, Locality)> = nodes
         .iter()
-        .filter(|other| other.id() != node && other.standing() == Standing::Member)
+        .filter(|other| other.id() != node && other.membership_status() == MembershipStatus::Member)
         .map(|other| (other, Locality::known(&other.locality)))
         .collect();
     for range in ranges {
@@ -176,12 +177,12 @@ pub(in crate::service) async fn check_removal(
             |place| terms.constraints.iter().all(|one| one.replicas != 0 || one.is_met_by(place));
         let targets =
             others.iter().filter(|(other, place)| is_free(other.id()) && is_allowed(place));
-        let problem =
-            |target: &NodeDescriptor| match assessment.answers.contains_key(&target.id()) {
-                false => Some(format!("{} is unreachable", target.id())),
-                true => (target.room() != Room::Enough)
-                    .then(|| format!("{} has a full disk", target.id())),
-            };
+        let problem = |target: &NodeDescriptor| match assessment.answers.contains_key(&target.id())
+        {
+            false => Some(format!("{} is unreachable", target.id())),
+            true => (target.room() != DiskStatus::Enough)
+                .then(|| format!("{} has a full disk", target.id())),
+        };
         // `None` as soon as one target can take the replica.
         let problems: Option<Vec<String>> = targets.map(|(target, _)| problem(target)).collect();
         let Some(problems) = problems else { continue };

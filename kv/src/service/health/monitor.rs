@@ -8,8 +8,8 @@ use tokio::sync::watch;
 use super::survey::{Answers, ask, local_voters, member_count, name_ranges, peers};
 use crate::env::Env;
 use crate::ids::{NodeId, RangeId};
+use crate::node_status::with_addresses;
 use crate::rpc::{ProgressRequest, ReplicaProgress};
-use crate::shown::with_addresses;
 use crate::store::StoreHandle;
 
 /// The pause between rounds; half of it while the node is not ready.

@@ -7,11 +7,11 @@ use futures::future::join_all;
 
 use crate::env::Env;
 use crate::ids::{NodeId, RangeId, ReplicaId};
-use crate::range::nodes::{NodeDescriptor, Standing};
+use crate::node_status::list;
+use crate::range::nodes::{MembershipStatus, NodeDescriptor};
 use crate::rpc::{
     ProgressAnswer, ProgressRequest, ReplicaProgress, RequestBody, ResponseBody, RpcRequest,
 };
-use crate::shown::list;
 use crate::store::StoreHandle;
 
 /// A node that takes longer to answer counts as unreachable.
@@ -25,14 +25,16 @@ pub(in crate::service) fn peers(store: &StoreHandle) -> BTreeSet<NodeId> {
     let nodes = store.nodes();
     let mut peers = store.shared().supports().neighbours().clone();
     peers.extend(nodes.iter().map(NodeDescriptor::id));
-    let is_removed = |id| nodes.get(id).is_some_and(|node| node.standing() == Standing::Removed);
+    let is_removed = |id| {
+        nodes.get(id).is_some_and(|node| node.membership_status() == MembershipStatus::Removed)
+    };
     peers.retain(|id| *id != store.node() && !is_removed(*id));
     peers
 }
 
 /// The number of nodes that can hold replicas, reachable or not.
 pub(super) fn member_count(store: &StoreHandle) -> usize {
-    store.nodes().iter().filter(|node| node.standing() == Standing::Member).count()
+    store.nodes().iter().filter(|node| node.membership_status() == MembershipStatus::Member).count()
 }
 
 /// Asks all of `nodes` at once.
@@ -72,7 +74,7 @@ pub(in crate::service) fn progress(
     selected.extend(&named);
     selected.sort_unstable();
     selected.dedup();
-    let (rules, base) = (shared.rules(), shared.terms());
+    let (rules, base) = (shared.zone_configs(), shared.default_zone_config());
     let describe = |id: RangeId| {
         let published = shared.published(id)?;
         let range = &published.descriptor;

@@ -12,23 +12,24 @@ pub use phases::{Phase, phases};
 
 use crate::ids::{NodeId, RangeId, ReplicaId};
 use crate::placement::{
-    Figures, Host, LeaseMove, Locality, Move, Policy, RangeView, Terms, plan, plan_leases,
+    Host, LeaseMove, Locality, Move, Policy, RangeStats, RangeView, ResolvedZoneConfig, plan,
+    plan_leases,
 };
 use crate::range::descriptor::{RangeDescriptor, Replica, ReplicaKind};
-use crate::range::members::{Next, Place};
+use crate::range::members::{NextStep, ReplicaTarget};
 
 /// Rounds after which planning is assumed not to converge.
 const ROUNDS_MAX: usize = 100_000;
 
 /// A simulated range.
 #[derive(Clone, Debug)]
-pub struct Known {
+pub struct SimRange {
     /// The descriptor.
     pub range: RangeDescriptor,
     /// The resolved zone configuration.
-    pub terms: Arc<Terms>,
+    pub terms: Arc<ResolvedZoneConfig>,
     /// The reported statistics.
-    pub figures: Figures,
+    pub stats: RangeStats,
 }
 
 /// Nodes and ranges.
@@ -37,18 +38,18 @@ pub struct World {
     /// The nodes.
     pub hosts: BTreeMap<NodeId, Host>,
     /// The ranges.
-    pub ranges: BTreeMap<RangeId, Known>,
+    pub ranges: BTreeMap<RangeId, SimRange>,
     /// Moves that stay in progress forever.
-    pub moving: BTreeMap<RangeId, Vec<Place>>,
+    pub moving: BTreeMap<RangeId, Vec<ReplicaTarget>>,
     /// Placement settings.
     pub policy: Policy,
     /// The default configuration, shared between ranges as in a real cluster.
-    usual: Arc<Terms>,
+    usual: Arc<ResolvedZoneConfig>,
 }
 
 /// The cost of converging.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Settled {
+pub struct ConvergenceCost {
     /// Replicas that were made.
     pub replicas: u64,
     /// Their bytes.
@@ -71,7 +72,7 @@ impl World {
     /// Adds a range with these members.
     pub fn range(&mut self, id: RangeId, replicas: Vec<Replica>) {
         let range = RangeDescriptor { range_id: id.0, replicas, ..RangeDescriptor::default() };
-        let known = Known { range, terms: self.usual.clone(), figures: Figures::default() };
+        let known = SimRange { range, terms: self.usual.clone(), stats: RangeStats::default() };
         self.ranges.insert(id, known);
     }
 
@@ -85,7 +86,7 @@ impl World {
         self.ranges.values().map(|known| RangeView {
             range: &known.range,
             terms: &known.terms,
-            figures: known.figures,
+            stats: known.stats,
         })
     }
 
@@ -125,15 +126,15 @@ impl World {
         let first = range.next_id();
         loop {
             match range.towards(&planned.places, holder) {
-                Next::Nothing => break,
-                Next::HandOver => {
+                NextStep::Nothing => break,
+                NextStep::HandOver => {
                     let able = |member: &&Replica| {
-                        let is_wanted = planned.places.contains(&Place::of(member));
+                        let is_wanted = planned.places.contains(&ReplicaTarget::of(member));
                         self.is_up(member.node()) && range.may_lead(member.id()) && is_wanted
                     };
                     holder = range.replicas.iter().find(able).expect("somebody stays").id();
                 }
-                Next::Step(next) => {
+                NextStep::Step(next) => {
                     assert!(range.may_become(&next), "{range:?} {next:?}");
                     for is_voter in [&votes as &dyn Fn(&Replica) -> bool, &will_vote] {
                         let voters = next.replicas.iter().filter(|member| is_voter(member));
@@ -147,8 +148,8 @@ impl World {
         let made = range.next_id().0 - first.0;
         if let Some(known) = self.ranges.get_mut(&planned.range) {
             let is_there = |node: &NodeId| range.replicas.iter().any(|m| m.node() == *node);
-            if !known.figures.holder.as_ref().is_none_or(is_there) {
-                known.figures.holder = range.node_of(holder);
+            if !known.stats.holder.as_ref().is_none_or(is_there) {
+                known.stats.holder = range.node_of(holder);
             }
             known.range = range;
         }
@@ -159,13 +160,13 @@ impl World {
     ///
     /// # Panics
     /// When that never ends.
-    pub fn settle(&mut self) -> Settled {
+    pub fn settle(&mut self) -> ConvergenceCost {
         self.settle_by(&mut World::plan)
     }
 
     /// Like [`World::settle`], with a wrapper around [`World::plan`] to observe each round.
-    pub fn settle_by(&mut self, plan: &mut dyn FnMut(&World) -> Vec<Move>) -> Settled {
-        let mut settled = Settled::default();
+    pub fn settle_by(&mut self, plan: &mut dyn FnMut(&World) -> Vec<Move>) -> ConvergenceCost {
+        let mut settled = ConvergenceCost::default();
         loop {
             let moves = plan(self);
             assert!(moves.len() <= self.policy.moves_among(self.hosts.len()));
@@ -177,7 +178,7 @@ impl World {
             for planned in moves {
                 let made = self.carry_out(&planned);
                 settled.replicas += made;
-                settled.bytes += made * self.ranges[&planned.range].figures.bytes;
+                settled.bytes += made * self.ranges[&planned.range].stats.bytes;
             }
         }
     }
@@ -196,7 +197,7 @@ impl World {
             given += moves.len();
             for LeaseMove { range, to, .. } in moves {
                 if let Some(known) = self.ranges.get_mut(&range) {
-                    known.figures.holder = Some(to);
+                    known.stats.holder = Some(to);
                 }
             }
         }
@@ -211,7 +212,7 @@ impl World {
             for member in &known.range.replicas {
                 let (replicas, bytes) = loads.entry(member.node()).or_default();
                 *replicas += 1;
-                *bytes += known.figures.bytes;
+                *bytes += known.stats.bytes;
             }
         }
         loads
@@ -221,11 +222,11 @@ impl World {
     pub fn served(&self) -> BTreeMap<NodeId, (u64, u64)> {
         let mut served: BTreeMap<NodeId, (u64, u64)> =
             self.hosts.keys().map(|node| (*node, (0, 0))).collect();
-        for figures in self.ranges.values().map(|known| known.figures) {
-            if let Some(holder) = figures.holder {
+        for stats in self.ranges.values().map(|known| known.stats) {
+            if let Some(holder) = stats.holder {
                 let (leases, requests) = served.entry(holder).or_default();
                 *leases += 1;
-                *requests += figures.requests;
+                *requests += stats.requests;
             }
         }
         served

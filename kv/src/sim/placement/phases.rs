@@ -1,9 +1,9 @@
 //! A sequence of events in a large cluster, each with its minimum data movement.
 
 use crate::ids::{NodeId, RangeId};
-use crate::placement::{Figures, Locality, Move};
+use crate::placement::{Locality, Move, RangeStats};
 
-use super::{Settled, World};
+use super::{ConvergenceCost, World};
 
 /// Regions, and zones in each.
 const REGIONS: u64 = 3;
@@ -17,7 +17,7 @@ pub struct Phase {
     /// The event's name.
     pub name: &'static str,
     /// The movement needed to converge.
-    pub settled: Settled,
+    pub settled: ConvergenceCost,
     /// Minimum bytes to move: lost data, decommissioned data or the new nodes' share.
     pub unavoidable: u64,
     /// Leases that moved then.
@@ -45,9 +45,9 @@ fn founded(nodes: u64, ranges: u64) -> World {
         let holder = replicas.get((id % REGIONS) as usize).copied();
         // 32 to 127 MiB, and as many requests.
         let size = 32 + ((id * 2_654_435_761) >> 7) % 96;
-        let figures = Figures { holder, bytes: size << 20, requests: size, foreign: size };
+        let stats = RangeStats { holder, bytes: size << 20, requests: size, foreign: size };
         if let Some(known) = world.ranges.get_mut(&RangeId(id + 1)) {
-            known.figures = figures;
+            known.stats = stats;
         }
     }
     world
@@ -117,12 +117,12 @@ pub fn phases(
     live("it is back, empty", &|world| {
         lost.borrow().iter().for_each(|node| world.host(*node, true, true, None));
         // A replica of each range.
-        world.ranges.values().map(|known| known.figures.bytes).sum()
+        world.ranges.values().map(|known| known.stats.bytes).sum()
     });
     live("some ranges get busy", &|world| {
         for (id, known) in &mut world.ranges {
             if id.0 % HOT < 3 && id.0 < ranges / 2 {
-                (known.figures.requests, known.figures.foreign) = (2_000, 1_800);
+                (known.stats.requests, known.stats.foreign) = (2_000, 1_800);
             }
         }
         0

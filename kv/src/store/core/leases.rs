@@ -49,7 +49,7 @@ impl Core {
                 }
                 let due = end.saturating_sub(self.config.lease_renewal);
                 // Record any support-based extension in the log immediately
-                // (Q4 of `store::support`).
+                // (Q4 of `store::store_liveness`).
                 if now < due && state.is_plain() {
                     replica.quiet_until = due;
                     return;
@@ -71,7 +71,7 @@ impl Core {
                     && !others.is_empty()
                     && now < end.saturating_add(duration * 2) =>
             {
-                replica.pledges.end_call(self.ticks);
+                replica.fortifications.end_call(self.ticks);
                 // Rotate targets by term, since a target may be draining too.
                 let turn = replica.group.term() as usize % others.len().max(1);
                 let in_turn = others.iter().cycle().skip(turn).take(others.len());

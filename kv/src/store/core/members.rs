@@ -129,9 +129,9 @@ impl Core {
         let in_turn = after.chain(self.replicas.range(..=asked));
         let in_turn = in_turn.take(VISITS);
         let last = in_turn.clone().nth(VISITS - 1).map(|(range, _)| *range);
-        let sleepers = in_turn.filter(|(_, replica)| replica.pledges.follows());
+        let quiesced_ranges = in_turn.filter(|(_, replica)| replica.fortifications.follows());
         let mut found = 0;
-        for (range, _) in sleepers.take(SLEEPERS) {
+        for (range, _) in quiesced_ranges.take(SLEEPERS) {
             self.shared.doubt(*range);
             self.leaving.asked = Some(*range);
             found += 1;

@@ -7,7 +7,7 @@ use super::Core;
 use crate::ids::{RangeId, ReplicaId};
 use crate::mutant::Mutant;
 use crate::range::descriptor::RangeDescriptor;
-use crate::store::credit::Applying;
+use crate::store::backpressure::Applying;
 use crate::store::shared::Published;
 
 /// Maximum leftover replicas examined per descriptor.

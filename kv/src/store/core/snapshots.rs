@@ -11,7 +11,7 @@ use crate::ids::{RangeId, ReplicaId};
 use crate::log::{GroupWrite, LogError};
 use crate::rpc::RaftMessage;
 use crate::store::apply::Work;
-use crate::store::shared::{Installed, Order, Published, Staged};
+use crate::store::shared::{Installed, Published, SnapshotRequest, Staged};
 
 /// Ticks before a failed snapshot is retried. Other ranges go first, since their snapshots may
 /// unblock it.
@@ -32,7 +32,7 @@ impl Core {
             Some(address) => {
                 self.sending = Some((range, to));
                 self.gate.set(false);
-                let order = Order { range, from, to, address, index: message.index };
+                let order = SnapshotRequest { range, from, to, address, index: message.index };
                 self.shared.order_snapshot(order);
             }
             // Two groups have asked in one turn.

@@ -37,7 +37,7 @@
 use std::sync::Arc;
 
 use super::Core;
-use super::pledges::Heard;
+use super::fortification::MessageSummary;
 use crate::ids::{RangeId, ReplicaId};
 use crate::keys;
 use crate::log::{INITIAL_INDEX, LogError};
@@ -74,7 +74,7 @@ impl Core {
             return Ok(());
         }
         replica.peers.hear(&message, self.ticks);
-        let heard = Heard::of(&message);
+        let heard = MessageSummary::of(&message);
         if !self.heeds(range, &heard) {
             return Ok(());
         }
@@ -85,7 +85,7 @@ impl Core {
         }
         replica.group.receive(message);
         self.active.insert(range);
-        self.consider_pledges(range, &heard);
+        self.consider_fortifying(range, &heard);
         Ok(())
     }
 

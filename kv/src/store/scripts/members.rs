@@ -9,7 +9,7 @@ use crate::ids::{NodeId, RangeId, ReplicaId};
 use crate::range::bootstrap::{StoreIdent, join};
 use crate::range::command::CommandKind;
 use crate::range::descriptor::RangeDescriptor;
-use crate::range::members::{Next, Place};
+use crate::range::members::{NextStep, ReplicaTarget};
 use crate::sim::disk::SimDisk;
 use crate::sim::engine::SimEngine;
 use crate::store::handle::StoreHandle;
@@ -34,13 +34,18 @@ impl World {
     }
 
     /// Takes one step towards `places` and describes the result.
-    pub(super) fn step(&mut self, on: NodeId, range: RangeId, places: &[Place]) -> Answer<String> {
+    pub(super) fn step(
+        &mut self,
+        on: NodeId,
+        range: RangeId,
+        places: &[ReplicaTarget],
+    ) -> Answer<String> {
         let state = self.nodes[&on].handle.shared().published(range).ok_or("no such range")?;
         let holder = state.lease.as_ref().map_or(0, |lease| lease.replica_id);
         let said = match state.descriptor.towards(places, ReplicaId(holder)) {
-            Next::Nothing => "they are there\n",
-            Next::HandOver => "the lease holder has to go\n",
-            Next::Step(next) => {
+            NextStep::Nothing => "they are there\n",
+            NextStep::HandOver => "the lease holder has to go\n",
+            NextStep::Step(next) => {
                 self.propose(on, range, shown(&next), CommandKind::ChangeReplicas(next), None);
                 self.settle()?;
                 ""

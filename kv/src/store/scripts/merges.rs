@@ -6,7 +6,7 @@ use super::{Answer, World};
 use crate::ids::{NodeId, RangeId};
 use crate::range::command::{CommandKind, Freeze, PrepareMerge};
 use crate::range::descriptor::RangeDescriptor;
-use crate::range::merge::{Frozen, Takes};
+use crate::range::merge::{Frozen, MergeSource};
 
 fn shown(range: &RangeDescriptor) -> String {
     let bound = |key: &Bytes| key.escape_ascii().to_string();
@@ -43,7 +43,7 @@ impl World {
         match step {
             "prepare" => {
                 let sequence = other.lease.as_ref().map_or(0, |lease| lease.sequence);
-                let takes = Takes { right: (*other.descriptor).clone(), sequence };
+                let takes = MergeSource { right: (*other.descriptor).clone(), sequence };
                 let generation = one.descriptor.generation;
                 let kind = CommandKind::PrepareMerge(PrepareMerge { takes, generation });
                 self.propose(id, left, step.into(), kind, None);

@@ -1,4 +1,4 @@
-//! Finds each range's dominant remote requester, for `store::follow`.
+//! Finds each range's dominant remote requester, for `store::follow_workload`.
 //!
 //! The Boyer-Moore majority vote ("MJRTY", 1981) needs only one candidate and one counter per
 //! range. The counter estimates the candidate's lead over all other remote nodes combined.
@@ -12,11 +12,11 @@ const RANGES_MAX: usize = 4_096;
 
 /// The dominant remote requester of each range.
 #[derive(Default)]
-pub(crate) struct Demand(pub(crate) BTreeMap<RangeId, Favourite>);
+pub(crate) struct Demand(pub(crate) BTreeMap<RangeId, TopRequester>);
 
 /// The node with a majority of a range's remote requests, if any node has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Favourite {
+pub(crate) struct TopRequester {
     pub(crate) node: NodeId,
     /// Its estimated lead over the other remote nodes combined.
     pub(crate) lead: u64,
@@ -28,10 +28,10 @@ impl Demand {
         if self.0.len() >= RANGES_MAX && !self.0.contains_key(&range) {
             return;
         }
-        let favourite = self.0.entry(range).or_insert(Favourite { node, lead: 0 });
+        let favourite = self.0.entry(range).or_insert(TopRequester { node, lead: 0 });
         match favourite.node == node {
             true => favourite.lead += 1,
-            false if favourite.lead == 0 => *favourite = Favourite { node, lead: 1 },
+            false if favourite.lead == 0 => *favourite = TopRequester { node, lead: 1 },
             false => favourite.lead -= 1,
         }
     }

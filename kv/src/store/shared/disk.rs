@@ -9,7 +9,7 @@ const ROUND: u64 = 1 << 8;
 
 /// A kind of disk operation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Work {
+pub(crate) enum DiskOperation {
     /// A write of the log.
     Log,
     /// A batch for the engine.
@@ -18,11 +18,11 @@ pub(crate) enum Work {
     Sync,
 }
 
-impl Work {
-    pub(crate) const ALL: [(Work, &'static str); 3] = [
-        (Work::Log, "a write of the Raft log"),
-        (Work::Apply, "a write of the storage engine"),
-        (Work::Sync, "a sync of the storage engine"),
+impl DiskOperation {
+    pub(crate) const ALL: [(DiskOperation, &'static str); 3] = [
+        (DiskOperation::Log, "a write of the Raft log"),
+        (DiskOperation::Apply, "a write of the storage engine"),
+        (DiskOperation::Sync, "a sync of the storage engine"),
     ];
 }
 
@@ -36,9 +36,9 @@ pub(crate) struct Disk {
 }
 
 /// Guard for a running operation.
-pub(crate) struct Busy<'a>(&'a AtomicU64);
+pub(crate) struct OperationGuard<'a>(&'a AtomicU64);
 
-impl Drop for Busy<'_> {
+impl Drop for OperationGuard<'_> {
     fn drop(&mut self) {
         if self.0.fetch_sub(1, Ordering::Relaxed) % ROUND == 1 {
             self.0.fetch_add(ROUND, Ordering::Relaxed);
@@ -48,14 +48,14 @@ impl Drop for Busy<'_> {
 
 impl Disk {
     /// Marks an operation as running until the guard is dropped.
-    pub(crate) fn begin(&self, work: Work) -> Busy<'_> {
+    pub(crate) fn begin(&self, work: DiskOperation) -> OperationGuard<'_> {
         let number = &self.works[work as usize];
         number.fetch_add(1, Ordering::Relaxed);
-        Busy(number)
+        OperationGuard(number)
     }
 
     /// The number of the current busy period, or `None` if no operation of this kind is running.
-    pub(crate) fn busy_period(&self, work: Work) -> Option<u64> {
+    pub(crate) fn busy_period(&self, work: DiskOperation) -> Option<u64> {
         let state = self.works[work as usize].load(Ordering::Relaxed);
         (!state.is_multiple_of(ROUND)).then_some(state / ROUND)
     }

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use crate::ids::{RangeId, ReplicaId};
 use crate::raft::Address;
 use crate::range::descriptor::RangeDescriptor;
-use crate::store::credit::Applying;
+use crate::store::backpressure::Applying;
 use crate::store::install_note::InstallNote;
 use crate::store::shared::table::Published;
 
@@ -116,7 +116,7 @@ pub(crate) struct Staged {
 
 /// A request to send a snapshot to a follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Order {
+pub(crate) struct SnapshotRequest {
     pub(crate) range: RangeId,
     pub(crate) from: ReplicaId,
     pub(crate) to: ReplicaId,

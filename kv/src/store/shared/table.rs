@@ -68,7 +68,7 @@ impl Published {
         !self.is_frozen()
             && self.lease.as_ref().is_some_and(is_current)
             && span.as_ref().is_some_and(is_inside)
-            && Timestamp::from_raw(command.write_ts) > self.tracker.floor()
+            && Timestamp::from_raw(command.write_ts) > self.tracker.gc_threshold()
     }
 }
 
@@ -233,7 +233,7 @@ impl Table {
         let tracker = old.map(|old| old.tracker.clone());
         let tracker = tracker.or_else(|| self.aside.remove(&range)).unwrap_or_default();
         tracker.learn(Timestamp::from_raw(state.applied.closed_ts));
-        tracker.raise_floor(Timestamp::from_raw(state.applied.floor));
+        tracker.raise_gc_threshold(Timestamp::from_raw(state.applied.gc_threshold));
         let descriptor = match old {
             Some(old) if *old.descriptor == state.descriptor => old.descriptor.clone(),
             old => {

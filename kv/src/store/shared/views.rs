@@ -1,4 +1,4 @@
-//! Views of the engine that are kept while replicas are compared: `store::check`.
+//! Views of the engine that are kept while replicas are compared: `store::consistency`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ const VIEW_LASTS: Duration = Duration::from_secs(60);
 
 /// A view of the engine as of an entry of a range's log.
 #[derive(Clone)]
-struct Kept {
+struct RetainedView {
     index: u64,
     view: Arc<dyn EngineSnapshot>,
     since: Duration,
@@ -24,13 +24,13 @@ struct Kept {
 /// The views that are kept for comparisons, one a range.
 #[derive(Default)]
 pub(crate) struct Views {
-    ranges: BTreeMap<RangeId, Kept>,
+    ranges: BTreeMap<RangeId, RetainedView>,
     /// Notified when a view is added.
     pub(crate) added: Arc<Notify>,
 }
 
 impl Views {
-    /// Stores a view and evicts old ones, which pin garbage (V4 of `store::check`).
+    /// Stores a view and evicts old ones, which pin garbage (V4 of `store::consistency`).
     pub(crate) fn keep(
         &mut self,
         range: RangeId,
@@ -45,7 +45,7 @@ impl Views {
             let oldest = *oldest.0;
             self.ranges.remove(&oldest);
         }
-        self.ranges.insert(range, Kept { index, view, since: now });
+        self.ranges.insert(range, RetainedView { index, view, since: now });
         self.added.notify_waiters();
     }
 

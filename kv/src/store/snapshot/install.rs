@@ -8,8 +8,8 @@ use crate::engine::{Engine, EngineBatch, EngineError};
 use crate::ids::RangeId;
 use crate::keys;
 use crate::range::snapshot::{self, keyed_spans};
-use crate::store::gone;
 use crate::store::install_note::{InstallNote, PART, note_key, part_key, parts_span};
+use crate::store::merge_tombstone;
 
 /// Entries that are removed by one batch.
 const WIPED_MAX: usize = 1_000;
@@ -65,7 +65,7 @@ impl Install {
         let mut batch = EngineBatch::default();
         note.save(&mut batch);
         for old in &note.superseded {
-            gone::note(old, &mut batch);
+            merge_tombstone::note(old, &mut batch);
         }
         engine.apply(batch)?;
         Ok(Install::resume(note))
@@ -86,7 +86,7 @@ impl Install {
     }
 
     /// Runs one batch. Returns false when finished.
-    pub(crate) fn portion(&mut self, engine: &dyn Engine) -> Result<bool, EngineError> {
+    pub(crate) fn chunk(&mut self, engine: &dyn Engine) -> Result<bool, EngineError> {
         let range = self.note.descriptor.id();
         if let Some(span) = self.wipes.last_mut() {
             if !wipe(engine, span)? {
@@ -119,7 +119,7 @@ impl Install {
 
     /// Does all that is left.
     pub(crate) fn finish(&mut self, engine: &dyn Engine) -> Result<(), EngineError> {
-        while self.portion(engine)? {}
+        while self.chunk(engine)? {}
         Ok(())
     }
 }

@@ -47,6 +47,6 @@ mod stage;
 mod tests;
 
 #[cfg(test)]
-pub(crate) use send::Sending;
+pub(crate) use send::OutgoingSnapshot;
 pub(crate) use send::send_loop;
 pub(crate) use stage::{Stage, Staging, check};

@@ -10,7 +10,7 @@ use crate::range::snapshot::Parts;
 use crate::range::state::RangeState;
 use crate::rpc::{RequestBody, ResponseBody, RpcRequest, SnapshotHead, SnapshotPart};
 use crate::store::StoreConfig;
-use crate::store::shared::{Order, SharedRef};
+use crate::store::shared::{SharedRef, SnapshotRequest};
 use crate::store::snapshot::stage::SILENCE_MAX;
 
 /// Timeout per part. For the last part, it includes installation.
@@ -19,7 +19,7 @@ const PART_PATIENCE: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Why a snapshot did not arrive.
-enum Lost {
+enum SnapshotSendError {
     /// The local engine failed, which stops the store.
     Engine(EngineError),
     /// It is to be tried again later.
@@ -41,8 +41,8 @@ pub(crate) async fn send_loop(
                 tracing::info!(%range, replica = %to, bytes, "a snapshot was sent");
                 true
             }
-            Err(Lost::Engine(error)) => return shared.fail(Failure::from(&error)),
-            Err(Lost::Otherwise(why)) => {
+            Err(SnapshotSendError::Engine(error)) => return shared.fail(Failure::from(&error)),
+            Err(SnapshotSendError::Otherwise(why)) => {
                 tracing::info!(%range, replica = %to, why, "a snapshot was not sent");
                 false
             }
@@ -52,20 +52,20 @@ pub(crate) async fn send_loop(
 }
 
 /// A snapshot that is being sent.
-pub(crate) struct Sending {
+pub(crate) struct OutgoingSnapshot {
     part: SnapshotPart,
     parts: Parts,
 }
 
-impl Sending {
+impl OutgoingSnapshot {
     /// Starts a stream with random ID `snapshot`. Returns `None` if the recipient is no longer a
     /// member or `view` is too old.
     pub(crate) fn begin(
         view: Arc<dyn EngineSnapshot>,
-        order: &Order,
+        order: &SnapshotRequest,
         snapshot: u64,
         bytes_max: usize,
-    ) -> Result<Option<Sending>, EngineError> {
+    ) -> Result<Option<OutgoingSnapshot>, EngineError> {
         let state = RangeState::load(&*view, order.range)?.filter(|state| {
             state.applied.index >= order.index && state.descriptor.node_of(order.to).is_some()
         });
@@ -80,7 +80,7 @@ impl Sending {
             head: Some(SnapshotHead { descriptor, index, term, from }),
             ..SnapshotPart::default()
         };
-        Ok(Some(Sending { part, parts }))
+        Ok(Some(OutgoingSnapshot { part, parts }))
     }
 
     /// The next part.
@@ -99,18 +99,18 @@ async fn send(
     env: &Env,
     engine: &dyn Engine,
     config: &StoreConfig,
-    order: &Order,
-) -> Result<usize, Lost> {
+    order: &SnapshotRequest,
+) -> Result<usize, SnapshotSendError> {
     let (number, bytes_max) = (env.rng.next_u64(), config.snapshot_part_bytes);
-    let sending = Sending::begin(engine.snapshot(), order, number, bytes_max);
-    let Some(mut sending) = sending.map_err(Lost::Engine)? else {
-        return Err(Lost::Otherwise("the replica is not a member".into()));
+    let sending = OutgoingSnapshot::begin(engine.snapshot(), order, number, bytes_max);
+    let Some(mut sending) = sending.map_err(SnapshotSendError::Engine)? else {
+        return Err(SnapshotSendError::Otherwise("the replica is not a member".into()));
     };
     let mut bytes = 0;
     loop {
-        let part = sending.next_part().map_err(Lost::Engine)?;
+        let part = sending.next_part().map_err(SnapshotSendError::Engine)?;
         let (len, is_last) = (part.entries.len(), part.is_last);
-        deliver(env, order, part).await.map_err(Lost::Otherwise)?;
+        deliver(env, order, part).await.map_err(SnapshotSendError::Otherwise)?;
         bytes += len;
         if is_last {
             return Ok(bytes);
@@ -122,7 +122,7 @@ async fn send(
 }
 
 /// Retries a part until it is accepted or refused, so that a link failure costs one part (S9).
-async fn deliver(env: &Env, order: &Order, part: SnapshotPart) -> Result<(), String> {
+async fn deliver(env: &Env, order: &SnapshotRequest, part: SnapshotPart) -> Result<(), String> {
     let began = env.clock.monotonic();
     loop {
         let request = RpcRequest { body: Some(RequestBody::Snapshot(part.clone())) };
@@ -164,9 +164,9 @@ mod tests {
 
     /// A clock that advances when a task sleeps.
     #[derive(Default)]
-    struct Hasty(Mutex<Duration>);
+    struct AutoAdvanceClock(Mutex<Duration>);
 
-    impl TimeSource for Hasty {
+    impl TimeSource for AutoAdvanceClock {
         fn wall_ms(&self) -> u64 {
             1_800_000_000_000
         }
@@ -220,7 +220,7 @@ mod tests {
         let link = Arc::new(Link { breaks: breaks.into_iter().collect(), calls: Mutex::default() });
         let env = Env {
             node_id: NodeId(1),
-            clock: Clock::new(Arc::new(Hasty::default()), Duration::ZERO),
+            clock: Clock::new(Arc::new(AutoAdvanceClock::default()), Duration::ZERO),
             rng: Arc::new(Seeded::new(1)),
             transport: link.clone(),
             tasks: link.clone(),
@@ -228,14 +228,14 @@ mod tests {
         };
         let address = Address { node: NodeId(2), store: StoreId(1) };
         let (from, to) = (ReplicaId(1), ReplicaId(2));
-        let order = Order { range: RangeId(7), from, to, address, index: 9 };
+        let order = SnapshotRequest { range: RangeId(7), from, to, address, index: 9 };
         let part = SnapshotPart { is_last, ..SnapshotPart::default() };
         let delivered = deliver(&env, &order, part).now_or_never().expect("time passes by itself");
         (*link.calls.lock().unwrap(), delivered)
     }
 
     #[test]
-    fn a_part_comes_again_until_it_is_taken_or_its_place_may_be_gone() {
+    fn part_is_resent_until_accepted_or_its_reservation_expires() {
         assert_eq!(deliver_over([], false), (1, Ok(())));
         assert_eq!(deliver_over([1, 2, 3], false), (4, Ok(())));
         let (calls, delivered) = deliver_over(1..1_000, false);

@@ -2,15 +2,15 @@
 
 use crate::store::scripts::World;
 
-/// Stages a snapshot durably on node 2, installs `portions` batches, runs the script `then`, and
+/// Stages a snapshot durably on node 2, installs `batches` batches, runs the script `then`, and
 /// returns each node's final contents.
-fn life(portions: usize, then: &str) -> Vec<String> {
+fn life(batches: usize, then: &str) -> Vec<String> {
     let keys = |names: &str| -> String {
         names.chars().map(|name| format!("put {name} on=n3\n")).collect()
     };
     let script = format!(
         "logs 8\ntick 30\n{}\nput y on=n3\nsync\ncut n2\n{}\ndelete y on=n3\ntick 50\nsync\ntick 1\n{}\nsync\ntick 20\nheal\ntick 3\n\
-         slow n2\nsync n2\nportion n2 {portions}\n{then}\n{}put z on=n3\ntick 5\nkeys\n---\n",
+         slow n2\nsync n2\nportion n2 {batches}\n{then}\n{}put z on=n3\ntick 5\nkeys\n---\n",
         keys("ab"),
         keys("cdefg"),
         keys("hijklm"),
@@ -22,20 +22,20 @@ fn life(portions: usize, then: &str) -> Vec<String> {
 }
 
 #[test]
-fn an_installation_that_is_cut_off_anywhere_leaves_a_replica_that_comes_to_what_the_others_have() {
+fn replica_converges_after_an_interrupted_installation() {
     let mut ends = std::collections::BTreeSet::new();
-    for portions in 0..18 {
+    for batches in 0..18 {
         for then in [
             "lose n2\nstart n2".to_owned(),
             "kill n2\nstart n2".to_owned(),
-            format!("lose n2 seed={portions}\nstart n2"),
-            format!("lose n2 seed={}\nstart n2", 100 + portions),
+            format!("lose n2 seed={batches}\nstart n2"),
+            format!("lose n2 seed={}\nstart n2", 100 + batches),
             // Crash after the engine sync.
             "sync n2\nlose n2\nstart n2".to_owned(),
         ] {
-            let found = life(portions, &then);
-            assert_eq!(found.len(), 3, "{portions} {then}");
-            assert!(found.iter().all(|line| *line == found[0]), "{portions} {then}: {found:?}");
+            let found = life(batches, &then);
+            assert_eq!(found.len(), 3, "{batches} {then}");
+            assert!(found.iter().all(|line| *line == found[0]), "{batches} {then}: {found:?}");
             assert!(found[0].ends_with(": a b c d e f g h i j k l m z"), "{found:?}");
             ends.insert(found[0].clone());
         }

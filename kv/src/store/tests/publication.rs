@@ -10,13 +10,13 @@ use raft::eraftpb::Entry;
 use tokio::sync::mpsc;
 
 use super::{batch, store};
+use crate::api::{Access, LeaseTransferState, RangeEvent, RangeObserver, Ranges};
 use crate::ids::RangeId;
 use crate::range::bootstrap::{FIRST_DATA_RANGE, SYSTEM_RANGE};
 use crate::range::command::{Command, CommandKind, CommitMerge, LeaseChange, PrepareMerge, Split};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::Lease;
-use crate::range::merge::Takes;
-use crate::seam::{Access, RangeEvent, RangeObserver, Ranges, Served};
+use crate::range::merge::MergeSource;
 use crate::store::StoreHandle;
 use crate::store::apply::{ApplyTask, Work};
 use crate::sync::{Mutex, explore};
@@ -29,7 +29,7 @@ const KEY: &[u8] = b"k";
 struct Observer(Mutex<Option<u64>>);
 
 impl RangeObserver for Observer {
-    fn hand_over(&self, _: &RangeDescriptor) -> BoxFuture<'static, Served> {
+    fn prepare_transfer(&self, _: &RangeDescriptor) -> BoxFuture<'static, LeaseTransferState> {
         unreachable!("these tests transfer no lease")
     }
 
@@ -105,7 +105,7 @@ fn a_split_range_is_not_served_before_its_event() {
 #[test]
 fn a_merged_range_is_not_served_before_its_event() {
     race(SYSTEM_RANGE, |store| {
-        let takes = Takes { right: descriptor(store, FIRST_DATA_RANGE), sequence: 0 };
+        let takes = MergeSource { right: descriptor(store, FIRST_DATA_RANGE), sequence: 0 };
         let commit = CommitMerge { right_id: FIRST_DATA_RANGE.0, ..CommitMerge::default() };
         let prepare = CommandKind::PrepareMerge(PrepareMerge { takes, generation: 1 });
         vec![lease(store), prepare, CommandKind::CommitMerge(commit)]

@@ -40,7 +40,7 @@ impl Frame {
 
 /// An item consumed from the input.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Taken {
+pub enum InputItem {
     /// A complete message.
     Frame(Frame),
     /// A message over [`MESSAGE_BYTES_MAX`]. Only its header was consumed.
@@ -82,18 +82,18 @@ fn first_head(input: &[u8]) -> Result<Option<(u8, usize)>, FrameError> {
 }
 
 /// Takes the first message off the input, if it is there whole (or too long to wait for).
-pub fn take_frame(input: &mut BytesMut) -> Result<Option<Taken>, FrameError> {
+pub fn take_frame(input: &mut BytesMut) -> Result<Option<InputItem>, FrameError> {
     let Some((tag, length)) = first_head(input)? else { return Ok(None) };
     if length > MESSAGE_BYTES_MAX {
         input.advance(5);
-        return Ok(Some(Taken::TooLong { tag, length: length - 4 }));
+        return Ok(Some(InputItem::TooLong { tag, length: length - 4 }));
     }
     if input.len() < 1 + length {
         return Ok(None);
     }
     let mut whole = input.split_to(1 + length).freeze();
     whole.advance(5);
-    Ok(Some(Taken::Frame(Frame { tag, body: whole, thrown_away: None })))
+    Ok(Some(InputItem::Frame(Frame { tag, body: whole, thrown_away: None })))
 }
 
 /// Returns the tags of buffered messages, up to the first incomplete or invalid one.

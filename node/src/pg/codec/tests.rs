@@ -15,7 +15,7 @@ fn framed(tag: u8, body: &[u8]) -> BytesMut {
 
 fn decoded(tag: u8, body: &[u8]) -> sql::error::SqlResult<Message> {
     match take_frame(&mut framed(tag, body)) {
-        Ok(Some(Taken::Frame(frame))) => Message::decode(frame),
+        Ok(Some(InputItem::Frame(frame))) => Message::decode(frame),
         other => panic!("no message: {other:?}"),
     }
 }
@@ -49,7 +49,7 @@ fn samples() -> Vec<(u8, Vec<u8>, Message)> {
 }
 
 #[test]
-fn every_message_is_read_as_it_was_meant() {
+fn every_message_decodes_correctly() {
     for (tag, body, message) in samples() {
         assert_eq!(decoded(tag, &body), Ok(message));
     }
@@ -75,7 +75,7 @@ fn a_message_cut_anywhere_is_waited_for_and_its_body_cut_anywhere_is_an_error() 
 }
 
 #[test]
-fn frames_that_cannot_be_believed_are_refused() {
+fn invalid_frames_are_rejected() {
     let frame = |bytes: &[u8]| take_frame(&mut BytesMut::from(bytes));
     assert_eq!(frame(b"Q\x7f\xff\xff\xff"), Err(FrameError::Length));
     assert_eq!(frame(b"Q\xff\xff\xff\xff"), Err(FrameError::Length));
@@ -83,12 +83,12 @@ fn frames_that_cannot_be_believed_are_refused() {
     assert_eq!(frame(b"S\0\0\x80\0"), Err(FrameError::Length));
     assert_eq!(
         frame(b"Q\x3f\xff\xff\xff"),
-        Ok(Some(Taken::TooLong { tag: b'Q', length: (1 << 30) - 5 }))
+        Ok(Some(InputItem::TooLong { tag: b'Q', length: (1 << 30) - 5 }))
     );
     assert_eq!(frame(b"Q\x04\0\0\0"), Ok(None));
     assert_eq!(
         frame(b"Q\x04\0\0\x01"),
-        Ok(Some(Taken::TooLong { tag: b'Q', length: (64 << 20) - 3 }))
+        Ok(Some(InputItem::TooLong { tag: b'Q', length: (64 << 20) - 3 }))
     );
     assert_eq!(frame(b"\0\0\0\0\x04"), Err(FrameError::Tag(0)));
     assert_eq!(frame(b"G"), Err(FrameError::Tag(b'G')));
@@ -108,7 +108,7 @@ fn text_that_is_not_utf8_says_where() {
 }
 
 #[test]
-fn counts_are_not_believed() {
+fn declared_counts_are_validated() {
     // 65,535 parameters in a message of a few bytes, and a value of two gigabytes.
     for body in [&b"\0\0\0\0\xff\xff"[..], b"\0\0\0\0\0\x01\x7f\xff\xff\xff\0\0"] {
         assert_eq!(decoded(b'B', body).unwrap_err().state, SqlState::PROTOCOL_VIOLATION);
@@ -181,7 +181,7 @@ fn mutated_messages_never_panic() {
         }
         let _ = take_startup(&mut input.clone());
         let _ = decode(input.clone().freeze());
-        while let Ok(Some(Taken::Frame(frame))) = take_frame(&mut input) {
+        while let Ok(Some(InputItem::Frame(frame))) = take_frame(&mut input) {
             match Message::decode(frame) {
                 Ok(_) => read += 1,
                 Err(_) => refused += 1,

@@ -40,12 +40,12 @@ where
                 return Err(End::Gone);
             };
             let call = match take(frame) {
-                Ok(Take::Nothing) => continue,
-                Ok(Take::Data(data)) => {
+                Ok(CopyAction::Nothing) => continue,
+                Ok(CopyAction::Data(data)) => {
                     let call = self.session.copy_data(data);
                     until_gone(&cancel, &mut self.wire.reader, &self.clock, call).await?
                 }
-                Ok(Take::End) => {
+                Ok(CopyAction::End) => {
                     let mut sink = match formats {
                         Some(formats) => {
                             WireSink::portal(&mut self.wire.writer, &mut self.values, formats)
@@ -67,22 +67,22 @@ where
 }
 
 /// The action for a message received during COPY.
-enum Take {
+enum CopyAction {
     Data(bytes::Bytes),
     End,
     Nothing,
 }
 
-fn take(frame: Frame) -> SqlResult<Take> {
+fn take(frame: Frame) -> SqlResult<CopyAction> {
     let tag = frame.tag;
     match Message::decode(frame)? {
-        Message::CopyData(data) => Ok(Take::Data(data)),
-        Message::CopyDone => Ok(Take::End),
+        Message::CopyData(data) => Ok(CopyAction::Data(data)),
+        Message::CopyDone => Ok(CopyAction::End),
         Message::CopyFail(why) => {
             Err(SqlError::new(SqlState::QUERY_CANCELED, format!("COPY from stdin failed: {why}")))
         }
         // Clients of the extended protocol send them along with Execute.
-        Message::Flush | Message::Sync => Ok(Take::Nothing),
+        Message::Flush | Message::Sync => Ok(CopyAction::Nothing),
         _ => Err(unexpected(&format!("message type 0x{tag:02X}"))),
     }
 }

@@ -29,7 +29,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::pipeline::Pipeline;
-use super::cancel::{CancelTable, Reach, Registration, Signal};
+use super::cancel::{CancelHandle, CancelTable, Registration, Signal};
 use super::codec::backend::{self, Severity};
 use super::codec::frontend::{Format, Message};
 use super::session::{PgSession, SessionFactory};
@@ -128,7 +128,7 @@ impl<F: SessionFactory> Server<F> {
         &self,
         io: T,
         addresses: Option<Addresses>,
-    ) -> Option<Greeted<T, F::Session>>
+    ) -> Option<Established<T, F::Session>>
     where
         T: AsyncRead + AsyncWrite + Unpin + Send,
     {
@@ -139,7 +139,7 @@ impl<F: SessionFactory> Server<F> {
                 if let Some(interrupt) = session.interrupt() {
                     registration.signals.cancel.attach(interrupt);
                 }
-                session.reached_by(Arc::new(Reach {
+                session.reached_by(Arc::new(CancelHandle {
                     signals: registration.signals.clone(),
                     addresses,
                 }));
@@ -148,7 +148,7 @@ impl<F: SessionFactory> Server<F> {
                     registration.signals.end.raise();
                 }
                 let clock = self.clock.clone();
-                return Some(Greeted { wire, session, registration, permit, clock });
+                return Some(Established { wire, session, registration, permit, clock });
             }
             Some(Ok(None)) => return None,
             Some(Err(end)) => end,
@@ -163,7 +163,7 @@ impl<F: SessionFactory> Server<F> {
 }
 
 /// A connection with a session, before its first statement.
-pub struct Greeted<T, S> {
+pub struct Established<T, S> {
     wire: Wire<T>,
     session: S,
     registration: Registration,
@@ -171,7 +171,7 @@ pub struct Greeted<T, S> {
     clock: Clock,
 }
 
-impl<T, S> Greeted<T, S>
+impl<T, S> Established<T, S>
 where
     T: AsyncRead + AsyncWrite + Unpin + Send,
     S: PgSession,
@@ -185,14 +185,14 @@ where
     pub fn map_io<U: AsyncRead + AsyncWrite + Unpin + Send>(
         self,
         change: impl FnOnce(T) -> std::io::Result<U>,
-    ) -> std::io::Result<Greeted<U, S>> {
-        let Greeted { wire, session, registration, permit, clock } = self;
-        Ok(Greeted { wire: wire.map_io(change)?, session, registration, permit, clock })
+    ) -> std::io::Result<Established<U, S>> {
+        let Established { wire, session, registration, permit, clock } = self;
+        Ok(Established { wire: wire.map_io(change)?, session, registration, permit, clock })
     }
 
     /// Serves the connection until it closes.
     pub async fn serve(self) {
-        let Greeted { wire, session, registration, permit: _permit, clock } = self;
+        let Established { wire, session, registration, permit: _permit, clock } = self;
         let mut values = ValueFormat::new();
         for (name, value) in session.parameters() {
             values.setting(&name, &value);

@@ -12,14 +12,14 @@ use crate::pg::codec::startup::{MINOR_MAX, StartupPacket, decode};
 use crate::pg::session::{PgSession, SessionFactory, Startup};
 use crate::pg::wire::Wire;
 
-type Welcomed<S> = (S, Registration, OwnedSemaphorePermit);
+type AdmittedSession<S> = (S, Registration, OwnedSemaphorePermit);
 
 impl<F: SessionFactory> Server<F> {
     /// Everything up to the first ReadyForQuery. `None` if the client did not want a session.
     pub(super) async fn welcome<T>(
         &self,
         wire: &mut Wire<T>,
-    ) -> Result<Option<Welcomed<F::Session>>, End>
+    ) -> Result<Option<AdmittedSession<F::Session>>, End>
     where
         T: AsyncRead + AsyncWrite + Unpin + Send,
     {

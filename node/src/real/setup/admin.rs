@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 
 use kv::clock::TimeSource;
-use kv::range::nodes::Standing;
+pub use kv::node_status::{Condition, NodeInfo};
+use kv::range::nodes::MembershipStatus;
 pub use kv::rpc::Obstacles;
-use kv::rpc::{NodeStanding, NodeWish, NodesRequest};
-pub use kv::shown::{Condition, NodeInfo};
+use kv::rpc::{MembershipChange, NodeOperation, NodesRequest};
 use tonic::Status;
 
 use super::client::nodes;
@@ -42,31 +42,34 @@ pub async fn node_infos(address: SocketAddr) -> Result<Vec<NodeInfo>, AdminError
 
 /// Changes a node's status, through the node at `address`. Idempotent.
 pub async fn change_node(address: SocketAddr, node: u64, to: Change) -> Result<(), AdminError> {
-    let stand = |standing: Standing| {
-        NodeWish::Stand(NodeStanding { node_id: node, standing: standing as i32 })
+    let stand = |membership_status: MembershipStatus| {
+        NodeOperation::Stand(MembershipChange {
+            node_id: node,
+            membership_status: membership_status as i32,
+        })
     };
-    let wish = match to {
-        Change::Leave => stand(Standing::Leaving),
-        Change::Stay => stand(Standing::Member),
-        Change::Remove => stand(Standing::Removed),
-        Change::Drain => NodeWish::Drain(node),
+    let operation = match to {
+        Change::Leave => stand(MembershipStatus::Leaving),
+        Change::Stay => stand(MembershipStatus::Member),
+        Change::Remove => stand(MembershipStatus::Removed),
+        Change::Drain => NodeOperation::Drain(node),
     };
-    let request = NodesRequest { wish: Some(wish), ..NodesRequest::default() };
+    let request = NodesRequest { operation: Some(operation), ..NodesRequest::default() };
     nodes(address, request).await.map(drop).map_err(|why| said(address, &why))
 }
 
 /// Checks whether stopping `node` would make a range unavailable.
 pub async fn check_stop(address: SocketAddr, node: u64) -> Result<Obstacles, AdminError> {
-    check(address, NodeWish::CheckStop(node)).await
+    check(address, NodeOperation::CheckStop(node)).await
 }
 
 /// Checks whether the replicas of `node` can be moved elsewhere.
 pub async fn check_removal(address: SocketAddr, node: u64) -> Result<Obstacles, AdminError> {
-    check(address, NodeWish::CheckRemoval(node)).await
+    check(address, NodeOperation::CheckRemoval(node)).await
 }
 
-async fn check(address: SocketAddr, wish: NodeWish) -> Result<Obstacles, AdminError> {
-    let request = NodesRequest { wish: Some(wish), ..NodesRequest::default() };
+async fn check(address: SocketAddr, operation: NodeOperation) -> Result<Obstacles, AdminError> {
+    let request = NodesRequest { operation: Some(operation), ..NodesRequest::default() };
     let answer = nodes(address, request).await.map_err(|why| said(address, &why))?;
     Ok(answer.obstacles.unwrap_or_else(|| Obstacles {
         warnings: vec![format!("the node at {address} runs an older build and cannot check this")],

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use kv::clock::TimeSource;
 use kv::ids::NodeId;
-use kv::rpc::{NodeReport, NodeWish, NodesRequest};
+use kv::rpc::{NodeOperation, NodeReport, NodesRequest};
 use tonic::Code;
 
 use super::client::{WRONG_PORT, nodes, probe};
@@ -69,8 +69,8 @@ pub(super) async fn enter(
                 build: BUILD.into(),
                 ..NodeReport::default()
             };
-            let wish = Some(NodeWish::Join(newcomer));
-            match nodes(peer, NodesRequest { wish, ..NodesRequest::default() }).await {
+            let operation = Some(NodeOperation::Join(newcomer));
+            match nodes(peer, NodesRequest { operation, ..NodesRequest::default() }).await {
                 Ok(answer) => {
                     let mut membership = known;
                     for node in &answer.nodes {

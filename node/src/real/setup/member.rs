@@ -8,7 +8,7 @@ use kv::clock::Clock;
 use kv::env::RpcError;
 use kv::ids::NodeId;
 use kv::rpc::{
-    NodesAnswer, NodesRequest, RefusalReason, RequestBody, ResponseBody, RpcRequest, RpcResponse,
+    NodesAnswer, NodesRequest, RangeErrorReason, RequestBody, ResponseBody, RpcRequest, RpcResponse,
 };
 use kv::store::StoreHandle;
 use tonic::body::Body;
@@ -21,10 +21,10 @@ use super::proto::{InitReply, InitRequest, PeerStamp, ProbeReply, ProbeRequest};
 use crate::inbound::InboundSlot;
 
 /// The node's current view of the membership.
-pub(in crate::real) type Known = Arc<RwLock<Option<Membership>>>;
+pub(in crate::real) type SharedMembership = Arc<RwLock<Option<Membership>>>;
 
 /// Sends a request to the local node.
-pub(in crate::real) type Ask = Arc<
+pub(in crate::real) type RequestHandler = Arc<
     dyn Fn(RpcRequest) -> futures::future::BoxFuture<'static, Result<RpcResponse, RpcError>>
         + Send
         + Sync,
@@ -38,8 +38,8 @@ pub(in crate::real) struct MemberSetup {
     /// The version of the protocol between nodes.
     pub(in crate::real) protocol: u32,
     pub(in crate::real) slot: InboundSlot,
-    pub(in crate::real) known: Known,
-    pub(in crate::real) ask: Ask,
+    pub(in crate::real) known: SharedMembership,
+    pub(in crate::real) ask: RequestHandler,
 }
 
 #[tonic::async_trait]
@@ -74,7 +74,7 @@ impl Setup for MemberSetup {
         match answer.map(|answer| answer.body) {
             Ok(Some(ResponseBody::Nodes(answer))) => Ok(Response::new(answer)),
             Ok(Some(ResponseBody::Refused(refusal))) => {
-                Err(match refusal.reason == RefusalReason::Invalid as i32 {
+                Err(match refusal.reason == RangeErrorReason::Invalid as i32 {
                     true => Status::failed_precondition(refusal.message),
                     false => Status::unavailable(refusal.message),
                 })
@@ -88,18 +88,18 @@ impl Setup for MemberSetup {
 /// Serves the setup service over HTTP/2. Nodes with a protocol version below 8 open their links
 /// here and get a version error.
 #[derive(Clone)]
-pub(in crate::real) struct OneProtocol {
+pub(in crate::real) struct VersionedSetup {
     setup: SetupServer<MemberSetup>,
     protocol: u32,
 }
 
-impl OneProtocol {
+impl VersionedSetup {
     pub(in crate::real) fn new(setup: MemberSetup) -> Self {
-        OneProtocol { protocol: setup.protocol, setup: SetupServer::new(setup) }
+        VersionedSetup { protocol: setup.protocol, setup: SetupServer::new(setup) }
     }
 }
 
-impl Service<http::Request<Body>> for OneProtocol {
+impl Service<http::Request<Body>> for VersionedSetup {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<http::Response<Body>, Infallible>;

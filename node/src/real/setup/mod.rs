@@ -49,7 +49,7 @@ pub use file::{StoreFile, StoreState};
 pub use waiting::{Waiting, wait_for_membership};
 
 pub(super) use join::{look_around, members_by, who_is};
-pub(super) use member::{Known, MemberSetup, OneProtocol};
+pub(super) use member::{MemberSetup, SharedMembership, VersionedSetup};
 pub(super) use verify::verify_store;
 
 /// The build version, for display.

@@ -110,7 +110,7 @@ fn a_damaged_file_is_refused() {
 }
 
 #[test]
-fn a_node_is_looked_for_where_it_said_last_unless_something_lies_between() {
+fn advertised_address_is_used_unless_proxied() {
     let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
     let mut known = Membership::number(7, BTreeMap::from([(at(1), 11), (at(2), 12)]));
     let door = at(102);

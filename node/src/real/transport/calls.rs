@@ -15,9 +15,9 @@ use kv::rpc::{MAX_MESSAGE_BYTES, RpcRequest, RpcResponse};
 use prost::Message;
 use tokio::sync::oneshot;
 
-use super::dialer::User;
-use super::outlet::Outlet;
+use super::dialer::LinkHandler;
 use super::wire::proto::{Call, Frame, Outcome, Reply};
+use super::writer::FrameWriter;
 use super::{Shared, frame};
 
 /// Maximum in-flight calls per link.
@@ -32,7 +32,7 @@ pub(super) struct CallLink(Arc<Mutex<Table>>);
 #[derive(Default)]
 struct Table {
     /// None while there is no connection: then calls fail at once.
-    outlet: Option<Arc<Outlet>>,
+    frame_writer: Option<Arc<FrameWriter>>,
     next_id: u64,
     pending: BTreeMap<u64, Pending>,
 }
@@ -78,10 +78,10 @@ impl CallLink {
             tracing::error!(bytes, "request too large");
             return Err(RpcError::NotSent);
         }
-        let (id, outlet) = {
+        let (id, frame_writer) = {
             let mut table = self.table();
             table.next_id += 1;
-            (table.next_id, table.outlet.clone().ok_or(RpcError::NotSent)?)
+            (table.next_id, table.frame_writer.clone().ok_or(RpcError::NotSent)?)
         };
         let calls = vec![Call { id, request: Some(request) }];
         let frame =
@@ -92,10 +92,10 @@ impl CallLink {
             return Err(RpcError::NotSent);
         }
         // Queue under the lock: a closing link first rejects frames and then drains the table.
-        let frame = outlet.queue(frame).map_err(|_| RpcError::NotSent)?;
+        let frame = frame_writer.queue(frame).map_err(|_| RpcError::NotSent)?;
         table.pending.insert(id, Pending { frame, answer: sender });
         drop(table);
-        outlet.write();
+        frame_writer.write();
         Ok((PendingCall { link: self.clone(), id }, answer))
     }
 }
@@ -112,13 +112,13 @@ impl Drop for PendingCall {
     }
 }
 
-impl User for CallLink {
+impl LinkHandler for CallLink {
     fn bytes_max(&self) -> usize {
         REQUEST_BYTES_MAX
     }
 
-    fn opened(&self, outlet: Arc<Outlet>) {
-        self.table().outlet = Some(outlet);
+    fn opened(&self, frame_writer: Arc<FrameWriter>) {
+        self.table().frame_writer = Some(frame_writer);
     }
 
     /// Delivers responses. Those that fail the clock check become `Unknown`.
@@ -139,7 +139,7 @@ impl User for CallLink {
     fn closed(&self, unsent: u64) {
         let pending = {
             let mut table = self.table();
-            table.outlet = None;
+            table.frame_writer = None;
             std::mem::take(&mut table.pending)
         };
         for call in pending.into_values() {

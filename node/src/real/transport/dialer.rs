@@ -11,23 +11,23 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 use super::Shared;
-use super::frame::{HELLO_BYTES_MAX, Inlet, LinkError, encode};
+use super::frame::{FrameReader, HELLO_BYTES_MAX, LinkError, encode};
 use super::link::Link;
-use super::outlet::Outlet;
 use super::wire::GREETING;
 use super::wire::proto::{Frame, Opening, Purpose};
+use super::writer::FrameWriter;
 use crate::liveness::RETRY_MAX;
 
 /// The first pause between two attempts; it doubles up to [`RETRY_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 
 /// Callbacks for the dialling side of a link.
-pub(super) trait User: Send + Sync {
+pub(super) trait LinkHandler: Send + Sync {
     /// Bytes that may wait to be sent.
     fn bytes_max(&self) -> usize;
 
     /// Provides the outlet of a new connection.
-    fn opened(&self, outlet: Arc<Outlet>);
+    fn opened(&self, frame_writer: Arc<FrameWriter>);
 
     /// Handles a received frame. `admitted` is the result of the clock check.
     fn heard(&self, frame: Frame, admitted: bool);
@@ -56,7 +56,7 @@ impl Dialer {
     }
 
     /// Keeps a link to the peer open, until the peer is removed from the address book.
-    pub(super) async fn run<U: User>(mut self, user: U) {
+    pub(super) async fn run<U: LinkHandler>(mut self, user: U) {
         // An error means that the peer was removed.
         while self.address.has_changed().is_ok() {
             let Err(why) = self.link(&user).await else { continue };
@@ -71,13 +71,13 @@ impl Dialer {
     }
 
     /// Runs one connection. Returns `Ok` if the peer's address changed or the peer was removed.
-    async fn link<U: User>(&mut self, user: &U) -> Result<(), LinkError> {
+    async fn link<U: LinkHandler>(&mut self, user: &U) -> Result<(), LinkError> {
         let mut link = self.open(self.purpose, user.bytes_max()).await?;
         self.failures = 0;
-        user.opened(link.outlet().clone());
+        user.opened(link.frame_writer().clone());
         self.shared.links_opened.fetch_add(1, Ordering::Relaxed);
         // Notify the user on every exit path.
-        let _close = Close { user, outlet: link.outlet().clone() };
+        let _close = Close { user, frame_writer: link.frame_writer().clone() };
         tokio::select! {
             biased;
             why = link.run(false, |frame, admitted| user.heard(frame, admitted)) => Err(why),
@@ -96,13 +96,13 @@ impl Dialer {
         let opening = encode(&Opening { header, hello, purpose: purpose.into() });
         let greeting = [&GREETING[..], &opening].concat();
         shared.handshake(io.write_all(&greeting)).await?;
-        let mut inlet = Inlet::new(io);
-        let opened = shared.handshake(inlet.next(HELLO_BYTES_MAX)).await?;
+        let mut frame_reader = FrameReader::new(io);
+        let opened = shared.handshake(frame_reader.next(HELLO_BYTES_MAX)).await?;
         let from = shared.check_opened(opened)?;
         if from != peer {
             return Err(LinkError::Refused(format!("{from} answers for {peer}")));
         }
-        Ok(Link::new(shared.clone(), peer, inlet, bytes_max))
+        Ok(Link::new(shared.clone(), peer, frame_reader, bytes_max))
     }
 
     /// Logs the failure and returns the retry delay. Half is jitter, so peers do not reconnect
@@ -121,13 +121,13 @@ impl Dialer {
     }
 }
 
-struct Close<'a, U: User> {
+struct Close<'a, U: LinkHandler> {
     user: &'a U,
-    outlet: Arc<Outlet>,
+    frame_writer: Arc<FrameWriter>,
 }
 
-impl<U: User> Drop for Close<'_, U> {
+impl<U: LinkHandler> Drop for Close<'_, U> {
     fn drop(&mut self) {
-        self.user.closed(self.outlet.end());
+        self.user.closed(self.frame_writer.end());
     }
 }

@@ -43,7 +43,7 @@ pub(super) fn encode(message: &impl Message) -> Bytes {
 }
 
 /// The reading end of a connection.
-pub(super) struct Inlet<R> {
+pub(super) struct FrameReader<R> {
     io: R,
     /// Bytes read but not yet consumed.
     buffer: BytesMut,
@@ -51,15 +51,15 @@ pub(super) struct Inlet<R> {
     bytes_read: Arc<AtomicU64>,
 }
 
-impl<R> Inlet<R> {
+impl<R> FrameReader<R> {
     pub(super) fn new(io: R) -> Self {
-        Inlet { io, buffer: BytesMut::new(), bytes_read: Arc::default() }
+        FrameReader { io, buffer: BytesMut::new(), bytes_read: Arc::default() }
     }
 
     /// Splits the stream, keeping the buffer with the reading part.
-    pub(super) fn divide<S, T>(self, divide: impl FnOnce(R) -> (S, T)) -> (Inlet<S>, T) {
+    pub(super) fn divide<S, T>(self, divide: impl FnOnce(R) -> (S, T)) -> (FrameReader<S>, T) {
         let (io, rest) = divide(self.io);
-        (Inlet { io, buffer: self.buffer, bytes_read: self.bytes_read }, rest)
+        (FrameReader { io, buffer: self.buffer, bytes_read: self.bytes_read }, rest)
     }
 
     /// Returns the received-bytes counter, which shows liveness even during a large frame.
@@ -67,21 +67,21 @@ impl<R> Inlet<R> {
         self.bytes_read.clone()
     }
 
-    /// Returns the stream, for writes before an [`super::outlet`] exists.
+    /// Returns the stream, for writes before an [`super::writer`] exists.
     pub(super) fn io(&mut self) -> &mut R {
         &mut self.io
     }
 }
 
-impl Inlet<TcpStream> {
+impl FrameReader<TcpStream> {
     /// Re-registers the socket with the caller's runtime.
     pub(super) fn move_here(self) -> io::Result<Self> {
         let io = TcpStream::from_std(self.io.into_std()?)?;
-        Ok(Inlet { io, buffer: self.buffer, bytes_read: self.bytes_read })
+        Ok(FrameReader { io, buffer: self.buffer, bytes_read: self.bytes_read })
     }
 }
 
-impl<R: AsyncRead + Unpin> Inlet<R> {
+impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Reads the next message, of at most `bytes_max` bytes. Cancel-safe.
     pub(super) async fn next<M: Message + Default>(
         &mut self,
@@ -89,8 +89,8 @@ impl<R: AsyncRead + Unpin> Inlet<R> {
     ) -> Result<M, LinkError> {
         loop {
             let missing = match take(&mut self.buffer, bytes_max)? {
-                Taken::Message(message) => return M::decode(message).map_err(garbled),
-                Taken::Missing(bytes) => bytes,
+                Decoded::Message(message) => return M::decode(message).map_err(garbled),
+                Decoded::Missing(bytes) => bytes,
             };
             let room = self.buffer.capacity() - self.buffer.len();
             if room < missing.max(READ_BYTES_MIN) {
@@ -107,16 +107,16 @@ impl<R: AsyncRead + Unpin> Inlet<R> {
     }
 }
 
-enum Taken {
+enum Decoded {
     Message(Bytes),
     /// At least this many more bytes are needed.
     Missing(usize),
 }
 
 /// Verifies and removes the first message in the buffer.
-fn take(buffer: &mut BytesMut, bytes_max: usize) -> Result<Taken, LinkError> {
+fn take(buffer: &mut BytesMut, bytes_max: usize) -> Result<Decoded, LinkError> {
     if buffer.len() < PREFIX {
-        return Ok(Taken::Missing(PREFIX - buffer.len()));
+        return Ok(Decoded::Missing(PREFIX - buffer.len()));
     }
     let mut prefix = &buffer[..PREFIX];
     let of_prefix = crc32fast::hash(&prefix[..8]);
@@ -128,14 +128,14 @@ fn take(buffer: &mut BytesMut, bytes_max: usize) -> Result<Taken, LinkError> {
         return Err(garbled(format!("a frame of {length} bytes")));
     }
     if buffer.len() < PREFIX + length {
-        return Ok(Taken::Missing(PREFIX + length - buffer.len()));
+        return Ok(Decoded::Missing(PREFIX + length - buffer.len()));
     }
     buffer.advance(PREFIX);
     let message = buffer.split_to(length).freeze();
     if crc32fast::hash(&message) != checksum {
         return Err(garbled("its checksum is wrong"));
     }
-    Ok(Taken::Message(message))
+    Ok(Decoded::Message(message))
 }
 
 fn garbled(why: impl std::fmt::Display) -> LinkError {
@@ -169,29 +169,35 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn messages_of_all_sizes_come_out_as_they_went_in() {
+    async fn messages_of_all_sizes_round_trip() {
         let sent: Vec<_> =
             [0, 1, 100, READ_BYTES, 5, 3 * READ_BYTES, 7].map(|n| hello("x".repeat(n))).into();
         let bytes: Vec<u8> = sent.iter().flat_map(encode).collect();
         // Vary the fragmentation.
         for piece in [1, 7, 4_096, bytes.len()] {
             let (mut far, near) = tokio::io::duplex(piece);
-            let mut inlet = Inlet::new(near);
+            let mut frame_reader = FrameReader::new(near);
             let write = tokio::io::AsyncWriteExt::write_all(&mut far, &bytes);
             let read = async {
                 for message in &sent {
-                    assert_eq!(inlet.next::<Hello>(FRAME_BYTES_MAX).await.as_ref(), Ok(message));
+                    assert_eq!(
+                        frame_reader.next::<Hello>(FRAME_BYTES_MAX).await.as_ref(),
+                        Ok(message)
+                    );
                 }
             };
             let (written, ()) = futures::future::join(write, read).await;
             written.unwrap();
             drop(far);
-            assert!(inlet.next::<Hello>(FRAME_BYTES_MAX).await.is_err(), "nothing more comes");
+            assert!(
+                frame_reader.next::<Hello>(FRAME_BYTES_MAX).await.is_err(),
+                "nothing more comes"
+            );
         }
     }
 
     #[tokio::test]
-    async fn a_bit_that_fell_over_ends_the_link() {
+    async fn flipped_bit_closes_the_link() {
         let good = encode(&hello("somewhere".into()));
         for place in 0..good.len() {
             let mut bad = good.to_vec();
@@ -199,15 +205,15 @@ mod tests {
             // A corrupt length must fail without waiting for more bytes.
             let (mut far, near) = tokio::io::duplex(1 << 10);
             tokio::io::AsyncWriteExt::write_all(&mut far, &bad).await.unwrap();
-            let end = Inlet::new(near).next::<Hello>(FRAME_BYTES_MAX).await;
+            let end = FrameReader::new(near).next::<Hello>(FRAME_BYTES_MAX).await;
             assert!(end.is_err(), "byte {place}: {end:?}");
         }
     }
 
     #[tokio::test]
-    async fn a_stranger_gets_room_for_a_greeting_only() {
+    async fn unknown_peer_is_limited_to_a_handshake_sized_frame() {
         let long = encode(&hello("x".repeat(HELLO_BYTES_MAX)));
-        let end = Inlet::new(&long[..]).next::<Hello>(HELLO_BYTES_MAX).await;
+        let end = FrameReader::new(&long[..]).next::<Hello>(HELLO_BYTES_MAX).await;
         assert!(end.is_err_and(|why| why.to_string().contains("a frame of")));
     }
 }

@@ -13,9 +13,9 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedReadHalf;
 
 use super::Shared;
-use super::frame::{FRAME_BYTES_MAX, Inlet, LinkError};
-use super::outlet::Outlet;
+use super::frame::{FRAME_BYTES_MAX, FrameReader, LinkError};
 use super::wire::proto::Frame;
+use super::writer::FrameWriter;
 use crate::liveness::{KEEPALIVE, SILENCE_MAX};
 
 /// Interval between silence checks. Counting checks instead of elapsed time keeps a paused process
@@ -28,8 +28,8 @@ const KEEPALIVE_LOOKS: u128 = KEEPALIVE.as_millis() / LOOK.as_millis();
 pub(super) struct Link {
     shared: Arc<Shared>,
     peer: NodeId,
-    inlet: Inlet<OwnedReadHalf>,
-    outlet: Arc<Outlet>,
+    frame_reader: FrameReader<OwnedReadHalf>,
+    frame_writer: Arc<FrameWriter>,
 }
 
 impl Link {
@@ -37,17 +37,17 @@ impl Link {
     pub(super) fn new(
         shared: Arc<Shared>,
         peer: NodeId,
-        connection: Inlet<TcpStream>,
+        connection: FrameReader<TcpStream>,
         bytes_max: usize,
     ) -> Self {
-        let (inlet, write) = connection.divide(TcpStream::into_split);
-        let outlet = Arc::new(Outlet::new(write, bytes_max));
-        Link { shared, peer, inlet, outlet }
+        let (frame_reader, write) = connection.divide(TcpStream::into_split);
+        let frame_writer = Arc::new(FrameWriter::new(write, bytes_max));
+        Link { shared, peer, frame_reader, frame_writer }
     }
 
     /// Returns the write side.
-    pub(super) fn outlet(&self) -> &Arc<Outlet> {
-        &self.outlet
+    pub(super) fn frame_writer(&self) -> &Arc<FrameWriter> {
+        &self.frame_writer
     }
 
     /// Passes each frame and its clock check result to `take` until the link closes. With
@@ -57,15 +57,15 @@ impl Link {
         answers: bool,
         mut take: impl FnMut(Frame, bool),
     ) -> LinkError {
-        let Link { shared, peer, inlet, outlet } = self;
-        let heard = inlet.bytes_read();
+        let Link { shared, peer, frame_reader, frame_writer } = self;
+        let heard = frame_reader.bytes_read();
         let read = async {
             loop {
-                let frame: Frame = inlet.next(FRAME_BYTES_MAX).await?;
+                let frame: Frame = frame_reader.next(FRAME_BYTES_MAX).await?;
                 let admitted = shared.check_header(*peer, frame.header)?;
                 take(frame, admitted);
                 if answers {
-                    outlet.has_room().await;
+                    frame_writer.has_room().await;
                 }
             }
         };
@@ -73,8 +73,8 @@ impl Link {
             let end: Result<std::convert::Infallible, LinkError> = read.await;
             end.unwrap_err()
         };
-        let (read, carry) = (pin!(read), pin!(outlet.carry()));
-        let look = pin!(keep_alive(shared, *peer, outlet, &heard));
+        let (read, carry) = (pin!(read), pin!(frame_writer.carry()));
+        let look = pin!(keep_alive(shared, *peer, frame_writer, &heard));
         tokio::select! {
             biased;
             why = read => why,
@@ -86,7 +86,7 @@ impl Link {
 
 impl Drop for Link {
     fn drop(&mut self) {
-        self.outlet.end();
+        self.frame_writer.end();
     }
 }
 
@@ -94,23 +94,23 @@ impl Drop for Link {
 async fn keep_alive(
     shared: &Shared,
     peer: NodeId,
-    outlet: &Outlet,
+    frame_writer: &FrameWriter,
     heard: &AtomicU64,
 ) -> LinkError {
     let (mut before, mut silent) = (heard.load(Ordering::Relaxed), 0);
-    let (mut said, mut quiet) = (outlet.queued(), 0);
+    let (mut said, mut quiet) = (frame_writer.queued(), 0);
     while silent < SILENT_LOOKS {
         shared.clock().pace(LOOK).await;
         let now = heard.load(Ordering::Relaxed);
         silent = if now == before { silent + 1 } else { 0 };
         before = now;
-        quiet = if outlet.queued() == said { quiet + 1 } else { 0 };
+        quiet = if frame_writer.queued() == said { quiet + 1 } else { 0 };
         if quiet >= KEEPALIVE_LOOKS {
             // A full queue needs no keepalive.
-            let _ = outlet.send(shared.sign_of_life(peer));
+            let _ = frame_writer.send(shared.sign_of_life(peer));
             quiet = 0;
         }
-        said = outlet.queued();
+        said = frame_writer.queued();
     }
     LinkError::Down("the peer is silent".into())
 }

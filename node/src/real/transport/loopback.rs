@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn it_is_bounded_by_bytes_and_gives_them_back() {
+    async fn queue_is_bounded_by_bytes_and_releases_them() {
         let message = |bytes| RaftMessage { context: vec![7; bytes].into(), ..Default::default() };
         let (loopback, mut queue) = with_room_for(1_000);
         assert!(loopback.send(message(5_000)), "an empty queue takes whatever there is");

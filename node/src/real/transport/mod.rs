@@ -16,7 +16,7 @@
 //! reading. Either side rejects a mismatch. A peer rejected for its clock or for a local disk stall
 //! still receives a clock reading. Later frames also carry one.
 //!
-//! Senders write directly to the socket ([`outlet`]), and the reading task dispatches the message.
+//! Senders write directly to the socket ([`writer`]), and the reading task dispatches the message.
 //! HTTP/2 would add two tasks and their wake-ups on each side (`docs/performance.md`), so it serves
 //! only setup and administration. Both share a port; a connection's first bytes select the
 //! protocol.
@@ -34,17 +34,17 @@
 //!   (`guard`).
 //!
 //! HAZARD: peers are not authenticated. The cluster ID prevents accidents, not attacks. TLS would
-//! wrap the connection ([`frame`] and [`outlet`] accept any stream).
+//! wrap the connection ([`frame`] and [`writer`] accept any stream).
 
 mod calls;
 mod dialer;
 mod frame;
 mod link;
 mod loopback;
-mod outlet;
 mod raft;
 mod server;
 mod wire;
+mod writer;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -65,7 +65,7 @@ use self::loopback::{Loopback, loopback};
 use self::wire::proto::Purpose;
 use crate::inbound::{ClockGate, Inbound, InboundSlot};
 use crate::real::files::FileBudget;
-use crate::real::setup::{Known, Membership};
+use crate::real::setup::{Membership, SharedMembership};
 use crate::scope::ScopeHandle;
 
 /// The identity of a cluster; drawn when it is created.
@@ -142,8 +142,8 @@ struct Shared {
     slot: InboundSlot,
     side_connections: usize,
     address: Option<SocketAddr>,
-    known: Known,
-    said: Said,
+    known: SharedMembership,
+    said: AdvertisedAddresses,
     raft_dropped: AtomicU64,
     handshakes_refused: AtomicU64,
     links_opened: AtomicU64,
@@ -151,7 +151,7 @@ struct Shared {
 
 /// Addresses that peers advertised in their handshakes.
 #[derive(Default)]
-struct Said {
+struct AdvertisedAddresses {
     last: Mutex<BTreeMap<NodeId, SocketAddr>>,
     news: Notify,
 }
@@ -186,7 +186,7 @@ impl RealTransport {
             side_connections: config.side_connections,
             address: config.address,
             known: Arc::new(RwLock::new(config.membership)),
-            said: Said::default(),
+            said: AdvertisedAddresses::default(),
             raft_dropped: AtomicU64::new(0),
             handshakes_refused: AtomicU64::new(0),
             links_opened: AtomicU64::new(0),

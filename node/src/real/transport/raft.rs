@@ -12,10 +12,10 @@ use kv::rpc::{MAX_MESSAGE_BYTES, RaftMessage};
 use prost::Message;
 
 use super::Shared;
-use super::dialer::User;
-use super::outlet::Outlet;
+use super::dialer::LinkHandler;
 use super::wire::divide;
 use super::wire::proto::Frame;
+use super::writer::FrameWriter;
 
 /// Limit on queued append bytes: two maximum-size messages. A single frame may exceed it.
 const APPEND_BYTES_MAX: usize = 64 << 20;
@@ -31,13 +31,13 @@ pub(super) struct RaftLinks {
 /// The senders' end of a link, while there is one.
 #[derive(Clone)]
 pub(super) struct Lane {
-    outlet: Arc<RwLock<Option<Arc<Outlet>>>>,
+    frame_writer: Arc<RwLock<Option<Arc<FrameWriter>>>>,
     bytes_max: usize,
 }
 
 impl RaftLinks {
     pub(super) fn new() -> Self {
-        let lane = |bytes_max| Lane { outlet: Arc::default(), bytes_max };
+        let lane = |bytes_max| Lane { frame_writer: Arc::default(), bytes_max };
         RaftLinks { urgent: lane(URGENT_BYTES_MAX), appends: lane(APPEND_BYTES_MAX) }
     }
 
@@ -64,30 +64,30 @@ impl Lane {
         if dropped > 0 {
             tracing::error!(%peer, "Raft message too large");
         }
-        let outlet = self.outlet.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let Some(outlet) = outlet else { return count };
+        let frame_writer = self.frame_writer.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let Some(frame_writer) = frame_writer else { return count };
         for frame in divide(messages) {
             let length = frame.len();
-            if outlet.queue(shared.raft_frame(peer, frame)).is_err() {
+            if frame_writer.queue(shared.raft_frame(peer, frame)).is_err() {
                 dropped += length;
             }
         }
-        outlet.write();
+        frame_writer.write();
         dropped
     }
 
-    fn set(&self, outlet: Option<Arc<Outlet>>) {
-        *self.outlet.write().unwrap_or_else(PoisonError::into_inner) = outlet;
+    fn set(&self, frame_writer: Option<Arc<FrameWriter>>) {
+        *self.frame_writer.write().unwrap_or_else(PoisonError::into_inner) = frame_writer;
     }
 }
 
-impl User for Lane {
+impl LinkHandler for Lane {
     fn bytes_max(&self) -> usize {
         self.bytes_max
     }
 
-    fn opened(&self, outlet: Arc<Outlet>) {
-        self.set(Some(outlet));
+    fn opened(&self, frame_writer: Arc<FrameWriter>) {
+        self.set(Some(frame_writer));
     }
 
     /// Ignores the frame: peers send only keepalives here.

@@ -17,14 +17,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 
 use super::Shared;
-use super::frame::{HELLO_BYTES_MAX, Inlet, LinkError, encode};
+use super::frame::{FrameReader, HELLO_BYTES_MAX, LinkError, encode};
 use super::link::Link;
-use super::outlet::Outlet;
 use super::wire::GREETING;
 use super::wire::proto::{Call, Frame, Opened, Opening, Outcome, Purpose, Reply};
+use super::writer::FrameWriter;
 use crate::real::PROTOCOL;
 use crate::real::guard::{self, Guarded};
-use crate::real::setup::{MemberSetup, OneProtocol};
+use crate::real::setup::{MemberSetup, VersionedSetup};
 use crate::scope::ScopeHandle;
 
 /// Permits for requests from all peers. A request takes one per started 16 KiB and is rejected if
@@ -45,7 +45,7 @@ pub(super) async fn serve(shared: Arc<Shared>, listener: TcpListener) {
     let permits = |count| Arc::new(Semaphore::new(count));
     // Connections beyond these wait to be accepted.
     let greetings = permits(shared.side_connections);
-    let door = Door {
+    let door = Acceptor {
         ordinary: Executor { scope: shared.work.clone(), places: permits(PLACES) },
         urgent: Executor { scope: shared.scope.clone(), places: permits(PLACES) },
         admin_connections: permits(shared.side_connections),
@@ -77,7 +77,7 @@ async fn answer_questions(shared: Arc<Shared>, incoming: mpsc::Receiver<Guarded>
         ask: Arc::new(move |request| shared.call_self(request)),
     };
     let incoming = futures::StreamExt::map(ReceiverStream::new(incoming), Ok::<_, std::io::Error>);
-    let served = Server::builder().serve_with_incoming(OneProtocol::new(setup), incoming).await;
+    let served = Server::builder().serve_with_incoming(VersionedSetup::new(setup), incoming).await;
     if let Err(error) = served {
         tracing::error!(%error, "administrative RPC server stopped");
     }
@@ -92,7 +92,7 @@ struct Executor {
 
 /// State for handling accepted connections.
 #[derive(Clone)]
-struct Door {
+struct Acceptor {
     shared: Arc<Shared>,
     ordinary: Executor,
     urgent: Executor,
@@ -100,7 +100,7 @@ struct Door {
     questions: mpsc::Sender<Guarded>,
 }
 
-impl Door {
+impl Acceptor {
     /// Identifies a connection's protocol and purpose, and starts its handler.
     async fn greet(self, mut io: TcpStream) -> Result<(), LinkError> {
         let shared = &self.shared;
@@ -117,7 +117,7 @@ impl Door {
             let _ = self.questions.send(question).await;
             return Ok(());
         }
-        let mut connection = Inlet::new(io);
+        let mut connection = FrameReader::new(io);
         let opening: Opening = shared.handshake(connection.next(HELLO_BYTES_MAX)).await?;
         let purpose = opening.purpose();
         let (opened, admitted) = match self.admit(opening) {
@@ -170,7 +170,7 @@ impl Door {
     }
 
     /// Delivers a peer's Raft messages from now on.
-    fn take_raft(self, peer: NodeId, connection: Inlet<TcpStream>) {
+    fn take_raft(self, peer: NodeId, connection: FrameReader<TcpStream>) {
         let shared = self.shared;
         let scope = shared.scope.clone();
         let take = async move {
@@ -191,7 +191,7 @@ impl Door {
 
     /// Serves a peer's requests. The connection moves to the executor's threads, so that
     /// individual requests need not change threads.
-    fn serve_calls(self, executor: Executor, peer: NodeId, connection: Inlet<TcpStream>) {
+    fn serve_calls(self, executor: Executor, peer: NodeId, connection: FrameReader<TcpStream>) {
         let scope = executor.scope.clone();
         let serve = async move {
             let moved = connection.move_here();
@@ -200,14 +200,14 @@ impl Door {
                 return;
             };
             let mut link = Link::new(self.shared.clone(), peer, connection, REPLY_BYTES_MAX);
-            let outlet = link.outlet().clone();
+            let frame_writer = link.frame_writer().clone();
             // A disk stall may block the handlers. Closing the link fails all pending calls.
             let stalled = self.shared.stalled();
             let take = |frame: Frame, admitted| {
                 frame
                     .calls
                     .into_iter()
-                    .for_each(|call| self.take(&executor, peer, call, admitted, &outlet));
+                    .for_each(|call| self.take(&executor, peer, call, admitted, &frame_writer));
             };
             let why = tokio::select! {
                 biased;
@@ -226,7 +226,7 @@ impl Door {
         peer: NodeId,
         call: Call,
         admitted: bool,
-        outlet: &Arc<Outlet>,
+        frame_writer: &Arc<FrameWriter>,
     ) {
         let Call { id, request } = call;
         let inbound = self.shared.slot.get().filter(|_| admitted);
@@ -234,7 +234,7 @@ impl Door {
         let permit = u32::try_from(places)
             .ok()
             .and_then(|places| executor.places.clone().try_acquire_many_owned(places).ok());
-        let (shared, outlet) = (self.shared.clone(), outlet.clone());
+        let (shared, frame_writer) = (self.shared.clone(), frame_writer.clone());
         let serve = async move {
             let mut reply = Reply { id, outcome: Outcome::Refused.into(), response: None };
             // Hold the permit until the reply is queued.
@@ -246,7 +246,7 @@ impl Door {
             let (header, replies) = (shared.header(peer), vec![reply]);
             let frame = encode(&Frame { header, replies, ..Frame::default() });
             // If the link has closed, the caller detects that itself.
-            outlet.send_when_there_is_room(frame).await;
+            frame_writer.send_when_there_is_room(frame).await;
         };
         executor.scope.spawn("rpc.serve", Box::pin(serve));
     }

@@ -44,7 +44,7 @@ impl TimeSource for Skewed {
 
 /// Remembers Raft messages; answers a range request with its payload, unless told to be silent.
 #[derive(Default)]
-struct Ear {
+struct RecordingInbound {
     raft: Mutex<Vec<(NodeId, u64)>>,
     silent: AtomicBool,
     /// Simulates a disk stall.
@@ -52,7 +52,7 @@ struct Ear {
     asked: AtomicU64,
 }
 
-impl Inbound for Ear {
+impl Inbound for RecordingInbound {
     fn raft(&self, from: NodeId, messages: Vec<RaftMessage>) {
         self.raft.lock().unwrap().extend(messages.iter().map(|message| (from, message.index)));
     }
@@ -82,7 +82,7 @@ struct Node {
     source: Arc<Skewed>,
     scope: RealScope,
     transport: Arc<RealTransport>,
-    ear: Arc<Ear>,
+    ear: Arc<RecordingInbound>,
 }
 
 #[derive(Clone, Copy)]
@@ -101,7 +101,7 @@ async fn start(id: u64, options: Options) -> Node {
     let scope = RealScope::new(Handle::current());
     let config = TransportConfig::new(options.cluster, NodeId(id));
     let transport = RealTransport::new(config, clock, os_rng().unwrap(), scope.handle());
-    let ear = Arc::new(Ear::default());
+    let ear = Arc::new(RecordingInbound::default());
     transport.register(ear.clone());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = transport.listen(listener).unwrap();
@@ -312,7 +312,7 @@ async fn a_peer_that_falls_silent_ends_its_calls_and_keeps_no_further_one_waitin
 }
 
 #[tokio::test]
-async fn a_large_answer_on_a_slow_wire_is_no_silence() {
+async fn large_response_on_a_slow_link_does_not_time_out() {
     let (n1, n2) = (start(1, DEFAULT).await, start(2, DEFAULT).await);
     let pause = Duration::from_millis(25);
     let wire = Wire::to(&n2, pause).await;
@@ -328,7 +328,7 @@ async fn a_large_answer_on_a_slow_wire_is_no_silence() {
 }
 
 #[tokio::test]
-async fn strangers_are_refused() {
+async fn unknown_peers_are_rejected() {
     let n1 = start(1, DEFAULT).await;
     let other_cluster = start(2, Options { cluster: ClusterId(8), ..DEFAULT }).await;
     let max_offset = Duration::from_millis(250);
@@ -422,7 +422,7 @@ async fn refusal(to: &Node, from: &Node, purpose: Purpose) -> Opened {
     let mut io = tokio::net::TcpStream::connect(to.address).await.unwrap();
     let greeting = [&wire::GREETING[..], &opening].concat();
     tokio::io::AsyncWriteExt::write_all(&mut io, &greeting).await.unwrap();
-    let opened: Opened = frame::Inlet::new(io).next(frame::HELLO_BYTES_MAX).await.unwrap();
+    let opened: Opened = frame::FrameReader::new(io).next(frame::HELLO_BYTES_MAX).await.unwrap();
     assert!(!opened.refusal.is_empty());
     opened
 }
@@ -446,7 +446,7 @@ fn know_of_three(nodes: &[&Node]) {
 }
 
 #[tokio::test]
-async fn a_node_that_is_refused_for_its_clock_finds_out_although_nobody_dials_it() {
+async fn rejected_node_detects_its_clock_offset_without_inbound_links() {
     let (n1, n2) = (start(1, DEFAULT).await, start(2, DEFAULT).await);
     let n3 = start(3, Options { ahead_ms: 60_000, ..DEFAULT }).await;
     know_of_three(&[&n1, &n2, &n3]);
@@ -488,7 +488,7 @@ async fn a_node_that_is_refused_by_a_wrong_clock_goes_on() {
 }
 
 #[tokio::test]
-async fn a_refusal_says_why_and_what_the_clock_shows() {
+async fn rejection_carries_its_reason_and_a_clock_reading() {
     let n1 = start(1, DEFAULT).await;
     for purpose in [Purpose::Raft, Purpose::Calls] {
         let n2 = start(2, Options { ahead_ms: 60_000, ..DEFAULT }).await;
@@ -505,7 +505,7 @@ async fn a_refusal_says_why_and_what_the_clock_shows() {
 }
 
 #[tokio::test]
-async fn a_stranger_says_nothing_of_clocks_and_hears_nothing() {
+async fn unknown_peer_exchanges_no_clock_readings() {
     let n1 = start(1, DEFAULT).await;
     let stranger = start(2, Options { cluster: ClusterId(8), ..DEFAULT }).await;
     let opened = refusal(&n1, &stranger, Purpose::Raft).await;
@@ -521,7 +521,7 @@ async fn a_stranger_says_nothing_of_clocks_and_hears_nothing() {
 }
 
 #[tokio::test]
-async fn a_node_of_an_earlier_protocol_is_told_so_in_its_own() {
+async fn older_peer_is_rejected_in_its_own_protocol() {
     let n1 = start(1, DEFAULT).await;
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", n1.address));
     let channel = endpoint.unwrap().connect().await.unwrap();
@@ -536,30 +536,30 @@ async fn a_node_of_an_earlier_protocol_is_told_so_in_its_own() {
 }
 
 #[tokio::test]
-async fn what_a_slow_peer_does_not_take_is_bounded_and_comes_in_order() {
+async fn queue_to_a_slow_peer_is_bounded_and_ordered() {
     let (mut far, near) = tokio::io::duplex(10);
-    let outlet = Arc::new(outlet::Outlet::new(near, 1_000));
+    let frame_writer = Arc::new(frame_writer::FrameWriter::new(near, 1_000));
     let hello = |n: u64| frame::encode(&wire::proto::Hello { to: n + 1, ..Default::default() });
-    let sent = (0..).take_while(|n| outlet.send(hello(*n)).is_ok()).count() as u64;
+    let sent = (0..).take_while(|n| frame_writer.send(hello(*n)).is_ok()).count() as u64;
     assert!((50..150).contains(&sent), "{sent}");
     let task = {
-        let outlet = outlet.clone();
-        tokio::spawn(async move { outlet.carry().await })
+        let frame_writer = frame_writer.clone();
+        tokio::spawn(async move { frame_writer.carry().await })
     };
     // A waiting sender eventually gets space.
-    let last = outlet.send_when_there_is_room(hello(sent));
+    let last = frame_writer.send_when_there_is_room(hello(sent));
     let read = async {
-        let mut inlet = frame::Inlet::new(&mut far);
+        let mut frame_reader = frame::FrameReader::new(&mut far);
         for n in 0..=sent {
-            assert_eq!(inlet.next::<wire::proto::Hello>(1_000).await.unwrap().to, n + 1);
+            assert_eq!(frame_reader.next::<wire::proto::Hello>(1_000).await.unwrap().to, n + 1);
         }
     };
     futures::future::join(last, read).await;
-    assert_eq!(outlet.queued(), sent + 1);
+    assert_eq!(frame_writer.queued(), sent + 1);
     // Frames that were queued but never written are reported as unsent.
-    let before = outlet.queued();
-    (0..100).for_each(|n| outlet.queue(hello(n)).map(drop).unwrap_or_default());
-    assert_eq!(outlet.end(), before);
-    assert_eq!(outlet.queue(hello(0)), Err(outlet::NotQueued::Ended));
+    let before = frame_writer.queued();
+    (0..100).for_each(|n| frame_writer.queue(hello(n)).map(drop).unwrap_or_default());
+    assert_eq!(frame_writer.end(), before);
+    assert_eq!(frame_writer.queue(hello(0)), Err(frame_writer::NotQueued::Ended));
     assert_eq!(task.await.unwrap(), LinkError::Down("closed here".into()));
 }

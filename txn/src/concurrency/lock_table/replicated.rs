@@ -8,7 +8,7 @@
 use bytes::Bytes;
 
 use super::{Holder, LockTable, MAX_KEYS, State};
-use crate::api::{KeyLocks, LockNumbers, LockStrength, NumberedLock, ShownLock};
+use crate::api::{KeyLocks, LockInfo, LockNumbers, LockStrength, NumberedLock};
 use crate::concurrency::owned;
 
 fn listed(holder: &Holder, locks: &[(u32, LockStrength)]) -> KeyLocks {
@@ -136,14 +136,14 @@ impl LockTable {
     }
 
     /// Lists up to `most` held and awaited locks in a span.
-    pub fn show(&self, start: &Bytes, end: &Bytes, most: usize) -> Vec<ShownLock> {
+    pub fn show(&self, start: &Bytes, end: &Bytes, most: usize) -> Vec<LockInfo> {
         let mut shown = Vec::new();
         for state in self.shards(start, end) {
             let before = shown.len();
             for (key, of_key) in state.keys.range::<Bytes, _>(start..end) {
                 let mut push = |strength: LockStrength, granted, connection| {
                     let (key, strength) = (key.clone(), strength as i32);
-                    shown.push(ShownLock { key, strength, granted, connection });
+                    shown.push(LockInfo { key, strength, granted, connection });
                 };
                 for holder in &of_key.holders {
                     let mut held: Vec<_> = holder.locks.iter().map(|(_, held)| *held).collect();

@@ -24,7 +24,7 @@ struct World {
 }
 
 struct Waiting {
-    place: Place,
+    place: QueueGuard,
     wake: Option<oneshot::Receiver<()>>,
 }
 

@@ -1,8 +1,8 @@
 //! Tests of protocol choice, pushed timestamps and unknown commit outcomes.
 
 use bytes::Bytes;
+use kv::api::SendError;
 use kv::clock::Timestamp;
-use kv::seam::SendError;
 use std::time::Duration;
 
 use super::fake::{Fate, World, ends_with};
@@ -46,7 +46,7 @@ async fn only_an_aborted_record_proves_an_unknown_commit_failed() {
 
 /// A commit pushed past its deadline succeeds only if the deadline was extended meanwhile.
 #[tokio::test(start_paused = true)]
-async fn a_commit_deadline_may_move_on_meanwhile() {
+async fn commit_deadline_can_be_extended() {
     for (moves, keys) in
         [(false, &["a"][..]), (true, &["a"]), (false, &["a", "z"]), (true, &["a", "z"])]
     {

@@ -8,7 +8,7 @@ use kv::env::{Env, TaskScope};
 
 use super::end_to_end::{bytes, db, get};
 use crate::db::{Config, Db, TxnOptions};
-use crate::testing::{LocalCluster, Meeting, Mortal, Way};
+use crate::testing::{CrashableScope, FaultTrigger, LocalCluster, SendFault};
 
 #[tokio::test(start_paused = true)]
 async fn a_crash_at_any_moment_of_a_commit_leaves_all_or_nothing() {
@@ -19,9 +19,13 @@ async fn a_crash_at_any_moment_of_a_commit_leaves_all_or_nothing() {
         // The requests are sent together. One is delayed, and arrives only if the gateway is still
         // alive.
         for millis in [0, 100] {
-            cluster.meet(Meeting { request: "put".into(), fate: Way::Late(millis), times: 1 });
+            cluster.meet(FaultTrigger {
+                request: "put".into(),
+                fate: SendFault::Late(millis),
+                times: 1,
+            });
         }
-        let scope = Arc::new(Mortal::default());
+        let scope = Arc::new(CrashableScope::default());
         let env = Env { tasks: scope.clone(), ..cluster.env.clone() };
         let gateway = Db::new(env, cluster.clone(), Config::default());
         let told = Arc::new(AtomicBool::new(false));

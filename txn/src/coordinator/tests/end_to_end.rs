@@ -199,7 +199,7 @@ async fn markers_forgotten_before_the_first_lock_or_write_abort_no_transaction()
     for n in 0..1_200 {
         set(&db, format!("busy/{n}").into(), n).await;
     }
-    cluster.take_over(b"a", cluster.hand_over(b"a").await);
+    cluster.take_over(b"a", cluster.prepare_transfer(b"a").await);
     locker.get_for_update(b("c")).await.unwrap();
     locker.put(b("c"), bytes(1)).unwrap();
     locker.commit().await.unwrap();

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use kv::api::{Routing, SendError};
 use kv::clock::Clock;
 use kv::clock::TimeSource;
 use kv::env::{Env, Rng, RpcError, TaskScope, Transport};
@@ -15,7 +16,6 @@ use kv::ids::NodeId;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::{RaftMessage, RangeStatus, RpcRequest, RpcResponse};
-use kv::seam::{Routing, SendError};
 
 use crate::api::*;
 use crate::db::{Config, Db};
@@ -178,7 +178,7 @@ pub(super) fn ends_with(batch: &BatchRequest, what: &str) -> bool {
     batch.requests.last().is_some_and(|request| word(request) == what)
 }
 
-impl Routing<Batches> for World {
+impl Routing<BatchProtocol> for World {
     fn split(&self, _: Bytes) -> BoxFuture<'static, Result<(), SendError>> {
         unreachable!("transactions split nothing")
     }

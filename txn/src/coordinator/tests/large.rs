@@ -42,7 +42,7 @@ async fn assert_clean(cluster: &Arc<LocalCluster>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn it_commits_in_one_piece_whatever_was_sent_before() {
+async fn commit_is_atomic_after_flushes() {
     let cluster = LocalCluster::with_splits(&["k020", "k040"]);
     let db = db(&cluster, 3);
     let mut txn = db.begin(TxnOptions::default());
@@ -92,7 +92,7 @@ async fn the_next_writes_are_made_while_the_last_are_replicated() {
 
 /// Writes are acknowledged at Raft commit, but appear in engine snapshots only once applied.
 #[tokio::test(start_paused = true)]
-async fn what_is_acknowledged_and_not_applied_is_resolved_too() {
+async fn acknowledged_unapplied_intents_are_resolved() {
     let cluster = LocalCluster::with_splits(&["k020", "k040"]);
     let db = db(&cluster, 3);
     cluster.answer_first();
@@ -109,7 +109,7 @@ async fn what_is_acknowledged_and_not_applied_is_resolved_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_leaves_nothing_of_what_was_sent() {
+async fn rollback_removes_flushed_intents() {
     let cluster = LocalCluster::with_splits(&["k020"]);
     let db = db(&cluster, 3);
     for dropped in [false, true] {
@@ -130,7 +130,7 @@ async fn a_rollback_leaves_nothing_of_what_was_sent() {
 
 /// Models a statement that must not see its own writes.
 #[tokio::test(start_paused = true)]
-async fn pinned_reads_see_what_was_there_and_newest_reads_see_all() {
+async fn pinned_reads_ignore_later_writes() {
     let cluster = LocalCluster::new();
     let db = db(&cluster, 3);
     let mut txn = db.begin(TxnOptions::default());
@@ -160,7 +160,7 @@ async fn pinned_reads_see_what_was_there_and_newest_reads_see_all() {
 
 /// Checks random writes, reads, savepoints and flushes against a model, with duplicate delivery.
 #[tokio::test(start_paused = true)]
-async fn savepoints_hold_whatever_was_sent() {
+async fn savepoints_survive_flushes() {
     for seed in 0..60 {
         let cluster = LocalCluster::with_splits(&["k003"]);
         if seed % 2 == 0 {
@@ -213,7 +213,7 @@ async fn savepoints_hold_whatever_was_sent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn too_large_for_one_phase_is_two() {
+async fn oversized_one_phase_commit_uses_two_phases() {
     let cluster = LocalCluster::new();
     let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
     for n in 0..20 {

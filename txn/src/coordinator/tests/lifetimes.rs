@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv::seam::SendError;
+use kv::api::SendError;
 
 use super::fake::{Fate, World, ends_with};
 use crate::api::TxnStatus;
@@ -47,7 +47,7 @@ async fn an_abort_by_others_reaches_the_next_operation_and_one_that_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drop_takes_intents_back_until_the_commit_is_on_its_way() {
+async fn drop_rolls_back_unless_the_commit_was_sent() {
     let world = World::new(&["m"]);
     world.hook(|batch| match batch.txn.is_some() && ends_with(batch, "refresh") {
         true => Fate::Silent,
@@ -71,7 +71,7 @@ async fn a_drop_takes_intents_back_until_the_commit_is_on_its_way() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bounds_are_told_apart_from_conflicts() {
+async fn limit_errors_are_distinct_from_conflicts() {
     let world = World::new(&[]);
     for key in ["a", "b", "c"] {
         world.write(key, "1");
@@ -100,7 +100,7 @@ async fn increment(db: &Db) -> Result<(), TxnError> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn run_restarts_with_new_transactions_until_it_fits() {
+async fn run_retries_with_new_transactions_until_success() {
     let world = World::new(&[]);
     let db = world.db();
     // Spawned: the future must be `Send`.
@@ -121,7 +121,7 @@ async fn run_restarts_with_new_transactions_until_it_fits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn run_gives_up_after_its_restarts_and_never_repeats_the_unknown() {
+async fn run_limits_retries_and_never_retries_unknown_outcomes() {
     let world = World::new(&[]);
     let db = world.db_with(Config { max_restarts: 3, ..Config::default() });
     let mut runs = 0;

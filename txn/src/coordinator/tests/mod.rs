@@ -11,10 +11,10 @@
 
 mod commits;
 mod crashes;
+mod delete_span;
 mod end_to_end;
-mod erase;
 mod fake;
-mod glance;
+mod fast_read;
 mod large;
 mod lifetimes;
 mod reads;

@@ -1,8 +1,8 @@
 //! Tests of reads: buffer overlay, range boundaries and refreshes.
 
 use bytes::Bytes;
+use kv::api::SendError;
 use kv::mutant::Mutant;
-use kv::seam::SendError;
 
 use super::fake::{Fate, World};
 use crate::api::{ErrorKind, RequestKind};
@@ -88,7 +88,7 @@ async fn a_changed_read_fails_the_refresh_and_the_transaction() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn moving_in_time_is_bounded_per_request() {
+async fn timestamp_advances_are_bounded_per_request() {
     let world = World::new(&[]);
     let env = world.env.clone();
     world.hook(move |_| Fate::Refused(ErrorKind::RetryAt, env.clock.now().raw()));
@@ -141,11 +141,11 @@ async fn a_resume_key_outside_of_the_span_is_refused() {
     use futures::future::BoxFuture;
     use kv::rpc::RangeStatus;
 
-    use crate::api::{BatchRequest, BatchResponse, Batches, Response};
+    use crate::api::{BatchProtocol, BatchRequest, BatchResponse, Response};
     struct Liar(World);
-    impl kv::seam::Routing<Batches> for Liar {
+    impl kv::api::Routing<BatchProtocol> for Liar {
         fn split(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>> {
-            kv::seam::Routing::split(&self.0, key)
+            kv::api::Routing::split(&self.0, key)
         }
         fn status(&self, key: Bytes) -> BoxFuture<'static, Result<RangeStatus, SendError>> {
             self.0.status(key)

@@ -1,12 +1,12 @@
 //! Ends a wait that is part of a deadlock. Changes memory only.
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{BreakWait, Response};
 use crate::server::evaluation::{Evaluation, Stop};
 use crate::server::plan::{Plan, check_id};
 
 impl Command for BreakWait {
-    fn declare(&self, plan: &mut Plan, _: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, _: BatchContext<'_>) -> Result<(), String> {
         check_id(&self.waiter)?;
         plan.memory(&self.key)
     }

@@ -7,14 +7,14 @@
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{Changes, ErrorKind, Response};
 use crate::mvcc::{self, Changed};
 use crate::server::evaluation::{Conflict, Evaluation, Stop, error};
 use crate::server::plan::Plan;
 
 impl Command for Changes {
-    fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         batch.txn()?;
         plan.reads = true;
         let from = Timestamp::from_raw(self.from_ts);

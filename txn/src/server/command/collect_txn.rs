@@ -2,7 +2,7 @@
 
 use kv::clock::Timestamp;
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{CollectTxn, ErrorKind, Response};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop, error};
@@ -10,7 +10,7 @@ use crate::server::plan::Plan;
 use crate::server::records::{answer, is_finished};
 
 impl Command for CollectTxn {
-    fn declare(&self, plan: &mut Plan, _: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, _: BatchContext<'_>) -> Result<(), String> {
         plan.record(&self.anchor, &self.txn_id, 0, true)
     }
 

@@ -1,6 +1,6 @@
 //! Span deletions within a one-phase commit.
 //!
-//! The commit writes one range tombstone ([`Erasure`]) per span. It needs no intents, because its
+//! The commit writes one range tombstone ([`RangeTombstone`]) per span. It needs no intents, because its
 //! latches exclude other requests until it applies.
 //!
 //! - I1. It acts as a write to every possible key of the span: no other transaction has a lock or
@@ -16,14 +16,14 @@
 use futures::future::{BoxFuture, FutureExt};
 use kv::clock::Timestamp;
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{DeleteSpan, ErrorKind, LockStrength, MAX_DELETED_KEYS, Response};
-use crate::mvcc::{self, Erasure, Order, Times, intent};
+use crate::mvcc::{self, Order, RangeTombstone, Times, intent};
 use crate::server::evaluation::{Conflict, Evaluation, Mode, Stop, error};
 use crate::server::plan::Plan;
 
 /// Maximum range tombstones per range.
-const MAX_ERASURES: usize = 1_024;
+const MAX_RANGE_TOMBSTONES: usize = 1_024;
 /// Maximum range tombstones overlapping one span.
 const MAX_OVER_SPAN: usize = 64;
 /// Maximum size of each span bound. The range keeps the bounds in memory.
@@ -35,7 +35,7 @@ const SLICE: usize = 4_096;
 const DELETE: Mode = Mode { strength: LockStrength::Update, ..Mode::WRITE };
 
 impl Command for DeleteSpan {
-    fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         plan.deleted_spans += 1;
         batch.anchored()?;
         plan.put(&self.span.start, &self.span.end)
@@ -61,7 +61,7 @@ async fn note(delete: &DeleteSpan, evaluation: &mut Evaluation<'_>) -> Result<Re
     let (start, end) = (&delete.span.start, &delete.span.end);
     let snapshot = &evaluation.eval.snapshot;
     if start.len().max(end.len()) > MAX_BOUND_BYTES
-        || snapshot.span_entries() >= MAX_ERASURES
+        || snapshot.span_entries() >= MAX_RANGE_TOMBSTONES
         || snapshot.spans(start, end).count() >= MAX_OVER_SPAN
     {
         return Err(key_by_key("range tombstone limit exceeded"));
@@ -116,7 +116,7 @@ impl Evaluation<'_> {
     pub(super) fn commit_deletions(&mut self) {
         let at = Times::new(self.write_ts, self.written_by());
         for span in std::mem::take(&mut self.deleted) {
-            self.batch.put_span(&Erasure { start: span.start, end: span.end, at }.entry());
+            self.batch.put_span(&RangeTombstone { start: span.start, end: span.end, at }.entry());
             self.batch_ts = self.write_ts;
         }
     }

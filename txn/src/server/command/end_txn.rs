@@ -3,7 +3,7 @@
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{EndTxn, ErrorKind, Response, TxnMeta, TxnRecord, TxnStatus};
 use crate::mvcc::{self, Version, record};
 use crate::server::evaluation::{Effect, Evaluation, NewVersion, Stop, error};
@@ -12,7 +12,7 @@ use crate::server::plan::Plan;
 use crate::server::records::{aborted, answer, is_finished};
 
 impl Command for EndTxn {
-    fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         if !batch.is_last {
             return Err("EndTxn must be last in its batch".into());
         }

@@ -2,7 +2,7 @@
 
 use kv::keys;
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{Get, Response};
 use crate::server::evaluation::{Evaluation, Mode, Stop};
 use crate::server::plan::Plan;
@@ -11,7 +11,7 @@ use crate::server::plan::Plan;
 pub(in crate::server) const MAX_ANSWER_BYTES: usize = 4 << 20;
 
 impl Command for Get {
-    fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         match self.lock {
             true => batch.anchored()?,
             false => batch.txn()?,

@@ -2,7 +2,7 @@
 
 use kv::mutant::Mutant;
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{Heartbeat, Response, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop};
@@ -11,7 +11,7 @@ use crate::server::plan::Plan;
 use crate::server::records::{aborted, answer, is_finished};
 
 impl Command for Heartbeat {
-    fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         let txn = batch.anchored()?;
         plan.record(&txn.anchor, &txn.id, txn.min_ts, true)
     }

@@ -40,7 +40,7 @@ const MAX_REQUESTS: usize = MAX_ONE_PHASE_WRITES + 1;
 /// The implementation of a request kind.
 trait Command {
     /// Validates the request and adds its spans to `plan`. Errors are human-readable.
-    fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String>;
+    fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String>;
 
     /// Evaluates the request, recording its writes and in-memory effects.
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop>;
@@ -59,14 +59,14 @@ trait Command {
 
 /// The batch that a request is part of.
 #[derive(Clone, Copy)]
-struct Within<'b> {
+struct BatchContext<'b> {
     /// The batch's transaction.
     txn: Option<&'b TxnMeta>,
     /// No request follows.
     is_last: bool,
 }
 
-impl<'b> Within<'b> {
+impl<'b> BatchContext<'b> {
     /// The batch's transaction.
     fn txn(self) -> Result<&'b TxnMeta, String> {
         self.txn.ok_or_else(|| "request requires a transaction".to_owned())
@@ -89,7 +89,7 @@ pub(super) fn plan(request: &BatchRequest) -> Result<Plan, String> {
     let mut plan = Plan::default();
     for (n, one) in request.requests.iter().enumerate() {
         let kind = one.kind.as_ref().ok_or("a request of an unknown kind")?;
-        let batch = Within { txn, is_last: n + 1 == request.requests.len() };
+        let batch = BatchContext { txn, is_last: n + 1 == request.requests.len() };
         kind.visit(Declare { plan: &mut plan, batch })?;
     }
     plan.check(request)?;
@@ -102,7 +102,7 @@ pub(super) async fn evaluate(
     evaluation: &mut Evaluation<'_>,
 ) -> Result<Response, Stop> {
     // Avoid boxing a future for each of a batch's many writes.
-    match kind.visit(TakesLong) {
+    match kind.visit(LongRunning) {
         true => kind.visit(EvaluateLong { evaluation }).await,
         false => kind.visit(Evaluate { evaluation }),
     }
@@ -110,7 +110,7 @@ pub(super) async fn evaluate(
 
 struct Declare<'p, 'b> {
     plan: &'p mut Plan,
-    batch: Within<'b>,
+    batch: BatchContext<'b>,
 }
 
 impl Visitor for Declare<'_, '_> {
@@ -137,13 +137,13 @@ impl<'r, C: Command> Visit<'r, C> for Evaluate<'_, '_> {
     }
 }
 
-struct TakesLong;
+struct LongRunning;
 
-impl Visitor for TakesLong {
+impl Visitor for LongRunning {
     type Out = bool;
 }
 
-impl<'r, C: Command> Visit<'r, C> for TakesLong {
+impl<'r, C: Command> Visit<'r, C> for LongRunning {
     fn visit(self, _: &'r C) -> bool {
         C::TAKES_LONG
     }

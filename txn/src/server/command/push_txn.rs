@@ -12,7 +12,7 @@
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{PushTxn, Response, TXN_EXPIRY, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop};
@@ -21,7 +21,7 @@ use crate::server::plan::{Plan, check_txn};
 use crate::server::records::{self, is_finished};
 
 impl Command for PushTxn {
-    fn declare(&self, plan: &mut Plan, _: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, _: BatchContext<'_>) -> Result<(), String> {
         let pushee = &self.pushee;
         check_txn(pushee)?;
         plan.record(&pushee.anchor, &pushee.id, pushee.min_ts, true)

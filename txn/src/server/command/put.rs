@@ -7,24 +7,24 @@
 //!   delivered after its transaction ended leaves an intent that never commits (`mvcc::Finished`
 //!   and the markers).
 
+use kv::api::{DiskShortage, DiskStatus};
 use kv::clock::Timestamp;
 use kv::keys;
 use kv::mutant::Mutant;
 use kv::range::bootstrap::SYSTEM_PREFIX;
-use kv::seam::{Room, Shortage};
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{ErrorKind, Put, Response};
 use crate::mvcc::{self, Intent, intent};
 use crate::server::evaluation::{Conflict, Evaluation, Mode, NewVersion, Stop, error};
 use crate::server::plan::Plan;
 
 impl Put {
-    /// Rejects writes on a nearly full disk, except system keys and, at `Room::Short`, deletions
-    /// (O1 and O2 of `kv::store::room`).
-    fn fits_disk(&self, shortage: Option<Shortage>) -> Result<(), Stop> {
-        let Some(Shortage { node, room }) = shortage else { return Ok(()) };
-        let makes_room = self.value.is_none() && room == Room::Short;
+    /// Rejects writes on a nearly full disk, except system keys and, at `DiskStatus::Short`, deletions
+    /// (O1 and O2 of `kv::store::disk_reserve`).
+    fn fits_disk(&self, shortage: Option<DiskShortage>) -> Result<(), Stop> {
+        let Some(DiskShortage { node, room }) = shortage else { return Ok(()) };
+        let makes_room = self.value.is_none() && room == DiskStatus::Short;
         if makes_room || self.key.first() == Some(&SYSTEM_PREFIX) {
             return Ok(());
         }
@@ -34,7 +34,7 @@ impl Put {
 }
 
 impl Command for Put {
-    fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         if self.sequence == 0 {
             return Err("a write without its sequence number".into());
         }

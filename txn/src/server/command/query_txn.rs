@@ -4,7 +4,7 @@
 //!   the outcome: a delivery in progress holds the record's latch until applied, and a later one is
 //!   refused.
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{QueryTxn, Response, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop};
@@ -13,7 +13,7 @@ use crate::server::plan::Plan;
 use crate::server::records::{answer, is_finished};
 
 impl Command for QueryTxn {
-    fn declare(&self, plan: &mut Plan, _: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, _: BatchContext<'_>) -> Result<(), String> {
         plan.record(&self.anchor, &self.txn_id, self.min_ts, self.settle)
     }
 

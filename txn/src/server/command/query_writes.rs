@@ -7,14 +7,14 @@ use kv::clock::Timestamp;
 use kv::keys;
 use kv::mutant::Mutant;
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{MAX_ONE_PHASE_WRITES, QueryWrites, Response};
 use crate::mvcc::intent;
 use crate::server::evaluation::{Evaluation, Stop};
 use crate::server::plan::{Plan, check_id};
 
 impl Command for QueryWrites {
-    fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         check_id(&self.txn_id)?;
         if batch.txn()?.id == self.txn_id {
             return Err("a transaction cannot query its own writes".into());

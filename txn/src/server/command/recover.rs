@@ -3,7 +3,7 @@
 //! - R1. The outcome applies only to the staged timestamp. If the coordinator has since moved or
 //!   finalized the record, it stays unchanged.
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{Recover, Response, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop};
@@ -11,7 +11,7 @@ use crate::server::plan::Plan;
 use crate::server::records::answer;
 
 impl Command for Recover {
-    fn declare(&self, plan: &mut Plan, _: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, _: BatchContext<'_>) -> Result<(), String> {
         self.resolve.iter().try_for_each(|key| plan.key(key, true))?;
         plan.record(&self.anchor, &self.txn_id, self.min_ts, true)
     }

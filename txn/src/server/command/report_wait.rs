@@ -1,12 +1,12 @@
 //! Records a wait-for edge of the batch's transaction. In-memory only.
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{Response, Wait};
 use crate::server::evaluation::{Evaluation, Stop};
 use crate::server::plan::{Plan, check_txn};
 
 impl Command for Wait {
-    fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         check_txn(&self.holder)?;
         plan.memory(&batch.anchored()?.anchor)
     }

@@ -7,16 +7,16 @@
 //!   with it.
 
 use bytes::Bytes;
+use kv::api::WriteBatch;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
-use kv::seam::WriteBatch;
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{Resolve, Response, TxnRecord};
 use crate::mvcc::{self, Finished};
-use crate::server::ahead::Window;
 use crate::server::evaluation::{Effect, Evaluation, Stop};
 use crate::server::plan::{Plan, check_id, check_ts};
+use crate::server::prefetch::Window;
 use crate::server::records::answer;
 
 /// Size limit for a resolution command, since other commands queue behind it. A single key may
@@ -24,7 +24,7 @@ use crate::server::records::answer;
 const RESOLVED_BYTES: usize = 2 << 20;
 
 impl Command for Resolve {
-    fn declare(&self, plan: &mut Plan, _: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, _: BatchContext<'_>) -> Result<(), String> {
         check_id(&self.txn_id)?;
         check_ts(self.commit_ts)?;
         if self.keys.is_empty() || !self.spans.is_empty() {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv::keys;
 use kv::mutant::Mutant;
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{Response, Scan, WaitPolicy};
 use crate::mvcc::{Order, Uncertainty};
 use crate::server::evaluation::{Evaluation, Mode, Stop};
@@ -24,7 +24,7 @@ pub(in crate::server) fn rows_limit(scan: &Scan) -> usize {
 }
 
 impl Command for Scan {
-    fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         match self.lock {
             true => batch.anchored()?,
             false => batch.txn()?,

@@ -1,6 +1,6 @@
 //! Lists lock holders and waiters in a span. In-memory only.
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{Response, ShowLocks};
 use crate::server::evaluation::{Evaluation, Stop};
 use crate::server::plan::Plan;
@@ -9,7 +9,7 @@ use crate::server::plan::Plan;
 const SHOWN_LOCKS: usize = 10_000;
 
 impl Command for ShowLocks {
-    fn declare(&self, plan: &mut Plan, _: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, _: BatchContext<'_>) -> Result<(), String> {
         plan.memory_of(&self.span)
     }
 

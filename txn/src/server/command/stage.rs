@@ -4,7 +4,7 @@
 
 use kv::clock::Timestamp;
 
-use super::{Command, Within};
+use super::{BatchContext, Command};
 use crate::api::{ErrorKind, MAX_ONE_PHASE_WRITES, Response, Stage, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop, error};
@@ -13,7 +13,7 @@ use crate::server::plan::Plan;
 use crate::server::records::{aborted, answer, is_finished};
 
 impl Command for Stage {
-    fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String> {
+    fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         let txn = batch.anchored()?;
         if self.writes.len() > MAX_ONE_PHASE_WRITES {
             return Err(format!("too many in-flight writes: {}", self.writes.len()));

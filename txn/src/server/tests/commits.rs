@@ -3,9 +3,9 @@ use std::time::Duration;
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn nonsense_is_refused_and_never_panics() {
+async fn invalid_requests_are_rejected_without_panic() {
     let cluster = LocalCluster::new();
-    let mut txn = Txn::new(&cluster, 1);
+    let mut txn = TestTxn::new(&cluster, 1);
     txn.anchor("k");
     let bad = |change: &dyn Fn(&mut BatchRequest)| {
         let mut request = txn.request(vec![put("k", "v", 1)]);
@@ -38,14 +38,14 @@ async fn nonsense_is_refused_and_never_panics() {
 async fn a_large_one_phase_commit_is_seen_whole_or_not_at_all() {
     let cluster = LocalCluster::new();
     let keys: Vec<String> = (0..2_000).map(|n| format!("k{n:04}")).collect();
-    let mut writer = Txn::new(&cluster, 1);
+    let mut writer = TestTxn::new(&cluster, 1);
     let writes: Vec<(&str, &str)> = keys.iter().map(|key| (&key[..], "v")).collect();
     let mut request = writer.one_phase(&writes);
     request.can_forward = true;
     let commit = tokio::spawn(async move { writer.send_raw("k0000", request).await.map(drop) });
     let mut seen = Vec::new();
     for round in 2..50 {
-        seen.push(Txn::new(&cluster, round).scan("k", "l", 0).await.unwrap().rows().len());
+        seen.push(TestTxn::new(&cluster, round).scan("k", "l", 0).await.unwrap().rows().len());
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     commit.await.unwrap().unwrap();

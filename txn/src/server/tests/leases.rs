@@ -1,24 +1,24 @@
 use std::time::Duration;
 
-use kv::seam::{RangeObserver, ReadSummary};
+use kv::api::{RangeObserver, ReadSummary};
 
 use super::*;
 
 /// A lease transfer waits for latch holders and blocks new requests until it is decided.
 #[tokio::test(start_paused = true)]
-async fn a_hand_over_waits_for_what_is_under_way_and_keeps_off_what_comes() {
+async fn lease_transfer_drains_running_requests_and_blocks_new_ones() {
     use futures::FutureExt;
     let cluster = LocalCluster::new();
     cluster.set_apply_delay(Duration::from_millis(100));
-    let mut writer = Txn::new(&cluster, 1);
+    let mut writer = TestTxn::new(&cluster, 1);
     let mut first = Box::pin(writer.commit(&[("a", "v")]));
     assert!((&mut first).now_or_never().is_none());
     let range = cluster.range_of(b"a");
-    let mut served = cluster.server().hand_over(&range);
+    let mut served = cluster.server().prepare_transfer(&range);
     assert!((&mut served).now_or_never().is_none());
     first.await.unwrap();
     let served = served.now_or_never().expect("nothing else is under way");
-    let mut reader = Txn::new(&cluster, 2);
+    let mut reader = TestTxn::new(&cluster, 2);
     let mut second = Box::pin(reader.get("b"));
     assert!((&mut second).now_or_never().is_none());
     drop(served);
@@ -27,21 +27,21 @@ async fn a_hand_over_waits_for_what_is_under_way_and_keeps_off_what_comes() {
 
 #[tokio::test(start_paused = true)]
 #[should_panic = "undecodable read summary"]
-async fn a_summary_that_nobody_understands_stops_the_store() {
+async fn undecodable_summary_stops_the_store() {
     LocalCluster::new().take_over(b"k", ReadSummary(Bytes::from_static(b"\x09what is this")));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_scan_of_the_bounds_before_a_merge_does_not_hide_intents() {
     let cluster = LocalCluster::with_splits(&["m"]);
-    let mut writer = Txn::new(&cluster, 1);
+    let mut writer = TestTxn::new(&cluster, 1);
     writer.anchor("x");
     writer.send("x", vec![put("x", "v", 1)]).await.unwrap();
     let left = Arc::new(cluster.range_of(b"a"));
     cluster.merge(b"x");
     // Evaluations that began before the merge trigger the scan.
     let server = &cluster.server().0;
-    for _ in 0..crate::concurrency::Memory::default().reads_unlooked {
+    for _ in 0..crate::concurrency::CacheConfig::default().reads_unlooked {
         server.may_have_intents(&left);
     }
     tokio::time::sleep(Duration::from_millis(1)).await;
@@ -55,7 +55,7 @@ async fn an_evaluation_from_before_a_split_does_not_skip_the_right_sides_locks()
     cluster.change_lease(b"a");
     let whole = cluster.range_of(b"a");
     cluster.split("m");
-    Txn::new(&cluster, 1).get("a").await.unwrap();
+    TestTxn::new(&cluster, 1).get("a").await.unwrap();
     let unread = &cluster.server().0.unread;
     assert!(!unread.has(&cluster.range_of(b"a")));
     assert!(unread.has(&whole));
@@ -64,7 +64,7 @@ async fn an_evaluation_from_before_a_split_does_not_skip_the_right_sides_locks()
 #[tokio::test(start_paused = true)]
 async fn a_lock_holder_without_a_record_survives_a_hand_over_that_forgets_markers() {
     let cluster = LocalCluster::new();
-    let [mut commits, mut aborts, mut outlives] = [1, 2, 3].map(|id| Txn::new(&cluster, id));
+    let [mut commits, mut aborts, mut outlives] = [1, 2, 3].map(|id| TestTxn::new(&cluster, id));
     for (txn, at) in [(&mut commits, "a"), (&mut aborts, "b"), (&mut outlives, "c")] {
         txn.anchor(at);
         txn.lock(at).await.unwrap();
@@ -74,7 +74,7 @@ async fn a_lock_holder_without_a_record_survives_a_hand_over_that_forgets_marker
         markers.refuse(b"busy", &other.to_be_bytes(), cluster.env.clock.now());
     }
     for _ in 0..2 {
-        cluster.take_over(b"a", cluster.hand_over(b"a").await);
+        cluster.take_over(b"a", cluster.prepare_transfer(b"a").await);
     }
     let commit = |at: &str| vec![put(at, "v", 1), end(true, true, &[at])];
     for _delivery in 0..2 {

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use kv::keys::Space;
-use kv::rpc::RefusalReason;
+use kv::rpc::RangeErrorReason;
 
 use super::*;
 use crate::mvcc::Finished;
@@ -18,7 +18,7 @@ async fn the_queue_of_a_lock_is_fair_and_no_update_is_lost() {
     for n in 1..=20u8 {
         let (cluster, order) = (cluster.clone(), order.clone());
         tasks.push(tokio::spawn(async move {
-            let mut txn = Txn::new(&cluster, n);
+            let mut txn = TestTxn::new(&cluster, n);
             txn.can_forward = true;
             let value = txn.lock("k").await.unwrap().unwrap();
             order.lock().unwrap().push(n);
@@ -34,22 +34,22 @@ async fn the_queue_of_a_lock_is_fair_and_no_update_is_lost() {
         task.await.unwrap();
     }
     assert_eq!(*order.lock().unwrap(), (1..=20).collect::<Vec<u8>>());
-    assert_eq!(Txn::new(&cluster, 99).get("k").await.unwrap().unwrap(), "20");
+    assert_eq!(TestTxn::new(&cluster, 99).get("k").await.unwrap().unwrap(), "20");
     assert!(cluster.server().0.locks.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_many_in_a_circle_one_gives_up() {
-    for circle in [2, 3, 7] {
+async fn deadlock_cycle_has_one_victim() {
+    for cycle in [2, 3, 7] {
         let cluster = LocalCluster::new();
         let mut tasks = Vec::new();
-        let mut txns: Vec<Txn> = (1..=circle).map(|n| Txn::new(&cluster, n)).collect();
+        let mut txns: Vec<TestTxn> = (1..=cycle).map(|n| TestTxn::new(&cluster, n)).collect();
         for (n, txn) in txns.iter_mut().enumerate() {
             txn.lock(&format!("k{n}")).await.unwrap();
         }
         for (n, mut txn) in txns.into_iter().enumerate() {
             tasks.push(tokio::spawn(async move {
-                let next = format!("k{}", (n + 1) % usize::from(circle));
+                let next = format!("k{}", (n + 1) % usize::from(cycle));
                 let locked = txn.lock(&next).await;
                 txn.resolve(&[format!("k{n}").as_str(), &next], 0).await;
                 locked.is_err()
@@ -70,7 +70,7 @@ async fn a_deadlock_over_two_nodes_is_broken_within_200_ms() {
     // Vary the anchors, the order and how long the first transaction has waited.
     for (swap, pause) in [(false, 0), (true, 0), (false, 900), (true, 900), (false, 10_050)] {
         let cluster = LocalCluster::pair("m");
-        let (mut one, mut two) = (Txn::new(&cluster, 1), Txn::new(&cluster, 2));
+        let (mut one, mut two) = (TestTxn::new(&cluster, 1), TestTxn::new(&cluster, 2));
         if swap {
             std::mem::swap(&mut one.meta, &mut two.meta);
         }
@@ -96,7 +96,7 @@ async fn a_deadlock_over_two_nodes_is_broken_within_200_ms() {
 }
 
 /// Sends a heartbeat every second until the task is aborted.
-fn beat(txn: &Txn) -> tokio::task::JoinHandle<()> {
+fn beat(txn: &TestTxn) -> tokio::task::JoinHandle<()> {
     let mut txn = txn.clone();
     let at = String::from_utf8(txn.meta.anchor.to_vec()).unwrap();
     tokio::spawn(async move {
@@ -109,20 +109,20 @@ fn beat(txn: &Txn) -> tokio::task::JoinHandle<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_is_waited_for_is_left_alone_for_as_long_as_it_lives() {
+async fn live_lock_holder_is_never_aborted() {
     let cluster = LocalCluster::new();
-    let mut holder = Txn::new(&cluster, 1);
+    let mut holder = TestTxn::new(&cluster, 1);
     holder.can_forward = true;
     holder.put("k", "v").await.unwrap();
     let alive = beat(&holder);
     // The waiters have a higher priority than the holder.
     let mut waiters = Vec::new();
     for n in 2..8 {
-        let mut waiter = Txn::new(&cluster, n);
+        let mut waiter = TestTxn::new(&cluster, n);
         (waiter.can_forward, waiter.meta.priority) = (true, u32::from(n));
         waiters.push(tokio::spawn(async move { waiter.lock("k").await.map(|_| waiter) }));
     }
-    let mut reader = Txn::new(&cluster, 9);
+    let mut reader = TestTxn::new(&cluster, 9);
     let read = tokio::spawn(async move { reader.get("k").await });
     tokio::time::sleep(Duration::from_secs(100)).await;
     assert!(waiters.iter().all(|waiter| !waiter.is_finished()) && !read.is_finished());
@@ -138,11 +138,11 @@ async fn who_is_waited_for_is_left_alone_for_as_long_as_it_lives() {
 #[tokio::test(start_paused = true)]
 async fn earlier_builds_wait_for_ten_seconds_and_get_an_error() {
     let cluster = LocalCluster::new();
-    let mut holder = Txn::new(&cluster, 1);
+    let mut holder = TestTxn::new(&cluster, 1);
     holder.put("k", "v").await.unwrap();
     let alive = beat(&holder);
     let start = tokio::time::Instant::now();
-    let mut writer = Txn::new(&cluster, 3);
+    let mut writer = TestTxn::new(&cluster, 3);
     let request = BatchRequest { max_wait_ms: None, ..writer.one_phase(&[("k", "w")]) };
     assert_eq!(kind_of(writer.send_raw("k", request.clone()).await), ErrorKind::LockTimeout);
     assert!(start.elapsed() >= Duration::from_secs(10));
@@ -158,13 +158,13 @@ async fn earlier_builds_wait_for_ten_seconds_and_get_an_error() {
 #[tokio::test(start_paused = true)]
 async fn many_intents_of_one_dead_transaction_are_resolved_together() {
     let cluster = LocalCluster::new();
-    let mut lost = Txn::new(&cluster, 1);
+    let mut lost = TestTxn::new(&cluster, 1);
     let kinds = (0..600u32).map(|n| put(&format!("k{n:03}"), "v", n + 1)).collect();
     lost.anchor("k000");
     lost.send("k000", kinds).await.unwrap();
     lost.send("k000", vec![end(false, false, &["k000"])]).await.unwrap();
     let start = tokio::time::Instant::now();
-    let mut reader = Txn::new(&cluster, 2);
+    let mut reader = TestTxn::new(&cluster, 2);
     assert!(reader.scan("a", "z", 0).await.unwrap().rows().is_empty());
     assert!(start.elapsed() < Duration::from_millis(200));
     tokio::time::sleep(Duration::from_secs(2)).await;
@@ -173,13 +173,13 @@ async fn many_intents_of_one_dead_transaction_are_resolved_together() {
 
 /// As waiters resend their requests, one of them must always push the holder.
 #[tokio::test(start_paused = true)]
-async fn the_intents_of_the_dead_are_found_out_by_whoever_waits() {
+async fn waiter_detects_abandoned_intents() {
     for step in [0, 70, 150, 290] {
         let cluster = LocalCluster::new();
-        Txn::new(&cluster, 1).put("k", "never").await.unwrap();
+        TestTxn::new(&cluster, 1).put("k", "never").await.unwrap();
         let mut waiters = Vec::new();
         for n in 2..7u8 {
-            let mut waiter = Txn::new(&cluster, n);
+            let mut waiter = TestTxn::new(&cluster, n);
             waiters.push(tokio::spawn(async move {
                 match n {
                     2 => waiter.lock("k").await.map(drop),
@@ -197,9 +197,9 @@ async fn the_intents_of_the_dead_are_found_out_by_whoever_waits() {
 
 /// A write must not spin on an intent that cannot be resolved.
 #[tokio::test(start_paused = true)]
-async fn who_needs_gone_what_cannot_be_resolved_is_refused() {
+async fn request_blocked_by_an_unresolvable_intent_fails() {
     let cluster = LocalCluster::new();
-    let (mut one, mut other) = (Txn::new(&cluster, 1), Txn::new(&cluster, 2));
+    let (mut one, mut other) = (TestTxn::new(&cluster, 1), TestTxn::new(&cluster, 2));
     one.put("k", "v").await.unwrap();
     // Resolution rejects this timestamp.
     let commit_ts = Some(Timestamp::from_raw(u64::MAX));
@@ -207,20 +207,20 @@ async fn who_needs_gone_what_cannot_be_resolved_is_refused() {
     cluster.server().0.finished.learn(&one.meta.id, &finished);
     other.anchor("k");
     let refused = cluster.try_send(b"k", other.request(vec![put("k", "w", 1)])).await;
-    assert_eq!(refused.unwrap_err().reason(), RefusalReason::Unavailable);
+    assert_eq!(refused.unwrap_err().reason(), RangeErrorReason::Unavailable);
 }
 
 /// Like the script `writers_of_free_keys`, for one writer with tickets for both keys. It must not
 /// alternate between the two queues forever.
 #[tokio::test(start_paused = true)]
-async fn a_writer_with_earlier_places_for_two_free_keys_goes_on() {
+async fn writer_with_earlier_tickets_for_two_free_keys_proceeds() {
     let cluster = LocalCluster::new();
-    let (server, other) = (cluster.server(), Txn::new(&cluster, 2));
+    let (server, other) = (cluster.server(), TestTxn::new(&cluster, 2));
     let enter =
         |at| server.0.locks.enqueue(&key(at), &other.meta, Some(LockStrength::Update), None);
     let earlier = ["a", "b"].map(|at| Ticket { key: key(at), number: enter(at).number() });
     let _later = ["a", "b"].map(enter);
-    let mut txn = Txn::new(&cluster, 1);
+    let mut txn = TestTxn::new(&cluster, 1);
     let batch =
         BatchRequest { tickets: earlier.into(), ..txn.one_phase(&[("a", "1"), ("b", "1")]) };
     assert_eq!(cluster.try_send(b"a", batch).await.expect("served").error, None);

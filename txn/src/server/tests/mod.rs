@@ -3,11 +3,11 @@
 
 #![allow(clippy::disallowed_methods, reason = "plays the outside world, on tokio's paused clock")]
 
-mod ahead;
 mod commits;
-mod erase;
+mod delete_span;
 mod leases;
 mod locks;
+mod prefetch;
 mod reads;
 mod sizes;
 mod threads;
@@ -33,7 +33,7 @@ impl Found for Response {
 
 /// A manually driven transaction with a coordinator's state.
 #[derive(Clone)]
-struct Txn {
+struct TestTxn {
     cluster: Arc<LocalCluster>,
     meta: TxnMeta,
     can_forward: bool,
@@ -60,13 +60,13 @@ fn kind_of<T: std::fmt::Debug>(result: Result<T, BatchError>) -> ErrorKind {
     result.expect_err("refused").kind()
 }
 
-impl Txn {
-    fn new(cluster: &Arc<LocalCluster>, id: u8) -> Txn {
+impl TestTxn {
+    fn new(cluster: &Arc<LocalCluster>, id: u8) -> TestTxn {
         let now = cluster.env.clock.now();
-        Txn::at(cluster, id, now)
+        TestTxn::at(cluster, id, now)
     }
 
-    fn at(cluster: &Arc<LocalCluster>, id: u8, now: Timestamp) -> Txn {
+    fn at(cluster: &Arc<LocalCluster>, id: u8, now: Timestamp) -> TestTxn {
         let meta = TxnMeta {
             id: Bytes::from(vec![id; 16]),
             anchor: Bytes::new(),
@@ -77,7 +77,7 @@ impl Txn {
             priority: 1,
             ..TxnMeta::default()
         };
-        Txn { cluster: cluster.clone(), meta, can_forward: false }
+        TestTxn { cluster: cluster.clone(), meta, can_forward: false }
     }
 
     fn request(&self, kinds: Vec<RequestKind>) -> BatchRequest {
@@ -214,7 +214,7 @@ impl Txn {
 
 /// Commits a value with a transaction of its own, beginning now.
 async fn seed(cluster: &Arc<LocalCluster>, at: &str, value: &str) {
-    let mut txn = Txn::new(cluster, 200);
+    let mut txn = TestTxn::new(cluster, 200);
     txn.meta.id = Bytes::copy_from_slice(&(u128::from(txn.meta.min_ts) << 64).to_be_bytes());
     txn.can_forward = true;
     txn.commit(&[(at, value)]).await.expect("nothing is in the way");

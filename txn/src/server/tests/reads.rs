@@ -3,7 +3,7 @@ use super::*;
 /// Covers several timestamps, old versions, deletions, own writes at several sequence numbers, and
 /// page sizes.
 #[tokio::test(start_paused = true)]
-async fn a_reverse_scan_sees_what_an_ascending_one_sees() {
+async fn reverse_scan_matches_forward_scan() {
     let cluster = LocalCluster::new();
     let keys: Vec<String> = (0..40).map(|n| format!("k{n:02}")).collect();
     let mut readers = Vec::new();
@@ -12,7 +12,7 @@ async fn a_reverse_scan_sees_what_an_ascending_one_sees() {
             match (n + 7 * usize::from(round)) % 5 {
                 0 | 1 => seed(&cluster, at, &format!("{round}")).await,
                 2 => {
-                    let mut txn = Txn::new(&cluster, 100 + round);
+                    let mut txn = TestTxn::new(&cluster, 100 + round);
                     txn.meta.id = Bytes::from(format!("{round:08}{n:08}"));
                     txn.can_forward = true;
                     let mut request = txn.one_phase(&[(at, "gone")]);
@@ -24,9 +24,9 @@ async fn a_reverse_scan_sees_what_an_ascending_one_sees() {
                 _ => {}
             }
         }
-        readers.push(Txn::new(&cluster, round));
+        readers.push(TestTxn::new(&cluster, round));
     }
-    let mut own = Txn::new(&cluster, 50);
+    let mut own = TestTxn::new(&cluster, 50);
     for n in [0, 3, 9, 10, 39] {
         own.put(&keys[n], "own").await.unwrap();
     }
@@ -59,13 +59,13 @@ fn gets(keys: &[&str], lock: bool) -> Vec<RequestKind> {
 
 /// Keys that do not fit in the response are neither read nor locked.
 #[tokio::test(start_paused = true)]
-async fn a_full_answer_leaves_the_rest_to_be_asked_again() {
+async fn full_response_leaves_the_rest_for_another_request() {
     let cluster = LocalCluster::new();
     let large = "v".repeat(3 << 20);
     for at in ["a", "b", "c", "d"] {
         seed(&cluster, at, &large).await;
     }
-    let mut locker = Txn::new(&cluster, 1);
+    let mut locker = TestTxn::new(&cluster, 1);
     locker.anchor("a");
     let answers = locker.send("a", gets(&["a", "b", "c", "d"], true)).await.unwrap();
     let read: Vec<_> = answers.iter().map(|answer| answer.rows().len()).collect();
@@ -84,7 +84,7 @@ async fn a_full_answer_leaves_the_rest_to_be_asked_again() {
 #[tokio::test(start_paused = true)]
 async fn a_record_keeps_its_keys_to_itself() {
     let cluster = LocalCluster::new();
-    let mut txn = Txn::new(&cluster, 1);
+    let mut txn = TestTxn::new(&cluster, 1);
     txn.anchor("a");
     txn.send("a", vec![put("a", "1", 1)]).await.unwrap();
     let mut answers = txn.send("a", vec![end(true, false, &["a"])]).await.unwrap();
@@ -96,9 +96,9 @@ async fn a_record_keeps_its_keys_to_itself() {
 #[tokio::test(start_paused = true)]
 async fn a_gateway_of_an_earlier_build_gets_its_rows_as_a_list() {
     let cluster = LocalCluster::new();
-    Txn::new(&cluster, 1).commit(&[("a", "1"), ("b", "2")]).await.unwrap();
+    TestTxn::new(&cluster, 1).commit(&[("a", "1"), ("b", "2")]).await.unwrap();
     for packs_rows in [false, true] {
-        let mut reader = Txn::new(&cluster, 2);
+        let mut reader = TestTxn::new(&cluster, 2);
         let scan = Scan { span: span("a", "z"), ..Scan::default() };
         let get = Get { key: key("b"), lock: false, mode: None };
         for (kind, rows) in [(RequestKind::Scan(scan), 2), (RequestKind::Get(get), 1)] {

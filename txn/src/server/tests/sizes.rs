@@ -47,14 +47,14 @@ async fn resolve_all(cluster: &Arc<LocalCluster>, resolve: Resolve) -> usize {
 #[tokio::test(start_paused = true)]
 async fn a_resolution_stops_where_its_command_is_full() {
     let cluster = LocalCluster::new();
-    let mut txn = Txn::new(&cluster, 1);
+    let mut txn = TestTxn::new(&cluster, 1);
     txn.anchor("k0000");
     let keys = names(40);
     for (n, at) in keys.iter().enumerate() {
         // Every tenth value has the maximum size, as does its old version.
         let bytes = if n % 10 == 9 { MAX_VALUE_BYTES } else { MIB };
         if n % 10 == 9 {
-            let mut old = Txn::new(&cluster, 100 + n as u8);
+            let mut old = TestTxn::new(&cluster, 100 + n as u8);
             old.anchor(at);
             let end = end(true, true, &[at]);
             old.send(at, vec![large(at, bytes, 1), end]).await.unwrap();
@@ -77,11 +77,11 @@ async fn a_commit_in_one_phase_counts_the_versions_that_it_moves() {
     let cluster = LocalCluster::new();
     let keys = names(20);
     for (n, at) in keys.iter().enumerate() {
-        let mut old = Txn::new(&cluster, 100 + n as u8);
+        let mut old = TestTxn::new(&cluster, 100 + n as u8);
         old.anchor(at);
         old.send(at, vec![large(at, MIB, 1), end(true, true, &[at])]).await.unwrap();
     }
-    let mut txn = Txn::new(&cluster, 1);
+    let mut txn = TestTxn::new(&cluster, 1);
     txn.anchor("k0000");
     let delete = |at: &String| RequestKind::Put(Put { key: key(at), value: None, sequence: 1 });
     let deletions = || keys.iter().map(delete).collect::<Vec<_>>();
@@ -96,14 +96,14 @@ async fn a_commit_in_one_phase_counts_the_versions_that_it_moves() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn writes_that_no_command_holds_are_refused_whole() {
+async fn oversized_writes_are_rejected_atomically() {
     let cluster = LocalCluster::new();
-    let mut txn = Txn::new(&cluster, 1);
+    let mut txn = TestTxn::new(&cluster, 1);
     txn.anchor("k0000");
     let three = (1..=3).map(|n| large(&format!("k{n}"), MAX_VALUE_BYTES, n)).collect();
     // The request itself is too large. No gateway sends this much at once.
     let refused = cluster.try_send(b"k1", txn.request(three)).await.expect_err("too large");
-    assert_eq!(refused.reason(), kv::rpc::RefusalReason::Invalid);
+    assert_eq!(refused.reason(), kv::rpc::RangeErrorReason::Invalid);
     assert_eq!(cluster.count(Space::Lock), 0);
     // An intent grows when it keeps earlier writes for savepoints.
     txn.meta.keep = 2;
@@ -115,9 +115,9 @@ async fn writes_that_no_command_holds_are_refused_whole() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn spans_are_resolved_in_portions_and_others_are_left_alone() {
+async fn spans_are_resolved_in_batches_without_touching_foreign_intents() {
     let cluster = LocalCluster::new();
-    let (mut txn, mut other) = (Txn::new(&cluster, 1), Txn::new(&cluster, 2));
+    let (mut txn, mut other) = (TestTxn::new(&cluster, 1), TestTxn::new(&cluster, 2));
     txn.anchor("k0000");
     other.anchor("k0000x");
     for (n, at) in names(3_000).into_iter().enumerate() {
@@ -147,12 +147,12 @@ async fn spans_are_resolved_in_portions_and_others_are_left_alone() {
 
 /// Readers treat a finished transaction's intents as resolved, without waiting.
 #[tokio::test(start_paused = true)]
-async fn what_finished_transactions_leave_is_in_no_readers_way() {
+async fn intents_of_finished_transactions_do_not_block_readers() {
     let cluster = LocalCluster::new();
     for at in ["k0001", "k0003"] {
         seed(&cluster, at, "old").await;
     }
-    let (mut committed, mut aborted) = (Txn::new(&cluster, 1), Txn::new(&cluster, 2));
+    let (mut committed, mut aborted) = (TestTxn::new(&cluster, 1), TestTxn::new(&cluster, 2));
     for (n, at) in names(2_000).into_iter().enumerate() {
         let whose = if n % 2 == 0 { &mut committed } else { &mut aborted };
         whose.anchor(&at);
@@ -166,7 +166,7 @@ async fn what_finished_transactions_leave_is_in_no_readers_way() {
     aborted.send("k0001", vec![end(false, false, &["k0001"])]).await.unwrap();
     cluster.set_apply_delay(Duration::from_secs(1));
     let start = tokio::time::Instant::now();
-    let mut reader = Txn::new(&cluster, 4);
+    let mut reader = TestTxn::new(&cluster, 4);
     let page = reader.scan("a", "z", 0).await.unwrap();
     let old = page.rows().iter().filter(|row| row.value == "old").count();
     assert_eq!((page.rows().len(), old), (1_000 - 6 - 1 + 2, 2));
@@ -175,12 +175,12 @@ async fn what_finished_transactions_leave_is_in_no_readers_way() {
     let from_ts = reader.meta.read_ts;
     reader.meta.read_ts += 1_000;
     reader.refresh("a", "z", from_ts).await.unwrap();
-    let mut early = Txn::new(&cluster, 3);
+    let mut early = TestTxn::new(&cluster, 3);
     let from_ts = committed.meta.min_ts - 1;
     assert_eq!(kind_of(early.refresh("a", "z", from_ts).await), ErrorKind::RefreshFailed);
     // A writer resolves them in batches.
     cluster.set_apply_delay(Duration::from_millis(1));
-    let mut writer = Txn::new(&cluster, 5);
+    let mut writer = TestTxn::new(&cluster, 5);
     writer.anchor("k0000");
     let kinds = names(2_000).iter().map(|at| put(at, "newer", 1)).collect();
     let start = tokio::time::Instant::now();

@@ -1,4 +1,4 @@
-//! Tests thread interleavings of latch-free reads (`server::glance`), intent tracking
+//! Tests thread interleavings of latch-free reads (`server::fast_read`), intent tracking
 //! (`server::intents`) and the timestamp cache. Each read must return the value committed as of its
 //! timestamp, regardless of concurrent and later writes.
 
@@ -13,7 +13,7 @@ use kv::env::TaskScope;
 use kv::mutant::Mutant;
 use shuttle::future::{JoinHandle, block_on, spawn, yield_now};
 
-use crate::concurrency::Memory;
+use crate::concurrency::CacheConfig;
 use crate::db::{Config, Db, TxnOptions};
 use crate::sync::in_orders;
 use crate::testing::{LocalCluster, START_MS};
@@ -25,9 +25,9 @@ const ORDERS: usize = 3_000;
 const SHORT: Duration = Duration::from_secs(1);
 
 /// A frozen clock. A short sleep yields, and a long one never ends.
-struct Still;
+struct FrozenClock;
 
-impl TimeSource for Still {
+impl TimeSource for FrozenClock {
     fn wall_ms(&self) -> u64 {
         START_MS
     }
@@ -52,18 +52,18 @@ impl TaskScope for Threads {
 
 /// How a number is written.
 #[derive(Clone, Copy, Debug)]
-struct How {
+struct WriteMethod {
     /// First as an intent.
     is_held: bool,
     /// It is acknowledged before it is applied.
     is_late: bool,
 }
 
-const ALL: [How; 4] = [
-    How { is_held: false, is_late: false },
-    How { is_held: false, is_late: true },
-    How { is_held: true, is_late: false },
-    How { is_held: true, is_late: true },
+const ALL: [WriteMethod; 4] = [
+    WriteMethod { is_held: false, is_late: false },
+    WriteMethod { is_held: false, is_late: true },
+    WriteMethod { is_held: true, is_late: false },
+    WriteMethod { is_held: true, is_late: true },
 ];
 
 /// Values with their timestamps.
@@ -102,16 +102,17 @@ async fn read(db: Db) -> Seen {
 }
 
 /// Counts wrong reads from a gateway that uses the fast path and one that sends requests.
-async fn race(mutant: Option<Mutant>, how: How) -> usize {
+async fn race(mutant: Option<Mutant>, how: WriteMethod) -> usize {
     // Scan for intents on every read.
-    let memory = Memory { reads_unlooked: 0, read_spans: 3, ..Memory::default() };
-    let cluster = LocalCluster::within((Arc::new(Still), Arc::new(Threads), mutant), &[], memory);
+    let memory = CacheConfig { reads_unlooked: 0, read_spans: 3, ..CacheConfig::default() };
+    let cluster =
+        LocalCluster::within((Arc::new(FrozenClock), Arc::new(Threads), mutant), &[], memory);
     if how.is_late {
         cluster.answer_first();
         cluster.set_apply_delay(Duration::from_millis(1));
     }
     let away = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
-    let here = away.clone().beside(cluster.server().at_hand());
+    let here = away.clone().beside(cluster.server().local_server());
     // The first regular request loads the range's replicated locks.
     read(away.clone()).await;
     let writer = spawn(write(away.clone(), here.clone(), how.is_held));
@@ -127,7 +128,7 @@ async fn race(mutant: Option<Mutant>, how: How) -> usize {
     wrong
 }
 
-fn wrong_reads(mutant: Option<Mutant>, how: How) -> usize {
+fn wrong_reads(mutant: Option<Mutant>, how: WriteMethod) -> usize {
     let wrong = Arc::new(AtomicUsize::new(0));
     let sum = wrong.clone();
     in_orders(ORDERS, move || {
@@ -137,14 +138,14 @@ fn wrong_reads(mutant: Option<Mutant>, how: How) -> usize {
 }
 
 #[test]
-fn reads_show_what_was_committed_by_their_time() {
+fn reads_see_all_commits_up_to_their_timestamp() {
     for how in ALL {
         assert_eq!(wrong_reads(None, how), 0, "{how:?}");
     }
 }
 
 #[test]
-fn the_deliberate_bugs_of_threads_show() {
+fn concurrency_mutants_are_detected() {
     let [plain, _, held, _] = ALL;
     let found = [
         (Mutant::GlanceRememberedLate, plain),

@@ -55,7 +55,7 @@ async fn a_session_that_is_refused_says_why() {
 }
 
 #[tokio::test]
-async fn a_client_that_is_silent_in_a_block_for_too_long_is_gone() {
+async fn idle_in_transaction_timeout_disconnects_the_client() {
     let server = server(Limits::recommended());
     let mut patient = connect(&server).await;
     let mut client = connect(&server).await;
@@ -93,7 +93,7 @@ async fn a_simple_query_may_hold_several_statements() {
 }
 
 #[tokio::test]
-async fn what_was_taken_back_is_not_seen() {
+async fn retracted_output_is_not_sent() {
     let mut client = connected().await;
     client.query("insert;retry").send().await;
     let answers = client.answers().await;
@@ -139,7 +139,7 @@ async fn after_an_error_everything_up_to_sync_is_skipped() {
 }
 
 #[tokio::test]
-async fn flush_sends_what_there_is_and_an_error_does_not_wait_for_it() {
+async fn flush_sends_buffered_output_and_errors_flush_immediately() {
     let mut client = connected().await;
     client.parse("rows 1").put('D', b"S\0").put('H', b"").send().await;
     assert_eq!(tags(&client.answers_to('T').await), "1 t T");
@@ -151,7 +151,7 @@ async fn flush_sends_what_there_is_and_an_error_does_not_wait_for_it() {
 }
 
 #[tokio::test]
-async fn a_portal_gives_its_rows_in_portions() {
+async fn portal_returns_rows_in_batches() {
     let mut client = connected().await;
     client.query("begin").talk().await;
     client.parse("rows 5").bind().execute(2).sync();
@@ -163,7 +163,7 @@ async fn a_portal_gives_its_rows_in_portions() {
 }
 
 #[tokio::test]
-async fn a_running_statement_is_cancelled_by_whoever_knows_the_key() {
+async fn cancel_key_cancels_a_running_statement() {
     let server = server(Limits::recommended());
     let mut client = dial(&server);
     client.send_startup(b"\0\x03\0\0user\0root\0\0").await;
@@ -266,7 +266,7 @@ async fn a_stop_waits_for_the_sync_with_which_a_statement_was_committed() {
 
 /// Tests pipeline retries (L1 of `connection::pipeline`). Unknown outcomes are never retried.
 #[tokio::test]
-async fn a_pipeline_is_run_again_while_nobody_has_heard_of_it() {
+async fn pipeline_is_retried_until_output_is_sent() {
     let server = server(Limits::recommended());
     let mut client = connect(&server).await;
     let say = |client: &mut Client, text: &str| {

@@ -39,7 +39,7 @@ async fn garbage_ends_its_connection_only() {
 }
 
 #[tokio::test]
-async fn what_is_too_long_is_refused_and_the_connection_goes_on() {
+async fn oversized_message_is_rejected_and_the_connection_survives() {
     let server = server(Limits::recommended());
     let mut client = connect(&server).await;
     for tag in [b'Q', b'P'] {
@@ -77,7 +77,7 @@ async fn a_text_that_cannot_be_read_fails_its_block() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_reads_nothing_does_not_stay_when_it_is_ended() {
+async fn termination_closes_a_client_that_does_not_read() {
     let server = server(Limits::recommended());
     let mut client = dial(&server);
     client.send_startup(b"\0\x03\0\0user\0root\0\0").await;
@@ -96,7 +96,7 @@ async fn who_reads_nothing_does_not_stay_when_it_is_ended() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_says_nothing_does_not_stay() {
+async fn silent_client_is_disconnected() {
     let limits = Limits { startup: Duration::from_millis(50), ..Limits::recommended() };
     let mut client = dial(&server(limits));
     client.io.write_all(b"\0\0\0\x20\0\x03").await.unwrap();

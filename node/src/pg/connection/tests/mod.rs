@@ -2,8 +2,8 @@
 
 mod client;
 mod conversations;
+mod disconnect;
 mod fake;
-mod gone;
 mod hostile;
 
 use std::sync::Arc;

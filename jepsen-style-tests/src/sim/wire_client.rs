@@ -1,0 +1,159 @@
+//! A raw PostgreSQL protocol client. Unlike a driver, it can send any message and disconnect
+//! anywhere.
+
+use std::io;
+
+use bytes::{Buf, Bytes, BytesMut};
+use kv::ids::NodeId;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::cluster::Cluster;
+use crate::sql_client::{Pipe, Servers};
+
+/// Protocol 3.0.
+const PROTOCOL: u32 = 196_608;
+
+/// The responses since the client's last read.
+#[derive(Debug, Default)]
+pub(super) struct Responses {
+    /// The tags of the commands that were done.
+    pub(super) done: Vec<String>,
+    /// The first error: SQLSTATE and message.
+    pub(super) error: Option<(String, String)>,
+    /// Rows, as texts.
+    pub(super) rows: Vec<Vec<Option<String>>>,
+    /// Notification payloads.
+    pub(super) notifications: Vec<String>,
+    /// A COPY waits for its data.
+    pub(super) awaits_data: bool,
+    /// The node waits for the next query.
+    pub(super) is_ready: bool,
+}
+
+impl Responses {
+    /// Returns true if the server is waiting for the client.
+    pub(super) fn is_over(&self) -> bool {
+        self.is_ready || self.awaits_data
+    }
+
+    fn take(&mut self, tag: u8, mut body: Bytes) {
+        match tag {
+            b'C' => self.done.push(text(&mut body)),
+            b'E' if self.error.is_none() => {
+                let (mut state, mut message) = (String::new(), String::new());
+                while body.first().is_some_and(|field| *field != 0) {
+                    match (body.get_u8(), text(&mut body)) {
+                        (b'C', said) => state = said,
+                        (b'M', said) => message = said,
+                        _ => {}
+                    }
+                }
+                self.error = Some((state, message));
+            }
+            b'D' => {
+                let value = |body: &mut Bytes| {
+                    let length = usize::try_from(body.get_i32()).ok()?;
+                    Some(String::from_utf8_lossy(&body.split_to(length)).into_owned())
+                };
+                let count = body.get_u16();
+                self.rows.push((0..count).map(|_| value(&mut body)).collect());
+            }
+            b'A' => {
+                body.advance(size_of::<u32>());
+                text(&mut body);
+                self.notifications.push(text(&mut body));
+            }
+            b'G' => self.awaits_data = true,
+            b'Z' => self.is_ready = true,
+            _ => {}
+        }
+    }
+}
+
+/// The text up to the next zero.
+fn text(body: &mut Bytes) -> String {
+    let end = body.iter().position(|byte| *byte == 0).unwrap_or(body.len());
+    let said = String::from_utf8_lossy(&body.split_to(end)).into_owned();
+    body.advance(usize::from(!body.is_empty()));
+    said
+}
+
+/// A connection. It breaks off when it is dropped.
+pub(super) struct WireClient {
+    pipe: Box<dyn Pipe>,
+    out: Vec<u8>,
+    input: BytesMut,
+}
+
+impl WireClient {
+    /// Opens a session; `None` if the node is down, or ends meanwhile.
+    pub(super) async fn open(cluster: &Cluster, at: NodeId) -> Option<WireClient> {
+        let pipe = cluster.dial(at).await?;
+        let mut talk = WireClient { pipe, out: Vec::new(), input: BytesMut::new() };
+        let body = b"user\0root\0database\0defaultdb\0\0";
+        talk.out.extend((body.len() as u32 + 8).to_be_bytes());
+        talk.out.extend(PROTOCOL.to_be_bytes());
+        talk.out.extend(body);
+        talk.send().await.ok()?;
+        let heard = talk.hear(Responses::is_over).await.ok()?;
+        heard.error.is_none().then_some(talk)
+    }
+
+    /// Buffers a message.
+    pub(super) fn say(&mut self, tag: u8, body: &[u8]) {
+        self.out.push(tag);
+        self.out.extend((body.len() as u32 + 4).to_be_bytes());
+        self.out.extend(body);
+    }
+
+    /// Adds a statement to a pipeline: parsed, bound and executed.
+    pub(super) fn add(&mut self, statement: &str) {
+        self.say(b'P', &[&b"\0"[..], statement.as_bytes(), b"\0\0\0"].concat());
+        self.say(b'B', &[0; 8]);
+        self.say(b'E', &[0; 5]);
+    }
+
+    /// Sends the buffered messages.
+    pub(super) async fn send(&mut self) -> io::Result<()> {
+        let out = std::mem::take(&mut self.out);
+        self.pipe.write_all(&out).await
+    }
+
+    /// Reads responses until `is_enough` holds.
+    pub(super) async fn hear(
+        &mut self,
+        is_enough: impl Fn(&Responses) -> bool,
+    ) -> io::Result<Responses> {
+        let mut heard = Responses::default();
+        while !is_enough(&heard) {
+            let (tag, body) = self.message().await?;
+            heard.take(tag, body);
+        }
+        Ok(heard)
+    }
+
+    /// Runs a text by the simple protocol.
+    pub(super) async fn query(&mut self, text: &str) -> io::Result<Responses> {
+        self.say(b'Q', &[text.as_bytes(), b"\0"].concat());
+        self.send().await?;
+        self.hear(Responses::is_over).await
+    }
+
+    /// The next message. Nothing is lost when the future is dropped.
+    async fn message(&mut self) -> io::Result<(u8, Bytes)> {
+        loop {
+            if let Some(head) = self.input.first_chunk::<5>() {
+                let [tag, length @ ..] = *head;
+                let length = u32::from_be_bytes(length) as usize;
+                if self.input.len() > length {
+                    let mut message = self.input.split_to(length + 1).freeze();
+                    message.advance(5);
+                    return Ok((tag, message));
+                }
+            }
+            if self.pipe.read_buf(&mut self.input).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+    }
+}

@@ -1,0 +1,538 @@
+//! The complete API between kv and the transaction layer.
+//!
+//! At the leaseholder, the transaction server takes latches and calls [`Ranges::begin`], which
+//! checks the lease and returns a snapshot and a slot. It evaluates the request and passes any
+//! writes, with the latches, to [`Ranges::propose`]. Latches are released on application. The
+//! response may come earlier, once the batch is committed and cannot fail.
+//!
+//! - I1. `begin` requires a lease of this process incarnation, and a timestamp before its stasis
+//!   period (expiration minus maximum offset).
+//! - I2. The snapshot includes all commands applied so far, under this and earlier leases.
+//! - I3. A batch applies only under the lease sequence of its evaluation, and only if its keys are
+//!   still in the range. Otherwise it is rejected and never takes effect.
+//! - I4. [`RangeObserver`] receives events in apply order, before the range serves the new state.
+//! - I5. A write is above the closed timestamp at the start of its evaluation, and holds it back
+//!   until the write has a log position ([`crate::range::tracker`]).
+//! - I6. Reads at or below the GC threshold are refused, since versions may be missing.
+//! - I7. A transferred lease carries a read summary, regardless of its start
+//!   ([`RangeEvent::LeaseAcquired`]).
+//! - I8. A batch's [`ProposalCallbacks`] learn its outcome even if the proposer stops waiting.
+//! - I9. A follower read sees all writes that will ever exist at its timestamp
+//!   ([`Ranges::look_back`]; `crate::store`).
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use prost::Message;
+
+use crate::clock::Timestamp;
+use crate::engine::{EngineError, EngineSnapshot, Visit};
+use crate::failure::Failure;
+use crate::ids::{NodeId, RangeId};
+use crate::keys::{self, Space};
+use crate::range::descriptor::RangeDescriptor;
+use crate::range::lease::Lease;
+use crate::range::span_entry::SpanEntry;
+use crate::range::spans::SpanEntries;
+use crate::range::tracker::Slot;
+use crate::rpc::{NodesAnswer, RangeError, RangeStatus};
+
+pub use crate::placement::{ResolvedZoneConfig, ZoneConfig, ZoneConfigMap};
+pub use crate::range::batch::{BatchOp, WriteBatch};
+pub use crate::range::command::MAX_BATCH_BYTES;
+pub use crate::range::lease::ReadSummary;
+pub use crate::range::nodes::DiskStatus;
+pub use crate::range::size::Size;
+
+/// An entry of a range: user key, suffix, value.
+pub type RangeEntry = (Bytes, Bytes, Bytes);
+
+/// An unchanging view of one range's keyed spaces, bounded to a span within it.
+#[derive(Clone)]
+pub struct RangeSnapshot {
+    engine: Arc<dyn EngineSnapshot>,
+    start: Bytes,
+    end: Bytes,
+    spans: Arc<SpanEntries>,
+}
+
+impl RangeSnapshot {
+    /// Creates a view of a half-open user span, without range tombstones.
+    pub fn new(engine: Arc<dyn EngineSnapshot>, start: Bytes, end: Bytes) -> Self {
+        RangeSnapshot { engine, start, end, spans: Arc::default() }
+    }
+
+    /// Attaches range tombstones. They may predate the engine snapshot if none in this span changed
+    /// since.
+    pub fn with_spans(self, spans: Arc<SpanEntries>) -> Self {
+        RangeSnapshot { spans, ..self }
+    }
+
+    /// Counts the span entries of the entire range.
+    pub fn span_entries(&self) -> usize {
+        self.spans.len()
+    }
+
+    /// Returns the span entries that overlap the half-open span, unclipped.
+    ///
+    /// # Panics
+    /// When the span is not within the snapshot's.
+    pub fn spans<'s>(
+        &'s self,
+        start: &'s [u8],
+        end: &[u8],
+    ) -> impl Iterator<Item = &'s SpanEntry> + use<'s> {
+        assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
+        self.spans.overlapping(start, end)
+    }
+
+    /// The value of one entry.
+    ///
+    /// # Panics
+    /// When the key lies outside of the span: the evaluation forgot to declare (and latch) it.
+    pub fn get(
+        &self,
+        space: Space,
+        key: &[u8],
+        suffix: &[u8],
+    ) -> Result<Option<Bytes>, EngineError> {
+        assert!(self.start <= key && key < &self.end[..], "read of an undeclared key");
+        self.engine.get(&keys::engine_key(space, key, suffix))
+    }
+
+    /// Entries of one key with suffixes at or after `from_suffix`, ascending by suffix. Lazy.
+    ///
+    /// # Panics
+    /// As [`RangeSnapshot::get`].
+    pub fn suffixes<'s>(
+        &'s self,
+        space: Space,
+        key: &[u8],
+        from_suffix: &[u8],
+    ) -> impl Iterator<Item = Result<(Bytes, Bytes), EngineError>> + use<'s> {
+        assert!(self.start <= key && key < &self.end[..], "read of an undeclared key");
+        let low = keys::engine_key(space, key, from_suffix);
+        let high = keys::engine_key(space, &keys::successor(key), &[]);
+        self.entries(low..high).map(|entry| entry.map(|(_, suffix, value)| (suffix, value)))
+    }
+
+    /// As [`RangeSnapshot::scan`], from a suffix of the first key on.
+    ///
+    /// # Panics
+    /// When the span is not within the snapshot's.
+    pub fn scan_from(
+        &self,
+        space: Space,
+        (start, suffix): (&[u8], &[u8]),
+        end: &[u8],
+    ) -> impl Iterator<Item = Result<RangeEntry, EngineError>> + '_ {
+        assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
+        self.entries(keys::engine_key(space, start, suffix)..keys::engine_key(space, end, &[]))
+    }
+
+    /// Entries of the half-open user span, in engine order (by key, then by suffix). Lazy.
+    ///
+    /// # Panics
+    /// When the span is not within the snapshot's.
+    pub fn scan(
+        &self,
+        space: Space,
+        start: &[u8],
+        end: &[u8],
+    ) -> impl Iterator<Item = Result<RangeEntry, EngineError>> + '_ {
+        assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
+        self.entries(keys::engine_span(space, start, end))
+    }
+
+    /// As [`RangeSnapshot::scan`], from the last entry to the first.
+    ///
+    /// # Panics
+    /// When the span is not within the snapshot's.
+    pub fn scan_reverse(
+        &self,
+        space: Space,
+        start: &[u8],
+        end: &[u8],
+    ) -> impl Iterator<Item = Result<RangeEntry, EngineError>> + '_ {
+        assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
+        self.engine.scan_reverse(keys::engine_span(space, start, end)).map(range_entry)
+    }
+
+    /// Like [`EngineSnapshot::visit`], with user keys, for a space without suffixes.
+    ///
+    /// # Panics
+    /// When the span is not within the snapshot's.
+    pub fn visit(
+        &self,
+        space: Space,
+        (start, end): (&[u8], &[u8]),
+        reverse: bool,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), EngineError> {
+        assert!(self.start <= start && end <= &self.end[..], "scan of an undeclared span");
+        let mut key = Vec::new();
+        let span = keys::engine_span(space, start, end);
+        self.engine.visit(
+            span,
+            reverse,
+            &mut |engine_key, value| match keys::decode_engine_key_into(engine_key, &mut key) {
+                Some([]) => visit(&key, value),
+                _ => Err(EngineError::Corrupt(format!("undecodable key {engine_key:?}"))),
+            },
+        )
+    }
+
+    fn entries(
+        &self,
+        span: Range<Bytes>,
+    ) -> impl Iterator<Item = Result<RangeEntry, EngineError>> + '_ {
+        self.engine.scan(span).map(range_entry)
+    }
+}
+
+fn range_entry(entry: Result<(Bytes, Bytes), EngineError>) -> Result<RangeEntry, EngineError> {
+    let (engine_key, value) = entry?;
+    let (key, suffix) = keys::decode_engine_key(&engine_key)
+        .ok_or_else(|| EngineError::Corrupt(format!("undecodable key {engine_key:?}")))?;
+    Ok((key, suffix, value))
+}
+
+/// The keys and timestamps that an evaluation accesses.
+#[derive(Clone, Copy, Debug)]
+pub struct Access<'a> {
+    /// The half-open span of user keys.
+    pub span: (&'a [u8], &'a [u8]),
+    /// The highest timestamp used, which the lease must cover.
+    pub ts: Timestamp,
+    /// The lowest timestamp that is read at, if the past is read.
+    pub oldest_read: Option<Timestamp>,
+    /// The lowest timestamp that may be written, if anything is.
+    pub min_write_ts: Option<Timestamp>,
+}
+
+impl<'a> Access<'a> {
+    /// Reads a span as of a timestamp.
+    pub fn read(span: (&'a [u8], &'a [u8]), ts: Timestamp) -> Self {
+        Access { span, ts, oldest_read: Some(ts), min_write_ts: None }
+    }
+
+    /// Writes within a span at or above a timestamp.
+    pub fn write(span: (&'a [u8], &'a [u8]), ts: Timestamp) -> Self {
+        Access { span, ts, oldest_read: None, min_write_ts: Some(ts) }
+    }
+}
+
+/// Permission to serve a span at a timestamp, with the state to read. Drop it promptly after
+/// evaluation, since other work waits for it.
+pub struct Eval {
+    /// The lease under which the evaluation runs.
+    pub lease: Lease,
+    /// The range as it was at `begin`.
+    pub descriptor: Arc<RangeDescriptor>,
+    /// The data to read.
+    pub snapshot: RangeSnapshot,
+    /// Registers the evaluation as in flight.
+    pub slot: Slot,
+    /// The GC threshold. Versions visible only at or below it are garbage.
+    pub gc_threshold: Timestamp,
+}
+
+/// A range that this node may serve.
+#[derive(Clone, Debug)]
+pub struct HeldRange {
+    /// Bounds and members.
+    pub descriptor: Arc<RangeDescriptor>,
+    /// As [`Eval::gc_threshold`].
+    pub gc_threshold: Timestamp,
+    /// The range's size.
+    pub size: Size,
+    /// Number of span entries.
+    pub span_entries: usize,
+    /// The applied index. The range's contents change only when it does.
+    pub applied_index: u64,
+}
+
+impl Eval {
+    /// Returns the requested write timestamp, raised above the closed timestamp. Zero for reads.
+    pub fn min_write_ts(&self) -> Timestamp {
+        self.slot.min_write_ts()
+    }
+}
+
+/// Why a proposal was not applied.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ProposeError {
+    /// It certainly never takes effect.
+    #[error("rejected: {}", .0.message)]
+    Rejected(RangeError),
+    /// It may have been, or may yet be, applied.
+    #[error("the outcome of the proposal is unknown")]
+    Unknown,
+}
+
+/// The outcome of a proposed batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProposalOutcome {
+    /// Applied locally and visible to reads.
+    Applied,
+    /// It certainly never takes effect.
+    Never,
+    /// It may have been, or may yet be, applied.
+    Unknown,
+}
+
+/// Callbacks for a proposal, mainly to release latches. They run on store loops and must not block.
+/// If dropped uncalled, the batch was never proposed.
+pub trait ProposalCallbacks: Send {
+    /// Signals that the batch will apply but is not yet visible. Called at most once, before the
+    /// proposer is notified.
+    fn certain(&mut self);
+    /// Delivers the final outcome.
+    fn settled(self: Box<Self>, outcome: ProposalOutcome);
+}
+
+/// No-op callbacks.
+impl ProposalCallbacks for () {
+    fn certain(&mut self) {}
+    fn settled(self: Box<Self>, _: ProposalOutcome) {}
+}
+
+/// The leaseholder-side API for the transaction server. Implemented by `crate::store::StoreHandle`
+/// and by tests.
+pub trait Ranges: Send + Sync {
+    /// Begins an evaluation if this replica may serve it. Never blocks.
+    fn begin(&self, range: RangeId, access: &Access<'_>) -> Result<Eval, RangeError>;
+    /// Like [`Ranges::begin`], but [preempted](crate::env::TaskScope::preemption) between the lease
+    /// check and the snapshot, or before both if they are atomic.
+    fn begin_preempted<'a>(
+        &'a self,
+        range: RangeId,
+        access: &'a Access<'a>,
+        preemption: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'a, Result<Eval, RangeError>> {
+        Box::pin(async move {
+            preemption.await;
+            self.begin(range, access)
+        })
+    }
+    /// Like [`Ranges::begin`] on the local range containing the span. Returns `None` on any
+    /// refusal.
+    fn begin_here(&self, _access: &Access<'_>) -> Option<Eval> {
+        None
+    }
+    /// Returns a follower read snapshot if the timestamp is closed and applied here, or else
+    /// `None`. Writers need not track the read. Never blocks.
+    fn look_back(
+        &self,
+        _range: RangeId,
+        _span: (&[u8], &[u8]),
+        _ts: Timestamp,
+    ) -> Result<Option<RangeSnapshot>, RangeError> {
+        Ok(None)
+    }
+    /// The ranges that this replica's node may serve now, by id.
+    fn held(&self) -> Vec<HeldRange>;
+    /// Returns the zone configurations, or `None` before they are loaded. GC and placement must
+    /// wait until then.
+    fn zone_configs(&self) -> Option<Arc<ZoneConfigMap>> {
+        Some(Arc::default())
+    }
+    /// Replaces all zone configurations, each with its half-open span.
+    fn reload_zone_configs(&self, _rules: Vec<(Range<Bytes>, ZoneConfig)>) {}
+    /// Raises the GC threshold, at most to the closed timestamp, and returns the value used. It
+    /// never decreases.
+    fn raise_gc_threshold(
+        &self,
+        range: RangeId,
+        gc_threshold: Timestamp,
+    ) -> BoxFuture<'static, Result<Timestamp, ProposeError>>;
+    /// Returns a replica's node that is low on disk space, in which case no rows may be added.
+    fn shortage(&self, _range: &RangeDescriptor) -> Option<DiskShortage> {
+        None
+    }
+    /// True if the range has more than twice its maximum size and a split can be expected.
+    fn is_split_overdue(&self, _range: RangeId) -> bool {
+        false
+    }
+    /// Reports corruption and stops the store, so that other replicas take over.
+    fn damaged(&self, error: &EngineError);
+    /// Replicates a batch evaluated under `eval`. Its highest timestamp, `write_ts`, must be at
+    /// least [`Eval::min_write_ts`] and below the lease's expiration, and its size at most
+    /// [`MAX_BATCH_BYTES`]. Resolves once the outcome is certain or unknowable. Use `consequences`
+    /// to wait for local application.
+    fn propose(
+        &self,
+        eval: Eval,
+        batch: WriteBatch,
+        write_ts: Timestamp,
+        consequences: Box<dyn ProposalCallbacks>,
+    ) -> BoxFuture<'static, Result<(), ProposeError>>;
+}
+
+/// A node whose disk is full, or nearly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskShortage {
+    /// The node.
+    pub node: NodeId,
+    /// The severity.
+    pub room: DiskStatus,
+}
+
+/// An event on a local replica.
+#[derive(Clone, Debug)]
+pub enum RangeEvent {
+    /// This replica acquired a new lease. Earlier reads are below `lease.start` or in the summary.
+    LeaseAcquired {
+        /// The range at that moment.
+        descriptor: RangeDescriptor,
+        /// The new lease.
+        lease: Lease,
+        /// After a transfer, the previous leaseholder's reads, which may be above `lease.start`.
+        summary: Option<ReadSummary>,
+    },
+    /// This replica's lease was succeeded by another's.
+    LeaseLost {
+        /// The range at that moment.
+        descriptor: RangeDescriptor,
+    },
+    /// A range was divided. Both sides carry on with the same lease.
+    Split {
+        /// The left side, which keeps the range's id.
+        left: RangeDescriptor,
+        /// The new range.
+        right: RangeDescriptor,
+    },
+    /// A range that this node serves has taken its right neighbour's keys.
+    Merged {
+        /// The range as it is now.
+        merged: RangeDescriptor,
+        /// The subsumed right range.
+        right: RangeDescriptor,
+        /// Until when others may have served the right range. `None` if this process served it
+        /// until the freeze.
+        served_until: Option<Timestamp>,
+    },
+    /// A snapshot replaced this replica's contents. The replica held no lease.
+    Installed {
+        /// The snapshot's descriptor.
+        descriptor: RangeDescriptor,
+    },
+}
+
+/// The transaction layer's state for a lease transfer.
+pub struct LeaseTransferState {
+    /// The read summary for the next leaseholder.
+    pub summary: ReadSummary,
+    /// The transfer loses no state. If false, the lease is transferred only when necessary.
+    pub is_whole: bool,
+    /// Blocks all requests to the range until dropped.
+    pub held: Box<dyn Send>,
+}
+
+/// Receives range events synchronously during application, and must not block.
+pub trait RangeObserver: Send + Sync {
+    /// `event` has been applied; the range does not serve under it before this returns.
+    fn on_event(&self, event: &RangeEvent);
+    /// Summarizes a drained range for a lease transfer. Resolves once all earlier requests to its
+    /// keys are recorded, including those begun on another range.
+    fn prepare_transfer(&self, range: &RangeDescriptor) -> BoxFuture<'static, LeaseTransferState>;
+}
+
+/// The upper layer's request and response types. Opaque to kv, and encoded only between nodes.
+pub trait Protocol: Send + Sync + 'static {
+    /// A request to a range.
+    type Request: Message + Default + 'static;
+    /// The range's response.
+    type Response: Message + Default + 'static;
+
+    /// Returns true if any replica may serve the request. The nearest is then tried first.
+    fn is_for_any(_request: &Self::Request) -> bool {
+        false
+    }
+}
+
+/// The transaction server of a node.
+pub trait RangeService<P: Protocol>: Send + Sync {
+    /// Evaluates one batch on a range of this node. May be dropped at any await.
+    fn execute(
+        &self,
+        range: RangeId,
+        request: Arc<P::Request>,
+    ) -> BoxFuture<'static, Result<P::Response, RangeError>>;
+}
+
+/// Where a split may cut.
+pub trait SplitKeyPolicy: Send + Sync {
+    /// The greatest legal boundary at or before `key`, so that no row is divided. Pure.
+    fn boundary(&self, key: &[u8]) -> Bytes;
+}
+
+/// Why the router could not bring back an answer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SendError {
+    /// Certainly not executed: the descriptor is stale. Look the keys up again and address anew.
+    #[error("the range has moved or changed its bounds")]
+    Moved,
+    /// It may have been executed.
+    #[error("the outcome of the request is unknown")]
+    Unknown,
+    /// Certainly not executed, and the deadline has passed.
+    #[error("no replica could serve the range in time")]
+    Unavailable,
+    /// As [`SendError::Unavailable`], naming the range and its unreachable nodes.
+    #[error("{0}")]
+    RangeUnavailable(String),
+    /// Certainly not executed; the request itself is wrong.
+    #[error("invalid request: {0}")]
+    Invalid(String),
+    /// Certainly not executed: the read is at or below the GC threshold.
+    #[error("the data as of that time are no longer kept")]
+    TooOld,
+    /// Certainly not executed: the local store has stopped and the node is exiting.
+    #[error("this node has stopped: {0}")]
+    Stopped(Failure),
+}
+
+/// The gateway's side of ranges: finding and addressing lease holders. Implemented by
+/// `crate::router::Router`, and by the transaction layer's tests.
+pub trait Routing<P: Protocol>: Send + Sync {
+    /// Returns the last known range for `key`, waiting for the directory until `deadline`
+    /// ([`crate::clock::Clock::monotonic`]).
+    fn lookup(
+        &self,
+        key: Bytes,
+        deadline: std::time::Duration,
+    ) -> BoxFuture<'static, Result<RangeDescriptor, SendError>>;
+    /// Sends a batch to the leaseholder, retrying through redirects and elections until `deadline`.
+    /// Returns the response and its node. Unknown outcomes are retried only if `repeatable`.
+    fn send(
+        &self,
+        descriptor: RangeDescriptor,
+        request: Arc<P::Request>,
+        repeatable: bool,
+        deadline: std::time::Duration,
+    ) -> BoxFuture<'static, Result<(P::Response, NodeId), SendError>>;
+    /// Divides the range that holds `key`, so that one begins there, if none does.
+    fn split(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>>;
+    /// Returns the lowest closed timestamp of the local replicas, or `None` if there are none.
+    fn closed_here(&self) -> Option<Timestamp> {
+        None
+    }
+    /// A timestamp at or above every commit that took effect before the call, or `None` if the
+    /// nodes that answer cannot vouch for one.
+    fn commit_horizon(&self) -> BoxFuture<'static, Option<Timestamp>> {
+        Box::pin(std::future::ready(None))
+    }
+    /// The range that holds `key`, as its lease holder has it.
+    fn status(&self, key: Bytes) -> BoxFuture<'static, Result<RangeStatus, SendError>>;
+    /// Returns the default zone configuration.
+    fn default_zone_config(&self) -> Arc<ResolvedZoneConfig> {
+        Arc::default()
+    }
+    /// Returns the cluster's nodes and their status. Empty without a cluster.
+    fn nodes(&self) -> BoxFuture<'static, Result<NodesAnswer, SendError>> {
+        Box::pin(std::future::ready(Ok(NodesAnswer::default())))
+    }
+}

@@ -1,0 +1,413 @@
+//! Zone configurations: replica counts, constraints, lease preferences, range size and GC TTL per
+//! span.
+//!
+//! ```text
+//!  everything      3 replicas
+//!  ├─ all tables   5 replicas
+//!  │  ├─ table 7   one replica and leases in eu ──▶ resolved: 5 replicas, one and leases in eu
+//! ```
+//!
+//! - U1. Spans are nested or disjoint. Unset fields inherit from the enclosing span and finally
+//!   from the node's settings, so every key has complete [`ResolvedZoneConfig`].
+//! - U2. Ranges split where the configuration changes (`service::splits`). Until then a range uses
+//!   its start key's configuration, but the longest GC TTL of its keys, since GC is irreversible.
+//! - U3. A node uses the old configuration until it learns the new one. Nodes need not agree.
+//!
+//! kv knows nothing of tables. Higher layers define the spans and store the configurations.
+
+use std::fmt;
+use std::ops::Range;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::locality::Locality;
+
+/// Rules that a cluster has at most.
+pub const MAX_ZONE_CONFIGS: usize = 10_000;
+
+/// A tier that is demanded, or forbidden.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct Constraint {
+    /// As in a locality: `region=eu`.
+    #[prost(string, tag = "1")]
+    pub tier: String,
+    /// The tier is prohibited rather than required.
+    #[prost(bool, tag = "2")]
+    pub is_forbidden: bool,
+}
+
+/// A constraint parse error.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ParseConstraintError(String);
+
+impl FromStr for Constraint {
+    type Err = ParseConstraintError;
+
+    /// `+region=eu` or `-region=eu`.
+    fn from_str(text: &str) -> Result<Self, ParseConstraintError> {
+        let (sign, tier) = text.trim().split_at_checked(1).unwrap_or_default();
+        let is_forbidden = match sign {
+            "+" => false,
+            "-" => true,
+            _ => {
+                return Err(ParseConstraintError(format!(
+                    "constraint \"{text}\" begins with neither + nor -"
+                )));
+            }
+        };
+        match tier.parse::<Locality>() {
+            Ok(place) if place.tiers().len() == 1 => {
+                Ok(Constraint { tier: place.to_string(), is_forbidden })
+            }
+            _ => {
+                let what = "names no tier of a locality, as +region=eu does";
+                Err(ParseConstraintError(format!("constraint \"{text}\" {what}")))
+            }
+        }
+    }
+}
+
+impl fmt::Display for Constraint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", if self.is_forbidden { '-' } else { '+' }, self.tier)
+    }
+}
+
+/// Constraints that hold together, for some replicas or for all.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct ConstraintGroup {
+    /// Minimum number of matching replicas. Zero means all.
+    #[prost(uint32, tag = "1")]
+    pub replicas: u32,
+    /// Constraints that the locality must satisfy.
+    #[prost(message, repeated, tag = "2")]
+    pub constraints: Vec<Constraint>,
+}
+
+impl ConstraintGroup {
+    /// Returns true if the locality satisfies all constraints.
+    pub fn is_met_by(&self, place: &Locality) -> bool {
+        self.constraints.iter().all(|one| place.is_in(&one.tier) != one.is_forbidden)
+    }
+}
+
+impl fmt::Display for ConstraintGroup {
+    /// The constraints, as `+region=eu,-zone=a`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (at, one) in self.constraints.iter().enumerate() {
+            write!(f, "{}{one}", if at == 0 { "" } else { "," })?;
+        }
+        Ok(())
+    }
+}
+
+/// A list wrapper that distinguishes empty from unset.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ConstraintGroups {
+    /// The constraint sets, in order.
+    #[prost(message, repeated, tag = "1")]
+    pub all: Vec<ConstraintGroup>,
+}
+
+/// A span's zone configuration. Unset fields inherit from the enclosing span.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ZoneConfig {
+    /// Replicas of a range.
+    #[prost(uint32, optional, tag = "1")]
+    pub replicas: Option<u32>,
+    /// Replica placement constraints.
+    #[prost(message, optional, tag = "2")]
+    pub constraints: Option<ConstraintGroups>,
+    /// Lease preferences. The first one that a replica satisfies applies.
+    #[prost(message, optional, tag = "3")]
+    pub lease_preferences: Option<ConstraintGroups>,
+    /// Bytes of versions beyond which a range is split.
+    #[prost(uint64, optional, tag = "4")]
+    pub range_bytes_max: Option<u64>,
+    /// How long old versions are kept.
+    #[prost(uint64, optional, tag = "5")]
+    pub garbage_seconds: Option<u64>,
+    /// Number of voters. The other replicas are non-voting.
+    #[prost(uint32, optional, tag = "6")]
+    pub voters: Option<u32>,
+}
+
+/// A fully resolved zone configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResolvedZoneConfig {
+    /// Replicas.
+    pub replicas: usize,
+    /// How many of them vote, if not all do: see [`ResolvedZoneConfig::votes`].
+    pub voters: Option<usize>,
+    /// Replica placement constraints.
+    pub constraints: Vec<ConstraintGroup>,
+    /// Lease preferences, best first.
+    pub lease_preferences: Vec<ConstraintGroup>,
+    /// Bytes of versions beyond which it is split.
+    pub range_bytes_max: u64,
+    /// The GC TTL, or `None` for the collector's default.
+    pub garbage_age: Option<Duration>,
+}
+
+impl Default for ResolvedZoneConfig {
+    fn default() -> Self {
+        ResolvedZoneConfig {
+            replicas: 3,
+            voters: None,
+            constraints: Vec::new(),
+            lease_preferences: Vec::new(),
+            range_bytes_max: 128 << 20,
+            garbage_age: None,
+        }
+    }
+}
+
+impl ResolvedZoneConfig {
+    /// Returns this configuration with the overrides in `rule`.
+    pub fn with(&self, rule: &ZoneConfig) -> ResolvedZoneConfig {
+        let demands = |said: &Option<ConstraintGroups>, old: &Vec<ConstraintGroup>| {
+            said.as_ref().map_or(old, |d| &d.all).clone()
+        };
+        ResolvedZoneConfig {
+            replicas: rule.replicas.map_or(self.replicas, |replicas| replicas as usize),
+            voters: rule.voters.map(|voters| voters as usize).or(self.voters),
+            constraints: demands(&rule.constraints, &self.constraints),
+            lease_preferences: demands(&rule.lease_preferences, &self.lease_preferences),
+            range_bytes_max: rule.range_bytes_max.unwrap_or(self.range_bytes_max),
+            garbage_age: rule.garbage_seconds.map(Duration::from_secs).or(self.garbage_age),
+        }
+    }
+
+    /// Returns the voter count, rounded down to odd: with two voters, either failure blocks the
+    /// range.
+    pub fn votes(&self) -> usize {
+        let voters = self.voters.unwrap_or(self.replicas).min(self.replicas);
+        voters - usize::from(voters > 0 && voters.is_multiple_of(2))
+    }
+
+    /// Ranks a locality by lease preference. Zero is best.
+    pub fn rank(&self, place: &Locality) -> usize {
+        let met = self.lease_preferences.iter().position(|demand| demand.is_met_by(place));
+        met.unwrap_or(self.lease_preferences.len())
+    }
+
+    /// Describes the requirements that nodes with these localities cannot satisfy.
+    pub fn unmet(&self, places: &[Locality]) -> Vec<String> {
+        let mut unmet = Vec::new();
+        let is_allowed = |place: &&Locality| {
+            self.constraints.iter().all(|one| one.replicas != 0 || one.is_met_by(place))
+        };
+        let allowed = places.iter().filter(is_allowed).count();
+        if allowed < self.replicas {
+            unmet.push(format!("{} replicas on {allowed} nodes", self.replicas));
+        }
+        for demand in self.constraints.iter().filter(|demand| demand.replicas != 0) {
+            let there = places.iter().filter(is_allowed).filter(|p| demand.is_met_by(p)).count();
+            if there < demand.replicas as usize {
+                unmet.push(format!("{} replicas at {demand} on {there} nodes", demand.replicas));
+            }
+        }
+        if !self.lease_preferences.is_empty()
+            && places.iter().all(|place| self.rank(place) == self.lease_preferences.len())
+        {
+            unmet.push("a lease at a place that is preferred".into());
+        }
+        unmet
+    }
+}
+
+impl From<&ResolvedZoneConfig> for ZoneConfig {
+    /// Converts a resolved configuration to an explicit one.
+    fn from(terms: &ResolvedZoneConfig) -> ZoneConfig {
+        ZoneConfig {
+            replicas: Some(terms.replicas as u32),
+            constraints: Some(ConstraintGroups { all: terms.constraints.clone() }),
+            lease_preferences: Some(ConstraintGroups { all: terms.lease_preferences.clone() }),
+            range_bytes_max: Some(terms.range_bytes_max),
+            garbage_seconds: terms.garbage_age.map(|age| age.as_secs()),
+            voters: terms.voters.map(|voters| voters as u32),
+        }
+    }
+}
+
+/// Resolved zone configurations for the entire keyspace.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ZoneConfigMap {
+    base: Arc<ResolvedZoneConfig>,
+    /// Start keys and configurations of contiguous spans that cover all keys.
+    parts: Vec<(Bytes, Arc<ResolvedZoneConfig>)>,
+}
+
+impl Default for ZoneConfigMap {
+    fn default() -> Self {
+        ZoneConfigMap::new(Arc::default(), Vec::new())
+    }
+}
+
+impl ZoneConfigMap {
+    /// Resolves `rules` over `base`. A partly overlapping span is clipped to its parent (U1).
+    pub fn new(
+        base: Arc<ResolvedZoneConfig>,
+        mut rules: Vec<(Range<Bytes>, ZoneConfig)>,
+    ) -> ZoneConfigMap {
+        // Sort enclosing spans first.
+        rules.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start).then_with(|| b.end.cmp(&a.end)));
+        let mut parts = vec![(Bytes::new(), base.clone())];
+        let mut around: Vec<(Bytes, Arc<ResolvedZoneConfig>)> = Vec::new();
+        let close = |around: &mut Vec<(Bytes, Arc<ResolvedZoneConfig>)>,
+                     parts: &mut Vec<_>,
+                     until: Option<&Bytes>| {
+            while let Some((end, _)) = around.last()
+                && until.is_none_or(|until| end <= until)
+            {
+                let end = end.clone();
+                around.pop();
+                parts.push((end, around.last().map_or(&base, |(_, terms)| terms).clone()));
+            }
+        };
+        for (span, rule) in rules {
+            if span.start >= span.end {
+                continue;
+            }
+            close(&mut around, &mut parts, Some(&span.start));
+            let (end, terms) = match around.last() {
+                Some((end, terms)) => (span.end.min(end.clone()), terms.with(&rule)),
+                None => (span.end, base.with(&rule)),
+            };
+            let terms = Arc::new(terms);
+            parts.push((span.start, terms.clone()));
+            around.push((end, terms));
+        }
+        close(&mut around, &mut parts, None);
+        let mut all: Vec<(Bytes, Arc<ResolvedZoneConfig>)> = Vec::with_capacity(parts.len());
+        for (start, terms) in parts {
+            // The last entry for a start key wins.
+            all.pop_if(|(last, _)| *last == start);
+            if all.last().is_none_or(|(_, last)| *last != terms) {
+                all.push((start, terms));
+            }
+        }
+        ZoneConfigMap { base, parts: all }
+    }
+
+    /// Returns the default configuration.
+    pub fn base(&self) -> &Arc<ResolvedZoneConfig> {
+        &self.base
+    }
+
+    /// Returns the configuration for `key`.
+    pub fn of(&self, key: &[u8]) -> &Arc<ResolvedZoneConfig> {
+        let behind = self.parts.partition_point(|(start, _)| start <= key);
+        self.parts.get(behind.saturating_sub(1)).map_or(&self.base, |(_, terms)| terms)
+    }
+
+    /// The lowest number of voters that any span asks for.
+    pub(crate) fn fewest_voters(&self) -> usize {
+        self.parts.iter().map(|(_, terms)| terms.votes()).min().unwrap_or(0)
+    }
+
+    /// Returns true if the configuration varies by key.
+    pub fn has_borders(&self) -> bool {
+        self.parts.len() > 1
+    }
+
+    /// Returns the first configuration boundary strictly inside the span (U2).
+    pub fn border(&self, start: &[u8], end: &[u8]) -> Option<&Bytes> {
+        let behind = self.parts.partition_point(|(border, _)| border <= start);
+        self.parts.get(behind).map(|(border, _)| border).filter(|border| *border < end)
+    }
+
+    /// Returns the longest GC TTL in the span, with `told` as the default (U2).
+    pub fn garbage_age(&self, start: &[u8], end: &[u8], told: Duration) -> Duration {
+        let behind = self.parts.partition_point(|(border, _)| border <= start);
+        let later = self.parts[behind..].iter().take_while(|(border, _)| border < end);
+        let age = |terms: &ResolvedZoneConfig| terms.garbage_age.unwrap_or(told);
+        later.map(|(_, terms)| age(terms)).fold(age(self.of(start)), Duration::max)
+    }
+
+    /// Returns the shortest GC TTL of any span, with `told` as the default.
+    pub fn garbage_age_min(&self, told: Duration) -> Duration {
+        let ages = self.parts.iter().map(|(_, terms)| terms.garbage_age.unwrap_or(told));
+        ages.min().unwrap_or(told)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rule(
+        start: &str,
+        end: &str,
+        replicas: u32,
+        size: Option<u64>,
+    ) -> (Range<Bytes>, ZoneConfig) {
+        let replicas = (replicas > 0).then_some(replicas);
+        let rule = ZoneConfig { replicas, range_bytes_max: size, ..ZoneConfig::default() };
+        (Bytes::copy_from_slice(start.as_bytes())..Bytes::copy_from_slice(end.as_bytes()), rule)
+    }
+
+    #[test]
+    fn inner_span_inherits_unset_fields() {
+        let rules = vec![
+            rule("m", "n", 7, None),
+            rule("b", "y", 5, None),
+            rule("m", "p", 0, Some(9)),
+            rule("", "\u{7f}", 0, Some(8)),
+            rule("p", "q", 5, Some(8)),
+        ];
+        let rules = ZoneConfigMap::new(Arc::default(), rules);
+        let of = |key: &str| {
+            let terms = rules.of(key.as_bytes());
+            (terms.replicas, terms.range_bytes_max)
+        };
+        assert_eq!(of("a"), (3, 8));
+        assert_eq!([of("b"), of("l"), of("p"), of("x")], [(5, 8); 4]);
+        assert_eq!([of("m"), of("mm"), of("n"), of("oz")], [(7, 9), (7, 9), (5, 9), (5, 9)]);
+        assert_eq!([of("y"), of("~")], [(3, 8); 2]);
+        let border = |start: &str, end: &str| {
+            let border = rules.border(start.as_bytes(), end.as_bytes());
+            border.map(|key| String::from_utf8_lossy(key).into_owned())
+        };
+        // The span at p has its parent's configuration.
+        let found = ["a", "b", "m", "n", "p"].map(|start| border(start, "z").unwrap_or_default());
+        assert_eq!(found, ["b", "m", "n", "p", "y"]);
+        assert_eq!([border("p", "y"), border("y", "z"), border("b", "m")], [None, None, None]);
+    }
+
+    #[test]
+    fn a_constraint_is_a_sign_and_a_tier() {
+        let constraint: Constraint = " -region=eu".parse().unwrap();
+        assert_eq!((constraint.to_string(), constraint.is_forbidden), ("-region=eu".into(), true));
+        for bad in ["region=eu", "+ssd", "+", "", "+a=b,c=d", "é"] {
+            assert!(bad.parse::<Constraint>().is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn unsatisfiable_configuration_is_reported() {
+        let demand = |replicas, tier: &str, is_forbidden| ConstraintGroup {
+            replicas,
+            constraints: vec![Constraint { tier: tier.into(), is_forbidden }],
+        };
+        let places = ["region=eu,zone=a", "region=eu,zone=b", "region=us"].map(Locality::known);
+        let terms = ResolvedZoneConfig {
+            constraints: vec![demand(1, "region=eu", false), demand(0, "zone=b", true)],
+            lease_preferences: vec![demand(0, "region=us", false), demand(0, "zone=a", false)],
+            ..ResolvedZoneConfig::default()
+        };
+        assert_eq!(terms.unmet(&places), ["3 replicas on 2 nodes"]);
+        assert_eq!(places.iter().map(|place| terms.rank(place)).collect::<Vec<_>>(), [1, 2, 0]);
+        assert_eq!(terms.unmet(&places[1..2]).len(), 3);
+        let far = ResolvedZoneConfig {
+            replicas: 1,
+            constraints: vec![demand(2, "region=us", false)],
+            ..terms
+        };
+        assert_eq!(far.unmet(&places), ["2 replicas at +region=us on 1 nodes"]);
+    }
+}

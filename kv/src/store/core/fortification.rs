@@ -1,0 +1,513 @@
+//! Leader fortification. See [`crate::store::store_liveness`] for the rules.
+//!
+//! A *call* is a round of fortification requests, and a *pledge* is a follower's acceptance.
+//!
+//! ```text
+//!  leader    only batches for a while ── call ── e.g. a split ── log the lease, end the call
+//!                                        │  ▲ lease uses support              │
+//!  follower                              ▼  │ pledge                          ▼ released
+//! ```
+//!
+//! Both are piggybacked on heartbeats, appends and their responses. A fortified follower does not
+//! tick, so it never campaigns. These events release it:
+//!
+//! | Event | Why the leader relies on no later promise |
+//! |---|---|
+//! | The leader's node is silent or restarts | The support epoch has ended |
+//! | The leader ends the round | It reports how long it relied on support |
+//! | The leader requests votes | It has stepped down, and reports the same |
+//! | A later leader, or a candidate with its entry, appears | A released majority has voted |
+//!
+//! HAZARD: raft-rs would adopt a higher term from any message and then vote, so such messages must
+//! not reach a fortified follower's group.
+
+use std::time::Duration;
+
+use raft::eraftpb::MessageType;
+
+use super::{Core, Replica};
+use crate::clock::Timestamp;
+use crate::ids::{NodeId, RangeId, ReplicaId};
+use crate::mutant::Mutant;
+use crate::raft::wire::hands_over;
+use crate::range::bootstrap::META_RANGE;
+use crate::range::command::CommandKind;
+use crate::range::descriptor::Replica as Member;
+use crate::range::lease::{Holder, Lease};
+use crate::rpc::{Fortification, RaftMessage};
+use crate::store::shared::{Published, ReceivedSupport, WithdrawnSupport};
+
+/// A follower that answers heartbeats is heard within this many ticks.
+const ANSWER_TICKS: u64 = 3;
+/// A leader heard within this many ticks counts as live, regardless of store liveness.
+const THERE_TICKS: u64 = 5;
+/// A leader with expiring support steps down after this many ticks without hearing a quorum, since
+/// the partition may be one-way.
+const DEAF_TICKS: u64 = 8;
+
+/// A replica's role in fortification.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum FortificationRole {
+    #[default]
+    None,
+    /// A fortifying leader, with its fortified followers' nodes (sorted) and support epochs.
+    Calls { fortified: Vec<(NodeId, u64)> },
+    /// A follower fortified by the leader on node `leader`.
+    Follows { leader: NodeId, term: u64, call: u64, support: u64 },
+}
+
+/// A replica's fortification state.
+#[derive(Default)]
+pub(super) struct FortificationState {
+    pub(super) bond: FortificationRole,
+    /// The leader's latest fortification round.
+    call: u64,
+    /// Last tick at which an expiration-based lease was required.
+    plain_in: u64,
+    /// Until when a former leader may rely on this replica.
+    promised: Timestamp,
+    /// Until when a former leader may rely on this replica's voters.
+    told: Timestamp,
+    /// This replica is designated to campaign after the leader's failure.
+    pub(super) is_heir: bool,
+}
+
+impl FortificationState {
+    /// Creates the state for a new group, keeping the promises that the replica made as a follower.
+    pub(super) fn after(before: FortificationState, tick: u64) -> FortificationState {
+        let bond = if before.follows() { before.bond } else { FortificationRole::None };
+        FortificationState {
+            bond,
+            promised: before.promised,
+            plain_in: tick,
+            ..FortificationState::default()
+        }
+    }
+
+    /// Returns true for a fortified follower.
+    pub(super) fn follows(&self) -> bool {
+        matches!(self.bond, FortificationRole::Follows { .. })
+    }
+
+    /// Returns the fortified followers, if this is a fortifying leader.
+    pub(super) fn fortified(&self) -> Option<&[(NodeId, u64)]> {
+        match &self.bond {
+            FortificationRole::Calls { fortified } => Some(fortified),
+            FortificationRole::None | FortificationRole::Follows { .. } => None,
+        }
+    }
+
+    /// Ends any fortification round and delays the next. The leader must be awake.
+    pub(super) fn end_call(&mut self, tick: u64) {
+        if !self.follows() {
+            self.bond = FortificationRole::None;
+        }
+        self.plain_in = tick;
+    }
+}
+
+/// The parts of a message that affect fortification.
+pub(super) struct MessageSummary {
+    from: ReplicaId,
+    node: NodeId,
+    term: u64,
+    /// The leader's fortification request.
+    call: Option<Fortification>,
+    /// The follower's response.
+    fortification: Option<Fortification>,
+    promised: Timestamp,
+    is_unasked: bool,
+    is_candidates: bool,
+    /// A term known to have had a leader: the sending leader's, or that of a candidate's last
+    /// entry.
+    led_in: u64,
+    hands_over: bool,
+}
+
+impl MessageSummary {
+    pub(super) fn of(message: &RaftMessage) -> MessageSummary {
+        let (is_unasked, is_candidates) = (!message.is_answer(), message.is_candidates());
+        let led_in = match is_candidates {
+            true => message.log_term,
+            false if is_unasked => message.term,
+            false => 0,
+        };
+        MessageSummary {
+            from: ReplicaId(message.from),
+            node: NodeId(message.from_node),
+            term: message.term,
+            call: message.fortification.filter(|_| is_unasked),
+            fortification: message.fortification.filter(|_| !is_unasked),
+            promised: Timestamp::from_raw(message.promised),
+            is_unasked,
+            is_candidates,
+            led_in,
+            hands_over: hands_over(message),
+        }
+    }
+}
+
+/// Per-tick inputs shared by all leaders on a store.
+pub(super) struct TickInputs {
+    pub(super) tick: u64,
+    pub(super) now: Timestamp,
+    pub(super) holder: Holder,
+    /// Support received from other nodes.
+    pub(super) had: ReceivedSupport,
+    /// End of this node's support for itself.
+    pub(super) own: Timestamp,
+    /// Support that ends before this time counts as expiring.
+    pub(super) soon: Timestamp,
+    /// Idle ticks before a leader fortifies or quiesces.
+    pub(super) calm_ticks: u64,
+    /// The node is not draining and its disk is not stalled.
+    pub(super) is_well: bool,
+    /// The selected mutant, if it concerns pledges or sleep.
+    pub(super) mutant: Option<Mutant>,
+}
+
+impl Replica {
+    /// Returns the lease's known end, including support. No new lease may start earlier.
+    pub(super) fn lease_end(&self, state: &Published, holder: Holder) -> Timestamp {
+        let Some(lease) = &state.lease else { return Timestamp::ZERO };
+        match lease.is_held_by(holder) {
+            true => state.lease_end(),
+            false => lease
+                .expiration_ts()
+                .max(self.fortifications.told)
+                .max(self.fortifications.promised),
+        }
+    }
+
+    /// Adds fortification state to a message. `former` bounds promises made before a restart.
+    pub(super) fn send_fortifications(&self, message: &mut RaftMessage, former: Timestamp) {
+        let FortificationState { bond, call, promised, .. } = &self.fortifications;
+        // The message may predate the current term.
+        let is_leaders =
+            (message.is_leaders() || hands_over(message)) && message.term == self.group.term();
+        let is_vote =
+            message.kind == MessageType::MsgRequestVoteResponse as i32 || message.is_candidates();
+        message.fortification = match *bond {
+            FortificationRole::Follows { term, call, support, .. }
+                if message.term == term && !is_vote =>
+            {
+                Some(Fortification { call, is_over: false, support })
+            }
+            FortificationRole::Calls { .. } if is_leaders => {
+                Some(Fortification { call: *call, ..Fortification::default() })
+            }
+            FortificationRole::None if is_leaders && *call > 0 => {
+                Some(Fortification { call: *call, is_over: true, support: 0 })
+            }
+            _ => None,
+        };
+        if is_vote || message.fortification.is_some_and(|said| said.is_over) {
+            let own = self.state.as_ref().map_or(Timestamp::ZERO, |state| state.tracker.lasts());
+            message.promised = own.max(*promised).max(former).raw();
+        }
+    }
+
+    /// Starts fortification if allowed, and extends the lease to the end of its support (Q1 and
+    /// Q4 of `store::store_liveness`). Runs on each tick while awake.
+    pub(super) fn maintain_fortification(&mut self, outlook: &TickInputs) {
+        let is_calling = self.fortifications.fortified().is_some();
+        if !is_calling && !self.group.is_leader() {
+            return;
+        }
+        let Some(state) = self.state.clone() else { return };
+        let is_own = |lease: &Lease| {
+            lease.is_held_by(outlook.holder) && !state.tracker.is_revoked(lease.sequence)
+        };
+        if !self.group.is_leader() || !state.lease.as_ref().is_some_and(is_own) {
+            if is_calling {
+                self.fortifications.end_call(outlook.tick);
+                self.quiet_until = Timestamp::ZERO;
+            }
+            return;
+        }
+        // An in-flight extension, and the commands after it, must cover all support relied on.
+        if !self.sees_all_rules(state.applied_index) {
+            return;
+        }
+        if let Some(fortified) = self.fortifications.fortified() {
+            let lasts = match outlook.mutant {
+                Some(Mutant::SupportOfMinority) => outlook.own,
+                _ => outlook.had.lasts(fortified, &state.descriptor, outlook.own),
+            };
+            state.tracker.last_until(lasts);
+        } else if outlook.is_well
+            && outlook.tick - self.fortifications.plain_in >= outlook.calm_ticks
+            && outlook.now < state.lease_end()
+            && state.descriptor.id() != META_RANGE
+            && !state.descriptor.is_joint()
+            && !state.is_frozen()
+        {
+            self.fortifications.call += 1;
+            self.fortifications.bond = FortificationRole::Calls { fortified: Vec::new() };
+        }
+    }
+
+    /// Returns true if this replica and the voters matching `counts` form a majority.
+    fn is_majority(&self, state: &Published, counts: impl Fn(ReplicaId) -> bool) -> bool {
+        let voters = state.descriptor.voters().map(Member::id);
+        let with = voters.clone().filter(|id| *id == self.group.id() || counts(*id));
+        with.count() * 2 > voters.count()
+    }
+}
+
+impl Core {
+    /// Collects this tick's inputs for local leaders.
+    pub(super) fn outlook(&self, now: Timestamp) -> TickInputs {
+        let is_draining = self.shared.draining.load(std::sync::atomic::Ordering::SeqCst);
+        let own = self.shared.supports().limited(now.saturating_add(self.config.support_duration));
+        TickInputs {
+            tick: self.ticks,
+            now,
+            holder: self.holder,
+            had: self.shared.supports().had().clone(),
+            own,
+            soon: now.saturating_add(self.runs_out()),
+            calm_ticks: self.quiesce_ticks,
+            mutant: [
+                Mutant::SupportOfMinority,
+                Mutant::SleeperIgnoresReturn,
+                Mutant::SleepsBeforeCatchUp,
+            ]
+            .into_iter()
+            .find(|mutant| self.env.mutation(*mutant)),
+            is_well: !is_draining && !self.shared.disk.is_suspected(),
+        }
+    }
+
+    /// Returns the remaining duration below which support counts as expiring.
+    fn runs_out(&self) -> Duration {
+        self.config.support_duration / 2
+    }
+
+    /// Bounds the support promised to `node` before a restart (Q5 of `store::store_liveness`).
+    pub(super) fn promised_before(&self, node: Option<NodeId>) -> Timestamp {
+        if self.env.mutation(Mutant::RestartForgetsPromises) {
+            return Timestamp::ZERO;
+        }
+        let by_clock = match node == Some(self.own.node) || self.promised_before == Timestamp::ZERO
+        {
+            true => self.promised_before,
+            // The other node uses its own clock.
+            false => self.promised_before.saturating_add(self.env.clock.max_offset()),
+        };
+        by_clock.max(self.env.clock.restart_bound())
+    }
+
+    /// Returns true if the lease should not be extended through the log. Expiring support requires
+    /// an extension, unless the leader hears no quorum: its entries might still arrive and delay
+    /// the next leaseholder.
+    pub(super) fn rests_on_fortification(
+        &mut self,
+        range: RangeId,
+        now: Timestamp,
+        state: &Published,
+    ) -> bool {
+        let (tick, lasts) = (self.ticks, state.tracker.lasts());
+        let due = lasts.saturating_sub(self.runs_out());
+        let calls = |replica: &&mut Replica| replica.fortifications.fortified().is_some();
+        let Some(replica) = self.replicas.get_mut(&range).filter(calls) else { return false };
+        if now < due {
+            replica.quiet_until = due;
+            return true;
+        }
+        let peers = &replica.peers;
+        if state.is_plain()
+            || replica.is_majority(state, |id| tick - peers.spoke(id) < ANSWER_TICKS)
+        {
+            return false;
+        }
+        if !replica.is_majority(state, |id| tick - peers.heard(id) < DEAF_TICKS) {
+            replica.fortifications.end_call(tick);
+            replica.group.step_down();
+            // Campaigning releases the followers.
+            replica.group.campaign();
+            self.active.insert(range);
+        }
+        true
+    }
+
+    /// Returns true if the command changes the lease or may read it from replicated state.
+    pub(super) fn needs_plain_lease(&self, kind: &CommandKind) -> bool {
+        !kind.is_routine()
+            && (kind.replaces_lease() || !self.env.mutation(Mutant::LeaseLeftResting))
+    }
+
+    /// Ends fortification before a non-routine command. Extends the lease in the log first, unless
+    /// the command is itself a lease change (Q4 of `store::store_liveness`).
+    pub(super) fn make_plain(&mut self, range: RangeId, now: Timestamp, is_lease: bool) {
+        let Some(replica) = self.replicas.get_mut(&range) else { return };
+        let was_calling = replica.fortifications.fortified().is_some();
+        replica.fortifications.end_call(self.ticks);
+        if was_calling && !is_lease {
+            self.look(range, now, false);
+        }
+    }
+
+    /// Returns false if fortification requires dropping the message. The message may instead
+    /// release the follower (Q2 and Q3 of `store::store_liveness`).
+    pub(super) fn heeds(&mut self, range: RangeId, heard: &MessageSummary) -> bool {
+        let follows = |core: &Core| match core.replicas.get(&range)?.fortifications.bond {
+            FortificationRole::Follows { leader, term, call, .. } => Some((leader, term, call)),
+            FortificationRole::None | FortificationRole::Calls { .. } => None,
+        };
+        if heard.is_candidates && follows(self).is_some() {
+            // The candidate may have noticed the support expire up to a tick earlier.
+            self.release_the_leaderless(self.env.clock.now());
+        }
+        let Some((leader, term, call)) = follows(self) else {
+            let has_left = |Replica { group, .. }: &Replica| {
+                group.leader() == Some(heard.from) && heard.term > group.term()
+            };
+            if heard.is_candidates && self.replicas.get(&range).is_some_and(has_left) {
+                self.lose_leader(range, Some(heard.node));
+            }
+            return true;
+        };
+        let is_over = |said: Fortification| said.is_over && said.call >= call && heard.term == term;
+        if heard.led_in > term {
+            // The new leader's voters saw their promises expire by their own clocks.
+            let theirs = self.env.clock.now().saturating_add(self.env.clock.max_offset());
+            let own = self.shared.supports().promised(leader);
+            self.release(range, own.max(theirs));
+            self.lose_leader(range, None);
+        } else if heard.is_candidates && heard.node == leader && heard.term > term {
+            self.release(range, heard.promised);
+            self.lose_leader(range, Some(leader));
+        } else if heard.call.is_some_and(is_over) {
+            self.release(range, heard.promised);
+        } else if heard.is_candidates && self.env.mutation(Mutant::PledgeReleasedEarly) {
+            self.release(range, heard.promised);
+            self.lose_leader(range, None);
+        } else if heard.term > term || heard.hands_over {
+            return self.env.mutation(Mutant::SleepersForced);
+        }
+        true
+    }
+
+    /// Updates fortification state after the group has processed a message.
+    pub(super) fn consider_fortifying(&mut self, range: RangeId, heard: &MessageSummary) {
+        let Some(replica) = self.replicas.get_mut(&range) else { return };
+        let (group, fortifications) = (&replica.group, &mut replica.fortifications);
+        if !heard.is_unasked && !self.env.mutation(Mutant::PromisesForgotten) {
+            fortifications.told = fortifications.told.max(heard.promised);
+        }
+        // Ignore fortification from earlier terms.
+        let is_current = heard.term == group.term();
+        let calls = heard.call.filter(|said| is_current && !said.is_over);
+        match &mut fortifications.bond {
+            // A higher term has deposed this leader.
+            FortificationRole::Calls { .. } if !group.is_leader() => {
+                fortifications.end_call(self.ticks);
+                self.wake(range);
+            }
+            FortificationRole::Calls { fortified } => {
+                let said = heard
+                    .fortification
+                    .filter(|said| is_current && said.call == fortifications.call);
+                let news = said.map(|said| (heard.node, said.support));
+                let news = news.filter(|news| !fortified.contains(news));
+                if let Some(news) = news {
+                    fortified.retain(|(node, _)| *node != heard.node);
+                    fortified.push(news);
+                    fortified.sort_unstable();
+                }
+                if news.is_some() || heard.is_unasked {
+                    self.wake(range);
+                }
+            }
+            FortificationRole::Follows { call, .. } => {
+                *call = calls.map_or(*call, |said| said.call.max(*call))
+            }
+            // An uninitialised replica may be dropped, which would lose its promise.
+            FortificationRole::None
+                if replica.state.is_none() || group.leader() != Some(heard.from) => {}
+            FortificationRole::None => {
+                let Some(Fortification { call, .. }) = calls else { return };
+                let given = self.shared.supports().given(heard.node, self.env.clock.now());
+                let Some(support) = given.map(|promise| promise.number) else { return };
+                fortifications.bond = FortificationRole::Follows {
+                    leader: heard.node,
+                    term: heard.term,
+                    call,
+                    support,
+                };
+                fortifications.is_heir = false;
+                replica.group.shrink();
+                self.awake.remove(&range);
+                if replica.said_quiet.take().is_some() {
+                    self.unsaid.insert(range);
+                }
+            }
+        }
+    }
+
+    /// Releases a fortified follower and resumes its ticks. The leader may rely on it until
+    /// `until`.
+    fn release(&mut self, range: RangeId, until: Timestamp) {
+        let Some(replica) = self.replicas.get_mut(&range) else { return };
+        let fortifications = &mut replica.fortifications;
+        if let FortificationRole::Follows { leader, .. } = std::mem::take(&mut fortifications.bond)
+        {
+            // A quiesced leader's silence is not a failure.
+            replica.peers.was_there(leader, self.ticks);
+        }
+        (fortifications.promised, fortifications.plain_in) =
+            (fortifications.promised.max(until), self.ticks);
+        self.wake(range);
+    }
+
+    /// Forgets the leader so that the replica can vote immediately. If node `gone` is given,
+    /// designates a candidate by range ID to spread leaderships.
+    fn lose_leader(&mut self, range: RangeId, gone: Option<NodeId>) {
+        let Some(replica) = self.replicas.get_mut(&range) else { return };
+        replica.group.forget_leader();
+        let (Some(state), Some(gone)) = (&replica.state, gone) else { return };
+        let others = state.descriptor.replicas.iter().filter(|member| member.node() != gone);
+        let others: Vec<_> =
+            others.map(Member::id).filter(|id| state.descriptor.may_lead(*id)).collect();
+        let heir = others.get(range.0 as usize % others.len().max(1));
+        replica.fortifications.is_heir = heir == Some(&replica.group.id());
+    }
+
+    /// Releases followers whose leader's node lost support through silence or a restart. One
+    /// replica per range campaigns immediately.
+    pub(super) fn release_the_leaderless(&mut self, now: Timestamp) {
+        let ended = self.shared.supports().ended(now);
+        if ended.is_empty() {
+            return;
+        }
+        let tick = self.ticks;
+        let is_ended = |(range, replica): (&RangeId, &Replica)| {
+            let FortificationRole::Follows { leader, support, .. } = replica.fortifications.bond
+            else {
+                return None;
+            };
+            let is_it =
+                |ended: &&WithdrawnSupport| ended.node == leader && ended.promise.number == support;
+            let spoke = replica.group.leader().map(|leader| replica.peers.spoke(leader));
+            let is_there = spoke.is_some_and(|spoke| tick - spoke < THERE_TICKS);
+            Some((*range, *ended.iter().find(is_it)?, is_there))
+        };
+        let released: Vec<_> = self.replicas.iter().filter_map(is_ended).collect();
+        for (range, WithdrawnSupport { node, promise }, is_there) in released {
+            // Later promises belong to another incarnation or epoch.
+            self.release(range, promise.until);
+            if is_there {
+                continue;
+            }
+            self.lose_leader(range, Some(node));
+            if let Some(replica) = self.replicas.get_mut(&range)
+                && replica.fortifications.is_heir
+                && !replica.is_installing
+                && !self.shared.disk.is_suspected()
+            {
+                replica.group.campaign();
+            }
+        }
+    }
+}

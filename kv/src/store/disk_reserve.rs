@@ -1,0 +1,131 @@
+//! The disk reserve: rejects row writes early enough to leave space for cleanup.
+//!
+//! ```text
+//!  free ──────── reserve ──────────── quarter of reserve ──────── zero
+//!     all writes    │  row deletes only     │  no row changes      │ the store stops
+//! ```
+//!
+//! Each node reports its disk status to the meta range ([`crate::range::nodes`]), and write
+//! evaluation checks [`crate::api::Ranges::shortage`]. etcd's NOSPACE alarm and Elasticsearch's
+//! flood stage are similar.
+//!
+//! - O1. A range rejects writes while any replica's node is low on space. Unresponsive nodes
+//!   receive no writes and do not count.
+//! - O2. Leases, log truncation, catalog writes, intent resolution and GC are always allowed, so
+//!   reads work and tables can be dropped.
+//! - O3. A node low on space gets no new replicas. A node out of space accepts no snapshots.
+//! - O4. To avoid flapping, the status improves only at an eighth of the reserve above a threshold.
+//!
+//! HAZARD: other nodes learn the status within two seconds. Their writes until then, and those of
+//! other programs, consume the reserve. If it runs out, a write fails and the store stops.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use crate::api::DiskShortage;
+use crate::engine::{DiskSpace, Engine};
+use crate::env::Env;
+use crate::ids::NodeId;
+use crate::range::descriptor::{RangeDescriptor, Replica};
+use crate::range::nodes::DiskStatus;
+use crate::store::handle::StoreHandle;
+use crate::store::shared::{Shared, SharedRef};
+
+/// Interval between disk space checks.
+const LOOK: Duration = Duration::from_millis(250);
+/// The reserve is the disk size divided by this.
+const RESERVE_PART: u64 = 10;
+/// Minimum reserve: enough for a new log file, a flush and a compaction.
+const RESERVE_MIN: u64 = 256 << 20;
+/// Maximum reserve: a few seconds of writes.
+const RESERVE_MAX: u64 = 1 << 30;
+
+/// Classifies free space, given the previous status.
+fn room_on(space: DiskSpace, before: DiskStatus) -> DiskStatus {
+    let reserve = (space.total / RESERVE_PART).clamp(RESERVE_MIN, RESERVE_MAX);
+    let by = |free| match free {
+        _ if free < reserve / 4 => DiskStatus::Out,
+        _ if free < reserve => DiskStatus::Short,
+        _ => DiskStatus::Enough,
+    };
+    // Apply hysteresis (O4).
+    by(space.free).max(before.min(by(space.free.saturating_sub(reserve / 8))))
+}
+
+/// Monitors free space until the store stops.
+pub(crate) async fn disk_reserve_loop(env: Env, engine: Arc<dyn Engine>, shared: SharedRef) {
+    while shared.failure.get().is_none() {
+        let before = shared.room();
+        if let Some(space) = engine.space()
+            && let room = room_on(space, before)
+            && room != before
+        {
+            let free_mib = space.free >> 20;
+            match room {
+                DiskStatus::Enough => tracing::info!(free_mib, "the disk has room again"),
+                DiskStatus::Short => {
+                    tracing::warn!(free_mib, "disk nearly full: rejecting writes, deletes allowed")
+                }
+                DiskStatus::Out => tracing::warn!(free_mib, "the disk is full: rejecting writes"),
+            }
+            shared.room.store(room as i32, Ordering::Relaxed);
+        }
+        env.clock.pace(LOOK).await;
+    }
+}
+
+impl Shared {
+    /// Returns the latest local disk status.
+    pub(crate) fn room(&self) -> DiskStatus {
+        DiskStatus::try_from(self.room.load(Ordering::Relaxed)).unwrap_or_default()
+    }
+}
+
+impl StoreHandle {
+    /// Returns the worst disk shortage among the range's replicas, if any (O1).
+    pub(super) fn least_room(&self, range: &RangeDescriptor) -> Option<DiskShortage> {
+        let nodes = self.shared.nodes();
+        let room_of = |node: NodeId| match nodes.get(node) {
+            _ if node == self.env.node_id => self.shared.room(),
+            Some(other) if other.silent_since_ms == 0 => other.room(),
+            Some(_) | None => DiskStatus::Enough,
+        };
+        let all = range.replicas.iter().map(Replica::node);
+        let all = all.map(|node| DiskShortage { node, room: room_of(node) });
+        all.filter(|one| one.room != DiskStatus::Enough).max_by_key(|one| one.room)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn disk_status_has_hysteresis() {
+        let mut room = DiskStatus::Enough;
+        let steps = [
+            (1_024, DiskStatus::Enough),
+            (1_023, DiskStatus::Short),
+            (1_100, DiskStatus::Short),
+            (255, DiskStatus::Out),
+            (300, DiskStatus::Out),
+            (400, DiskStatus::Short),
+            (1_152, DiskStatus::Enough),
+            (0, DiskStatus::Out),
+            (5_000, DiskStatus::Enough),
+        ];
+        for (free_mib, expected) in steps {
+            room = room_on(DiskSpace { free: free_mib << 20, total: 1 << 40 }, room);
+            assert_eq!(room, expected, "with {free_mib} MiB");
+        }
+    }
+
+    #[test]
+    fn a_small_disk_has_a_smaller_reserve() {
+        let on = |free, total| room_on(DiskSpace { free, total }, DiskStatus::Enough);
+        assert_eq!(on(256 << 20, 1 << 30), DiskStatus::Enough);
+        assert_eq!(on(255 << 20, 1 << 30), DiskStatus::Short);
+        assert_eq!(on(500 << 20, 5 << 30), DiskStatus::Short);
+    }
+}

@@ -1,0 +1,103 @@
+//! Carries unreplicated locks along with a lease transfer.
+//!
+//! - H1. The outgoing leaseholder latches all keys, so no lock changes during the transfer. If a
+//!   transaction ends just then, a waiter detects its orphaned lock as usual.
+//! - H2. The transferred state is bounded. The sender reports if it is incomplete.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kv::clock::Timestamp;
+use prost::Message;
+
+use super::{Holder, LockStrength, LockTable, MAX_KEYS};
+use crate::api::{NumberedLock, TxnMeta};
+use crate::concurrency::owned;
+
+/// Approximate encoding overhead per key.
+const KEY_BYTES: usize = 16;
+/// Maximum encoded size of a lock.
+const LOCK_BYTES: usize = 10;
+
+/// One transaction's transferred locks.
+#[derive(Clone, PartialEq, Message)]
+pub struct TxnLocks {
+    /// The lock holder.
+    #[prost(message, required, tag = "1")]
+    pub(crate) txn: TxnMeta,
+    /// When the transaction was certainly alive.
+    #[prost(fixed64, tag = "2")]
+    last_active: u64,
+    /// The locked keys.
+    #[prost(message, repeated, tag = "3")]
+    keys: Vec<LockedKey>,
+}
+
+/// A key that a transaction has locked.
+#[derive(Clone, PartialEq, Message)]
+struct LockedKey {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+    #[prost(message, repeated, tag = "2")]
+    locks: Vec<NumberedLock>,
+}
+
+impl LockTable {
+    /// Returns a span's unreplicated locks, or `None` if they exceed `bytes`.
+    pub fn prepare_transfer(
+        &self,
+        start: &Bytes,
+        end: &Bytes,
+        bytes: usize,
+    ) -> Option<Vec<TxnLocks>> {
+        let mut left = bytes;
+        let mut found: BTreeMap<Bytes, TxnLocks> = BTreeMap::new();
+        for state in self.shards(start, end) {
+            for (key, of_key) in state.keys.range::<Bytes, _>(start..end) {
+                let is_lost = |holder: &&Holder| {
+                    !holder.locks.is_empty() && holder.replicated.as_ref() != Some(&holder.locks)
+                };
+                for holder in of_key.holders.iter().filter(is_lost) {
+                    let of_txn = found.entry(holder.txn.id.clone()).or_insert_with(|| {
+                        left = left.saturating_sub(holder.txn.encoded_len() + KEY_BYTES);
+                        TxnLocks { txn: holder.txn.clone(), ..TxnLocks::default() }
+                    });
+                    left =
+                        left.checked_sub(key.len() + KEY_BYTES + holder.locks.len() * LOCK_BYTES)?;
+                    let lock = |(number, strength): &(u32, LockStrength)| NumberedLock {
+                        number: *number,
+                        strength: *strength as i32,
+                    };
+                    let locks = holder.locks.iter().map(lock).collect();
+                    of_txn.last_active = of_txn.last_active.max(holder.last_active.raw());
+                    of_txn.keys.push(LockedKey { key: key.clone(), locks });
+                }
+            }
+        }
+        Some(found.into_values().collect())
+    }
+
+    /// Adds the locks received with a lease. Replicated locks are loaded and merged later.
+    pub fn take_over(&self, locks: &[TxnLocks]) {
+        for TxnLocks { txn, last_active, keys } in locks {
+            let (txn, last_active) = (owned(txn), Timestamp::from_raw(*last_active));
+            for LockedKey { key, locks } in keys {
+                let mut holder = Holder {
+                    txn: txn.clone(),
+                    last_active,
+                    intent: false,
+                    locks: Vec::new(),
+                    replicated: None,
+                };
+                locks.iter().for_each(|lock| holder.add_lock(lock.number, lock.strength()));
+                self.with(key, |state| {
+                    // The same limit applies as for locks acquired locally.
+                    if state.keys.len() < MAX_KEYS || state.keys.contains_key(key) {
+                        let entry = state.keys.entry(Bytes::copy_from_slice(key)).or_default();
+                        entry.holders.push(holder);
+                    }
+                });
+            }
+        }
+    }
+}

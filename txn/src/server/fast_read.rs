@@ -1,0 +1,89 @@
+//! The fast path for local non-locking point reads, called directly by the gateway.
+//!
+//! Most reads are uncontended, and a batch's overhead (request, latches, queueing, response)
+//! exceeds the cost of the read. On any complication, the read falls back to a batch.
+//!
+//! - I1. The read enters the timestamp cache before checking for write latches. The check sees
+//!   earlier writers, and later writers see the read and write above it, so no latch is needed.
+//! - I2. The range lookup and snapshot follow that check. Writers hold latches until applied, so
+//!   the snapshot contains all earlier writes.
+//! - I3. The intent lookup is skipped only if the range was known to be free of intents before the
+//!   snapshot ([`super::intents`]). Without a latch, an intent in the snapshot could be resolved
+//!   and the range marked free in between.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use kv::api::Access;
+use kv::clock::Timestamp;
+use kv::keys;
+use kv::mutant::Mutant;
+
+use super::ServerState;
+use crate::api::{FastRead, LocalServer, TxnMeta};
+use crate::mvcc::Reader;
+use crate::observer::{self, TxnEvent};
+
+impl LocalServer for ServerState {
+    fn fast_read(
+        &self,
+        txn: &TxnMeta,
+        observed: Option<Timestamp>,
+        key: &Bytes,
+        to_write: bool,
+    ) -> Option<FastRead> {
+        // This mutant needs the batch path, where other tasks can interleave.
+        let is_slow = self.env.mutation(Mutant::LatchesOffBeforeReads);
+        if is_slow || !self.env.tasks.is_running() {
+            return None;
+        }
+        let read_ts = Timestamp::from_raw(txn.read_ts);
+        let end = keys::successor(key);
+        let is_late = self.env.mutation(Mutant::GlanceRememberedLate);
+        if !is_late {
+            self.reads.add_key(key, read_ts, Some(&txn.id));
+        }
+        if self.latches.is_written(key) || to_write && !self.locks.has_nothing(key, &end) {
+            return None;
+        }
+        let findings = self.intents.findings();
+        let eval = self.ranges.begin_here(&Access::read((key, &end), read_ts))?;
+        if self.unread.has(&eval.descriptor) {
+            return None;
+        }
+        let reader = Reader {
+            snapshot: &eval.snapshot,
+            has_intents: self.may_have_intents(&eval.descriptor)
+                || self.intents.findings() != findings
+                    && !self.env.mutation(Mutant::GlanceOverIntents),
+            overlay: &BTreeMap::new(),
+            txn_id: &txn.id,
+            sequence: txn.sequence,
+            ignored: &txn.ignored,
+            finished: &BTreeMap::new(),
+            read_ts,
+            uncertainty: self.uncertainty(txn, observed, &eval.lease),
+            dead: &[],
+            dead_min: usize::MAX,
+            locking: to_write,
+        };
+        // The fallback batch meets the same error and stops the store.
+        let (value, outcome) = reader.value(key).ok()?;
+        if is_late {
+            self.reads.add_key(key, read_ts, Some(&txn.id));
+        }
+        let is_plain = outcome.conflicts.is_empty() && outcome.uncertain.is_none();
+        if is_plain {
+            observer::report(&self.env, || TxnEvent::Glanced {
+                txn: txn.clone(),
+                key: key.clone(),
+                value: value.clone(),
+            });
+        }
+        is_plain.then_some(FastRead { value })
+    }
+
+    fn blockers(&self, connection: i32) -> BTreeSet<i32> {
+        self.locks.blockers(connection)
+    }
+}

@@ -1,0 +1,127 @@
+//! Follower reads: historical reads at closed timestamps, on any replica.
+//!
+//! A [`BatchRequest::of_past`] batch reads at a timestamp chosen by its caller. If that is closed,
+//! no write can occur at or below it, so the read needs no latches, timestamp cache entry or lease.
+//! If it is not closed, or an intent conflicts, the batch takes the normal path on the leaseholder.
+//!
+//! - H1. All reads at that timestamp return the same data, at any time and on any replica. The
+//!   batch has no uncertainty interval and never changes its timestamp.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kv::api::RangeSnapshot;
+use kv::clock::Timestamp;
+use kv::ids::RangeId;
+use kv::mutant::Mutant;
+use kv::rpc::RangeError;
+
+use super::ServerState;
+use super::command::{MAX_ANSWER_BYTES, answer_changes, rows_limit};
+use super::plan::Plan;
+use super::read::answer;
+use crate::api::{BatchRequest, Changes, RequestKind, Response, TxnMeta};
+use crate::mvcc::{Order, Outcome, Reader, Uncertainty};
+use crate::observer::{self, TxnEvent};
+
+impl ServerState {
+    /// Serves a historical batch if this replica can answer all of it alone.
+    pub(super) fn look_back(
+        &self,
+        range: RangeId,
+        request: &BatchRequest,
+        plan: &Plan,
+    ) -> Result<Option<Vec<Response>>, RangeError> {
+        let (Some(txn), true) = (&request.txn, request.of_past) else { return Ok(None) };
+        let ts = Timestamp::from_raw(txn.read_ts);
+        let Some(view) = self.ranges.look_back(range, (&plan.start, &plan.end), ts)? else {
+            return Ok(None);
+        };
+        let mut answers = Vec::with_capacity(request.requests.len());
+        let mut bytes = 0;
+        for one in &request.requests {
+            let Some(kind) = &one.kind else { return Ok(None) };
+            if let RequestKind::Get(get) = kind
+                && bytes >= MAX_ANSWER_BYTES
+            {
+                answers.push(Response { resume: get.key.clone(), ..Response::default() });
+                continue;
+            }
+            if let RequestKind::Changes(changes) = kind {
+                let Some(answer) = self.changes_of_past(range, &view, changes, ts)? else {
+                    return Ok(None);
+                };
+                answers.push(answer);
+                continue;
+            }
+            match self.sound(read(&view, txn, kind))? {
+                Some(outcome)
+                    if outcome.conflicts.is_empty()
+                        || self.env.mutation(Mutant::PastOverIntents) =>
+                {
+                    bytes += outcome.bytes;
+                    answers.push(answer(request, outcome));
+                }
+                // Leave conflicts to the leaseholder.
+                _ => return Ok(None),
+            }
+        }
+        observer::report(&self.env, || {
+            TxnEvent::ReadPast(Box::new(request.clone()), answers.clone())
+        });
+        Ok(Some(answers))
+    }
+}
+
+impl ServerState {
+    /// Returns the changes up to `ts`, unless an intent conflicts or they are too large.
+    fn changes_of_past(
+        &self,
+        range: RangeId,
+        view: &RangeSnapshot,
+        changes: &Changes,
+        ts: Timestamp,
+    ) -> Result<Option<Response>, RangeError> {
+        let (start, end) = (&changes.span.start, &changes.span.end);
+        let from = Timestamp::from_raw(changes.from_ts);
+        let found = crate::mvcc::changes(view, &BTreeMap::new(), (start, end), (from, ts));
+        let found = self.sound(found)?;
+        // The GC threshold only rises, so if `from` is readable now, the snapshot was complete.
+        if self.ranges.look_back(range, (start, end), from)?.is_none() {
+            return Ok(None);
+        }
+        let is_whole = found.conflicts.is_empty() && !found.is_too_much;
+        Ok(is_whole.then(|| answer_changes(found)))
+    }
+}
+
+/// Evaluates a non-locking get or scan. Returns `None` for other requests.
+fn read(
+    view: &RangeSnapshot,
+    txn: &TxnMeta,
+    kind: &RequestKind,
+) -> Result<Option<Outcome>, kv::engine::EngineError> {
+    let reader = Reader {
+        snapshot: view,
+        has_intents: true,
+        overlay: &BTreeMap::new(),
+        txn_id: &txn.id,
+        sequence: txn.sequence,
+        ignored: &[],
+        finished: &BTreeMap::new(),
+        read_ts: Timestamp::from_raw(txn.read_ts),
+        uncertainty: Uncertainty::NONE,
+        dead: &[],
+        dead_min: usize::MAX,
+        locking: false,
+    };
+    match kind {
+        RequestKind::Get(get) if !get.lock => reader.get(&get.key).map(Some),
+        RequestKind::Scan(scan) if !scan.lock => {
+            let (start, end): (&Bytes, &Bytes) = (&scan.span.start, &scan.span.end);
+            let order = if scan.reverse { Order::Descending } else { Order::Ascending };
+            reader.scan(start, end, order, rows_limit(scan)).map(Some)
+        }
+        _ => Ok(None),
+    }
+}

@@ -1,0 +1,228 @@
+//! Stores zone configurations (`kv::placement::zone_config`) and distributes them to all nodes.
+//!
+//! Each rule is a row in the system range, keyed by the start of its span. A transaction that
+//! changes a rule also increments a version counter, the *mark*. Every node polls the mark every
+//! two seconds and reloads all rules when it changes.
+//!
+//! - G1. The mark and the rules change in one transaction, so rules read after a mark are at least
+//!   as new as that mark.
+//! - G2. A node that cannot read keeps its previous rules. Until its first read, it neither moves
+//!   replicas nor collects garbage ([`Ranges::rules`]).
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use kv::api::Ranges;
+use kv::env::Env;
+pub use kv::placement::zone_config::{MAX_ZONE_CONFIGS, ParseConstraintError};
+pub use kv::placement::{
+    Constraint, ConstraintGroup, ConstraintGroups, Locality, ResolvedZoneConfig, ZoneConfig,
+};
+use kv::range::bootstrap::SYSTEM_PREFIX;
+use prost::Message;
+
+use crate::db::{Db, Txn, TxnError, TxnOptions};
+
+/// The span of the system range that stores the rules.
+const RULES: [[u8; 2]; 2] = [[SYSTEM_PREFIX, 2], [SYSTEM_PREFIX, 3]];
+const MARK: [u8; 2] = [SYSTEM_PREFIX, 3];
+const VERSION: u8 = 1;
+/// Poll interval for the mark.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Poll interval until the first successful read.
+const HURRY: Duration = Duration::from_millis(200);
+
+/// A rule with its half-open span.
+pub type SpanConfig = (Range<Bytes>, ZoneConfig);
+
+#[derive(Clone, PartialEq, Message)]
+struct Row {
+    /// Where the span ends.
+    #[prost(bytes = "bytes", tag = "1")]
+    end: Bytes,
+    #[prost(message, optional, tag = "2")]
+    rule: Option<ZoneConfig>,
+}
+
+/// The version of the rule set.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+struct Mark {
+    #[prost(uint64, tag = "1")]
+    changes: u64,
+    /// How many rules there are.
+    #[prost(uint64, tag = "2")]
+    rules: u64,
+}
+
+fn encode(message: &impl Message) -> Bytes {
+    let mut value = BytesMut::with_capacity(1 + message.encoded_len());
+    value.put_u8(VERSION);
+    message.encode(&mut value).expect("the buffer grows");
+    value.freeze()
+}
+
+fn decode<T: Message + Default>(value: &Bytes) -> Result<T, TxnError> {
+    let body = value.strip_prefix(&[VERSION]);
+    let decoded = body.and_then(|body| T::decode(body).ok());
+    decoded.ok_or_else(|| TxnError::Invalid("zone configuration written by a newer build".into()))
+}
+
+fn row_key(start: &[u8]) -> Bytes {
+    [&RULES[0], start].concat().into()
+}
+
+fn span_config(key: &Bytes, value: &Bytes) -> Result<SpanConfig, TxnError> {
+    let Row { end, rule } = decode(value)?;
+    Ok((key.slice(RULES[0].len()..)..end, rule.unwrap_or_default()))
+}
+
+impl Txn {
+    /// The rules whose spans begin in a half-open span of keys, in their order.
+    pub async fn zone_configs(
+        &mut self,
+        within: Range<Bytes>,
+    ) -> Result<Vec<SpanConfig>, TxnError> {
+        let rows =
+            self.scan(row_key(&within.start), row_key(&within.end), MAX_ZONE_CONFIGS).await?;
+        rows.iter().map(|row| span_config(&row.key, &row.value)).collect()
+    }
+
+    /// The rule of the span that begins with a key, if it has one.
+    pub async fn zone_config(&mut self, start: &[u8]) -> Result<Option<ZoneConfig>, TxnError> {
+        let row = self.get(row_key(start)).await?;
+        Ok(row.as_ref().map(decode::<Row>).transpose()?.map(|row| row.rule.unwrap_or_default()))
+    }
+
+    /// Sets or removes the rule of a half-open span, effective at commit. There is at most one rule
+    /// per start key.
+    ///
+    /// # Errors
+    /// [`TxnError::TooLarge`] beyond [`MAX_ZONE_CONFIGS`] rules.
+    pub async fn set_zone_config(
+        &mut self,
+        span: Range<Bytes>,
+        rule: Option<ZoneConfig>,
+    ) -> Result<(), TxnError> {
+        let key = row_key(&span.start);
+        let is_new = self.get_for_update(key.clone()).await?.is_none();
+        match rule {
+            Some(rule) => {
+                self.mark(|rules| rules + u64::from(is_new)).await?;
+                self.put(key, encode(&Row { end: span.end, rule: Some(rule) }))
+            }
+            None if is_new => Ok(()),
+            None => {
+                self.mark(|rules| rules.saturating_sub(1)).await?;
+                self.delete(key)
+            }
+        }
+    }
+
+    /// Removes the rules that start within a half-open span whose data is gone.
+    pub async fn remove_zone_configs(&mut self, within: Range<Bytes>) -> Result<(), TxnError> {
+        for (span, _) in self.zone_configs(within).await? {
+            self.set_zone_config(span, None).await?;
+        }
+        Ok(())
+    }
+
+    async fn mark(&mut self, count: impl FnOnce(u64) -> u64) -> Result<(), TxnError> {
+        let key = Bytes::from_static(&MARK);
+        let old = self.get_for_update(key.clone()).await?;
+        let old: Mark = old.as_ref().map(decode).transpose()?.unwrap_or_default();
+        let mark = Mark { changes: old.changes + 1, rules: count(old.rules) };
+        if mark.rules > old.rules && mark.rules > MAX_ZONE_CONFIGS as u64 {
+            return Err(TxnError::TooLarge);
+        }
+        self.put(key, encode(&mark))
+    }
+}
+
+/// Polls the zone configurations for one node.
+pub struct Listener {
+    /// The node's environment.
+    pub env: Env,
+    /// Receives the rules.
+    pub ranges: Arc<dyn Ranges>,
+    /// The gateway used to read them.
+    pub db: Db,
+}
+
+impl Listener {
+    /// Listens for as long as the node lives.
+    pub async fn run(self) {
+        let mut known = None;
+        loop {
+            match self.news(known).await {
+                Ok(Some((mark, rules))) => {
+                    self.ranges.reload_zone_configs(rules);
+                    known = Some(mark);
+                }
+                Ok(None) => {}
+                // Keep the previous rules (G2).
+                Err(error) => tracing::debug!(%error, "cannot reload zone configurations"),
+            }
+            self.env.clock.pace(if known.is_some() { INTERVAL } else { HURRY }).await;
+        }
+    }
+
+    /// Returns the mark and all rules if the mark differs from `known`.
+    async fn news(&self, known: Option<Mark>) -> Result<Option<(Mark, Vec<SpanConfig>)>, TxnError> {
+        let mut txn = self.db.begin(TxnOptions::default());
+        let mark = txn.get(Bytes::from_static(&MARK)).await?;
+        let mark: Mark = mark.as_ref().map(decode).transpose()?.unwrap_or_default();
+        if known == Some(mark) {
+            return Ok(None);
+        }
+        // No commit is needed: the rules match the mark, or are newer and will be reloaded (G1).
+        let rules = match mark.rules {
+            0 => Vec::new(),
+            _ => txn.zone_configs(Bytes::new()..Bytes::from_static(&[0xff])).await?,
+        };
+        Ok(Some((mark, rules)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::db::Config;
+    use crate::testing::LocalCluster;
+
+    fn span(start: &'static str, end: &'static str) -> Range<Bytes> {
+        Bytes::from_static(start.as_bytes())..Bytes::from_static(end.as_bytes())
+    }
+
+    fn replicas(number: u32) -> Option<ZoneConfig> {
+        Some(ZoneConfig { replicas: Some(number), ..ZoneConfig::default() })
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn zone_configs_are_stored_with_a_change_marker() {
+        let cluster = LocalCluster::new();
+        let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
+        let listener =
+            Listener { env: cluster.env.clone(), ranges: cluster.clone(), db: db.clone() };
+        let (first, rules) = listener.news(None).await.unwrap().expect("nothing was known");
+        assert_eq!((rules, listener.news(Some(first)).await), (Vec::new(), Ok(None)));
+
+        let mut txn = db.begin(TxnOptions::default());
+        txn.set_zone_config(span("m", "n"), replicas(5)).await.unwrap();
+        txn.set_zone_config(span("mm", "mn"), replicas(1)).await.unwrap();
+        txn.set_zone_config(span("m", "n"), replicas(7)).await.unwrap();
+        txn.set_zone_config(span("x", "y"), None).await.unwrap();
+        txn.commit().await.unwrap();
+        let (second, rules) = listener.news(Some(first)).await.unwrap().expect("another mark");
+        let expected = [(span("m", "n"), replicas(7)), (span("mm", "mn"), replicas(1))];
+        assert_eq!(rules, expected.map(|(span, rule)| (span, rule.unwrap())));
+        assert_eq!(second.rules, 2);
+
+        let mut txn = db.begin(TxnOptions::default());
+        txn.remove_zone_configs(span("m", "n")).await.unwrap();
+        txn.commit().await.unwrap();
+        let (third, rules) = listener.news(Some(second)).await.unwrap().expect("another mark");
+        assert_eq!((third.rules, rules), (0, Vec::new()));
+    }
+}
