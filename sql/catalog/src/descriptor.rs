@@ -14,9 +14,10 @@ pub mod view;
 
 use std::borrow::Cow;
 
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, NamedCollation, SqlType, UserType};
 
-use database::{DatabaseId, TablePlace};
+use database::{DatabaseId, QualifiedTableId};
 use family::Family;
 use foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
 use layout::Layout;
@@ -51,23 +52,27 @@ pub fn table_of_row_type(oid: u32) -> Option<(u32, bool)> {
     (oid / ROW_TYPE_BIT == 1).then_some(((oid & !ROW_TYPE_BIT) >> 1, oid & 1 == 1))
 }
 
-/// Where a table's rows come from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TableKind {
-    /// Rows stored in the key-value layer.
-    Stored,
+/// The kind of object that a descriptor describes, with the definition specific to that kind.
+#[derive(Clone, Debug, PartialEq)]
+pub enum DescriptorKind {
+    /// A table whose rows are stored in the key-value layer.
+    Table,
     /// Made from the catalog when read (`pg_catalog`, `information_schema`).
     Virtual,
     /// A sequence, whose single row holds its state.
     Sequence(SequenceDescriptor),
     /// A view, whose query runs on each read.
-    View,
+    View(ViewDescriptor),
+    /// A materialized view, which stores its rows as a table does.
+    MaterializedView(ViewDescriptor),
     /// A user-defined type.
     Type(UserType),
-    /// All functions and procedures that share a name.
-    Routines,
+    /// All functions and procedures that share a name, in OID order.
+    Routines(Vec<RoutineDescriptor>),
     /// A collation.
     Collation(&'static NamedCollation),
+    /// The cluster's roles. Only the [`roles::ROLES`] descriptor has this kind.
+    Roles(Box<Roles>),
 }
 
 /// Returns the descriptor name for a collation. Collations have their own namespace.
@@ -99,7 +104,8 @@ pub enum OnCommit {
     Drop,
 }
 
-/// A table.
+/// A versioned catalog object. [`DescriptorKind`] holds the definition of an object that is not a
+/// plain table. Lists that do not apply to a kind, such as the indexes of a view, are empty.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TableDescriptor {
     /// The table ID, never reused.
@@ -112,8 +118,8 @@ pub struct TableDescriptor {
     pub schema: String,
     /// The table's name.
     pub name: String,
-    /// Where its rows come from.
-    pub kind: TableKind,
+    /// The object's kind and definition.
+    pub kind: DescriptorKind,
     /// Columns in ID order, then the hidden columns of a `Transition`. Dropped columns are removed,
     /// and their IDs are not reused.
     pub columns: Vec<ColumnDescriptor>,
@@ -130,12 +136,8 @@ pub struct TableDescriptor {
     pub foreign_keys: Vec<ForeignKeyDescriptor>,
     /// Incoming foreign keys, including self-references.
     pub references: Vec<ReferenceDescriptor>,
-    /// The query of a view or materialized view. A materialized view is a stored table.
-    pub view: Option<ViewDescriptor>,
     /// Inheritance and partitioning.
     pub family: Family,
-    /// The functions and procedures of a name, in the order of their oids.
-    pub routines: Vec<RoutineDescriptor>,
     /// Its triggers, in the order of their names.
     pub triggers: Vec<TriggerDescriptor>,
     /// OIDs of the foreign keys, from or to this table, that DISABLE TRIGGER ALL has switched off
@@ -145,8 +147,6 @@ pub struct TableDescriptor {
     pub persistence: Persistence,
     /// The owner and granted privileges.
     pub rights: TableRights,
-    /// The cluster's roles. Set only in the [`roles::ROLES`] descriptor.
-    pub roles: Option<Roles>,
     /// Next column number.
     pub next_column: u16,
     /// Next index number.
@@ -362,7 +362,7 @@ impl IndexDescriptor {
 
 impl TableDescriptor {
     /// The first version of a relation without columns.
-    pub fn new(id: TableId, schema: &str, name: &str, kind: TableKind) -> Self {
+    pub fn new(id: TableId, schema: &str, name: &str, kind: DescriptorKind) -> Self {
         TableDescriptor {
             id,
             version: 1,
@@ -377,14 +377,11 @@ impl TableDescriptor {
             checks: Vec::new(),
             foreign_keys: Vec::new(),
             references: Vec::new(),
-            view: None,
             family: Family::default(),
-            routines: Vec::new(),
             triggers: Vec::new(),
             disabled_foreign_keys: Vec::new(),
             persistence: Persistence::Permanent,
             rights: TableRights::default(),
-            roles: None,
             next_column: 1,
             next_index: FIRST_INDEX.0,
             options: Vec::new(),
@@ -402,7 +399,7 @@ impl TableDescriptor {
     }
 
     /// Returns the IDs that determine the table's key prefix.
-    pub fn place(&self) -> TablePlace {
+    pub fn place(&self) -> QualifiedTableId {
         self.database.place(self.id)
     }
 
@@ -413,9 +410,9 @@ impl TableDescriptor {
 
     /// Returns a column's display name. A hidden column shows its index expression or the column it
     /// shadows.
-    pub fn shown_name<'t>(&'t self, column: &'t ColumnDescriptor) -> Cow<'t, str> {
-        match (self.layout.carrier(column.id), &column.generated) {
-            (Some(carrier), _) => Cow::Borrowed(&carrier.shown),
+    pub fn display_name<'t>(&'t self, column: &'t ColumnDescriptor) -> Cow<'t, str> {
+        match (self.layout.shadow_column(column.id), &column.generated) {
+            (Some(shadow_column), _) => Cow::Borrowed(&shadow_column.shown),
             (None, Some(expression)) if column.hidden => definition::without_ids(expression),
             (None, _) => Cow::Borrowed(&column.name),
         }
@@ -424,7 +421,7 @@ impl TableDescriptor {
     /// Returns whether this is a shadow column with a default, which keeps a value once the row has
     /// one.
     pub fn is_generated_once(&self, column: &ColumnDescriptor) -> bool {
-        self.layout.carrier(column.id).is_some() && column.default.is_some()
+        self.layout.shadow_column(column.id).is_some() && column.default.is_some()
     }
 
     /// Returns the ID of the primary index.
@@ -507,10 +504,95 @@ impl TableDescriptor {
         matches!(self.persistence, Persistence::Temporary(_))
     }
 
+    /// Returns whether the object has a key span for rows. The roles count as an empty table.
+    pub fn is_stored(&self) -> bool {
+        matches!(
+            self.kind,
+            DescriptorKind::Table | DescriptorKind::MaterializedView(_) | DescriptorKind::Roles(_)
+        )
+    }
+
+    /// Returns whether this is a system table or view, whose rows are generated from the catalog.
+    pub fn is_virtual(&self) -> bool {
+        matches!(self.kind, DescriptorKind::Virtual)
+    }
+
+    /// Returns whether this is a user-defined view that is not materialized.
+    pub fn is_view(&self) -> bool {
+        matches!(self.kind, DescriptorKind::View(_))
+    }
+
+    /// Returns the definition, if this is a view or a materialized view.
+    pub fn view(&self) -> Option<&ViewDescriptor> {
+        match &self.kind {
+            DescriptorKind::View(view) | DescriptorKind::MaterializedView(view) => Some(view),
+            _ => None,
+        }
+    }
+
+    /// Like [`Self::view`], but mutable.
+    pub fn view_mut(&mut self) -> Option<&mut ViewDescriptor> {
+        match &mut self.kind {
+            DescriptorKind::View(view) | DescriptorKind::MaterializedView(view) => Some(view),
+            _ => None,
+        }
+    }
+
+    /// Sets the view definition. A table becomes a materialized view.
+    pub fn with_view(self, view: ViewDescriptor) -> Self {
+        let kind = match self.is_stored() {
+            true => DescriptorKind::MaterializedView(view),
+            false => DescriptorKind::View(view),
+        };
+        TableDescriptor { kind, ..self }
+    }
+
+    /// Returns whether this describes the functions and procedures that share a name.
+    pub fn is_routine_group(&self) -> bool {
+        matches!(self.kind, DescriptorKind::Routines(_))
+    }
+
+    /// Returns the overloads of a routine group, in OID order. Other kinds have none.
+    pub fn routines(&self) -> &[RoutineDescriptor] {
+        match &self.kind {
+            DescriptorKind::Routines(routines) => routines,
+            _ => &[],
+        }
+    }
+
+    /// Like [`Self::routines`], but mutable.
+    pub fn routines_mut(&mut self) -> &mut [RoutineDescriptor] {
+        match &mut self.kind {
+            DescriptorKind::Routines(routines) => routines,
+            _ => &mut [],
+        }
+    }
+
+    /// Returns a routine group's list, for adding or removing overloads. Fails for other kinds.
+    pub fn overloads_mut(&mut self) -> SqlResult<&mut Vec<RoutineDescriptor>> {
+        match &mut self.kind {
+            DescriptorKind::Routines(routines) => Ok(routines),
+            _ => Err(SqlError::internal("descriptor is not a routine group")),
+        }
+    }
+
+    /// Returns the cluster's roles, if this is the [`roles::ROLES`] descriptor.
+    pub fn roles(&self) -> Option<&Roles> {
+        match &self.kind {
+            DescriptorKind::Roles(roles) => Some(roles),
+            _ => None,
+        }
+    }
+
+    /// Replaces the contents of the [`roles::ROLES`] descriptor.
+    pub fn with_roles(self, roles: Roles) -> Self {
+        TableDescriptor { kind: DescriptorKind::Roles(Box::new(roles)), ..self }
+    }
+
     /// Returns the sequence definition, if this is a sequence.
     pub fn sequence(&self) -> Option<&SequenceDescriptor> {
         match &self.kind {
-            TableKind::Sequence(sequence) => Some(sequence),
+            DescriptorKind::Sequence(sequence) => Some(sequence),
             _ => None,
         }
     }
@@ -518,7 +600,7 @@ impl TableDescriptor {
     /// Returns the type definition, if this is a type.
     pub fn user_type(&self) -> Option<UserType> {
         match self.kind {
-            TableKind::Type(ty) => Some(ty),
+            DescriptorKind::Type(ty) => Some(ty),
             _ => None,
         }
     }
@@ -526,26 +608,29 @@ impl TableDescriptor {
     /// Returns the collation, if this describes one.
     pub fn collation(&self) -> Option<&'static NamedCollation> {
         match self.kind {
-            TableKind::Collation(collation) => Some(collation),
+            DescriptorKind::Collation(collation) => Some(collation),
             _ => None,
         }
     }
 
     /// Returns whether this describes a type.
     pub fn is_type(&self) -> bool {
-        matches!(self.kind, TableKind::Type(_))
+        matches!(self.kind, DescriptorKind::Type(_))
     }
 
     /// Returns whether this is a table, view or sequence.
     pub fn is_relation(&self) -> bool {
-        !matches!(self.kind, TableKind::Type(_) | TableKind::Routines | TableKind::Collation(_))
+        !matches!(
+            self.kind,
+            DescriptorKind::Type(_) | DescriptorKind::Routines(_) | DescriptorKind::Collation(_)
+        )
     }
 
     /// Returns the object class for privilege checks.
     pub fn securable(&self) -> Securable {
         match self.kind {
-            TableKind::Sequence(_) => Securable::Sequence,
-            TableKind::Routines => Securable::Routine,
+            DescriptorKind::Sequence(_) => Securable::Sequence,
+            DescriptorKind::Routines(_) => Securable::Routine,
             _ => Securable::Table,
         }
     }
@@ -553,13 +638,15 @@ impl TableDescriptor {
     /// Returns the kind of object described.
     pub fn object_kind(&self) -> ObjectKind {
         match self.kind {
-            TableKind::Stored if self.view.is_some() => ObjectKind::MaterializedView,
-            TableKind::Stored | TableKind::Virtual => ObjectKind::Table,
-            TableKind::Sequence(_) => ObjectKind::Sequence,
-            TableKind::View => ObjectKind::View,
-            TableKind::Type(_) => ObjectKind::Type,
-            TableKind::Routines => ObjectKind::Routines,
-            TableKind::Collation(_) => ObjectKind::Collation,
+            DescriptorKind::MaterializedView(_) => ObjectKind::MaterializedView,
+            DescriptorKind::Table | DescriptorKind::Roles(_) | DescriptorKind::Virtual => {
+                ObjectKind::Table
+            }
+            DescriptorKind::Sequence(_) => ObjectKind::Sequence,
+            DescriptorKind::View(_) => ObjectKind::View,
+            DescriptorKind::Type(_) => ObjectKind::Type,
+            DescriptorKind::Routines(_) => ObjectKind::Routines,
+            DescriptorKind::Collation(_) => ObjectKind::Collation,
         }
     }
 

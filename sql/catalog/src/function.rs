@@ -279,7 +279,7 @@ pub enum AdvisoryRequest {
 
 /// A user-defined function. The executor of the calling statement runs its body.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Written {
+pub struct UserFunction {
     /// The ID of the descriptor that holds the body.
     pub group: u32,
     /// Argument names; empty for an unnamed argument.
@@ -309,7 +309,7 @@ pub struct Callable {
 
 /// A user-defined aggregate, which folds rows with a transition function.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Folded {
+pub struct UserAggregate {
     /// The descriptor ID.
     pub group: u32,
     /// The type of the state.
@@ -326,7 +326,7 @@ pub struct Folded {
 
 /// A call to a user-defined function.
 #[derive(Clone, Debug, PartialEq)]
-pub struct WrittenCall {
+pub struct UserFunctionCall {
     /// The function.
     pub function: &'static Function,
     /// The values of its arguments.
@@ -339,7 +339,7 @@ pub struct WrittenCall {
 
 /// A request that a function delegates to the statement's executor.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Question {
+pub enum ExecutorRequest {
     /// A sequence operation.
     Sequence(SequenceRequest),
     /// An advisory lock operation.
@@ -352,9 +352,9 @@ pub enum Question {
         as_xid8: bool,
     },
     /// Returns an object's size in bytes.
-    Size(Measured),
+    Size(SizeTarget),
     /// Calls a user-defined function.
-    Written(Box<WrittenCall>),
+    Written(Box<UserFunctionCall>),
     /// Changes a session setting.
     Setting(Box<SettingChange>),
 }
@@ -372,7 +372,7 @@ pub struct SettingChange {
 
 /// The target of a size request.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Measured {
+pub enum SizeTarget {
     /// A missing object, whose size is NULL.
     Nothing,
     /// Some indexes of a table, together.
@@ -389,7 +389,7 @@ pub enum Measured {
 }
 
 /// A function body that returns a request for the executor.
-pub type AskFn = fn(&EvalContext<'_>, &[Datum]) -> SqlResult<Question>;
+pub type RequestFn = fn(&EvalContext<'_>, &[Datum]) -> SqlResult<ExecutorRequest>;
 
 /// A set-returning function's body. It produces rows lazily, each in a short time.
 pub type SetFn = fn(&EvalContext<'_>, &[Datum]) -> SqlResult<SetRows>;
@@ -448,13 +448,13 @@ pub enum Body {
     /// Rows, with the names of their columns.
     Set(SetFn, &'static [&'static str]),
     /// A scalar that the executor supplies. Always volatile.
-    Asks(AskFn),
+    Request(RequestFn),
     /// A user-defined function.
-    Written(&'static Written),
+    UserFunction(&'static UserFunction),
     /// A built-in aggregate.
     Aggregate(fn() -> Box<dyn Accumulator>),
     /// A user-defined aggregate.
-    Folded(&'static Folded),
+    UserAggregate(&'static UserAggregate),
     /// An ordered-set aggregate, fed in WITHIN GROUP order. The trailing arguments are the sort
     /// keys.
     OrderedSet(fn() -> Box<dyn Accumulator>),

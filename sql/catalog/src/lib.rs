@@ -5,8 +5,8 @@
 pub mod function;
 
 pub mod descriptor;
-mod looks_up;
 pub mod partition;
+mod preload;
 pub mod system;
 
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use sql_values::types::{CollationDef, NamedCollation, SqlType, TextStyle};
 use descriptor::database::{Database, DatabaseId};
 use descriptor::roles::Roles;
 use descriptor::{TableDescriptor, TableId};
-pub use looks_up::LooksUp;
+pub use preload::CatalogPreload;
 
 /// A collation, with its descriptor if user-defined.
 pub type FoundCollation = (&'static NamedCollation, Option<Arc<TableDescriptor>>);
@@ -176,9 +176,9 @@ pub trait CatalogView: Send + Sync {
         descriptor::definition::without_ids(text).into_owned()
     }
     /// Deparses a view's query with current table names. `pretty` omits redundant parentheses.
-    fn shown_query(&self, view: &TableDescriptor, pretty: bool) -> SqlResult<Option<String>> {
+    fn display_query(&self, view: &TableDescriptor, pretty: bool) -> SqlResult<Option<String>> {
         let _ = pretty;
-        Ok(view.view.as_ref().map(|view| format!(" {};", view.query.trim())))
+        Ok(view.view().map(|view| format!(" {};", view.query.trim())))
     }
     /// Formats a stored expression for display.
     fn shown_expression(&self, text: &str) -> SqlResult<String> {

@@ -5,7 +5,7 @@ use sql_values::types::{Datum, SqlType, TextFormat};
 
 use crate::descriptor::TableDescriptor;
 use crate::descriptor::definition::{is_call, type_reference, without_ids};
-use crate::descriptor::family::{Bound, Edge, KeyOf, KeyPart, Partitioning};
+use crate::descriptor::family::{Bound, BoundValue, KeyPart, KeySource, Partitioning};
 
 /// A value as a constant, without its type.
 pub fn constant(value: &Datum, ty: SqlType) -> String {
@@ -33,11 +33,11 @@ fn list(parts: impl Iterator<Item = String>) -> String {
 
 fn name_of(table: &TableDescriptor, part: &KeyPart) -> String {
     match &part.of {
-        KeyOf::Column(id) => {
+        KeySource::Column(id) => {
             let column = table.position(*id).map(|at| &table.columns[at]);
             column.map_or(String::new(), |column| quoted_identifier(&column.name))
         }
-        KeyOf::Expression(text) => match is_call(text) {
+        KeySource::Expression(text) => match is_call(text) {
             true => text.clone(),
             false => format!("({text})"),
         },
@@ -48,10 +48,10 @@ fn name_of(table: &TableDescriptor, part: &KeyPart) -> String {
 pub fn key_text(table: &TableDescriptor, show: impl Fn(&str) -> String) -> Option<String> {
     let by = table.family.partitioning.as_ref()?;
     let key = list(by.key.iter().map(|part| match &part.of {
-        KeyOf::Expression(text) => {
-            name_of(table, &KeyPart { of: KeyOf::Expression(show(text)), ty: part.ty })
+        KeySource::Expression(text) => {
+            name_of(table, &KeyPart { of: KeySource::Expression(show(text)), ty: part.ty })
         }
-        KeyOf::Column(_) => name_of(table, part),
+        KeySource::Column(_) => name_of(table, part),
     }));
     Some(format!("{} ({key})", by.strategy.keyword()))
 }
@@ -65,11 +65,11 @@ pub fn key_names(table: &TableDescriptor) -> String {
 /// Returns the FOR VALUES or DEFAULT clause.
 pub fn bound_text(by: &Partitioning, bound: &Bound) -> String {
     let first = by.key.first().map_or(SqlType::Unknown, |part| part.ty);
-    let edges = |edges: &[Edge]| {
+    let edges = |edges: &[BoundValue]| {
         list(edges.iter().zip(&by.key).map(|(edge, part)| match edge {
-            Edge::Least => "MINVALUE".to_owned(),
-            Edge::Value(value) => constant(value, part.ty),
-            Edge::Greatest => "MAXVALUE".to_owned(),
+            BoundValue::Least => "MINVALUE".to_owned(),
+            BoundValue::Value(value) => constant(value, part.ty),
+            BoundValue::Greatest => "MAXVALUE".to_owned(),
         }))
     };
     match bound {
@@ -103,15 +103,15 @@ fn among(name: &str, values: &[&Datum], ty: SqlType) -> String {
 }
 
 /// Returns a range's conditions, without the IS NOT NULL tests.
-fn within(parts: &[(String, SqlType)], from: &[Edge], to: &[Edge]) -> Vec<String> {
+fn within(parts: &[(String, SqlType)], from: &[BoundValue], to: &[BoundValue]) -> Vec<String> {
     let mut conditions = Vec::new();
     let is_same = |at: &usize| match (&from[*at], &to[*at]) {
-        (Edge::Value(a), Edge::Value(b)) => parts[*at].1.compare(a, b).is_eq(),
+        (BoundValue::Value(a), BoundValue::Value(b)) => parts[*at].1.compare(a, b).is_eq(),
         _ => false,
     };
     let same = (0..parts.len()).take_while(is_same).count();
     for ((name, ty), edge) in parts.iter().zip(from).take(same) {
-        if let Edge::Value(value) = edge {
+        if let BoundValue::Value(value) = edge {
             conditions.push(format!("({name} = {})", typed(value, *ty)));
         }
     }
@@ -119,11 +119,11 @@ fn within(parts: &[(String, SqlType)], from: &[Edge], to: &[Edge]) -> Vec<String
         let mut arms = Vec::new();
         for at in same..parts.len() {
             // Components after an infinite one are ignored.
-            let Edge::Value(value) = &edges[at] else { break };
+            let BoundValue::Value(value) = &edges[at] else { break };
             let sign = match (is_lower, edges.get(at + 1)) {
-                (true, None | Some(Edge::Least)) => ">=",
+                (true, None | Some(BoundValue::Least)) => ">=",
                 (true, _) => ">",
-                (false, Some(Edge::Greatest)) => "<=",
+                (false, Some(BoundValue::Greatest)) => "<=",
                 (false, _) => "<",
             };
             let (name, ty) = &parts[at];
@@ -138,9 +138,11 @@ fn within(parts: &[(String, SqlType)], from: &[Edge], to: &[Edge]) -> Vec<String
     conditions
 }
 
-fn equal(parts: &[(String, SqlType)], edges: &[Edge], from: usize, to: usize) -> Vec<String> {
+fn equal(parts: &[(String, SqlType)], edges: &[BoundValue], from: usize, to: usize) -> Vec<String> {
     let one = |at: usize| match &edges[at] {
-        Edge::Value(value) => Some(format!("({} = {})", parts[at].0, typed(value, parts[at].1))),
+        BoundValue::Value(value) => {
+            Some(format!("({} = {})", parts[at].0, typed(value, parts[at].1)))
+        }
         _ => None,
     };
     (from..to).filter_map(one).collect()

@@ -9,7 +9,7 @@ use sql_values::types::{CompositeType, Field, Identity as TypeIdentity, SqlType}
 
 pub use crate::descriptor::table_of_row_type;
 use crate::descriptor::{
-    ColumnDescriptor, ColumnId, ROW_TYPE_BIT, TableDescriptor, TableId, TableKind,
+    ColumnDescriptor, ColumnId, DescriptorKind, ROW_TYPE_BIT, TableDescriptor, TableId,
 };
 
 /// The system tables, by schema and name.
@@ -38,7 +38,7 @@ fn descriptor(oid: u32, schema: &str, name: &str, columns: &str) -> TableDescrip
             ColumnDescriptor::new(ColumnId(number), name, type_of(ty.trim_end_matches('!')));
         ColumnDescriptor { not_null: ty.ends_with('!'), ..column }
     });
-    TableDescriptor::new(TableId(oid), schema, name, TableKind::Virtual)
+    TableDescriptor::new(TableId(oid), schema, name, DescriptorKind::Virtual)
         .with_columns(columns.collect())
 }
 
@@ -60,9 +60,7 @@ pub const CURSORS: TableId = TableId(12_015);
 
 /// True iff it is a view, or a system table that PostgreSQL has as one.
 pub fn is_view(table: &TableDescriptor) -> bool {
-    table.kind == TableKind::View
-        || table.kind == TableKind::Virtual
-            && (table.schema != "pg_catalog" || table.id.0 >= 12_000)
+    table.is_view() || table.is_virtual() && (table.schema != "pg_catalog" || table.id.0 >= 12_000)
 }
 
 /// True iff a system table is for superusers alone.

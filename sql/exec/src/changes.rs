@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sql_catalog::descriptor::trigger::{Event, TriggerDescriptor};
 use sql_catalog::descriptor::{ColumnId, Deferral, TableDescriptor, TableId};
-use sql_plan::Shows;
+use sql_plan::TransitionLayout;
 use sql_values::error::SqlResult;
 use sql_values::memory::{Pool, Reservation, row_bytes};
 use sql_values::types::Datum;
@@ -25,7 +25,7 @@ pub enum Side {
 
 /// A constraint affected by a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Concern {
+pub struct AffectedConstraint {
     /// The affected side.
     pub side: Side,
     /// The constraint's OID, or the index's OID for a unique constraint.
@@ -45,20 +45,20 @@ pub struct KeyChange {
 
 /// The key changes that affect one constraint, in row order.
 #[derive(Clone)]
-pub struct Noted {
+pub struct ConstraintChanges {
     /// The constraint.
-    pub concern: Concern,
+    pub concern: AffectedConstraint,
     /// The changed keys.
     pub changes: Vec<KeyChange>,
     _held: Arc<Reservation>,
 }
 
-impl Noted {
+impl ConstraintChanges {
     /// Returns the changes that satisfy `wanted`, if any.
-    pub fn only(&self, wanted: impl Fn(&KeyChange) -> bool) -> Option<Noted> {
+    pub fn only(&self, wanted: impl Fn(&KeyChange) -> bool) -> Option<ConstraintChanges> {
         let changes: Vec<_> =
             self.changes.iter().filter(|change| wanted(change)).cloned().collect();
-        (!changes.is_empty()).then(|| Noted { changes, ..self.clone() })
+        (!changes.is_empty()).then(|| ConstraintChanges { changes, ..self.clone() })
     }
 }
 
@@ -69,7 +69,7 @@ fn key_of(table: &TableDescriptor, row: &[Datum], columns: &[ColumnId]) -> Box<[
 
 /// A row or statement trigger queued for the end of the statement.
 #[derive(Debug, PartialEq)]
-pub struct Fired {
+pub struct QueuedTrigger {
     /// The table.
     pub table: TableId,
     /// The trigger's oid.
@@ -84,7 +84,7 @@ pub struct Fired {
 
 /// Transition tables (REFERENCING): the rows a statement wrote, as records of the visible columns.
 #[derive(Clone, Debug, Default)]
-pub struct Shown {
+pub struct TransitionTables {
     /// The rows of OLD TABLE.
     pub old: Vec<Datum>,
     /// The rows of NEW TABLE.
@@ -93,7 +93,7 @@ pub struct Shown {
 
 /// The inputs of a trigger function call. Rows contain all columns of the table.
 #[derive(Clone, Copy)]
-pub struct Firing<'f> {
+pub struct TriggerCall<'f> {
     /// The table, or view.
     pub table: &'f TableDescriptor,
     /// The trigger.
@@ -105,16 +105,16 @@ pub struct Firing<'f> {
     /// The new row.
     pub new: Option<&'f [Datum]>,
     /// The transition tables, if the trigger declares them.
-    pub shown: Option<&'f Shown>,
+    pub shown: Option<&'f TransitionTables>,
 }
 
 /// A statement's queued trigger calls.
 #[derive(Default)]
-pub struct Calls {
+pub struct TriggerQueue {
     /// The triggers, in firing order.
-    pub fired: Vec<Fired>,
+    pub fired: Vec<QueuedTrigger>,
     /// Transition tables, by table and event.
-    pub shown: BTreeMap<(TableId, Event), Shown>,
+    pub shown: BTreeMap<(TableId, Event), TransitionTables>,
     /// The events already started on each table, so that statement triggers fire once.
     pub begun: BTreeSet<(TableId, Event)>,
     /// Memory reserved for the fields above.
@@ -129,16 +129,16 @@ pub struct ChangeLog {
 }
 
 struct Inner {
-    changes: BTreeMap<Concern, Vec<KeyChange>>,
+    changes: BTreeMap<AffectedConstraint, Vec<KeyChange>>,
     held: Reservation,
-    calls: Calls,
+    calls: TriggerQueue,
     calls_held: Reservation,
 }
 
 impl ChangeLog {
     /// Creates an empty log whose memory is charged to `pool`.
     pub fn new(pool: &Pool) -> Self {
-        let (changes, calls) = (BTreeMap::new(), Calls::default());
+        let (changes, calls) = (BTreeMap::new(), TriggerQueue::default());
         let inner = Inner { changes, held: pool.reserve(), calls, calls_held: pool.reserve() };
         ChangeLog { inner: Mutex::new(inner), is_replica: false }
     }
@@ -171,11 +171,12 @@ impl ChangeLog {
     }
 
     /// Queues a trigger.
-    pub(crate) fn fire(&self, fired: Fired) -> SqlResult<()> {
+    pub(crate) fn fire(&self, fired: QueuedTrigger) -> SqlResult<()> {
         let mut inner = self.inner();
         let Inner { calls, calls_held, .. } = &mut *inner;
         let sides = [&fired.old, &fired.new].into_iter().flatten();
-        calls_held.grow(size_of::<Fired>() + sides.map(|side| row_bytes(side)).sum::<usize>())?;
+        calls_held
+            .grow(size_of::<QueuedTrigger>() + sides.map(|side| row_bytes(side)).sum::<usize>())?;
         calls.fired.push(fired);
         Ok(())
     }
@@ -183,7 +184,7 @@ impl ChangeLog {
     /// Adds a row to the transition tables, if a trigger uses them.
     pub(crate) fn show(
         &self,
-        shows: Option<&Shows>,
+        shows: Option<&TransitionLayout>,
         event: Event,
         old: Option<&[Datum]>,
         new: Option<&[Datum]>,
@@ -211,16 +212,17 @@ impl ChangeLog {
     }
 
     /// Returns the key changes, grouped by constraint, and the queued trigger calls.
-    pub fn into_parts(self) -> (impl Iterator<Item = Noted>, Calls) {
+    pub fn into_parts(self) -> (impl Iterator<Item = ConstraintChanges>, TriggerQueue) {
         let Inner { changes, held, mut calls, calls_held } =
             self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
         calls.held = (calls_held.bytes() > 0).then_some(calls_held);
         let held = Arc::new(held);
-        let noted = move |(concern, changes)| Noted { concern, changes, _held: held.clone() };
+        let noted =
+            move |(concern, changes)| ConstraintChanges { concern, changes, _held: held.clone() };
         (changes.into_iter().map(noted), calls)
     }
 
-    fn note(&self, concern: Concern, change: KeyChange) -> SqlResult<()> {
+    fn note(&self, concern: AffectedConstraint, change: KeyChange) -> SqlResult<()> {
         let mut inner = self.inner();
         let Inner { changes, held, .. } = &mut *inner;
         let changes = changes.entry(concern).or_default();
@@ -248,8 +250,11 @@ impl ChangeLog {
             if before.iter().any(Datum::is_null) || after.as_ref() == Some(&before) {
                 continue;
             }
-            let concern =
-                Concern { side: Side::Referenced, oid: reference.oid, table: reference.table };
+            let concern = AffectedConstraint {
+                side: Side::Referenced,
+                oid: reference.oid,
+                table: reference.table,
+            };
             self.note(concern, KeyChange { old: Some(before), new: after })?;
         }
         Ok(())
@@ -273,8 +278,11 @@ impl ChangeLog {
             if before.iter().any(Datum::is_null) || after.as_ref() == Some(&before) {
                 continue;
             }
-            let concern =
-                Concern { side: Side::Referenced, oid: reference.oid, table: reference.table };
+            let concern = AffectedConstraint {
+                side: Side::Referenced,
+                oid: reference.oid,
+                table: reference.table,
+            };
             self.note(concern, KeyChange { old: Some(before), new: after })?;
         }
         let Some(new) = new else { return Ok(()) };
@@ -283,7 +291,7 @@ impl ChangeLog {
             if !counts(&after) || old.is_some_and(|row| key_of(row, columns) == after) {
                 return Ok(());
             }
-            let concern = Concern { side, oid, table: table.id };
+            let concern = AffectedConstraint { side, oid, table: table.id };
             self.note(concern, KeyChange { old: None, new: Some(after) })
         };
         let is_whole = |key: &[Datum]| !key.iter().any(Datum::is_null);

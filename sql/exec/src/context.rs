@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::sequence::SequenceState;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::{
-    AdvisoryRequest, EvalContext, SequenceRequest, SettingChange, WrittenCall,
+    AdvisoryRequest, EvalContext, SequenceRequest, SettingChange, UserFunctionCall,
 };
 use sql_plan::Node;
 use sql_values::error::{SqlError, SqlResult};
@@ -16,19 +16,19 @@ use sql_values::stack::GrowStack;
 use sql_values::types::Datum;
 use txn::db::Txn;
 
-use crate::answer::Answer;
 use crate::batch::Batch;
-use crate::changes::{ChangeLog, Firing};
+use crate::batch_policy::BatchPolicy;
+use crate::changes::{ChangeLog, TriggerCall};
 use crate::lookup_cache::{LookupCache, RowIndex, ValueSet};
 use crate::materialized::Materialized;
-use crate::pace::Pace;
-use crate::pending::{Pending, Unwritten};
+use crate::pending::{BufferedWrites, Pending};
+use crate::result_cache::SubqueryResult;
 use crate::row::Row;
 
 /// Projection and filter hints for a virtual table. The table may ignore them, because the scan
 /// still applies its filter.
 #[derive(Debug, Default)]
-pub struct Wanted {
+pub struct ScanHints {
     /// Whether each column is read. Unread columns may hold any value.
     pub reads: Vec<bool>,
     /// Equality filters, by column name.
@@ -41,7 +41,7 @@ pub trait VirtualTables: Send + Sync {
     fn rows(
         &self,
         table: &TableDescriptor,
-        wanted: &Wanted,
+        wanted: &ScanHints,
         ctx: &EvalContext<'_>,
     ) -> SqlResult<Vec<Row>>;
 }
@@ -53,7 +53,7 @@ impl VirtualTables for NoVirtualTables {
     fn rows(
         &self,
         table: &TableDescriptor,
-        _: &Wanted,
+        _: &ScanHints,
         _: &EvalContext<'_>,
     ) -> SqlResult<Vec<Row>> {
         Err(SqlError::internal(format!("no row provider for virtual table {}", table.name)))
@@ -119,8 +119,8 @@ pub trait Routines: Send + Sync {
     fn call<'f>(
         &'f self,
         txn: &'f mut Txn,
-        call: WrittenCall,
-        unwritten: Option<&'f mut Unwritten>,
+        call: UserFunctionCall,
+        unwritten: Option<&'f mut BufferedWrites>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>>;
 
     /// Validates and applies a call of `set_config`, and returns the new value.
@@ -149,8 +149,8 @@ pub trait Routines: Send + Sync {
     fn fire<'f>(
         &'f self,
         txn: &'f mut Txn,
-        firing: Firing<'f>,
-        unwritten: &'f mut Unwritten,
+        firing: TriggerCall<'f>,
+        unwritten: &'f mut BufferedWrites,
     ) -> BoxFuture<'f, SqlResult<Option<Vec<Datum>>>>;
 }
 
@@ -161,8 +161,8 @@ impl Routines for NoRoutines {
     fn call<'f>(
         &'f self,
         _: &'f mut Txn,
-        call: WrittenCall,
-        _: Option<&'f mut Unwritten>,
+        call: UserFunctionCall,
+        _: Option<&'f mut BufferedWrites>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
         let text = format!("cannot call function {} in this context", call.function.name);
         Box::pin(async { Err(SqlError::internal(text)) })
@@ -171,8 +171,8 @@ impl Routines for NoRoutines {
     fn fire<'f>(
         &'f self,
         _: &'f mut Txn,
-        firing: Firing<'f>,
-        _: &'f mut Unwritten,
+        firing: TriggerCall<'f>,
+        _: &'f mut BufferedWrites,
     ) -> BoxFuture<'f, SqlResult<Option<Vec<Datum>>>> {
         let text = format!("cannot fire trigger {} in this context", firing.trigger.name);
         Box::pin(async { Err(SqlError::internal(text)) })
@@ -234,7 +234,7 @@ pub(crate) struct Shared {
     /// The working tables of recursive queries, by query number.
     pub(crate) rounds: BTreeMap<usize, Arc<Vec<Row>>>,
     /// Results of uncorrelated subqueries, by plan address.
-    pub(crate) answers: BTreeMap<usize, Answer>,
+    pub(crate) answers: BTreeMap<usize, SubqueryResult>,
     /// Whether each subquery is correlated, by plan address.
     pub(crate) correlated: BTreeMap<usize, bool>,
     /// Cached rows of plans that are rescanned.
@@ -249,7 +249,7 @@ pub(crate) struct Shared {
     pub(crate) has_ctes: bool,
     /// The WITH queries that run on demand, by index.
     pub(crate) lazy_ctes: BTreeMap<usize, LazyCte>,
-    pub(crate) pace: Pace,
+    pub(crate) pace: BatchPolicy,
     /// The statement, or a function that it calls, may write.
     pub(crate) writes: bool,
     /// The statement's writes.
@@ -276,7 +276,7 @@ impl Shared {
             in_batches: false,
             has_ctes: false,
             lazy_ctes: BTreeMap::new(),
-            pace: Pace::BATCHES,
+            pace: BatchPolicy::BATCHES,
             writes: true,
             repeated_writes: 0,
             pending: Pending::new(&pool),

@@ -14,7 +14,7 @@ use crate::lookup_cache::LookupCache;
 use crate::read;
 use crate::read::point_row;
 use crate::row::Row;
-use crate::write::{Written, input_of};
+use crate::write::{WriteResult, input_of};
 
 /// Maximum chain length. Longer chains are rare and run in batches.
 const MAX_STEPS: usize = 8;
@@ -61,7 +61,7 @@ pub(crate) async fn rows(root: &Node, run: &mut Run<'_>) -> SqlResult<(Vec<Row>,
     let Ok(input) = input_of(root) else {
         return Ok((chain(root, run).await?.into_iter().collect(), None));
     };
-    let mut written = Written::new(run);
+    let mut written = WriteResult::new(run);
     run.begin_write(root).await?;
     if let Some(row) = chain(input, run).await? {
         written.write_all(root, vec![row], run).await.map_err(|(_, error)| error)?;
@@ -82,7 +82,7 @@ pub(crate) async fn write_each(
     run.begin_write(root).await.map_err(|error| (0, error))?;
     let mut rows = Vec::with_capacity(params.len());
     let mut failed = None;
-    let mut written = Written::new(run);
+    let mut written = WriteResult::new(run);
     // A volatile default sees the rows that precede its own.
     let singly = input.effects() == Effects::Tables;
     for (number, params) in params.iter().enumerate() {

@@ -58,7 +58,7 @@ impl KeyTable {
     }
 
     fn hash(&self, key: &[Datum]) -> u64 {
-        let mut state = Collected::new();
+        let mut state = BufferedHasher::new();
         for (datum, ty) in key.iter().zip(&self.types) {
             match datum {
                 Datum::Null => state.write_u8(0),
@@ -152,20 +152,20 @@ fn hash_integer(key: i64) -> u64 {
 }
 
 /// A buffering hasher that hashes short keys, the common case, in one call.
-struct Collected {
+struct BufferedHasher {
     bytes: [u8; 64],
     len: usize,
     /// The streaming state, once the key outgrows the buffer.
     long: Option<Box<Xxh3Default>>,
 }
 
-impl Collected {
+impl BufferedHasher {
     fn new() -> Self {
-        Collected { bytes: [0; 64], len: 0, long: None }
+        BufferedHasher { bytes: [0; 64], len: 0, long: None }
     }
 }
 
-impl Hasher for Collected {
+impl Hasher for BufferedHasher {
     fn write(&mut self, bytes: &[u8]) {
         if let Some(long) = &mut self.long {
             return long.update(bytes);

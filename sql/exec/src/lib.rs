@@ -37,11 +37,11 @@ mod keys;
 
 mod pending;
 
-mod answer;
 mod lookup_cache;
 mod materialized;
+mod result_cache;
 
-mod pace;
+mod batch_policy;
 
 pub mod changes;
 mod context;
@@ -67,12 +67,12 @@ use crate::sink::ResultSink;
 pub use batch::{Batch, MAX_ROWS};
 pub use context::{
     AdvisoryLocks, ExecContext, NoAdvisoryLocks, NoRoutines, NoSequences, NoVirtualTables,
-    Routines, Sequences, VirtualTables, Wanted,
+    Routines, ScanHints, Sequences, VirtualTables,
 };
 use context::{Run, Shared};
 pub use errors::{OrSql, from_txn};
 use op::{Input, Op, open_subplan};
-pub use pending::Unwritten;
+pub use pending::BufferedWrites;
 pub use row::Row;
 
 /// Runs a statement to completion and streams its rows to the sink. The session sends the column
@@ -176,7 +176,7 @@ impl Execution {
         shared.in_batches = plan.in_batches;
         let is_direct = !plan.in_batches && plan.ctes.is_empty() && direct::is_direct(&plan.root);
         shared.writes = plan.writes;
-        shared.pace = pace::Pace::of(plan);
+        shared.pace = batch_policy::BatchPolicy::of(plan);
         let state = if is_direct { State::Direct } else { State::Operators(Op::open(&plan.root)) };
         Execution {
             state,
@@ -250,7 +250,7 @@ impl Execution {
     }
 
     /// Returns up to `max` rows of the next batch, which bounds their memory. Empty at the end.
-    pub async fn next_portion(
+    pub async fn next_chunk(
         &mut self,
         plan: &Plan,
         txn: &mut Txn,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
-use sql_catalog::descriptor::database::TablePlace;
+use sql_catalog::descriptor::database::QualifiedTableId;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
 use txn::api::MAX_VALUE_BYTES;
@@ -47,7 +47,7 @@ pub(crate) struct Pending {
 /// A statement's buffered writes, lent to a trigger or function that it calls. A nested statement
 /// flushes them to the transaction before it accesses the caller's tables.
 #[derive(Default)]
-pub struct Unwritten {
+pub struct BufferedWrites {
     entries: BTreeMap<Bytes, Option<Bytes>>,
     through: Option<Savepoint>,
     /// The table that is being written, and those that the statement reads.
@@ -57,7 +57,7 @@ pub struct Unwritten {
     given: Option<Vec<Bytes>>,
 }
 
-impl Unwritten {
+impl BufferedWrites {
     /// Records tables that the statement reads.
     pub fn know_reads(&mut self, tables: impl IntoIterator<Item = TableId>) {
         self.reads.extend(tables);
@@ -65,14 +65,14 @@ impl Unwritten {
 
     /// True if a nested statement's access to `table` could observe or affect the calling
     /// statement.
-    pub fn concerns(&self, table: TablePlace, writes: bool) -> bool {
+    pub fn concerns(&self, table: QualifiedTableId, writes: bool) -> bool {
         let span = row::table_span(table);
         self.table == Some(table.id)
             || writes && self.reads.contains(&table.id)
             || self.entries.range(span).next().is_some()
     }
 
-    /// True after [`Unwritten::give`].
+    /// True after [`BufferedWrites::give`].
     pub(crate) fn is_given(&self) -> bool {
         self.given.is_some()
     }
@@ -138,17 +138,17 @@ impl Pending {
     }
 
     /// Lends the buffered writes to a trigger or function. `table` is the table being written.
-    pub(crate) fn lend(&mut self, table: Option<TableId>) -> Unwritten {
-        Unwritten {
+    pub(crate) fn lend(&mut self, table: Option<TableId>) -> BufferedWrites {
+        BufferedWrites {
             entries: std::mem::take(&mut self.entries),
             through: self.through.take(),
             table,
-            ..Unwritten::default()
+            ..BufferedWrites::default()
         }
     }
 
     /// Takes back the writes that were lent, or records that the transaction has them now.
-    pub(crate) async fn take_back(&mut self, lent: Unwritten, txn: &mut Txn) -> SqlResult<()> {
+    pub(crate) async fn take_back(&mut self, lent: BufferedWrites, txn: &mut Txn) -> SqlResult<()> {
         self.through = lent.through;
         let Some(keys) = lent.given else {
             self.entries = lent.entries;

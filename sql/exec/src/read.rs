@@ -14,7 +14,7 @@ pub(crate) use self::matching::{Candidates, Matcher};
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
 use crate::errors::{OrSql, of_table};
-use crate::row::{Row, Wanted};
+use crate::row::{Projection, Row};
 pub(crate) use crate::spans::{Keys, inputs, keys};
 use crate::store;
 
@@ -34,7 +34,7 @@ pub(crate) fn locks_in_scan(lock: RowLock, run: &Run<'_>) -> bool {
 
 /// How rows are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum How {
+pub(crate) enum ReadMode {
     /// An ordinary read, added to the read set.
     Plain,
     /// A read of candidates that the consumer locks and reads again ([`node::Scan::looks`]).
@@ -43,50 +43,50 @@ pub(crate) enum How {
     Locked(RowLock),
 }
 
-impl How {
+impl ReadMode {
     /// Returns the read mode of a scan.
     pub(crate) fn of(scan: &node::Scan, run: &Run<'_>) -> Self {
         match (scan.lock, scan.looks) {
-            (Some(lock), _) => How::Locked(lock),
-            (None, Some(lock)) if lock.policy == WaitPolicy::Skip => How::Looking(lock),
-            (None, Some(lock)) if locks_in_scan(lock, run) => How::Locked(lock),
-            (None, _) => How::Plain,
+            (Some(lock), _) => ReadMode::Locked(lock),
+            (None, Some(lock)) if lock.policy == WaitPolicy::Skip => ReadMode::Looking(lock),
+            (None, Some(lock)) if locks_in_scan(lock, run) => ReadMode::Locked(lock),
+            (None, _) => ReadMode::Plain,
         }
     }
 
     /// Returns the read mode for index entries. Rows are locked, but secondary entries are not.
     pub(crate) fn of_entries(self, table: &TableDescriptor, index: &IndexDescriptor) -> Self {
         match self {
-            How::Locked(_) if !table.holds_rows(index) => How::Plain,
+            ReadMode::Locked(_) if !table.holds_rows(index) => ReadMode::Plain,
             how => how,
         }
     }
 }
 
-async fn point(key: Bytes, how: How, run: &mut Run<'_>) -> SqlResult<Option<(Bytes, Bytes)>> {
+async fn point(key: Bytes, how: ReadMode, run: &mut Run<'_>) -> SqlResult<Option<(Bytes, Bytes)>> {
     // A retryable statement need not lock an uncontended key.
-    let is_free = matches!(how, How::Locked(_)) && run.ctx.may_repeat;
+    let is_free = matches!(how, ReadMode::Locked(_)) && run.ctx.may_repeat;
     if is_free && let Some(value) = run.txn.get_unlocked(&key).or_sql()? {
         return Ok(value.map(|value| (key, value)));
     }
     let value = match how {
-        How::Locked(lock) => run.txn.get_locked(key.clone(), store::txn_lock(lock)).await,
-        How::Plain | How::Looking(_) => run.txn.get(key.clone()).await,
+        ReadMode::Locked(lock) => run.txn.get_locked(key.clone(), store::txn_lock(lock)).await,
+        ReadMode::Plain | ReadMode::Looking(_) => run.txn.get(key.clone()).await,
     };
     Ok(value.or_sql()?.map(|value| (key, value)))
 }
 
 /// Reads the keys and returns the entries that exist, in the order of `keys`.
-pub(crate) async fn points(keys: Vec<Bytes>, how: How, run: &mut Run<'_>) -> SqlResult<Rows> {
+pub(crate) async fn points(keys: Vec<Bytes>, how: ReadMode, run: &mut Run<'_>) -> SqlResult<Rows> {
     let values = many(&keys, how, run).await?;
     Ok(keys.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect())
 }
 
-async fn many(keys: &[Bytes], how: How, run: &mut Run<'_>) -> SqlResult<Vec<Option<Bytes>>> {
+async fn many(keys: &[Bytes], how: ReadMode, run: &mut Run<'_>) -> SqlResult<Vec<Option<Bytes>>> {
     match how {
-        How::Locked(lock) => run.txn.get_many_locked(keys, store::txn_lock(lock)).await,
-        How::Plain => run.txn.get_many(keys).await,
-        How::Looking(lock) => run.txn.look_at_many(keys, store::txn_lock(lock)).await,
+        ReadMode::Locked(lock) => run.txn.get_many_locked(keys, store::txn_lock(lock)).await,
+        ReadMode::Plain => run.txn.get_many(keys).await,
+        ReadMode::Looking(lock) => run.txn.look_at_many(keys, store::txn_lock(lock)).await,
     }
     .or_sql()
 }
@@ -102,7 +102,7 @@ pub(crate) fn batch(
 ) -> SqlResult<Option<Batch>> {
     let mut builder = BatchBuilder::new(types, &run.shared.pool);
     let stored = table.layout.all_stored(columns);
-    let wanted = Wanted::new(&stored);
+    let wanted = Projection::new(&stored);
     let mut taken = 0;
     for (_, stored) in rows.iter() {
         if builder.is_full() {
@@ -130,7 +130,7 @@ pub(crate) async fn rows_of(
     table: &TableDescriptor,
     index: &IndexDescriptor,
     entries: Rows,
-    how: How,
+    how: ReadMode,
     run: &mut Run<'_>,
 ) -> SqlResult<Rows> {
     if table.holds_rows(index) {
@@ -138,11 +138,11 @@ pub(crate) async fn rows_of(
     }
     let keys = row_keys(table, index, &entries)?;
     let may_lack = match how {
-        How::Plain => false,
+        ReadMode::Plain => false,
         // The row may be locked by another transaction, or deleted since its entry was read.
-        How::Looking(_) => true,
+        ReadMode::Looking(_) => true,
         // SKIP LOCKED omits rows that other transactions have locked.
-        How::Locked(lock) => lock.policy == WaitPolicy::Skip,
+        ReadMode::Locked(lock) => lock.policy == WaitPolicy::Skip,
     };
     let values = many(&keys, how, run).await?;
     let row = |(key, value): (Bytes, Option<Bytes>)| match value {
@@ -156,7 +156,7 @@ pub(crate) async fn rows_of(
 /// Runs a point scan. Returns the row's columns if it exists and passes the filter.
 pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult<Option<Row>> {
     let node::Scan { table, index, spans, columns, .. } = node;
-    let how = How::of(node, run);
+    let how = ReadMode::of(node, run);
     let index = table.index(*index);
     let index = index.ok_or_else(|| SqlError::internal("no such index"))?;
     let Some(Keys::Point(key)) = keys(table, index, spans, run).await?.pop() else {
@@ -166,7 +166,7 @@ pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult
     if let Some(matcher) = Matcher::of(node, run) {
         let mut keys = vec![key];
         if !table.holds_rows(index) {
-            keys = row_keys(table, index, &Box::pin(points(keys, How::Plain, run)).await?)?;
+            keys = row_keys(table, index, &Box::pin(points(keys, ReadMode::Plain, run)).await?)?;
         }
         let matched = Box::pin(matcher.lock(Candidates::Points(keys), 1, 1, run)).await;
         let rows = matched.map_err(named)?.rows;

@@ -31,11 +31,11 @@ use bytes::Bytes;
 pub use buckets::in_buckets;
 pub use key::{decode_key_datum, encode_key_datum};
 pub(crate) use ordered::steps;
-use sql_catalog::descriptor::database::{DatabaseId, TablePlace};
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-pub(crate) use value::{Value, Wanted, decode_passing, encode_passing, missing};
+pub(crate) use value::{Projection, Value, decode_passing, encode_passing, missing};
 pub use value::{
     decode_columns, decode_datum, decode_row, decode_wanted, encode_datum, encode_row,
 };
@@ -79,7 +79,7 @@ pub fn database_prefix(database: DatabaseId) -> Vec<u8> {
 }
 
 /// Returns a table's key prefix.
-pub fn table_prefix(table: TablePlace) -> Vec<u8> {
+pub fn table_prefix(table: QualifiedTableId) -> Vec<u8> {
     let mut out = match table.id < FIRST_USER_TABLE {
         true => vec![SYSTEM_PREFIX],
         false => database_prefix(table.database),
@@ -89,7 +89,7 @@ pub fn table_prefix(table: TablePlace) -> Vec<u8> {
 }
 
 /// Returns an index's key prefix.
-pub fn index_prefix(table: TablePlace, index: IndexId) -> Vec<u8> {
+pub fn index_prefix(table: QualifiedTableId, index: IndexId) -> Vec<u8> {
     let mut out = table_prefix(table);
     ordered::put_integer(&mut out, index.0);
     out
@@ -113,12 +113,12 @@ fn prefix_end(prefix: &[u8]) -> Bytes {
 }
 
 /// Returns a table's key span, including its indexes.
-pub fn table_span(table: TablePlace) -> Range<Bytes> {
+pub fn table_span(table: QualifiedTableId) -> Range<Bytes> {
     prefix_span(&table_prefix(table))
 }
 
 /// The keys of an index.
-pub fn index_span(table: TablePlace, index: IndexId) -> Range<Bytes> {
+pub fn index_span(table: QualifiedTableId, index: IndexId) -> Range<Bytes> {
     prefix_span(&index_prefix(table, index))
 }
 

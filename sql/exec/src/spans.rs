@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::family::Asked;
+use sql_catalog::descriptor::family::KeyRestriction;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{IndexSpan, KeyRange, node};
 use sql_values::error::SqlResult;
@@ -118,7 +118,7 @@ pub(crate) async fn inputs(node: &node::Append, run: &mut Run<'_>) -> SqlResult<
         return Ok(all.collect());
     };
     let ranges = ranges(&choice.spans, &choice.key_types(), run).await?;
-    let asked: Vec<Asked> = ranges.into_iter().map(Asked::from).collect();
+    let asked: Vec<KeyRestriction> = ranges.into_iter().map(KeyRestriction::from).collect();
     let family = &choice.table.family;
     let may_have =
         |input: &usize| asked.iter().any(|asked| family.may_have(choice.places[*input], asked));

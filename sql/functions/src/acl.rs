@@ -1,6 +1,6 @@
 //! Functions of `aclitem`.
 
-use sql_catalog::descriptor::rights::{EVERYBODY, Grant, Privileges, Shown};
+use sql_catalog::descriptor::rights::{AclDisplay, EVERYBODY, Grant, Privileges};
 use sql_catalog::descriptor::roles::role_of_name;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{AclItem, Datum, SqlType, TypeId};
@@ -55,7 +55,7 @@ fn make(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     })?;
     let options = if boolean(args, 3)? { privileges } else { Privileges::NONE };
     let grant = Grant { grantee: oid(args, 0)?, grantor: oid(args, 1)?, privileges, options };
-    Ok(Datum::text(Shown { grant: &grant, name: |oid| role_name(ctx, oid) }.to_string()))
+    Ok(Datum::text(AclDisplay { grant: &grant, name: |oid| role_name(ctx, oid) }.to_string()))
 }
 
 /// Returns one row per privilege.

@@ -108,7 +108,7 @@ fn parts(table: &TableDescriptor) -> impl Iterator<Item = (u32, u32, &str)> {
     });
     let defaults = defaults.map(|column| (ATTRDEF, default_oid(table, column.id), &column.name));
     let all = checks.chain(keys).chain(indexes).chain(triggers).chain(defaults);
-    let rule = table.view.iter().map(|_| (REWRITE, rule_oid(table), "_RETURN"));
+    let rule = table.view().into_iter().map(|_| (REWRITE, rule_oid(table), "_RETURN"));
     all.map(|(class, oid, name)| (class, oid, name.as_str())).chain(rule)
 }
 

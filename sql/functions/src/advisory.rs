@@ -1,6 +1,6 @@
 //! Advisory lock functions. The session acquires and tracks the locks, which are cluster-wide.
 
-use sql_catalog::function::{AdvisoryKey, AdvisoryRequest, AskFn, Question};
+use sql_catalog::function::{AdvisoryKey, AdvisoryRequest, ExecutorRequest, RequestFn};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
@@ -15,9 +15,9 @@ pub(super) const fn asks(
     name: &'static str,
     args: &'static [ParamType],
     result: ParamType,
-    body: AskFn,
+    body: RequestFn,
 ) -> Function {
-    function(oid, name, args, result, Body::Asks(body)).volatile()
+    function(oid, name, args, result, Body::Request(body)).volatile()
 }
 
 /// Builds the lock key from the arguments.
@@ -32,22 +32,22 @@ fn key(args: &[Datum]) -> SqlResult<AdvisoryKey> {
 fn lock<const OF_TXN: bool, const SHARED: bool, const WAIT: bool>(
     _: &EvalContext<'_>,
     args: &[Datum],
-) -> SqlResult<Question> {
+) -> SqlResult<ExecutorRequest> {
     let (of_transaction, shared, wait) = (OF_TXN, SHARED, WAIT);
     let request = AdvisoryRequest::Lock { key: key(args)?, shared, of_transaction, wait };
-    Ok(Question::Advisory(request))
+    Ok(ExecutorRequest::Advisory(request))
 }
 
-fn unlock<const SHARED: bool>(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
-    Ok(Question::Advisory(AdvisoryRequest::Unlock { key: key(args)?, shared: SHARED }))
+fn unlock<const SHARED: bool>(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::Advisory(AdvisoryRequest::Unlock { key: key(args)?, shared: SHARED }))
 }
 
-fn unlock_all(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Question> {
-    Ok(Question::Advisory(AdvisoryRequest::UnlockAll))
+fn unlock_all(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::Advisory(AdvisoryRequest::UnlockAll))
 }
 
-fn export_snapshot(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Question> {
-    Ok(Question::Advisory(AdvisoryRequest::ExportSnapshot))
+fn export_snapshot(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::Advisory(AdvisoryRequest::ExportSnapshot))
 }
 
 /// Functions to register, listed by oid.

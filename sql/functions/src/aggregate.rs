@@ -320,7 +320,7 @@ fn avg_interval() -> Box<dyn Accumulator> {
 }
 
 /// The least or the greatest value.
-struct Extreme {
+struct MinMax {
     best: Datum,
     greatest: bool,
     /// True for `character`, which ignores trailing spaces.
@@ -337,9 +337,9 @@ struct Candidates {
     removed: u64,
 }
 
-impl Extreme {
+impl MinMax {
     fn boxed(greatest: bool, padded: bool) -> Box<dyn Accumulator> {
-        Box::new(Extreme { best: Datum::Null, greatest, padded, candidates: None })
+        Box::new(MinMax { best: Datum::Null, greatest, padded, candidates: None })
     }
 
     /// True if `value` replaces the earlier value `other`. Among equal values (`1.0`, `1.00`) the
@@ -359,7 +359,7 @@ impl Extreme {
     }
 }
 
-impl Accumulator for Extreme {
+impl Accumulator for MinMax {
     fn add(&mut self, _: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
         let value = first(args);
         if value.is_null() {
@@ -405,19 +405,19 @@ impl Accumulator for Extreme {
 }
 
 fn min() -> Box<dyn Accumulator> {
-    Extreme::boxed(false, false)
+    MinMax::boxed(false, false)
 }
 
 fn max() -> Box<dyn Accumulator> {
-    Extreme::boxed(true, false)
+    MinMax::boxed(true, false)
 }
 
 fn min_padded() -> Box<dyn Accumulator> {
-    Extreme::boxed(false, true)
+    MinMax::boxed(false, true)
 }
 
 fn max_padded() -> Box<dyn Accumulator> {
-    Extreme::boxed(true, true)
+    MinMax::boxed(true, true)
 }
 
 /// Folds the non-NULL values with a binary function.
@@ -450,14 +450,14 @@ fn fold(with: fn(&Datum, &Datum) -> Datum) -> Box<dyn Accumulator> {
 }
 
 /// `bool_and` and `bool_or`.
-struct Votes {
+struct BoolAggregate {
     /// Counts of true and false inputs.
     yes: u64,
     no: u64,
     all: bool,
 }
 
-impl Accumulator for Votes {
+impl Accumulator for BoolAggregate {
     fn add(&mut self, _: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
         self.yes += u64::from(matches!(first(args), Datum::Bool(true)));
         self.no += u64::from(matches!(first(args), Datum::Bool(false)));
@@ -481,11 +481,11 @@ impl Accumulator for Votes {
 }
 
 fn bool_and() -> Box<dyn Accumulator> {
-    Box::new(Votes { yes: 0, no: 0, all: true })
+    Box::new(BoolAggregate { yes: 0, no: 0, all: true })
 }
 
 fn bool_or() -> Box<dyn Accumulator> {
-    Box::new(Votes { yes: 0, no: 0, all: false })
+    Box::new(BoolAggregate { yes: 0, no: 0, all: false })
 }
 
 /// Applies `with` to two integers of the same width.

@@ -27,7 +27,7 @@ const REFERENCES: char = '\u{f0000}';
 
 /// The kind of an opening parenthesis.
 #[derive(Clone, Copy)]
-enum Open {
+enum GroupKind {
     Group,
     /// A lookahead or lookbehind. `wanted` is false for the negative forms.
     Look {
@@ -37,17 +37,17 @@ enum Open {
 }
 
 /// A pattern rewritten for the regex parser, with the kind of each parenthesis.
-struct Written {
+struct RewrittenPattern {
     pattern: String,
-    opens: Vec<Open>,
+    opens: Vec<GroupKind>,
     refers: bool,
     /// True if a back reference precedes the end of its group, which is invalid.
     refers_early: bool,
 }
 
-impl Written {
-    fn read(pattern: &str, ignores_blanks: bool) -> Written {
-        let mut written = Written {
+impl RewrittenPattern {
+    fn read(pattern: &str, ignores_blanks: bool) -> RewrittenPattern {
+        let mut written = RewrittenPattern {
             pattern: String::with_capacity(pattern.len()),
             opens: Vec::new(),
             refers: false,
@@ -98,7 +98,7 @@ impl Written {
                     ];
                     let look = look.into_iter().find(|(words, ..)| rest.starts_with(words));
                     if let Some((words, behind, wanted)) = look {
-                        written.opens.push(Open::Look { behind, wanted });
+                        written.opens.push(GroupKind::Look { behind, wanted });
                         written.pattern.push('(');
                         looks.push(true);
                         rest = &rest[words.len()..];
@@ -113,7 +113,7 @@ impl Written {
                         }
                         groups += 1;
                         unclosed.push((groups, looks.len()));
-                        written.opens.push(Open::Group);
+                        written.opens.push(GroupKind::Group);
                     }
                 }
                 _ => {}
@@ -126,7 +126,7 @@ impl Written {
 
     /// True if the pattern needs backtracking.
     fn is_special(&self) -> bool {
-        self.refers || self.opens.iter().any(|open| matches!(open, Open::Look { .. }))
+        self.refers || self.opens.iter().any(|open| matches!(open, GroupKind::Look { .. }))
     }
 }
 
@@ -182,12 +182,12 @@ pub(super) struct Program {
     groups: usize,
     /// Number of position slots: two per group and one per unbounded repetition.
     places: usize,
-    opens: Vec<Open>,
+    opens: Vec<GroupKind>,
     ignores_case: bool,
 }
 
 /// A backtracking stack entry: an alternative to try, or a slot to restore.
-enum Way {
+enum StackEntry {
     Try(usize, usize),
     Restore(usize, Option<usize>),
 }
@@ -222,7 +222,7 @@ impl Program {
         if !pattern.contains("(?") && !pattern.contains('\\') {
             return Ok(None);
         }
-        let written = Written::read(pattern, syntax.get_ignore_whitespace());
+        let written = RewrittenPattern::read(pattern, syntax.get_ignore_whitespace());
         if !written.is_special() {
             return Ok(None);
         }
@@ -231,7 +231,8 @@ impl Program {
         if written.refers_early {
             return Err(invalid("invalid backreference number"));
         }
-        let groups = written.opens.iter().filter(|open| matches!(open, Open::Group)).count() + 1;
+        let groups =
+            written.opens.iter().filter(|open| matches!(open, GroupKind::Group)).count() + 1;
         let mut program = Program {
             steps: vec![Step::Save(0)],
             groups,
@@ -272,9 +273,9 @@ impl Program {
             HirKind::Repetition(repetition) => self.repeat(repetition)?,
             HirKind::Capture(capture) => {
                 let before = self.opens.get(..capture.index as usize).ok_or_else(too_complex)?;
-                let number = before.iter().filter(|open| matches!(open, Open::Group)).count();
+                let number = before.iter().filter(|open| matches!(open, GroupKind::Group)).count();
                 match before.last() {
-                    Some(Open::Look { behind, wanted }) => {
+                    Some(GroupKind::Look { behind, wanted }) => {
                         let (behind, wanted) = (*behind, *wanted);
                         let at = self.push(Step::Done)?;
                         self.compile(&capture.sub)?;
@@ -401,11 +402,11 @@ impl Matching<'_> {
         places: &mut [Option<usize>],
     ) -> SqlResult<bool> {
         let program = self.program;
-        let mut ways = vec![Way::Try(step, from)];
+        let mut ways = vec![StackEntry::Try(step, from)];
         while let Some(way) = ways.pop() {
             let (mut at, mut here) = match way {
-                Way::Try(at, here) => (at, here),
-                Way::Restore(place, before) => {
+                StackEntry::Try(at, here) => (at, here),
+                StackEntry::Restore(place, before) => {
                     places[place] = before;
                     continue;
                 }
@@ -440,7 +441,7 @@ impl Matching<'_> {
                     }
                     Step::Moved(place) => (places[*place] != Some(here)).then_some(0),
                     Step::Save(place) => {
-                        ways.push(Way::Restore(*place, places[*place]));
+                        ways.push(StackEntry::Restore(*place, places[*place]));
                         places[*place] = Some(here);
                         Some(0)
                     }
@@ -448,7 +449,7 @@ impl Matching<'_> {
                         if ways.len() >= WAYS_MAX {
                             return Err(too_complex());
                         }
-                        ways.push(Way::Try(*second, here));
+                        ways.push(StackEntry::Try(*second, here));
                         at = *first;
                         continue;
                     }

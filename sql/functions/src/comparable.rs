@@ -70,13 +70,13 @@ fn collation_key(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 /// Maximum or minimum of values that each come with a comparison pattern.
-struct Best {
+struct MinMax {
     wanted: Ordering,
     /// The best value and its comparable form.
     best: Option<(Datum, Datum)>,
 }
 
-impl Accumulator for Best {
+impl Accumulator for MinMax {
     fn add(&mut self, ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
         let [value, pattern] = args else { return Ok(()) };
         if value.is_null() {
@@ -104,7 +104,10 @@ impl Accumulator for Best {
 }
 
 fn best<const GREATEST: bool>() -> Box<dyn Accumulator> {
-    Box::new(Best { wanted: if GREATEST { Ordering::Greater } else { Ordering::Less }, best: None })
+    Box::new(MinMax {
+        wanted: if GREATEST { Ordering::Greater } else { Ordering::Less },
+        best: None,
+    })
 }
 
 /// GREATEST and LEAST, with the pattern as first argument. The first of equal values wins.

@@ -6,9 +6,9 @@ use sql_values::types::datetime::{Civil, DAY, HOUR, MINUTE, SECOND, Source, Zone
 use sql_values::types::{Datum, Interval, Numeric, SqlType};
 
 use super::arithmetic::division_by_zero;
-use super::from_char::Moment;
+use super::from_char::ParsedDateTime;
 use super::signature::*;
-use super::to_char::Shown;
+use super::to_char::LocalDateTime;
 use super::{EvalContext, Function};
 
 /// Returns the start of the bin that contains a timestamp. Bins are aligned to the origin.
@@ -534,12 +534,12 @@ fn to_char(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
     // The largest expansion is from a two-letter field to a zone name.
     ctx.reserve(text(args, 1)?.len().saturating_mul(16))?;
-    let shown = Shown { civil: Civil::from_micros(local), zone: &zone, offset };
+    let shown = LocalDateTime { civil: Civil::from_micros(local), zone: &zone, offset };
     Ok(Datum::text(super::to_char::to_char(&shown, text(args, 1)?)))
 }
 
 /// Parses the text argument with the format argument.
-fn moment(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Moment> {
+fn moment(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ParsedDateTime> {
     let (source, pattern) = (text(args, 0)?, text(args, 1)?);
     ctx.reserve(pattern.len().saturating_mul(64))?;
     ctx.spend((source.len() + pattern.len()) / 64)?;
@@ -547,7 +547,7 @@ fn moment(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Moment> {
 }
 
 fn text_to_timestamp(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let Moment { days, micros, east, digits } = moment(ctx, args)?;
+    let ParsedDateTime { days, micros, east, digits } = moment(ctx, args)?;
     let zone = east.map_or_else(|| ctx.zone(), Zone::Fixed);
     // The range check applies to the UTC instant, not the local time.
     let local = i128::from(days) * i128::from(DAY) + i128::from(micros);
@@ -562,7 +562,7 @@ fn text_to_timestamp(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
 }
 
 fn text_to_date(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let Moment { days, .. } = moment(ctx, args)?;
+    let ParsedDateTime { days, .. } = moment(ctx, args)?;
     let days = i32::try_from(days).ok();
     let days = days.filter(|days| (datetime::DATE_MIN..datetime::DATE_END).contains(days));
     days.map(Datum::Date).ok_or_else(|| {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{TableDescriptor, TableId, TableKind};
+use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
 use sql_catalog::system::{checked_table, rule_oid};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
@@ -23,12 +23,12 @@ pub(super) fn view_of_rule(
 ) -> SqlResult<Option<Arc<TableDescriptor>>> {
     let Some((table, _)) = checked_table(oid) else { return Ok(None) };
     let view = ctx.catalog.table_by_id(TableId(table))?;
-    Ok(view.filter(|view| view.view.is_some() && rule_oid(view) == oid))
+    Ok(view.filter(|view| view.view().is_some() && rule_oid(view) == oid))
 }
 
 fn rule_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Some(view) = view_of_rule(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
-    let query = ctx.catalog.shown_query(&view, false)?.unwrap_or_default();
+    let query = ctx.catalog.display_query(&view, false)?.unwrap_or_default();
     let view = format!("{}.{}", quoted_identifier(&view.schema), quoted_identifier(&view.name));
     Ok(Datum::text(format!(
         "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {view} DO INSTEAD {query}"
@@ -37,10 +37,10 @@ fn rule_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Returns the mask of supported writes: INSERT, UPDATE and DELETE are bits 3, 2 and 4.
 fn changes(table: &TableDescriptor) -> i32 {
-    match (&table.kind, &table.view) {
-        (TableKind::Stored, None) => 28,
-        (TableKind::View, Some(view)) if view.updatable && !view.written.is_empty() => 28,
-        (TableKind::View, Some(view)) if view.updatable => 16,
+    match &table.kind {
+        DescriptorKind::Table | DescriptorKind::Roles(_) => 28,
+        DescriptorKind::View(view) if view.updatable && !view.written.is_empty() => 28,
+        DescriptorKind::View(view) if view.updatable => 16,
         _ => 0,
     }
 }
@@ -52,7 +52,7 @@ fn is_updatable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn is_column_updatable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (table, column) = (ctx.catalog.table_by_id(TableId(oid(args, 0)?))?, int(args, 1)?);
-    let is_written = |table: &TableDescriptor| match &table.view {
+    let is_written = |table: &TableDescriptor| match table.view() {
         Some(view) => view.written.iter().any(|id| i64::from(id.0) == column),
         None => column > 0,
     };

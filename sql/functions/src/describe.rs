@@ -2,7 +2,7 @@
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::{CheckDescriptor, ColumnId, Deferral, TableDescriptor, TableId};
-use sql_catalog::function::{Body, Question, SettingChange};
+use sql_catalog::function::{Body, ExecutorRequest, SettingChange};
 use sql_catalog::system::checked_table;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, UserType};
@@ -13,7 +13,7 @@ use super::signature::{
 use super::system::{always_null, column_name, qualified, relation, table_of_text};
 use super::{EvalContext, Function, SetRows};
 
-fn set_config(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+fn set_config(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     let given = |at: usize| args.get(at).is_some_and(|given| !given.is_null());
     if !given(0) {
         let text = "SET requires parameter name";
@@ -22,7 +22,7 @@ fn set_config(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
     let value = given(1).then(|| text(args, 1)).transpose()?;
     let local = given(2) && boolean(args, 2)?;
     let (name, value) = (text(args, 0)?.to_owned(), value.map(str::to_owned));
-    Ok(Question::Setting(Box::new(SettingChange { name, value, local })))
+    Ok(ExecutorRequest::Setting(Box::new(SettingChange { name, value, local })))
 }
 
 /// Expands stored `name=value` options into rows.
@@ -153,14 +153,14 @@ fn get_viewdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Some(view) = ctx.catalog.table_by_id(TableId(oid(args, 0)?))? else {
         return Ok(Datum::Null);
     };
-    let shown = ctx.catalog.shown_query(&view, is_pretty(args))?;
+    let shown = ctx.catalog.display_query(&view, is_pretty(args))?;
     Ok(shown.map_or(Datum::Null, Datum::text))
 }
 
 /// Like `get_viewdef`, but takes the view's name.
 fn get_viewdef_named(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let view = table_of_text(ctx, text(args, 0)?)?;
-    let shown = ctx.catalog.shown_query(&view, is_pretty(args))?;
+    let shown = ctx.catalog.display_query(&view, is_pretty(args))?;
     Ok(shown.map_or(Datum::Null, Datum::text))
 }
 
@@ -170,7 +170,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1387, "pg_get_constraintdef", &[OID], TEXT, get_constraintdef).stable(),
     scalar(1640, "pg_get_viewdef", &[TEXT], TEXT, get_viewdef_named).stable(),
     scalar(1641, "pg_get_viewdef", &[OID], TEXT, get_viewdef).stable(),
-    function(2078, "set_config", &[TEXT, TEXT, BOOL], TEXT, Body::Asks(set_config)).volatile().lenient(),
+    function(2078, "set_config", &[TEXT, TEXT, BOOL], TEXT, Body::Request(set_config)).volatile().lenient(),
     scalar(2505, "pg_get_viewdef", &[TEXT, BOOL], TEXT, get_viewdef_named).stable(),
     scalar(2506, "pg_get_viewdef", &[OID, BOOL], TEXT, get_viewdef).stable(),
     scalar(2508, "pg_get_constraintdef", &[OID, BOOL], TEXT, get_constraintdef).stable(),

@@ -6,7 +6,7 @@ use sql_values::error::SqlResult;
 use sql_values::types::{Datum, Numeric};
 
 use super::arithmetic::out_of_range;
-use super::picture::{self, Digits, Picture};
+use super::number_format::{self, Digits, NumberFormat};
 use super::signature::*;
 use super::{EvalContext, Function};
 
@@ -18,11 +18,11 @@ const FLOAT4_PLACES: usize = 6;
 const PART_BYTES: usize = 16;
 
 /// Parses the format argument.
-fn picture_of(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Picture> {
+fn picture_of(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<NumberFormat> {
     let text = text(args, 1)?;
     ctx.reserve(text.len().saturating_mul(PART_BYTES))?;
     ctx.spend(text.len() / 64)?;
-    Picture::parse(text)
+    NumberFormat::parse(text)
 }
 
 /// Splits a formatted number into sign and digits.
@@ -36,12 +36,12 @@ fn padded(text: String) -> Datum {
     Datum::text(if text.starts_with('-') { text } else { format!(" {text}") })
 }
 
-fn shown(picture: &Picture, text: &str) -> SqlResult<Datum> {
-    picture::write(picture, &apart(text)).map(Datum::text)
+fn shown(picture: &NumberFormat, text: &str) -> SqlResult<Datum> {
+    number_format::write(picture, &apart(text)).map(Datum::text)
 }
 
-fn as_roman(picture: &Picture, number: i64) -> SqlResult<Datum> {
-    shown(picture, &picture::roman(number))
+fn as_roman(picture: &NumberFormat, number: i64) -> SqlResult<Datum> {
+    shown(picture, &number_format::roman(number))
 }
 
 /// Formats with `places` decimals and an exponent of at least two digits.
@@ -97,7 +97,7 @@ fn int8_to_char(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     whole_to_char(picture, value)
 }
 
-fn whole_to_char(mut picture: Picture, value: i64) -> SqlResult<Datum> {
+fn whole_to_char(mut picture: NumberFormat, value: i64) -> SqlResult<Datum> {
     if picture.roman {
         return as_roman(&picture, value);
     }
@@ -124,7 +124,7 @@ fn numeric_to_char(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
     if picture.exponent {
         if !value.is_finite() {
-            return Ok(Datum::text(picture::no_exponent(&picture)));
+            return Ok(Datum::text(number_format::no_exponent(&picture)));
         }
         return scientific_numeric(ctx, value, picture.behind).map(padded);
     }
@@ -155,7 +155,7 @@ fn float_to_char(ctx: &EvalContext<'_>, args: &[Datum], most: usize) -> SqlResul
     if picture.exponent {
         return Ok(match value.is_finite() {
             true => padded(scientific(value, picture.behind)),
-            false => Datum::text(picture::no_exponent(&picture)),
+            false => Datum::text(number_format::no_exponent(&picture)),
         });
     }
     let mut value = value;
@@ -184,7 +184,7 @@ fn to_number(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         return Ok(Datum::Null);
     }
     let picture = picture_of(ctx, args)?;
-    let read = picture::read(&picture, text(args, 0)?)?;
+    let read = number_format::read(&picture, text(args, 0)?)?;
     let precision = picture.before + picture.shifted + read.behind;
     let value = Numeric::parse(&read.text)?;
     let too_large = |_| out_of_range("numeric");

@@ -65,7 +65,7 @@ struct Fields {
 
 /// A parse result: days since 2000, microseconds of the day, and optionally seconds east of UTC and
 /// the fractional precision to round to.
-pub(super) struct Moment {
+pub(super) struct ParsedDateTime {
     pub(super) days: i64,
     pub(super) micros: i64,
     pub(super) east: Option<i32>,
@@ -175,7 +175,7 @@ struct Field<'n> {
 }
 
 /// Parses `text` with `pattern`.
-pub(super) fn from_char(text: &str, pattern: &str) -> SqlResult<Moment> {
+pub(super) fn from_char(text: &str, pattern: &str) -> SqlResult<ParsedDateTime> {
     read(text, &nodes(pattern), false)
 }
 
@@ -188,7 +188,7 @@ pub(super) struct Parts {
 }
 
 /// Parses `text` with an SQL-standard template, in which every character must match.
-pub(super) fn from_standard(text: &str, template: &str) -> SqlResult<(Parts, Moment)> {
+pub(super) fn from_standard(text: &str, template: &str) -> SqlResult<(Parts, ParsedDateTime)> {
     let nodes = nodes(template);
     let mut parts = Parts::default();
     for node in &nodes {
@@ -215,7 +215,7 @@ fn is_of_time(name: &str) -> bool {
         )
 }
 
-fn read(text: &str, nodes: &[Node], is_standard: bool) -> SqlResult<Moment> {
+fn read(text: &str, nodes: &[Node], is_standard: bool) -> SqlResult<ParsedDateTime> {
     let mut reader = Reader {
         text,
         at: 0,
@@ -544,7 +544,7 @@ fn before_weeks_of(year: i64) -> i64 {
 impl Fields {
     /// Validates the fields and combines them into a date and time.
     #[expect(clippy::too_many_lines, reason = "one field decides what the next one means")]
-    fn moment(mut self, text: &str) -> SqlResult<Moment> {
+    fn moment(mut self, text: &str) -> SqlResult<ParsedDateTime> {
         let overflow = || {
             let text = format!("date/time field value out of range: \"{text}\"");
             SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, text)
@@ -669,7 +669,7 @@ impl Fields {
         let micros = seconds * SECOND + fraction;
         debug_assert!(micros < DAY);
         let days = julian_day(year, month, day) - JULIAN_EPOCH;
-        Ok(Moment { days, micros, east, digits: self.micro_digits })
+        Ok(ParsedDateTime { days, micros, east, digits: self.micro_digits })
     }
 
     /// Returns the astronomical year, where 0 is 1 BC.

@@ -14,14 +14,14 @@
 
 mod text;
 
-mod make;
+mod construct;
 
 mod access;
 mod aggregate;
-mod change;
+mod modify;
 mod record;
 
-mod moment;
+mod datetime;
 
 mod path;
 
@@ -35,8 +35,8 @@ use super::{Accumulator, EvalContext, Function, Operator, SetRows, operators};
 pub(super) static FUNCTIONS: &[&[Function]] = &[
     access::FUNCTIONS,
     aggregate::FUNCTIONS,
-    change::FUNCTIONS,
-    make::FUNCTIONS,
+    modify::FUNCTIONS,
+    construct::FUNCTIONS,
     path::FUNCTIONS,
     record::FUNCTIONS,
 ];

@@ -27,6 +27,7 @@ mod comparable;
 mod encoding;
 mod extension;
 mod hash;
+mod information_schema;
 mod integral;
 mod notify;
 mod numeric;
@@ -35,19 +36,18 @@ mod overlap;
 mod random;
 mod search;
 mod size;
-mod spread;
-mod standard;
 mod statistics;
 mod unicode;
+mod variance;
 
+mod as_of;
 mod naming;
-mod past;
 mod pattern;
 mod regexp;
 mod regs;
 
+mod number_format;
 mod pgcrypto;
-mod picture;
 
 mod format;
 mod to_char;
@@ -71,12 +71,12 @@ mod operators;
 mod bit;
 mod comparison;
 mod enumeration;
-mod image;
 mod lsn;
 mod macaddr;
 mod money;
 mod network;
 mod range;
+mod record_image;
 mod snapshot;
 mod system;
 mod timetz;
@@ -106,8 +106,8 @@ mod json;
 mod registry;
 
 pub use cast::{cast, input, output, parsed_bytes};
+pub use information_schema::{Sizes, specific_name};
 pub use registry::registry;
-pub use standard::{Sizes, specific_name};
 pub use system::{index_definition, index_options};
 pub use trigger::trigger_parts;
 

@@ -9,7 +9,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::EvalContext;
 use super::backtrack::{Program, invalid};
-use super::search::{Expression, REGEX_SIZE_MAX, Way};
+use super::search::{Engine, Expression, REGEX_SIZE_MAX};
 
 /// Capacity of the compiled regex cache. Statements use few patterns, and compiling costs more than
 /// matching.
@@ -244,8 +244,8 @@ pub(super) fn regex(pattern: &str, options: RegexOptions) -> SqlResult<Arc<Expre
     }
     let translated = options.embedded(pattern);
     let way = match Program::new(&translated, options.syntax())? {
-        Some(program) => Way::Tried(program),
-        None => Way::Whole(whole(&translated, options)?),
+        Some(program) => Engine::Tried(program),
+        None => Engine::Whole(whole(&translated, options)?),
     };
     let built = Arc::new(Expression::new(way, translated, options.syntax()));
     if let Ok(mut cache) = REGEX_CACHE.lock() {

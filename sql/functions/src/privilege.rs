@@ -17,7 +17,7 @@ use super::system::{reg_missing, reg_name, reg_oid, relation};
 use super::{EvalContext, Function};
 
 /// The privileges to test, each with its WITH GRANT OPTION flag.
-type Asked = Vec<(Privileges, bool)>;
+type RequestedPrivileges = Vec<(Privileges, bool)>;
 
 fn unrecognized(part: &str) -> SqlError {
     let text = format!("unrecognized privilege type: \"{part}\"");
@@ -25,7 +25,7 @@ fn unrecognized(part: &str) -> SqlError {
 }
 
 /// Parses a privilege list such as `select, insert with grant option`.
-fn privileges_of(args: &[Datum], kind: Securable) -> SqlResult<Asked> {
+fn privileges_of(args: &[Datum], kind: Securable) -> SqlResult<RequestedPrivileges> {
     let part = |part: &str| {
         let part = part.trim();
         let lower = part.to_ascii_lowercase();
@@ -72,7 +72,12 @@ fn asked<'a>(
 }
 
 /// Tests whether the role has any of the privileges.
-fn has_one(authority: &Authority, rights: &Rights, kind: Securable, asked: &Asked) -> Datum {
+fn has_one(
+    authority: &Authority,
+    rights: &Rights,
+    kind: Securable,
+    asked: &RequestedPrivileges,
+) -> Datum {
     let has = |(wanted, option): &(Privileges, bool)| {
         let known = match option {
             true => authority.to_give(rights, kind, *wanted).1,
@@ -137,7 +142,7 @@ fn on_columns<'c>(
     authority: &Authority,
     table: &TableDescriptor,
     columns: impl Iterator<Item = &'c ColumnDescriptor>,
-    asked: &Asked,
+    asked: &RequestedPrivileges,
 ) -> Datum {
     let yes = Datum::Bool(true);
     if has_one(authority, &rights_of(table), table.securable(), asked) == yes {

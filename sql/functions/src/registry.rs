@@ -5,12 +5,13 @@ use std::sync::LazyLock;
 use sql_catalog::function::{Builtins, Function, Registry};
 
 use super::{
-    acl, address, advisory, aggregate, arguments, arithmetic, array, binary, bit, cast, comparable,
-    comparison, datetime, definition, describe, encoding, enumeration, extension, format, hash,
-    image, integral, io, json, lsn, macaddr, money, names, network, notify, numeric, operators,
-    ordered_set, overlap, partition, past, pgcrypto, privilege, random, range, regexp, regs,
-    relation_size, routine, sequence, server, session, similar, size, snapshot, spread, standard,
-    statistics, system, template, text, timetz, transition, trigger, trigonometry, unicode, window,
+    acl, address, advisory, aggregate, arguments, arithmetic, array, as_of, binary, bit, cast,
+    comparable, comparison, datetime, definition, describe, encoding, enumeration, extension,
+    format, hash, information_schema, integral, io, json, lsn, macaddr, money, names, network,
+    notify, numeric, operators, ordered_set, overlap, partition, pgcrypto, privilege, random,
+    range, record_image, regexp, regs, relation_size, routine, sequence, server, session, similar,
+    size, snapshot, statistics, system, template, text, timetz, transition, trigger, trigonometry,
+    unicode, variance, window,
 };
 
 static FAMILIES: &[&[Function]] = &[
@@ -33,7 +34,7 @@ static FAMILIES: &[&[Function]] = &[
     extension::FUNCTIONS,
     format::FUNCTIONS,
     hash::FUNCTIONS,
-    image::FUNCTIONS,
+    record_image::FUNCTIONS,
     integral::FUNCTIONS,
     lsn::FUNCTIONS,
     macaddr::FUNCTIONS,
@@ -45,7 +46,7 @@ static FAMILIES: &[&[Function]] = &[
     ordered_set::FUNCTIONS,
     overlap::FUNCTIONS,
     partition::FUNCTIONS,
-    past::FUNCTIONS,
+    as_of::FUNCTIONS,
     pgcrypto::FUNCTIONS,
     privilege::FUNCTIONS,
     random::FUNCTIONS,
@@ -60,8 +61,8 @@ static FAMILIES: &[&[Function]] = &[
     snapshot::FUNCTIONS,
     server::FUNCTIONS,
     session::FUNCTIONS,
-    spread::FUNCTIONS,
-    standard::FUNCTIONS,
+    variance::FUNCTIONS,
+    information_schema::FUNCTIONS,
     statistics::FUNCTIONS,
     size::FUNCTIONS,
     system::FUNCTIONS,
@@ -88,7 +89,7 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
             operators::OPERATORS,
             acl::OPERATORS,
             enumeration::OPERATORS,
-            image::OPERATORS,
+            record_image::OPERATORS,
             json::OPERATORS,
             bit::OPERATORS,
             lsn::OPERATORS,

@@ -95,7 +95,7 @@ pub(super) fn oid_of(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResul
                 return Ok(Some(oid));
             }
             let written = ctx.catalog.routines(schema.as_deref(), &name)?;
-            let mut all = written.iter().flat_map(|group| &group.routines);
+            let mut all = written.iter().flat_map(|group| group.routines());
             let found = all.find(|own| takes(&mut own.inputs().map(|input| input.ty.oid())));
             Ok(found.map(|found| found.oid))
         }

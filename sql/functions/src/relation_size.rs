@@ -1,9 +1,9 @@
 //! Relation and database sizes: the uncompressed bytes of keys and values in one replica. The
 //! executor gets them from `txn::db::Txn::bytes_in`.
 
+use sql_catalog::descriptor::IndexDescriptor;
 use sql_catalog::descriptor::database::Database;
-use sql_catalog::descriptor::{IndexDescriptor, TableKind};
-use sql_catalog::function::{AskFn, Measured, Question};
+use sql_catalog::function::{ExecutorRequest, RequestFn, SizeTarget};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
@@ -11,8 +11,13 @@ use super::signature::*;
 use super::system::relation;
 use super::{Body, EvalContext, Function, ParamType};
 
-const fn asks(oid: u32, name: &'static str, args: &'static [ParamType], body: AskFn) -> Function {
-    function(oid, name, args, INT8, Body::Asks(body)).volatile()
+const fn asks(
+    oid: u32,
+    name: &'static str,
+    args: &'static [ParamType],
+    body: RequestFn,
+) -> Function {
+    function(oid, name, args, INT8, Body::Request(body)).volatile()
 }
 
 /// Requests the size of a relation, its indexes, or both. The primary index holds the rows, so it
@@ -22,38 +27,44 @@ fn parts(
     args: &[Datum],
     itself: bool,
     indexes: bool,
-) -> SqlResult<Question> {
+) -> SqlResult<ExecutorRequest> {
     let Some((table, index)) = relation(ctx, oid(args, 0)?)? else {
-        return Ok(Question::Size(Measured::Nothing));
+        return Ok(ExecutorRequest::Size(SizeTarget::Nothing));
     };
     let counts = |(at, _): &(usize, &IndexDescriptor)| match index {
         Some(index) => itself && *at == index && index > 0,
         None if *at == 0 => itself,
         None => indexes,
     };
-    let stored = table.maintained().filter(|_| table.kind == TableKind::Stored).enumerate();
+    let stored = table.maintained().filter(|_| table.is_stored()).enumerate();
     let indexes = stored.filter(counts).map(|(_, index)| index.id.0).collect();
-    Ok(Question::Size(Measured::Indexes { database: table.database.0, table: table.id.0, indexes }))
+    Ok(ExecutorRequest::Size(SizeTarget::Indexes {
+        database: table.database.0,
+        table: table.id.0,
+        indexes,
+    }))
 }
 
-fn of_relation(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+fn of_relation(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     parts(ctx, args, true, false)
 }
 
-fn of_indexes(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+fn of_indexes(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     parts(ctx, args, false, true)
 }
 
-fn in_total(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+fn in_total(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     parts(ctx, args, true, true)
 }
 
 /// Requests the size of a fork. All forks except `main` have size 0.
-fn of_fork(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+fn of_fork(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     match text(args, 1)? {
         "main" => of_relation(ctx, args),
         "fsm" | "vm" | "init" => parts(ctx, args, false, false),
-        _ if relation(ctx, oid(args, 0)?)?.is_none() => Ok(Question::Size(Measured::Nothing)),
+        _ if relation(ctx, oid(args, 0)?)?.is_none() => {
+            Ok(ExecutorRequest::Size(SizeTarget::Nothing))
+        }
         _ => Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "invalid fork name")
             .hint("Valid fork names are \"main\", \"fsm\", \"vm\", and \"init\".")),
     }
@@ -63,18 +74,18 @@ fn database(ctx: &EvalContext<'_>, is_it: impl Fn(&Database) -> bool) -> Option<
     ctx.catalog.databases().iter().find(|known| is_it(known)).map(|known| known.id.0)
 }
 
-fn of_database(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+fn of_database(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     let oid = oid(args, 0)?;
     let found = database(ctx, |known| known.id.0 == oid);
-    Ok(Question::Size(found.map_or(Measured::Nothing, Measured::Database)))
+    Ok(ExecutorRequest::Size(found.map_or(SizeTarget::Nothing, SizeTarget::Database)))
 }
 
-fn of_database_named(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+fn of_database_named(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     let name = text(args, 0)?;
     let found = database(ctx, |known| known.name == name).ok_or_else(|| {
         SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
     })?;
-    Ok(Question::Size(Measured::Database(found)))
+    Ok(ExecutorRequest::Size(SizeTarget::Database(found)))
 }
 
 /// Functions to register, listed by oid.

@@ -32,7 +32,7 @@ const STEPS: usize = 1 << 10;
 /// Work units charged per `STEPS` steps.
 const STEPS_WORK: usize = 8;
 /// The matching engine.
-pub(super) enum Way {
+pub(super) enum Engine {
     /// The `regex` crate.
     Whole(Regex),
     /// The backtracking matcher.
@@ -41,7 +41,7 @@ pub(super) enum Way {
 
 /// A compiled expression.
 pub(super) struct Expression {
-    way: Way,
+    way: Engine,
     /// The translated pattern.
     source: String,
     syntax: syntax::Config,
@@ -50,7 +50,7 @@ pub(super) struct Expression {
 }
 
 impl Expression {
-    pub(super) fn new(way: Way, source: String, syntax: syntax::Config) -> Self {
+    pub(super) fn new(way: Engine, source: String, syntax: syntax::Config) -> Self {
         Expression { way, source, syntax, automata: OnceLock::new() }
     }
 
@@ -62,8 +62,8 @@ impl Expression {
         from: usize,
     ) -> SqlResult<Option<Groups>> {
         let regex = match &self.way {
-            Way::Whole(regex) => regex,
-            Way::Tried(program) => return program.find(ctx, text, from),
+            Engine::Whole(regex) => regex,
+            Engine::Tried(program) => return program.find(ctx, text, from),
         };
         let found = regex.captures_at(text, from);
         Ok(found.map(|found| found.iter().map(|part| Some(part?.range())).collect()))
@@ -91,7 +91,7 @@ pub(super) fn after(text: &str, found: Range<usize>) -> usize {
 }
 
 /// The result of a DFA scan.
-enum Found {
+enum ScanResult {
     Nothing,
     At(usize),
     /// The DFA gave up.
@@ -107,7 +107,7 @@ pub(super) struct Search<'t> {
 
 impl<'t> Search<'t> {
     pub(super) fn new(expression: &'t Expression, text: &'t str) -> Self {
-        let is_long = text.len() > SHORT_BYTES && matches!(expression.way, Way::Whole(_));
+        let is_long = text.len() > SHORT_BYTES && matches!(expression.way, Engine::Whole(_));
         let automata = if is_long { expression.automata() } else { None };
         Search { expression, text, automata }
     }
@@ -118,14 +118,14 @@ impl<'t> Search<'t> {
             let mut cache = automata.create_cache();
             let found = forward(ctx, automata.forward(), cache.forward_mut(), self.text, 0, true)?;
             match found {
-                Found::Nothing => return Ok(false),
-                Found::At(_) => return Ok(true),
-                Found::Unknown => {}
+                ScanResult::Nothing => return Ok(false),
+                ScanResult::At(_) => return Ok(true),
+                ScanResult::Unknown => {}
             }
         }
         match &self.expression.way {
-            Way::Whole(regex) => Ok(regex.is_match(self.text)),
-            Way::Tried(program) => Ok(program.find(ctx, self.text, 0)?.is_some()),
+            Engine::Whole(regex) => Ok(regex.is_match(self.text)),
+            Engine::Tried(program) => Ok(program.find(ctx, self.text, 0)?.is_some()),
         }
     }
 
@@ -136,23 +136,23 @@ impl<'t> Search<'t> {
             let mut cache = automata.create_cache();
             let (ahead, back) = cache.as_parts_mut();
             match forward(ctx, automata.forward(), ahead, self.text, from, false)? {
-                Found::Nothing => return Ok(None),
-                Found::At(end) => {
+                ScanResult::Nothing => return Ok(None),
+                ScanResult::At(end) => {
                     let start = backward(ctx, automata.reverse(), back, self.text, from, end)?;
                     // An empty match may split a character, so leave that case to the `regex`
                     // crate.
-                    if let Found::At(start) = start
+                    if let ScanResult::At(start) = start
                         && start < end
                     {
                         return Ok(Some(start));
                     }
                 }
-                Found::Unknown => {}
+                ScanResult::Unknown => {}
             }
         }
         match &self.expression.way {
-            Way::Whole(regex) => Ok(regex.find_at(self.text, from).map(|found| found.start())),
-            Way::Tried(program) => {
+            Engine::Whole(regex) => Ok(regex.find_at(self.text, from).map(|found| found.start())),
+            Engine::Tried(program) => {
                 let found = program.find(ctx, self.text, from)?;
                 Ok(found.and_then(|groups| Some(groups.first()?.as_ref()?.start)))
             }
@@ -169,34 +169,36 @@ fn forward(
     text: &str,
     from: usize,
     any: bool,
-) -> SqlResult<Found> {
+) -> SqlResult<ScanResult> {
     let input = Input::new(text).range(from..);
-    let Ok(mut state) = dfa.start_state_forward(cache, &input) else { return Ok(Found::Unknown) };
-    let mut found = Found::Nothing;
+    let Ok(mut state) = dfa.start_state_forward(cache, &input) else {
+        return Ok(ScanResult::Unknown);
+    };
+    let mut found = ScanResult::Nothing;
     for (at, byte) in text.bytes().enumerate().skip(from) {
         if at % STEPS == 0 {
             ctx.spend(STEPS_WORK)?;
         }
-        let Ok(next) = dfa.next_state(cache, state, byte) else { return Ok(Found::Unknown) };
+        let Ok(next) = dfa.next_state(cache, state, byte) else { return Ok(ScanResult::Unknown) };
         state = next;
         if state.is_tagged() {
             if state.is_match() {
                 // The DFA reports matches one byte late.
-                found = Found::At(at);
+                found = ScanResult::At(at);
                 if any {
                     return Ok(found);
                 }
             } else if state.is_dead() {
                 return Ok(found);
             } else if state.is_quit() {
-                return Ok(Found::Unknown);
+                return Ok(ScanResult::Unknown);
             }
         }
     }
     match dfa.next_eoi_state(cache, state) {
-        Ok(state) if state.is_match() => Ok(Found::At(text.len())),
+        Ok(state) if state.is_match() => Ok(ScanResult::At(text.len())),
         Ok(_) => Ok(found),
-        Err(_) => Ok(Found::Unknown),
+        Err(_) => Ok(ScanResult::Unknown),
     }
 }
 
@@ -208,24 +210,26 @@ fn backward(
     text: &str,
     from: usize,
     end: usize,
-) -> SqlResult<Found> {
+) -> SqlResult<ScanResult> {
     let input = Input::new(text).range(from..end).anchored(Anchored::Yes);
-    let Ok(mut state) = dfa.start_state_reverse(cache, &input) else { return Ok(Found::Unknown) };
-    let mut found = Found::Nothing;
+    let Ok(mut state) = dfa.start_state_reverse(cache, &input) else {
+        return Ok(ScanResult::Unknown);
+    };
+    let mut found = ScanResult::Nothing;
     for at in (from..end).rev() {
         if at % STEPS == 0 {
             ctx.spend(STEPS_WORK)?;
         }
         let byte = text.as_bytes()[at];
-        let Ok(next) = dfa.next_state(cache, state, byte) else { return Ok(Found::Unknown) };
+        let Ok(next) = dfa.next_state(cache, state, byte) else { return Ok(ScanResult::Unknown) };
         state = next;
         if state.is_tagged() {
             if state.is_match() {
-                found = Found::At(at + 1);
+                found = ScanResult::At(at + 1);
             } else if state.is_dead() {
                 return Ok(found);
             } else if state.is_quit() {
-                return Ok(Found::Unknown);
+                return Ok(ScanResult::Unknown);
             }
         }
     }
@@ -235,10 +239,10 @@ fn backward(
         None => dfa.next_eoi_state(cache, state),
     };
     match last {
-        Ok(state) if state.is_match() => Ok(Found::At(from)),
-        Ok(state) if state.is_quit() => Ok(Found::Unknown),
+        Ok(state) if state.is_match() => Ok(ScanResult::At(from)),
+        Ok(state) if state.is_quit() => Ok(ScanResult::Unknown),
         Ok(_) => Ok(found),
-        Err(_) => Ok(Found::Unknown),
+        Err(_) => Ok(ScanResult::Unknown),
     }
 }
 
@@ -287,7 +291,7 @@ mod tests {
             for pattern in patterns {
                 let expression = regex(pattern, RegexOptions::default()).unwrap();
                 let search = Search::new(&expression, text);
-                let Way::Whole(regex) = &expression.way else { panic!("{pattern} is plain") };
+                let Engine::Whole(regex) = &expression.way else { panic!("{pattern} is plain") };
                 let expected = regex.is_match(text);
                 assert_eq!(search.is_match(&ctx).unwrap(), expected, "{pattern}");
                 let boundaries = text.char_indices().map(|(at, _)| at).step_by(97);

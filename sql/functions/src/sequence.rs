@@ -3,7 +3,7 @@
 use sql_catalog::descriptor::rights::Securable;
 use sql_catalog::descriptor::sequence::SequenceDescriptor;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_catalog::function::{AskFn, Question, SequenceRequest};
+use sql_catalog::function::{ExecutorRequest, RequestFn, SequenceRequest};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
@@ -11,30 +11,35 @@ use super::signature::*;
 use super::system::{qualified_in_full, table_of_text};
 use super::{Body, EvalContext, Function, ParamType};
 
-const fn asks(oid: u32, name: &'static str, args: &'static [ParamType], body: AskFn) -> Function {
-    function(oid, name, args, INT8, Body::Asks(body)).volatile()
+const fn asks(
+    oid: u32,
+    name: &'static str,
+    args: &'static [ParamType],
+    body: RequestFn,
+) -> Function {
+    function(oid, name, args, INT8, Body::Request(body)).volatile()
 }
 
-fn next(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
-    Ok(Question::Sequence(SequenceRequest::Next(oid(args, 0)?)))
+fn next(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::Sequence(SequenceRequest::Next(oid(args, 0)?)))
 }
 
-fn current(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
-    Ok(Question::Sequence(SequenceRequest::Current(oid(args, 0)?)))
+fn current(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::Sequence(SequenceRequest::Current(oid(args, 0)?)))
 }
 
-fn latest(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Question> {
-    Ok(Question::Sequence(SequenceRequest::Latest))
+fn latest(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::Sequence(SequenceRequest::Latest))
 }
 
-fn last(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
-    Ok(Question::Sequence(SequenceRequest::Last(oid(args, 0)?)))
+fn last(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::Sequence(SequenceRequest::Last(oid(args, 0)?)))
 }
 
-fn put(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+fn put(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     let is_called = args.len() < 3 || boolean(args, 2)?;
     let (id, value) = (oid(args, 0)?, int(args, 1)?);
-    Ok(Question::Sequence(SequenceRequest::Set { id, value, is_called }))
+    Ok(ExecutorRequest::Sequence(SequenceRequest::Set { id, value, is_called }))
 }
 
 /// Returns the name of the sequence that a column owns.

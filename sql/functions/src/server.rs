@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use sql_catalog::descriptor::{TableId, TableKind};
+use sql_catalog::descriptor::TableId;
 use sql_values::error::SqlResult;
 use sql_values::identifier::keywords;
 use sql_values::types::{Datum, Network, SqlType};
@@ -60,8 +60,7 @@ fn words(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<SetRows> {
 fn file_node(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let id = TableId(oid(args, 0)?);
     let found = relation(ctx, id.0)?;
-    let stored =
-        found.filter(|(table, _)| table.kind != TableKind::View && !table.is_partitioned());
+    let stored = found.filter(|(table, _)| !table.is_view() && !table.is_partitioned());
     Ok(stored.map_or(Datum::Null, |_| Datum::Oid(id.0)))
 }
 

@@ -1,6 +1,6 @@
 //! Functions that the session executes: sleeps and transaction IDs.
 
-use sql_catalog::function::Question;
+use sql_catalog::function::ExecutorRequest;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 use sql_values::types::datetime::{self, SECOND};
@@ -9,19 +9,19 @@ use super::advisory::asks;
 use super::signature::*;
 use super::{EvalContext, Function};
 
-fn wait(micros: i64) -> SqlResult<Question> {
-    Ok(Question::Sleep(u64::try_from(micros).unwrap_or(0)))
+fn wait(micros: i64) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::Sleep(u64::try_from(micros).unwrap_or(0)))
 }
 
-fn sleep(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+fn sleep(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     wait((float(args, 0)? * SECOND as f64) as i64)
 }
 
-fn sleep_for(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+fn sleep_for(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     wait(i64::try_from(interval(args, 0)?.span()).unwrap_or(i64::MAX))
 }
 
-fn sleep_until(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+fn sleep_until(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     let until = micros(args, 0)?;
     if datetime::is_infinite(until) {
         return wait(until);
@@ -29,12 +29,12 @@ fn sleep_until(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
     wait(until.saturating_sub((ctx.clock)()))
 }
 
-fn transaction(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Question> {
-    Ok(Question::Transaction { as_xid8: false })
+fn transaction(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::Transaction { as_xid8: false })
 }
 
-fn transaction_as_xid8(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Question> {
-    Ok(Question::Transaction { as_xid8: true })
+fn transaction_as_xid8(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::Transaction { as_xid8: true })
 }
 
 /// Functions to register, listed by oid.

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::definition::is_call;
 use sql_catalog::descriptor::roles::name_of_role;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
-use sql_catalog::descriptor::{
-    ColumnId, IndexDescriptor, Persistence, TableDescriptor, TableId, TableKind,
-};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, Persistence, TableDescriptor, TableId};
 use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
@@ -196,7 +194,7 @@ pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResu
             match ctx.functions.functions(&name) {
                 [] => {
                     let written = ctx.catalog.routines(schema.as_deref(), &name)?;
-                    let mut routines = written.iter().flat_map(|group| &group.routines);
+                    let mut routines = written.iter().flat_map(|group| group.routines());
                     match (routines.next(), routines.next()) {
                         (Some(only), None) => Ok(Some(only.oid)),
                         (Some(_), Some(_)) => Err(SqlError::new(
@@ -362,7 +360,7 @@ fn function_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum
     };
     let own = group.routine(oid).map(takes);
     let searched = ctx.catalog.routines(None, group.routine_name())?;
-    let mut routines = searched.iter().flat_map(|group| &group.routines);
+    let mut routines = searched.iter().flat_map(|group| group.routines());
     let first = routines.find(|routine| Some(takes(routine)) == own);
     Ok(Datum::Bool(first.is_some_and(|first| first.oid == oid)))
 }
@@ -392,7 +390,7 @@ fn class_is_visible(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// Tests whether a relation is a permanent user table, which a publication could include.
 fn is_publishable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(relation(ctx, oid(args, 0)?)?.map_or(Datum::Null, |(table, index)| {
-        let is_table = index.is_none() && table.kind == TableKind::Stored && table.view.is_none();
+        let is_table = index.is_none() && table.is_stored() && table.view().is_none();
         Datum::Bool(is_table && table.persistence == Persistence::Permanent)
     }))
 }

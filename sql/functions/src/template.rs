@@ -10,7 +10,7 @@ use super::{EvalContext, Function};
 
 /// The position, flag and width of a format specifier.
 #[derive(Default)]
-struct Place {
+struct Specifier {
     /// The 1-based argument position, or `None` for the next argument.
     argument: Option<usize>,
     to_left: bool,
@@ -56,8 +56,8 @@ impl<'a> Template<'a> {
         self.args.get(at - 1).ok_or_else(|| invalid("too few arguments for format()"))
     }
 
-    fn place(&mut self) -> SqlResult<Place> {
-        let mut place = Place::default();
+    fn place(&mut self) -> SqlResult<Specifier> {
+        let mut place = Specifier::default();
         if let Some(number) = self.number()? {
             if self.rest.next_if_eq(&'$').is_none() {
                 // Without `$`, the number is the width.

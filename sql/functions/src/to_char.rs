@@ -43,7 +43,7 @@ pub(super) const FIELDS: [&str; 57] = [
 ];
 
 /// A local date and time to format.
-pub(super) struct Shown<'a> {
+pub(super) struct LocalDateTime<'a> {
     pub(super) civil: Civil,
     /// The zone's abbreviation, and seconds east of UTC.
     pub(super) zone: &'a str,
@@ -51,7 +51,7 @@ pub(super) struct Shown<'a> {
 }
 
 /// Formats a timestamp.
-pub(super) fn to_char(shown: &Shown<'_>, pattern: &str) -> String {
+pub(super) fn to_char(shown: &LocalDateTime<'_>, pattern: &str) -> String {
     let write = |out: &mut String, field: &str, form: Form<'_>| {
         write_field(out, shown, field, form);
         Ok(())
@@ -271,7 +271,7 @@ struct Form<'a> {
     ordinal: Option<&'a str>,
 }
 
-fn write_field(out: &mut String, shown: &Shown<'_>, field: &str, form: Form<'_>) {
+fn write_field(out: &mut String, shown: &LocalDateTime<'_>, field: &str, form: Form<'_>) {
     let civil = shown.civil;
     let (year, day) = (civil.year, days_from_civil(civil.year, civil.month, civil.day));
     let day_of_year = day - days_from_civil(year, 1, 1);
@@ -340,7 +340,7 @@ fn push_number(out: &mut String, text: String, form: Form<'_>) {
 }
 
 /// Formats a non-numeric field. `weekday` counts from Monday.
-fn write_word(shown: &Shown<'_>, field: &str, weekday: i64, form: Form<'_>) -> String {
+fn write_word(shown: &LocalDateTime<'_>, field: &str, weekday: i64, form: Form<'_>) -> String {
     let padded = |name: &str, width: usize| {
         if form.fill { format!("{name:<width$}") } else { name.to_owned() }
     };

@@ -124,14 +124,14 @@ fn nth_value() -> WindowFn {
 
 /// The flags of `in_range(value, base, offset, back, below)`, which tests `value <= base + offset`.
 /// It subtracts if `back` is set and tests `>=` if `below` is not.
-struct Question {
+struct InRangeFlags {
     back: bool,
     below: bool,
 }
 
-impl Question {
-    fn of(args: &[Datum]) -> SqlResult<Question> {
-        Ok(Question { back: boolean(args, 3)?, below: boolean(args, 4)? })
+impl InRangeFlags {
+    fn of(args: &[Datum]) -> SqlResult<InRangeFlags> {
+        Ok(InRangeFlags { back: boolean(args, 3)?, below: boolean(args, 4)? })
     }
 
     fn answer(&self, order: std::cmp::Ordering) -> SqlResult<Datum> {
@@ -146,7 +146,7 @@ fn negative() -> SqlError {
 
 /// `in_range` for integers. The bound may exceed the type's range.
 fn in_range_int(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let question = Question::of(args)?;
+    let question = InRangeFlags::of(args)?;
     let (value, base, distance) = (int(args, 0)?, int(args, 1)?, int(args, 2)?);
     if distance < 0 {
         return Err(negative());
@@ -158,7 +158,7 @@ fn in_range_int(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// `in_range` for floats. NaN sorts last regardless of the offset. If the bound is infinity minus
 /// infinity, every value is in range.
 fn in_range_float(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let question = Question::of(args)?;
+    let question = InRangeFlags::of(args)?;
     let (value, base, distance) = (float(args, 0)?, float(args, 1)?, float(args, 2)?);
     if distance.is_nan() || distance < 0.0 {
         return Err(negative());
@@ -174,7 +174,7 @@ fn in_range_float(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn in_range_numeric(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let question = Question::of(args)?;
+    let question = InRangeFlags::of(args)?;
     let (value, base, distance) = (numeric(args, 0)?, numeric(args, 1)?, numeric(args, 2)?);
     if distance.is_nan() || distance.is_negative() {
         return Err(negative());
@@ -187,7 +187,7 @@ fn in_range_numeric(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 /// Returns the interval offset, negated if `back` is set.
-fn distance(args: &[Datum], question: &Question) -> SqlResult<Interval> {
+fn distance(args: &[Datum], question: &InRangeFlags) -> SqlResult<Interval> {
     let distance = interval(args, 2)?;
     if distance.span() < 0 {
         return Err(negative());
@@ -199,19 +199,19 @@ fn distance(args: &[Datum], question: &Question) -> SqlResult<Interval> {
 }
 
 fn in_range_timestamp(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let question = Question::of(args)?;
+    let question = InRangeFlags::of(args)?;
     let end = add_interval_to_local(micros(args, 1)?, distance(args, &question)?)?;
     question.answer(micros(args, 0)?.cmp(&end))
 }
 
 fn in_range_timestamptz(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let question = Question::of(args)?;
+    let question = InRangeFlags::of(args)?;
     let end = ctx.zone().add_interval(micros(args, 1)?, distance(args, &question)?)?;
     question.answer(micros(args, 0)?.cmp(&end))
 }
 
 fn in_range_date(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let question = Question::of(args)?;
+    let question = InRangeFlags::of(args)?;
     let base = date_to_local(date(args, 1)?)?;
     let end = add_interval_to_local(base, distance(args, &question)?)?;
     question.answer(date_to_local(date(args, 0)?)?.cmp(&end))
@@ -219,7 +219,7 @@ fn in_range_date(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// `in_range` for times. Uses only the interval's time part and does not wrap at midnight.
 fn in_range_time(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let question = Question::of(args)?;
+    let question = InRangeFlags::of(args)?;
     let distance = i128::from(interval(args, 2)?.micros);
     if distance < 0 {
         return Err(negative());
@@ -229,7 +229,7 @@ fn in_range_time(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn in_range_interval(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let question = Question::of(args)?;
+    let question = InRangeFlags::of(args)?;
     let end = interval(args, 1)?.checked_add(distance(args, &question)?);
     let end = end.ok_or_else(interval_out_of_range)?;
     question.answer(interval(args, 0)?.span().cmp(&end.span()))

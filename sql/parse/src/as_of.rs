@@ -1,7 +1,7 @@
 //! AS OF SYSTEM TIME, CockroachDB's clause for historical reads.
 //!
 //! Neither PostgreSQL nor sqlparser supports it, so it is removed from the tokens and recorded in
-//! `Places`. It may follow a statement's tables or appear among the modes of BEGIN and SET
+//! `SourceMap`. It may follow a statement's tables or appear among the modes of BEGIN and SET
 //! TRANSACTION. It applies to the whole statement, so it is rejected in a subquery, where it would
 //! look local.
 
@@ -11,7 +11,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::clause::AsOf;
-use super::place::Places;
+use super::source_map::SourceMap;
 
 /// Words that end the expression.
 const ENDS: [&str; 18] = [
@@ -55,7 +55,7 @@ fn is_one_of(token: &TokenWithSpan, words: &[&str]) -> bool {
 pub(super) fn patch(
     text: &str,
     tokens: &mut Vec<TokenWithSpan>,
-    places: &mut Places,
+    source_map: &mut SourceMap,
 ) -> SqlResult<()> {
     let begins = |at: usize| {
         let words = ["as", "of", "system", "time"];
@@ -72,7 +72,7 @@ pub(super) fn patch(
             _ => {}
         }
     }
-    let position = places.of_span(tokens[at].span);
+    let position = source_map.of_span(tokens[at].span);
     if depth > outermost.unwrap_or(0) {
         let text = "AS OF SYSTEM TIME must be provided on a top-level statement";
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
@@ -94,9 +94,9 @@ pub(super) fn patch(
         // Let the parser report the missing expression.
         return Ok(());
     }
-    let byte = |location| places.byte_at(text, location);
+    let byte = |location| source_map.byte_at(text, location);
     let expression = text.get(byte(first.span.start)..byte(last.span.end)).unwrap_or_default();
-    places.note_as_of(Arc::new(AsOf { text: expression.to_owned(), position }));
+    source_map.note_as_of(Arc::new(AsOf { text: expression.to_owned(), position }));
     // Commas between transaction modes are optional.
     let is_mode = tokens.first().is_some_and(|first| is_one_of(first, &TRANSACTIONS));
     if is_mode && tokens.get(end).is_some_and(|next| next.token == Token::Comma) {

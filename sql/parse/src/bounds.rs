@@ -10,7 +10,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::place::Places;
+use super::source_map::SourceMap;
 
 /// How deeply parentheses, brackets and CASE may be nested.
 pub const MAX_NESTING: usize = 1_000;
@@ -110,7 +110,7 @@ impl Level {
 }
 
 /// Refuses a statement whose trees would be too deep.
-pub(crate) fn check(tokens: &[TokenWithSpan], places: &Places) -> SqlResult<()> {
+pub(crate) fn check(tokens: &[TokenWithSpan], source_map: &SourceMap) -> SqlResult<()> {
     let mut outer: Vec<Level> = Vec::new();
     let mut level = Level::default();
     // Consecutive prefix operators, each of which adds a level.
@@ -133,7 +133,7 @@ pub(crate) fn check(tokens: &[TokenWithSpan], places: &Places) -> SqlResult<()> 
         if parts > MAX_PARTS {
             let text = "improper qualified name (too many dotted names)";
             let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
-            return Err(error.at_if(places.of_span(token.span)));
+            return Err(error.at_if(source_map.of_span(token.span)));
         }
         let was_named = std::mem::replace(&mut is_named, names(&token.token));
         match &token.token {
@@ -185,7 +185,7 @@ pub(crate) fn check(tokens: &[TokenWithSpan], places: &Places) -> SqlResult<()> 
         let long = level.items >= MAX_ITEMS;
         if deep || long || nested > MAX_NESTED || selects > MAX_SELECTS {
             let error = if long { too_long() } else { too_complex() };
-            return Err(match places.of_span(token.span) {
+            return Err(match source_map.of_span(token.span) {
                 Some(position) => error.at(position),
                 None => error,
             });

@@ -1,11 +1,11 @@
-//! Clauses that sqlparser does not support, stored beside its tree in [`super::place::Places`].
+//! Clauses that sqlparser does not support, stored beside its tree in [`super::source_map::SourceMap`].
 
 use sqlparser::ast::Value;
 use sqlparser::tokenizer::Location;
 
 /// A window frame's EXCLUDE option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Excluded {
+pub enum FrameExclude {
     /// NO OTHERS.
     Nothing,
     /// CURRENT ROW.
@@ -27,7 +27,7 @@ pub struct ConflictKey {
 
 /// WHERE CURRENT OF.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Positioned {
+pub struct CurrentOf {
     /// The cursor.
     pub cursor: String,
     /// The number of client parameters. The key of the cursor's row is passed after them.

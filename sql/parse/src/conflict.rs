@@ -1,19 +1,19 @@
 //! ON CONFLICT targets with expressions or a predicate. sqlparser supports only columns.
 //!
 //! Such a target is replaced by a marker constraint name that users cannot write, and is recorded
-//! in `Places`.
+//! in `SourceMap`.
 
 use sqlparser::ast::ObjectName;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
 use super::clause::ConflictKey;
-use super::place::Places;
+use super::source_map::SourceMap;
 
 /// The prefix of a marker constraint name. The target's index follows.
 const TARGET: &str = "conflict target ";
 
-impl Places {
+impl SourceMap {
     /// Returns the conflict target for a marker constraint name.
     pub fn conflict_key(&self, constraint: &ObjectName) -> Option<&ConflictKey> {
         let marker = constraint.0.first()?.as_ident().filter(|word| word.quote_style.is_none())?;
@@ -28,7 +28,7 @@ fn is(token: Option<&TokenWithSpan>, keyword: Keyword) -> bool {
 }
 
 /// Replaces unsupported targets with marker constraint names.
-pub(super) fn patch(text: &str, tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
+pub(super) fn patch(text: &str, tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap) {
     let mut from = 0;
     while let Some(at) = (from..tokens.len()).find(|at| {
         is(tokens.get(*at), Keyword::ON)
@@ -45,8 +45,8 @@ pub(super) fn patch(text: &str, tokens: &mut Vec<TokenWithSpan>, places: &mut Pl
             continue;
         }
         let slice = |start: usize, end: usize| {
-            let bytes = places.byte_at(text, tokens[start].span.start)
-                ..places.byte_at(text, tokens[end - 1].span.end);
+            let bytes = source_map.byte_at(text, tokens[start].span.start)
+                ..source_map.byte_at(text, tokens[end - 1].span.end);
             text.get(bytes).unwrap_or_default().to_owned()
         };
         let mut end = close + 1;
@@ -66,7 +66,7 @@ pub(super) fn patch(text: &str, tokens: &mut Vec<TokenWithSpan>, places: &mut Pl
         };
         let part = |(start, end)| slice(start, end - usize::from(has_class(start, end)));
         let parts = parts.into_iter().map(part).collect();
-        let number = places.note_conflict_key(ConflictKey { parts, condition });
+        let number = source_map.note_conflict_key(ConflictKey { parts, condition });
         let span = tokens[at + 2].span;
         let words = [
             Token::make_keyword("ON"),

@@ -42,7 +42,7 @@ impl<'a> Cursor<'a> {
 
     /// Returns the next token's character position.
     pub(crate) fn position(&self) -> Option<u32> {
-        self.tokens.get(self.index).and_then(|token| self.source.places.of_span(token.span))
+        self.tokens.get(self.index).and_then(|token| self.source.source_map.of_span(token.span))
     }
 
     /// An error at the next token.

@@ -9,8 +9,8 @@ use sql_values::memory::Pool;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::name::fold_text;
-use crate::place::Places;
 use crate::source::{Source, Text};
+use crate::source_map::SourceMap;
 use crate::statement::Expression;
 
 /// A decision about the token or dotted name at one position.
@@ -33,7 +33,7 @@ pub enum Resolution {
 /// Parses an expression and keeps the positions of its tokens.
 pub fn parse_placed_expression(text: &str) -> SqlResult<Expression> {
     let ast = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
-    Ok(Expression { ast, places: Arc::new(Places::of(text, 0)) })
+    Ok(Expression { ast, source_map: Arc::new(SourceMap::of(text, 0)) })
 }
 
 fn string_value(token: &Token) -> Option<&str> {
@@ -58,8 +58,8 @@ fn name_of(token: Option<&TokenWithSpan>) -> Option<String> {
 pub fn with_resolutions(text: &str, resolutions: &BTreeMap<u32, Resolution>) -> SqlResult<String> {
     let mut read = Text::read(text, 0, &mut Pool::new(usize::MAX).reserve())?;
     let Some((tokens, _)) = read.pieces.pop() else { return Ok(text.to_owned()) };
-    let start = |at: usize| read.places.byte_at(text, tokens[at].span.start);
-    let end = |at: usize| read.places.byte_at(text, tokens[at].span.end);
+    let start = |at: usize| read.source_map.byte_at(text, tokens[at].span.start);
+    let end = |at: usize| read.source_map.byte_at(text, tokens[at].span.end);
     let is = |at: usize, token: Token| tokens.get(at).is_some_and(|found| found.token == token);
     let literal = |value: &str| format!("'{}'", value.replace('\'', "''"));
     let (mut result, mut copied, mut at) = (String::with_capacity(text.len()), 0, 0);
@@ -73,7 +73,8 @@ pub fn with_resolutions(text: &str, resolutions: &BTreeMap<u32, Resolution>) -> 
         }
         let name = name_of(tokens.get(last));
         let label = name.as_deref().map(quoted_identifier);
-        let resolution = read.places.of_span(tokens[at].span).and_then(|at| resolutions.get(&at));
+        let resolution =
+            read.source_map.of_span(tokens[at].span).and_then(|at| resolutions.get(&at));
         let (new, last) = match (resolution, label) {
             (Some(Resolution::Constant(value)), None) => (literal(value), at),
             (Some(Resolution::Oid(oid, ty)), None) => {

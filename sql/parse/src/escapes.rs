@@ -12,7 +12,7 @@ pub(crate) fn begins(text: &[u8]) -> bool {
 }
 
 /// An error in a literal.
-struct Wrong {
+struct LiteralError {
     message: String,
     state: SqlState,
     hint: Option<&'static str>,
@@ -20,16 +20,16 @@ struct Wrong {
     at: Option<usize>,
 }
 
-impl Wrong {
+impl LiteralError {
     /// Builds an "at or near" error that quotes the input.
-    fn near(text: &str, what: &str, at: usize, len: usize) -> Wrong {
+    fn near(text: &str, what: &str, at: usize, len: usize) -> LiteralError {
         let shown = text.get(at..at + len).unwrap_or_else(|| &text[at..]);
-        Wrong::at(format!("{what} at or near \"{shown}\""), at)
+        LiteralError::at(format!("{what} at or near \"{shown}\""), at)
     }
 
-    fn at(message: impl Into<String>, at: usize) -> Wrong {
+    fn at(message: impl Into<String>, at: usize) -> LiteralError {
         let state = SqlState::SYNTAX_ERROR;
-        Wrong { message: message.into(), state, hint: None, at: Some(at) }
+        LiteralError { message: message.into(), state, hint: None, at: Some(at) }
     }
 }
 
@@ -109,7 +109,7 @@ impl Pair {
 }
 
 /// Lexes `E'…'`, including continuations on later lines.
-fn escaped(text: &str, from: usize) -> Result<(Token, usize), Wrong> {
+fn escaped(text: &str, from: usize) -> Result<(Token, usize), LiteralError> {
     let bytes = text.as_bytes();
     let (mut read, mut at, mut pair) = (Vec::new(), from + 2, Pair::default());
     loop {
@@ -117,12 +117,12 @@ fn escaped(text: &str, from: usize) -> Result<(Token, usize), Wrong> {
         let is_escape = matches!(rest, [b'\\', b'u' | b'U', ..]);
         if pair.0.is_some() && !is_escape && !rest.is_empty() {
             let len = text[at..].chars().next().map_or(1, char::len_utf8);
-            return Err(Wrong::near(text, NO_PAIR, at, len));
+            return Err(LiteralError::near(text, NO_PAIR, at, len));
         }
         at += match rest {
             [] | [b'\\'] => {
                 let text = format!("unterminated quoted string at or near \"{}\"", &text[from..]);
-                return Err(Wrong::at(text, from));
+                return Err(LiteralError::at(text, from));
             }
             [b'\'', b'\'', ..] => {
                 read.push(b'\'');
@@ -138,16 +138,18 @@ fn escaped(text: &str, from: usize) -> Result<(Token, usize), Wrong> {
             [b'\\', letter @ (b'u' | b'U'), ..] => {
                 let count = if *letter == b'u' { 4 } else { 8 };
                 let Some(unit) = hexadecimal(&rest[2..], count) else {
-                    return Err(Wrong {
+                    return Err(LiteralError {
                         state: SqlState::INVALID_ESCAPE_SEQUENCE,
                         hint: Some("Unicode escapes must be \\uXXXX or \\UXXXXXXXX."),
-                        ..Wrong::at("invalid Unicode escape", at)
+                        ..LiteralError::at("invalid Unicode escape", at)
                     });
                 };
                 if unit == 0 || unit > 0x10_ffff {
-                    return Err(Wrong::near(text, NO_VALUE, at, count + 2));
+                    return Err(LiteralError::near(text, NO_VALUE, at, count + 2));
                 }
-                let c = pair.take(unit).ok_or_else(|| Wrong::near(text, NO_PAIR, at, count + 2))?;
+                let c = pair
+                    .take(unit)
+                    .ok_or_else(|| LiteralError::near(text, NO_PAIR, at, count + 2))?;
                 if let Some(c) = c {
                     read.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
                 }
@@ -183,7 +185,7 @@ fn escaped(text: &str, from: usize) -> Result<(Token, usize), Wrong> {
             }
         };
     }
-    let read = checked_text(&read).map_err(|error| Wrong {
+    let read = checked_text(&read).map_err(|error| LiteralError {
         message: error.message,
         state: error.state,
         hint: None,
@@ -193,7 +195,7 @@ fn escaped(text: &str, from: usize) -> Result<(Token, usize), Wrong> {
 }
 
 /// Lexes `U&'…'` or `U&"…"` and an optional UESCAPE.
-fn unicode(text: &str, from: usize) -> Result<(Token, usize), Wrong> {
+fn unicode(text: &str, from: usize) -> Result<(Token, usize), LiteralError> {
     let bytes = text.as_bytes();
     let quote = bytes.get(from + 2).copied().unwrap_or(b'\'');
     let (mut written, mut at) = (String::new(), from + 3);
@@ -201,7 +203,7 @@ fn unicode(text: &str, from: usize) -> Result<(Token, usize), Wrong> {
         let Some(len) = text[at..].find(char::from(quote)) else {
             let what = if quote == b'"' { "quoted identifier" } else { "quoted string" };
             let text = format!("unterminated {what} at or near \"{}\"", &text[from..]);
-            return Err(Wrong::at(text, from));
+            return Err(LiteralError::at(text, from));
         };
         written.push_str(&text[at..at + len]);
         at += len + 1;
@@ -222,13 +224,13 @@ fn unicode(text: &str, from: usize) -> Result<(Token, usize), Wrong> {
     if read.is_empty() {
         let shown = &text[from..at];
         let text = format!("zero-length delimited identifier at or near \"{shown}\"");
-        return Err(Wrong::at(text, from));
+        return Err(LiteralError::at(text, from));
     }
     Ok((Token::make_word(&read, Some('"')), end))
 }
 
 /// The character that UESCAPE names, and where the literal ends.
-fn escape_character(text: &str, from: usize) -> Result<(char, usize), Wrong> {
+fn escape_character(text: &str, from: usize) -> Result<(char, usize), LiteralError> {
     let rest = text[from..].trim_start();
     let word = rest.get(..7).filter(|word| word.eq_ignore_ascii_case("uescape"));
     let is_word = |c: char| c.is_alphanumeric() || c == '_' || c == '$';
@@ -240,7 +242,7 @@ fn escape_character(text: &str, from: usize) -> Result<(char, usize), Wrong> {
     let Some(body) = rest.strip_prefix('\'') else {
         let len = rest.chars().next().map_or(0, char::len_utf8);
         let what = "UESCAPE must be followed by a simple string literal";
-        return Err(Wrong::near(text, what, at, len));
+        return Err(LiteralError::near(text, what, at, len));
     };
     let len = body.find('\'').map_or(rest.len(), |len| len + 2);
     let mut chars = body[..len.saturating_sub(2)].chars();
@@ -249,12 +251,12 @@ fn escape_character(text: &str, from: usize) -> Result<(char, usize), Wrong> {
     };
     match (chars.next(), chars.next()) {
         (Some(c), None) if !no_escape(c) => Ok((c, at + len)),
-        _ => Err(Wrong::near(text, "invalid Unicode escape character", at, len)),
+        _ => Err(LiteralError::near(text, "invalid Unicode escape character", at, len)),
     }
 }
 
 /// Decodes Unicode escapes. `from` is the byte offset of `written` in the source.
-fn decoded(written: &str, escape: char, from: usize) -> Result<String, Wrong> {
+fn decoded(written: &str, escape: char, from: usize) -> Result<String, LiteralError> {
     let (mut read, mut pair, mut at) = (String::new(), Pair::default(), 0);
     while let Some(first) = written[at..].chars().next() {
         let rest = &written[at + first.len_utf8()..];
@@ -267,21 +269,21 @@ fn decoded(written: &str, escape: char, from: usize) -> Result<String, Wrong> {
             }
             _ if hexadecimal(digits, 4).is_some() => (hexadecimal(digits, 4), 5),
             _ => {
-                return Err(Wrong {
+                return Err(LiteralError {
                     hint: Some("Unicode escapes must be \\XXXX or \\+XXXXXX."),
-                    ..Wrong::at("invalid Unicode escape", from + at)
+                    ..LiteralError::at("invalid Unicode escape", from + at)
                 });
             }
         };
         match unit {
-            Some(0 | 0x11_0000..) => return Err(Wrong::at(NO_VALUE, from + at)),
+            Some(0 | 0x11_0000..) => return Err(LiteralError::at(NO_VALUE, from + at)),
             Some(unit) => {
-                read.extend(pair.take(unit).ok_or_else(|| Wrong::at(NO_PAIR, from + at))?);
+                read.extend(pair.take(unit).ok_or_else(|| LiteralError::at(NO_PAIR, from + at))?);
             }
-            None if pair.0.is_some() => return Err(Wrong::at(NO_PAIR, from + at)),
+            None if pair.0.is_some() => return Err(LiteralError::at(NO_PAIR, from + at)),
             None => read.push(first),
         }
         at += len;
     }
-    if pair.0.is_some() { Err(Wrong::at(NO_PAIR, from + at)) } else { Ok(read) }
+    if pair.0.is_some() { Err(LiteralError::at(NO_PAIR, from + at)) } else { Ok(read) }
 }

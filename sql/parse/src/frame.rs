@@ -1,16 +1,16 @@
 //! The EXCLUDE clause of window frames, which sqlparser does not support.
 //!
-//! The clause is removed and recorded in `Places`, keyed by the base window name that starts the
+//! The clause is removed and recorded in `SourceMap`, keyed by the base window name that starts the
 //! definition. If there is no such name, a placeholder is inserted.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::clause::Excluded;
-use super::place::Places;
+use super::clause::FrameExclude;
+use super::source_map::SourceMap;
 
 /// Extracts a statement's EXCLUDE clauses.
-pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
+pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap) {
     enclose_bounds(tokens);
     if !(0..tokens.len()).any(|at| read(&tokens[at..]).is_some()) {
         return;
@@ -23,7 +23,7 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
         if let (Some((excluded, length)), Some(opening)) = (read(&tokens[at..]), open.last()) {
             let is_name = |first: &&TokenWithSpan| matches!(&first.token, Token::Word(word) if word.keyword == Keyword::NoKeyword);
             let name = patched.get(*opening + 1).filter(is_name);
-            places.note_excluded(name.unwrap_or(token).span.start, excluded, name.is_none());
+            source_map.note_excluded(name.unwrap_or(token).span.start, excluded, name.is_none());
             unnamed.extend(name.is_none().then_some((*opening, token.span)));
             at += length;
             continue;
@@ -48,17 +48,17 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
 }
 
 /// Matches an EXCLUDE clause that ends a window definition. Returns it with its token count.
-fn read(tokens: &[TokenWithSpan]) -> Option<(Excluded, usize)> {
+fn read(tokens: &[TokenWithSpan]) -> Option<(FrameExclude, usize)> {
     let is = |at: usize, word: &str| {
         matches!(tokens.get(at).map(|token| &token.token),
             Some(Token::Word(w)) if w.quote_style.is_none() && w.value.eq_ignore_ascii_case(word))
     };
     let (excluded, length) = match () {
         () if !is(0, "exclude") => return None,
-        () if is(1, "current") && is(2, "row") => (Excluded::CurrentRow, 3),
-        () if is(1, "group") => (Excluded::Group, 2),
-        () if is(1, "ties") => (Excluded::Ties, 2),
-        () if is(1, "no") && is(2, "others") => (Excluded::Nothing, 3),
+        () if is(1, "current") && is(2, "row") => (FrameExclude::CurrentRow, 3),
+        () if is(1, "group") => (FrameExclude::Group, 2),
+        () if is(1, "ties") => (FrameExclude::Ties, 2),
+        () if is(1, "no") && is(2, "others") => (FrameExclude::Nothing, 3),
         () => return None,
     };
     let is_last = tokens.get(length).is_some_and(|token| token.token == Token::RParen);

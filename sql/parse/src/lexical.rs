@@ -6,10 +6,10 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan};
 
-use super::place::Places;
+use super::source_map::SourceMap;
 
 /// The tokens of a statement, without blanks and comments, and the semicolon after it.
-pub(crate) type Piece = (Vec<TokenWithSpan>, Option<TokenWithSpan>);
+pub(crate) type StatementTokens = (Vec<TokenWithSpan>, Option<TokenWithSpan>);
 
 /// Maps ascending character positions to byte offsets.
 struct Bytes<'a> {
@@ -37,10 +37,10 @@ impl<'a> Bytes<'a> {
 /// Splits a token stream into statements, dropping whitespace and comments.
 pub(crate) struct Pieces<'a> {
     text: &'a str,
-    places: &'a Places,
+    source_map: &'a SourceMap,
     bytes: Bytes<'a>,
     /// The statements that have ended.
-    done: Vec<Piece>,
+    done: Vec<StatementTokens>,
     /// The current statement.
     current: Vec<TokenWithSpan>,
     /// A newline has come since the last token that was kept.
@@ -51,11 +51,11 @@ pub(crate) struct Pieces<'a> {
 
 impl<'a> Pieces<'a> {
     /// Creates a splitter. The tokens of `text` must be added in order.
-    pub(crate) fn of(text: &'a str, places: &'a Places) -> Self {
-        let bytes = Bytes::of(text, places.first());
+    pub(crate) fn of(text: &'a str, source_map: &'a SourceMap) -> Self {
+        let bytes = Bytes::of(text, source_map.first());
         Pieces {
             text,
-            places,
+            source_map,
             bytes,
             done: Vec::new(),
             current: Vec::new(),
@@ -82,7 +82,8 @@ impl<'a> Pieces<'a> {
                 {
                     last = next.span;
                 }
-                let (from, to) = (self.places.at(token.span.start), self.places.at(last.end));
+                let (from, to) =
+                    (self.source_map.at(token.span.start), self.source_map.at(last.end));
                 let (Some(from), Some(to)) = (from, to) else {
                     return Err(SqlError::internal("token has no source position"));
                 };
@@ -100,15 +101,15 @@ impl<'a> Pieces<'a> {
     }
 
     /// The statements.
-    pub(crate) fn end(mut self) -> Vec<Piece> {
+    pub(crate) fn end(mut self) -> Vec<StatementTokens> {
         self.done.push((self.current, None));
         self.done
     }
 
     /// Builds the "trailing junk" syntax error (42601).
     fn trailing(&mut self, what: &str, number: Span, end: Location) -> SqlError {
-        let from = self.places.of_span(number).unwrap_or(self.places.first());
-        let to = self.places.at(end).unwrap_or(from);
+        let from = self.source_map.of_span(number).unwrap_or(self.source_map.first());
+        let to = self.source_map.at(end).unwrap_or(from);
         let (first, mut last) = (self.bytes.at(from), self.bytes.at(to));
         // Include an exponent's sign in the quoted text.
         let has_exponent = self.text[first..last].ends_with(['e', 'E']);
@@ -138,7 +139,7 @@ impl<'a> Pieces<'a> {
 
     fn continues(&mut self, token: &TokenWithSpan) -> SqlResult<bool> {
         let before = self.current.last_mut();
-        continued(before, token, self.newline, self.text, self.places, &mut self.bytes)
+        continued(before, token, self.newline, self.text, self.source_map, &mut self.bytes)
     }
 }
 
@@ -224,7 +225,7 @@ fn continued(
     token: &TokenWithSpan,
     newline: bool,
     text: &str,
-    places: &Places,
+    source_map: &SourceMap,
     bytes: &mut Bytes<'_>,
 ) -> SqlResult<bool> {
     let (Some(before), Token::SingleQuotedString(more)) = (before, &token.token) else {
@@ -252,8 +253,8 @@ fn continued(
     if !literal {
         return Ok(false);
     }
-    let from = places.of_span(token.span).unwrap_or(1);
-    let to = places.at(token.span.end).unwrap_or(from);
+    let from = source_map.of_span(token.span).unwrap_or(1);
+    let to = source_map.at(token.span.end).unwrap_or(from);
     let (from_byte, to_byte) = (bytes.at(from), bytes.at(to));
     let message = format!("syntax error at or near \"{}\"", &text[from_byte..to_byte]);
     Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(from))

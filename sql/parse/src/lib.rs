@@ -4,7 +4,7 @@
 //! The modules are listed in reading order.
 
 mod clause;
-pub mod place;
+pub mod source_map;
 
 mod escapes;
 mod scan;
@@ -19,7 +19,7 @@ mod statement;
 
 pub mod name;
 
-mod positioned;
+mod current_of;
 
 mod recursion;
 
@@ -27,9 +27,9 @@ mod dialect;
 mod lexical;
 mod parts;
 
-mod foreign;
-mod noted;
-mod respell;
+mod extract;
+mod other_dialects;
+mod rewrite;
 mod rows_from;
 mod storage;
 pub mod types;
@@ -37,17 +37,17 @@ pub mod types;
 mod source;
 
 mod cursor;
+mod display;
 mod query;
-mod refused;
-mod shown;
+mod unsupported;
 
 mod relation;
 
 mod script;
 
-mod change;
 mod control;
 mod copy;
+mod ddl;
 mod portal;
 
 mod definition;
@@ -64,22 +64,22 @@ use sql_values::types::SqlType;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 pub use bounds::{MAX_NESTING, too_complex};
-pub use change::*;
-pub use clause::{AsOf, ConflictKey, Cycle, Excluded, Positioned, Recursion, Search};
+pub use clause::{AsOf, ConflictKey, CurrentOf, Cycle, FrameExclude, Recursion, Search};
 pub use control::*;
 use cursor::Cursor;
+pub use ddl::*;
 pub use definition::{Resolution, parse_placed_expression, with_resolutions};
 pub use dialect::operators::symmetric;
+pub use display::{
+    CurrentNames, Edits, display_query, edited, with_literals, with_type_names, without_parentheses,
+};
 pub use parts::{ALL_FIELDS, VARIADIC};
-pub use place::Overriding;
 pub use relation::{mentions_column, normalized_expression, with_column_renamed};
-pub use respell::distinct_sets;
+pub use rewrite::distinct_sets;
 pub use rows_from::ROWS_FROM;
 pub use script::Script;
-pub use shown::{
-    Called, Edits, edited, shown_query, with_literals, with_type_names, without_parentheses,
-};
 use source::Source;
+pub use source_map::Overriding;
 pub use statement::*;
 
 /// Parses any number of statements, skipping empty ones. A syntax error in any statement fails the
@@ -91,7 +91,7 @@ pub fn parse(text: &str) -> SqlResult<Vec<Parsed>> {
 /// Parses a stored expression, such as a default or CHECK, without source positions.
 pub fn parse_expression(text: &str) -> SqlResult<Expression> {
     let ast = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
-    Ok(Expression { ast, places: Arc::new(place::Places::none()) })
+    Ok(Expression { ast, source_map: Arc::new(source_map::SourceMap::none()) })
 }
 
 /// Parses a view's stored query. Error positions refer to that text, not to the client's.
@@ -115,7 +115,7 @@ pub fn parse_type(text: &str) -> SqlResult<SqlType> {
 /// Like `parse_type`, but returns other type names for the catalog to resolve.
 pub fn parse_type_or_name(text: &str) -> SqlResult<(SqlType, Option<types::NamedType>)> {
     let ty = Source::parse_all(text, "a type", |parser| parser.parse_data_type())?;
-    types::resolve_or_name(&ty, &place::Places::none())
+    types::resolve_or_name(&ty, &source_map::SourceMap::none())
 }
 
 fn statement(
@@ -132,7 +132,7 @@ fn statement(
     if matches!(word.as_str(), "select" | "with")
         && let Some(into) = CreateTableAs::select_into(&cursor)?
     {
-        return Ok(Statement::Change(Change::CreateTableAs(into)));
+        return Ok(Statement::Ddl(Ddl::CreateTableAs(into)));
     }
     match word.as_str() {
         "select" | "with" | "values" | "insert" | "update" | "delete" | "merge" => {
@@ -147,13 +147,13 @@ fn statement(
         "create" | "alter" | "drop" | "truncate" | "refresh" | "comment" | "do" | "grant"
         | "revoke" | "reassign" | "pause" | "resume" | "cancel" => {
             cursor.index = 1;
-            match change::parse(&mut cursor, &word)? {
-                Some(change) => Ok(Statement::Change(change)),
-                None => refused::object(&mut cursor, &word),
+            match ddl::parse(&mut cursor, &word)? {
+                Some(change) => Ok(Statement::Ddl(change)),
+                None => unsupported::object(&mut cursor, &word),
             }
         }
         "security" if cursor.is_at(3, ZONE_PROVIDER) => {
-            Ok(Statement::Change(Change::ConfigureZone(ConfigureZone::parse_label(&mut cursor)?)))
+            Ok(Statement::Ddl(Ddl::ConfigureZone(ConfigureZone::parse_label(&mut cursor)?)))
         }
         "copy" => copy::parse(&mut cursor),
         "call" => {

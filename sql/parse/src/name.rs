@@ -3,7 +3,7 @@
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast;
 
-use super::place::Places;
+use super::source_map::SourceMap;
 use super::statement::Name;
 
 /// The longest identifier, in bytes.
@@ -62,9 +62,9 @@ pub fn parts(name: &ast::ObjectName) -> SqlResult<Vec<String>> {
 }
 
 /// A table's or index's name.
-pub fn object(name: &ast::ObjectName, places: &Places) -> SqlResult<Name> {
+pub fn object(name: &ast::ObjectName, source_map: &SourceMap) -> SqlResult<Name> {
     let mut parts = parts(name)?;
-    let position = places.of_name(name);
+    let position = source_map.of_name(name);
     let last = parts.pop();
     match (last, parts.len()) {
         (Some(name), 0..=2) => {

@@ -3,7 +3,7 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::place::Places;
+use super::source_map::SourceMap;
 
 fn word(token: Option<&TokenWithSpan>) -> Option<Keyword> {
     match token.map(|token| &token.token) {
@@ -12,8 +12,8 @@ fn word(token: Option<&TokenWithSpan>) -> Option<Keyword> {
     }
 }
 
-/// Removes ONLY and `*`, and records the names marked ONLY in `places`.
-pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
+/// Removes ONLY and `*`, and records the names marked ONLY in `source_map`.
+pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap) {
     // The custom parsers of other statements handle both forms themselves.
     let reads = [
         Keyword::SELECT,
@@ -63,7 +63,7 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
             if !is_name(tokens.get(name)) {
                 continue;
             }
-            places.note_only(tokens[name].span.start);
+            source_map.note_only(tokens[name].span.start);
             gone[at] = true;
             let end = name_end(tokens, name);
             if is_enclosed && tokens.get(end).is_some_and(|token| token.token == Token::RParen) {

@@ -2,7 +2,7 @@
 //! cannot parse.
 //!
 //! In `UPDATE t SET a[1].f = …` and `INSERT INTO t (a[1])`, the tree keeps only the column, and
-//! `Places` records the access path under the column's location. The star in `(row).*` becomes a
+//! `SourceMap` records the access path under the column's location. The star in `(row).*` becomes a
 //! marker field ([`ALL_FIELDS`]), and `f(VARIADIC array)` becomes a named argument ([`VARIADIC`]).
 
 use sql_values::error::SqlResult;

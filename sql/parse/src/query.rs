@@ -23,10 +23,10 @@ pub(crate) fn execute(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
             parser.expect_token(&Token::RParen)?;
             Ok(list)
         })?;
-        let places = &cursor.source.places;
+        let source_map = &cursor.source.source_map;
         arguments = list
             .iter()
-            .map(|ast| Expression { ast: ast.clone(), places: places.clone() })
+            .map(|ast| Expression { ast: ast.clone(), source_map: source_map.clone() })
             .collect();
         cursor.index = cursor.tokens.len();
     }
@@ -55,7 +55,7 @@ pub(crate) fn parse(
             });
         }
     };
-    Ok(Query { kind, ast, places: source.places.clone() })
+    Ok(Query { kind, ast, source_map: source.source_map.clone() })
 }
 
 /// Parses CALL as a SELECT from the procedure, which yields at most one row.
@@ -97,6 +97,6 @@ pub(crate) fn inner(cursor: &mut Cursor<'_>) -> SqlResult<Box<Parsed>> {
     };
     let query = parse(cursor.source, rest, cursor.end)?;
     cursor.index = cursor.tokens.len();
-    let (statement, as_of) = (Statement::Query(Box::new(query)), cursor.source.places.as_of());
+    let (statement, as_of) = (Statement::Query(Box::new(query)), cursor.source.source_map.as_of());
     Ok(Box::new(Parsed { text, statement, as_of, _held: None }))
 }

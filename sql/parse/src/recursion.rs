@@ -1,22 +1,22 @@
 //! The SEARCH and CYCLE clauses of WITH queries, which sqlparser does not support. They are removed
-//! and recorded in `Places`, keyed by the query's closing parenthesis.
+//! and recorded in `SourceMap`, keyed by the query's closing parenthesis.
 
 use sqlparser::ast::Value;
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
 use super::clause::{Cycle, Recursion, Search};
 use super::name::fold_text;
-use super::place::Places;
+use super::source_map::SourceMap;
 
 /// Extracts a statement's SEARCH and CYCLE clauses.
-pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
+pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap) {
     let clause = |at: usize| {
         let closes = tokens[at].token == Token::RParen;
         closes.then(|| read(&tokens[at + 1..])).flatten().map(|clause| (at, clause))
     };
     let clauses: Vec<_> = (0..tokens.len()).filter_map(clause).collect();
     for (at, (recursion, _)) in &clauses {
-        places.note_recursion(tokens[*at].span.start, recursion.clone());
+        source_map.note_recursion(tokens[*at].span.start, recursion.clone());
     }
     let mut clauses =
         clauses.into_iter().map(|(at, (_, length))| at + 1..at + 1 + length).peekable();

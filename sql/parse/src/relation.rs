@@ -7,10 +7,10 @@ use sql_values::identifier::quoted_identifier;
 use sqlparser::ast::{self, AccessExpr, Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
 use sqlparser::tokenizer::Span;
 
+use crate::display::{Edits, edited};
 use crate::name::fold;
-use crate::place::Places;
-use crate::shown::{Edits, edited};
 use crate::source::Source;
+use crate::source_map::SourceMap;
 
 /// Finds where an expression names a column. Fields and argument names do not count.
 fn column_spans(text: &str, name: &str) -> SqlResult<Vec<Span>> {
@@ -54,8 +54,9 @@ pub fn mentions_column(text: &str, name: &str) -> bool {
 
 /// Renames a column in an expression's text.
 pub fn with_column_renamed(text: &str, from: &str, to: &str) -> SqlResult<String> {
-    let places = Places::of(text, 0);
-    let edit = |span| Some((places.of_span(span)?, (places.end_of(span)?, quoted_identifier(to))));
+    let source_map = SourceMap::of(text, 0);
+    let edit =
+        |span| Some((source_map.of_span(span)?, (source_map.end_of(span)?, quoted_identifier(to))));
     let edits: Edits = column_spans(text, from)?.into_iter().filter_map(edit).collect();
     Ok(edited(text, &edits))
 }

@@ -2,12 +2,12 @@
 //!
 //! sqlparser supports only FOR UPDATE and FOR SHARE, with one name after OF.
 //! `FOR UPDATE OF a, b NOWAIT` therefore becomes one clause per name. `FOR NO KEY UPDATE` and
-//! `FOR KEY SHARE` become their stronger counterparts, and `Places` records the weaker mode under
+//! `FOR KEY SHARE` become their stronger counterparts, and `SourceMap` records the weaker mode under
 //! the name after OF. Without OF, a placeholder name for all tables is inserted.
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::place::Places;
+use super::source_map::SourceMap;
 
 /// A locking clause before rewriting.
 struct Clause {
@@ -24,7 +24,7 @@ struct Clause {
 }
 
 /// Rewrites the clauses of a statement.
-pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
+pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap) {
     let mut index = 0;
     while index < tokens.len() {
         let Some(clause) = read(&tokens[index..]) else {
@@ -51,7 +51,7 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
             if clause.weaker
                 && let Some(first) = name.first()
             {
-                places.note_weaker_lock(first.span.start, all);
+                source_map.note_weaker_lock(first.span.start, all);
             }
             written.extend([word("FOR"), word(if clause.update { "UPDATE" } else { "SHARE" })]);
             written.push(word("OF"));

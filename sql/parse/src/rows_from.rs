@@ -1,5 +1,5 @@
 //! ROWS FROM, which is rewritten as a call of a marker function. Its column definition lists, which
-//! sqlparser cannot parse there, move to `Places`.
+//! sqlparser cannot parse there, move to `SourceMap`.
 
 use sql_values::error::SqlResult;
 use sqlparser::keywords::Keyword;

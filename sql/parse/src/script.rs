@@ -15,10 +15,10 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::dialect::subquery::is_word;
-use super::lexical::Piece;
-use super::place::Places;
+use super::lexical::StatementTokens;
 use super::source::Text;
-use super::statement::{Held, Parsed};
+use super::source_map::SourceMap;
+use super::statement::{Parsed, TreeReservation};
 
 /// Trees are kept for this many bytes of text, and always for the first statement.
 const KEPT_TEXT: usize = 16 << 10;
@@ -36,11 +36,11 @@ pub struct Script {
     /// The next statements, already parsed.
     parsed: VecDeque<Parsed>,
     /// The following statements, to be parsed again.
-    later: VecDeque<Later>,
+    later: VecDeque<DeferredStatement>,
 }
 
 /// The location of a statement in the text.
-struct Later {
+struct DeferredStatement {
     /// The byte range, including any semicolon.
     from: usize,
     to: usize,
@@ -74,7 +74,7 @@ impl Script {
     pub(crate) fn read_with(
         text: &str,
         pool: &Pool,
-        check: fn(&[TokenWithSpan], &Places) -> SqlResult<()>,
+        check: fn(&[TokenWithSpan], &SourceMap) -> SqlResult<()>,
     ) -> SqlResult<Script> {
         let mut script = Script { pool: pool.clone(), ..Script::empty() };
         let mut kept = 0;
@@ -85,16 +85,16 @@ impl Script {
             else {
                 continue;
             };
-            let from = read.places.byte_at(text, first.span.start);
-            let to = read.places.byte_at(text, last.span.end);
-            let before = read.places.of_span(first.span).unwrap_or(1) - 1;
-            check(&piece.0, &read.places)?;
+            let from = read.source_map.byte_at(text, first.span.start);
+            let to = read.source_map.byte_at(text, last.span.end);
+            let before = read.source_map.of_span(first.span).unwrap_or(1) - 1;
+            check(&piece.0, &read.source_map)?;
             kept += to - from;
             let parsed = script.parse(&read, piece)?;
             if kept <= KEPT_TEXT || script.parsed.is_empty() {
                 script.parsed.push_back(parsed);
             } else {
-                script.later.push_back(Later { from, to, before });
+                script.later.push_back(DeferredStatement { from, to, before });
             }
         }
         if !script.later.is_empty() {
@@ -103,7 +103,7 @@ impl Script {
         Ok(script)
     }
 
-    fn parse(&self, read: &Text<'_>, (mut tokens, end): Piece) -> SqlResult<Parsed> {
+    fn parse(&self, read: &Text<'_>, (mut tokens, end): StatementTokens) -> SqlResult<Parsed> {
         let mut bytes = self.pool.reserve();
         bytes.grow(bytes_of(&tokens))?;
         let source = read.source(&mut tokens)?;
@@ -121,12 +121,12 @@ impl Script {
                 .unwrap_or_default()
         };
         let statement = super::statement(&source, tokens, end.as_ref());
-        let statement = statement.map_err(|error| super::refused::explained(error, again))?;
-        let as_of = source.places.as_of();
-        Ok(Parsed { text, statement, as_of, _held: Some(Held::new(bytes)) })
+        let statement = statement.map_err(|error| super::unsupported::explained(error, again))?;
+        let as_of = source.source_map.as_of();
+        Ok(Parsed { text, statement, as_of, _held: Some(TreeReservation::new(bytes)) })
     }
 
-    fn parse_later(&self, later: &Later) -> SqlResult<Parsed> {
+    fn parse_later(&self, later: &DeferredStatement) -> SqlResult<Parsed> {
         let part = self.text.get(later.from..later.to).unwrap_or_default();
         let mut read = Text::read(part, later.before, &mut self.pool.reserve())?;
         let piece = std::mem::take(&mut read.pieces).into_iter().next();
@@ -146,7 +146,7 @@ impl Script {
 
 /// Refuses `""`. Stores of earlier releases may contain that name, so generated statements are not
 /// checked, and a client may still use it to rename the object.
-fn no_empty_identifier(tokens: &[TokenWithSpan], places: &Places) -> SqlResult<()> {
+fn no_empty_identifier(tokens: &[TokenWithSpan], source_map: &SourceMap) -> SqlResult<()> {
     let renames = tokens.first().is_some_and(|first| is_word(&first.token, Keyword::ALTER))
         && tokens.iter().any(|token| is_word(&token.token, Keyword::RENAME));
     let checked = if renames { &tokens[tokens.len() - 1..] } else { tokens };
@@ -154,7 +154,7 @@ fn no_empty_identifier(tokens: &[TokenWithSpan], places: &Places) -> SqlResult<(
         |token: &&TokenWithSpan| matches!(&token.token, Token::Word(word) if word.value.is_empty());
     let Some(empty) = checked.iter().find(is_empty) else { return Ok(()) };
     let text = r#"zero-length delimited identifier at or near """""#;
-    Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(places.of_span(empty.span)))
+    Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(source_map.of_span(empty.span)))
 }
 
 /// Estimates the size of a statement's tree and plan from its tokens.

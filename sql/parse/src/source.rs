@@ -13,21 +13,21 @@ use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 use super::as_of;
 use super::bounds::{self, MAX_RECURSION, too_complex};
 use super::conflict;
+use super::current_of;
 use super::dialect::Postgres;
 use super::escapes;
+use super::extract;
 use super::frame;
-use super::lexical::{Piece, Pieces};
-use super::noted;
+use super::lexical::{Pieces, StatementTokens};
 use super::only;
 use super::parts::{self, is};
-use super::place::Places;
-use super::positioned;
 use super::recursion;
-use super::respell;
+use super::rewrite;
 use super::row_lock;
 use super::rows_from::{self, ROWS_FROM};
 use super::scan;
-use super::{foreign, storage};
+use super::source_map::SourceMap;
+use super::{other_dialects, storage};
 
 /// The longest text that is parsed, in bytes.
 pub(crate) const MAX_TEXT: usize = 16 << 20;
@@ -41,9 +41,9 @@ fn instruct_parser() {
 /// A text with its tokens.
 pub(crate) struct Text<'a> {
     pub(crate) text: &'a str,
-    pub(crate) places: Places,
+    pub(crate) source_map: SourceMap,
     /// Each statement's tokens. The last statement has no semicolon.
-    pub(crate) pieces: Vec<Piece>,
+    pub(crate) pieces: Vec<StatementTokens>,
 }
 
 impl<'a> Text<'a> {
@@ -56,14 +56,14 @@ impl<'a> Text<'a> {
                 format!("a statement's text may have at most {MAX_TEXT} bytes"),
             ));
         }
-        let places = Places::of(text, before);
-        let mut pieces = Pieces::of(text, &places);
+        let source_map = SourceMap::of(text, before);
+        let mut pieces = Pieces::of(text, &source_map);
         let mut tokens = Vec::new();
         let (mut from, mut start) = (0, Location::new(1, 1));
         while from < text.len() {
             if escapes::begins(&text.as_bytes()[from..]) {
                 held.grow(size_of::<TokenWithSpan>())?;
-                let place = |at| places.first() + text[..at].chars().count() as u32;
+                let place = |at| source_map.first() + text[..at].chars().count() as u32;
                 let (token, end) = escapes::read(text, from, place)?;
                 let end_of_token = shifted(start, end_of(&text[from..end]));
                 let token = TokenWithSpan::new(token, Span::new(start, end_of_token));
@@ -81,75 +81,83 @@ impl<'a> Text<'a> {
                     token
                 })
                 .map_err(|error| {
-                    unterminated(text, &places, &error.message, shifted(start, error.location))
+                    unterminated(text, &source_map, &error.message, shifted(start, error.location))
                 })?;
             start = shifted(start, end_of(piece));
             pieces.take(tokens.drain(..))?;
             from = part.end;
         }
         let pieces = pieces.end();
-        Ok(Text { text, places, pieces })
+        Ok(Text { text, source_map, pieces })
     }
 
     /// Checks the limits for one statement's tokens and applies all rewrites.
     pub(crate) fn source(&self, tokens: &mut Vec<TokenWithSpan>) -> SqlResult<Source<'a>> {
-        let mut places = self.places.clone();
-        bounds::check(tokens, &places)?;
-        as_of::patch(self.text, tokens, &mut places)?;
-        only::patch(tokens, &mut places);
+        let mut source_map = self.source_map.clone();
+        bounds::check(tokens, &source_map)?;
+        as_of::patch(self.text, tokens, &mut source_map)?;
+        only::patch(tokens, &mut source_map);
         patch(tokens);
-        frame::patch(tokens, &mut places);
-        recursion::patch(tokens, &mut places);
-        row_lock::patch(tokens, &mut places);
-        conflict::patch(self.text, tokens, &mut places);
-        positioned::patch(tokens, &mut places);
-        noted::overriding(tokens, &mut places);
+        frame::patch(tokens, &mut source_map);
+        recursion::patch(tokens, &mut source_map);
+        row_lock::patch(tokens, &mut source_map);
+        conflict::patch(self.text, tokens, &mut source_map);
+        current_of::patch(tokens, &mut source_map);
+        extract::overriding(tokens, &mut source_map);
         parts::patch(tokens);
         parts::arrows(tokens);
         if tokens.iter().any(|token| is(Some(token), Keyword::GROUP)) {
-            respell::grouping(tokens);
+            rewrite::grouping(tokens);
         }
-        respell::fetched(tokens);
-        respell::collation_for(tokens);
-        respell::empty_lists(tokens);
+        rewrite::fetched(tokens);
+        rewrite::collation_for(tokens);
+        rewrite::empty_lists(tokens);
         parts::cast_stars(tokens);
-        respell::similar(tokens);
+        rewrite::similar(tokens);
         rows_from::columns(tokens, |call, table| {
-            let source =
-                Source { text: self.text, places: Arc::new(places.clone()), is_stored: false };
+            let source = Source {
+                text: self.text,
+                source_map: Arc::new(source_map.clone()),
+                is_stored: false,
+            };
             let table = source.parse(table, None, |parser| parser.parse_table_factor())?;
             if let ast::TableFactor::Table { alias: Some(alias), .. } = &*table {
-                places.note_row_columns(call, alias.columns.clone());
+                source_map.note_row_columns(call, alias.columns.clone());
             }
             Ok(())
         })?;
-        respell::unnamed(tokens);
-        noted::join_names(tokens, |column, name| places.note_join_name(column, name));
+        rewrite::unnamed(tokens);
+        extract::join_names(tokens, |column, name| source_map.note_join_name(column, name));
         if tokens.iter().any(|token| is(Some(token), Keyword::REFERENCES)) {
-            noted::set_columns(tokens, |target, columns| places.note_set_columns(target, columns));
+            extract::set_columns(tokens, |target, columns| {
+                source_map.note_set_columns(target, columns)
+            });
         }
-        respell::constants(tokens);
-        respell::defaults(tokens);
-        respell::merged(tokens);
+        rewrite::constants(tokens);
+        rewrite::defaults(tokens);
+        rewrite::merged(tokens);
         parts::assigned(tokens, |part| {
             let first = part.first().map(|token| token.span.start);
-            let source =
-                Source { text: self.text, places: Arc::new(places.clone()), is_stored: false };
+            let source = Source {
+                text: self.text,
+                source_map: Arc::new(source_map.clone()),
+                is_stored: false,
+            };
             let part = source.parse(part, None, |parser| parser.parse_expr())?;
             if let Some(first) = first {
-                places.note_part(first, part);
+                source_map.note_part(first, part);
             }
             Ok(())
         })?;
-        places.note_operators(tokens);
-        Ok(Source { text: self.text, places: Arc::new(places), is_stored: false })
+        source_map.note_operators(tokens);
+        Ok(Source { text: self.text, source_map: Arc::new(source_map), is_stored: false })
     }
 }
 
 /// A statement's source text and positions.
 pub(crate) struct Source<'a> {
     text: &'a str,
-    pub(crate) places: Arc<Places>,
+    pub(crate) source_map: Arc<SourceMap>,
     /// The text comes from a descriptor, so it has been accepted before.
     pub(crate) is_stored: bool,
 }
@@ -171,7 +179,7 @@ impl<'a> Source<'a> {
 
     /// The text from one token to another.
     pub(crate) fn slice(&self, first: &TokenWithSpan, last: &TokenWithSpan) -> &'a str {
-        let byte = |location| self.places.byte_at(self.text, location);
+        let byte = |location| self.source_map.byte_at(self.text, location);
         self.text.get(byte(first.span.start)..byte(last.span.end)).unwrap_or(self.text)
     }
 
@@ -209,7 +217,7 @@ impl<'a> Source<'a> {
             Ok(statement)
         })?;
         if !self.is_stored {
-            foreign::check(&tree)?;
+            other_dialects::check(&tree)?;
             storage::check_parameters(&tree)?;
             tablespace.as_deref().map(storage::check_tablespace).transpose()?;
         }
@@ -221,7 +229,7 @@ impl<'a> Source<'a> {
         let token = match (&token.token, end) {
             (Token::EOF, Some(end)) => end,
             (Token::EOF, None) => {
-                let last = self.places.first() + self.text.chars().count() as u32;
+                let last = self.source_map.first() + self.text.chars().count() as u32;
                 return SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at end of input")
                     .at(last);
             }
@@ -230,7 +238,7 @@ impl<'a> Source<'a> {
         let text = self.slice(token, token);
         let error =
             SqlError::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{text}\""));
-        match self.places.of_span(token.span) {
+        match self.source_map.of_span(token.span) {
             Some(position) => error.at(position),
             None => error,
         }
@@ -290,9 +298,9 @@ fn location_in(message: &str) -> Option<Location> {
 }
 
 /// Converts a tokenizer error, which is almost always an unterminated quote.
-fn unterminated(text: &str, places: &Places, message: &str, location: Location) -> SqlError {
-    let position = places.at(location).unwrap_or(places.first());
-    let rest = &text[places.byte_of(text, position)..];
+fn unterminated(text: &str, source_map: &SourceMap, message: &str, location: Location) -> SqlError {
+    let position = source_map.at(location).unwrap_or(source_map.first());
+    let rest = &text[source_map.byte_of(text, position)..];
     let what = match message.to_ascii_lowercase() {
         m if m.contains("comment") => "unterminated /* comment",
         m if m.contains("string") => "unterminated quoted string",

@@ -8,8 +8,8 @@ use sql_values::memory::Reservation;
 use sql_values::stack::Tree;
 use sqlparser::ast;
 
-use super::place::Places;
-use crate::{AsOf, Change, Control};
+use super::source_map::SourceMap;
+use crate::{AsOf, Control, Ddl};
 
 /// A statement and its source text.
 #[derive(Clone, Debug)]
@@ -21,24 +21,24 @@ pub struct Parsed {
     /// The AS OF SYSTEM TIME clause.
     pub as_of: Option<Arc<AsOf>>,
     /// Memory reserved for the tree. `None` if an enclosing statement holds the reservation.
-    pub(crate) _held: Option<Held>,
+    pub(crate) _held: Option<TreeReservation>,
 }
 
 /// A tree's memory reservation, released when the last clone is dropped.
 #[derive(Clone)]
-pub(crate) struct Held {
+pub(crate) struct TreeReservation {
     _bytes: Arc<Reservation>,
 }
 
-impl fmt::Debug for Held {
+impl fmt::Debug for TreeReservation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Held")
     }
 }
 
-impl Held {
+impl TreeReservation {
     pub(crate) fn new(bytes: Reservation) -> Self {
-        Held { _bytes: Arc::new(bytes) }
+        TreeReservation { _bytes: Arc::new(bytes) }
     }
 }
 
@@ -93,7 +93,7 @@ pub enum Statement {
     /// The name of a PostgreSQL statement that Meridian does not support.
     Unsupported(String),
     /// A DDL statement.
-    Change(Change),
+    Ddl(Ddl),
     /// A session control statement.
     Control(Control),
 }
@@ -123,7 +123,7 @@ pub struct Query {
     /// The tree.
     pub ast: Tree<ast::Statement>,
     /// The source map.
-    pub places: Arc<Places>,
+    pub source_map: Arc<SourceMap>,
 }
 
 /// An expression's syntax tree and source positions.
@@ -132,7 +132,7 @@ pub struct Expression {
     /// The tree.
     pub ast: Tree<ast::Expr>,
     /// The source map.
-    pub places: Arc<Places>,
+    pub source_map: Arc<SourceMap>,
 }
 
 /// COPY.

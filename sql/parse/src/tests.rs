@@ -128,7 +128,7 @@ fn what_pgbench_and_drivers_send_parses() {
 fn names_fold_and_are_cut() {
     let long = "X".repeat(70);
     let parsed = parse(&format!("create table A.\"B\" ({long} int)")).unwrap();
-    let Statement::Change(Change::CreateTable(create)) = &parsed[0].statement else { panic!() };
+    let Statement::Ddl(Ddl::CreateTable(create)) = &parsed[0].statement else { panic!() };
     assert_eq!((create.name.schema.as_deref(), create.name.name.as_str()), (Some("a"), "B"));
     assert_eq!(create.columns[0].name, "x".repeat(63));
 }
@@ -147,7 +147,7 @@ fn statements_are_parsed_one_by_one_and_none_if_one_is_wrong() {
         assert_eq!(parsed.text, "select 'é', 2");
         let Statement::Query(query) = &parsed.statement else { panic!("{parsed:?}") };
         let sqlparser::ast::Statement::Query(tree) = &*query.ast else { panic!("{parsed:?}") };
-        assert_eq!(query.places.of_query(tree), Some(before + 1));
+        assert_eq!(query.source_map.of_query(tree), Some(before + 1));
         before += 15;
         assert_eq!(script.len(), 5_000 - before as usize / 15);
     }

@@ -1,15 +1,15 @@
 //! Type names.
 
-use sql_values::absent;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{BITS_MAX, IntervalModifier, MAX_TIME_DIGITS, SqlType};
+use sql_values::unsupported;
 use sqlparser::ast::{
     self, ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, IntervalFields,
     TimezoneInfo,
 };
 
 use super::name;
-use super::place::Places;
+use super::source_map::SourceMap;
 use super::statement::Name;
 
 /// Resolves a built-in type name. Fails on an invalid length or precision.
@@ -60,7 +60,7 @@ pub fn resolve(ty: &DataType) -> SqlResult<SqlType> {
         // Look up sqlparser's other built-in types by name.
         other => {
             let name = ty_text(other);
-            let missing = || absent::type_named(&name).unwrap_or_else(|| undefined(&name));
+            let missing = || unsupported::type_named(&name).unwrap_or_else(|| undefined(&name));
             SqlType::from_name(&name).ok_or_else(missing)?
         }
     })
@@ -82,7 +82,7 @@ impl NamedType {
             Some(schema) => format!("{schema}.{}", self.name.name),
             None => self.name.name.clone(),
         };
-        let absent = absent::type_named(name.strip_prefix("pg_catalog.").unwrap_or(&name));
+        let absent = unsupported::type_named(name.strip_prefix("pg_catalog.").unwrap_or(&name));
         absent.unwrap_or_else(|| undefined(&name)).at_if(self.name.position)
     }
 }
@@ -97,7 +97,10 @@ pub fn last_name(ty: &DataType) -> Option<String> {
 }
 
 /// Resolves a built-in type, or returns the name of a user-defined type.
-pub fn resolve_or_name(ty: &DataType, places: &Places) -> SqlResult<(SqlType, Option<NamedType>)> {
+pub fn resolve_or_name(
+    ty: &DataType,
+    source_map: &SourceMap,
+) -> SqlResult<(SqlType, Option<NamedType>)> {
     let error = match resolve(ty) {
         Ok(ty) => return Ok((ty, None)),
         Err(error) => error,
@@ -110,7 +113,7 @@ pub fn resolve_or_name(ty: &DataType, places: &Places) -> SqlResult<(SqlType, Op
         DataType::Custom(name, modifiers)
             if modifiers.is_empty() && error.state == SqlState::UNDEFINED_OBJECT =>
         {
-            let name = name::object(name, places)?;
+            let name = name::object(name, source_map)?;
             Ok((SqlType::Unknown, Some(NamedType { name, is_array })))
         }
         _ => Err(error),

@@ -25,9 +25,9 @@ impl Effects {
             return Effects::None;
         }
         match (&function.body, function.name) {
-            (Body::Written(_), _) => Effects::Tables,
+            (Body::UserFunction(_), _) => Effects::Tables,
             (_, "nextval") => Effects::Sequence,
-            (Body::Asks(_), _)
+            (Body::Request(_), _)
             | (_, "pg_notify" | "pg_cancel_backend" | "pg_terminate_backend" | "setseed") => {
                 Effects::Session
             }

@@ -4,12 +4,12 @@
 use sql_catalog::function::Registry;
 use sql_values::stack::grow_stack;
 
-use super::show::Show;
+use super::display::ExprFormatter;
 use super::{Expr, Node, Plan};
 
 /// Formats a plan with one line per operator.
 pub fn explain(plan: &Plan, functions: &Registry) -> Vec<String> {
-    let mut printer = Printer { show: Show::new(functions), lines: Vec::new() };
+    let mut printer = Printer { show: ExprFormatter::new(functions), lines: Vec::new() };
     printer.node(&plan.root, 0);
     for (index, cte) in plan.ctes.iter().enumerate() {
         printer.line(0, &format!("WITH query {index}"));
@@ -20,11 +20,11 @@ pub fn explain(plan: &Plan, functions: &Registry) -> Vec<String> {
 
 /// An expression as text.
 pub fn expression(expr: &Expr, functions: &Registry) -> String {
-    Show::new(functions).expr(expr)
+    ExprFormatter::new(functions).expr(expr)
 }
 
 struct Printer {
-    show: Show,
+    show: ExprFormatter,
     lines: Vec<String>,
 }
 

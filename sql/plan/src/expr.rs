@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql_catalog::function::Function;
 use sql_values::types::{Datum, Names, SqlType};
 
-use crate::{Node, TypeRule};
+use crate::{DomainConstraints, Node};
 
 /// A typed expression with all names resolved.
 #[derive(Clone, Debug, PartialEq)]
@@ -127,7 +127,7 @@ pub enum Expr {
         /// The value, already in the target type's representation.
         input: Box<Expr>,
         /// The domain constraints, if any.
-        rule: Option<Arc<TypeRule>>,
+        rule: Option<Arc<DomainConstraints>>,
         /// The type.
         ty: SqlType,
     },

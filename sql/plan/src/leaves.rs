@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::{IndexId, TableDescriptor};
 
-use crate::{Expr, Rules};
+use crate::{Expr, WriteRules};
 
 /// The number of extra slots after the columns of a target with leaves.
 pub const MORE_SLOTS: usize = 2;
@@ -18,7 +18,7 @@ pub struct Leaves {
     /// The leaves, sorted by OID.
     pub all: Vec<Leaf>,
     /// Partition routing for new rows, or `None` if rows never move.
-    pub division: Option<Division>,
+    pub division: Option<PartitionRouting>,
 }
 
 /// A table that has some of the rows.
@@ -32,14 +32,14 @@ pub struct Leaf {
     /// The leaf's columns, over a target row.
     pub row: Vec<Expr>,
     /// The leaf's generated columns, constraints and triggers.
-    pub rules: Rules,
+    pub rules: WriteRules,
     /// The leaf's partition of the ON CONFLICT arbiter index.
     pub arbiter: Option<IndexId>,
 }
 
 /// How rows are divided among the partitions of a table.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Division {
+pub struct PartitionRouting {
     /// The table.
     pub table: Arc<TableDescriptor>,
     /// Its partition key, over a row of the written table.
@@ -54,7 +54,7 @@ pub enum Part {
     /// A position in `Leaves::all`.
     Leaf(usize),
     /// A subpartitioned table.
-    Division(Box<Division>),
+    Division(Box<PartitionRouting>),
 }
 
 impl Leaves {

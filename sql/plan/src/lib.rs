@@ -8,44 +8,44 @@
 //!
 //! The modules are listed in reading order.
 
+mod children;
+mod domain;
 mod expr;
 mod frame;
 mod leaves;
 mod lock;
-mod need;
-mod rule;
-mod rules;
-mod shape;
+mod privilege;
+mod write_rules;
 
 mod span;
 
-mod show;
+mod display;
 
 pub mod node;
 pub mod walk;
 
 pub mod explain;
-mod look;
+mod visit;
 
 mod effects;
 
-use sql_catalog::LooksUp;
+use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
 use sql_catalog::function::Body;
 use sql_values::types::SqlType;
 
+pub use domain::DomainConstraints;
 pub use effects::Effects;
 pub use expr::{AggregateCall, Expr, Fold, SortKey, SubqueryKind};
 pub use frame::{Frame, FrameBound, FrameExclusion, FrameOffset, FrameUnit};
-pub use leaves::{Division, Leaf, Leaves, MORE_SLOTS, Part};
+pub use leaves::{Leaf, Leaves, MORE_SLOTS, Part, PartitionRouting};
 pub use lock::{LockStrength, RowLock, WaitPolicy};
-pub use look::conjuncts;
-pub use need::{Need, merge_needs};
 pub use node::Node;
-pub use rule::TypeRule;
-pub use rules::{Fires, Rules, Shows};
+pub use privilege::{RequiredPrivilege, merge_privileges};
 pub use span::{IndexSpan, KeyBound, KeyMatch, KeyRange, KeyValues, Pattern};
+pub use visit::conjuncts;
+pub use write_rules::{BoundTrigger, TransitionLayout, WriteRules};
 
 /// A bound statement.
 #[derive(Clone, Debug, PartialEq)]
@@ -59,13 +59,13 @@ pub struct Plan {
     /// Tables (with the versions bound against) that must not have changed when it runs.
     pub tables: Vec<(TableId, u64)>,
     /// The privileges required to execute the plan.
-    pub needs: Vec<Need>,
+    pub required_privileges: Vec<RequiredPrivilege>,
     /// Materialized CTEs, read by [`Node::CteScan`], in dependency order.
     pub ctes: Vec<Node>,
     /// True if the plan writes.
     pub writes: bool,
     /// The catalog data needed at run time.
-    pub looks_up: LooksUp,
+    pub looks_up: CatalogPreload,
     /// Forces batch execution, even for a single-row plan.
     pub in_batches: bool,
 }
@@ -83,24 +83,25 @@ impl Plan {
     /// Wraps a node that has no source statement. The plan needs only EXECUTE on its calls and has
     /// no column names.
     pub fn of(root: Node) -> Self {
-        let (mut looks_up, mut needs) = (LooksUp::Nothing, Vec::new());
+        let (mut looks_up, mut required_privileges) = (CatalogPreload::Nothing, Vec::new());
         root.exprs(&mut |expr| {
             expr.look(&mut |part, _| {
                 if let Expr::Call { function, .. } = part
-                    && let Body::Written(written) = function.body
+                    && let Body::UserFunction(written) = function.body
                 {
-                    let mut need = Need::new(TableId(written.group), Some(function.oid), None);
+                    let mut need =
+                        RequiredPrivilege::new(TableId(written.group), Some(function.oid), None);
                     need.add(Privileges::EXECUTE, []);
-                    needs.push(need);
+                    required_privileges.push(need);
                 }
                 looks_up = looks_up.max(match part {
-                    Expr::Call { function, .. } => LooksUp::of_call(function),
+                    Expr::Call { function, .. } => CatalogPreload::of_call(function),
                     Expr::Cast { input, ty, .. }
                         if ty.holds_names() || input.ty().holds_names() =>
                     {
-                        LooksUp::Objects
+                        CatalogPreload::Objects
                     }
-                    _ => LooksUp::Nothing,
+                    _ => CatalogPreload::Nothing,
                 });
             });
         });
@@ -109,7 +110,7 @@ impl Plan {
             columns: Vec::new(),
             parameters: Vec::new(),
             tables: Vec::new(),
-            needs,
+            required_privileges,
             ctes: Vec::new(),
             writes: false,
             looks_up,

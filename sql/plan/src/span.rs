@@ -6,7 +6,7 @@
 mod convert;
 mod pattern;
 
-use sql_catalog::descriptor::family::Asked;
+use sql_catalog::descriptor::family::KeyRestriction;
 use sql_values::types::{Datum, SqlType, Zone};
 
 use crate::Expr;
@@ -67,9 +67,9 @@ pub struct KeyRange {
     pub not_null: bool,
 }
 
-impl From<KeyRange> for Asked {
-    fn from(range: KeyRange) -> Asked {
-        Asked { equal: range.equal, lower: range.lower, upper: range.upper }
+impl From<KeyRange> for KeyRestriction {
+    fn from(range: KeyRange) -> KeyRestriction {
+        KeyRestriction { equal: range.equal, lower: range.lower, upper: range.upper }
     }
 }
 

@@ -8,11 +8,11 @@ use sql_values::types::SqlType;
 use super::{Expr, Node};
 
 /// A pre-order visitor of an expression and its depth. Returning false skips the children.
-pub(crate) type Change<'f> = dyn FnMut(&mut Expr, usize) -> bool + 'f;
+pub(crate) type VisitorMut<'f> = dyn FnMut(&mut Expr, usize) -> bool + 'f;
 
 impl Expr {
     /// Visits the expression and all descendants.
-    pub fn change(&mut self, depth: usize, change: &mut Change<'_>) {
+    pub fn change(&mut self, depth: usize, change: &mut VisitorMut<'_>) {
         if !change(self, depth) {
             return;
         }
@@ -98,7 +98,7 @@ pub fn own_slot(expr: &Expr, depth: usize) -> Option<(usize, SqlType)> {
 
 impl Node {
     /// Visits all expressions in the plan. At depth 0, slots refer to each node's own input row.
-    pub fn change(&mut self, depth: usize, change: &mut Change<'_>) {
+    pub fn change(&mut self, depth: usize, change: &mut VisitorMut<'_>) {
         grow_stack(|| {
             for expr in self.exprs_mut() {
                 expr.change(depth, change);

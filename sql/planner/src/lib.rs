@@ -20,7 +20,7 @@ use sql_plan::Plan;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
-use bind::{Described, Environment, Writable};
+use bind::{Environment, QueryDescription, Writable};
 
 /// Binds and optimizes a query.
 pub fn plan(query: &Query, environment: &Environment<'_>) -> SqlResult<Plan> {
@@ -31,7 +31,7 @@ pub fn plan(query: &Query, environment: &Environment<'_>) -> SqlResult<Plan> {
 
 /// An optimization to disable for differential testing. The results must stay the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Without {
+pub enum DisabledOptimization {
     /// Skip the optimizer rules.
     Rules,
     /// Use batch operators even for single rows.
@@ -41,12 +41,12 @@ pub enum Without {
 /// Like [`plan`], with one optimization disabled.
 pub fn plan_without(
     query: &Query,
-    what: Without,
+    what: DisabledOptimization,
     environment: &Environment<'_>,
 ) -> SqlResult<Plan> {
     match what {
-        Without::Rules => bind::bind(query, environment),
-        Without::DirectOperators => {
+        DisabledOptimization::Rules => bind::bind(query, environment),
+        DisabledOptimization::DirectOperators => {
             let mut plan = plan(query, environment)?;
             plan.in_batches = true;
             Ok(plan)
@@ -76,7 +76,7 @@ pub fn plan_value(query: &Query, ty: SqlType, environment: &Environment<'_>) -> 
 }
 
 /// Returns the columns and tables of a query that defines a relation.
-pub fn describe(query: &Query, environment: &Environment<'_>) -> SqlResult<Described> {
+pub fn describe(query: &Query, environment: &Environment<'_>) -> SqlResult<QueryDescription> {
     let environment = &Environment { keeps_calls: true, ..*environment };
     let (plan, named) = bind::bind_with_names(query, environment)?;
     // Parameters would collide with those of the referencing statement.
@@ -98,22 +98,22 @@ pub fn writable(view: &Arc<TableDescriptor>, environment: &Environment<'_>) -> S
 }
 
 /// Deparses a view's query with current names. Fails with 0A000 for syntax that may not round-trip.
-pub fn shown_view(
+pub fn deparse_view(
     view: &TableDescriptor,
     pretty: bool,
     environment: &Environment<'_>,
 ) -> SqlResult<String> {
-    bind::shown_view(view, pretty, environment)
+    bind::deparse_view(view, pretty, environment)
 }
 
 /// Deparses an expression over a table's columns or a domain's value.
-pub fn shown_expression(
+pub fn deparse_expression(
     table: &TableDescriptor,
     text: &str,
     pretty: bool,
     environment: &Environment<'_>,
 ) -> SqlResult<String> {
-    bind::shown_expression(table, text, pretty, environment)
+    bind::deparse_expression(table, text, pretty, environment)
 }
 
 /// Plans a view's query.

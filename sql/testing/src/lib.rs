@@ -13,11 +13,11 @@ pub struct TestCatalog {
 }
 
 /// Describes a table: columns with types (`!` after a name is NOT NULL), then keys.
-struct Maker {
+struct TableBuilder {
     table: TableDescriptor,
 }
 
-impl Maker {
+impl TableBuilder {
     fn new(id: u32, schema: &str, name: &str, columns: &[(&str, &str)]) -> Self {
         let columns: Vec<ColumnDescriptor> = columns
             .iter()
@@ -32,9 +32,9 @@ impl Maker {
                 }
             })
             .collect();
-        let kind = if schema == "public" { TableKind::Stored } else { TableKind::Virtual };
+        let kind = if schema == "public" { DescriptorKind::Table } else { DescriptorKind::Virtual };
         let table = TableDescriptor::new(TableId(id), schema, name, kind).with_columns(columns);
-        Maker { table }
+        TableBuilder { table }
     }
 
     fn index(mut self, name: &str, columns: &[&str], unique: bool) -> Self {
@@ -81,7 +81,8 @@ impl Maker {
 impl TestCatalog {
     /// Creates the pgbench tables, three test tables and two system tables.
     pub fn new() -> Self {
-        let public = |id, name, columns: &[(&str, &str)]| Maker::new(id, "public", name, columns);
+        let public =
+            |id, name, columns: &[(&str, &str)]| TableBuilder::new(id, "public", name, columns);
         let makers =
             vec![
                 public(
@@ -141,7 +142,7 @@ impl TestCatalog {
                     .index("u_a", &["a"], false),
                 public(16392, "w", &[("x!", "int"), ("y!", "text"), ("z", "double precision")])
                     .index("w_pkey", &["x", "y"], true),
-                Maker::new(
+                TableBuilder::new(
                     1259,
                     "pg_catalog",
                     "pg_class",
@@ -152,7 +153,7 @@ impl TestCatalog {
                         ("relkind!", "\"char\""),
                     ],
                 ),
-                Maker::new(
+                TableBuilder::new(
                     2615,
                     "pg_catalog",
                     "pg_namespace",

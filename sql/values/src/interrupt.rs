@@ -51,7 +51,7 @@ pub enum Reason {
 }
 
 /// The clock and scheduler that a statement runs on.
-pub trait World: Send + Sync {
+pub trait Scheduler: Send + Sync {
     /// Time since an arbitrary start; never goes back.
     fn monotonic(&self) -> Duration;
     /// Moves this thread's other tasks elsewhere, if possible, because the caller cannot yield
@@ -79,12 +79,12 @@ struct Inner {
     past: AtomicU64,
     /// Total work budget, enforced only if `world` is `None`.
     bound: u64,
-    world: Option<Box<dyn World>>,
+    world: Option<Box<dyn Scheduler>>,
 }
 
 impl Interrupt {
     /// Creates the state for a session.
-    pub fn new(world: impl World + 'static) -> Self {
+    pub fn new(world: impl Scheduler + 'static) -> Self {
         Self::make(u64::MAX, Some(Box::new(world)))
     }
 
@@ -99,7 +99,7 @@ impl Interrupt {
         &NONE
     }
 
-    fn make(bound: u64, world: Option<Box<dyn World>>) -> Self {
+    fn make(bound: u64, world: Option<Box<dyn Scheduler>>) -> Self {
         Interrupt(Arc::new(Inner {
             reason: AtomicU8::new(0),
             committing: AtomicBool::new(false),

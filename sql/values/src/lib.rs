@@ -7,9 +7,9 @@ pub mod error;
 pub mod identifier;
 pub mod stack;
 
-pub mod absent;
 pub mod encoding;
 pub mod interrupt;
 pub mod types;
+pub mod unsupported;
 
 pub mod memory;

@@ -63,7 +63,7 @@ impl Database {
 
 /// The IDs that determine a table's key prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TablePlace {
+pub struct QualifiedTableId {
     /// The database ID.
     pub database: DatabaseId,
     /// The table ID.
@@ -72,7 +72,7 @@ pub struct TablePlace {
 
 impl DatabaseId {
     /// Returns the location of a table in this database.
-    pub fn place(self, id: TableId) -> TablePlace {
-        TablePlace { database: self, id }
+    pub fn place(self, id: TableId) -> QualifiedTableId {
+        QualifiedTableId { database: self, id }
     }
 }

@@ -19,8 +19,10 @@ use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{SqlType, UserType};
 
-use super::family::KeyOf;
-use super::{ColumnDescriptor, ColumnId, IndexDescriptor, TableDescriptor, TableId, TableKind};
+use super::family::KeySource;
+use super::{
+    ColumnDescriptor, ColumnId, DescriptorKind, IndexDescriptor, TableDescriptor, TableId,
+};
 
 const ID_PREFIX: &str = "pg_oid_";
 
@@ -198,7 +200,7 @@ pub enum Site {
 impl TableDescriptor {
     /// Lists the descriptor's definitions.
     pub fn definitions(&self) -> Vec<(Site, &str)> {
-        let mut all = vec![(Site::View, self.view.as_ref().map(|view| view.query.as_str()))];
+        let mut all = vec![(Site::View, self.view().map(|view| view.query.as_str()))];
         for (at, column) in self.columns.iter().enumerate() {
             all.push((Site::Default(at), column.default.as_deref()));
             all.push((Site::Generated(at), column.generated.as_deref()));
@@ -210,7 +212,7 @@ impl TableDescriptor {
             all.push((Site::Trigger(at), trigger.condition.as_deref()));
         }
         for (at, part) in self.family.partitioning.iter().flat_map(|by| &by.key).enumerate() {
-            if let KeyOf::Expression(text) = &part.of {
+            if let KeySource::Expression(text) = &part.of {
                 all.push((Site::PartitionKey(at), Some(text)));
             }
         }
@@ -220,7 +222,7 @@ impl TableDescriptor {
                 all.push((Site::DomainCheck(at), Some(&check.expr)));
             }
         }
-        for (at, routine) in self.routines.iter().enumerate() {
+        for (at, routine) in self.routines().iter().enumerate() {
             all.push((Site::Body(at), routine.is_bound.then_some(routine.text.as_str())));
             for (nth, parameter) in routine.parameters.iter().enumerate() {
                 all.push((Site::Argument(at, nth), parameter.default.as_deref()));
@@ -236,15 +238,15 @@ impl TableDescriptor {
             Site::Generated(at) => self.columns[at].generated = Some(text),
             Site::Check(at) => self.checks[at].expr = text,
             Site::Trigger(at) => self.triggers[at].condition = Some(text),
-            Site::Argument(at, nth) => self.routines[at].parameters[nth].default = Some(text),
-            Site::Body(at) => self.routines[at].text = text,
+            Site::Argument(at, nth) => self.routines_mut()[at].parameters[nth].default = Some(text),
+            Site::Body(at) => self.routines_mut()[at].text = text,
             Site::PartitionKey(at) => {
                 if let Some(by) = &mut self.family.partitioning {
-                    by.key[at].of = KeyOf::Expression(text);
+                    by.key[at].of = KeySource::Expression(text);
                 }
             }
             Site::View => {
-                if let Some(view) = &mut self.view {
+                if let Some(view) = self.view_mut() {
                     view.query = text;
                 }
             }
@@ -255,7 +257,7 @@ impl TableDescriptor {
                     Site::DomainCheck(at) => domain.checks.to_mut()[at].expr = text.into(),
                     _ => domain.default = Some(text.into()),
                 }
-                self.kind = TableKind::Type(UserType::Domain(domain.kept()?));
+                self.kind = DescriptorKind::Type(UserType::Domain(domain.kept()?));
             }
         }
         Ok(())
@@ -264,7 +266,7 @@ impl TableDescriptor {
     /// Returns the index whose expression or predicate a hidden column stores.
     pub fn index_computing(&self, id: ColumnId) -> Option<&IndexDescriptor> {
         let column = &self.columns[self.position(id)?];
-        if !column.hidden || column.is_row_id() || self.layout.carrier(id).is_some() {
+        if !column.hidden || column.is_row_id() || self.layout.shadow_column(id).is_some() {
             return None;
         }
         self.maintained().find(|index| index.key.iter().any(|(key, _)| *key == id))

@@ -77,14 +77,14 @@ impl Strategy {
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeyPart {
     /// The column or expression.
-    pub of: KeyOf,
+    pub of: KeySource,
     /// The value type.
     pub ty: SqlType,
 }
 
 /// The source of a partition key part.
 #[derive(Clone, Debug, PartialEq)]
-pub enum KeyOf {
+pub enum KeySource {
     /// A column.
     Column(ColumnId),
     /// An expression over columns, as bound SQL.
@@ -99,7 +99,7 @@ pub enum Bound {
     /// The listed values, which may include NULL.
     List(Vec<Datum>),
     /// An inclusive lower bound and an exclusive upper bound.
-    Range(Vec<Edge>, Vec<Edge>),
+    Range(Vec<BoundValue>, Vec<BoundValue>),
     /// Keys whose hash modulo `modulus` equals `remainder`.
     Hash {
         /// Greater than zero.
@@ -111,7 +111,7 @@ pub enum Bound {
 
 /// One component of a range bound.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Edge {
+pub enum BoundValue {
     /// MINVALUE: before all values.
     Least,
     /// A value.
@@ -123,7 +123,7 @@ pub enum Edge {
 /// A query's constraint on the partition key: an equality prefix, then bounds on the next part. A
 /// bound's flag is true if it is inclusive.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Asked {
+pub struct KeyRestriction {
     /// Values of the first parts.
     pub equal: Vec<Datum>,
     /// The next part's lower bound.
@@ -132,22 +132,23 @@ pub struct Asked {
     pub upper: Option<(Datum, bool)>,
 }
 
-impl Edge {
+impl BoundValue {
     /// Compares `value` with this bound component.
     fn of_value(&self, value: &Datum, ty: SqlType) -> Ordering {
         match self {
-            Edge::Least => Ordering::Greater,
-            Edge::Value(edge) => ty.compare(value, edge),
-            Edge::Greatest => Ordering::Less,
+            BoundValue::Least => Ordering::Greater,
+            BoundValue::Value(edge) => ty.compare(value, edge),
+            BoundValue::Greatest => Ordering::Less,
         }
     }
 
-    fn compare(&self, other: &Edge, ty: SqlType) -> Ordering {
+    fn compare(&self, other: &BoundValue, ty: SqlType) -> Ordering {
         match (self, other) {
-            (Edge::Least, Edge::Least) | (Edge::Greatest, Edge::Greatest) => Ordering::Equal,
-            (Edge::Least, _) | (_, Edge::Greatest) => Ordering::Less,
-            (_, Edge::Least) | (Edge::Greatest, _) => Ordering::Greater,
-            (Edge::Value(a), Edge::Value(b)) => ty.compare(a, b),
+            (BoundValue::Least, BoundValue::Least)
+            | (BoundValue::Greatest, BoundValue::Greatest) => Ordering::Equal,
+            (BoundValue::Least, _) | (_, BoundValue::Greatest) => Ordering::Less,
+            (_, BoundValue::Least) | (BoundValue::Greatest, _) => Ordering::Greater,
+            (BoundValue::Value(a), BoundValue::Value(b)) => ty.compare(a, b),
         }
     }
 }
@@ -158,10 +159,10 @@ impl Partitioning {
     }
 
     /// Compares two range bounds, ignoring components after an infinite one.
-    pub fn compare_edges(&self, a: &[Edge], b: &[Edge]) -> Ordering {
+    pub fn compare_edges(&self, a: &[BoundValue], b: &[BoundValue]) -> Ordering {
         for ((a, b), ty) in a.iter().zip(b).zip(self.types()) {
             let order = a.compare(b, ty);
-            if order.is_ne() || !matches!(a, Edge::Value(_)) {
+            if order.is_ne() || !matches!(a, BoundValue::Value(_)) {
                 return order;
             }
         }
@@ -169,7 +170,7 @@ impl Partitioning {
     }
 
     /// Compares a key without NULLs with a range bound.
-    fn beside_edge(&self, key: &[Datum], edge: &[Edge]) -> Ordering {
+    fn beside_edge(&self, key: &[Datum], edge: &[BoundValue]) -> Ordering {
         let parts = key.iter().zip(edge).zip(self.types());
         let mut orders = parts.map(|((value, edge), ty)| edge.of_value(value, ty));
         orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
@@ -249,7 +250,7 @@ impl Partitioning {
     }
 
     /// Returns whether `bound` may contain a key that satisfies `asked`.
-    fn may_hold(&self, bound: &Bound, asked: &Asked) -> bool {
+    fn may_hold(&self, bound: &Bound, asked: &KeyRestriction) -> bool {
         if asked.equal.iter().any(Datum::is_null) {
             return false;
         }
@@ -282,7 +283,7 @@ impl Partitioning {
                     Ordering::Less => true,
                     Ordering::Greater => false,
                     Ordering::Equal => match (&asked.lower, &to[next]) {
-                        (_, Edge::Least) => false,
+                        (_, BoundValue::Least) => false,
                         (None, _) => true,
                         (Some((lower, _)), edge) => {
                             let order = edge.of_value(lower, ty);
@@ -294,7 +295,7 @@ impl Partitioning {
                     Ordering::Less => false,
                     Ordering::Greater => true,
                     Ordering::Equal => match (&asked.upper, &from[next]) {
-                        (_, Edge::Greatest) => false,
+                        (_, BoundValue::Greatest) => false,
                         (None, _) => true,
                         (Some((upper, included)), edge) => {
                             let order = edge.of_value(upper, ty);
@@ -334,7 +335,7 @@ impl Family {
     }
 
     /// Returns whether partition `at` may have rows that satisfy `asked`.
-    pub fn may_have(&self, at: usize, asked: &Asked) -> bool {
+    pub fn may_have(&self, at: usize, asked: &KeyRestriction) -> bool {
         let (Some(partitioning), Some(child)) = (&self.partitioning, self.children.get(at)) else {
             return true;
         };
@@ -368,7 +369,7 @@ mod tests {
     }
 
     fn family(strategy: Strategy, parts: usize, bounds: Vec<Bound>) -> Family {
-        let part = |number| KeyPart { of: KeyOf::Column(ColumnId(number)), ty: SqlType::Int4 };
+        let part = |number| KeyPart { of: KeySource::Column(ColumnId(number)), ty: SqlType::Int4 };
         let key = (1..=parts as u16).map(part).collect();
         let child = |(bound, id)| Child { table: TableId(id), bound: Some(bound) };
         Family {
@@ -379,7 +380,7 @@ mod tests {
     }
 
     fn range(from: i32, to: i32) -> Bound {
-        Bound::Range(vec![Edge::Value(int(from))], vec![Edge::Value(int(to))])
+        Bound::Range(vec![BoundValue::Value(int(from))], vec![BoundValue::Value(int(to))])
     }
 
     #[test]
@@ -401,34 +402,42 @@ mod tests {
     #[test]
     fn what_is_asked_leaves_partitions_out() {
         let ranges = family(Strategy::Range, 1, vec![range(0, 10), range(10, 20), range(20, 30)]);
-        let left = |asked: Asked| -> Vec<usize> {
+        let left = |asked: KeyRestriction| -> Vec<usize> {
             (0..3).filter(|at| ranges.may_have(*at, &asked)).collect()
         };
-        let from =
-            |value, included| Asked { lower: Some((int(value), included)), ..Asked::default() };
+        let from = |value, included| KeyRestriction {
+            lower: Some((int(value), included)),
+            ..KeyRestriction::default()
+        };
         assert_eq!(left(from(10, true)), [1, 2]);
         assert_eq!(left(from(9, false)), [0, 1, 2]);
-        let to =
-            |value, included| Asked { upper: Some((int(value), included)), ..Asked::default() };
+        let to = |value, included| KeyRestriction {
+            upper: Some((int(value), included)),
+            ..KeyRestriction::default()
+        };
         assert_eq!(left(to(10, false)), [0]);
         assert_eq!(left(to(10, true)), [0, 1]);
-        assert_eq!(left(Asked { equal: vec![int(25)], ..Asked::default() }), [2]);
-        assert_eq!(left(Asked { equal: vec![Datum::Null], ..Asked::default() }), [0; 0]);
+        assert_eq!(left(KeyRestriction { equal: vec![int(25)], ..KeyRestriction::default() }), [2]);
+        assert_eq!(
+            left(KeyRestriction { equal: vec![Datum::Null], ..KeyRestriction::default() }),
+            [0; 0]
+        );
     }
 
     #[test]
     fn ranges_of_several_parts_are_read_in_their_order() {
-        let edge = |a, b| vec![Edge::Value(int(a)), b];
-        let first = Bound::Range(edge(1, Edge::Least), edge(1, Edge::Value(int(5))));
-        let second = Bound::Range(edge(1, Edge::Value(int(5))), edge(2, Edge::Greatest));
+        let edge = |a, b| vec![BoundValue::Value(int(a)), b];
+        let first = Bound::Range(edge(1, BoundValue::Least), edge(1, BoundValue::Value(int(5))));
+        let second =
+            Bound::Range(edge(1, BoundValue::Value(int(5))), edge(2, BoundValue::Greatest));
         let family = family(Strategy::Range, 2, vec![first, second]);
         assert_eq!(family.place(&[int(1), int(4)]), Some(0));
         assert_eq!(family.place(&[int(1), int(5)]), Some(1));
         assert_eq!(family.place(&[int(2), int(1_000)]), Some(1));
         assert_eq!(family.place(&[int(3), int(0)]), None);
-        let one = Asked { equal: vec![int(1)], ..Asked::default() };
+        let one = KeyRestriction { equal: vec![int(1)], ..KeyRestriction::default() };
         assert!(family.may_have(0, &one) && family.may_have(1, &one));
-        let two = Asked { equal: vec![int(2)], ..Asked::default() };
+        let two = KeyRestriction { equal: vec![int(2)], ..KeyRestriction::default() };
         assert!(!family.may_have(0, &two) && family.may_have(1, &two));
     }
 
@@ -442,7 +451,7 @@ mod tests {
         assert_eq!(family.place(&[Datum::Null]), Some(0));
         assert_eq!(family.place(&[int(2)]), Some(1));
         assert_eq!(family.place(&[int(3)]), None);
-        let bounded = Asked { lower: Some((int(1), false)), ..Asked::default() };
+        let bounded = KeyRestriction { lower: Some((int(1), false)), ..KeyRestriction::default() };
         assert!(!family.may_have(0, &bounded) && family.may_have(1, &bounded));
     }
 }

@@ -29,7 +29,7 @@ pub struct Layout {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transition {
     /// Shadow columns that hold the new values, in evaluation order.
-    pub carriers: Vec<Carrier>,
+    pub shadow_columns: Vec<ShadowColumn>,
     /// A row has its shadow values and all new index entries iff its last column, [`MARK`], holds
     /// this value. `None` if no row needs rewriting.
     pub mark: Option<i64>,
@@ -50,7 +50,7 @@ pub struct Transition {
 /// A shadow column: a hidden column holding another column's future values. Its default, if any, is
 /// evaluated once per row.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Carrier {
+pub struct ShadowColumn {
     /// The shadow column's ID.
     pub column: ColumnId,
     /// The name used in error messages.
@@ -80,7 +80,11 @@ impl Layout {
     }
 
     /// Returns the shadow column with this ID, if any.
-    pub fn carrier(&self, column: ColumnId) -> Option<&Carrier> {
-        self.transition.as_ref()?.carriers.iter().find(|carrier| carrier.column == column)
+    pub fn shadow_column(&self, column: ColumnId) -> Option<&ShadowColumn> {
+        self.transition
+            .as_ref()?
+            .shadow_columns
+            .iter()
+            .find(|shadow_column| shadow_column.column == column)
     }
 }

@@ -218,7 +218,7 @@ impl Default for Rights {
 
 /// Error: dependent grants prevent a revoke.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct GivenOn;
+pub struct DependentGrants;
 
 impl Rights {
     /// Returns the default ACL.
@@ -274,7 +274,7 @@ impl Rights {
         privileges: Privileges,
         only_option: bool,
         cascade: bool,
-    ) -> Result<(), GivenOn> {
+    ) -> Result<(), DependentGrants> {
         let mut all = self.present(kind);
         let mut left = vec![(grantee, grantor, privileges, only_option)];
         // Terminates because iterations only remove privileges.
@@ -304,7 +304,7 @@ impl Rights {
             let given = given.filter(|one| !one.privileges.among(lost).is_empty());
             let given: Vec<u32> = given.map(|one| one.grantee).collect();
             if !given.is_empty() && !cascade {
-                return Err(GivenOn);
+                return Err(DependentGrants);
             }
             left.extend(given.into_iter().map(|other| (other, grantee, lost, false)));
         }
@@ -365,14 +365,14 @@ impl TableRights {
 }
 
 /// Grants as PostgreSQL writes them: `reader=r/ann`.
-pub struct Shown<'a, N: Fn(u32) -> String> {
+pub struct AclDisplay<'a, N: Fn(u32) -> String> {
     /// The grant to display.
     pub grant: &'a Grant,
     /// The names of roles.
     pub name: N,
 }
 
-impl<N: Fn(u32) -> String> fmt::Display for Shown<'_, N> {
+impl<N: Fn(u32) -> String> fmt::Display for AclDisplay<'_, N> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let quoted = |role: u32| {
             let name = (self.name)(role);
@@ -409,7 +409,7 @@ mod tests {
             _ => "c a l".to_owned(),
         };
         let present = rights.present(kind);
-        present.iter().map(|grant| Shown { grant, name }.to_string()).collect()
+        present.iter().map(|grant| AclDisplay { grant, name }.to_string()).collect()
     }
 
     #[test]
@@ -425,7 +425,7 @@ mod tests {
         let before = rights.clone();
         let select = Privileges::SELECT;
         let result = rights.revoke(table, ANN, BOOTSTRAP_ROLE, select, false, false);
-        assert_eq!((result, &rights), (Err(GivenOn), &before));
+        assert_eq!((result, &rights), (Err(DependentGrants), &before));
         rights.revoke(table, ANN, BOOTSTRAP_ROLE, select, false, true).unwrap();
         assert_eq!(shown(&rights, table), ["root=arwdDxt/root"]);
     }

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::database::{Database, DatabaseId};
 use super::rights::{BOOTSTRAP_ROLE, EVERYBODY, Grant, Privileges, Rights, Securable};
-use super::{ColumnId, TableDescriptor, TableId, TableKind};
+use super::{ColumnId, DescriptorKind, TableDescriptor, TableId};
 
 /// The ID of the roles descriptor: the OID of `pg_authid`.
 pub const ROLES: TableId = TableId(1_260);
@@ -168,8 +168,12 @@ impl Roles {
 
     /// Returns the initial, empty roles descriptor.
     pub fn first() -> TableDescriptor {
-        let table = TableDescriptor::new(ROLES, "pg_catalog", "pg_authid", TableKind::Stored);
-        TableDescriptor { roles: Some(Roles::default()), ..table }
+        TableDescriptor::new(
+            ROLES,
+            "pg_catalog",
+            "pg_authid",
+            DescriptorKind::Roles(Box::default()),
+        )
     }
 
     /// The defaults for a session, most specific first. A role's defaults precede a database's.

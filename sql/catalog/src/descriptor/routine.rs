@@ -8,7 +8,9 @@ use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, kept};
 
 use super::TableDescriptor;
-use crate::function::{Body, Callable, Folded, Function, ParamType, Volatility, Written};
+use crate::function::{
+    Body, Callable, Function, ParamType, UserAggregate, UserFunction, Volatility,
+};
 
 /// A function, or a procedure.
 #[derive(Clone, Debug, PartialEq)]
@@ -45,7 +47,7 @@ pub struct RoutineDescriptor {
     pub aggregate: Option<AggregateDescriptor>,
 }
 
-/// A user-defined aggregate ([`Folded`]).
+/// A user-defined aggregate ([`UserAggregate`]).
 #[derive(Clone, Debug, PartialEq)]
 pub struct AggregateDescriptor {
     /// The type of the state.
@@ -152,7 +154,7 @@ struct Parts {
     name: String,
     args: Vec<ParamType>,
     columns: Vec<SqlType>,
-    written: Written,
+    written: UserFunction,
 }
 
 impl RoutineDescriptor {
@@ -207,7 +209,7 @@ impl RoutineDescriptor {
                     _ => SqlType::Unknown,
                 })
                 .collect(),
-            written: Written {
+            written: UserFunction {
                 group: group.id.0,
                 names: self.inputs().map(|parameter| parameter.name.clone()).collect(),
                 defaults: self.inputs().filter_map(|input| input.default.clone()).collect(),
@@ -227,13 +229,13 @@ impl RoutineDescriptor {
         };
         let parts = kept(format!("parts of {content}"), parts)?;
         let body = match &self.aggregate {
-            None => Body::Written(&parts.written),
+            None => Body::UserFunction(&parts.written),
             Some(aggregate) => {
                 let AggregateDescriptor { state, start, step, end, end_takes_all } =
                     aggregate.clone();
                 let group = group.id.0;
-                let folded = Folded { group, state, start, step, end, end_takes_all };
-                Body::Folded(kept(format!("aggregate of {content}"), folded)?)
+                let folded = UserAggregate { group, state, start, step, end, end_takes_all };
+                Body::UserAggregate(kept(format!("aggregate of {content}"), folded)?)
             }
         };
         let function = Function {
@@ -262,18 +264,23 @@ impl TableDescriptor {
 
     /// Looks up an overload by OID.
     pub fn routine(&self, oid: u32) -> Option<&RoutineDescriptor> {
-        self.routines.iter().find(|routine| routine.oid == oid)
+        self.routines().iter().find(|routine| routine.oid == oid)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::descriptor::{TableId, TableKind};
+    use crate::descriptor::{DescriptorKind, TableId};
 
     #[test]
     fn replacing_a_body_interns_no_new_function() {
-        let group = TableDescriptor::new(TableId(20_000), "public", "f\0", TableKind::Routines);
+        let group = TableDescriptor::new(
+            TableId(20_000),
+            "public",
+            "f\0",
+            DescriptorKind::Routines(Vec::new()),
+        );
         let function = |text: &str, strict| {
             let routine = RoutineDescriptor {
                 oid: 20_001,

@@ -90,7 +90,7 @@ pub(crate) fn is_integer(ty: SqlType) -> bool {
 }
 
 /// Buffered rows, numbered from zero.
-pub(crate) struct Kept {
+pub(crate) struct RowBuffer {
     types: Vec<SqlType>,
     batches: Vec<Batch>,
     /// Each row's batch and offset in that batch.
@@ -102,8 +102,8 @@ pub(crate) struct Kept {
     held: Reservation,
 }
 
-impl Kept {
-    pub(crate) fn new(types: &[SqlType], pool: &Pool) -> SqlResult<Kept> {
+impl RowBuffer {
+    pub(crate) fn new(types: &[SqlType], pool: &Pool) -> SqlResult<RowBuffer> {
         let null = |ty: &SqlType| {
             let mut builder = ColumnBuilder::new(*ty);
             builder.push(&Datum::Null)?;
@@ -112,7 +112,14 @@ impl Kept {
         let nulls = types.iter().map(null).collect::<SqlResult<_>>()?;
         let held = pool.reserve();
         let types = types.to_vec();
-        Ok(Kept { types, batches: Vec::new(), places: Vec::new(), widths: Vec::new(), nulls, held })
+        Ok(RowBuffer {
+            types,
+            batches: Vec::new(),
+            places: Vec::new(),
+            widths: Vec::new(),
+            nulls,
+            held,
+        })
     }
 
     /// Buffers a batch and reserves memory for it.

@@ -22,9 +22,9 @@ use sql_values::memory::{Pool, Reservation, heap_bytes};
 use sql_values::types::{Datum, SqlType};
 
 use crate::row::Row;
-use crate::row::{Value, Wanted};
+use crate::row::{Projection, Value};
 use column::ColumnBuilder;
-pub(crate) use gather::{Kept, NONE, is_integer};
+pub(crate) use gather::{NONE, RowBuffer, is_integer};
 
 /// Maximum number of rows in a batch.
 pub const MAX_ROWS: usize = 1_024;
@@ -153,7 +153,7 @@ impl BatchBuilder {
     pub(crate) fn push_stored(
         &mut self,
         stored: &[u8],
-        columns: &Wanted<'_>,
+        columns: &Projection<'_>,
         missing: &[Datum],
     ) -> SqlResult<()> {
         if columns.len() != self.columns.len() {

@@ -6,7 +6,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 
 use super::{Evaluator, Value, truth};
-use crate::answer::Answer;
+use crate::result_cache::SubqueryResult;
 
 impl Evaluator<'_> {
     pub(super) fn and<'e>(&self, parts: &'e [Expr], row: &[Datum]) -> Value<'e> {
@@ -134,7 +134,7 @@ impl Evaluator<'_> {
         &self,
         input: &'e Expr,
         equals: &Function,
-        answer: &Answer,
+        answer: &SubqueryResult,
         row: &[Datum],
     ) -> Value<'e> {
         let input = self.eval(input, row)?;

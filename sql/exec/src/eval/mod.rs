@@ -5,7 +5,7 @@
 //! - V1. Evaluation is synchronous and does no I/O. If it needs an uncached subquery result, it
 //!   returns [`Stop::Subquery`]. The driver ([`subquery`]) runs the subquery and restarts the
 //!   evaluation. Lazy evaluation therefore has one implementation, and subqueries in untaken
-//!   branches never run. Asynchronous calls ([`question`]) work the same way. A restart
+//!   branches never run. Asynchronous calls ([`request`]) work the same way. A restart
 //!   re-evaluates everything except volatile calls, whose values are cached.
 //! - V2. AND, OR, CASE and COALESCE short-circuit from left to right. A call evaluates all its
 //!   arguments, even if the function is strict and one is NULL.
@@ -13,25 +13,25 @@
 
 mod array;
 mod call;
+mod domain;
 mod logic;
 mod membership;
-mod question;
-mod rule;
+mod request;
 mod subquery;
 mod vector;
 
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use sql_catalog::function::{Body, Question, Volatility};
+use sql_catalog::function::{Body, ExecutorRequest, Volatility};
 use sql_plan::{Expr, SubqueryKind};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, Record};
 
-use crate::answer::Answers;
 use crate::context::ExecContext;
 use crate::lookup_cache::{LookupCache, ValueSet};
+use crate::result_cache::ResultCache;
 use crate::row::Row;
 pub(crate) use call::output;
 
@@ -43,7 +43,7 @@ pub(crate) enum Stop<'e> {
     /// This subquery must be run first.
     Subquery(&'e Expr),
     /// This call needs the result of an asynchronous request.
-    Question(&'e Expr, Question),
+    Question(&'e Expr, ExecutorRequest),
 }
 
 impl From<SqlError> for Stop<'_> {
@@ -62,7 +62,7 @@ pub(crate) struct Evaluator<'a> {
     /// The rows of enclosing queries, innermost last.
     pub(crate) outer: &'a [Row],
     /// Cached subquery and call results for this row.
-    pub(crate) answers: Answers<'a>,
+    pub(crate) answers: ResultCache<'a>,
     /// Collects the values of volatile calls by address, if the evaluation may be repeated.
     evaluated: Option<&'a RefCell<Vec<(usize, Datum)>>>,
     /// The statement's hashed IN lists.
@@ -72,7 +72,7 @@ pub(crate) struct Evaluator<'a> {
 impl<'a> Evaluator<'a> {
     /// Evaluates expressions that never wait ([`Expr::waits`]).
     pub(crate) fn new(ctx: &'a ExecContext<'a>, outer: &'a [Row]) -> Self {
-        Evaluator { ctx, outer, answers: Answers::none(), evaluated: None, sets: None }
+        Evaluator { ctx, outer, answers: ResultCache::none(), evaluated: None, sets: None }
     }
 
     /// Evaluates an expression that never waits.
@@ -111,8 +111,8 @@ impl<'a> Evaluator<'a> {
     fn eval_parts<'e>(&self, expr: &'e Expr, row: &[Datum]) -> Value<'e> {
         match expr {
             Expr::Call { function, args, ty } => match function.body {
-                Body::Asks(body) => self.question(expr, function, body, args, row),
-                Body::Written(_) => self.written(expr, function, args, *ty, row),
+                Body::Request(body) => self.question(expr, function, body, args, row),
+                Body::UserFunction(_) => self.written(expr, function, args, *ty, row),
                 _ if function.volatility == Volatility::Volatile
                     || function.name == "current_setting" =>
                 {

@@ -14,10 +14,10 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{datum_bytes, row_bytes};
 use sql_values::types::{Array, Datum, SqlType};
 
-use super::{Evaluator, Stop, Value, question};
-use crate::answer::{Answer, Answers, Rows, address, identity};
+use super::{Evaluator, Stop, Value, request};
 use crate::context::{ExecContext, Run};
 use crate::keys::KeyTable;
+use crate::result_cache::{ResultCache, Rows, SubqueryResult, address, identity};
 use crate::row::Row;
 
 /// Minimum number of rows for which IN uses a hash table.
@@ -34,7 +34,7 @@ impl Run<'_> {
         &mut self,
         expr: &Expr,
         row: &[Datum],
-        local: &mut BTreeMap<usize, Answer>,
+        local: &mut BTreeMap<usize, SubqueryResult>,
     ) -> SqlResult<Datum> {
         let interrupt = self.ctx.eval.interrupt;
         interrupt.spend(1)?;
@@ -51,7 +51,7 @@ impl Run<'_> {
                 Err(Stop::Error(error)) => return Err(error),
                 Err(Stop::Subquery(needed)) => needed,
                 Err(Stop::Question(call, request)) => {
-                    calls.insert(question::address(call), Box::pin(self.ask(request)).await?);
+                    calls.insert(request::address(call), Box::pin(self.ask(request)).await?);
                     // Charge for re-evaluating the expression up to this call.
                     interrupt.spend(u32::try_from(calls.len()).unwrap_or(u32::MAX))?;
                     if interrupt.is_due() {
@@ -71,8 +71,8 @@ impl Run<'_> {
             let answer = answer?;
             if lasts {
                 self.shared.held.grow(match &answer {
-                    Answer::Rows(rows) => row_bytes(&rows.values),
-                    Answer::Value(value) => datum_bytes(value),
+                    SubqueryResult::Rows(rows) => row_bytes(&rows.values),
+                    SubqueryResult::Value(value) => datum_bytes(value),
                 })?;
                 self.shared.answers.insert(id, answer);
             } else {
@@ -86,11 +86,11 @@ impl Run<'_> {
         &self,
         expr: &'e Expr,
         row: &[Datum],
-        local: &BTreeMap<usize, Answer>,
+        local: &BTreeMap<usize, SubqueryResult>,
         calls: &mut BTreeMap<usize, Datum>,
     ) -> Value<'e> {
         let evaluated = RefCell::default();
-        let answers = Answers::new(&self.shared.answers, local, calls);
+        let answers = ResultCache::new(&self.shared.answers, local, calls);
         let evaluator = Evaluator {
             ctx: self.ctx,
             outer: &self.outer,
@@ -134,13 +134,13 @@ impl Run<'_> {
         *self.shared.correlated.entry(id).or_insert_with(|| plan.is_correlated())
     }
 
-    async fn answer(&mut self, kind: &SubqueryKind, plan: &Node) -> SqlResult<Answer> {
+    async fn answer(&mut self, kind: &SubqueryKind, plan: &Node) -> SqlResult<SubqueryResult> {
         let mut op = (self.shared.open)(plan);
         let mut held = self.shared.pool.reserve();
         let mut values = Vec::new();
         while let Some(batch) = op.next(plan, self).await? {
             match kind {
-                SubqueryKind::Exists => return Ok(Answer::Value(Datum::Bool(true))),
+                SubqueryKind::Exists => return Ok(SubqueryResult::Value(Datum::Bool(true))),
                 SubqueryKind::Scalar | SubqueryKind::Shared(_)
                     if values.len() + batch.len() > 1 =>
                 {
@@ -158,9 +158,9 @@ impl Run<'_> {
             }
         }
         Ok(match kind {
-            SubqueryKind::Exists => Answer::Value(Datum::Bool(false)),
+            SubqueryKind::Exists => SubqueryResult::Value(Datum::Bool(false)),
             SubqueryKind::Scalar | SubqueryKind::Shared(_) => {
-                Answer::Value(values.pop().unwrap_or(Datum::Null))
+                SubqueryResult::Value(values.pop().unwrap_or(Datum::Null))
             }
             SubqueryKind::Array => {
                 self.ctx.eval.reserve_elements(values.len())?;
@@ -169,7 +169,7 @@ impl Run<'_> {
                     SqlType::Array(_) => Array::nested(&values)?,
                     _ => values.into(),
                 };
-                Answer::Value(Datum::Array(array))
+                SubqueryResult::Value(Datum::Array(array))
             }
             SubqueryKind::In { input, .. } => {
                 let ty = plan.types().first().copied();
@@ -185,7 +185,7 @@ impl Run<'_> {
                     None => None,
                 };
                 let has_null = values.iter().any(Datum::is_null);
-                Answer::Rows(Rows { values, has_null, set })
+                SubqueryResult::Rows(Rows { values, has_null, set })
             }
         })
     }

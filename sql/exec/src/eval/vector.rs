@@ -37,7 +37,7 @@ impl Run<'_> {
             return evaluator.eval_batch(expr, batch);
         }
         let pool = self.shared.pool.clone();
-        let mut made = Made::new(&pool);
+        let mut made = ColumnMemory::new(&pool);
         let mut builder = ColumnBuilder::new(expr.ty());
         for at in 0..batch.len() {
             let value = self.eval(expr, &batch.row(at)?).await?;
@@ -101,15 +101,15 @@ const VECTOR_ROWS: u32 = 64;
 
 /// Accounts for a column under construction as scratch memory, releasing each row's temporaries
 /// (M2 of [`sql_values::memory`]).
-struct Made<'a> {
+struct ColumnMemory<'a> {
     pool: &'a Pool,
     before: usize,
     bytes: usize,
 }
 
-impl<'a> Made<'a> {
+impl<'a> ColumnMemory<'a> {
     fn new(pool: &'a Pool) -> Self {
-        Made { pool, before: pool.scratch(), bytes: 0 }
+        ColumnMemory { pool, before: pool.scratch(), bytes: 0 }
     }
 
     /// Releases the row's temporaries and accounts for `value` before it is copied.
@@ -211,7 +211,7 @@ impl Evaluator<'_> {
     ) -> SqlResult<ArrayRef> {
         let slots = expr.slots();
         let mut row = vec![Datum::Null; batch.types().len()];
-        let mut made = Made::new(self.ctx.eval.memory);
+        let mut made = ColumnMemory::new(self.ctx.eval.memory);
         let mut builder = ColumnBuilder::new(expr.ty());
         for at in 0..batch.len() {
             if let Some((decided, value)) = decided

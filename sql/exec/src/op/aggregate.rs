@@ -8,9 +8,9 @@ use sql_values::types::{Datum, SqlType};
 
 use super::Op;
 use super::arguments::each_row;
-use super::fold::State;
 use super::parts::Parts;
 use super::sort::{Keyed, sort};
+use super::user_aggregate::State;
 use crate::keys::KeyTable;
 
 use crate::batch::{Batch, next_batch};
@@ -21,7 +21,7 @@ use crate::row::Row;
 const ACCUMULATOR_BYTES: usize = 128;
 
 /// One aggregate of one group.
-struct Running {
+struct AggregateState {
     /// `None` for a user-defined aggregate. Its functions are asynchronous, so its input is
     /// buffered and processed at the end.
     accumulator: Option<Box<dyn Accumulator>>,
@@ -70,7 +70,7 @@ impl Aggregate {
         let mut types: Vec<SqlType> = keys.iter().map(Expr::ty).collect();
         types.extend((!sets.is_empty()).then_some(SqlType::Int4));
         let mut table = KeyTable::new(types);
-        let mut groups: Vec<Vec<Running>> = Vec::new();
+        let mut groups: Vec<Vec<AggregateState>> = Vec::new();
         // An empty grouping set always yields one group, even for empty input.
         let empty = sets.iter().enumerate().filter(|(_, set)| set.is_empty());
         let empty = empty.map(|(number, _)| key_in(sets, number, &vec![Datum::Null; keys.len()]));
@@ -138,17 +138,17 @@ fn key_in(sets: &[Vec<usize>], number: usize, key: &[Datum]) -> Row {
     row
 }
 
-fn start(calls: &[AggregateCall], held: &mut Reservation) -> SqlResult<Vec<Running>> {
-    held.grow(calls.len() * (ACCUMULATOR_BYTES + size_of::<Running>()))?;
+fn start(calls: &[AggregateCall], held: &mut Reservation) -> SqlResult<Vec<AggregateState>> {
+    held.grow(calls.len() * (ACCUMULATOR_BYTES + size_of::<AggregateState>()))?;
     let start = |call: &AggregateCall| {
         let function = call.function;
         let accumulator = match function.body {
             Body::Aggregate(make) | Body::OrderedSet(make) => Some(make()),
-            Body::Folded(_) => None,
+            Body::UserAggregate(_) => None,
             _ => return Err(SqlError::internal(format!("{} is not an aggregate", function.name))),
         };
         let seen = call.distinct.then(|| KeyTable::new(call.args.iter().map(Expr::ty).collect()));
-        Ok(Running { accumulator, strict: function.strict, seen, waiting: Vec::new() })
+        Ok(AggregateState { accumulator, strict: function.strict, seen, waiting: Vec::new() })
     };
     calls.iter().map(start).collect()
 }
@@ -159,7 +159,7 @@ async fn feed(
     at: usize,
     batch: &Batch,
     (numbers, per_row): (&[usize], usize),
-    groups: &mut [Vec<Running>],
+    groups: &mut [Vec<AggregateState>],
     run: &mut Run<'_>,
     held: &mut Reservation,
 ) -> SqlResult<()> {
@@ -175,7 +175,7 @@ async fn feed(
     each_row(call, batch, run, &mut take).await
 }
 
-impl Running {
+impl AggregateState {
     /// Adds one row's arguments. `order` is its sort key, if the aggregate has ORDER BY.
     fn feed(
         &mut self,

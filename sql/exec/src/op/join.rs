@@ -24,7 +24,7 @@ use sql_values::types::SqlType;
 
 use super::parts::Parts;
 use super::{Input, Op};
-use crate::batch::{Batch, FULL_BYTES, Kept, MAX_ROWS, NONE};
+use crate::batch::{Batch, FULL_BYTES, MAX_ROWS, NONE, RowBuffer};
 use crate::context::Run;
 use crate::keys::KeyIndex;
 
@@ -43,7 +43,7 @@ pub(crate) struct Join {
 
 /// The buffered right input.
 struct Build {
-    rows: Kept,
+    rows: RowBuffer,
     chains: Chains,
     keys: Option<KeyIndex>,
     /// For a full join: which right rows have found a match.
@@ -147,7 +147,7 @@ impl Build {
     ) -> SqlResult<Build> {
         let pool = run.shared.pool.clone();
         let types = node.types();
-        let mut rows = Kept::new(&types, &pool)?;
+        let mut rows = RowBuffer::new(&types, &pool)?;
         let mut held = pool.reserve();
         let mut chains = Chains::default();
         let mut keys = (!equal.is_empty()).then(|| KeyIndex::of_pairs(equal));
@@ -218,7 +218,7 @@ impl Build {
             return Ok(None);
         }
         let pool = &run.shared.pool;
-        let mut columns = Kept::new(left, pool)?.pick(&vec![NONE; right.len()])?;
+        let mut columns = RowBuffer::new(left, pool)?.pick(&vec![NONE; right.len()])?;
         columns.extend(self.rows.pick(&right)?);
         let types = left.iter().copied().chain(self.rows.types()).collect();
         Batch::of_columns(right.len(), types, columns, bytes, pool).map(Some)

@@ -20,7 +20,7 @@ use super::limit::bound;
 use crate::batch::{Batch, MAX_ROWS};
 use crate::context::Run;
 use crate::errors::of_table;
-use crate::read::{self, How};
+use crate::read::{self, ReadMode};
 use crate::row::Row;
 use crate::store;
 
@@ -95,7 +95,7 @@ impl LockRows {
             if self.rows.is_empty() {
                 let most = usize::try_from(left).unwrap_or(usize::MAX).min(MAX_ROWS);
                 let keys: Vec<Bytes> = self.found.drain(..most.min(self.found.len())).collect();
-                let rows = read::points(keys, How::Locked(node.lock), run).await;
+                let rows = read::points(keys, ReadMode::Locked(node.lock), run).await;
                 self.rows = rows.map_err(|error| of_table(error, &node.table.name))?;
             }
             let batch = read::batch(

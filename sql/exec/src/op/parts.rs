@@ -91,7 +91,7 @@ async fn columns_of<'e>(
 ) -> SqlResult<Batch> {
     let asking = exprs.clone().filter(|expr| expr.asks_sequence()).count();
     // A user-defined function may return large values and must not run twice for a row.
-    let is_written = |part: &Expr| matches!(part, Expr::Call { function, .. } if matches!(function.body, Body::Written(_)));
+    let is_written = |part: &Expr| matches!(part, Expr::Call { function, .. } if matches!(function.body, Body::UserFunction(_)));
     if asking > 1
         || run.shared.pace.evaluates_singly(exprs.clone())
         || exprs.clone().any(|expr| expr.any(&mut |part| is_written(part)))
@@ -115,7 +115,7 @@ async fn columns_of<'e>(
     Batch::of_columns(batch.len(), types, columns, 0, &run.shared.pool)
 }
 
-/// Evaluates row by row up to a size limit, preserving call order (A2 of `eval::question`).
+/// Evaluates row by row up to a size limit, preserving call order (A2 of `eval::request`).
 async fn rows_of<'e>(
     batch: &Batch,
     exprs: impl Iterator<Item = &'e Expr>,

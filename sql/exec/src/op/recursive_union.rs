@@ -15,7 +15,7 @@ use crate::row::Row;
 
 /// Rows and their memory reservation.
 #[derive(Default)]
-struct Held {
+struct ReservedRows {
     rows: Vec<Row>,
     held: Option<Reservation>,
 }
@@ -29,7 +29,7 @@ pub(crate) struct RecursiveUnion {
     last: Arc<Vec<Row>>,
     last_held: Option<Reservation>,
     /// The rows added by the current iteration.
-    added: Held,
+    added: ReservedRows,
     /// All rows so far, for duplicate elimination under UNION.
     seen: Option<(KeyTable, Reservation)>,
     types: Vec<SqlType>,
@@ -42,7 +42,7 @@ impl RecursiveUnion {
             is_first: true,
             last: Arc::default(),
             last_held: None,
-            added: Held::default(),
+            added: ReservedRows::default(),
             seen: None,
             types: node.base.types(),
         }
@@ -60,7 +60,7 @@ impl RecursiveUnion {
             // interleaved.
             run.shared.rounds.insert(node.number, Arc::clone(&self.last));
             let Some(batch) = self.op.next(round, run).await? else {
-                let Held { rows, held } = std::mem::take(&mut self.added);
+                let ReservedRows { rows, held } = std::mem::take(&mut self.added);
                 if rows.is_empty() {
                     run.shared.rounds.remove(&node.number);
                     return Ok(None);

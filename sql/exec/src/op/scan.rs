@@ -25,7 +25,7 @@ use self::merge::Merge;
 use crate::batch::{Batch, MAX_ROWS};
 use crate::context::Run;
 use crate::errors::{OrSql, of_table};
-use crate::read::{self, Candidates, How, Keys, Matcher};
+use crate::read::{self, Candidates, Keys, Matcher, ReadMode};
 use crate::row::Row;
 use crate::store;
 
@@ -41,10 +41,10 @@ const PAGE_BYTES: usize = 4 << 20;
 /// A scan that is being run.
 #[derive(Default)]
 pub(crate) struct Scan {
-    started: Option<Started>,
+    started: Option<ScanState>,
 }
 
-struct Started {
+struct ScanState {
     /// The remaining keys and spans, as a stack.
     keys: Vec<Keys>,
     /// The bucket merge in progress, read before `keys`.
@@ -81,7 +81,7 @@ impl Scan {
 
     async fn next_of(&mut self, node: &node::Scan, run: &mut Run<'_>) -> SqlResult<Option<Batch>> {
         let node::Scan { table, index, spans, columns, filter, limit, reverse, .. } = node;
-        let how = How::of(node, run);
+        let how = ReadMode::of(node, run);
         let index = table.index(*index);
         let index = index.ok_or_else(|| SqlError::internal("no such index"))?;
         let started = match &mut self.started {
@@ -94,13 +94,13 @@ impl Scan {
                 let left = limit.unwrap_or(u64::MAX);
                 // Every row read is locked, so do not read past the limit.
                 let page = match how {
-                    How::Locked(_) => {
+                    ReadMode::Locked(_) => {
                         usize::try_from(left).unwrap_or(usize::MAX).clamp(1, FIRST_PAGE)
                     }
-                    How::Plain if is_range_of_small_rows(node) => FIRST_PAGE_OF_RANGE,
-                    How::Plain | How::Looking(_) => FIRST_PAGE,
+                    ReadMode::Plain if is_range_of_small_rows(node) => FIRST_PAGE_OF_RANGE,
+                    ReadMode::Plain | ReadMode::Looking(_) => FIRST_PAGE,
                 };
-                none.insert(Started {
+                none.insert(ScanState {
                     keys,
                     merge: None,
                     candidates: None,
@@ -185,15 +185,17 @@ async fn page_of(
     span: Range<Bytes>,
     reverse: bool,
     page: usize,
-    how: How,
+    how: ReadMode,
     run: &mut Run<'_>,
 ) -> SqlResult<(Rows, Option<Range<Bytes>>)> {
     let order = if reverse { Order::Descending } else { Order::Ascending };
     let keys = (span.start.clone(), span.end.clone());
     let rows = match how {
-        How::Plain => run.txn.scan_rows(keys, order, page, None).await,
-        How::Looking(lock) => run.txn.look_at_rows(keys, order, page, store::txn_lock(lock)).await,
-        How::Locked(lock) => {
+        ReadMode::Plain => run.txn.scan_rows(keys, order, page, None).await,
+        ReadMode::Looking(lock) => {
+            run.txn.look_at_rows(keys, order, page, store::txn_lock(lock)).await
+        }
+        ReadMode::Locked(lock) => {
             run.txn.scan_rows(keys, order, page, Some(store::txn_lock(lock))).await
         }
     };
@@ -205,11 +207,16 @@ async fn page_of(
     Ok((rows, rest.filter(|rest| rest.start < rest.end)))
 }
 
-impl Started {
+impl ScanState {
     /// Reads the next page, which may be empty. Returns `None` at the end.
-    async fn page(&mut self, how: How, exact: bool, run: &mut Run<'_>) -> SqlResult<Option<Rows>> {
+    async fn page(
+        &mut self,
+        how: ReadMode,
+        exact: bool,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Option<Rows>> {
         // Use smaller pages when locking, because unneeded locks block other transactions.
-        let most = if matches!(how, How::Locked(_)) { MAX_ROWS } else { LAST_PAGE };
+        let most = if matches!(how, ReadMode::Locked(_)) { MAX_ROWS } else { LAST_PAGE };
         let wanted = if exact { usize::try_from(self.left).unwrap_or(usize::MAX) } else { most };
         let page = self.page.min(wanted).min(most);
         if let Some(merge) = &mut self.merge {
@@ -253,7 +260,8 @@ impl Started {
         let order = if self.reverse { Order::Descending } else { Order::Ascending };
         let candidates = match self.candidates.take() {
             Some(candidates) => candidates,
-            None if !table.holds_rows(index) => match self.page(How::Plain, false, run).await? {
+            None if !table.holds_rows(index) => match self.page(ReadMode::Plain, false, run).await?
+            {
                 Some(entries) => Candidates::Points(read::row_keys(table, index, &entries)?),
                 None => return Ok(false),
             },

@@ -9,7 +9,7 @@ use sql_values::types::Datum;
 
 use super::limit::bound;
 use super::parts::Parts;
-use super::{Op, first, quick};
+use super::{Op, quick, top_n};
 use crate::batch::{Batch, next_batch};
 use crate::context::Run;
 use crate::keys::compare;
@@ -56,7 +56,7 @@ impl Sort {
         }
     }
 
-    /// Reads and sorts the input. Beyond twice `limit` rows, switches to a top-N heap ([`first`])
+    /// Reads and sorts the input. Beyond twice `limit` rows, switches to a top-N heap ([`top_n`])
     /// and no longer decodes rows that cannot enter it.
     async fn read(
         &mut self,
@@ -93,13 +93,13 @@ impl Sort {
                     let row = (std::mem::take(&mut key), part.rows.row(at)?);
                     held.grow(bytes(&row))?;
                     if is_heap {
-                        let last = first::replace(&mut rows, row, &mut by_key);
+                        let last = top_n::replace(&mut rows, row, &mut by_key);
                         held.shrink(last.as_ref().map_or(0, bytes));
                         continue;
                     }
                     rows.push(row);
                     if rows.len() > room {
-                        let (heap, others) = first::gather(rows, limit, &mut by_key);
+                        let (heap, others) = top_n::gather(rows, limit, &mut by_key);
                         held.shrink(others.iter().map(bytes).sum());
                         (rows, is_heap) = (heap, true);
                     }
@@ -108,7 +108,7 @@ impl Sort {
             }
         }
         if is_heap {
-            return Ok(first::sorted(rows, &mut by_key));
+            return Ok(top_n::sorted(rows, &mut by_key));
         }
         rows = sort(rows, keys, run).await?;
         rows.truncate(limit);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sql_catalog::function::{Body, Function, SetRows, WrittenCall};
+use sql_catalog::function::{Body, Function, SetRows, UserFunctionCall};
 use sql_plan::node::SetCall;
 use sql_plan::{Expr, node};
 use sql_values::error::{SqlError, SqlResult};
@@ -40,8 +40,8 @@ impl TableFunction {
                 let result = types[before..before + slots].to_vec();
                 before += slots;
                 self.rows.push(Some(match function.body {
-                    Body::Written(_) => {
-                        let call = WrittenCall { function, args, types: given, result };
+                    Body::UserFunction(_) => {
+                        let call = UserFunctionCall { function, args, types: given, result };
                         written(call, run).await?
                     }
                     _ if unnests_one_field(function, &given, &result) => {
@@ -108,10 +108,10 @@ fn only_field(row: Row) -> Row {
 }
 
 /// Calls a user-defined function and returns its rows.
-async fn written(call: WrittenCall, run: &mut Run<'_>) -> SqlResult<SetRows> {
+async fn written(call: UserFunctionCall, run: &mut Run<'_>) -> SqlResult<SetRows> {
     if call.function.strict && call.args.iter().any(Datum::is_null) {
         // A set-returning function yields no rows. Any other yields one NULL.
-        let is_set = matches!(call.function.body, Body::Written(written) if written.is_set);
+        let is_set = matches!(call.function.body, Body::UserFunction(written) if written.is_set);
         return Ok(Box::new((!is_set).then(|| Ok(vec![Datum::Null])).into_iter()));
     }
     let values = run.call_function(call).await?;

@@ -4,14 +4,14 @@
 //!   queries concern one table out of many. The scan still applies its filter.
 //! - V2. A scan that is repeated for many outer rows generates its rows once and hashes them.
 
-use sql_catalog::descriptor::{ColumnId, TableKind};
+use sql_catalog::descriptor::{ColumnId, DescriptorKind};
 use sql_plan::node;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
 
 use crate::batch::{Batch, next_batch};
-use crate::context::{ExecContext, Run, Wanted};
+use crate::context::{ExecContext, Run, ScanHints};
 use crate::keys::KeyTable;
 use crate::lookup_cache::{FEW_SEARCHES, RowIndex, hash_alike, is_invariant};
 use crate::row::Row;
@@ -72,18 +72,20 @@ impl VirtualScan {
 /// Returns the scan's columns of at least the rows that pass its filter.
 async fn rows_of(node: &node::VirtualScan, run: &mut Run<'_>) -> SqlResult<Vec<Row>> {
     match node.table.kind {
-        TableKind::Sequence(_) => {
+        DescriptorKind::Sequence(_) => {
             let state = run.ctx.sequences.state(run.txn, node.table.id).await?;
             // PostgreSQL's log_cnt counts pre-logged values. Meridian has none.
             let row = [Datum::Int8(state.last_value), Datum::Int8(0), Datum::Bool(state.is_called)];
             Ok(vec![pick(&row, &positions(node)?)?])
         }
-        TableKind::View => Err(SqlError::internal("cannot scan an unexpanded view")),
-        TableKind::Virtual
-        | TableKind::Stored
-        | TableKind::Type(_)
-        | TableKind::Routines
-        | TableKind::Collation(_) => system_rows(node, run).await,
+        DescriptorKind::View(_) => Err(SqlError::internal("cannot scan an unexpanded view")),
+        DescriptorKind::Virtual
+        | DescriptorKind::Table
+        | DescriptorKind::MaterializedView(_)
+        | DescriptorKind::Roles(_)
+        | DescriptorKind::Type(_)
+        | DescriptorKind::Routines(_)
+        | DescriptorKind::Collation(_) => system_rows(node, run).await,
     }
 }
 
@@ -129,7 +131,7 @@ fn generate(
 ) -> SqlResult<Vec<Row>> {
     let (table, positions) = (&node.table, positions(node)?);
     let name = |slot: usize| table.columns[positions[slot]].name.clone();
-    let wanted = Wanted {
+    let wanted = ScanHints {
         reads: (0..table.columns.len()).map(|at| positions.contains(&at)).collect(),
         equal: equal.iter().map(|(slot, value)| (name(*slot), value.clone())).collect(),
     };

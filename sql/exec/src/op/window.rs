@@ -15,12 +15,12 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Reservation, row_bytes};
 use sql_values::types::{Datum, SqlType};
 
-use self::frame::{Frames, Offsets, Place, Rows, offsets};
+use self::frame::{Frames, Offsets, RowPosition, Rows, offsets};
 use self::sliding::Sliding;
 use super::Op;
 use super::arguments::each_row;
-use super::fold::State;
 use super::parts::Parts;
+use super::user_aggregate::State;
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
 use crate::keys::compare;
@@ -59,7 +59,7 @@ impl Call {
     fn new(call: &AggregateCall, node: &node::Window) -> SqlResult<Call> {
         match call.function.body {
             Body::Aggregate(make) => Ok(Call::Aggregate(Sliding::new(make, &node.frame))),
-            Body::Folded(_) => Ok(Call::Fold(None)),
+            Body::UserAggregate(_) => Ok(Call::Fold(None)),
             Body::Window(make) => Ok(Call::Window(make())),
             _ => {
                 Err(SqlError::internal(format!("{} is not a window function", call.function.name)))
@@ -85,7 +85,7 @@ struct Partition {
 /// A window function's view of the partition.
 struct View<'a> {
     members: &'a [Member],
-    place: &'a Place<'a>,
+    place: &'a RowPosition<'a>,
     frame: &'a Rows,
     call: usize,
 }
@@ -128,7 +128,7 @@ impl Partition {
         }
         let context = run.ctx;
         let (members, ctx) = (&*members, &context.eval);
-        let place = Place { at: *at, group: *group, groups };
+        let place = RowPosition { at: *at, group: *group, groups };
         let value = |row: usize| members[row].order.first().unwrap_or(&Datum::Null);
         let frame = frames.of(&node.frame, offsets, &place, &node.order, &value, ctx)?;
         for (number, call) in calls.iter_mut().enumerate() {

@@ -7,16 +7,16 @@ use sql_values::memory::row_bytes;
 use super::Input;
 use crate::batch::{Batch, next_batch};
 use crate::context::Run;
-use crate::write::{Written, input_of};
+use crate::write::{WriteResult, input_of};
 
 /// Row and byte limits of a write batch. The last row may exceed the byte limit.
-const PORTION_ROWS: usize = 1_000;
-const PORTION_BYTES: usize = 1 << 20;
+const BATCH_ROWS: usize = 1_000;
+const BATCH_BYTES: usize = 1 << 20;
 
 /// A running write. It consumes all input before it returns the first row.
 pub(crate) struct Write {
     input: Input,
-    done: Option<Written>,
+    done: Option<WriteResult>,
 }
 
 impl Write {
@@ -37,14 +37,14 @@ impl Write {
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
         if self.done.is_none() {
-            let mut written = Written::new(run);
+            let mut written = WriteResult::new(run);
             let mut may_erase = true;
             run.begin_write(node).await?;
             // A volatile function sees the rows that the statement wrote before the call.
             let singly = run.shared.pace.effects_of(input_of(node)?) == Effects::Tables;
-            let most = if singly { 1 } else { PORTION_ROWS };
+            let most = if singly { 1 } else { BATCH_ROWS };
             loop {
-                let more = self.portion(node, most, &mut written, run).await?;
+                let more = self.write_batch(node, most, &mut written, run).await?;
                 if may_erase && written.affected >= run.txn.erases_from() as u64 {
                     if run.erase(node, &mut written).await? {
                         break;
@@ -68,18 +68,18 @@ impl Write {
     }
 
     /// Writes one batch. Returns false at the end of the input.
-    async fn portion(
+    async fn write_batch(
         &mut self,
         node: &Node,
         most: usize,
-        written: &mut Written,
+        written: &mut WriteResult,
         run: &mut Run<'_>,
     ) -> SqlResult<bool> {
         let input = input_of(node)?;
         let mut rows = Vec::new();
         let mut bytes = 0;
         let mut end = Ok(true);
-        while rows.len() < most && bytes < PORTION_BYTES {
+        while rows.len() < most && bytes < BATCH_BYTES {
             match self.input.next(input, run).await {
                 Ok(Some(row)) => {
                     bytes += row_bytes(&row);

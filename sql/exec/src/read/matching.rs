@@ -14,7 +14,7 @@ use txn::db::{Isolation, Txn};
 use txn::mvcc::Order;
 use txn::rows::{Row, Rows, RowsBuilder};
 
-use super::{How, points};
+use super::{ReadMode, points};
 use crate::context::Run;
 use crate::errors::OrSql;
 use crate::store;
@@ -32,7 +32,7 @@ impl Candidates {
     async fn peek(&self, page: usize, lock: RowLock, run: &mut Run<'_>) -> SqlResult<(Rows, bool)> {
         match self {
             Candidates::Points(keys) => {
-                Ok((points(keys.clone(), How::Looking(lock), run).await?, false))
+                Ok((points(keys.clone(), ReadMode::Looking(lock), run).await?, false))
             }
             Candidates::Span(span, order) => {
                 let span = (span.start.clone(), span.end.clone());
@@ -97,7 +97,7 @@ impl<'n> Matcher<'n> {
     /// A SERIALIZABLE statement that the server cannot retry does the latter. Its commit depends on
     /// the rows that do not match too, so waiting for their writers is what saves it from 40001.
     pub(crate) fn of(scan: &'n node::Scan, run: &Run<'_>) -> Option<Self> {
-        let (How::Locked(lock), Some(filter)) = (How::of(scan, run), &scan.filter) else {
+        let (ReadMode::Locked(lock), Some(filter)) = (ReadMode::of(scan, run), &scan.filter) else {
             return None;
         };
         let locks_all = lock.policy == WaitPolicy::Block && super::cannot_retry(run);
@@ -133,7 +133,7 @@ impl<'n> Matcher<'n> {
             }
             // The lock table keeps the keys, which must not keep the whole page alive.
             let keys = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
-            let locked = points(keys, How::Locked(self.lock), run).await?;
+            let locked = points(keys, ReadMode::Locked(self.lock), run).await?;
             if !tracks || run.txn.read_ts() == read_ts {
                 break (page, locked, last.filter(|_| has_more));
             }

@@ -69,7 +69,7 @@ pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
 /// added after the row was written, so its value is the default it was added with, or NULL.
 pub fn decode_columns(bytes: &[u8], wanted: &[ColumnId]) -> SqlResult<Vec<Option<Datum>>> {
     let mut out = vec![None; wanted.len()];
-    Wanted::new(wanted).each(bytes, &mut |at, value| {
+    Projection::new(wanted).each(bytes, &mut |at, value| {
         out[at] = Some(value.to_datum());
         Ok(())
     })?;
@@ -77,16 +77,16 @@ pub fn decode_columns(bytes: &[u8], wanted: &[ColumnId]) -> SqlResult<Vec<Option
 }
 
 /// The columns to decode from each row.
-pub(crate) struct Wanted<'c> {
+pub(crate) struct Projection<'c> {
     columns: &'c [ColumnId],
     /// True if `columns` contains a duplicate.
     twice: bool,
 }
 
-impl<'c> Wanted<'c> {
+impl<'c> Projection<'c> {
     pub(crate) fn new(columns: &'c [ColumnId]) -> Self {
         let is_again = |(at, column): (usize, &ColumnId)| columns[..at].contains(column);
-        Wanted { columns, twice: columns.iter().enumerate().any(is_again) }
+        Projection { columns, twice: columns.iter().enumerate().any(is_again) }
     }
 
     pub(crate) fn len(&self) -> usize {

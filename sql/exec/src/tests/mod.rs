@@ -1,7 +1,7 @@
 //! Runs explicitly constructed plans on real transactions.
 
 mod bounds;
-mod erase;
+mod delete_range;
 mod errors;
 mod queries;
 mod scans;

@@ -117,16 +117,16 @@ async fn columns_come_as_asked_and_parameters_are_filled_in() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_portal_gives_rows_in_portions() {
+async fn a_portal_gives_rows_in_batches() {
     let mut txn = filled(40).await;
     let (plan, session) = (plan(all()), Session::default());
     let mut execution = Execution::new(&plan, &session.memory);
-    let mut portions = Vec::new();
+    let mut batches = Vec::new();
     while !execution.is_done() {
         let rows = execution.next_rows(&plan, &mut txn, &session.context(), 17).await.unwrap();
-        portions.push(rows.len());
+        batches.push(rows.len());
     }
-    assert_eq!(portions, [17, 17, 6]);
+    assert_eq!(batches, [17, 17, 6]);
     assert_eq!(execution.affected(), 40);
 }
 

@@ -22,7 +22,7 @@ const QUERIES: usize = 500;
 const TABLES: [(&str, &[&str]); 3] = [("t", &["a", "c"]), ("u", &["k", "a"]), ("w", &["x"])];
 
 /// Makes queries from a stream of random numbers.
-struct Maker {
+struct QueryGenerator {
     rng: TestRng,
     names: usize,
 }
@@ -30,7 +30,7 @@ struct Maker {
 /// An alias and an index into `TABLES`.
 type Source = (String, usize);
 
-impl Maker {
+impl QueryGenerator {
     fn below(&self, end: usize) -> usize {
         (self.rng.next_u64() % end as u64) as usize
     }
@@ -245,7 +245,7 @@ async fn rules_change_no_answer() {
         let plan = planned(&text).unwrap();
         Session::default().run(&mut txn, &plan).await.unwrap();
     }
-    let mut maker = Maker { rng: TestRng::new(8), names: 0 };
+    let mut maker = QueryGenerator { rng: TestRng::new(8), names: 0 };
     let mut changed = 0;
     for _ in 0..QUERIES {
         let (text, in_order) = maker.query();

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, FIRST_INDEX, IndexDescriptor, IndexId, TableDescriptor, TableId,
-    TableKind,
+    ColumnDescriptor, ColumnId, DescriptorKind, FIRST_INDEX, IndexDescriptor, IndexId,
+    TableDescriptor, TableId,
 };
 use sql_catalog::function::{EvalContext, Function, NoSession};
-use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, Rules, node};
+use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, WriteRules, node};
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{DEFAULT_STATEMENT_BYTES, Pool};
@@ -155,10 +155,10 @@ pub(crate) fn plan(root: Node) -> Plan {
         columns,
         parameters,
         tables,
-        needs: vec![],
+        required_privileges: vec![],
         ctes,
         writes,
-        looks_up: sql_catalog::LooksUp::Nothing,
+        looks_up: sql_catalog::CatalogPreload::Nothing,
         in_batches: false,
     }
 }
@@ -179,7 +179,7 @@ pub(crate) fn table() -> Arc<TableDescriptor> {
         column(2, "n", SqlType::Int4, false),
         column(3, "name", SqlType::Text, false),
     ];
-    let table = TableDescriptor::new(TableId(16_384), "public", "t", TableKind::Stored);
+    let table = TableDescriptor::new(TableId(16_384), "public", "t", DescriptorKind::Table);
     Arc::new(TableDescriptor {
         indexes: vec![
             index(1, "t_pkey", true, 1),
@@ -259,7 +259,7 @@ pub(crate) fn insert(rows: &[T]) -> Node {
     Node::Insert(node::Insert {
         table: table(),
         input: Box::new(t_values(rows)),
-        rules: Rules::default(),
+        rules: WriteRules::default(),
         leaves: None,
         on_conflict: None,
         returning: None,

@@ -1,5 +1,5 @@
 use sql_catalog::descriptor::IndexId;
-use sql_plan::{Expr, Node, OnConflict, Rules, node};
+use sql_plan::{Expr, Node, OnConflict, WriteRules, node};
 use sql_values::error::SqlState;
 use sql_values::types::{Datum, SqlType};
 use txn::db::{Txn, TxnOptions};
@@ -12,7 +12,7 @@ fn update(input: Node, assignments: Vec<(usize, Expr)>) -> Node {
         table: table(),
         input: Box::new(input),
         assignments,
-        rules: Rules::default(),
+        rules: WriteRules::default(),
         leaves: None,
         returning: None,
     })
@@ -23,7 +23,7 @@ fn delete(input: Node) -> Node {
     Node::Delete(node::Delete {
         table: table(),
         input: Box::new(input),
-        rules: Rules::default(),
+        rules: WriteRules::default(),
         leaves: None,
         returning,
     })
@@ -33,7 +33,7 @@ fn on_conflict(rows: &[T], index: Option<u32>, update: Option<Vec<(usize, Expr)>
     Node::Insert(node::Insert {
         table: table(),
         input: Box::new(t_values(rows)),
-        rules: Rules::default(),
+        rules: WriteRules::default(),
         leaves: None,
         on_conflict: Some(OnConflict {
             index: index.map(IndexId),

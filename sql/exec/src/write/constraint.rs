@@ -3,7 +3,7 @@
 use sql_catalog::descriptor::layout::Transition;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, IndexDescriptor, TableDescriptor};
 use sql_catalog::function::EvalContext;
-use sql_plan::{Expr, Rules};
+use sql_plan::{Expr, WriteRules};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, TextStyle};
 
@@ -19,10 +19,11 @@ impl Run<'_> {
         &mut self,
         table: &TableDescriptor,
         row: &mut [Datum],
-        rules: &Rules,
+        rules: &WriteRules,
     ) -> SqlResult<()> {
         for (at, expr) in &rules.generated {
-            let is_carrier = |column: &ColumnDescriptor| table.layout.carrier(column.id).is_some();
+            let is_carrier =
+                |column: &ColumnDescriptor| table.layout.shadow_column(column.id).is_some();
             let value = match &table.layout.transition {
                 Some(transition) if table.columns.get(*at).is_some_and(is_carrier) => {
                     Box::pin(self.carried(transition, expr, row)).await?
@@ -58,13 +59,13 @@ impl Run<'_> {
         &mut self,
         table: &TableDescriptor,
         row: &[Datum],
-        rules: &Rules,
+        rules: &WriteRules,
     ) -> SqlResult<()> {
         let will_refuse =
             |id| table.layout.transition.as_ref().is_some_and(|next| next.not_null.contains(id));
         for (column, value) in table.columns.iter().zip(row) {
             if value.is_null() && (column.not_null || will_refuse(&column.id)) {
-                let (name, table_name) = (table.shown_name(column), &table.name);
+                let (name, table_name) = (table.display_name(column), &table.name);
                 let message = format!(
                     "null value in column \"{name}\" of relation \"{table_name}\" violates not-null constraint"
                 );
@@ -97,7 +98,7 @@ impl Run<'_> {
         &mut self,
         table: &TableDescriptor,
         row: &[Datum],
-        rules: &Rules,
+        rules: &WriteRules,
     ) -> SqlResult<()> {
         let Some(condition) = &rules.partition else { return Ok(()) };
         if truth(&self.eval(condition, row).await?)? != Some(false) {
@@ -169,7 +170,7 @@ impl Run<'_> {
                 Datum::Null => "null".to_owned(),
                 value => output(self.ctx, value, column.ty).ok()?,
             };
-            Some((table.shown_name(column), value))
+            Some((table.display_name(column), value))
         };
         let shown: Option<(Vec<_>, Vec<_>)> = index.declared().iter().map(show).collect();
         let mut object = object(table);

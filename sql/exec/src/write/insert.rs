@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use sql_catalog::descriptor::trigger::Event;
-use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableKind};
-use sql_plan::{Leaf, Leaves, OnConflict, Rules};
+use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
+use sql_plan::{Leaf, Leaves, OnConflict, WriteRules};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::shown;
@@ -40,13 +40,13 @@ impl Run<'_> {
         &mut self,
         table: &TableDescriptor,
         mut row: Row,
-        rules: &Rules,
+        rules: &WriteRules,
         on_conflict: Option<&Conflict<'_>>,
     ) -> SqlResult<Option<Row>> {
         if !self.before((table, rules), Event::Insert, None, Some(&mut row)).await? {
             return Ok(None);
         }
-        if table.kind == TableKind::View {
+        if table.is_view() {
             return Ok(Some(row));
         }
         self.generate(table, &mut row, rules).await?;
@@ -100,7 +100,7 @@ impl Run<'_> {
         index: &IndexDescriptor,
         (key, value): (Bytes, Bytes),
         proposed: Row,
-        rules: &Rules,
+        rules: &WriteRules,
         conflict: &Conflict<'_>,
     ) -> SqlResult<Option<Row>> {
         let Conflict { said, leaf } = conflict;

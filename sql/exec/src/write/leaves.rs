@@ -9,7 +9,7 @@
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing, TriggerDescriptor};
 use sql_catalog::partition::key_names;
-use sql_plan::{Division, Expr, Leaf, Leaves, OnConflict, Part, Rules};
+use sql_plan::{Expr, Leaf, Leaves, OnConflict, Part, PartitionRouting, WriteRules};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
@@ -69,7 +69,7 @@ impl Run<'_> {
     }
 
     /// Builds the error for a row that matches no partition (23514).
-    fn no_partition(&self, division: &Division, key: &[Datum]) -> SqlError {
+    fn no_partition(&self, division: &PartitionRouting, key: &[Datum]) -> SqlError {
         let types = division.key.iter().map(Expr::ty);
         let shown = key.iter().zip(types).map(|(value, ty)| match value {
             Datum::Null => "null".to_owned(),
@@ -143,7 +143,7 @@ impl Run<'_> {
         table: &TableDescriptor,
         leaves: &Leaves,
         row: &[Datum],
-        rules: &Rules,
+        rules: &WriteRules,
         on_conflict: Option<&OnConflict>,
     ) -> SqlResult<Option<Row>> {
         self.check_partition(table, row, rules).await?;
@@ -164,7 +164,7 @@ impl Run<'_> {
         leaves: &Leaves,
         mut input: Row,
         assignments: &[(usize, Expr)],
-        rules: &Rules,
+        rules: &WriteRules,
     ) -> SqlResult<Option<Row>> {
         let (at, leaf, old) = lies_in(table, leaves, &input)?;
         let own = (&*leaf.table, &leaf.rules);
@@ -196,7 +196,7 @@ impl Run<'_> {
             self.note_after(own, Event::Delete, Some(&old), None).await?;
             let shows = leaf.rules.shows.as_ref();
             self.ctx.changes.show(shows, Event::Update, Some(&old), None)?;
-            let rules = Rules { shows: None, ..there.rules.clone() };
+            let rules = WriteRules { shows: None, ..there.rules.clone() };
             // A BEFORE INSERT trigger may suppress the row.
             let Some(written) = self.insert(&there.table, placed, &rules, None).await? else {
                 return Ok(None);

@@ -16,7 +16,7 @@
 //! - W5. The keys for a batch's uniqueness checks (W2) are locked and read together before its
 //!   first row is processed ([`prefetch`]). This changes only when they are locked.
 //! - W6. Writes to a partitioned or inherited table go to its leaf tables ([`leaves`]).
-//! - W7. A DELETE of a whole span may become a range tombstone ([`erase`]), if it is the
+//! - W7. A DELETE of a whole span may become a range tombstone ([`delete_range`]), if it is the
 //!   transaction's only statement.
 //! - W8. An index has one entry per row, which reflects the row's current values.
 //! - W9. An update may claim a unique key from a row that it has not reached yet. The conflict is
@@ -24,7 +24,7 @@
 //! - W10. Every path that writes a row fires or queues its triggers ([`trigger`]).
 
 mod constraint;
-mod erase;
+mod delete_range;
 mod insert;
 mod leaves;
 mod lock;
@@ -37,7 +37,7 @@ use std::collections::VecDeque;
 
 use insert::Conflict;
 use sql_catalog::descriptor::TableDescriptor;
-use sql_plan::{Expr, Leaf, Leaves, Node, OnConflict, Rules, node};
+use sql_plan::{Expr, Leaf, Leaves, Node, OnConflict, WriteRules, node};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use sql_values::types::Datum;
@@ -46,16 +46,16 @@ use crate::context::Run;
 use crate::row::Row;
 
 /// A write's row count and RETURNING rows.
-pub(crate) struct Written {
+pub(crate) struct WriteResult {
     /// Rows inserted, updated or deleted.
     pub(crate) affected: u64,
     returned: VecDeque<Row>,
     held: Reservation,
 }
 
-impl Written {
+impl WriteResult {
     pub(crate) fn new(run: &Run<'_>) -> Self {
-        Written { affected: 0, returned: VecDeque::new(), held: run.shared.pool.reserve() }
+        WriteResult { affected: 0, returned: VecDeque::new(), held: run.shared.pool.reserve() }
     }
 
     /// Writes a batch of input rows. An error carries the zero-based index of the failing row.
@@ -116,7 +116,7 @@ impl Run<'_> {
         table: &TableDescriptor,
         leaves: Option<&Leaves>,
         row: Row,
-        rules: &Rules,
+        rules: &WriteRules,
         on_conflict: Option<&OnConflict>,
     ) -> SqlResult<Option<Row>> {
         if let Some(leaves) = leaves {
@@ -132,7 +132,7 @@ impl Run<'_> {
         leaves: Option<&Leaves>,
         input: Row,
         assignments: &[(usize, Expr)],
-        rules: &Rules,
+        rules: &WriteRules,
     ) -> SqlResult<Option<Row>> {
         match leaves {
             Some(leaves) => self.update_among(table, leaves, input, assignments, rules).await,
@@ -145,7 +145,7 @@ impl Run<'_> {
         table: &TableDescriptor,
         leaves: Option<&Leaves>,
         input: Row,
-        rules: &Rules,
+        rules: &WriteRules,
     ) -> SqlResult<Option<Row>> {
         match leaves {
             Some(leaves) => self.delete_among(table, leaves, input).await,

@@ -1,8 +1,8 @@
 //! UPDATE and DELETE.
 
 use sql_catalog::descriptor::trigger::Event;
-use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableKind};
-use sql_plan::{Expr, Rules};
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_plan::{Expr, WriteRules};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 use txn::Mutant;
@@ -13,7 +13,7 @@ use crate::store;
 
 /// The state of a row's entry in an index that may still be under construction.
 #[derive(Clone, Copy, PartialEq)]
-enum Standing {
+enum EntryState {
     /// The entry under the row's key, if any, belongs to this row.
     Entered,
     /// The row has no entry yet.
@@ -31,7 +31,7 @@ impl Run<'_> {
         table: &TableDescriptor,
         mut input: Row,
         assignments: &[(usize, Expr)],
-        rules: &Rules,
+        rules: &WriteRules,
     ) -> SqlResult<Option<Row>> {
         let old = stored_part(table, &input)?;
         if self.is_left(table, old).await? {
@@ -43,7 +43,7 @@ impl Run<'_> {
         if !self.before((table, rules), Event::Update, Some(&old), Some(&mut new)).await? {
             return Ok(None);
         }
-        if table.kind != TableKind::View {
+        if !table.is_view() {
             self.generate(table, &mut new, rules).await?;
             self.replace(table, &old, &new, rules).await?;
         }
@@ -57,7 +57,7 @@ impl Run<'_> {
         &mut self,
         table: &TableDescriptor,
         input: Row,
-        rules: &Rules,
+        rules: &WriteRules,
     ) -> SqlResult<Option<Row>> {
         let old = stored_part(table, &input)?;
         if self.is_left(table, old).await?
@@ -65,7 +65,7 @@ impl Run<'_> {
         {
             return Ok(None);
         }
-        if table.kind != TableKind::View {
+        if !table.is_view() {
             self.remove_entries(table, old).await?;
             self.after((table, rules), Some(old), None).await?;
         }
@@ -85,7 +85,7 @@ impl Run<'_> {
                 break;
             }
             if position < table.indexes.len()
-                || Box::pin(self.standing(table, index, row)).await? == Standing::Entered
+                || Box::pin(self.standing(table, index, row)).await? == EntryState::Entered
             {
                 self.shared.pending.give_up(store::entry_key(table, index, row)?)?;
             }
@@ -99,16 +99,20 @@ impl Run<'_> {
         table: &TableDescriptor,
         index: &IndexDescriptor,
         row: &[Datum],
-    ) -> SqlResult<Standing> {
+    ) -> SqlResult<EntryState> {
         if let Some(transition) =
             table.layout.transition.as_ref().filter(|known| known.mark.is_some())
         {
-            return Ok(if transition.is_due(row) { Standing::Absent } else { Standing::Entered });
+            return Ok(if transition.is_due(row) {
+                EntryState::Absent
+            } else {
+                EntryState::Entered
+            });
         }
         let entry = store::entry(table, index, row)?;
         let is_anothers = entry.exclusive
             && self.locked(&entry.key).await?.is_some_and(|found| found != entry.value);
-        Ok(if is_anothers { Standing::Duplicate } else { Standing::Entered })
+        Ok(if is_anothers { EntryState::Duplicate } else { EntryState::Entered })
     }
 
     /// Replaces `old` with `new`. Skips unchanged secondary entries, but always writes the primary
@@ -118,18 +122,18 @@ impl Run<'_> {
         table: &TableDescriptor,
         old: &[Datum],
         new: &[Datum],
-        rules: &Rules,
+        rules: &WriteRules,
     ) -> SqlResult<()> {
         self.check(table, new, rules).await?;
         for (position, index) in table.maintained().enumerate() {
             let before = store::entry_key(table, index, old)?;
             let after = store::entry(table, index, new)?;
             let standing = match position < table.indexes.len() {
-                true => Standing::Entered,
+                true => EntryState::Entered,
                 false => Box::pin(self.standing(table, index, old)).await?,
             };
-            if before != after.key || standing == Standing::Absent {
-                if standing == Standing::Entered && !self.txn.mutation(Mutant::IndexEntryStays) {
+            if before != after.key || standing == EntryState::Absent {
+                if standing == EntryState::Entered && !self.txn.mutation(Mutant::IndexEntryStays) {
                     self.shared.pending.give_up(before)?;
                 }
                 let is_open = after.exclusive && !self.txn.mutation(Mutant::UniqueKeyTaken);
@@ -144,7 +148,7 @@ impl Run<'_> {
                 }
             } else if position > 0 && store::entry(table, index, old)?.value == after.value {
                 continue;
-            } else if standing == Standing::Duplicate {
+            } else if standing == EntryState::Duplicate {
                 return Err(self.duplicate(table, index, new));
             }
             self.shared.pending.set(after.key, Some(after.value))?;
@@ -160,7 +164,7 @@ impl Run<'_> {
         table: &TableDescriptor,
         row: &[Datum],
     ) -> SqlResult<bool> {
-        if table.kind == TableKind::View {
+        if table.is_view() {
             return Ok(false);
         }
         if self.shared.pending.is_touched() {

@@ -1,28 +1,28 @@
 //! Trigger execution.
 //!
-//! - G1. The plan lists the triggers to fire ([`sql_plan::Rules::fires`]), from the descriptor of
+//! - G1. The plan lists the triggers to fire ([`sql_plan::WriteRules::fires`]), from the descriptor of
 //!   the table that stores the row. Every row write calls [`Run::before`] and [`Run::after`].
 //! - G2. BEFORE and INSTEAD OF triggers run as each row is processed. AFTER triggers are queued
 //!   ([`crate::changes`]) until the statement ends.
 //! - G3. As in PostgreSQL, a trigger sees the statement's earlier writes, and the statement does
 //!   not see the trigger's. Exposing the writes discards prefetched keys, so it is done only for
-//!   functions that use the statement's tables ([`crate::Unwritten`]).
+//!   functions that use the statement's tables ([`crate::BufferedWrites`]).
 //! - G4. Modifying a row that a trigger or function has already changed fails with 27000.
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_plan::node::MergeAction;
-use sql_plan::{Fires, Node, Rules, node};
+use sql_plan::{BoundTrigger, Node, WriteRules, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
-use crate::changes::{Fired, Firing};
+use crate::changes::{QueuedTrigger, TriggerCall};
 use crate::context::Run;
 use crate::row::Row;
 use crate::store;
 
 /// Returns a write's table, rules and events, in the firing order of BEFORE statement triggers.
-fn deeds(node: &Node) -> Option<(&TableDescriptor, &Rules, Vec<Event>)> {
+fn deeds(node: &Node) -> Option<(&TableDescriptor, &WriteRules, Vec<Event>)> {
     Some(match node {
         Node::Insert(node::Insert { table, rules, on_conflict, .. }) => {
             let may_update = on_conflict.as_ref().is_some_and(|said| said.update.is_some());
@@ -71,7 +71,7 @@ fn adopt(table: &TableDescriptor, row: &mut [Datum], values: Vec<Datum>) {
 
 impl Run<'_> {
     /// Calls a trigger function and returns its result row, if any.
-    async fn call(&mut self, firing: Firing<'_>) -> SqlResult<Option<Vec<Datum>>> {
+    async fn call(&mut self, firing: TriggerCall<'_>) -> SqlResult<Option<Vec<Datum>>> {
         let mut unwritten = self.shared.pending.lend(Some(firing.table.id));
         let given = self.ctx.routines.fire(self.txn, firing, &mut unwritten).await;
         let back = self.shared.pending.take_back(unwritten, self.txn).await;
@@ -82,7 +82,7 @@ impl Run<'_> {
     /// True if the trigger is enabled and its WHEN condition holds.
     async fn applies(
         &mut self,
-        fires: &Fires,
+        fires: &BoundTrigger,
         table: &TableDescriptor,
         old: Option<&[Datum]>,
         new: Option<&[Datum]>,
@@ -100,7 +100,7 @@ impl Run<'_> {
     /// row.
     pub(super) async fn before(
         &mut self,
-        (table, rules): (&TableDescriptor, &Rules),
+        (table, rules): (&TableDescriptor, &WriteRules),
         event: Event,
         old: Option<&[Datum]>,
         new: Option<&mut Row>,
@@ -114,7 +114,7 @@ impl Run<'_> {
 
     async fn call_before(
         &mut self,
-        (table, rules): (&TableDescriptor, &Rules),
+        (table, rules): (&TableDescriptor, &WriteRules),
         event: Event,
         old: Option<&[Datum]>,
         mut new: Option<&mut Row>,
@@ -128,7 +128,7 @@ impl Run<'_> {
             {
                 continue;
             }
-            let firing = Firing { table, trigger, event, old, new: row, shown: None };
+            let firing = TriggerCall { table, trigger, event, old, new: row, shown: None };
             let Some(values) = self.call(firing).await? else { return Ok(false) };
             if let Some(row) = &mut new {
                 adopt(table, row, values);
@@ -143,7 +143,7 @@ impl Run<'_> {
     /// Records a written row for constraint checks and AFTER triggers.
     pub(super) async fn after(
         &mut self,
-        (table, rules): (&TableDescriptor, &Rules),
+        (table, rules): (&TableDescriptor, &WriteRules),
         old: Option<&[Datum]>,
         new: Option<&[Datum]>,
     ) -> SqlResult<()> {
@@ -162,7 +162,7 @@ impl Run<'_> {
 
     pub(super) async fn note_after(
         &mut self,
-        (table, rules): (&TableDescriptor, &Rules),
+        (table, rules): (&TableDescriptor, &WriteRules),
         event: Event,
         old: Option<&[Datum]>,
         new: Option<&[Datum]>,
@@ -175,7 +175,13 @@ impl Run<'_> {
             {
                 let (old, new) = (old.map(Box::from), new.map(Box::from));
                 let trigger = trigger.oid;
-                self.ctx.changes.fire(Fired { table: table.id, trigger, event, old, new })?;
+                self.ctx.changes.fire(QueuedTrigger {
+                    table: table.id,
+                    trigger,
+                    event,
+                    old,
+                    new,
+                })?;
             }
         }
         Ok(())
@@ -201,7 +207,7 @@ impl Run<'_> {
     async fn call_first(
         &mut self,
         table: &TableDescriptor,
-        rules: &Rules,
+        rules: &WriteRules,
         event: Event,
     ) -> SqlResult<()> {
         for fires in rules.fires.iter().filter(|fires| fires.event == event) {
@@ -212,7 +218,7 @@ impl Run<'_> {
             {
                 continue;
             }
-            let firing = Firing { table, trigger, event, old: None, new: None, shown: None };
+            let firing = TriggerCall { table, trigger, event, old: None, new: None, shown: None };
             self.call(firing).await?;
         }
         Ok(())
@@ -232,7 +238,8 @@ impl Run<'_> {
                     && self.applies(fires, table, None, None).await?
                 {
                     let trigger = trigger.oid;
-                    let fired = Fired { table: table.id, trigger, event, old: None, new: None };
+                    let fired =
+                        QueuedTrigger { table: table.id, trigger, event, old: None, new: None };
                     self.ctx.changes.fire(fired)?;
                 }
             }

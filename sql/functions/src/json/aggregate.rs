@@ -3,7 +3,7 @@
 use sql_catalog::function::VALUE_LEN_MAX;
 use sql_values::types::json::write_string;
 
-use super::make::{key, write_json, write_jsonb};
+use super::construct::{key, write_json, write_jsonb};
 use super::*;
 
 /// `json_agg` and `json_object_agg`: the text so far.

@@ -17,7 +17,7 @@ use sql_values::types::json::{Json, Node, Writer};
 use sql_values::types::jsonpath::{Accessor, Expr, Method, Operator, Path};
 
 use super::access::type_name;
-use super::moment::Moment;
+use super::datetime::DateTimeItem;
 use super::*;
 use crate::pattern::{RegexOptions, regex};
 use crate::search::Search;
@@ -26,7 +26,7 @@ use crate::search::Search;
 #[derive(Clone, Copy)]
 struct Item<'j> {
     json: Json<'j>,
-    moment: Option<Moment>,
+    moment: Option<DateTimeItem>,
 }
 
 impl<'j> From<Json<'j>> for Item<'j> {
@@ -47,7 +47,7 @@ impl<'j> Deref for Item<'j> {
 type Sink<'s> = &'s mut dyn FnMut(Item<'_>) -> SqlResult<bool>;
 
 /// The inputs of a path evaluation.
-struct Run<'a> {
+struct PathEvaluator<'a> {
     ctx: &'a EvalContext<'a>,
     strict: bool,
     /// Times without a zone may be compared with those that have one.
@@ -94,7 +94,7 @@ fn truth_item(truth: Option<bool>) -> SqlResult<Document> {
     })
 }
 
-impl Run<'_> {
+impl PathEvaluator<'_> {
     fn forgives(&self, scope: Scope<'_>) -> bool {
         !self.strict || scope.forgiving
     }
@@ -320,7 +320,7 @@ impl Run<'_> {
                 if truth == Some(true) { go(item) } else { Ok(true) }
             }
             (Accessor::Datetime(template), Node::String(text)) if item.moment.is_none() => {
-                let moment = Moment::read(text, template.as_deref())?;
+                let moment = DateTimeItem::read(text, template.as_deref())?;
                 let shown = document(|writer| writer.string(&moment.shown()))?;
                 go(Item { json: shown.json(), moment: Some(moment) })
             }
@@ -635,7 +635,7 @@ fn run<const TZ: bool>(ctx: &EvalContext<'_>, args: &[Datum], sink: Sink<'_>) ->
             "Jsonpath parameters should be encoded as key-value pairs of \"vars\" object.",
         ));
     }
-    let run = Run { ctx, strict: path.strict, with_zone: TZ, root, vars };
+    let run = PathEvaluator { ctx, strict: path.strict, with_zone: TZ, root, vars };
     let scope = Scope { current: root.into(), last: -1, forgiving: false };
     match grow_stack(|| run.items(&path.expr, scope, sink)) {
         Err(error) if silent && is_of_data(&error) => Ok(true),
@@ -695,7 +695,7 @@ fn path_query_array<const TZ: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> Sq
     let found = all::<TZ>(ctx, args)?;
     written(ctx, |writer| {
         writer.array();
-        found.iter().try_for_each(|item| make::write_jsonb(ctx, item, writer))
+        found.iter().try_for_each(|item| construct::write_jsonb(ctx, item, writer))
     })
 }
 

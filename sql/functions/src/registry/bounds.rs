@@ -146,9 +146,9 @@ fn call(
             let rows: Result<Vec<Vec<Datum>>, _> = rows.take(ROWS).collect();
             Ok(rows?.into_iter().flatten().collect())
         }),
-        Body::Asks(body) => body(ctx, args).map(|_| Vec::new()),
+        Body::Request(body) => body(ctx, args).map(|_| Vec::new()),
         Body::Window(make) => make()(&OneRow(args)).map(|value| vec![value]),
-        Body::Written(_) | Body::Folded(_) => unreachable!("it is not built in"),
+        Body::UserFunction(_) | Body::UserAggregate(_) => unreachable!("it is not built in"),
         Body::Aggregate(make) | Body::OrderedSet(make) => {
             let mut state = make();
             (|| {

@@ -105,7 +105,7 @@ fn call(ctx: &EvalContext<'_>, fields: &[&str]) -> SqlResult<String> {
             let rows = body(ctx, &args)?.map(|row| shown(ctx, result, &row?[0]));
             Ok(rows.collect::<SqlResult<Vec<_>>>()?.join(" "))
         }
-        Body::Asks(_) | Body::Window(_) | Body::Written(_) | Body::Folded(_) => {
+        Body::Request(_) | Body::Window(_) | Body::UserFunction(_) | Body::UserAggregate(_) => {
             unreachable!("they are not recorded here")
         }
         Body::Aggregate(make) | Body::OrderedSet(make) => {

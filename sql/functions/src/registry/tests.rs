@@ -51,10 +51,10 @@ fn casts_fit_their_functions() {
 
 #[test]
 fn what_is_said_to_be_absent_is() {
-    for (name, _) in sql_values::absent::functions() {
+    for (name, _) in sql_values::unsupported::functions() {
         assert!(registry().functions(name).is_empty(), "{name}");
     }
-    for (name, _) in sql_values::absent::types() {
+    for (name, _) in sql_values::unsupported::types() {
         assert_eq!(SqlType::from_name(name), None);
     }
 }

@@ -2,8 +2,8 @@
 
 use sql_values::error::SqlResult;
 
-use crate::change::job::job;
 use crate::cursor::Cursor;
+use crate::ddl::job::job;
 
 /// SHOW CLUSTER.
 #[derive(Clone, Copy, Debug)]

@@ -111,5 +111,5 @@ fn data_type(cursor: &mut Cursor<'_>) -> SqlResult<(SqlType, Option<NamedType>)>
     let tokens = cursor.tokens.get(from..cursor.index).unwrap_or(&[]);
     let next = cursor.tokens.get(cursor.index);
     let ty = cursor.source.parse(tokens, next, |parser| parser.parse_data_type())?;
-    types::resolve_or_name(&ty, &cursor.source.places)
+    types::resolve_or_name(&ty, &cursor.source.source_map)
 }

@@ -2,14 +2,14 @@
 
 use sql_values::error::SqlResult;
 
-use crate::change::RangesOf;
 use crate::cursor::Cursor;
+use crate::ddl::ZoneTarget;
 
 /// SHOW RANGES.
 #[derive(Clone, Debug)]
 pub struct ShowRanges {
     /// The target object. `None` means the current database.
-    pub of: Option<RangesOf>,
+    pub of: Option<ZoneTarget>,
 }
 
 impl ShowRanges {
@@ -21,7 +21,7 @@ impl ShowRanges {
             return Ok(Some(ShowRanges { of: None }));
         }
         cursor.expect("from")?;
-        let of = RangesOf::parse(cursor)?.ok_or_else(|| cursor.error())?;
+        let of = ZoneTarget::parse(cursor)?.ok_or_else(|| cursor.error())?;
         Ok(Some(ShowRanges { of: Some(of) }))
     }
 }

@@ -49,7 +49,7 @@ impl Begin {
             "start" => cursor.expect("transaction")?,
             _ => noise(cursor),
         }
-        let (as_of, is_start) = (cursor.source.places.as_of(), word == "start");
+        let (as_of, is_start) = (cursor.source.source_map.as_of(), word == "start");
         Ok(Some(Begin { modes: modes(cursor)?, as_of, is_start }))
     }
 }
@@ -71,7 +71,7 @@ impl SetTransaction {
         if !session && !cursor.eat("transaction") {
             return Ok(None);
         }
-        let as_of = cursor.source.places.as_of();
+        let as_of = cursor.source.source_map.as_of();
         if session && as_of.is_some() {
             return Err(SqlError::unsupported("AS OF SYSTEM TIME for a session"));
         }

@@ -2,14 +2,14 @@
 
 use sql_values::error::SqlResult;
 
-use crate::change::RangesOf;
 use crate::cursor::Cursor;
+use crate::ddl::ZoneTarget;
 
 /// SHOW ZONE CONFIGURATION.
 #[derive(Clone, Debug)]
 pub struct ShowZone {
     /// The target object. `None` shows all configurations.
-    pub of: Option<RangesOf>,
+    pub of: Option<ZoneTarget>,
 }
 
 impl ShowZone {
@@ -23,7 +23,7 @@ impl ShowZone {
         if !cursor.eat("for") {
             cursor.expect("from")?;
         }
-        let of = RangesOf::parse(cursor)?.ok_or_else(|| cursor.error())?;
+        let of = ZoneTarget::parse(cursor)?.ok_or_else(|| cursor.error())?;
         Ok(Some(ShowZone { of: Some(of) }))
     }
 }

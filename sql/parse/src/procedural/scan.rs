@@ -20,7 +20,7 @@ enum Kind {
 
 /// A token and its byte range.
 #[derive(Clone, Copy, Debug)]
-struct Piece {
+struct Lexeme {
     kind: Kind,
     from: usize,
     to: usize,
@@ -33,7 +33,7 @@ const MAX_DEPTH: usize = 100;
 /// A cursor over the tokens of a function body.
 pub(super) struct Reader<'t> {
     text: &'t str,
-    pieces: Vec<Piece>,
+    pieces: Vec<Lexeme>,
     at: usize,
     depth: usize,
     /// End labels are checked.
@@ -146,13 +146,13 @@ impl<'t> Reader<'t> {
             line += text[counted..at].bytes().filter(|byte| *byte == b'\n').count() as u32;
             counted = at;
             let (kind, to) = end_of(text, at);
-            pieces.push(Piece { kind, from: at, to, line });
+            pieces.push(Lexeme { kind, from: at, to, line });
             at = to;
         }
         Ok(Reader { text, pieces, at: 0, depth: 0, is_strict: false })
     }
 
-    fn peek(&self) -> Option<&Piece> {
+    fn peek(&self) -> Option<&Lexeme> {
         self.pieces.get(self.at)
     }
 

@@ -3,7 +3,7 @@
 use sql_values::types::SqlType;
 
 use super::{Node, types_of};
-use crate::show::Show;
+use crate::display::ExprFormatter;
 use crate::{AggregateCall, Expr, SortKey};
 
 /// Yields the group keys, then the aggregates. With grouping sets, also yields the set's 1-based
@@ -41,7 +41,7 @@ impl Aggregate {
         types
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let calls: Vec<String> = self.aggregates.iter().map(|call| show.aggregate(call)).collect();
         let set = |set: &Vec<usize>| {
             let keys = set.iter().filter_map(|key| self.keys.get(*key));

@@ -8,7 +8,7 @@ use sql_values::types::SqlType;
 
 use super::Node;
 use crate::IndexSpan;
-use crate::show::Show;
+use crate::display::ExprFormatter;
 use crate::span::span_exprs;
 
 /// Concatenates its inputs. Used for UNION ALL, UNION (under a Distinct) and partitions.
@@ -66,7 +66,7 @@ impl Append {
         self.inputs.first().map(Node::types).unwrap_or_default()
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let mut text = "Append".to_owned();
         if let Some(choice) = &self.choice {
             let _ = write!(text, " {}", choice.table.name);

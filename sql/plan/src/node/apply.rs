@@ -3,7 +3,7 @@
 use sql_values::types::SqlType;
 
 use super::{Node, joined};
-use crate::show::Show;
+use crate::display::ExprFormatter;
 use crate::{Expr, JoinKind};
 
 /// Runs `inner` for each input row, which it reads through [`Expr::Outer`]. The general form of
@@ -34,7 +34,7 @@ impl Apply {
         joined(self.kind, &self.input, &self.inner)
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let mut text = format!("{} apply", self.kind.name());
         show.on(&mut text, self.condition.as_ref());
         text

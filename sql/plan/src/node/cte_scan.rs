@@ -2,7 +2,7 @@
 
 use sql_values::types::SqlType;
 
-use crate::show::Show;
+use crate::display::ExprFormatter;
 
 /// The rows of `Plan::ctes[index]`.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,7 +26,7 @@ impl CteScan {
         self.types.clone()
     }
 
-    pub(super) fn head(&self, _: &Show) -> String {
+    pub(super) fn head(&self, _: &ExprFormatter) -> String {
         format!("With {}", self.index)
     }
 }

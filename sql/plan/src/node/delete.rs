@@ -6,8 +6,8 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_values::types::SqlType;
 
 use super::{Node, returned};
-use crate::show::Show;
-use crate::{Expr, Leaves, Rules};
+use crate::display::ExprFormatter;
+use crate::{Expr, Leaves, WriteRules};
 
 /// Deletes the input's rows, which start with all table columns in order, read under lock.
 #[derive(Clone, Debug, PartialEq)]
@@ -17,7 +17,7 @@ pub struct Delete {
     /// The rows.
     pub input: Box<Node>,
     /// The triggers to fire.
-    pub rules: Rules,
+    pub rules: WriteRules,
     /// The partitions or inheritance children, if any.
     pub leaves: Option<Arc<Leaves>>,
     /// RETURNING expressions, over the input's slots.
@@ -35,7 +35,7 @@ impl Delete {
         returned(self.returning.as_deref())
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let mut text = format!("Delete {}", self.table.name);
         show.returning(&mut text, self.returning.as_deref());
         text

@@ -4,7 +4,7 @@ use sql_values::types::SqlType;
 
 use super::Node;
 use crate::Expr;
-use crate::show::Show;
+use crate::display::ExprFormatter;
 
 /// Removes duplicates. With keys (DISTINCT ON), keeps the first row for each key.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,7 +26,7 @@ impl Distinct {
         self.input.types()
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         match self.on.as_slice() {
             [] => "Distinct".to_owned(),
             on => format!("Distinct on {}", show.list(on)),

@@ -4,7 +4,7 @@ use sql_values::types::SqlType;
 
 use super::Node;
 use crate::Expr;
-use crate::show::Show;
+use crate::display::ExprFormatter;
 
 /// Rows for which the predicate is true.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,7 +31,7 @@ impl Filter {
         self.input.types()
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         format!("Filter {}", show.expr(&self.predicate))
     }
 }

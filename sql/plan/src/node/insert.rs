@@ -7,8 +7,8 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_values::types::SqlType;
 
 use super::{Node, returned};
-use crate::show::Show;
-use crate::{Expr, Leaves, OnConflict, Rules};
+use crate::display::ExprFormatter;
+use crate::{Expr, Leaves, OnConflict, WriteRules};
 
 /// Inserts the input's rows. Yields RETURNING's expressions over the table's columns as written.
 #[derive(Clone, Debug, PartialEq)]
@@ -18,7 +18,7 @@ pub struct Insert {
     /// One slot for every column of the table, in its order, defaults filled in.
     pub input: Box<Node>,
     /// Generated columns, constraints and triggers.
-    pub rules: Rules,
+    pub rules: WriteRules,
     /// The partitions or inheritance children, if any.
     pub leaves: Option<Arc<Leaves>>,
     /// The ON CONFLICT clause.
@@ -31,7 +31,7 @@ shape! {
     Insert { input, rules, on_conflict, returning }
     inputs |visit| { visit(input, 0) }
     exprs |visit| {
-        let Rules { generated, checks, partition, demands, .. } = rules;
+        let WriteRules { generated, checks, partition, demands, .. } = rules;
         generated.into_iter().for_each(|(_, value)| visit(value));
         checks.into_iter().for_each(|(_, check)| visit(check));
         partition.into_iter().for_each(&mut *visit);
@@ -49,7 +49,7 @@ impl Insert {
         returned(self.returning.as_deref())
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let Insert { table, rules, on_conflict, returning, .. } = self;
         let mut text = format!("Insert {}", table.name);
         show.rules(&mut text, table, rules);

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use sql_values::types::SqlType;
 
 use super::{Node, joined};
-use crate::show::Show;
+use crate::display::ExprFormatter;
 use crate::{Expr, JoinKind};
 
 /// A join of independent inputs.
@@ -43,7 +43,7 @@ impl Join {
         joined(self.kind, &self.left, &self.right)
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let mut text = format!("{} join", self.kind.name());
         for (left, right) in &self.equal {
             let _ = write!(text, " [{} = {}]", show.expr(left), show.expr(right));

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use sql_values::types::SqlType;
 
 use super::Node;
-use crate::show::Show;
+use crate::display::ExprFormatter;
 use crate::{Expr, SortKey};
 
 /// Applies LIMIT and OFFSET. Both are `bigint` and read no slots; NULL means no bound.
@@ -35,7 +35,7 @@ impl Limit {
         self.input.types()
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let mut text = "Limit".to_owned();
         if let Some(limit) = &self.limit {
             let _ = write!(text, " {}", show.expr(limit));

@@ -7,7 +7,7 @@ use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_values::types::SqlType;
 
 use super::{Node, column_types};
-use crate::show::{Show, names};
+use crate::display::{ExprFormatter, names};
 use crate::{Expr, RowLock};
 
 /// Locks and rereads rows found by an unlocked read, in input order and up to the limit. Yields
@@ -48,7 +48,7 @@ impl LockRows {
         column_types(&self.table, &self.columns)
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let mut text = format!("Lock {} ({})", self.table.name, names(&self.table, &self.columns));
         show.filter(&mut text, self.filter.as_ref());
         for (word, bound) in [("limit", &self.limit), ("offset", &self.offset)] {

@@ -7,7 +7,7 @@ use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_values::types::SqlType;
 
 use super::Node;
-use crate::show::Show;
+use crate::display::ExprFormatter;
 use crate::{Expr, RowLock};
 
 /// Yields the rows of its input, each after locking the stored rows that it comes from. With SKIP
@@ -60,7 +60,7 @@ impl LockSources {
         self.input.types()
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let names: Vec<_> = self.sources.iter().map(|source| source.table.name.as_str()).collect();
         let mut text = format!("Lock {}", names.join(", "));
         for (word, bound) in [("limit", &self.limit), ("offset", &self.offset)] {

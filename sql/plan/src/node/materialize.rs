@@ -4,7 +4,7 @@ use sql_values::types::SqlType;
 
 use super::Node;
 use crate::Expr;
-use crate::show::Show;
+use crate::display::ExprFormatter;
 
 /// Caches its input's rows for each combination of outer values, as memory allows. Corresponds to
 /// PostgreSQL's Materialize and Memoize.
@@ -27,7 +27,7 @@ impl Materialize {
         self.input.types()
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         match self.by.as_slice() {
             [] => "Materialize".to_owned(),
             by => format!("Materialize by {}", show.list(by)),

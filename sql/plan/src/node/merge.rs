@@ -7,8 +7,8 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_values::types::SqlType;
 
 use super::Node;
-use crate::show::Show;
-use crate::{Expr, Leaves, Rules};
+use crate::display::ExprFormatter;
+use crate::{Expr, Leaves, WriteRules};
 
 /// Applies the first matching WHEN clause to each input row.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,7 +20,7 @@ pub struct Merge {
     /// The clauses.
     pub clauses: Vec<MergeClause>,
     /// Generated columns, constraints and triggers.
-    pub rules: Rules,
+    pub rules: WriteRules,
     /// The partitions or inheritance children, if any.
     pub leaves: Option<Arc<Leaves>>,
 }
@@ -61,7 +61,7 @@ shape! {
                 MergeAction::Delete | MergeAction::Nothing => {}
             }
         }
-        let Rules { generated, checks, partition, demands, .. } = rules;
+        let WriteRules { generated, checks, partition, demands, .. } = rules;
         generated.into_iter().for_each(|(_, expr)| visit(expr));
         checks.into_iter().for_each(|(_, check)| visit(check));
         partition.into_iter().for_each(&mut *visit);
@@ -74,7 +74,7 @@ impl Merge {
         Vec::new()
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let mut text = format!("Merge {}", self.table.name);
         for MergeClause { matched, condition, action } in &self.clauses {
             text.push_str(if *matched { ", matched" } else { ", not matched" });

@@ -70,7 +70,7 @@ use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 
 use super::{Expr, JoinKind};
-use crate::show::Show;
+use crate::display::ExprFormatter;
 
 pub use append::Choice;
 pub use lock_sources::LockSource;
@@ -112,7 +112,7 @@ macro_rules! nodes {
             }
 
             /// Returns the node's EXPLAIN line.
-            pub(crate) fn head(&self, show: &Show) -> String {
+            pub(crate) fn head(&self, show: &ExprFormatter) -> String {
                 match self { $(Node::$node(node) => node.head(show)),* }
             }
         }

@@ -4,7 +4,7 @@ use sql_values::types::SqlType;
 
 use super::{Node, types_of};
 use crate::Expr;
-use crate::show::Show;
+use crate::display::ExprFormatter;
 
 /// Computes output slots from input slots.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,7 +26,7 @@ impl Project {
         types_of(&self.exprs)
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         format!("Project {}", show.list(&self.exprs))
     }
 }

@@ -3,7 +3,7 @@
 use sql_values::types::SqlType;
 
 use super::Node;
-use crate::show::Show;
+use crate::display::ExprFormatter;
 
 /// Yields `base`, then repeats `step` until an iteration adds no rows.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,7 +33,7 @@ impl RecursiveUnion {
         self.base.types()
     }
 
-    pub(super) fn head(&self, _: &Show) -> String {
+    pub(super) fn head(&self, _: &ExprFormatter) -> String {
         let distinct = if self.distinct { " distinct" } else { "" };
         format!("Recursive union {}{distinct}", self.number)
     }

@@ -6,7 +6,7 @@ use sql_values::types::SqlType;
 
 use super::Node;
 use crate::Expr;
-use crate::show::Show;
+use crate::display::ExprFormatter;
 
 /// Bernoulli sampling. The expressions are `double precision` and read no slots.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,7 +33,7 @@ impl Sample {
         self.input.types()
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let mut text = format!("Sample {}", show.expr(&self.percent));
         if let Some(seed) = &self.seed {
             let _ = write!(text, " repeatable {}", show.expr(seed));

@@ -7,7 +7,7 @@ use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor};
 use sql_values::types::SqlType;
 
 use super::column_types;
-use crate::show::{Show, names};
+use crate::display::{ExprFormatter, names};
 use crate::span::span_exprs;
 use crate::{Expr, IndexSpan, RowLock};
 
@@ -52,7 +52,7 @@ impl Scan {
         column_types(&self.table, &self.columns)
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let Scan { table, index, spans, columns, filter, lock, looks, limit, reverse } = self;
         let mut text = format!("Scan {}", table.name);
         match table.index(*index) {

@@ -3,7 +3,7 @@
 use sql_values::types::SqlType;
 
 use super::Node;
-use crate::show::Show;
+use crate::display::ExprFormatter;
 
 /// INTERSECT and EXCEPT.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,7 +32,7 @@ impl SetOp {
         self.left.types()
     }
 
-    pub(super) fn head(&self, _: &Show) -> String {
+    pub(super) fn head(&self, _: &ExprFormatter) -> String {
         let name = if self.except { "Except" } else { "Intersect" };
         format!("{name}{}", if self.all { " all" } else { "" })
     }

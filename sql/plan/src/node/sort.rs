@@ -5,7 +5,7 @@ use std::fmt::Write;
 use sql_values::types::SqlType;
 
 use super::Node;
-use crate::show::Show;
+use crate::display::ExprFormatter;
 use crate::{Expr, SortKey};
 
 /// A stable sort.
@@ -33,7 +33,7 @@ impl Sort {
         self.input.types()
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let mut text = format!("Sort {}", show.keys(&self.keys));
         if let Some(limit) = &self.limit {
             let _ = write!(text, " limit {}", show.expr(limit));

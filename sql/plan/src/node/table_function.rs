@@ -4,7 +4,7 @@ use sql_catalog::function::Function;
 use sql_values::types::SqlType;
 
 use crate::Expr;
-use crate::show::Show;
+use crate::display::ExprFormatter;
 
 /// Zips the rows of set-returning functions until all are exhausted.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,7 +39,7 @@ impl TableFunction {
         self.types.clone()
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let ordinality = if self.ordinality { " with ordinality" } else { "" };
         let call = |call: &SetCall| format!("{}({})", call.function.name, show.list(&call.args));
         let calls: Vec<_> = self.calls.iter().map(call).collect();

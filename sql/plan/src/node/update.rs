@@ -6,8 +6,8 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_values::types::SqlType;
 
 use super::{Node, returned};
-use crate::show::Show;
-use crate::{Expr, Leaves, Rules};
+use crate::display::ExprFormatter;
+use crate::{Expr, Leaves, WriteRules};
 
 /// Updates the rows of the input.
 #[derive(Clone, Debug, PartialEq)]
@@ -19,7 +19,7 @@ pub struct Update {
     /// New values over the input's slots, by column position.
     pub assignments: Vec<(usize, Expr)>,
     /// Generated columns, constraints and triggers.
-    pub rules: Rules,
+    pub rules: WriteRules,
     /// The partitions or inheritance children, if any.
     pub leaves: Option<Arc<Leaves>>,
     /// RETURNING expressions, over the new row followed by the remaining input slots.
@@ -31,7 +31,7 @@ shape! {
     inputs |visit| { visit(input, 0) }
     exprs |visit| {
         assignments.into_iter().for_each(|(_, expr)| visit(expr));
-        let Rules { generated, checks, partition, demands, .. } = rules;
+        let WriteRules { generated, checks, partition, demands, .. } = rules;
         generated.into_iter().for_each(|(_, value)| visit(value));
         checks.into_iter().for_each(|(_, check)| visit(check));
         partition.into_iter().for_each(&mut *visit);
@@ -45,7 +45,7 @@ impl Update {
         returned(self.returning.as_deref())
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let Update { table, assignments, rules, returning, .. } = self;
         let set = show.assignments(table, assignments);
         let mut text = format!("Update {} set {set}", table.name);

@@ -3,7 +3,7 @@
 use sql_values::types::SqlType;
 
 use crate::Expr;
-use crate::show::Show;
+use crate::display::ExprFormatter;
 
 /// Rows of expressions that read no slots. One empty row represents a missing FROM clause.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,7 +25,7 @@ impl Values {
         self.types.clone()
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let rows: Vec<String> =
             self.rows.iter().map(|row| format!("({})", show.list(row))).collect();
         format!("Values {}", rows.join(", "))

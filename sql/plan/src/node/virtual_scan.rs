@@ -8,7 +8,7 @@ use sql_values::types::{Form, SqlType};
 
 use super::column_types;
 use crate::Expr;
-use crate::show::{Show, names};
+use crate::display::{ExprFormatter, names};
 
 /// Columns of system tables that identify one object, or a few with the same name.
 const OBJECT_KEYS: [&str; 10] = [
@@ -105,7 +105,7 @@ impl VirtualScan {
         column_types(&self.table, &self.columns)
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let columns = names(&self.table, &self.columns);
         let mut text = format!("Virtual {} ({columns})", self.table.name);
         show.filter(&mut text, self.filter.as_ref());

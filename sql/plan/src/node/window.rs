@@ -3,7 +3,7 @@
 use sql_values::types::SqlType;
 
 use super::Node;
-use crate::show::Show;
+use crate::display::ExprFormatter;
 use crate::{AggregateCall, Expr, Frame, FrameBound, FrameOffset, SortKey};
 
 /// Evaluates window functions. Yields the input's slots, then one per call.
@@ -48,7 +48,7 @@ impl Window {
         types
     }
 
-    pub(super) fn head(&self, show: &Show) -> String {
+    pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let mut text = "Window".to_owned();
         if !self.partition.is_empty() {
             text += &format!(" by ({})", show.list(&self.partition));

@@ -2,7 +2,7 @@
 
 use sql_values::types::SqlType;
 
-use crate::show::Show;
+use crate::display::ExprFormatter;
 
 /// The rows that the last round of a [`super::RecursiveUnion`] has added, within its step.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,7 +24,7 @@ impl WorkTableScan {
         self.types.clone()
     }
 
-    pub(super) fn head(&self, _: &Show) -> String {
+    pub(super) fn head(&self, _: &ExprFormatter) -> String {
         format!("Last round of {}", self.number)
     }
 }

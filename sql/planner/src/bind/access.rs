@@ -8,7 +8,7 @@ use sql_values::types::{ARRAY_DIMENSIONS_MAX, Datum, SqlType, TypeId, too_many_d
 use sqlparser::ast::{self, AccessExpr, Subscript};
 
 use super::Binder;
-use super::compare::Placed;
+use super::compare::LocatedExpr;
 use super::level::{SETS, WINDOWS};
 use super::scope::Field;
 
@@ -36,7 +36,7 @@ impl Binder<'_> {
         while let Some(first) = chain.first() {
             match first {
                 AccessExpr::Dot(ast::Expr::Identifier(name)) => {
-                    let (name, place) = (name::fold(name), self.places.of_ident(name));
+                    let (name, place) = (name::fold(name), self.source_map.of_ident(name));
                     self.record_field(place, &expr, &name);
                     expr = self.field(expr, &name).map_err(|error| error.at_if(place))?;
                     chain = &chain[1..];
@@ -128,7 +128,7 @@ impl Binder<'_> {
     }
 
     /// Binds `jsonb` subscripts as text, and returns whether the first is an array index.
-    fn jsonb_path(&mut self, written: &[&Subscript]) -> SqlResult<(Vec<Placed>, bool)> {
+    fn jsonb_path(&mut self, written: &[&Subscript]) -> SqlResult<(Vec<LocatedExpr>, bool)> {
         let (mut path, mut begins_with_place) = (Vec::with_capacity(written.len()), false);
         for subscript in written {
             let index = match subscript {
@@ -160,7 +160,7 @@ impl Binder<'_> {
         &mut self,
         (name, before): (&str, Expr),
         written: &[&Subscript],
-        value: Placed,
+        value: LocatedExpr,
     ) -> SqlResult<Expr> {
         let position = value.1;
         let (path, begins_with_place) = self.jsonb_path(written)?;
@@ -286,14 +286,14 @@ impl Binder<'_> {
         column: (&str, SqlType),
         before: Expr,
         chain: &[AccessExpr],
-        value: Placed,
+        value: LocatedExpr,
     ) -> SqlResult<Expr> {
         let (name, ty) = column;
         let position = value.1;
         match chain.first() {
             None => self.assign(value.0, name, ty, position),
             Some(AccessExpr::Dot(ast::Expr::Identifier(field))) => {
-                let (field, place) = (name::fold(field), self.places.of_ident(field));
+                let (field, place) = (name::fold(field), self.source_map.of_ident(field));
                 let SqlType::Composite(composite) = ty.underlying() else {
                     let text = format!(
                         "cannot assign to field \"{field}\" of column \"{name}\" because its type {} is not a composite type",
@@ -364,7 +364,7 @@ fn wrong_part(name: &str, wanted: SqlType, from: SqlType, position: Option<u32>)
 
 /// Returns a user-defined function's declared result fields, if any.
 fn fields_of(function: &Function) -> Option<Vec<Field>> {
-    let Body::Written(written) = function.body else { return None };
+    let Body::UserFunction(written) = function.body else { return None };
     let fields = written.columns.iter().cloned().zip(function.columns.iter().copied());
     // A single OUT parameter is not a field.
     Some(fields.collect()).filter(|fields: &Vec<Field>| !fields.is_empty())

@@ -10,12 +10,12 @@ use super::scope::Scope;
 
 /// Group keys lifted to deeper correlation levels. The left side of `x < ANY (SELECT …)` is
 /// evaluated inside the subquery but belongs to the outer query.
-struct SeenFromInside {
+struct LiftedKeys {
     /// The lifted keys for each depth, or `None` if there is no such comparison.
     by_depth: Option<Vec<Vec<(usize, Expr)>>>,
 }
 
-impl SeenFromInside {
+impl LiftedKeys {
     /// Returns the position of the key that equals `expr`.
     fn place(&mut self, keys: &[Expr], expr: &Expr, depth: usize) -> Option<usize> {
         if depth == 0 {
@@ -37,7 +37,7 @@ impl SeenFromInside {
 
 /// Rewrites expressions from the FROM row to the grouped row (keys, then aggregates). Returns the
 /// keys, extended by columns that depend on a primary key in `common`, the keys of every grouping
-/// set. `reaches_in` is true if operands were moved into subqueries ([`SeenFromInside`]).
+/// set. `reaches_in` is true if operands were moved into subqueries ([`LiftedKeys`]).
 pub(crate) fn over_groups(
     mut keys: Vec<Expr>,
     common: &[Expr],
@@ -46,7 +46,7 @@ pub(crate) fn over_groups(
     reads: &[(usize, String, Option<u32>)],
     reaches_in: bool,
 ) -> SqlResult<Vec<Expr>> {
-    let mut seen = SeenFromInside { by_depth: reaches_in.then(Vec::new) };
+    let mut seen = LiftedKeys { by_depth: reaches_in.then(Vec::new) };
     let mut missing: Vec<(usize, sql_values::types::SqlType, bool)> = Vec::new();
     for expr in &mut exprs {
         expr.change(0, &mut |e, depth| {

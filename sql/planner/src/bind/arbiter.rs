@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{
-    ColumnId, Deferral, IndexDescriptor, IndexId, TableDescriptor, TableId, TableKind,
+    ColumnId, Deferral, IndexDescriptor, IndexId, TableDescriptor, TableId,
 };
-use sql_parse::place::Places;
+use sql_parse::source_map::SourceMap;
 use sql_parse::{ConflictKey, name};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -38,8 +38,8 @@ impl Binder<'_> {
             None => Ok(None),
             Some(ConflictTarget::Columns(columns)) => self.over_columns(target, columns).map(Some),
             Some(ConflictTarget::OnConstraint(constraint)) => {
-                let name = name::object(constraint, &self.places)?;
-                if let Some(key) = self.places.conflict_key(constraint).cloned() {
+                let name = name::object(constraint, &self.source_map)?;
+                if let Some(key) = self.source_map.conflict_key(constraint).cloned() {
                     return self.over_parts(target, item, &key);
                 }
                 let found = table.indexes.iter().find(|i| i.constraint && i.name == name.name);
@@ -61,7 +61,7 @@ impl Binder<'_> {
     fn over_columns(&self, target: &Target, columns: &[ast::Ident]) -> SqlResult<IndexId> {
         let mut wanted = Vec::new();
         for ident in columns {
-            let position = self.places.of_ident(ident);
+            let position = self.source_map.of_ident(ident);
             let name = name::fold(ident);
             let at = target.find(&name).ok_or_else(|| {
                 let text = format!("column \"{name}\" does not exist");
@@ -123,9 +123,9 @@ impl Binder<'_> {
     fn over_target(&mut self, target: &Target, item: &Item, text: &str) -> SqlResult<Expr> {
         let expression = sql_parse::parse_expression(text)?;
         let level = Level::new(target.scope(item.clone()), Clause::Index);
-        let places = std::mem::replace(&mut self.places, expression.places.clone());
+        let source_map = std::mem::replace(&mut self.source_map, expression.source_map.clone());
         let bound = self.within(level, |binder| binder.expr(&expression.ast));
-        self.places = places;
+        self.source_map = source_map;
         Ok(bound?.0)
     }
 
@@ -151,11 +151,11 @@ pub(crate) fn indexed(
     id: ColumnId,
     environment: &Environment<'_>,
 ) -> Option<(Expr, bool)> {
-    let mut binder = Binder::new(environment, Arc::new(Places::none()));
+    let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
     let expr = binder.indexed(table, id).ok()?;
     let is_routine = |(id, _): &(TableId, u64)| {
         let found = environment.catalog.table_by_id(*id);
-        found.is_ok_and(|found| found.is_some_and(|found| found.kind == TableKind::Routines))
+        found.is_ok_and(|found| found.is_some_and(|found| found.is_routine_group()))
     };
     Some((expr, binder.tables.iter().any(is_routine)))
 }

@@ -9,15 +9,15 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::routine::{BodyForm, RoutineDescriptor};
 use sql_catalog::function::ParamType;
-use sql_parse::place::Places;
+use sql_parse::source_map::SourceMap;
 use sql_parse::{Query, Statement};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::SqlType;
 
-use super::definition::{BoundDefinition, Reading, recording};
+use super::definition::{BoundDefinition, ConstantMode, recording};
 use super::inline::statements_of;
-use super::written::Arguments;
+use super::udf::Arguments;
 use super::{Binder, Environment};
 
 /// A rename that the catalog already shows and a body has yet to follow.
@@ -69,7 +69,7 @@ fn query_in(text: &str) -> SqlResult<Option<Box<Query>>> {
 /// name ambiguous.
 fn qualified(text: &str, keeps_stars: bool, environment: &Environment<'_>) -> SqlResult<String> {
     let Some(query) = query_in(text)? else { return Ok(text.to_owned()) };
-    let mut binder = Binder::new(environment, query.places.clone());
+    let mut binder = Binder::new(environment, query.source_map.clone());
     binder.statement(&query)?;
     binder.spelled.retain(|start, (end, _)| !keeps_stars || *start == *end);
     let new = sql_parse::edited(text, &binder.spelled);
@@ -80,14 +80,14 @@ fn qualified(text: &str, keeps_stars: bool, environment: &Environment<'_>) -> Sq
 
 fn bind_statement(
     text: &str,
-    reading: &Reading,
+    reading: &ConstantMode,
     environment: &Environment<'_>,
 ) -> SqlResult<BoundDefinition> {
     let Some(query) = query_in(text)? else {
         let text = sql_parse::with_resolutions(text, &BTreeMap::new())?;
         return Ok(BoundDefinition { text, ..BoundDefinition::default() });
     };
-    let mut binder = recording(environment, &query.places, reading);
+    let mut binder = recording(environment, &query.source_map, reading);
     binder.arguments = environment.arguments;
     binder.statement(&query)?;
     // A function may outlive a temporary table, so it keeps finding one by name.
@@ -98,7 +98,7 @@ fn bind_statement(
     }
     let mut bound = binder.finish_definition(text, &*query.ast, false)?;
     // The columns that a statement assigns appear only among its privileges.
-    for need in bound.needs.iter().filter(|need| need.is_named) {
+    for need in bound.required_privileges.iter().filter(|need| need.is_named) {
         for (_, columns) in &need.rights {
             bound.columns.extend(columns.iter().map(|column| (need.table, *column)));
         }
@@ -111,14 +111,14 @@ fn bind_statement(
 pub fn bind_body(
     name: &str,
     routine: &RoutineDescriptor,
-    reading: &Reading,
+    reading: &ConstantMode,
     rename: Option<Rename<'_>>,
     environment: &Environment<'_>,
 ) -> SqlResult<BoundDefinition> {
     let mut arguments = Arguments { function: name.to_owned(), ..Arguments::default() };
     let mut types = Vec::new();
     let present =
-        Binder::new(environment, Arc::new(Places::none())).with_present_inputs(routine)?;
+        Binder::new(environment, Arc::new(SourceMap::none())).with_present_inputs(routine)?;
     for input in present.inputs() {
         let ParamType::Exact(ty) = input.ty else {
             return Err(SqlError::unsupported("binding the body of a polymorphic function"));
@@ -141,8 +141,8 @@ pub fn bind_body(
     for (at, statement) in statements.iter().enumerate() {
         let keeps_stars = returns_rows && at + 1 == statements.len();
         let mut text = match reading {
-            Reading::Session(_) => qualified(&statement.text, keeps_stars, &environment)?,
-            Reading::Stored(_) => statement.text.clone(),
+            ConstantMode::Session(_) => qualified(&statement.text, keeps_stars, &environment)?,
+            ConstantMode::Stored(_) => statement.text.clone(),
         };
         let bound = loop {
             let error = match bind_statement(&text, reading, &environment) {
@@ -154,7 +154,7 @@ pub fn bind_body(
             text.replace_range(stale, &quoted_identifier(rename.to));
         };
         body.columns.extend(bound.columns);
-        body.needs.extend(bound.needs);
+        body.required_privileges.extend(bound.required_privileges);
         texts.push(match routine.form {
             BodyForm::Return => bound.text.trim_start_matches("select ").to_owned(),
             _ => bound.text + ";",

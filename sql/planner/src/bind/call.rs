@@ -13,16 +13,16 @@ use sqlparser::ast::{
 };
 
 use super::Binder;
-use super::candidates::Given;
+use super::candidates::CallArguments;
 use super::collate::{agreed, derivation_of, with_collation};
-use super::compare::Placed;
+use super::compare::LocatedExpr;
 use super::level::{AGGREGATES, SETS};
-use super::written::Callee;
+use super::udf::Callee;
 
 impl Binder<'_> {
     /// Binds a call or function-like expression.
     pub(crate) fn call(&mut self, call: &ast::Function) -> SqlResult<Expr> {
-        let position = self.places.of_name(&call.name);
+        let position = self.source_map.of_name(&call.name);
         let callee = function_name(&call.name, self.catalog.database())
             .map_err(|error| error.at_if(position))?;
         let name = callee.name.clone();
@@ -125,7 +125,7 @@ impl Binder<'_> {
         name: &str,
         written: &[FunctionArg],
         position: Option<u32>,
-    ) -> SqlResult<Vec<Placed>> {
+    ) -> SqlResult<Vec<LocatedExpr>> {
         let callee = Callee { schema: None, name: name.to_owned() };
         let given = self.arguments_of(&callee, written, position)?;
         match given.names.is_empty() {
@@ -144,7 +144,7 @@ impl Binder<'_> {
         callee: &Callee,
         written: &[FunctionArg],
         position: Option<u32>,
-    ) -> SqlResult<Given> {
+    ) -> SqlResult<CallArguments> {
         let name = callee.name.as_str();
         let (mut args, mut named) = (Vec::new(), Vec::new());
         for arg in written {
@@ -172,7 +172,7 @@ impl Binder<'_> {
                 FunctionArg::Unnamed(FunctionArgExpr::Wildcard)
                     if name == "count" || self.functions.functions(name).is_empty() => {}
                 FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => {
-                    let table = name::object(table, &self.places)?;
+                    let table = name::object(table, &self.source_map)?;
                     let row = self.starred(&table.name, table.position)?;
                     match self.fields(&row).filter(|_| name == "row") {
                         Some(fields) => {
@@ -218,7 +218,7 @@ impl Binder<'_> {
         }
         let (names, more): (Vec<_>, Vec<_>) = named.into_iter().unzip();
         args.extend(more);
-        Ok(Given { args, names })
+        Ok(CallArguments { args, names })
     }
 
     /// FILTER.
@@ -231,7 +231,7 @@ impl Binder<'_> {
     fn ordinary(
         &mut self,
         callee: &Callee,
-        given: Given,
+        given: CallArguments,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         if let Some(ty) = self.type_called(callee, &given)? {
@@ -242,7 +242,7 @@ impl Binder<'_> {
         }
         let (function, args, ty) = self.any_function(callee, given, position)?;
         match function.body {
-            Body::Written(written) => {
+            Body::UserFunction(written) => {
                 self.enter_written(function, written, false, position)?;
                 let ty = self.present_type(ty)?;
                 if written.is_set {
@@ -252,12 +252,12 @@ impl Binder<'_> {
                 let derivation = args.iter().find_map(derivation_of);
                 with_collation(inlined.unwrap_or(Expr::Call { function, args, ty }), derivation)
             }
-            Body::Scalar(_) | Body::Asks(_) => {
+            Body::Scalar(_) | Body::Request(_) => {
                 let (function, args) = self.in_collation(function, args)?;
                 let call = self.fold(Expr::Call { function, args, ty }, position)?;
                 if function.with_type { self.checked(call, ty) } else { Ok(call) }
             }
-            Body::Aggregate(_) | Body::Folded(_) => {
+            Body::Aggregate(_) | Body::UserAggregate(_) => {
                 Err(SqlError::internal("unexpected aggregate in a scalar call"))
             }
             Body::OrderedSet(_) | Body::Window(_) => Err(self.incomplete(function, position)),
@@ -287,7 +287,7 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let callee = Callee { schema: None, name: name.to_owned() };
-        let given = Given { args: vec![(row, position)], names: Vec::new() };
+        let given = CallArguments { args: vec![(row, position)], names: Vec::new() };
         self.ordinary(&callee, given, position)
     }
 
@@ -296,7 +296,7 @@ impl Binder<'_> {
     pub(crate) fn type_called(
         &mut self,
         callee: &Callee,
-        given: &Given,
+        given: &CallArguments,
     ) -> SqlResult<Option<SqlType>> {
         let [(arg, _)] = given.args.as_slice() else { return Ok(None) };
         if !given.names.is_empty() || matches!(arg, Expr::Elements(_)) {
@@ -340,7 +340,7 @@ impl Binder<'_> {
         }
     }
 
-    fn nullif(&mut self, args: Vec<Placed>, position: Option<u32>) -> SqlResult<Expr> {
+    fn nullif(&mut self, args: Vec<LocatedExpr>, position: Option<u32>) -> SqlResult<Expr> {
         let mut args = args.into_iter();
         let (Some(left), Some(right), None) = (args.next(), args.next(), args.next()) else {
             return Err(
@@ -389,7 +389,12 @@ impl Binder<'_> {
     }
 
     /// GREATEST and LEAST.
-    fn extreme(&mut self, name: &str, args: Vec<Placed>, position: Option<u32>) -> SqlResult<Expr> {
+    fn extreme(
+        &mut self,
+        name: &str,
+        args: Vec<LocatedExpr>,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
         let (args, places): (Vec<_>, Vec<_>) = args.into_iter().unzip();
         let (mut args, ty) = self.unify(args, &places, &name.to_ascii_uppercase())?;
         if let Some(call) = self.collated_extreme(name, &mut args, ty)? {
@@ -426,7 +431,7 @@ impl Binder<'_> {
         callee: &Callee,
         call: &ast::Function,
         list: &ast::FunctionArgumentList,
-        given: Given,
+        given: CallArguments,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let (mut order, mut places) = (Vec::new(), Vec::new());
@@ -527,7 +532,7 @@ impl Binder<'_> {
     pub(crate) fn table_function(
         &mut self,
         callee: &Callee,
-        given: Given,
+        given: CallArguments,
         written: Option<Vec<(String, SqlType)>>,
         position: Option<u32>,
     ) -> SqlResult<TableFunction> {
@@ -543,7 +548,7 @@ impl Binder<'_> {
             };
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
         }
-        if let Body::Written(of_user) = function.body {
+        if let Body::UserFunction(of_user) = function.body {
             let is_call = std::mem::take(&mut self.is_call);
             self.enter_written(function, of_user, is_call, position)?;
             let ty = self.present_type(ty)?;
@@ -586,17 +591,17 @@ impl Binder<'_> {
                 };
                 Ok((Some(function), args, columns))
             }
-            Body::Scalar(_) | Body::Asks(_) => {
+            Body::Scalar(_) | Body::Request(_) => {
                 let call = Expr::Call { function, args, ty };
                 Ok((None, vec![call], vec![(name.to_owned(), ty)]))
             }
-            Body::Aggregate(_) | Body::Folded(_) => Err(SqlError::new(
+            Body::Aggregate(_) | Body::UserAggregate(_) => Err(SqlError::new(
                 SqlState::GROUPING_ERROR,
                 "aggregate functions are not allowed in functions in FROM",
             )
             .at_if(position)),
             Body::OrderedSet(_) | Body::Window(_) => Err(self.incomplete(function, position)),
-            Body::Written(_) => Err(SqlError::internal("unexpected user-defined function")),
+            Body::UserFunction(_) => Err(SqlError::internal("unexpected user-defined function")),
         }
     }
 
@@ -643,7 +648,7 @@ fn as_written(expr: &Expr) -> &Expr {
 fn shows_order(function: &Function, args: &[Expr]) -> bool {
     let is_inexact = |arg: &Expr| matches!(arg.ty(), SqlType::Float4 | SqlType::Float8);
     function.name.ends_with("_agg")
-        || matches!(function.body, Body::Folded(_))
+        || matches!(function.body, Body::UserAggregate(_))
         || args.iter().any(is_inexact)
 }
 

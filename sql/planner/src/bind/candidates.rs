@@ -4,23 +4,23 @@ use sql_catalog::function::{Body, Function, ParamType};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
-use super::compare::Placed;
+use super::compare::LocatedExpr;
 
 /// The arguments of a call as they are written.
-pub(crate) struct Given {
+pub(crate) struct CallArguments {
     /// Positional arguments, then named ones.
-    pub(crate) args: Vec<Placed>,
+    pub(crate) args: Vec<LocatedExpr>,
     /// The names of the named arguments.
     pub(crate) names: Vec<String>,
 }
 
-impl From<Vec<Placed>> for Given {
-    fn from(args: Vec<Placed>) -> Self {
-        Given { args, names: Vec::new() }
+impl From<Vec<LocatedExpr>> for CallArguments {
+    fn from(args: Vec<LocatedExpr>) -> Self {
+        CallArguments { args, names: Vec::new() }
     }
 }
 
-impl Given {
+impl CallArguments {
     /// Returns the argument types.
     pub(crate) fn types(&self) -> Vec<SqlType> {
         self.args.iter().map(|(arg, _)| arg.ty()).collect()
@@ -78,7 +78,7 @@ pub(crate) fn repeated(function: &Function) -> Option<ParamType> {
 /// argument is missing.
 fn places(function: &Function, count: usize, names: &[String]) -> Option<Vec<usize>> {
     let (known, defaults) = match function.body {
-        Body::Written(written) => (written.names.as_slice(), written.defaults.len()),
+        Body::UserFunction(written) => (written.names.as_slice(), written.defaults.len()),
         _ => (&[][..], 0),
     };
     let first = count - names.len();
@@ -130,8 +130,8 @@ fn candidate(
 /// Returns a function's descriptor ID, or `None` if it is built in.
 fn origin(function: &Function) -> Option<u32> {
     match function.body {
-        Body::Written(written) => Some(written.group),
-        Body::Folded(folded) => Some(folded.group),
+        Body::UserFunction(written) => Some(written.group),
+        Body::UserAggregate(folded) => Some(folded.group),
         _ => None,
     }
 }

@@ -1,6 +1,6 @@
 //! Type coercion and casts.
 
-use sql_catalog::LooksUp;
+use sql_catalog::CatalogPreload;
 use sql_catalog::function::{CastContext, CastMethod, ParamType};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -90,7 +90,7 @@ impl Binder<'_> {
             return Ok(None);
         }
         if to.holds_names() && is_string(from) || from.holds_names() && is_string(to) {
-            self.look_up(LooksUp::Objects);
+            self.look_up(CatalogPreload::Objects);
         }
         let (from_base, to_base) = (from.base(), to.base());
         match (from_base, to_base) {
@@ -170,7 +170,7 @@ impl Binder<'_> {
             Expr::Param(index, _) => {
                 let base = to.base();
                 if base.holds_names() {
-                    self.look_up(LooksUp::Objects);
+                    self.look_up(CatalogPreload::Objects);
                 }
                 let known = self.set_parameter(index, base, position)?;
                 let expr = super::param(index, known);
@@ -207,7 +207,7 @@ impl Binder<'_> {
                 return Err(error);
             }
             // The relation may exist by the time that a cached plan runs again.
-            Some(Err(_)) if !number => self.look_up(LooksUp::Objects),
+            Some(Err(_)) if !number => self.look_up(CatalogPreload::Objects),
             _ => {}
         }
         if ty.holds_names() && !number {

@@ -14,7 +14,7 @@ use sqlparser::ast;
 
 use super::Binder;
 use super::comparable::{constant, pattern_of};
-use super::compare::Placed;
+use super::compare::LocatedExpr;
 
 /// The function that gives a text's sort key.
 pub(crate) const KEY: &str = "collation_key";
@@ -89,7 +89,9 @@ pub(super) fn with_collation(expr: Expr, derivation: Option<Derivation>) -> SqlR
 }
 
 /// Applies the operands' common collation to each, and also returns it.
-pub(super) fn agreed(operands: Vec<Placed>) -> SqlResult<(Vec<Placed>, Option<Derivation>)> {
+pub(super) fn agreed(
+    operands: Vec<LocatedExpr>,
+) -> SqlResult<(Vec<LocatedExpr>, Option<Derivation>)> {
     let derivation = together(operands.iter().map(|(expr, place)| (derivation_of(expr), *place)))?;
     if derivation.is_none() {
         return Ok((operands, None));
@@ -152,7 +154,7 @@ impl Binder<'_> {
         written: &ast::ObjectName,
     ) -> SqlResult<Expr> {
         let (value, place) = self.placed(value)?;
-        let (value, name) = (self.settle(value, place)?, name::object(written, &self.places)?);
+        let (value, name) = (self.settle(value, place)?, name::object(written, &self.source_map)?);
         if !value.ty().is_collatable() {
             return Err(sql_parse::not_collatable(value.ty()).at_if(name.position));
         }
@@ -185,12 +187,12 @@ impl Binder<'_> {
     pub(crate) fn collated_operands(
         &mut self,
         operator: &str,
-        operands: Vec<Placed>,
+        operands: Vec<LocatedExpr>,
         is_quantified: bool,
-    ) -> SqlResult<(Vec<Placed>, Option<Derivation>)> {
+    ) -> SqlResult<(Vec<LocatedExpr>, Option<Derivation>)> {
         let (operands, derivation) = agreed(operands)?;
         let Some(known) = derivation else { return Ok((operands, None)) };
-        let compared = |(at, (expr, place)): (usize, &Placed)| match expr.ty().element() {
+        let compared = |(at, (expr, place)): (usize, &LocatedExpr)| match expr.ty().element() {
             Some(element) if is_quantified && at == 1 => (element.base(), *place),
             _ => (expr.ty().base(), *place),
         };

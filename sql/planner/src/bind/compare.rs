@@ -8,7 +8,7 @@ use sql_values::types::{Datum, SqlType};
 use super::Binder;
 
 /// An expression with its source position.
-pub(crate) type Placed = (Expr, Option<u32>);
+pub(crate) type LocatedExpr = (Expr, Option<u32>);
 
 /// Returns whether a CASE is a nullable whole-row reference (`scope::whole_row`), which is NULL
 /// only if all fields are.
@@ -37,8 +37,8 @@ impl Binder<'_> {
     pub(crate) fn compare_or_call(
         &mut self,
         name: &str,
-        left: Placed,
-        right: Placed,
+        left: LocatedExpr,
+        right: LocatedExpr,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         match (left, right) {
@@ -70,7 +70,7 @@ impl Binder<'_> {
             )
             .at_if(position));
         }
-        let pairs: Vec<(Placed, Placed)> =
+        let pairs: Vec<(LocatedExpr, LocatedExpr)> =
             left.0.into_iter().zip(right.0).map(|(a, b)| ((a, left.1), (b, right.1))).collect();
         match name {
             "=" => {
@@ -93,7 +93,7 @@ impl Binder<'_> {
     fn each(
         &mut self,
         name: &str,
-        pairs: Vec<(Placed, Placed)>,
+        pairs: Vec<(LocatedExpr, LocatedExpr)>,
         position: Option<u32>,
     ) -> SqlResult<Vec<Expr>> {
         pairs
@@ -106,7 +106,7 @@ impl Binder<'_> {
     fn lexicographic(
         &mut self,
         name: &str,
-        pairs: Vec<(Placed, Placed)>,
+        pairs: Vec<(LocatedExpr, LocatedExpr)>,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let strict = name.trim_end_matches('=').to_owned();
@@ -130,8 +130,8 @@ impl Binder<'_> {
     /// Resolves the equality function and coerces both operands for it.
     pub(crate) fn equality(
         &mut self,
-        left: Placed,
-        right: Placed,
+        left: LocatedExpr,
+        right: LocatedExpr,
         position: Option<u32>,
     ) -> SqlResult<(&'static Function, Expr, Expr)> {
         let (operands, _) = self.collated_operands("=", vec![left, right], false)?;
@@ -147,8 +147,8 @@ impl Binder<'_> {
     /// IS [NOT] DISTINCT FROM.
     pub(crate) fn distinct_from(
         &mut self,
-        left: Placed,
-        right: Placed,
+        left: LocatedExpr,
+        right: LocatedExpr,
         negated: bool,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
@@ -209,8 +209,8 @@ impl Binder<'_> {
     /// IN (list).
     pub(crate) fn in_list(
         &mut self,
-        input: Placed,
-        list: Vec<Placed>,
+        input: LocatedExpr,
+        list: Vec<LocatedExpr>,
         negated: bool,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
@@ -278,9 +278,9 @@ impl Binder<'_> {
     /// BETWEEN.
     pub(crate) fn between(
         &mut self,
-        value: Placed,
-        low: Placed,
-        high: Placed,
+        value: LocatedExpr,
+        low: LocatedExpr,
+        high: LocatedExpr,
         negated: bool,
         position: Option<u32>,
     ) -> SqlResult<Expr> {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::definition::{FIRST_USER_OID, ObjectRef, map_oid_constants};
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::function::{Body, CastContext, Function};
-use sql_parse::place::Places;
+use sql_parse::source_map::SourceMap;
 use sql_parse::{Resolution, VALUE, name};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
@@ -42,7 +42,7 @@ pub enum Usage<'a> {
 
 /// Selects how constants are read.
 #[derive(Clone)]
-pub enum Reading {
+pub enum ConstantMode {
     /// A new definition, read with its author's settings.
     Session(TextFormat),
     /// A stored definition, read with the default settings. Constants such as `'now'`, which only
@@ -65,15 +65,15 @@ pub struct BoundDefinition {
     /// The tables whose primary key a GROUP BY relies on.
     pub primary_keys: BTreeSet<TableId>,
     /// The privileges that evaluating the definition requires.
-    pub needs: Vec<sql_plan::Need>,
+    pub required_privileges: Vec<sql_plan::RequiredPrivilege>,
 }
 
 /// Collects the binder's decisions about one text.
 #[derive(Clone)]
 pub(crate) struct Recorder {
     /// Tells the text from the views, defaults and domain checks that are bound along with it.
-    places: Arc<Places>,
-    reading: Reading,
+    source_map: Arc<SourceMap>,
+    reading: ConstantMode,
     /// The position of each string constant, by the address of its text. The binder passes an
     /// untyped constant around before it picks a type. The `Arc` keeps the address in use.
     strings: BTreeMap<usize, (Arc<str>, u32)>,
@@ -85,7 +85,9 @@ pub(crate) struct Recorder {
 
 impl Binder<'_> {
     fn recorder(&mut self) -> Option<&mut Recorder> {
-        self.recorder.as_deref_mut().filter(|recorder| Arc::ptr_eq(&recorder.places, &self.places))
+        self.recorder
+            .as_deref_mut()
+            .filter(|recorder| Arc::ptr_eq(&recorder.source_map, &self.source_map))
     }
 
     fn record(&mut self, position: Option<u32>, resolution: impl FnOnce() -> Resolution) {
@@ -125,8 +127,8 @@ impl Binder<'_> {
     /// take precedence on every search path.
     pub(crate) fn record_call(&mut self, position: Option<u32>, name: &str, function: &Function) {
         let group = match function.body {
-            Body::Written(written) => written.group,
-            Body::Folded(folded) => folded.group,
+            Body::UserFunction(written) => written.group,
+            Body::UserAggregate(folded) => folded.group,
             _ => return,
         };
         let object = ObjectRef { descriptor: TableId(group), routine: Some(function.oid) };
@@ -135,8 +137,9 @@ impl Binder<'_> {
 
     /// Records the new name of a field that is about to be renamed.
     pub(crate) fn record_field(&mut self, position: Option<u32>, row: &Expr, name: &str) {
-        if let Some(Recorder { reading: Reading::Stored(Some(UserType::Composite(new))), .. }) =
-            self.recorder.as_deref()
+        if let Some(Recorder {
+            reading: ConstantMode::Stored(Some(UserType::Composite(new))), ..
+        }) = self.recorder.as_deref()
             && let SqlType::Composite(old) = row.ty().underlying()
             && old.identity.oid == new.identity.oid
             && let Some(at) = old.fields.iter().position(|field| field.name == name)
@@ -170,7 +173,7 @@ impl Binder<'_> {
     fn record_syntax(&mut self, expr: &ast::Expr, is_one_table: bool) -> SqlResult<()> {
         match expr {
             ast::Expr::Collate { collation, .. } => {
-                let name = name::object(collation, &self.places)?;
+                let name = name::object(collation, &self.source_map)?;
                 let found = self.catalog.collation(name.schema.as_deref(), &name.name)?;
                 if let Some((_, Some(found))) = found {
                     self.record_object(name.position, &found);
@@ -183,7 +186,7 @@ impl Binder<'_> {
                 }
             }
             ast::Expr::Function(call) if matches!(call.args, ast::FunctionArguments::List(_)) => {
-                let name = name::object(&call.name, &self.places)?;
+                let name = name::object(&call.name, &self.source_map)?;
                 let is_built_in = !self.functions.functions(&name.name).is_empty()
                     || SqlType::from_name(&name.name).is_some()
                     || SPECIAL_FORMS.contains(&name.name.as_str());
@@ -214,12 +217,12 @@ impl Binder<'_> {
         &mut self,
         text: &str,
         types: &[SqlType],
-        reading: &Reading,
+        reading: &ConstantMode,
         result: &mut BoundDefinition,
     ) -> SqlResult<Option<Resolution>> {
         let (format, new_type) = match reading {
-            Reading::Session(format) => (format.clone(), None),
-            Reading::Stored(new_type) => (TextFormat::UTC, *new_type),
+            ConstantMode::Session(format) => (format.clone(), None),
+            ConstantMode::Stored(new_type) => (TextFormat::UTC, *new_type),
         };
         let mut longest: Option<String> = None;
         for &ty in types {
@@ -239,7 +242,7 @@ impl Binder<'_> {
             if !matches!(self.literal(text, ty, true)?, Expr::Const(..)) {
                 let later = TextFormat { now: format.now + CLOCK_PROBE, ..format.clone() };
                 if Datum::parse_text(ty, text, &later)? != value {
-                    if matches!(reading, Reading::Stored(_)) {
+                    if matches!(reading, ConstantMode::Stored(_)) {
                         return Ok(None);
                     }
                     result.read_clock = true;
@@ -281,7 +284,7 @@ impl Binder<'_> {
             let resolution = self.resolve_constant(&text, &types, &reading, &mut result)?;
             resolutions.extend(resolution.map(|resolution| (position, resolution)));
         }
-        result.needs = std::mem::take(&mut self.needs);
+        result.required_privileges = std::mem::take(&mut self.required_privileges);
         result.text = sql_parse::with_resolutions(text, &resolutions)?;
         Ok(result)
     }
@@ -295,13 +298,14 @@ const CLOCK_PROBE: i64 = 86_401_000_000;
 
 pub(super) fn recording<'a>(
     environment: &Environment<'a>,
-    places: &Arc<Places>,
-    reading: &Reading,
+    source_map: &Arc<SourceMap>,
+    reading: &ConstantMode,
 ) -> Binder<'a> {
-    let mut binder = Binder::new(&Environment { arguments: None, ..*environment }, places.clone());
+    let mut binder =
+        Binder::new(&Environment { arguments: None, ..*environment }, source_map.clone());
     binder.keeps_calls = true;
     binder.recorder = Some(Box::new(Recorder {
-        places: places.clone(),
+        source_map: source_map.clone(),
         reading: reading.clone(),
         strings: BTreeMap::new(),
         constants: BTreeMap::new(),
@@ -316,7 +320,7 @@ pub(super) fn recording<'a>(
 pub fn bind_definition(
     text: &str,
     usage: Usage<'_>,
-    reading: &Reading,
+    reading: &ConstantMode,
     environment: &Environment<'_>,
 ) -> SqlResult<BoundDefinition> {
     // Positions in the definition are not positions in the client's statement.
@@ -327,14 +331,14 @@ pub fn bind_definition(
 fn bind_placed(
     text: &str,
     usage: Usage<'_>,
-    reading: &Reading,
+    reading: &ConstantMode,
     environment: &Environment<'_>,
 ) -> SqlResult<BoundDefinition> {
     let mut scope = Scope::default();
     let (clause, table, ty) = match usage {
         Usage::View(view) => {
             let query = sql_parse::parse_query(text)?;
-            let mut binder = recording(environment, &query.places, reading);
+            let mut binder = recording(environment, &query.source_map, reading);
             binder.view = Some(view.clone());
             binder.statement(&query)?;
             return binder.finish_definition(text, &*query.ast, false);
@@ -358,7 +362,7 @@ fn bind_placed(
         scope.add(Item::of(table), table::columns(table));
     }
     let expression = sql_parse::parse_placed_expression(text)?;
-    let mut binder = recording(environment, &expression.places, reading);
+    let mut binder = recording(environment, &expression.source_map, reading);
     binder.within(Level::new(scope, clause), |binder| {
         let expr = binder.expr(&expression.ast)?;
         if ty != SqlType::Unknown {

@@ -11,7 +11,7 @@ use sqlparser::ast::{self, FromTable};
 use super::Binder;
 use super::level::{Clause, Level};
 use super::target::Write;
-use super::trigger::Deeds;
+use super::trigger::WriteEvents;
 
 impl Binder<'_> {
     /// Binds a DELETE.
@@ -34,7 +34,7 @@ impl Binder<'_> {
             node = Node::Filter(node::Filter { input: Box::new(node), predicate });
         }
         let (returning, columns) = self.returning(delete.returning.as_deref(), level.scope)?;
-        let deeds = Deeds::of(Event::Delete);
+        let deeds = WriteEvents::of(Event::Delete);
         let rules = self.rules_of(&written, &deeds)?;
         let leaves = match written.family() {
             Some(family) => Some(Arc::new(self.leaves(family, None, false, &deeds)?)),

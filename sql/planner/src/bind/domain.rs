@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql_catalog::function::CastContext;
 use sql_parse::VALUE;
-use sql_plan::{Expr, TypeRule};
+use sql_plan::{DomainConstraints, Expr};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{CompositeType, Datum, DomainType, SqlType};
 
@@ -33,23 +33,26 @@ impl Binder<'_> {
     }
 
     /// Binds a type's domain constraints, if it has any.
-    fn rule_of(&mut self, ty: SqlType) -> SqlResult<Option<TypeRule>> {
+    fn rule_of(&mut self, ty: SqlType) -> SqlResult<Option<DomainConstraints>> {
         self.deeper(|binder| match ty.uncollated() {
             SqlType::Domain(domain) => binder.rule_of_domain(domain),
             SqlType::Array(_) => {
                 let Some(element) = ty.element() else { return Ok(None) };
-                Ok(binder.rule_of(element)?.map(|rule| TypeRule::Elements(Box::new(rule))))
+                Ok(binder.rule_of(element)?.map(|rule| DomainConstraints::Elements(Box::new(rule))))
             }
             SqlType::Composite(ty) => {
                 let rules = ty.fields.iter().map(|field| binder.rule_of(field.ty));
                 let rules = rules.collect::<SqlResult<Vec<_>>>()?;
-                Ok(rules.iter().any(Option::is_some).then_some(TypeRule::Fields(rules)))
+                Ok(rules.iter().any(Option::is_some).then_some(DomainConstraints::Fields(rules)))
             }
             _ => Ok(None),
         })
     }
 
-    fn rule_of_domain(&mut self, domain: &'static DomainType) -> SqlResult<Option<TypeRule>> {
+    fn rule_of_domain(
+        &mut self,
+        domain: &'static DomainType,
+    ) -> SqlResult<Option<DomainConstraints>> {
         let (mut not_null, mut checks, mut levels) = (false, Vec::new(), Vec::new());
         let mut over = SqlType::Domain(domain);
         while let SqlType::Domain(next) = over {
@@ -71,14 +74,14 @@ impl Binder<'_> {
             return Ok(None);
         }
         let identity = domain.identity.clone();
-        Ok(Some(TypeRule::Domain { identity, not_null, checks, within }))
+        Ok(Some(DomainConstraints::Domain { identity, not_null, checks, within }))
     }
 
     /// Binds a domain check, with the value as the only slot.
     fn condition(&mut self, expression: &sql_parse::Expression, ty: SqlType) -> SqlResult<Expr> {
         let mut scope = Scope::default();
         scope.add(Item::derived(String::new()), [(VALUE.to_owned(), ty, None, false)]);
-        let places = std::mem::replace(&mut self.places, expression.places.clone());
+        let source_map = std::mem::replace(&mut self.source_map, expression.source_map.clone());
         let mut level = Level::new(scope, Clause::Check);
         level.closed = false;
         // The enclosing query's names are not in scope.
@@ -88,7 +91,7 @@ impl Binder<'_> {
             binder.boolean(expr, "CHECK", None)
         });
         self.levels = around;
-        self.places = places;
+        self.source_map = source_map;
         let (expr, _) = result?;
         if expr.has_subquery() {
             let text = "cannot use subquery in check constraint";

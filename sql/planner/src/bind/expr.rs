@@ -24,7 +24,7 @@ impl Binder<'_> {
     fn expr_here(&mut self, expr: &ast::Expr) -> SqlResult<Expr> {
         match expr {
             ast::Expr::Identifier(ident) => {
-                let (name, position) = (name::fold(ident), self.places.of_ident(ident));
+                let (name, position) = (name::fold(ident), self.source_map.of_ident(ident));
                 match name.as_str() {
                     "current_role" | "current_schema" if ident.quote_style.is_none() => {
                         self.special(&name, position)
@@ -75,7 +75,7 @@ impl Binder<'_> {
     }
 
     pub(crate) fn compound(&mut self, idents: &[ast::Ident]) -> SqlResult<Expr> {
-        let position = idents.first().and_then(|ident| self.places.of_ident(ident));
+        let position = idents.first().and_then(|ident| self.source_map.of_ident(ident));
         let parts: Vec<String> = idents.iter().map(name::fold).collect();
         match parts.as_slice() {
             [table, column] => self.qualified_column(None, table, column, position),
@@ -98,7 +98,7 @@ impl Binder<'_> {
     }
 
     fn value(&mut self, value: &ast::ValueWithSpan) -> SqlResult<Expr> {
-        let position = self.places.of_span(value.span);
+        let position = self.source_map.of_span(value.span);
         match &value.value {
             Value::Number(digits, _) => number(digits).map_err(|error| error.at_if(position)),
             Value::SingleQuotedString(s)
@@ -150,7 +150,7 @@ impl Binder<'_> {
         }
         let (mut expr, mut place) = self.placed(first)?;
         for (op, right) in spine.into_iter().rev() {
-            let position = self.places.operator_before(right);
+            let position = self.source_map.operator_before(right);
             let right = match (&expr, bare(right)) {
                 (Expr::Row(parts, None), ast::Expr::Subquery(query)) => {
                     (self.compared_subquery(query, parts.len(), position)?, self.pos(right))
@@ -204,7 +204,7 @@ impl Binder<'_> {
     }
 
     fn unary(&mut self, op: &UnaryOperator, operand: &ast::Expr) -> SqlResult<Expr> {
-        let position = self.places.operator_before(operand);
+        let position = self.source_map.operator_before(operand);
         if let (UnaryOperator::Minus, Some((negative, digits))) = (op, literal(operand)) {
             // Fold the sign so that the minimum integer keeps its type.
             let sign = if negative { "" } else { "-" };
@@ -229,7 +229,7 @@ impl Binder<'_> {
 
     /// Resolves a type name. A user-defined type becomes a plan dependency.
     pub(crate) fn type_of(&mut self, ty: &ast::DataType) -> SqlResult<SqlType> {
-        let (known, named) = types::resolve_or_name(ty, &self.places)?;
+        let (known, named) = types::resolve_or_name(ty, &self.source_map)?;
         let Some(named) = named else { return Ok(known) };
         let name = &named.name;
         name.within(self.catalog.database())?;
@@ -257,7 +257,7 @@ impl Binder<'_> {
         ty: &ast::DataType,
     ) -> SqlResult<Expr> {
         let position = match kind {
-            ast::CastKind::DoubleColon => self.places.operator_after(input),
+            ast::CastKind::DoubleColon => self.source_map.operator_after(input),
             _ => self.pos(whole),
         };
         let ty = self.type_of(ty).map_err(|error| error.at_if(position))?;

@@ -5,19 +5,19 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::family::KeyOf;
+use sql_catalog::descriptor::family::KeySource;
 use sql_catalog::descriptor::trigger::{Event, Timing, TriggerDescriptor};
 use sql_catalog::descriptor::{ColumnDescriptor, IndexId, TableDescriptor};
 use sql_catalog::partition;
 use sql_parse as parse;
 use sql_plan::node::{self, Choice};
-use sql_plan::{Division, Expr, Leaf, Leaves, Node, Part, RowLock};
+use sql_plan::{Expr, Leaf, Leaves, Node, Part, PartitionRouting, RowLock};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
 use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
-use super::trigger::Deeds;
+use super::trigger::WriteEvents;
 use super::{Binder, table};
 
 /// A table and its descendants.
@@ -172,7 +172,7 @@ impl Binder<'_> {
         family: &Family,
         arbiter: Option<IndexId>,
         moves: bool,
-        deeds: &Deeds,
+        deeds: &WriteEvents,
     ) -> SqlResult<Leaves> {
         let mut deeds = deeds.clone();
         if moves && deeds.events.contains(&Event::Update) {
@@ -244,7 +244,7 @@ impl Binder<'_> {
         family: &Family,
         root: &Arc<TableDescriptor>,
         leaves: &[Leaf],
-    ) -> SqlResult<Division> {
+    ) -> SqlResult<PartitionRouting> {
         let table = family.table().clone();
         let mut key = Vec::new();
         for part in table.family.partitioning.iter().flat_map(|by| &by.key) {
@@ -268,29 +268,30 @@ impl Binder<'_> {
                 }
             });
         }
-        Ok(Division { table, key, parts })
+        Ok(PartitionRouting { table, key, parts })
     }
 
     /// A part of a partition key, over the table's columns.
     pub(crate) fn key_part(
         &mut self,
         table: &Arc<TableDescriptor>,
-        part: &KeyOf,
+        part: &KeySource,
     ) -> SqlResult<Expr> {
         match part {
-            KeyOf::Column(id) => {
+            KeySource::Column(id) => {
                 let at = table.position(*id);
                 let at = at.ok_or_else(|| SqlError::internal("partition key column not found"))?;
                 Ok(Expr::Slot(at, table.columns[at].ty))
             }
-            KeyOf::Expression(text) => {
+            KeySource::Expression(text) => {
                 let expression = parse::parse_expression(text)?;
                 let mut scope = Scope::default();
                 scope.add(Item::of(table), table::columns(table));
-                let places = std::mem::replace(&mut self.places, expression.places.clone());
+                let source_map =
+                    std::mem::replace(&mut self.source_map, expression.source_map.clone());
                 let level = Level::new(scope, Clause::PartitionKey);
                 let bound = self.within(level, |binder| binder.expr(&expression.ast));
-                self.places = places;
+                self.source_map = source_map;
                 Ok(bound?.0)
             }
         }

@@ -14,8 +14,8 @@ use sqlparser::ast::{
 
 use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
-use super::with::Named;
-use super::written::Callee;
+use super::udf::Callee;
+use super::with::CteReference;
 use super::{Binder, call};
 
 /// A bound FROM item and its scope.
@@ -249,7 +249,7 @@ impl Binder<'_> {
         let parameter = ast::Expr::value(ast::Value::Placeholder(format!("${}", at + 1)));
         let rows = FunctionArg::Unnamed(FunctionArgExpr::Expr(parameter));
         let unnest = Callee { schema: None, name: "unnest".to_owned() };
-        let call = (unnest, vec![rows], self.places.of_name(written));
+        let call = (unnest, vec![rows], self.source_map.of_name(written));
         let mut source = self.function_source(vec![call], Vec::new(), false, None, None)?;
         if let Some(item) = source.scope.items.first_mut() {
             item.name = name;
@@ -290,9 +290,9 @@ impl Binder<'_> {
 
     /// A table, or a WITH query of that name.
     fn named_table(&mut self, written: &ast::ObjectName) -> SqlResult<Source> {
-        let name = name::object(written, &self.places)?;
+        let name = name::object(written, &self.source_map)?;
         if name.schema.is_none()
-            && let Some(Named { node, columns, hidden }) = self.with_query(&name.name)?
+            && let Some(CteReference { node, columns, hidden }) = self.with_query(&name.name)?
         {
             let mut scope = Scope::default();
             scope.add(
@@ -307,7 +307,7 @@ impl Binder<'_> {
         let mut scope = Scope::default();
         let item = Item { name: name.name.clone(), ..Item::of(&table) };
         scope.add(item, self.columns_of(&table, &name));
-        let family = match self.places.is_only(written) {
+        let family = match self.source_map.is_only(written) {
             true => None,
             false => self.family(&table)?,
         };
@@ -350,8 +350,8 @@ impl Binder<'_> {
                     let ast::FunctionArguments::List(list) = &call.args else {
                         return Err(SqlError::unsupported("this function in ROWS FROM"));
                     };
-                    let places = self.places.clone();
-                    let columns = self.columns_said(places.row_columns(&call.name))?;
+                    let source_map = self.source_map.clone();
+                    let columns = self.columns_said(source_map.row_columns(&call.name))?;
                     let (name, args, position) = self.written_call(&call.name, &list.args)?;
                     let is_several = name.name == "unnest" && args.len() > 1;
                     let parts = match is_several {
@@ -371,8 +371,8 @@ impl Binder<'_> {
     }
 
     /// Extracts a call's name, arguments and source position.
-    fn written_call(&self, name: &ast::ObjectName, args: &[FunctionArg]) -> SqlResult<Written> {
-        let position = self.places.of_name(name);
+    fn written_call(&self, name: &ast::ObjectName, args: &[FunctionArg]) -> SqlResult<CallSyntax> {
+        let position = self.source_map.of_name(name);
         let name = call::function_name(name, self.catalog.database())
             .map_err(|error| error.at_if(position))?;
         Ok((name, args.to_vec(), position))
@@ -381,7 +381,7 @@ impl Binder<'_> {
     /// Binds zipped function calls. `said` holds each call's ROWS FROM column definition list.
     fn function_source(
         &mut self,
-        calls: Vec<Written>,
+        calls: Vec<CallSyntax>,
         said: Vec<Option<Vec<(String, SqlType)>>>,
         ordinality: bool,
         alias: Option<&ast::TableAlias>,
@@ -487,7 +487,7 @@ impl Binder<'_> {
 }
 
 /// A call's name, arguments and source position.
-type Written = (Callee, Vec<FunctionArg>, Option<u32>);
+type CallSyntax = (Callee, Vec<FunctionArg>, Option<u32>);
 
 impl Binder<'_> {
     /// Binds a column definition list, if present.

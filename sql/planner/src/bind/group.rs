@@ -10,11 +10,11 @@ use sql_values::types::{Datum, SqlType, TypeId};
 use sqlparser::ast;
 
 use super::Binder;
+use super::bound_select::BoundSelect;
 use super::call::query_of;
 use super::level::{AGGREGATES, GROUPINGS, Level, SETS, WINDOWS};
 use super::list::check_targets;
 use super::output::check_ordered;
-use super::parts::Parts;
 use super::query::ordinal;
 
 impl Binder<'_> {
@@ -22,7 +22,7 @@ impl Binder<'_> {
     pub(crate) fn sort_target(
         &mut self,
         expr: &ast::Expr,
-        parts: &mut Parts,
+        parts: &mut BoundSelect,
         clause: &str,
     ) -> SqlResult<usize> {
         let position = self.pos(expr);
@@ -69,7 +69,11 @@ impl Binder<'_> {
     }
 
     /// Binds GROUP BY as the cross product of its items' grouping sets.
-    pub(crate) fn group_by(&mut self, exprs: &[ast::Expr], parts: &mut Parts) -> SqlResult<()> {
+    pub(crate) fn group_by(
+        &mut self,
+        exprs: &[ast::Expr],
+        parts: &mut BoundSelect,
+    ) -> SqlResult<()> {
         parts.is_grouped = !exprs.is_empty();
         let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
         let mut is_plain = true;
@@ -98,7 +102,7 @@ impl Binder<'_> {
     fn grouping_sets(
         &mut self,
         expr: &ast::Expr,
-        parts: &mut Parts,
+        parts: &mut BoundSelect,
     ) -> SqlResult<(Vec<Vec<usize>>, bool)> {
         use ast::Expr as E;
         if let E::Function(call) = expr
@@ -146,7 +150,11 @@ impl Binder<'_> {
         Ok(((0..count).rev().map(|bits| of(&|at| bits >> at & 1 == 1)).collect(), false))
     }
 
-    fn group_keys(&mut self, exprs: &[ast::Expr], parts: &mut Parts) -> SqlResult<Vec<usize>> {
+    fn group_keys(
+        &mut self,
+        exprs: &[ast::Expr],
+        parts: &mut BoundSelect,
+    ) -> SqlResult<Vec<usize>> {
         let mut keys = Vec::new();
         for expr in exprs {
             keys = union(&keys, &self.group_key(expr, parts)?);
@@ -156,7 +164,7 @@ impl Binder<'_> {
 
     /// Resolves a GROUP BY key as an input column, output name, ordinal or expression, in that
     /// order. A row expands to its fields.
-    fn group_key(&mut self, expr: &ast::Expr, parts: &mut Parts) -> SqlResult<Vec<usize>> {
+    fn group_key(&mut self, expr: &ast::Expr, parts: &mut BoundSelect) -> SqlResult<Vec<usize>> {
         let position = self.pos(expr);
         match expr {
             ast::Expr::Tuple(exprs) => return self.group_keys(exprs, parts),
@@ -187,7 +195,7 @@ impl Binder<'_> {
     fn group_output(
         &mut self,
         index: usize,
-        parts: &mut Parts,
+        parts: &mut BoundSelect,
         position: Option<u32>,
     ) -> SqlResult<Vec<usize>> {
         let Some(output) = parts.outputs.get(index) else { return Ok(Vec::new()) };
@@ -245,7 +253,7 @@ impl Binder<'_> {
     pub(crate) fn group(
         &mut self,
         node: Node,
-        parts: &mut Parts,
+        parts: &mut BoundSelect,
         level: &mut Level,
     ) -> SqlResult<Node> {
         let keys = std::mem::take(&mut parts.groups);
@@ -303,7 +311,7 @@ impl Binder<'_> {
 }
 
 /// The place of a key, which is added if it is new.
-fn key(expr: Expr, parts: &mut Parts) -> SqlResult<Vec<usize>> {
+fn key(expr: Expr, parts: &mut BoundSelect) -> SqlResult<Vec<usize>> {
     if let Some(at) = parts.groups.iter().position(|key| *key == expr) {
         return Ok(vec![at]);
     }

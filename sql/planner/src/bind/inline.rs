@@ -9,13 +9,13 @@
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::routine::{BodyForm, Language, RoutineDescriptor};
-use sql_catalog::function::{Body, CastContext, Function, Volatility, Written};
+use sql_catalog::function::{Body, CastContext, Function, UserFunction, Volatility};
 use sql_parse::{Parsed, QueryKind, Statement};
-use sql_plan::{Expr, Node, OutputColumn, merge_needs, node};
+use sql_plan::{Expr, Node, OutputColumn, merge_privileges, node};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
-use super::written::Arguments;
+use super::udf::Arguments;
 use super::{Binder, Environment, SMALL};
 
 /// Maximum inlining depth.
@@ -30,7 +30,7 @@ pub fn statements_of(routine: &RoutineDescriptor) -> SqlResult<Vec<Parsed>> {
 }
 
 /// The bound body of a single-statement function.
-struct Said {
+struct BoundBody {
     root: Node,
     columns: Vec<OutputColumn>,
 }
@@ -40,7 +40,7 @@ impl Binder<'_> {
     pub(crate) fn inlined(
         &mut self,
         function: &'static Function,
-        written: &Written,
+        written: &UserFunction,
         args: &[Expr],
         ty: SqlType,
     ) -> Option<Expr> {
@@ -48,7 +48,7 @@ impl Binder<'_> {
         if written.is_set || takes_row || ty == SqlType::Void {
             return None;
         }
-        let Said { root, columns } = self.said(function, written, args)?;
+        let BoundBody { root, columns } = self.said(function, written, args)?;
         let Node::Project(node::Project { input, mut exprs }) = root else { return None };
         let is_alone =
             matches!(&*input, Node::Values(node::Values { rows, .. }) if rows.len() == 1);
@@ -80,11 +80,11 @@ impl Binder<'_> {
         args: &[Expr],
         types: &[SqlType],
     ) -> Option<Node> {
-        let Body::Written(written) = function.body else { return None };
+        let Body::UserFunction(written) = function.body else { return None };
         if !written.is_set || function.strict || function.volatility == Volatility::Volatile {
             return None;
         }
-        let Said { mut root, columns } = self.said(function, written, args)?;
+        let BoundBody { mut root, columns } = self.said(function, written, args)?;
         if columns.iter().map(|column| column.ty).ne(types.iter().copied()) {
             return None;
         }
@@ -104,9 +104,9 @@ impl Binder<'_> {
     fn said(
         &mut self,
         function: &'static Function,
-        written: &Written,
+        written: &UserFunction,
         args: &[Expr],
-    ) -> Option<Said> {
+    ) -> Option<BoundBody> {
         let is_known = self.inlining.contains(&function.oid);
         let has_names = args.iter().any(|arg| arg.ty().holds_names());
         if self.keeps_calls || written.writes || written.is_procedure || is_known || has_names {
@@ -144,7 +144,7 @@ impl Binder<'_> {
             arguments: Some(&arguments),
             keeps_calls: false,
         };
-        let mut binder = Binder::new(&environment, query.places.clone());
+        let mut binder = Binder::new(&environment, query.source_map.clone());
         binder.inlining.clone_from(&self.inlining);
         binder.inlining.push(function.oid);
         let (root, columns) = binder.statement(&query).ok()?;
@@ -157,13 +157,16 @@ impl Binder<'_> {
         self.repeat(binder.repeated).ok()?;
         self.joins += binder.joins;
         self.look_up(binder.looks_up);
-        merge_needs(&mut self.needs, std::mem::take(&mut binder.needs));
+        merge_privileges(
+            &mut self.required_privileges,
+            std::mem::take(&mut binder.required_privileges),
+        );
         for entry in std::mem::take(&mut binder.tables) {
             if !self.tables.contains(&entry) {
                 self.tables.push(entry);
             }
         }
-        Some(Said { root, columns })
+        Some(BoundBody { root, columns })
     }
 }
 

@@ -16,8 +16,8 @@ use super::level::{Clause, Level};
 use super::returning::is_default;
 use super::scope::{Item, Scope};
 use super::target::{Target, Write};
-use super::trigger::Deeds;
-use super::{Binder, sets};
+use super::trigger::WriteEvents;
+use super::{Binder, set_returning};
 
 impl Binder<'_> {
     /// Binds an INSERT.
@@ -76,11 +76,11 @@ impl Binder<'_> {
                 ));
             }
         };
-        let mut deeds = Deeds::of(Event::Insert);
+        let mut deeds = WriteEvents::of(Event::Insert);
         if let Some(assignments) =
             on_conflict.as_ref().and_then(|conflict| conflict.update.as_ref())
         {
-            deeds = deeds.and(Deeds::update(assignments));
+            deeds = deeds.and(WriteEvents::update(assignments));
         }
         let rules = self.rules_of(&target, &deeds)?;
         let scope = target.scope(item);
@@ -102,22 +102,22 @@ impl Binder<'_> {
         &self,
         target: &Target,
         names: &[ast::ObjectName],
-    ) -> SqlResult<Vec<Written>> {
+    ) -> SqlResult<Vec<InsertColumn>> {
         if names.is_empty() {
-            let whole = |column| Written { column, part: Vec::new(), position: None };
+            let whole = |column| InsertColumn { column, part: Vec::new(), position: None };
             let all = target.all_columns().into_iter();
             let column = |(at, place): (usize, Option<usize>)| {
                 place.map(whole).ok_or_else(|| target.refuse(at, Write::Insert))
             };
             return all.map(column).collect();
         }
-        let mut targets: Vec<Written> = Vec::new();
+        let mut targets: Vec<InsertColumn> = Vec::new();
         for column in names {
-            let position = self.places.of_name(column);
+            let position = self.source_map.of_name(column);
             let (column, part) = self.assigned_part(target, column)?;
             let column = name::parts(&column)?.pop().unwrap_or_default();
             let index = target.column(&column, position, Write::Insert)?;
-            let is_whole = |target: &Written| target.part.is_empty() || part.is_empty();
+            let is_whole = |target: &InsertColumn| target.part.is_empty() || part.is_empty();
             if targets.iter().any(|target| target.column == index && is_whole(target)) {
                 return Err(SqlError::new(
                     SqlState::DUPLICATE_COLUMN,
@@ -125,14 +125,14 @@ impl Binder<'_> {
                 )
                 .at_if(position));
             }
-            targets.push(Written { column: index, part, position });
+            targets.push(InsertColumn { column: index, part, position });
         }
         Ok(targets)
     }
 
     /// Returns whether OVERRIDING USER VALUE discards the value for this column.
     fn ignores_value(&self, column: &ColumnDescriptor) -> bool {
-        column.identity.is_some() && self.places.overriding() == Some(Overriding::User)
+        column.identity.is_some() && self.source_map.overriding() == Some(Overriding::User)
     }
 
     /// The default of each column.
@@ -149,7 +149,7 @@ impl Binder<'_> {
     fn insert_values(
         &mut self,
         table: &Target,
-        targets: &[Written],
+        targets: &[InsertColumn],
         values: &ast::Values,
         implicit: bool,
     ) -> SqlResult<Node> {
@@ -177,8 +177,8 @@ impl Binder<'_> {
         })?;
         if let (false, [row]) = (level.sets.is_empty(), rows.as_mut_slice()) {
             let one = Node::Values(node::Values { rows: vec![Vec::new()], types: Vec::new() });
-            let node = sets::expand(one, &mut level, &|_| true);
-            sets::place(row.iter_mut().collect(), &level);
+            let node = set_returning::expand(one, &mut level, &|_| true);
+            set_returning::place(row.iter_mut().collect(), &level);
             let exprs = std::mem::take(row);
             return Ok(Node::Project(node::Project { input: Box::new(node), exprs }));
         }
@@ -206,7 +206,7 @@ impl Binder<'_> {
     pub(crate) fn insert_row(
         &mut self,
         table: &Arc<TableDescriptor>,
-        targets: &[Written],
+        targets: &[InsertColumn],
         row: &[ast::Expr],
         implicit: bool,
         full: &mut [Expr],
@@ -242,7 +242,7 @@ impl Binder<'_> {
     fn check_count(
         &self,
         count: usize,
-        targets: &[Written],
+        targets: &[InsertColumn],
         row: &[ast::Expr],
         implicit: bool,
     ) -> SqlResult<()> {
@@ -266,12 +266,13 @@ impl Binder<'_> {
     fn insert_query(
         &mut self,
         table: &Target,
-        targets: &[Written],
+        targets: &[InsertColumn],
         query: &ast::Query,
         implicit: bool,
     ) -> SqlResult<Node> {
-        let wanted =
-            |target: &Written| Some(part_type(table.columns.get(target.column)?.ty, &target.part));
+        let wanted = |target: &InsertColumn| {
+            Some(part_type(table.columns.get(target.column)?.ty, &target.part))
+        };
         let wanted: Vec<SqlType> = targets.iter().filter_map(wanted).collect();
         let plain = ast::Query { with: None, ..query.clone() };
         let (node, columns) = self.query(&plain, Some(&wanted))?;
@@ -343,7 +344,7 @@ impl Binder<'_> {
 }
 
 /// An INSERT target: a column or part of one.
-pub(crate) struct Written {
+pub(crate) struct InsertColumn {
     /// The column's position.
     pub(crate) column: usize,
     /// The subscripts and fields after the column name; empty for the whole column.
@@ -352,7 +353,7 @@ pub(crate) struct Written {
     position: Option<u32>,
 }
 
-impl Written {
+impl InsertColumn {
     /// Fails with 0A000 if DEFAULT targets an element or field.
     fn check_no_default(&self) -> SqlResult<()> {
         let text = match self.part.last() {
@@ -365,7 +366,7 @@ impl Written {
 
     /// Returns the type after this assignment. Domain checks wait until the column's last part is
     /// assigned.
-    fn column_type(&self, ty: SqlType, later: &[Written]) -> SqlType {
+    fn column_type(&self, ty: SqlType, later: &[InsertColumn]) -> SqlType {
         match later.iter().any(|other| other.column == self.column) {
             true => ty.underlying(),
             false => ty,
@@ -374,7 +375,12 @@ impl Written {
 }
 
 /// Returns the value to assign into: the result of earlier partial assignments, or NULL.
-fn first_part(before: &[Written], target: &Written, made: &mut Expr, ty: SqlType) -> Expr {
+fn first_part(
+    before: &[InsertColumn],
+    target: &InsertColumn,
+    made: &mut Expr,
+    ty: SqlType,
+) -> Expr {
     let nothing = Expr::Const(Datum::Null, ty.underlying());
     match before.iter().any(|other| other.column == target.column) {
         true => std::mem::replace(made, nothing),

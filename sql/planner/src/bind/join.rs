@@ -10,11 +10,11 @@ use sqlparser::ast::{self, JoinConstraint, JoinOperator};
 use super::Binder;
 use super::from::{Source, pair};
 use super::level::{Clause, Level};
-use super::scope::{Entry, Scope, Witnesses};
+use super::scope::{Entry, PresenceMarkers, Scope};
 
 /// A join as written.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Written {
+enum JoinSyntax {
     Inner,
     Left,
     Right,
@@ -26,21 +26,22 @@ impl Binder<'_> {
     pub(crate) fn join(&mut self, left: Source, join: &ast::Join) -> SqlResult<Source> {
         self.joined()?;
         let (written, constraint) = match &join.join_operator {
-            JoinOperator::Join(c) | JoinOperator::Inner(c) => (Written::Inner, c),
-            JoinOperator::CrossJoin(_) => (Written::Inner, &JoinConstraint::None),
-            JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (Written::Left, c),
-            JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (Written::Right, c),
-            JoinOperator::FullOuter(c) => (Written::Full, c),
+            JoinOperator::Join(c) | JoinOperator::Inner(c) => (JoinSyntax::Inner, c),
+            JoinOperator::CrossJoin(_) => (JoinSyntax::Inner, &JoinConstraint::None),
+            JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (JoinSyntax::Left, c),
+            JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (JoinSyntax::Right, c),
+            JoinOperator::FullOuter(c) => (JoinSyntax::Full, c),
             _ => return Err(SqlError::unsupported("this kind of join")),
         };
         let right = self.factor(&join.relation, Some(&left.scope))?;
-        if right.lateral && matches!(written, Written::Right | Written::Full) {
+        if right.lateral && matches!(written, JoinSyntax::Right | JoinSyntax::Full) {
             return Err(lateral_refused(right.node, &left.scope));
         }
-        let may_lack =
-            |side| self.witnesses == Witnesses::Made && [side, Written::Full].contains(&written);
-        let left = if may_lack(Written::Right) { witnessed(left) } else { left };
-        let right = if may_lack(Written::Left) { witnessed(right) } else { right };
+        let may_lack = |side| {
+            self.witnesses == PresenceMarkers::Made && [side, JoinSyntax::Full].contains(&written)
+        };
+        let left = if may_lack(JoinSyntax::Right) { witnessed(left) } else { left };
+        let right = if may_lack(JoinSyntax::Left) { witnessed(right) } else { right };
         // Only USING and NATURAL need the two scopes separately.
         let merges = matches!(constraint, JoinConstraint::Using(_) | JoinConstraint::Natural);
         let sides = merges.then(|| (left.scope.clone(), right.scope.clone()));
@@ -50,8 +51,8 @@ impl Binder<'_> {
         let before = scope.items.len();
         scope.append(right.scope)?;
         for (at, item) in scope.items.iter_mut().enumerate() {
-            let side = if at < before { Written::Right } else { Written::Left };
-            item.nullable |= written == Written::Full || written == side;
+            let side = if at < before { JoinSyntax::Right } else { JoinSyntax::Left };
+            item.nullable |= written == JoinSyntax::Full || written == side;
         }
         let condition = match constraint {
             JoinConstraint::None => None,
@@ -65,10 +66,10 @@ impl Binder<'_> {
                 Some(condition)
             }
             JoinConstraint::Using(names) => {
-                let alias = self.places.join_name(names).map(name::fold);
+                let alias = self.source_map.join_name(names).map(name::fold);
                 let names = names
                     .iter()
-                    .map(|name| Ok(name::object(name, &self.places)?.name))
+                    .map(|name| Ok(name::object(name, &self.source_map)?.name))
                     .collect::<SqlResult<Vec<_>>>()?;
                 let condition =
                     self.merge_columns(&names, written, &left_scope, &right_scope, &mut scope)?;
@@ -84,12 +85,16 @@ impl Binder<'_> {
         };
         let lateral = left.lateral;
         let node = match written {
-            Written::Inner => {
+            JoinSyntax::Inner => {
                 pair(JoinKind::Inner, left.node, right.node, right.lateral, condition)
             }
-            Written::Left => pair(JoinKind::Left, left.node, right.node, right.lateral, condition),
-            Written::Full => pair(JoinKind::Full, left.node, right.node, false, condition),
-            Written::Right => right_join(left.node, right.node, left_width, right_width, condition),
+            JoinSyntax::Left => {
+                pair(JoinKind::Left, left.node, right.node, right.lateral, condition)
+            }
+            JoinSyntax::Full => pair(JoinKind::Full, left.node, right.node, false, condition),
+            JoinSyntax::Right => {
+                right_join(left.node, right.node, left_width, right_width, condition)
+            }
         };
         Ok(Source { node, scope, lateral })
     }
@@ -98,7 +103,7 @@ impl Binder<'_> {
     fn merge_columns(
         &mut self,
         names: &[String],
-        written: Written,
+        written: JoinSyntax,
         left: &Scope,
         right: &Scope,
         scope: &mut Scope,
@@ -122,21 +127,21 @@ impl Binder<'_> {
             let ty = self.common_type(&types, "JOIN/USING")?;
             // The values are equal, so prefer the side that needs no cast, as PostgreSQL does.
             let takes_right =
-                written == Written::Inner && one.expr.ty() != ty && other.expr.ty() == ty;
+                written == JoinSyntax::Inner && one.expr.ty() != ty && other.expr.ty() == ty;
             let expr = match written {
                 _ if takes_right => other.expr,
-                Written::Inner | Written::Left => self.merged_side(one.expr, ty)?,
-                Written::Right => self.merged_side(other.expr, ty)?,
-                Written::Full => {
+                JoinSyntax::Inner | JoinSyntax::Left => self.merged_side(one.expr, ty)?,
+                JoinSyntax::Right => self.merged_side(other.expr, ty)?,
+                JoinSyntax::Full => {
                     let sides =
                         vec![self.merged_side(one.expr, ty)?, self.merged_side(other.expr, ty)?];
                     Expr::Coalesce(sides, ty)
                 }
             };
             let source = match written {
-                Written::Full => None,
+                JoinSyntax::Full => None,
                 _ if takes_right => other.source,
-                Written::Right => other.source,
+                JoinSyntax::Right => other.source,
                 _ => one.source,
             };
             for entry in scope.entries.iter_mut().filter(|entry| entry.name == *name) {

@@ -79,7 +79,7 @@ impl Binder<'_> {
                 SelectItem::UnnamedExpr(expr) => (expr, None),
                 SelectItem::ExprWithAlias { expr, alias } => (expr, Some(name::alias(alias)?)),
                 SelectItem::Wildcard(options) => {
-                    let position = self.places.of_span(options.wildcard_token.0.span);
+                    let position = self.source_map.of_span(options.wildcard_token.0.span);
                     let first = outputs.len();
                     self.star(None, position, &mut outputs)?;
                     self.spell_star(position, options, &outputs[first..], parentheses);
@@ -89,7 +89,7 @@ impl Binder<'_> {
                     ast::SelectItemQualifiedWildcardKind::ObjectName(table),
                     options,
                 ) => {
-                    let table = name::object(table, &self.places)?;
+                    let table = name::object(table, &self.source_map)?;
                     let first = outputs.len();
                     self.star(Some(&table), table.position, &mut outputs)?;
                     self.spell_star(table.position, options, &outputs[first..], parentheses);
@@ -137,7 +137,7 @@ impl Binder<'_> {
                 ast::SelectItemQualifiedWildcardKind::ObjectName(name),
                 _,
             ) => {
-                let table = name::object(name, &self.places)?;
+                let table = name::object(name, &self.source_map)?;
                 let scope = self.levels.last().map(|level| &level.scope);
                 let Some(schema) = &table.schema else {
                     if scope.is_none_or(|scope| scope.item(None, &table.name).is_some()) {

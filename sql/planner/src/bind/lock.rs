@@ -1,6 +1,6 @@
 //! Row locking clauses, such as FOR UPDATE.
 
-use sql_parse::place::Places;
+use sql_parse::source_map::SourceMap;
 use sql_parse::{Query, name};
 use sql_plan::{LockStrength, RowLock, WaitPolicy};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -43,8 +43,8 @@ pub(crate) fn shown(lock: RowLock) -> &'static str {
     }
 }
 
-fn strength(clause: &ast::LockClause, places: &Places) -> LockStrength {
-    let is_weaker = clause.of.as_ref().is_some_and(|of| places.weaker_lock(of).is_some());
+fn strength(clause: &ast::LockClause, source_map: &SourceMap) -> LockStrength {
+    let is_weaker = clause.of.as_ref().is_some_and(|of| source_map.weaker_lock(of).is_some());
     match (&clause.lock_type, is_weaker) {
         (ast::LockType::Update, false) => LockStrength::Update,
         (ast::LockType::Update, true) => LockStrength::NoKeyUpdate,
@@ -57,15 +57,15 @@ fn strength(clause: &ast::LockClause, places: &Places) -> LockStrength {
 pub fn first_lock(query: &Query) -> Option<&'static str> {
     let ast::Statement::Query(ast) = &*query.ast else { return None };
     let clause = ast.locks.first()?;
-    let strength = strength(clause, &query.places);
+    let strength = strength(clause, &query.source_map);
     Some(shown(RowLock { strength, policy: WaitPolicy::Block }))
 }
 
 impl Binder<'_> {
     /// Resolves a locking clause's table and mode.
     fn row_lock(&self, clause: &ast::LockClause) -> SqlResult<Clause> {
-        let weaker = clause.of.as_ref().and_then(|of| self.places.weaker_lock(of));
-        let strength = strength(clause, &self.places);
+        let weaker = clause.of.as_ref().and_then(|of| self.source_map.weaker_lock(of));
+        let strength = strength(clause, &self.source_map);
         let policy = match &clause.nonblock {
             None => WaitPolicy::Block,
             Some(ast::NonBlock::Nowait) => WaitPolicy::Error,
@@ -75,7 +75,7 @@ impl Binder<'_> {
         let of = match clause.of.as_ref().filter(|_| weaker != Some(true)) {
             None => None,
             Some(of) => {
-                let name = name::object(of, &self.places)?;
+                let name = name::object(of, &self.source_map)?;
                 if name.schema.is_some() {
                     let text = format!("{} must specify unqualified relation names", shown(lock));
                     let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
@@ -101,7 +101,7 @@ impl Binder<'_> {
     pub(crate) fn check_locks(&self, locks: &[ast::LockClause], scope: &Scope) -> SqlResult<()> {
         for lock in locks {
             let Clause { of: Some(of), lock: row_lock } = self.row_lock(lock)? else { continue };
-            let position = lock.of.as_ref().and_then(|name| self.places.of_name(name));
+            let position = lock.of.as_ref().and_then(|name| self.source_map.of_name(name));
             let what = shown(row_lock);
             match scope.items.iter().find(|item| item.name == of) {
                 Some(item) if item.table.is_some() => {}

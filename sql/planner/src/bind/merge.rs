@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::TableKind;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::Event;
 use sql_parse::name;
@@ -17,11 +16,11 @@ use super::join::right_join;
 use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
 use super::target::{Target, Write};
-use super::trigger::Deeds;
+use super::trigger::WriteEvents;
 
 /// Returns the events that a MERGE can cause, in BEFORE STATEMENT trigger order.
-fn deeds_of(clauses: &[MergeClause]) -> Deeds {
-    let mut deeds = Deeds::default();
+fn deeds_of(clauses: &[MergeClause]) -> WriteEvents {
+    let mut deeds = WriteEvents::default();
     for event in [Event::Insert, Event::Update, Event::Delete] {
         let does = |clause: &&MergeClause| match clause.action {
             MergeAction::Insert(_) => event == Event::Insert,
@@ -61,7 +60,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
         }
         let (mut target, table) = self.written_source(&merge.table, Write::Update)?;
-        let by_triggers = Some(table.name.as_str()).filter(|_| table.kind == TableKind::View);
+        let by_triggers = Some(table.name.as_str()).filter(|_| table.is_view());
         if let Some(view) = table.view_name().or(by_triggers) {
             let text = format!("cannot execute MERGE on relation \"{view}\"");
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)

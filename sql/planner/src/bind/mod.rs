@@ -8,68 +8,68 @@ mod access;
 mod aggregate;
 mod arbiter;
 mod body;
+mod bound_select;
 mod call;
 mod candidates;
 mod coerce;
 mod collate;
 mod comparable;
 mod compare;
+mod current_of;
 mod definition;
 mod delete;
+mod deparse;
 mod domain;
 mod expr;
 mod family;
 mod fold;
-mod forms;
 mod from;
 mod group;
 mod implication;
 mod inline;
 mod insert;
 mod join;
-mod letter;
 mod level;
 mod list;
 mod lock;
-mod made_aggregate;
 mod merge;
-mod need;
+mod name_subscript;
 mod ordered_set;
 mod output;
-mod parts;
-mod positioned;
 mod prefetch;
+mod privilege;
+mod qualify;
 mod query;
 mod recursion;
 mod reference;
 mod resolve;
 mod returning;
-mod rules;
 mod scope;
 mod select;
+mod set_returning;
 mod setop;
-mod sets;
-mod shown;
-mod spell;
+mod special_forms;
 mod subquery;
 mod suggest;
 mod table;
 mod target;
 mod trigger;
+mod udf;
 mod update;
+mod user_aggregate;
 mod view;
 mod window;
 mod with;
-mod written;
+mod write_rules;
 
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::CastContext;
-use sql_catalog::{CatalogView, LooksUp};
-use sql_parse::place::Places;
+use sql_catalog::{CatalogPreload, CatalogView};
+use sql_parse::source_map::SourceMap;
 use sql_parse::{Edits, Expression, MAX_NESTING, Name, Query, QueryKind, too_complex};
-use sql_plan::{Expr, Need, Node, OutputColumn, Plan, node};
+use sql_plan::{Expr, Node, OutputColumn, Plan, RequiredPrivilege, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
@@ -81,22 +81,22 @@ use scope::{Item, Scope};
 pub(crate) use arbiter::indexed;
 pub use body::{Rename, bind_body};
 pub(crate) use collate::KEY;
-pub use definition::{BoundDefinition, Reading, Usage, bind_definition, with_object_names};
+pub use definition::{BoundDefinition, ConstantMode, Usage, bind_definition, with_object_names};
+pub use deparse::explicit_expression;
+pub(crate) use deparse::{deparse_expression, deparse_view};
 pub(crate) use fold::fold_call;
 pub(crate) use implication::implies;
 pub use inline::statements_of;
 pub use lock::first_lock;
-pub use rules::as_generated;
-pub use shown::explicit_expression;
-pub(crate) use shown::{shown_expression, shown_view};
-pub(crate) use spell::spelled_out;
+pub(crate) use qualify::spelled_out;
 pub use target::Writable;
 pub(crate) use target::writable;
 pub use trigger::{bind_trigger_condition, columns_of_condition};
-pub use view::Described;
+pub use udf::{Arguments, bind_cast, bind_free};
+pub(crate) use udf::{bind_as, bind_typed};
+pub use view::QueryDescription;
 pub(crate) use view::{bind_view, described};
-pub use written::{Arguments, bind_cast, bind_free};
-pub(crate) use written::{bind_as, bind_typed};
+pub use write_rules::as_generated;
 
 /// The tables of functions, operators and casts.
 pub type Functions = sql_catalog::function::Registry;
@@ -157,7 +157,7 @@ pub(crate) fn bind_rows(
     environment: &Environment<'_>,
     gives_keys: bool,
 ) -> SqlResult<(Plan, Names)> {
-    let mut binder = Binder::new(environment, query.places.clone());
+    let mut binder = Binder::new(environment, query.source_map.clone());
     binder.gives_keys = gives_keys;
     let (root, columns) = binder.statement(query)?;
     let named = std::mem::take(&mut binder.named);
@@ -171,7 +171,7 @@ pub fn bind_expression(
     ty: SqlType,
     environment: &Environment<'_>,
 ) -> SqlResult<Expr> {
-    let mut binder = Binder::new(environment, expression.places.clone());
+    let mut binder = Binder::new(environment, expression.source_map.clone());
     binder.stored_expression(expression, table, ty)
 }
 
@@ -181,7 +181,7 @@ pub fn bind_any(
     table: &Arc<TableDescriptor>,
     environment: &Environment<'_>,
 ) -> SqlResult<Expr> {
-    let mut binder = Binder::new(environment, expression.places.clone());
+    let mut binder = Binder::new(environment, expression.source_map.clone());
     let mut scope = Scope::default();
     scope.add(Item::of(table), table::columns(table));
     Ok(binder.within(Level::new(scope, Clause::Index), |binder| binder.expr(&expression.ast))?.0)
@@ -193,7 +193,7 @@ pub fn bind_partition_key(
     table: &Arc<TableDescriptor>,
     environment: &Environment<'_>,
 ) -> SqlResult<Expr> {
-    let mut binder = Binder::new(environment, expression.places.clone());
+    let mut binder = Binder::new(environment, expression.source_map.clone());
     let mut scope = Scope::default();
     scope.add(Item::of(table), table::columns(table));
     let level = Level::new(scope, Clause::PartitionKey);
@@ -208,7 +208,7 @@ pub fn bind_value(
     ty: SqlType,
     environment: &Environment<'_>,
 ) -> SqlResult<Expr> {
-    let mut binder = Binder::new(environment, expression.places.clone());
+    let mut binder = Binder::new(environment, expression.source_map.clone());
     binder.value_over(expression, table, column, ty)
 }
 
@@ -220,7 +220,7 @@ pub fn bind_arguments(
 ) -> SqlResult<Vec<Expr>> {
     let mut exprs = Vec::new();
     for (index, (argument, ty)) in arguments.iter().zip(types).enumerate() {
-        let mut binder = Binder::new(environment, argument.places.clone());
+        let mut binder = Binder::new(environment, argument.source_map.clone());
         binder.levels.push(Level::new(Scope::default(), Clause::Execute));
         let position = binder.pos(&argument.ast);
         let expr = binder.expr(&argument.ast)?;
@@ -260,13 +260,13 @@ pub(crate) fn param(index: usize, ty: SqlType) -> Expr {
 pub(crate) struct Binder<'a> {
     pub(crate) catalog: &'a dyn CatalogView,
     pub(crate) functions: &'static Functions,
-    pub(crate) places: Arc<Places>,
-    /// The statement's own source map. `places` differs while a stored definition is bound.
-    statement_places: Arc<Places>,
+    pub(crate) source_map: Arc<SourceMap>,
+    /// The statement's own source map. `source_map` differs while a stored definition is bound.
+    statement_source_map: Arc<SourceMap>,
     /// Types of `$1`, …; unknown while undecided.
     parameters: Vec<SqlType>,
     tables: Vec<(TableId, u64)>,
-    needs: Vec<Need>,
+    required_privileges: Vec<RequiredPrivilege>,
     ctes: Vec<Node>,
     pub(crate) levels: Vec<Level>,
     /// The view whose query is being bound.
@@ -300,7 +300,7 @@ pub(crate) struct Binder<'a> {
     writes: bool,
     repeated: usize,
     /// See [`Plan::looks_up`].
-    pub(crate) looks_up: LooksUp,
+    pub(crate) looks_up: CatalogPreload,
     /// The unresolved name behind the last error, if any.
     missing: Option<suggest::Missing>,
     /// Parameter names, when binding a function body.
@@ -309,20 +309,20 @@ pub(crate) struct Binder<'a> {
     is_call: bool,
     /// OIDs of the functions currently being inlined.
     inlining: Vec<u32>,
-    witnesses: scope::Witnesses,
+    witnesses: scope::PresenceMarkers,
     keeps_calls: bool,
 }
 
 impl<'a> Binder<'a> {
-    fn new(environment: &Environment<'a>, places: Arc<Places>) -> Self {
+    fn new(environment: &Environment<'a>, source_map: Arc<SourceMap>) -> Self {
         Binder {
             catalog: environment.catalog,
             functions: environment.functions,
-            statement_places: places.clone(),
-            places,
+            statement_source_map: source_map.clone(),
+            source_map,
             parameters: environment.parameters.to_vec(),
             tables: Vec::new(),
-            needs: Vec::new(),
+            required_privileges: Vec::new(),
             ctes: Vec::new(),
             levels: Vec::new(),
             view: None,
@@ -343,24 +343,24 @@ impl<'a> Binder<'a> {
             gives_keys: false,
             writes: false,
             repeated: 0,
-            looks_up: LooksUp::Nothing,
+            looks_up: CatalogPreload::Nothing,
             missing: None,
             arguments: environment.arguments,
             is_call: false,
             inlining: Vec::new(),
-            witnesses: scope::Witnesses::None,
+            witnesses: scope::PresenceMarkers::None,
             keeps_calls: environment.keeps_calls,
         }
     }
 
-    /// Runs `bind`, then reruns it from the saved state if it needs [`scope::Witnesses`].
+    /// Runs `bind`, then reruns it from the saved state if it needs [`scope::PresenceMarkers`].
     fn witnessed<T>(&mut self, bind: impl Fn(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
         let before = self.clone();
         let bound = bind(self)?;
-        if self.witnesses != scope::Witnesses::Wanted {
+        if self.witnesses != scope::PresenceMarkers::Wanted {
             return Ok(bound);
         }
-        *self = Binder { witnesses: scope::Witnesses::Made, ..before };
+        *self = Binder { witnesses: scope::PresenceMarkers::Made, ..before };
         bind(self)
     }
 
@@ -403,7 +403,7 @@ impl<'a> Binder<'a> {
             columns,
             parameters: self.parameters,
             tables: self.tables,
-            needs: self.needs,
+            required_privileges: self.required_privileges,
             ctes: self.ctes,
             writes: self.writes,
             looks_up: self.looks_up,
@@ -413,7 +413,7 @@ impl<'a> Binder<'a> {
 
     /// Where an expression begins.
     pub(crate) fn pos(&self, expr: &ast::Expr) -> Option<u32> {
-        self.places.of_expr(expr)
+        self.source_map.of_expr(expr)
     }
 
     /// Recurses one level, enforcing `MAX_DEPTH`.
@@ -478,7 +478,10 @@ impl<'a> Binder<'a> {
     }
 
     /// Like `copy`, keeping the source position.
-    pub(crate) fn copy_placed(&mut self, placed: &compare::Placed) -> SqlResult<compare::Placed> {
+    pub(crate) fn copy_placed(
+        &mut self,
+        placed: &compare::LocatedExpr,
+    ) -> SqlResult<compare::LocatedExpr> {
         Ok((self.copy(&placed.0)?, placed.1))
     }
 
@@ -557,7 +560,7 @@ impl<'a> Binder<'a> {
 
     /// Notes that the plan depends on a table.
     pub(crate) fn depend(&mut self, table: &TableDescriptor) {
-        self.look_up(LooksUp::of_table(table));
+        self.look_up(CatalogPreload::of_table(table));
         let entry = (table.id, table.version);
         if !self.tables.contains(&entry) {
             self.tables.push(entry);
@@ -565,7 +568,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Records that the plan needs this catalog data at run time.
-    pub(crate) fn look_up(&mut self, what: LooksUp) {
+    pub(crate) fn look_up(&mut self, what: CatalogPreload) {
         self.looks_up = self.looks_up.max(what);
     }
 
@@ -579,12 +582,12 @@ impl<'a> Binder<'a> {
     ) -> SqlResult<Expr> {
         let mut scope = Scope::default();
         scope.add(Item::of(table), table::columns(table));
-        let places = std::mem::replace(&mut self.places, expression.places.clone());
+        let source_map = std::mem::replace(&mut self.source_map, expression.source_map.clone());
         let result = self.within(Level::new(scope, Clause::Generated), |binder| {
             let expr = binder.expr(&expression.ast)?;
             binder.assign(expr, column, ty, None)
         });
-        self.places = places;
+        self.source_map = source_map;
         Ok(result?.0)
     }
 
@@ -601,7 +604,7 @@ impl<'a> Binder<'a> {
             scope.add(Item::of(table), table::columns(table));
         }
         // The statement's source map does not apply to stored text.
-        let places = std::mem::replace(&mut self.places, expression.places.clone());
+        let source_map = std::mem::replace(&mut self.source_map, expression.source_map.clone());
         let result = self.within(Level::new(scope, clause), |binder| {
             let expr = binder.expr(&expression.ast)?;
             match table {
@@ -609,7 +612,7 @@ impl<'a> Binder<'a> {
                 None => binder.assign(expr, "default", ty, None),
             }
         });
-        self.places = places;
+        self.source_map = source_map;
         Ok(result?.0)
     }
 }

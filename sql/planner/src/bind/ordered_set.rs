@@ -7,7 +7,7 @@ use sql_values::types::{Datum, SqlType};
 use sqlparser::ast;
 
 use super::call::nested_aggregate;
-use super::compare::Placed;
+use super::compare::LocatedExpr;
 use super::level::AGGREGATES;
 use super::{Binder, output};
 
@@ -100,8 +100,8 @@ impl Binder<'_> {
     fn pairs(
         &mut self,
         name: &str,
-        direct: Vec<Placed>,
-        columns: Vec<Placed>,
+        direct: Vec<LocatedExpr>,
+        columns: Vec<LocatedExpr>,
         options: &[&ast::OrderByOptions],
         position: Option<u32>,
     ) -> SqlResult<Vec<Pair>> {

@@ -14,12 +14,12 @@ pub(crate) fn column_name(expr: &ast::Expr) -> String {
 
 /// A derived column name. `guess` marks a type name or `case`, which an operand's own name
 /// overrides.
-struct Named {
+struct DerivedName {
     text: String,
     guess: bool,
 }
 
-fn named(expr: &ast::Expr) -> Option<Named> {
+fn named(expr: &ast::Expr) -> Option<DerivedName> {
     use ast::Expr as E;
     let text: String = match expr {
         E::Identifier(ident) => name::fold(ident),
@@ -29,17 +29,17 @@ fn named(expr: &ast::Expr) -> Option<Named> {
         E::Cast { expr, data_type, .. } => {
             return match named(expr) {
                 Some(name) if !name.guess => Some(name),
-                _ => Some(Named { text: type_name(data_type)?, guess: true }),
+                _ => Some(DerivedName { text: type_name(data_type)?, guess: true }),
             };
         }
         E::TypedString(typed) => {
-            return Some(Named { text: type_name(&typed.data_type)?, guess: true });
+            return Some(DerivedName { text: type_name(&typed.data_type)?, guess: true });
         }
-        E::Interval(_) => return Some(Named { text: "interval".into(), guess: true }),
+        E::Interval(_) => return Some(DerivedName { text: "interval".into(), guess: true }),
         E::Case { else_result, .. } => {
             return match else_result.as_deref().and_then(named) {
                 Some(name) if !name.guess => Some(name),
-                _ => Some(Named { text: "case".into(), guess: true }),
+                _ => Some(DerivedName { text: "case".into(), guess: true }),
             };
         }
         E::Exists { .. } => "exists".into(),
@@ -80,7 +80,7 @@ fn named(expr: &ast::Expr) -> Option<Named> {
         },
         _ => return None,
     };
-    Some(Named { text, guess: false })
+    Some(DerivedName { text, guess: false })
 }
 
 /// Returns the `pg_type` name of a type, or of an array's element type.

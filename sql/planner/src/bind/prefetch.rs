@@ -18,7 +18,7 @@ pub(super) fn request_relations(query: &Query, catalog: &dyn CatalogView) {
     let mut pending = Vec::new();
     let _: ControlFlow<()> = grow_stack(|| {
         sqlparser::ast::visit_relations(&*query.ast, |relation| {
-            let name = name::object(relation, &query.places);
+            let name = name::object(relation, &query.source_map);
             pending.push(name.and_then(|name| catalog.table(name.schema.as_deref(), &name.name)));
             ControlFlow::Continue(())
         })
@@ -26,10 +26,10 @@ pub(super) fn request_relations(query: &Query, catalog: &dyn CatalogView) {
     let mut seen = BTreeSet::new();
     while let Some(found) = pending.pop() {
         if let Ok(Some(table)) = found
-            && table.kind == sql_catalog::descriptor::TableKind::View
+            && table.is_view()
             && seen.insert(table.id)
         {
-            let used = table.view.iter().flat_map(|view| &view.names);
+            let used = table.view().into_iter().flat_map(|view| &view.names);
             pending.extend(used.map(|used| catalog.table_by_id(used.table)));
         }
     }

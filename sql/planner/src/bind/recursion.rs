@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use sql_parse::place::Places;
+use sql_parse::source_map::SourceMap;
 use sql_parse::{Cycle, Recursion, Search};
 use sql_plan::{Expr, JoinKind, Node, OutputColumn, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -23,12 +23,12 @@ fn invalid(text: String) -> SqlError {
 }
 
 /// Returns the source positions of references to `name`, in order.
-fn references<V: ast::Visit>(tree: &V, name: &str, places: &Places) -> Vec<Option<u32>> {
+fn references<V: ast::Visit>(tree: &V, name: &str, source_map: &SourceMap) -> Vec<Option<u32>> {
     let mut found = Vec::new();
     let _: ControlFlow<()> = grow_stack(|| {
         ast::visit_relations(tree, |relation| {
             if unqualified(relation).is_some_and(|known| known == name) {
-                found.push(places.of_name(relation));
+                found.push(source_map.of_name(relation));
             }
             ControlFlow::Continue(())
         })
@@ -43,7 +43,7 @@ const MARK: &str = "*mark*";
 const PATH: &str = "*path*";
 
 /// A tracking column for SEARCH or CYCLE.
-struct Carried {
+struct TrackingColumn {
     name: &'static str,
     /// The initial value, over a row of the non-recursive term.
     first: Expr,
@@ -60,7 +60,7 @@ impl Binder<'_> {
         recursion: &Recursion,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
         let query = &*cte.query;
-        let own = self.places.of_ident(&cte.alias.name);
+        let own = self.source_map.of_ident(&cte.alias.name);
         if matches!(
             &*query.body,
             SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_)
@@ -77,8 +77,8 @@ impl Binder<'_> {
             ))
             .at_if(own));
         };
-        check_tail(query, &self.places)?;
-        if let Some(position) = references(&**left, name, &self.places).first() {
+        check_tail(query, &self.source_map)?;
+        if let Some(position) = references(&**left, name, &self.source_map).first() {
             return Err(invalid(format!(
                 "recursive reference to query \"{name}\" must not appear within its non-recursive term"
             ))
@@ -103,7 +103,7 @@ impl Binder<'_> {
         self.steps -= 1;
         self.pop_with(before);
         let (step, found) = step?;
-        check_references(&step, number, name, &references(&**right, name, &self.places))?;
+        check_references(&step, number, name, &references(&**right, name, &self.source_map))?;
         let found = &found[..found.len() - carried.len()];
         let step = self.fitted(name, step, &columns, found, &carried).map_err(|mut error| {
             // Point at the mismatched column in the non-recursive term.
@@ -137,7 +137,7 @@ impl Binder<'_> {
         step: Node,
         columns: &[OutputColumn],
         found: &[OutputColumn],
-        carried: &[Carried],
+        carried: &[TrackingColumn],
     ) -> SqlResult<Node> {
         if found.len() != columns.len() {
             let text = "each UNION query must have the same number of columns";
@@ -183,7 +183,7 @@ impl Binder<'_> {
         &mut self,
         right: &SetExpr,
         name: &str,
-        carried: &[Carried],
+        carried: &[TrackingColumn],
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
         let alias = match right {
             SetExpr::Select(select) => alias_in(&select.from, name),
@@ -209,7 +209,7 @@ impl Binder<'_> {
         &mut self,
         columns: &[OutputColumn],
         Recursion { search, cycle }: &Recursion,
-    ) -> SqlResult<Vec<Carried>> {
+    ) -> SqlResult<Vec<TrackingColumn>> {
         let mut carried = Vec::new();
         let width = columns.len();
         let appended = |before: Expr, row: Expr, binder: &Self| -> SqlResult<Expr> {
@@ -224,20 +224,24 @@ impl Binder<'_> {
                 check_new(columns, &search.sequence, "search sequence column name")?;
                 Ok(key)
             });
-            let key = key.map_err(|error| error.at_if(self.places.at(search.place)))?;
+            let key = key.map_err(|error| error.at_if(self.source_map.at(search.place)))?;
             if search.depth_first {
                 let next = appended(Expr::Slot(width, records), key.clone(), self)?;
-                carried.push(Carried { name: WAY, first: Expr::Array(vec![key], records), next });
+                carried.push(TrackingColumn {
+                    name: WAY,
+                    first: Expr::Array(vec![key], records),
+                    next,
+                });
             } else {
                 let one = (Expr::Const(Datum::Int8(1), SqlType::Int8), None);
                 let before = (Expr::Slot(width, SqlType::Int8), None);
                 let next = self.operator("+", vec![before, one], None)?;
                 let first = Expr::Const(Datum::Int8(0), SqlType::Int8);
-                carried.push(Carried { name: DEPTH, first, next });
+                carried.push(TrackingColumn { name: DEPTH, first, next });
             }
         }
         let Some(cycle) = cycle else { return Ok(carried) };
-        let place = self.places.at(cycle.place);
+        let place = self.source_map.at(cycle.place);
         let key = cycle_key(columns, cycle).map_err(|error| error.at_if(place))?;
         let sequence = search.as_ref().map(|search| (&search.sequence, search.place));
         for (other, what) in [(&cycle.mark, "mark"), (&cycle.path, "path")] {
@@ -246,7 +250,7 @@ impl Binder<'_> {
                     "search sequence column name and cycle {what} column name are the same"
                 );
                 let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
-                return Err(error.at_if(self.places.at(place)));
+                return Err(error.at_if(self.source_map.at(place)));
             }
         }
         let (value, default) = self.marks(cycle)?;
@@ -262,9 +266,9 @@ impl Binder<'_> {
         let ty = value.ty();
         let (branches, otherwise) = (vec![(is_cycle, value)], Some(Box::new(default.clone())));
         let next = Expr::Case { branches, otherwise, ty };
-        carried.push(Carried { name: MARK, first: default, next });
+        carried.push(TrackingColumn { name: MARK, first: default, next });
         let next = appended(path, key.clone(), self)?;
-        carried.push(Carried { name: PATH, first: Expr::Array(vec![key], records), next });
+        carried.push(TrackingColumn { name: PATH, first: Expr::Array(vec![key], records), next });
         Ok(carried)
     }
 
@@ -293,7 +297,7 @@ impl Binder<'_> {
         base: Node,
         step: Node,
         columns: &[OutputColumn],
-        carried: Vec<Carried>,
+        carried: Vec<TrackingColumn>,
         recursion: &Recursion,
     ) -> SqlResult<(Node, Node)> {
         if carried.is_empty() {
@@ -386,7 +390,7 @@ fn check_new(columns: &[OutputColumn], name: &str, what: &str) -> SqlResult<()> 
 }
 
 /// Rejects ORDER BY, OFFSET, LIMIT and locking clauses, which would apply to each iteration.
-fn check_tail(query: &ast::Query, places: &Places) -> SqlResult<()> {
+fn check_tail(query: &ast::Query, source_map: &SourceMap) -> SqlResult<()> {
     let (limit, offset) = match &query.limit_clause {
         Some(ast::LimitClause::LimitOffset { limit, offset, .. }) => {
             (limit.as_ref(), offset.as_ref().map(|offset| &offset.value))
@@ -407,7 +411,7 @@ fn check_tail(query: &ast::Query, places: &Places) -> SqlResult<()> {
     for (clause, what) in refused {
         if let Some(expr) = clause {
             let text = format!("{what} in a recursive query is not implemented");
-            let position = expr.and_then(|expr| places.of_expr(expr));
+            let position = expr.and_then(|expr| source_map.of_expr(expr));
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position));
         }
     }
@@ -439,12 +443,12 @@ fn check_references(
     step: &Node,
     number: usize,
     name: &str,
-    places: &[Option<u32>],
+    positions: &[Option<u32>],
 ) -> SqlResult<()> {
     let mut count = 0;
     find(step, number, None, &mut |wrong| {
         count += 1;
-        let place = places.get(count - 1).copied().flatten();
+        let place = positions.get(count - 1).copied().flatten();
         let invalid = |text: String| invalid(text).at_if(place);
         match wrong {
             Some("aggregate") => Err(SqlError {
@@ -465,13 +469,13 @@ fn check_references(
     })
 }
 
-type Found<'f> = dyn FnMut(Option<&'static str>) -> SqlResult<()> + 'f;
+type ReferenceVisitor<'f> = dyn FnMut(Option<&'static str>) -> SqlResult<()> + 'f;
 
 fn find(
     node: &Node,
     number: usize,
     within: Option<&'static str>,
-    found: &mut Found<'_>,
+    found: &mut ReferenceVisitor<'_>,
 ) -> SqlResult<()> {
     if matches!(node, Node::WorkTableScan(scan) if scan.number == number) {
         return found(within);

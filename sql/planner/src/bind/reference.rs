@@ -10,7 +10,7 @@ use sql_values::types::{Datum, SqlType};
 use sqlparser::ast;
 
 use super::Binder;
-use super::scope::{Scope, Witnesses};
+use super::scope::{PresenceMarkers, Scope};
 use super::suggest::Missing;
 
 impl Binder<'_> {
@@ -157,7 +157,7 @@ impl Binder<'_> {
                 }
                 alias
             }
-            ast::Expr::QualifiedWildcard(table, _) => name::object(table, &self.places)?.name,
+            ast::Expr::QualifiedWildcard(table, _) => name::object(table, &self.source_map)?.name,
             _ => return Ok(value),
         };
         Ok(self.scalar_as_row(&alias, value))
@@ -198,11 +198,11 @@ impl Binder<'_> {
             let visible = table.columns.iter().filter(|column| !column.hidden);
             sources = visible.map(|column| Some((table.id, column.id))).collect();
         }
-        let stored = called.table.iter().filter(|table| table.view.is_none());
+        let stored = called.table.iter().filter(|table| table.view().is_none());
         let has_value =
             stored.flat_map(|table| &table.columns).any(|column| column.not_null && !column.hidden);
-        if called.nullable && !has_value && self.witnesses == Witnesses::None {
-            self.witnesses = Witnesses::Wanted;
+        if called.nullable && !has_value && self.witnesses == PresenceMarkers::None {
+            self.witnesses = PresenceMarkers::Wanted;
         }
         sources.into_iter().for_each(|source| self.need_column(source));
         Ok(self.read(level, row, name, position))

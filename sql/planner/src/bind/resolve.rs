@@ -1,6 +1,6 @@
 //! Function and operator overload resolution, following PostgreSQL's documented rules.
 
-use sql_catalog::LooksUp;
+use sql_catalog::CatalogPreload;
 use sql_catalog::function::{Body, CastContext, Function, Operator, ParamType};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -8,19 +8,19 @@ use sql_values::types::{Datum, Form, SqlType, TypeId, kept};
 
 use super::Binder;
 use super::call::described;
-use super::candidates::{Candidate, Given, candidates, repeated};
+use super::candidates::{CallArguments, Candidate, candidates, repeated};
 use super::collate::{agreed, check_searchable};
-use super::compare::Placed;
-use super::written::Callee;
+use super::compare::LocatedExpr;
+use super::udf::Callee;
 
 /// How many arguments a call may have.
 const MAX_ARGUMENTS: usize = 100;
 
 /// Arguments, with their places in the text.
-type Args = Vec<Placed>;
+type Args = Vec<LocatedExpr>;
 
 /// The resolved polymorphic types of a call; `None` where undetermined.
-struct Meant {
+struct PolymorphicTypes {
     element: Option<SqlType>,
     common: Option<SqlType>,
     range: Option<SqlType>,
@@ -28,7 +28,7 @@ struct Meant {
     common_range: Option<SqlType>,
 }
 
-impl Meant {
+impl PolymorphicTypes {
     fn stands_for(&self, param: ParamType) -> Option<SqlType> {
         match param {
             ParamType::Exact(ty) => Some(ty),
@@ -334,11 +334,11 @@ impl Binder<'_> {
     pub(crate) fn any_function(
         &mut self,
         callee: &Callee,
-        given: Given,
+        given: CallArguments,
         position: Option<u32>,
     ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
         let (args, is_variadic) = self.variadic(given.args)?;
-        let given = Given { args, ..given };
+        let given = CallArguments { args, ..given };
         let mut all = match callee.is_elsewhere() {
             true => Vec::new(),
             false => self.functions.functions(&callee.name).to_vec(),
@@ -363,7 +363,7 @@ impl Binder<'_> {
         args: &[Expr],
         position: Option<u32>,
     ) -> SqlResult<&'static Function> {
-        let Body::Written(written) = function.body else { return Ok(function) };
+        let Body::UserFunction(written) = function.body else { return Ok(function) };
         if !function.columns.contains(&SqlType::Unknown) {
             return Ok(function);
         }
@@ -385,7 +385,7 @@ impl Binder<'_> {
         &mut self,
         all: &[&'static Function],
         name: &str,
-        given: Given,
+        given: CallArguments,
         is_variadic: bool,
         position: Option<u32>,
     ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
@@ -394,7 +394,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, text).at_if(position));
         }
         given.check_names()?;
-        let absent = all.is_empty().then(|| sql_values::absent::function(name)).flatten();
+        let absent = all.is_empty().then(|| sql_values::unsupported::function(name)).flatten();
         let types = given.types();
         let mut fitting = candidates(all, types.len(), &given.names, is_variadic);
         let params: Vec<Vec<ParamType>> =
@@ -425,19 +425,19 @@ impl Binder<'_> {
     fn called(
         &mut self,
         candidate: Candidate,
-        given: Given,
+        given: CallArguments,
         is_variadic: bool,
         position: Option<u32>,
     ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
         let Candidate { function, mut params, places, repeats, .. } = candidate;
         if self.functions.function(function.oid).is_some() {
-            self.look_up(LooksUp::of_call(function));
+            self.look_up(CatalogPreload::of_call(function));
         }
         let mut args = given.args;
         let own = function.args.len();
         if args.len() < own || !given.names.is_empty() {
             // Put the arguments in parameter order and fill in defaults.
-            let mut all: Vec<Option<Placed>> = Vec::new();
+            let mut all: Vec<Option<LocatedExpr>> = Vec::new();
             all.resize_with(own, || None);
             for (at, arg) in places.into_iter().zip(args) {
                 all[at] = Some(arg);
@@ -451,14 +451,14 @@ impl Binder<'_> {
             }
             params = function.args.to_vec();
         }
-        if matches!(function.body, Body::Written(_)) && are_unknown(&params, &args) {
+        if matches!(function.body, Body::UserFunction(_)) && are_unknown(&params, &args) {
             let text = "could not determine polymorphic type because input has type unknown";
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position));
         }
         let first = args.first().map(|(arg, _)| arg.ty());
         let (args, derivation) = agreed(args)?;
         let (exprs, mut ty) = self.fit(&params, function.result, args, position)?;
-        if !matches!(function.body, Body::Written(_)) {
+        if !matches!(function.body, Body::UserFunction(_)) {
             check_searchable(function.name, derivation)?;
             ty = ty.collated(derivation)?;
         }
@@ -511,8 +511,8 @@ impl Binder<'_> {
     }
 
     /// Resolves a call's polymorphic types.
-    fn meant(&self, params: &[ParamType], types: &[SqlType]) -> Meant {
-        Meant {
+    fn meant(&self, params: &[ParamType], types: &[SqlType]) -> PolymorphicTypes {
+        PolymorphicTypes {
             element: element_type(params, types).unwrap_or(None),
             common: self.compatible_type(params, types).unwrap_or(None),
             range: range_of(params, types, &RANGES).unwrap_or(None),
@@ -587,7 +587,7 @@ impl Binder<'_> {
 }
 
 /// Returns whether there are polymorphic arguments and all are untyped.
-fn are_unknown(params: &[ParamType], args: &[Placed]) -> bool {
+fn are_unknown(params: &[ParamType], args: &[LocatedExpr]) -> bool {
     use ParamType::{AnyArray, AnyElement, AnyEnum, AnyNonArray};
     let is_polymorphic =
         |param: &ParamType| matches!(param, AnyElement | AnyArray | AnyNonArray | AnyEnum);

@@ -127,7 +127,7 @@ impl Binder<'_> {
         table: &Target,
         name: &ast::ObjectName,
     ) -> SqlResult<(ast::ObjectName, Vec<ast::AccessExpr>)> {
-        let chain = self.places.part(name);
+        let chain = self.source_map.part(name);
         if !chain.is_empty() {
             return Ok((name.clone(), chain));
         }
@@ -180,7 +180,7 @@ impl Binder<'_> {
         table: &Target,
         column: &ast::ObjectName,
     ) -> SqlResult<(usize, ColumnDescriptor)> {
-        let position = self.places.of_name(column);
+        let position = self.source_map.of_name(column);
         let parts = name::parts(column)?;
         let [name] = parts.as_slice() else {
             return Err(SqlError::new(

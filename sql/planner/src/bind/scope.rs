@@ -5,7 +5,7 @@ use std::slice::Iter;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::layout::CARRIER_SIGN;
-use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId, TableKind};
+use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_plan::{Expr, MORE_SLOTS};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -39,7 +39,7 @@ pub(crate) struct Item {
     pub(crate) real: Option<String>,
     /// True on the nullable side of an outer join.
     pub(crate) nullable: bool,
-    /// The marker slot that is NULL exactly when the row is absent ([`Witnesses`]).
+    /// The marker slot that is NULL exactly when the row is absent ([`PresenceMarkers`]).
     pub(crate) witness: Option<usize>,
     /// The slot with the leaf's OID, for a table with partitions or children.
     pub(crate) oid: Option<usize>,
@@ -51,7 +51,7 @@ pub(crate) struct Item {
 /// whole-row reference with all-nullable columns needs one, so such statements are bound a second
 /// time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Witnesses {
+pub(crate) enum PresenceMarkers {
     None,
     Wanted,
     Made,
@@ -63,7 +63,7 @@ pub(crate) struct Scope {
     pub(crate) items: Vec<Item>,
     pub(crate) entries: Vec<Entry>,
     /// Shadow columns, which can be named but are not part of the whole row. See [`CARRIER_SIGN`].
-    pub(crate) carriers: Vec<Entry>,
+    pub(crate) shadow_columns: Vec<Entry>,
     /// The indexes of the entries that `*` expands to.
     pub(crate) star: Vec<usize>,
     /// How many slots its row has.
@@ -89,7 +89,7 @@ impl Scope {
                 self.star.push(self.entries.len());
                 self.entries.push(entry);
             } else if entry.name.starts_with(CARRIER_SIGN) {
-                self.carriers.push(entry);
+                self.shadow_columns.push(entry);
             }
         }
     }
@@ -121,12 +121,12 @@ impl Scope {
             item.witness = item.witness.map(|slot| slot + self.width);
         }
         self.items.append(&mut other.items);
-        for entry in other.entries.iter_mut().chain(&mut other.carriers) {
+        for entry in other.entries.iter_mut().chain(&mut other.shadow_columns) {
             entry.table = entry.table.map(|table| table + tables);
             entry.expr.shift(self.width);
         }
         self.entries.append(&mut other.entries);
-        self.carriers.append(&mut other.carriers);
+        self.shadow_columns.append(&mut other.shadow_columns);
         self.star.extend(other.star.into_iter().map(|index| index + entries));
         self.width += other.width;
         Ok(())
@@ -151,7 +151,7 @@ impl Scope {
     }
 
     pub(super) fn named(&self) -> Chain<Iter<'_, Entry>, Iter<'_, Entry>> {
-        self.entries.iter().chain(&self.carriers)
+        self.entries.iter().chain(&self.shadow_columns)
     }
 
     /// The entry of an unqualified name.
@@ -166,7 +166,7 @@ impl Scope {
     /// Returns whether the item has `tableoid`, as all relations but views do.
     pub(super) fn has_oid(&self, item: usize) -> bool {
         let table = self.items.get(item).and_then(|item| item.table.as_ref());
-        table.is_some_and(|table| table.kind != TableKind::View)
+        table.is_some_and(|table| !table.is_view())
     }
 
     /// Returns the name of an entry's table, if it is unambiguous.

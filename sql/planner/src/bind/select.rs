@@ -5,11 +5,11 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, Distinct, GroupByExpr};
 
+use super::bound_select::BoundSelect;
 use super::level::{Clause, Level};
 use super::list::Output;
-use super::parts::Parts;
 use super::query::{Tail, limited, sorted};
-use super::{Binder, output, positioned, sets, window};
+use super::{Binder, current_of, output, set_returning, window};
 
 impl Binder<'_> {
     /// Binds a SELECT with its ORDER BY and LIMIT.
@@ -45,7 +45,7 @@ impl Binder<'_> {
             return Err(self.locks_refused(tail.locks, what));
         }
         if grouped {
-            node = sets::expand_grouped(node, &mut parts, &mut level);
+            node = set_returning::expand_grouped(node, &mut parts, &mut level);
             node = self.group(node, &mut parts, &mut level)?;
         }
         if !tail.locks.is_empty() && !level.windows.is_empty() {
@@ -56,12 +56,12 @@ impl Binder<'_> {
             && level.windows.is_empty()
             && level.sets.is_empty();
         if self.gives_keys && self.queries == 1 && self.view.is_none() && is_plain {
-            let key = positioned::key_of(&level.scope);
+            let key = current_of::key_of(&level.scope);
             parts.key = key.len();
             parts.extras.extend(key);
         }
         node = window::look(node, &mut parts, &mut level);
-        node = sets::expand_all(node, &mut parts, &mut level);
+        node = set_returning::expand_all(node, &mut parts, &mut level);
         let distinct = select.distinct.as_ref();
         self.finish_select(node, parts, distinct, tail)
     }
@@ -69,7 +69,7 @@ impl Binder<'_> {
     fn finish_select(
         &mut self,
         node: Node,
-        parts: Parts,
+        parts: BoundSelect,
         distinct: Option<&Distinct>,
         tail: Tail<'_>,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
@@ -116,7 +116,7 @@ impl Binder<'_> {
         select: &ast::Select,
         order: &[ast::OrderByExpr],
         wanted: Option<&[SqlType]>,
-    ) -> SqlResult<Parts> {
+    ) -> SqlResult<BoundSelect> {
         self.clause(Clause::Select);
         self.define_windows(&select.named_window)?;
         let outputs = self.select_list(&select.projection, wanted)?;
@@ -136,7 +136,7 @@ impl Binder<'_> {
                 Some(self.boolean(condition, "HAVING", place)?)
             }
         };
-        let mut parts = Parts {
+        let mut parts = BoundSelect {
             outputs,
             filter,
             groups: Vec::new(),
@@ -189,7 +189,7 @@ impl Binder<'_> {
 
 /// Checks that ORDER BY starts with the DISTINCT ON keys, since the first row of each group is
 /// kept.
-fn check_distinct_on(parts: &Parts, position: Option<u32>) -> SqlResult<()> {
+fn check_distinct_on(parts: &BoundSelect, position: Option<u32>) -> SqlResult<()> {
     let mut left = parts.distinct_on.clone();
     left.sort_unstable();
     left.dedup();

@@ -9,7 +9,7 @@ use sql_values::types::{Datum, Form, SqlType};
 use sqlparser::ast;
 
 use super::Binder;
-use super::compare::Placed;
+use super::compare::LocatedExpr;
 
 impl Binder<'_> {
     fn inner(&mut self, query: &ast::Query) -> SqlResult<(Node, Vec<OutputColumn>)> {
@@ -143,7 +143,7 @@ impl Binder<'_> {
     pub(crate) fn quantified_subquery(
         &mut self,
         name: &str,
-        input: Placed,
+        input: LocatedExpr,
         query: &ast::Query,
         all: bool,
         position: Option<u32>,
@@ -220,5 +220,5 @@ fn projected(plan: Node, expr: Expr) -> Node {
 
 fn one_column(query: &ast::Query, binder: &Binder<'_>) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, "subquery must return only one column")
-        .at_if(binder.places.of_query(query))
+        .at_if(binder.source_map.of_query(query))
 }

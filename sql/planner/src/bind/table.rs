@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, Identity, TableDescriptor, TableId, TableKind,
+    ColumnDescriptor, ColumnId, DescriptorKind, Identity, TableDescriptor, TableId,
 };
 use sql_parse as parse;
 use sql_parse::{Name, Overriding};
@@ -69,25 +69,27 @@ pub(crate) fn scan(table: &Arc<TableDescriptor>, lock: Option<RowLock>) -> Node 
     let columns: Vec<ColumnId> = table.columns.iter().map(|column| column.id).collect();
     match table.kind {
         // `Binder::rows_of` expands views instead.
-        TableKind::Virtual
-        | TableKind::Sequence(_)
-        | TableKind::View
-        | TableKind::Type(_)
-        | TableKind::Routines
-        | TableKind::Collation(_) => {
+        DescriptorKind::Virtual
+        | DescriptorKind::Sequence(_)
+        | DescriptorKind::View(_)
+        | DescriptorKind::Type(_)
+        | DescriptorKind::Routines(_)
+        | DescriptorKind::Collation(_) => {
             Node::VirtualScan(node::VirtualScan { table: table.clone(), columns, filter: None })
         }
-        TableKind::Stored => Node::Scan(node::Scan {
-            table: table.clone(),
-            index: table.primary_id(),
-            spans: Vec::new(),
-            columns,
-            filter: None,
-            lock,
-            limit: None,
-            looks: None,
-            reverse: false,
-        }),
+        DescriptorKind::Table | DescriptorKind::MaterializedView(_) | DescriptorKind::Roles(_) => {
+            Node::Scan(node::Scan {
+                table: table.clone(),
+                index: table.primary_id(),
+                spans: Vec::new(),
+                columns,
+                filter: None,
+                lock,
+                limit: None,
+                looks: None,
+                reverse: false,
+            })
+        }
     }
 }
 
@@ -148,7 +150,7 @@ impl Binder<'_> {
             return Err(generated(column, text));
         }
         if column.identity != Some(Identity::Always)
-            || self.places.overriding() == Some(Overriding::System)
+            || self.source_map.overriding() == Some(Overriding::System)
         {
             return Ok(());
         }

@@ -10,11 +10,9 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_catalog::descriptor::view::CheckOption;
-use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, ObjectKind, TableDescriptor, TableId, TableKind,
-};
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, ObjectKind, TableDescriptor, TableId};
 use sql_parse::name;
-use sql_parse::place::Places;
+use sql_parse::source_map::SourceMap;
 use sql_plan::{Expr, Node, RowLock, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -47,7 +45,7 @@ pub(crate) struct Target {
     /// The table.
     table: Arc<TableDescriptor>,
     /// The view that the statement writes through, if any.
-    view: Option<Seen>,
+    view: Option<ViewMapping>,
     /// The partitions or inheritance children, if any.
     family: Option<Family>,
     /// The rows of a view with an INSTEAD OF trigger.
@@ -57,7 +55,7 @@ pub(crate) struct Target {
 }
 
 /// A table as a view shows it. Expressions are over the table's columns.
-struct Seen {
+struct ViewMapping {
     view: Arc<TableDescriptor>,
     columns: Vec<Expr>,
     /// The WHERE conditions with their view names, outermost first.
@@ -385,10 +383,10 @@ fn only_relation(select: &ast::Select) -> Result<&ast::ObjectName, Reason> {
 impl Binder<'_> {
     /// Resolves a DML target.
     pub(crate) fn written(&mut self, written: &ast::ObjectName, write: Write) -> SqlResult<Target> {
-        let name = &name::object(written, &self.places)?;
+        let name = &name::object(written, &self.source_map)?;
         self.writes = true;
         let table = self.table(name)?;
-        if table.kind == TableKind::Virtual {
+        if table.is_virtual() {
             return Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied: \"{}\" is a system catalog", table.name),
@@ -403,7 +401,7 @@ impl Binder<'_> {
         if kind != ObjectKind::View {
             // INSERT does not route rows to inheritance children.
             let is_own = write == Write::Insert && !table.is_partitioned();
-            let family = match is_own || self.places.is_only(written) {
+            let family = match is_own || self.source_map.is_only(written) {
                 true => None,
                 false => self.family(&table)?,
             };
@@ -418,23 +416,25 @@ impl Binder<'_> {
             let rows = if write == Write::Insert { None } else { Some(self.view_rows(&table)?) };
             return Ok(Target { of_view: rows, ..Target::of(table) });
         }
-        let outer_needs = std::mem::take(&mut self.needs);
+        let outer_needs = std::mem::take(&mut self.required_privileges);
         let target = self.through(&table);
-        let mut needs = std::mem::replace(&mut self.needs, outer_needs);
+        let mut required_privileges = std::mem::replace(&mut self.required_privileges, outer_needs);
         let target = target?.map_err(|reason| refused(&table, write, reason))?;
         // Writing through a view requires no SELECT behind it, unless a subquery reads there.
         let has_subquery = target.view.iter().any(|seen| {
             seen.columns.iter().any(Expr::has_subquery)
                 || seen.conditions.iter().any(|(_, condition)| condition.has_subquery())
         });
-        for need in needs.iter_mut().filter(|need| !has_subquery && need.routine.is_none()) {
+        for need in
+            required_privileges.iter_mut().filter(|need| !has_subquery && need.routine.is_none())
+        {
             need.if_reads = target
                 .through
                 .iter()
                 .any(|(behind, _)| behind.id == need.table)
                 .then_some(table.id);
         }
-        sql_plan::merge_needs(&mut self.needs, needs);
+        sql_plan::merge_privileges(&mut self.required_privileges, required_privileges);
         let can_write = target.all_columns().iter().any(|(_, place)| place.is_some());
         if write != Write::Delete && !can_write {
             let reason = "Views that have no updatable columns are not automatically updatable.";
@@ -445,7 +445,7 @@ impl Binder<'_> {
 
     /// Resolves a view's base table, or returns the reason the view is not updatable.
     fn through(&mut self, view: &Arc<TableDescriptor>) -> SqlResult<Result<Target, Reason>> {
-        let Some(definition) = &view.view else {
+        let Some(definition) = view.view() else {
             return Err(SqlError::internal("a view without a query"));
         };
         let query = sql_parse::parse_query(&definition.query)?;
@@ -455,7 +455,7 @@ impl Binder<'_> {
             Err(reason) => return Ok(Err(reason)),
         };
         let relation = match only_relation(select) {
-            Ok(relation) => name::object(relation, &Places::none())?,
+            Ok(relation) => name::object(relation, &SourceMap::none())?,
             // Prefer a more specific reason, such as aggregation.
             Err(reason) => {
                 let node = self.view_rows(view)?;
@@ -469,7 +469,7 @@ impl Binder<'_> {
         let behind = behind?;
         let named = (behind.clone(), (!definition.is_invokers()).then_some(view.id));
         let inner = match behind.object_kind() {
-            ObjectKind::Table if behind.kind == TableKind::Stored => {
+            ObjectKind::Table if behind.is_stored() => {
                 Target { family: self.family(&behind)?, ..Target::of(behind) }
             }
             ObjectKind::View if behind.triggers.iter().any(|t| t.timing == Timing::InsteadOf) => {
@@ -504,7 +504,7 @@ impl Binder<'_> {
             Some(CheckOption::Local) => demanded.into_iter().chain(own()).collect(),
             Some(CheckOption::Cascaded) => conditions.iter().rev().cloned().collect(),
         };
-        let seen = Seen { view: view.clone(), columns, conditions, checks, defaults };
+        let seen = ViewMapping { view: view.clone(), columns, conditions, checks, defaults };
         let mut through = inner.through;
         through.push(named);
         let (table, family) = (inner.table, inner.family);
@@ -517,7 +517,7 @@ pub(crate) fn writable(
     view: &Arc<TableDescriptor>,
     environment: &Environment<'_>,
 ) -> SqlResult<Writable> {
-    let mut binder = Binder::new(environment, Arc::new(Places::none()));
+    let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
     Ok(match binder.through(view)? {
         Err(reason) => Writable { columns: Vec::new(), refused: Some(reason) },
         Ok(target) => {

@@ -7,7 +7,7 @@ use sql_catalog::descriptor::trigger::{Enabled, Event, Events, Timing, TriggerDe
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_parse as parse;
 use sql_parse::name;
-use sql_plan::{Expr, Fires, Shows};
+use sql_plan::{BoundTrigger, Expr, TransitionLayout};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 use sqlparser::ast;
@@ -18,34 +18,36 @@ use super::{Binder, Environment, table};
 
 /// The write events that a statement can cause on a table.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Deeds {
+pub(crate) struct WriteEvents {
     /// INSERT, UPDATE and DELETE.
     pub(crate) events: Vec<Event>,
     /// The positions of the columns that an UPDATE assigns.
     pub(crate) assigned: Vec<usize>,
 }
 
-impl Deeds {
-    pub(crate) fn of(event: Event) -> Deeds {
-        Deeds { events: vec![event], assigned: Vec::new() }
+impl WriteEvents {
+    pub(crate) fn of(event: Event) -> WriteEvents {
+        WriteEvents { events: vec![event], assigned: Vec::new() }
     }
 
-    pub(crate) fn update<'e>(assignments: impl IntoIterator<Item = &'e (usize, Expr)>) -> Deeds {
+    pub(crate) fn update<'e>(
+        assignments: impl IntoIterator<Item = &'e (usize, Expr)>,
+    ) -> WriteEvents {
         let assigned = assignments.into_iter().map(|(at, _)| *at).collect();
-        Deeds { events: vec![Event::Update], assigned }
+        WriteEvents { events: vec![Event::Update], assigned }
     }
 
-    pub(crate) fn and(mut self, other: Deeds) -> Deeds {
+    pub(crate) fn and(mut self, other: WriteEvents) -> WriteEvents {
         self.events.extend(other.events);
         self.assigned.extend(other.assigned);
         self
     }
 
     /// Maps the assigned columns from an ancestor to a leaf table.
-    pub(crate) fn below(&self, above: &TableDescriptor, table: &TableDescriptor) -> Deeds {
+    pub(crate) fn below(&self, above: &TableDescriptor, table: &TableDescriptor) -> WriteEvents {
         let there = |at: &usize| table.counterpart(above.columns.get(*at)?);
         let assigned = self.assigned.iter().filter_map(there).collect();
-        Deeds { events: self.events.clone(), assigned }
+        WriteEvents { events: self.events.clone(), assigned }
     }
 }
 
@@ -59,9 +61,9 @@ impl Binder<'_> {
     pub(crate) fn fires(
         &mut self,
         table: &Arc<TableDescriptor>,
-        deeds: &Deeds,
+        deeds: &WriteEvents,
         is_row: bool,
-    ) -> SqlResult<Vec<Fires>> {
+    ) -> SqlResult<Vec<BoundTrigger>> {
         let mut fires = Vec::new();
         for (at, trigger) in table.triggers.iter().enumerate() {
             if trigger.is_row != is_row || !is_on(trigger) {
@@ -77,7 +79,7 @@ impl Binder<'_> {
                         Some(text) => Some(self.trigger_condition(table, text)?),
                         None => None,
                     };
-                    fires.push(Fires { at, event: *event, when });
+                    fires.push(BoundTrigger { at, event: *event, when });
                 }
             }
         }
@@ -88,7 +90,7 @@ impl Binder<'_> {
     fn assigns(
         &mut self,
         table: &Arc<TableDescriptor>,
-        deeds: &Deeds,
+        deeds: &WriteEvents,
         columns: &[ColumnId],
     ) -> SqlResult<bool> {
         for at in columns.iter().filter_map(|id| table.position(*id)) {
@@ -124,12 +126,12 @@ impl Binder<'_> {
             scope.add(Item::derived(side.to_owned()), table::columns(table));
         }
         // The statement's source map does not apply to stored text.
-        let places = std::mem::replace(&mut self.places, expression.places.clone());
+        let source_map = std::mem::replace(&mut self.source_map, expression.source_map.clone());
         let result = self.within(Level::new(scope, Clause::Trigger), |binder| {
             let expr = binder.expr(&expression.ast)?;
             binder.boolean(expr, "WHEN", None)
         });
-        self.places = places;
+        self.source_map = source_map;
         Ok(result?.0)
     }
 
@@ -138,8 +140,8 @@ impl Binder<'_> {
         &self,
         named: &TableDescriptor,
         holder: &TableDescriptor,
-        deeds: &Deeds,
-    ) -> Option<Shows> {
+        deeds: &WriteEvents,
+    ) -> Option<TransitionLayout> {
         let wanting = |wants: fn(&TriggerDescriptor) -> bool| {
             let is_wanted = |event: &&Event| {
                 let mut triggers = named.triggers.iter();
@@ -159,7 +161,7 @@ impl Binder<'_> {
         }
         let visible = named.columns.iter().filter(|column| !column.hidden);
         let places = visible.map(|column| holder.counterpart(column)).collect();
-        Some(Shows { table: named.id, places, old, new })
+        Some(TransitionLayout { table: named.id, places, old, new })
     }
 }
 
@@ -170,7 +172,7 @@ pub fn bind_trigger_condition(
     text: &str,
     environment: &Environment<'_>,
 ) -> SqlResult<Expr> {
-    let mut binder = Binder::new(environment, Arc::new(parse::place::Places::none()));
+    let mut binder = Binder::new(environment, Arc::new(parse::source_map::SourceMap::none()));
     let bound = binder.trigger_condition(table, text);
     let expr = bound.map_err(|error| SqlError { position: None, ..error })?;
     match expr.ty() {

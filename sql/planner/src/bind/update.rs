@@ -11,7 +11,7 @@ use super::Binder;
 use super::from::Source;
 use super::level::{Clause, Level};
 use super::target::{Target, Write};
-use super::trigger::Deeds;
+use super::trigger::WriteEvents;
 
 /// Returns whether the assignments may change a unique key. As in PostgreSQL, only then does UPDATE
 /// conflict with FOR KEY SHARE.
@@ -93,7 +93,7 @@ impl Binder<'_> {
         if let Some(predicate) = filter {
             node = Node::Filter(node::Filter { input: Box::new(node), predicate });
         }
-        let deeds = Deeds::update(&assignments);
+        let deeds = WriteEvents::update(&assignments);
         let rules = self.rules_of(&target, &deeds)?;
         let leaves = match target.family() {
             Some(family) => {

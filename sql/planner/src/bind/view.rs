@@ -6,11 +6,11 @@
 use std::mem::{replace, take};
 use std::sync::Arc;
 
+use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::view::{ViewDescriptor, ViewName};
-use sql_catalog::descriptor::{TableDescriptor, TableKind};
 use sql_catalog::system;
 use sql_parse::Name;
-use sql_parse::place::Places;
+use sql_parse::source_map::SourceMap;
 use sql_plan::{Expr, Node, OutputColumn, Plan, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -22,12 +22,12 @@ use super::{Binder, Environment, table};
 impl Binder<'_> {
     /// The rows of a view: its own columns, in their order.
     pub(crate) fn view_rows(&mut self, view: &Arc<TableDescriptor>) -> SqlResult<Node> {
-        let Some(definition) = &view.view else {
+        let Some(definition) = view.view() else {
             return Err(SqlError::internal("a view without a query"));
         };
         let query = sql_parse::parse_query(&definition.query)?;
         // The enclosing statement's names are not in scope.
-        let places = replace(&mut self.places, query.places.clone());
+        let source_map = replace(&mut self.source_map, query.source_map.clone());
         let outside = (take(&mut self.levels), take(&mut self.withs), take(&mut self.locking));
         let view_outside = self.view.replace(view.clone());
         let bound = match &*query.ast {
@@ -36,7 +36,7 @@ impl Binder<'_> {
         };
         self.view = view_outside;
         (self.levels, self.withs, self.locking) = outside;
-        self.places = places;
+        self.source_map = source_map;
         let (node, columns) = bound.map_err(|error| SqlError { position: None, ..error })?;
         Ok(as_declared(node, &columns, view))
     }
@@ -51,7 +51,7 @@ impl Binder<'_> {
     }
 
     fn named_in_view(&self, name: &Name) -> Option<&ViewName> {
-        let definition = self.view.as_ref()?.view.as_ref()?;
+        let definition = self.view.as_ref()?.view()?;
         definition.named(name.schema.as_deref(), &name.name)
     }
 
@@ -77,7 +77,7 @@ impl Binder<'_> {
     /// scope has the old columns, but a whole-row reference follows the table.
     pub(crate) fn current_row(&self, scope: &Scope, item: usize) -> Option<Expr> {
         let table = scope.items.get(item)?.table.as_ref()?;
-        let names = &self.view.as_ref()?.view.as_ref()?.names;
+        let names = &self.view.as_ref()?.view()?.names;
         let known = names.iter().find(|name| name.table == table.id)?;
         let visible = || table.columns.iter().enumerate().filter(|(_, column)| !column.hidden);
         let current = visible().map(|(_, column)| (&column.id, &column.name));
@@ -96,12 +96,12 @@ impl Binder<'_> {
 
     /// Expands a view or scans a table. Fails with 55000 for an unpopulated materialized view.
     pub(crate) fn rows_of(&mut self, table: &Arc<TableDescriptor>) -> SqlResult<Node> {
-        if table.kind == TableKind::View {
+        if table.is_view() {
             let rows = self.view_rows(table)?;
             return Ok(behind_barrier(rows, table));
         }
         // A query that is only analyzed reads no rows.
-        if !self.keeps_calls && table.view.as_ref().is_some_and(|view| !view.populated) {
+        if !self.keeps_calls && table.view().is_some_and(|view| !view.populated) {
             let text = format!("materialized view \"{}\" has not been populated", table.name);
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
                 .hint("Use the REFRESH MATERIALIZED VIEW command."));
@@ -113,7 +113,7 @@ impl Binder<'_> {
 /// Shields the rows of a security-barrier view with a limit without bounds. The optimizer pushes
 /// only leakproof conditions through it.
 pub(super) fn behind_barrier(rows: Node, view: &TableDescriptor) -> Node {
-    if !view.view.as_ref().is_some_and(ViewDescriptor::is_barrier) {
+    if !view.view().is_some_and(ViewDescriptor::is_barrier) {
         return rows;
     }
     Node::Limit(node::Limit { input: Box::new(rows), limit: None, offset: None, ties: Vec::new() })
@@ -124,7 +124,7 @@ pub(crate) fn bind_view(
     view: &Arc<TableDescriptor>,
     environment: &Environment<'_>,
 ) -> SqlResult<Plan> {
-    let mut binder = Binder::new(environment, Arc::new(Places::none()));
+    let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
     let root = binder.witnessed(|binder| binder.view_rows(view))?;
     binder.finish(root, Vec::new())
 }
@@ -150,14 +150,14 @@ fn as_declared(node: Node, columns: &[OutputColumn], view: &TableDescriptor) -> 
 }
 
 /// The result columns and resolved table names of a query that defines a relation.
-pub struct Described {
+pub struct QueryDescription {
     /// The result columns.
     pub columns: Vec<OutputColumn>,
     /// The referenced tables.
     pub names: Vec<ViewName>,
 }
 
-impl Described {
+impl QueryDescription {
     /// The definition of a view of this text.
     pub fn definition(self, query: &str) -> ViewDescriptor {
         ViewDescriptor {
@@ -173,7 +173,7 @@ impl Described {
 }
 
 /// Describes a bound query that named the tables in `seen`.
-pub(crate) fn described(plan: &Plan, seen: super::Names) -> SqlResult<Described> {
+pub(crate) fn described(plan: &Plan, seen: super::Names) -> SqlResult<QueryDescription> {
     let mut columns = plan.columns.clone();
     for (at, column) in
         columns.iter_mut().enumerate().filter(|(_, column)| column.ty == SqlType::Record)
@@ -206,7 +206,7 @@ pub(crate) fn described(plan: &Plan, seen: super::Names) -> SqlResult<Described>
             });
         }
     }
-    Ok(Described { columns, names })
+    Ok(QueryDescription { columns, names })
 }
 
 /// Returns the fields of an output column that is a whole-row reference.

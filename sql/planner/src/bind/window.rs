@@ -1,7 +1,7 @@
 //! Binds window calls and definitions, and places them in a SELECT's plan.
 
 use sql_catalog::function::{Body, CastContext, ParamType};
-use sql_parse::{Excluded, name};
+use sql_parse::{FrameExclude, name};
 use sql_plan::{
     AggregateCall, Expr, Frame, FrameBound, FrameExclusion, FrameOffset, FrameUnit, Node, SortKey,
     node,
@@ -10,9 +10,9 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, DuplicateTreatment, WindowFrameBound, WindowFrameUnits, WindowType};
 
+use super::bound_select::BoundSelect;
 use super::level::{Clause, Level, NamedWindow, WINDOWS, Window};
-use super::parts::Parts;
-use super::written::Callee;
+use super::udf::Callee;
 use super::{Binder, output};
 
 fn wrong(text: impl Into<String>, position: Option<u32>) -> SqlError {
@@ -26,7 +26,7 @@ impl Binder<'_> {
         definitions: &[ast::NamedWindowDefinition],
     ) -> SqlResult<()> {
         for ast::NamedWindowDefinition(ident, definition) in definitions {
-            let (name, position) = (name::fold(ident), self.places.of_ident(ident));
+            let (name, position) = (name::fold(ident), self.source_map.of_ident(ident));
             if self.named_window(&name).is_some() {
                 return Err(wrong(format!("window \"{name}\" is already defined"), position));
             }
@@ -52,7 +52,7 @@ impl Binder<'_> {
         let name = name::fold(ident);
         self.named_window(&name).cloned().ok_or_else(|| {
             let text = format!("window \"{name}\" does not exist");
-            SqlError::new(SqlState::UNDEFINED_OBJECT, text).at_if(self.places.of_ident(ident))
+            SqlError::new(SqlState::UNDEFINED_OBJECT, text).at_if(self.source_map.of_ident(ident))
         })
     }
 
@@ -73,7 +73,7 @@ impl Binder<'_> {
             level.in_window = false;
         }
         let (function, args, ty) = self.any_function(callee, given, position)?;
-        let is_aggregate = matches!(function.body, Body::Aggregate(_) | Body::Folded(_));
+        let is_aggregate = matches!(function.body, Body::Aggregate(_) | Body::UserAggregate(_));
         let fold = self.fold_of(function, &args)?;
         let (function, args) = self.in_collation(function, args)?;
         if !is_aggregate && !matches!(function.body, Body::Window(_)) {
@@ -145,7 +145,7 @@ impl Binder<'_> {
     }
 
     fn window_here(&mut self, spec: &ast::WindowSpec) -> SqlResult<(Window, bool)> {
-        let excluded = spec.window_name.as_ref().and_then(|ident| self.places.excluded(ident));
+        let excluded = spec.window_name.as_ref().and_then(|ident| self.source_map.excluded(ident));
         let base = spec.window_name.as_ref().filter(|_| !matches!(excluded, Some((_, true))));
         let mut partition = Vec::with_capacity(spec.partition_by.len());
         for expr in &spec.partition_by {
@@ -161,7 +161,7 @@ impl Binder<'_> {
         }
         if let Some(ident) = base {
             let NamedWindow { name, window, has_frame } = self.known_window(ident)?;
-            let position = self.places.of_ident(ident);
+            let position = self.source_map.of_ident(ident);
             let overrides = |clause| {
                 Err(wrong(
                     format!("cannot override {clause} clause of window \"{name}\""),
@@ -191,10 +191,10 @@ impl Binder<'_> {
             None => Frame::DEFAULT,
             Some(frame) => {
                 let exclude = match excluded {
-                    None | Some((Excluded::Nothing, _)) => FrameExclusion::None,
-                    Some((Excluded::CurrentRow, _)) => FrameExclusion::CurrentRow,
-                    Some((Excluded::Group, _)) => FrameExclusion::Group,
-                    Some((Excluded::Ties, _)) => FrameExclusion::Ties,
+                    None | Some((FrameExclude::Nothing, _)) => FrameExclusion::None,
+                    Some((FrameExclude::CurrentRow, _)) => FrameExclusion::CurrentRow,
+                    Some((FrameExclude::Group, _)) => FrameExclusion::Group,
+                    Some((FrameExclude::Ties, _)) => FrameExclusion::Ties,
                 };
                 self.frame(frame, exclude, &order)?
             }
@@ -341,7 +341,7 @@ impl Binder<'_> {
 
 /// Adds Window nodes above the aggregation. Windows with the same order share a sort. As in
 /// PostgreSQL, the first one written usually runs last and so determines the output order.
-pub(crate) fn look(mut node: Node, parts: &mut Parts, level: &mut Level) -> Node {
+pub(crate) fn look(mut node: Node, parts: &mut BoundSelect, level: &mut Level) -> Node {
     if level.windows.is_empty() {
         return node;
     }

@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use sql_parse::name;
-use sql_parse::place::Places;
+use sql_parse::source_map::SourceMap;
 use sql_plan::{Node, OutputColumn, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::{Tree, grow_stack};
@@ -37,7 +37,7 @@ pub(super) enum Kind {
 }
 
 /// A bound CTE reference.
-pub(crate) struct Named {
+pub(crate) struct CteReference {
     pub(crate) node: Node,
     pub(crate) columns: Vec<OutputColumn>,
     /// The number of trailing columns hidden from `*`.
@@ -64,10 +64,10 @@ impl Binder<'_> {
             if !names.insert(name.clone()) {
                 let text = format!("WITH query name \"{name}\" specified more than once");
                 let error = SqlError::new(SqlState::DUPLICATE_ALIAS, text);
-                return Err(error.at_if(self.places.of_ident(&cte.alias.name)));
+                return Err(error.at_if(self.source_map.of_ident(&cte.alias.name)));
             }
         }
-        for cte in order(with, &self.places)? {
+        for cte in order(with, &self.source_map)? {
             let name = name::fold(&cte.alias.name);
             let recursive = with.recursive && refers(&cte.query, &name);
             let is_top = self.levels.is_empty() && self.queries <= 1;
@@ -75,7 +75,7 @@ impl Binder<'_> {
                 let text =
                     "WITH clause containing a data-modifying statement must be at the top level";
                 let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text);
-                return Err(error.at_if(self.places.of_ident(&cte.alias.name)));
+                return Err(error.at_if(self.source_map.of_ident(&cte.alias.name)));
             } else if self.levels.is_empty() && self.steps == 0 {
                 let (node, columns) = self.cte(cte, recursive)?;
                 let materialized = cte.materialized.as_ref();
@@ -107,7 +107,7 @@ impl Binder<'_> {
 
     fn cte(&mut self, cte: &ast::Cte, recursive: bool) -> SqlResult<(Node, Vec<OutputColumn>)> {
         let name = name::fold(&cte.alias.name);
-        let recursion = self.places.recursion(cte);
+        let recursion = self.source_map.recursion(cte);
         if recursive {
             return self.recursive(cte, &name, &recursion);
         }
@@ -115,13 +115,13 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "WITH query is not recursive"));
         }
         let (node, mut columns) = self.query(&cte.query, None)?;
-        let place = self.places.of_ident(&cte.alias.name);
+        let place = self.source_map.of_ident(&cte.alias.name);
         rename(&mut columns, cte, &name).map_err(|error| error.at_if(place))?;
         Ok((node, columns))
     }
 
     /// Resolves a CTE by name.
-    pub(crate) fn with_query(&mut self, name: &str) -> SqlResult<Option<Named>> {
+    pub(crate) fn with_query(&mut self, name: &str) -> SqlResult<Option<CteReference>> {
         let Some(with) = self.withs.iter().rev().find(|with| with.name == name).cloned() else {
             return Ok(None);
         };
@@ -161,7 +161,7 @@ impl Binder<'_> {
                 (node, columns, 0)
             }
         };
-        Ok(Some(Named { node, columns, hidden }))
+        Ok(Some(CteReference { node, columns, hidden }))
     }
 }
 
@@ -206,7 +206,10 @@ fn names_table<V: ast::Visit>(tree: &V, name: &str) -> bool {
 }
 
 /// Sorts CTEs in dependency order, since RECURSIVE allows forward references.
-pub(super) fn order<'w>(with: &'w ast::With, places: &Places) -> SqlResult<Vec<&'w ast::Cte>> {
+pub(super) fn order<'w>(
+    with: &'w ast::With,
+    source_map: &SourceMap,
+) -> SqlResult<Vec<&'w ast::Cte>> {
     let all = &with.cte_tables;
     if !with.recursive {
         return Ok(all.iter().collect());
@@ -243,7 +246,7 @@ pub(super) fn order<'w>(with: &'w ast::With, places: &Places) -> SqlResult<Vec<&
             }
             if std::mem::replace(&mut begun[next], true) {
                 let text = "mutual recursion between WITH items is not implemented";
-                let position = places.of_ident(&all[next].alias.name);
+                let position = source_map.of_ident(&all[next].alias.name);
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position));
             }
             under_way.push((next, read_by(next)));

@@ -11,7 +11,7 @@ use sql_values::types::{Datum, SqlType};
 
 use super::constraint::{KeyColumn, is_repeatable};
 use super::facts::{Facts, conjunction, conjuncts, conjuncts_of, filtered};
-use super::span::{Found, spans_of};
+use super::span::{SpanSet, spans_of};
 use super::subquery::refers_out;
 
 /// An OR with more arms is not divided among indexes.
@@ -83,7 +83,7 @@ impl Score {
 struct Path {
     score: Score,
     index: IndexId,
-    found: Found,
+    found: SpanSet,
 }
 
 /// Returns the best index for the conditions, and for the first rows in `order` if there is one.
@@ -147,7 +147,7 @@ pub(super) fn settled(scan: node::Scan, order: &[SortKey], facts: &Facts<'_>) ->
 }
 
 fn read_by(scan: node::Scan, parts: Vec<Expr>, path: Path) -> Node {
-    let Found { spans, enforced } = path.found;
+    let SpanSet { spans, enforced } = path.found;
     let rest = parts.into_iter().zip(enforced).filter(|(_, enforced)| !enforced);
     let filter = conjunction(rest.map(|(part, _)| part).collect());
     Node::Scan(node::Scan { index: path.index, spans, filter, ..scan })

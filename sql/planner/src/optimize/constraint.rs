@@ -17,16 +17,16 @@ pub(super) struct KeyColumn {
 }
 
 /// A restriction of one column.
-pub(super) enum Constraint {
+pub(super) enum ColumnConstraint {
     Values(KeyValues),
     Bound(KeyBound),
 }
 
-type Found = Option<(Constraint, KeyMatch)>;
+type Restriction = Option<(ColumnConstraint, KeyMatch)>;
 
 impl KeyColumn {
     /// Returns the restriction that a condition implies, and whether the two are equivalent.
-    pub(super) fn constraint(self, condition: &Expr, facts: &Facts<'_>) -> Found {
+    pub(super) fn constraint(self, condition: &Expr, facts: &Facts<'_>) -> Restriction {
         let (condition, holds) = match condition {
             Expr::Not(inner) => (&**inner, false),
             condition => (condition, true),
@@ -35,18 +35,18 @@ impl KeyColumn {
         let truth = |value| Expr::Const(Datum::Bool(value), SqlType::Bool);
         match condition {
             Expr::Slot(..) if self.is(condition) => {
-                exactly(Constraint::Values(KeyValues::One(truth(holds))))
+                exactly(ColumnConstraint::Values(KeyValues::One(truth(holds))))
             }
             // IS TRUE and IS FALSE.
             Expr::Coalesce(parts, _)
                 if matches!(&parts[..], [column, default]
                 if self.is(column) && *default == truth(!holds)) =>
             {
-                exactly(Constraint::Values(KeyValues::One(truth(holds))))
+                exactly(ColumnConstraint::Values(KeyValues::One(truth(holds))))
             }
             Expr::IsNull(input) if self.is(input) && !self.is_partition_key => match holds {
-                true => exactly(Constraint::Values(KeyValues::Null)),
-                false => exactly(Constraint::Bound(KeyBound::NotNull)),
+                true => exactly(ColumnConstraint::Values(KeyValues::Null)),
+                false => exactly(ColumnConstraint::Bound(KeyBound::NotNull)),
             },
             Expr::Call { function, args, .. } => {
                 let [left, right] = args.as_slice() else { return None };
@@ -67,7 +67,7 @@ impl KeyColumn {
                 }
                 let fit = self.fit(input, Comparison::Equal, list.first()?.ty(), facts)?;
                 let values = list.iter().all(is_fixed).then(|| KeyValues::List(list.clone()))?;
-                Some((Constraint::Values(values), fit))
+                Some((ColumnConstraint::Values(values), fit))
             }
             Expr::Quantified { input, array, function, all: false }
                 if holds && !matches!(self.ty.form(), Form::Array | Form::Multirange) =>
@@ -80,7 +80,13 @@ impl KeyColumn {
         }
     }
 
-    fn comparison(self, side: &Expr, how: Comparison, value: &Expr, facts: &Facts<'_>) -> Found {
+    fn comparison(
+        self,
+        side: &Expr,
+        how: Comparison,
+        value: &Expr,
+        facts: &Facts<'_>,
+    ) -> Restriction {
         let fit = self.fit(side, how, value.ty(), facts)?;
         let equal = |value| match fit {
             KeyMatch::Exact => KeyValues::One(value),
@@ -90,7 +96,7 @@ impl KeyColumn {
     }
 
     /// Recognizes a pattern match. Texts with a common prefix are adjacent only in byte order.
-    fn prefix(self, function: &Function, side: &Expr, value: &Expr) -> Found {
+    fn prefix(self, function: &Function, side: &Expr, value: &Expr) -> Restriction {
         let pattern = match function.oid {
             // textlike, namelike, bpcharlike
             850 | 858 | 1631 => Pattern::Like,
@@ -102,8 +108,9 @@ impl KeyColumn {
         };
         let has_none = matches!(value, Expr::Const(Datum::Text(text), _)
             if pattern.prefix(text, self.ty).is_empty());
-        (self.is(side) && self.ty.text_order().is_none() && is_fixed(value) && !has_none)
-            .then(|| (Constraint::Bound(KeyBound::Prefix(value.clone(), pattern)), KeyMatch::Lossy))
+        (self.is(side) && self.ty.text_order().is_none() && is_fixed(value) && !has_none).then(
+            || (ColumnConstraint::Bound(KeyBound::Prefix(value.clone(), pattern)), KeyMatch::Lossy),
+        )
     }
 
     /// Checks that comparing `side` with a value of type `value` compares this column's keys.
@@ -164,10 +171,10 @@ impl KeyColumn {
     }
 }
 
-fn compared(how: Comparison, value: &Expr, equal: impl Fn(Expr) -> KeyValues) -> Constraint {
+fn compared(how: Comparison, value: &Expr, equal: impl Fn(Expr) -> KeyValues) -> ColumnConstraint {
     let value = value.clone();
-    Constraint::Bound(match how {
-        Comparison::Equal => return Constraint::Values(equal(value)),
+    ColumnConstraint::Bound(match how {
+        Comparison::Equal => return ColumnConstraint::Values(equal(value)),
         Comparison::Less => KeyBound::Upper(value, false),
         Comparison::LessEqual => KeyBound::Upper(value, true),
         Comparison::Greater => KeyBound::Lower(value, false),

@@ -19,7 +19,7 @@ use sql_plan::{Expr, JoinKind, Node, WaitPolicy};
 use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
 
-use super::late::{below_projections, bound_sort};
+use super::late_locking::{below_projections, bound_sort};
 use super::{over_inputs, take};
 
 /// The consumer of the locked rows.

@@ -2,30 +2,30 @@
 //! file.
 
 mod access_path;
-mod asking;
 mod computed;
 mod constraint;
+mod decorrelate_aggregate;
 mod defer;
 mod disjunction;
 mod effects;
-mod extremes;
 mod facts;
-mod grouped;
-mod late;
+mod index_selection;
+mod join_order;
+mod late_locking;
 mod limit;
 mod lock_sources;
 mod lookup;
+mod memoize;
+mod merge_projections;
+mod min_max;
 mod one_time;
-mod order;
 mod partition;
+mod postpone_effects;
 mod prune;
 mod pushdown;
-mod repeated;
 mod simplify;
 mod span;
-mod spans;
 mod subquery;
-mod tidy;
 mod unmapped;
 mod with;
 
@@ -49,7 +49,7 @@ pub(crate) fn optimize(plan: &mut Plan, environment: &Environment<'_>) -> SqlRes
             *cte = whole(take(cte), &facts);
         }
         plan.root = whole(take(&mut plan.root), &facts);
-        plan.ctes.iter_mut().chain([&mut plan.root]).for_each(repeated::once);
+        plan.ctes.iter_mut().chain([&mut plan.root]).for_each(memoize::once);
     });
     plan.ctes.iter_mut().chain([&mut plan.root]).try_for_each(unmapped::check)
 }
@@ -57,19 +57,19 @@ pub(crate) fn optimize(plan: &mut Plan, environment: &Environment<'_>) -> SqlRes
 /// Applies the rewrite rules to one plan tree.
 fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let node = subquery::decorrelate(node, facts);
-    let node = grouped::join_groups(node, facts);
+    let node = decorrelate_aggregate::join_groups(node, facts);
     let mut node = defer::subqueries(pushdown::push(node, Vec::new(), facts));
     inner_plans(&mut node, facts);
     let node = effects::calls_last(node);
-    let node = order::inner_joins(node, facts);
-    let node = extremes::first_and_last(node, facts);
+    let node = join_order::inner_joins(node, facts);
+    let node = min_max::first_and_last(node, facts);
     let node = computed::read_columns(node, facts);
-    let node = late::locks(node, facts);
+    let node = late_locking::locks(node, facts);
     let node = lookup::join_by_index(node, facts);
-    let node = lock_sources::lift(spans::choose(node, facts));
-    let node = limit::bound(asking::last(node));
-    let node = tidy::projections(one_time::filters(node));
-    tidy::projections(prune::columns(node))
+    let node = lock_sources::lift(index_selection::choose(node, facts));
+    let node = limit::bound(postpone_effects::last(node));
+    let node = merge_projections::projections(one_time::filters(node));
+    merge_projections::projections(prune::columns(node))
 }
 
 /// Optimizes the subqueries in expressions.
@@ -97,7 +97,7 @@ fn in_expr(expr: &mut Expr, facts: &Facts<'_>) {
 
 /// Returns a copy of `node` with `parts` pushed down and indexes tentatively chosen.
 fn narrowed(node: &Node, parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
-    spans::choose_tentatively(pushdown::push(node.clone(), parts, facts), facts)
+    index_selection::choose_tentatively(pushdown::push(node.clone(), parts, facts), facts)
 }
 
 /// Takes the node, leaving an empty placeholder.

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use sql_catalog::descriptor::family::{Asked, KeyOf};
+use sql_catalog::descriptor::family::{KeyRestriction, KeySource};
 use sql_plan::node::Choice;
 use sql_plan::{Expr, IndexSpan, Node, node};
 use sql_values::types::{SqlType, Zone};
@@ -49,7 +49,7 @@ pub(super) fn tidy(mut append: node::Append, types: Vec<SqlType>) -> Node {
 }
 
 /// Evaluates the spans, unless they depend on parameters, outer rows or the time zone.
-fn constant(spans: &[IndexSpan], key: &[SqlType]) -> Option<Vec<Asked>> {
+fn constant(spans: &[IndexSpan], key: &[SqlType]) -> Option<Vec<KeyRestriction>> {
     let value = |expr: &Expr| match expr {
         Expr::Const(value, _) => Some(value.clone()),
         _ => None,
@@ -62,7 +62,7 @@ fn constant(spans: &[IndexSpan], key: &[SqlType]) -> Option<Vec<Asked>> {
     let mut asked = Vec::new();
     for span in spans {
         let values = span.exprs().into_iter().map(value).collect::<Option<_>>()?;
-        asked.extend(span.ranges(values, key, &zone).into_iter().map(Asked::from));
+        asked.extend(span.ranges(values, key, &zone).into_iter().map(KeyRestriction::from));
     }
     (!needs_zone.get()).then_some(asked)
 }
@@ -76,8 +76,8 @@ fn spans_of(choice: &Choice, parts: &[Expr], facts: &Facts<'_>) -> Option<Vec<In
     let mut slots = Vec::with_capacity(key.len());
     for (number, part) in key.iter().enumerate() {
         slots.push(match &part.of {
-            KeyOf::Column(id) => table.position(*id)?,
-            KeyOf::Expression(text) => {
+            KeySource::Column(id) => table.position(*id)?,
+            KeySource::Expression(text) => {
                 let Facts { functions, catalog } = *facts;
                 let environment = Environment {
                     catalog,

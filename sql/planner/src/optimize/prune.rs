@@ -8,7 +8,7 @@ use sql_plan::{Expr, JoinKind, MORE_SLOTS, Node, node};
 use super::unmapped;
 
 /// Maps a node's old slot numbers to new ones.
-type Moved = Vec<Option<usize>>;
+type SlotMap = Vec<Option<usize>>;
 
 /// Prunes a plan, keeping all its output columns.
 pub(crate) fn columns(node: Node) -> Node {
@@ -20,7 +20,7 @@ pub(crate) fn columns(node: Node) -> Node {
 fn exactly(node: Node, wanted: &BTreeSet<usize>) -> Node {
     let types = node.types();
     let (node, moved) = prune(node, wanted);
-    let slots: Moved = wanted.iter().map(|slot| moved.get(*slot).copied().flatten()).collect();
+    let slots: SlotMap = wanted.iter().map(|slot| moved.get(*slot).copied().flatten()).collect();
     let same = slots == identity(node.types().len());
     if same {
         return node;
@@ -38,7 +38,7 @@ fn exactly(node: Node, wanted: &BTreeSet<usize>) -> Node {
     Node::Project(node::Project { input: Box::new(node), exprs })
 }
 
-fn identity(width: usize) -> Moved {
+fn identity(width: usize) -> SlotMap {
     (0..width).map(Some).collect()
 }
 
@@ -50,7 +50,7 @@ fn add(expr: &Expr, wanted: &mut BTreeSet<usize>) {
     wanted.extend(expr.slots());
 }
 
-fn renumber(expr: &mut Expr, moved: &Moved) {
+fn renumber(expr: &mut Expr, moved: &SlotMap) {
     expr.map_slots(&mut |slot, ty| unmapped::slot(moved.get(slot).copied().flatten(), ty));
 }
 
@@ -60,15 +60,15 @@ fn has_effects(expr: &Expr) -> bool {
 }
 
 /// Prunes a node to a superset of `wanted`.
-fn prune(node: Node, wanted: &BTreeSet<usize>) -> (Node, Moved) {
+fn prune(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
     sql_values::stack::grow_stack(|| prune_here(node, wanted))
 }
 
 /// Prunes a node that yields the slots of its only input.
-fn passing_through(mut node: Node, wanted: &BTreeSet<usize>) -> (Node, Moved) {
+fn passing_through(mut node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
     let mut needed = wanted.clone();
     node.exprs(&mut |expr| add(expr, &mut needed));
-    let mut moved = Moved::new();
+    let mut moved = SlotMap::new();
     for (input, _) in node.inputs_mut() {
         (*input, moved) = prune(super::take(input), &needed);
     }
@@ -76,7 +76,7 @@ fn passing_through(mut node: Node, wanted: &BTreeSet<usize>) -> (Node, Moved) {
     (node, moved)
 }
 
-fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, Moved) {
+fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
     match node {
         Node::Scan(node::Scan {
             table,
@@ -292,7 +292,7 @@ fn whole(node: Node) -> Node {
     node
 }
 
-fn keep<T>(items: Vec<T>, wanted: &BTreeSet<usize>) -> (Vec<T>, Moved) {
+fn keep<T>(items: Vec<T>, wanted: &BTreeSet<usize>) -> (Vec<T>, SlotMap) {
     let mut moved = vec![None; items.len()];
     let mut kept = Vec::new();
     for (old, item) in items.into_iter().enumerate() {
@@ -310,7 +310,7 @@ fn halves(wanted: &BTreeSet<usize>, width: usize) -> (BTreeSet<usize>, BTreeSet<
     (left, right)
 }
 
-fn beside(left: &Moved, left_width: usize, right: &Moved) -> Moved {
+fn beside(left: &SlotMap, left_width: usize, right: &SlotMap) -> SlotMap {
     let mut moved = left.clone();
     moved.extend(right.iter().map(|slot| slot.map(|slot| slot + left_width)));
     moved
@@ -323,7 +323,7 @@ fn join(
     mut equal: Vec<(Expr, Expr)>,
     mut condition: Option<Expr>,
     wanted: &BTreeSet<usize>,
-) -> (Node, Moved) {
+) -> (Node, SlotMap) {
     let width = left.types().len();
     let (mut of_left, mut of_right) = halves(wanted, width);
     for (one, other) in &equal {
@@ -362,7 +362,7 @@ fn apply(
     inner: Node,
     mut condition: Option<Expr>,
     wanted: &BTreeSet<usize>,
-) -> (Node, Moved) {
+) -> (Node, SlotMap) {
     let width = input.types().len();
     let mut needed = wanted.clone();
     condition.iter().for_each(|condition| add(condition, &mut needed));

@@ -6,7 +6,7 @@
 use sql_plan::{Expr, IndexSpan, KeyMatch, KeyValues};
 use sql_values::stack::grow_stack;
 
-use super::constraint::{Constraint, KeyColumn};
+use super::constraint::{ColumnConstraint, KeyColumn};
 use super::facts::{Facts, conjuncts_of};
 use super::subquery::refers_out;
 
@@ -16,7 +16,7 @@ const MAX_EXPANSION: usize = 200_000;
 const MAX_NESTED_SPANS: usize = 256;
 
 /// Spans that together contain all matching rows.
-pub(super) struct Found {
+pub(super) struct SpanSet {
     /// Empty if the conditions do not restrict the key.
     pub(super) spans: Vec<IndexSpan>,
     /// For each condition, whether all rows in the spans satisfy it.
@@ -35,8 +35,8 @@ struct Conjunction<'e> {
 }
 
 /// Returns the spans of `key` for conditions that must all hold.
-pub(super) fn spans_of(key: &[KeyColumn], conditions: &[Expr], facts: &Facts<'_>) -> Found {
-    let found = Found { spans: Vec::new(), enforced: vec![true; conditions.len()] };
+pub(super) fn spans_of(key: &[KeyColumn], conditions: &[Expr], facts: &Facts<'_>) -> SpanSet {
+    let found = SpanSet { spans: Vec::new(), enforced: vec![true; conditions.len()] };
     let mut builder = Builder { key, facts, budget: MAX_EXPANSION, found };
     builder.expand(builder.conjunction(conditions.iter().enumerate().collect()), 1);
     builder.found
@@ -46,7 +46,7 @@ struct Builder<'a> {
     key: &'a [KeyColumn],
     facts: &'a Facts<'a>,
     budget: usize,
-    found: Found,
+    found: SpanSet,
 }
 
 impl Builder<'_> {
@@ -95,8 +95,8 @@ impl Builder<'_> {
             let (mut values, mut bounds) = (Vec::new(), Vec::new());
             for (at, (_, term)) in terms.iter().enumerate() {
                 match column.constraint(term, self.facts) {
-                    Some((Constraint::Values(found), fit)) => values.push((found, at, fit)),
-                    Some((Constraint::Bound(found), fit)) => bounds.push((found, at, fit)),
+                    Some((ColumnConstraint::Values(found), fit)) => values.push((found, at, fit)),
+                    Some((ColumnConstraint::Bound(found), fit)) => bounds.push((found, at, fit)),
                     None => {}
                 }
             }

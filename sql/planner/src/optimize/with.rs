@@ -98,16 +98,16 @@ pub(super) fn is_free(node: &Node) -> bool {
 }
 
 /// Visits each CTE scan, with a flag for repeated execution.
-type See<'s> = dyn FnMut(&mut Node, bool) + 's;
+type ScanVisitor<'s> = dyn FnMut(&mut Node, bool) + 's;
 
-fn in_plan(plan: &mut Plan, see: &mut See<'_>) {
+fn in_plan(plan: &mut Plan, see: &mut ScanVisitor<'_>) {
     for cte in &mut plan.ctes {
         in_node(cte, false, see);
     }
     in_node(&mut plan.root, false, see);
 }
 
-fn in_node(node: &mut Node, repeated: bool, see: &mut See<'_>) {
+fn in_node(node: &mut Node, repeated: bool, see: &mut ScanVisitor<'_>) {
     if matches!(node, Node::CteScan(_)) {
         return see(node, repeated);
     }
@@ -122,7 +122,7 @@ fn in_node(node: &mut Node, repeated: bool, see: &mut See<'_>) {
     });
 }
 
-fn in_expr(expr: &mut Expr, see: &mut See<'_>) {
+fn in_expr(expr: &mut Expr, see: &mut ScanVisitor<'_>) {
     grow_stack(|| {
         if let Expr::Subquery { plan, .. } = expr {
             in_node(plan, true, see);

@@ -12,10 +12,10 @@ mod fields;
 mod input;
 mod interval;
 mod interval_input;
+mod keywords;
 mod output;
-mod pieces;
 mod timetz;
-mod words;
+mod tokenizer;
 mod zone;
 
 pub use abbreviation::abbreviations;

@@ -10,17 +10,17 @@
 //! - J3. Numbers are [`super::Numeric`]s and keep their scale: 1.0 and 1.00 are equal but print
 //!   differently.
 
+mod display;
 mod document;
 mod order;
 mod read;
-mod show;
 
 use bytes::{Buf, BufMut};
 
+pub use display::write_string;
 pub use document::{Document, Elements, Json, Members, Node, Step, Steps, Writer};
 pub use order::key_order;
 pub use read::{Event, Reader, is_number};
-pub use show::write_string;
 
 use super::definition::{Codec, Comparisons, Form, TypeDef};
 use super::{Datum, SqlType, TypeId, wire};

@@ -1,8 +1,8 @@
 //! `jsonpath`: SQL/JSON path expressions. A value is stored as normalized text and parsed again for
 //! evaluation, which keeps stored rows readable.
 
+mod display;
 mod parse;
-mod show;
 
 use bytes::{Buf, BufMut};
 

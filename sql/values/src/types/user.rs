@@ -218,12 +218,12 @@ impl SqlType {
 }
 
 #[derive(Default)]
-struct Kept {
+struct Interner {
     types: BTreeMap<String, &'static (dyn Any + Send + Sync)>,
     bytes: usize,
 }
 
-static KEPT: Mutex<Kept> = Mutex::new(Kept { types: BTreeMap::new(), bytes: 0 });
+static KEPT: Mutex<Interner> = Mutex::new(Interner { types: BTreeMap::new(), bytes: 0 });
 
 /// Interns a definition for the life of the process. `content` must uniquely identify it and its
 /// version. Fails with 54000 at the size limit.

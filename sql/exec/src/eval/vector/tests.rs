@@ -28,11 +28,11 @@ const TYPES: [SqlType; 12] = [
     SqlType::TimestampTz(None),
 ];
 
-struct Maker {
+struct ExprGenerator {
     rng: TestRng,
 }
 
-impl Maker {
+impl ExprGenerator {
     fn below(&self, bound: u64) -> u64 {
         self.rng.below(bound)
     }
@@ -136,7 +136,7 @@ fn a_batch_is_what_its_rows_are() {
     let evaluator = Evaluator::new(&context, &[]);
     let (mut failed, mut vectors) = (0, 0);
     for seed in 0..1_500 {
-        let maker = Maker { rng: TestRng::new(seed) };
+        let maker = ExprGenerator { rng: TestRng::new(seed) };
         let rows: Vec<Row> = (0..1 + maker.below(9))
             .map(|_| TYPES.iter().map(|ty| maker.datum(*ty)).collect())
             .collect();

@@ -11,7 +11,7 @@ use sql_values::error::SqlResult;
 use txn::rows::{Row, Rows, RowsBuilder};
 
 use crate::context::Run;
-use crate::read::How;
+use crate::read::ReadMode;
 
 struct Bucket {
     /// Buffered entries, in scan order.
@@ -38,7 +38,7 @@ impl Merge {
     pub(super) async fn page(
         &mut self,
         count: usize,
-        how: How,
+        how: ReadMode,
         run: &mut Run<'_>,
     ) -> SqlResult<Rows> {
         let share = count.min(2 * count.div_ceil(self.buckets.len()));

@@ -59,7 +59,7 @@ impl Rows {
 }
 
 /// The position of the current row in its partition.
-pub(super) struct Place<'a> {
+pub(super) struct RowPosition<'a> {
     /// The row's index.
     pub(super) at: usize,
     /// The index of the row's peer group.
@@ -68,7 +68,7 @@ pub(super) struct Place<'a> {
     pub(super) groups: &'a [usize],
 }
 
-impl Place<'_> {
+impl RowPosition<'_> {
     /// Returns the number of rows in the partition.
     pub(super) fn count(&self) -> usize {
         self.groups.last().copied().unwrap_or(0)
@@ -121,7 +121,7 @@ impl Frames {
         &mut self,
         frame: &Frame,
         offsets: &Offsets,
-        place: &Place<'_>,
+        place: &RowPosition<'_>,
         order: &[SortKey],
         value: &dyn Fn(usize) -> &'v Datum,
         ctx: &EvalContext<'_>,

@@ -1,7 +1,7 @@
 //! Reading intervals: PostgreSQL's verbose form, SQL's, and ISO 8601's.
 
-use super::pieces::{Kind, Piece, pieces};
-use super::words::{significant, word};
+use super::keywords::{significant, word};
+use super::tokenizer::{Kind, Token, pieces};
 use super::{DAY, HOUR, Interval, IntervalFields, MINUTE, SECOND, interval_out_of_range};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::types::IntervalStyle;
@@ -43,7 +43,7 @@ fn unit(name: &str) -> Option<Unit> {
 
 /// An interval parse error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Refusal {
+enum ParseError {
     Syntax,
     Field,
 }
@@ -56,7 +56,7 @@ struct Number {
 }
 
 /// Parses a leading `[-]n[.f]` and returns it with the remaining text.
-fn number(text: &str) -> Result<(Number, &str), Refusal> {
+fn number(text: &str) -> Result<(Number, &str), ParseError> {
     let (sign, bare) = match text.as_bytes().first() {
         Some(b'-') => (-1, &text[1..]),
         Some(b'+') => (1, &text[1..]),
@@ -69,15 +69,15 @@ fn number(text: &str) -> Result<(Number, &str), Refusal> {
         (fraction, rest) = tail.split_at(digits(tail));
     }
     if whole.is_empty() && fraction.is_empty() {
-        return Err(Refusal::Syntax);
+        return Err(ParseError::Syntax);
     }
     let signed = format!(
         "{}{}",
         if sign < 0 { "-" } else { "" },
         if whole.is_empty() { "0" } else { whole }
     );
-    let whole = signed.parse().map_err(|_| Refusal::Field)?;
-    let fraction: f64 = format!("0.{fraction}0").parse().map_err(|_| Refusal::Syntax)?;
+    let whole = signed.parse().map_err(|_| ParseError::Field)?;
+    let fraction: f64 = format!("0.{fraction}0").parse().map_err(|_| ParseError::Syntax)?;
     Ok((Number { whole, fraction: fraction * f64::from(sign) }, rest))
 }
 
@@ -91,14 +91,14 @@ struct Sum {
 }
 
 /// Adds `count * size` to `part`, checking for overflow.
-fn add(part: &mut i32, count: i64, size: i32) -> Result<(), Refusal> {
+fn add(part: &mut i32, count: i64, size: i32) -> Result<(), ParseError> {
     let added = i32::try_from(count).ok().and_then(|count| count.checked_mul(size));
-    *part = added.and_then(|added| part.checked_add(added)).ok_or(Refusal::Field)?;
+    *part = added.and_then(|added| part.checked_add(added)).ok_or(ParseError::Field)?;
     Ok(())
 }
 
 impl Sum {
-    fn add(&mut self, number: Number, unit: Unit) -> Result<(), Refusal> {
+    fn add(&mut self, number: Number, unit: Unit) -> Result<(), ParseError> {
         let Number { whole, fraction } = number;
         let years = match unit {
             Unit::Microsecond => return self.add_micros(number, 1),
@@ -128,23 +128,23 @@ impl Sum {
         add(&mut self.months, months as i64, 1)
     }
 
-    fn add_micros(&mut self, number: Number, size: i64) -> Result<(), Refusal> {
+    fn add_micros(&mut self, number: Number, size: i64) -> Result<(), ParseError> {
         let whole = number.whole.checked_mul(size).and_then(|added| self.micros.checked_add(added));
-        self.micros = whole.ok_or(Refusal::Field)?;
+        self.micros = whole.ok_or(ParseError::Field)?;
         self.add_fraction(number.fraction, size)
     }
 
-    fn add_days(&mut self, days: f64) -> Result<(), Refusal> {
+    fn add_days(&mut self, days: f64) -> Result<(), ParseError> {
         add(&mut self.days, days.trunc() as i64, 1)?;
         self.add_fraction(days.fract(), DAY)
     }
 
     /// Adds a fraction, rounded to microseconds with ties towards zero.
-    fn add_fraction(&mut self, fraction: f64, size: i64) -> Result<(), Refusal> {
+    fn add_fraction(&mut self, fraction: f64, size: i64) -> Result<(), ParseError> {
         let exact = fraction * size as f64;
         let rest = exact.fract();
         let rounded = exact.trunc() as i64 + i64::from(rest > 0.5) - i64::from(rest < -0.5);
-        self.micros = self.micros.checked_add(rounded).ok_or(Refusal::Field)?;
+        self.micros = self.micros.checked_add(rounded).ok_or(ParseError::Field)?;
         Ok(())
     }
 
@@ -173,7 +173,7 @@ fn last_unit(fields: IntervalFields) -> Unit {
 }
 
 /// Parses `hh:mm`, `hh:mm:ss[.f]` or `mm:ss.f`, and `mm:ss` for MINUTE TO SECOND.
-fn clock(text: &str, fields: IntervalFields) -> Result<i64, Refusal> {
+fn clock(text: &str, fields: IntervalFields) -> Result<i64, ParseError> {
     let (whole, fraction) = match text.split_once('.') {
         Some((whole, fraction)) => (whole, Some(fraction)),
         None => (text, None),
@@ -181,8 +181,8 @@ fn clock(text: &str, fields: IntervalFields) -> Result<i64, Refusal> {
     let digits = |text: &str| text.bytes().all(|b| b.is_ascii_digit());
     let part = |text: &str| match text {
         "" => Ok(0),
-        text if digits(text) => text.parse::<i64>().map_err(|_| Refusal::Field),
-        _ => Err(Refusal::Syntax),
+        text if digits(text) => text.parse::<i64>().map_err(|_| ParseError::Field),
+        _ => Err(ParseError::Syntax),
     };
     let parts = whole.split(':').map(part).collect::<Result<Vec<_>, _>>()?;
     let from_minutes =
@@ -191,19 +191,19 @@ fn clock(text: &str, fields: IntervalFields) -> Result<i64, Refusal> {
         [minutes, seconds] if from_minutes => (0, minutes, seconds),
         [hours, minutes] => (hours, minutes, 0),
         [hours, minutes, seconds] => (hours, minutes, seconds),
-        _ => return Err(Refusal::Syntax),
+        _ => return Err(ParseError::Syntax),
     };
     let fraction = match fraction {
-        Some(fraction) if !digits(fraction) => return Err(Refusal::Syntax),
-        Some(fraction) => format!("0.{fraction}0").parse().map_err(|_| Refusal::Syntax)?,
+        Some(fraction) if !digits(fraction) => return Err(ParseError::Syntax),
+        Some(fraction) => format!("0.{fraction}0").parse().map_err(|_| ParseError::Syntax)?,
         None => 0.0,
     };
     if minutes > 59 || seconds > 60 {
-        return Err(Refusal::Field);
+        return Err(ParseError::Field);
     }
     let micros = (fraction * SECOND as f64).round_ties_even() as i64;
     let rest = minutes * MINUTE + seconds * SECOND + micros;
-    hours.checked_mul(HOUR).and_then(|hours| hours.checked_add(rest)).ok_or(Refusal::Field)
+    hours.checked_mul(HOUR).and_then(|hours| hours.checked_add(rest)).ok_or(ParseError::Field)
 }
 
 /// Returns a unit's bit for duplicate detection. A clock time covers hours and all smaller units.
@@ -216,7 +216,7 @@ const CLOCK: u16 = 0b1_1111;
 
 /// Parses numbers and units from right to left, so that each unit precedes its number. With
 /// `of_all`, the leading sign applies to all fields.
-fn verbose(pieces: &[Piece], fields: IntervalFields, of_all: bool) -> Result<Sum, Refusal> {
+fn verbose(pieces: &[Token], fields: IntervalFields, of_all: bool) -> Result<Sum, ParseError> {
     let (mut sum, mut seen, mut is_ago) = (Sum::default(), 0, false);
     let mut next: Option<Unit> = None;
     // A number without a unit may not precede `ago`.
@@ -231,17 +231,17 @@ fn verbose(pieces: &[Piece], fields: IntervalFields, of_all: bool) -> Result<Sum
         };
         let found = if let Some(micros) = time {
             let micros = if of_all || text.starts_with('-') { -micros } else { micros };
-            sum.micros = sum.micros.checked_add(micros).ok_or(Refusal::Field)?;
+            sum.micros = sum.micros.checked_add(micros).ok_or(ParseError::Field)?;
             next = Some(Unit::Day);
             CLOCK
         } else if piece.kind == Kind::Word {
             match text {
                 "ago" => (is_ago, is_bare) = (true, true),
-                text => (next, is_bare) = (Some(unit(text).ok_or(Refusal::Syntax)?), false),
+                text => (next, is_bare) = (Some(unit(text).ok_or(ParseError::Syntax)?), false),
             }
             continue;
         } else if is_bare {
-            return Err(Refusal::Syntax);
+            return Err(ParseError::Syntax);
         } else {
             let mut counted = next.unwrap_or_else(|| last_unit(fields));
             let (mut value, rest) = number(text)?;
@@ -249,16 +249,16 @@ fn verbose(pieces: &[Piece], fields: IntervalFields, of_all: bool) -> Result<Sum
                 // The SQL year-month form.
                 let (months, rest) = number(months)?;
                 if !rest.is_empty() {
-                    return Err(Refusal::Syntax);
+                    return Err(ParseError::Syntax);
                 }
                 let months = Some(months.whole).filter(|months| (0..12).contains(months));
-                let months = months.ok_or(Refusal::Field)?;
+                let months = months.ok_or(ParseError::Field)?;
                 let months = if text.starts_with('-') { -months } else { months };
                 let whole = value.whole.checked_mul(12).and_then(|all| all.checked_add(months));
-                value = Number { whole: whole.ok_or(Refusal::Field)?, fraction: 0.0 };
+                value = Number { whole: whole.ok_or(ParseError::Field)?, fraction: 0.0 };
                 counted = Unit::Month;
             } else if !rest.is_empty() {
-                return Err(Refusal::Syntax);
+                return Err(ParseError::Syntax);
             }
             if of_all {
                 let whole = if value.whole > 0 { -value.whole } else { value.whole };
@@ -272,19 +272,20 @@ fn verbose(pieces: &[Piece], fields: IntervalFields, of_all: bool) -> Result<Sum
             }
         };
         if seen & found != 0 {
-            return Err(Refusal::Syntax);
+            return Err(ParseError::Syntax);
         }
         seen |= found;
     }
     if seen == 0 {
-        return Err(Refusal::Syntax);
+        return Err(ParseError::Syntax);
     }
-    if is_ago { sum.negated().ok_or(Refusal::Field) } else { Ok(sum) }
+    if is_ago { sum.negated().ok_or(ParseError::Field) } else { Ok(sum) }
 }
 
 /// ISO 8601: `P1Y2M3DT4H5M6S`, `P0001-02-03T04:05:06`, `P00010203T040506`.
-fn iso(text: &str) -> Result<Sum, Refusal> {
-    let mut rest = text.strip_prefix('P').filter(|rest| !rest.is_empty()).ok_or(Refusal::Syntax)?;
+fn iso(text: &str) -> Result<Sum, ParseError> {
+    let mut rest =
+        text.strip_prefix('P').filter(|rest| !rest.is_empty()).ok_or(ParseError::Syntax)?;
     let (mut sum, mut is_time, mut has_field) = (Sum::default(), false, false);
     while !rest.is_empty() {
         if let Some(time) = rest.strip_prefix('T') {
@@ -307,7 +308,7 @@ fn iso(text: &str) -> Result<Sum, Refusal> {
                 has_field = true;
                 continue;
             }
-            _ => return Err(Refusal::Syntax),
+            _ => return Err(ParseError::Syntax),
         };
         sum.add(value, unit)?;
         (rest, has_field) = (&tail[1..], true);
@@ -316,7 +317,7 @@ fn iso(text: &str) -> Result<Sum, Refusal> {
 }
 
 /// Parses an ISO 8601 number with an optional exponent, at `f64` precision.
-fn iso_number(text: &str) -> Result<(Number, &str), Refusal> {
+fn iso_number(text: &str) -> Result<(Number, &str), ParseError> {
     let digits = |text: &str| text.bytes().take_while(|b| b.is_ascii_digit() || *b == b'.').count();
     let sign = usize::from(text.starts_with('-'));
     let mut end = sign + digits(&text[sign..]);
@@ -325,9 +326,9 @@ fn iso_number(text: &str) -> Result<(Number, &str), Refusal> {
         let digits = exponent[sign..].bytes().take_while(u8::is_ascii_digit).count();
         end += if digits > 0 { 1 + sign + digits } else { 0 };
     }
-    let value: f64 = text[..end].parse().map_err(|_| Refusal::Syntax)?;
+    let value: f64 = text[..end].parse().map_err(|_| ParseError::Syntax)?;
     if value.abs() > 1e15 {
-        return Err(Refusal::Field);
+        return Err(ParseError::Field);
     }
     Ok((Number { whole: value as i64, fraction: value.fract() }, &text[end..]))
 }
@@ -340,7 +341,7 @@ fn together<'t>(
     width: usize,
     mut rest: &'t str,
     is_time: bool,
-) -> Result<&'t str, Refusal> {
+) -> Result<&'t str, ParseError> {
     let (units, delimiter, packed) = match is_time {
         true => ([Unit::Hour, Unit::Minute, Unit::Second], ':', 6),
         false => ([Unit::Year, Unit::Month, Unit::Day], '-', 8),
@@ -363,7 +364,7 @@ fn together<'t>(
     if rest.is_empty() || !is_time && rest.starts_with('T') {
         Ok(rest)
     } else {
-        Err(Refusal::Syntax)
+        Err(ParseError::Syntax)
     }
 }
 
@@ -375,20 +376,20 @@ pub(crate) fn parse_interval_in(
     style: IntervalStyle,
 ) -> SqlResult<Interval> {
     let pieces = pieces(text, |name| word(name).is_some()).unwrap_or_default();
-    let is_signed = |piece: &Piece| piece.text.starts_with(['-', '+']);
+    let is_signed = |piece: &Token| piece.text.starts_with(['-', '+']);
     let of_all = style == IntervalStyle::Sql
         && pieces.first().is_some_and(|first| first.text.starts_with('-'))
         && !pieces.iter().skip(1).any(is_signed);
     let found = match verbose(&pieces, fields, of_all) {
-        Err(Refusal::Syntax) => iso(text),
+        Err(ParseError::Syntax) => iso(text),
         found => found,
     };
     let Sum { years, months, days, micros } = found.map_err(|refusal| match refusal {
-        Refusal::Syntax => SqlError::new(
+        ParseError::Syntax => SqlError::new(
             SqlState::INVALID_DATETIME_FORMAT,
             format!("invalid input syntax for type interval: \"{text}\""),
         ),
-        Refusal::Field => SqlError::new(
+        ParseError::Field => SqlError::new(
             SqlState::INTERVAL_FIELD_OVERFLOW,
             format!("interval field value out of range: \"{text}\""),
         ),

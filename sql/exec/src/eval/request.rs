@@ -1,0 +1,151 @@
+//! Asynchronous calls, such as sequence operations, advisory locks and user-defined functions. The
+//! driver executes each once per row.
+//!
+//! - A1. A result is cached per row under the call's address (as for subqueries,
+//!   Q2 of `eval::subquery`), so a restarted evaluation does not repeat the call.
+//! - A2. A row's calls run from left to right, also across expressions (`op::parts` evaluates those
+//!   row by row), so `currval` returns the value of the preceding `nextval`.
+
+use std::time::Duration;
+
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::{IndexId, TableId};
+use sql_catalog::function::{ExecutorRequest, Function, RequestFn, SizeTarget, UserFunctionCall};
+use sql_plan::Expr;
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, SqlType};
+
+use super::{Evaluator, Stop, Value};
+use crate::context::Run;
+use crate::{OrSql, row};
+
+/// Returns the address that identifies a call.
+pub(super) fn address(call: &Expr) -> usize {
+    std::ptr::from_ref(call).addr()
+}
+
+impl Evaluator<'_> {
+    /// Returns a call's cached result, or stops with the request to execute.
+    pub(super) fn question<'e>(
+        &self,
+        call: &'e Expr,
+        function: &Function,
+        body: RequestFn,
+        args: &'e [Expr],
+        row: &[Datum],
+    ) -> Value<'e> {
+        if let Some(answer) = self.answers.of_call(address(call)) {
+            return Ok(answer.clone());
+        }
+        let args = self.all(args, row)?;
+        if function.strict && args.iter().any(Datum::is_null) {
+            return Ok(Datum::Null);
+        }
+        Err(Stop::Question(call, body(&self.ctx.eval, &args)?))
+    }
+
+    /// Evaluates a built-in call whose value may change between two evaluations. An expression
+    /// is evaluated again after each wait, and must then see the first value.
+    pub(super) fn call_once<'e>(
+        &self,
+        call: &'e Expr,
+        function: &Function,
+        args: &'e [Expr],
+        row: &[Datum],
+    ) -> Value<'e> {
+        if let Some(value) = self.answers.of_call(address(call)) {
+            return Ok(value.clone());
+        }
+        let value = self.call(function, args, row)?;
+        if let Some(evaluated) = self.evaluated {
+            evaluated.borrow_mut().push((address(call), value.clone()));
+        }
+        Ok(value)
+    }
+
+    /// Returns a user-defined function's cached result, or stops with a request to call it.
+    pub(super) fn written<'e>(
+        &self,
+        call: &'e Expr,
+        function: &'static Function,
+        args: &'e [Expr],
+        ty: SqlType,
+        row: &[Datum],
+    ) -> Value<'e> {
+        if let Some(answer) = self.answers.of_call(address(call)) {
+            return Ok(answer.clone());
+        }
+        let types = args.iter().map(Expr::ty).collect();
+        let args = self.all(args, row)?;
+        if function.strict && args.iter().any(Datum::is_null) {
+            return Ok(Datum::Null);
+        }
+        let call_of = UserFunctionCall { function, args, types, result: vec![ty] };
+        Err(Stop::Question(call, ExecutorRequest::Written(Box::new(call_of))))
+    }
+}
+
+impl Run<'_> {
+    async fn size(&mut self, of: SizeTarget) -> SqlResult<Datum> {
+        let spans = match of {
+            SizeTarget::Nothing => return Ok(Datum::Null),
+            SizeTarget::Indexes { database, table, indexes } => {
+                let place = DatabaseId(database).place(TableId(table));
+                indexes.into_iter().map(|index| row::index_span(place, IndexId(index))).collect()
+            }
+            SizeTarget::Database(id) => {
+                vec![row::prefix_span(&row::database_prefix(DatabaseId(id)))]
+            }
+        };
+        let mut bytes = 0;
+        for span in spans {
+            bytes += self.txn.bytes_in(span).await.or_sql()?;
+        }
+        Ok(Datum::Int8(i64::try_from(bytes).unwrap_or(i64::MAX)))
+    }
+
+    /// Calls a user-defined function. The statement's pending writes are lent to it.
+    pub(crate) async fn call_function(&mut self, call: UserFunctionCall) -> SqlResult<Vec<Datum>> {
+        if !self.shared.writes {
+            return self.ctx.routines.call(self.txn, call, None).await;
+        }
+        let mut unwritten = self.shared.pending.lend(None);
+        let values = self.ctx.routines.call(self.txn, call, Some(&mut unwritten)).await;
+        if unwritten.is_given() {
+            self.shared.pending.keep_own();
+        }
+        let returned = self.shared.pending.take_back(unwritten, self.txn).await;
+        values.and_then(|values| returned.map(|()| values))
+    }
+
+    /// Executes an asynchronous request.
+    pub(super) async fn ask(&mut self, question: ExecutorRequest) -> SqlResult<Datum> {
+        match question {
+            ExecutorRequest::Sequence(request) => {
+                // A sequence that this transaction created keeps its state among its writes.
+                let pin = self.txn.lift_pin();
+                let value = self.ctx.sequences.ask(self.txn, request).await;
+                self.txn.resume(pin);
+                value
+            }
+            ExecutorRequest::Setting(change) => {
+                self.ctx.routines.set_config(self.txn, *change).await
+            }
+            ExecutorRequest::Advisory(request) => self.ctx.locks.ask(self.txn, request).await,
+            ExecutorRequest::Sleep(micros) => {
+                self.ctx.eval.interrupt.wait(Duration::from_micros(micros)).await?;
+                Ok(Datum::text(""))
+            }
+            // Transaction start timestamps are unique per gateway.
+            ExecutorRequest::Transaction { as_xid8: true } => {
+                Ok(Datum::xid8(self.txn.began().raw()))
+            }
+            ExecutorRequest::Transaction { .. } => Ok(Datum::Int8(self.txn.began().raw() as i64)),
+            ExecutorRequest::Size(of) => Box::pin(self.size(of)).await,
+            ExecutorRequest::Written(call) => {
+                let values = self.call_function(*call).await?;
+                Ok(values.into_iter().next().unwrap_or(Datum::Null))
+            }
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Uses range tombstones for a large DELETE of a whole table or primary key span.
+//!
+//! The DELETE starts row by row. At a threshold, it counts the rows in the span and replaces its
+//! writes with a deletion of the span, and of the secondary indexes if the whole table is deleted
+//! ([`txn::db::Txn::delete_spans`]).
+//!
+//! - E1. This applies only to a retryable single-statement transaction. Nothing else can follow in
+//!   the transaction, and if the commit fails, the statement is retried row by row.
+//! - E2. The count is a transactional read, so at commit the span still holds exactly these rows.
+
+use bytes::Bytes;
+use sql_plan::Node;
+use sql_plan::node::{Delete, Scan};
+use sql_values::error::SqlResult;
+use txn::api::MAX_DELETED_KEYS;
+use txn::mvcc::Order;
+
+use super::WriteResult;
+use crate::context::Run;
+use crate::errors::OrSql;
+use crate::read::{self, Keys};
+use crate::row;
+
+/// Rows that are counted by one read.
+const PAGE: usize = 10_000;
+
+/// A half-open span of keys.
+type KeySpan = (Bytes, Bytes);
+
+impl Run<'_> {
+    /// Tries to replace the statement's row deletions with span deletions. Returns false if it must
+    /// continue row by row.
+    pub(crate) async fn erase(
+        &mut self,
+        node: &Node,
+        written: &mut WriteResult,
+    ) -> SqlResult<bool> {
+        let is_all = self.ctx.may_repeat && !self.shared.has_ctes;
+        if !is_all || self.shared.pending.has_written_through() {
+            return Ok(false);
+        }
+        let Some((rows, others)) = self.whole_spans(node).await? else { return Ok(false) };
+        let Some(count) = self.count(rows.clone()).await? else { return Ok(false) };
+        self.shared.pending.drop_entries();
+        self.txn.delete_spans(std::iter::once(rows).chain(others)).or_sql()?;
+        written.affected = count;
+        Ok(true)
+    }
+
+    /// Returns the primary and secondary index spans to delete, if they contain only deleted rows.
+    async fn whole_spans(&mut self, node: &Node) -> SqlResult<Option<(KeySpan, Vec<KeySpan>)>> {
+        let Node::Delete(Delete { table, input, leaves: None, returning: None, .. }) = node else {
+            return Ok(None);
+        };
+        let Node::Scan(Scan { index, spans, filter: None, limit: None, .. }) = &**input else {
+            return Ok(None);
+        };
+        // Referencing foreign keys and triggers need the individual rows.
+        if !table.references.is_empty() || !table.triggers.is_empty() {
+            return Ok(None);
+        }
+        let Some(primary) = table.primary().filter(|primary| primary.id == *index) else {
+            return Ok(None);
+        };
+        let others =
+            table.maintained().skip(1).map(|index| row::index_span(table.place(), index.id));
+        let others: Vec<_> = others.map(|span| (span.start, span.end)).collect();
+        if !others.is_empty() && !spans.is_empty() {
+            return Ok(None);
+        }
+        Ok(match &read::keys(table, primary, spans, self).await?[..] {
+            [Keys::Span(start, end)] => Some(((start.clone(), end.clone()), others)),
+            _ => None,
+        })
+    }
+
+    /// Counts the rows in a span. Returns `None` above `MAX_DELETED_KEYS`.
+    async fn count(&mut self, (mut start, end): KeySpan) -> SqlResult<Option<u64>> {
+        let mut count = 0;
+        loop {
+            let span = (start, end.clone());
+            let rows = self.txn.scan_rows(span, Order::Ascending, PAGE, None).await.or_sql()?;
+            count += rows.len();
+            self.ctx.eval.interrupt.spend(rows.len() as u32)?;
+            self.step().await?;
+            match rows.last_key() {
+                _ if count > MAX_DELETED_KEYS => return Ok(None),
+                Some(last) if rows.len() == PAGE => start = crate::store::after(last),
+                _ => return Ok(Some(count as u64)),
+            }
+        }
+    }
+}

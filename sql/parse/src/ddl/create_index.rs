@@ -1,0 +1,166 @@
+//! CREATE INDEX.
+
+use sql_values::error::{SqlError, SqlResult};
+use sqlparser::ast;
+
+use super::buckets::Storage;
+use super::column::descends;
+use super::tree;
+use crate::Name;
+use crate::cursor::Cursor;
+use crate::name::{self, fold, object};
+use crate::relation::plainly;
+use crate::source_map::SourceMap;
+
+/// CREATE INDEX.
+#[derive(Clone, Debug)]
+pub struct CreateIndex {
+    /// The index name. `None` lets the catalog choose.
+    pub name: Option<String>,
+    /// The table.
+    pub table: Name,
+    /// UNIQUE.
+    pub unique: bool,
+    /// NULLS NOT DISTINCT.
+    pub nulls_equal: bool,
+    /// The bucket count of a hash-sharded index, or zero.
+    pub buckets: u8,
+    /// USING hash.
+    pub is_hash: bool,
+    /// Storage parameters.
+    pub options: Vec<(String, String)>,
+    /// ON ONLY: partitions are not indexed.
+    pub only: bool,
+    /// IF NOT EXISTS.
+    pub if_not_exists: bool,
+    /// CONCURRENTLY.
+    pub concurrently: bool,
+    /// The key columns and expressions.
+    pub parts: Vec<IndexPart>,
+    /// INCLUDE: non-key columns.
+    pub include: Vec<String>,
+    /// The WHERE condition as SQL text.
+    pub predicate: Option<String>,
+}
+
+/// A part of an index's key.
+#[derive(Clone, Debug)]
+pub struct IndexPart {
+    /// A column, or none for an expression.
+    pub column: Option<String>,
+    /// The expression as SQL text.
+    pub expr: String,
+    /// The label that PostgreSQL would use: a column name, a function name or `expr`.
+    pub name: String,
+    /// DESC.
+    pub descending: bool,
+    /// Non-default NULL order: ASC NULLS FIRST or DESC NULLS LAST.
+    pub other_nulls: bool,
+    /// The operator class, if one is named.
+    pub class: Option<String>,
+}
+
+fn part(column: &ast::IndexColumn) -> SqlResult<IndexPart> {
+    let descending = descends(column);
+    let other_nulls = column.column.options.nulls_first.is_some_and(|first| first != descending);
+    let class = column
+        .operator_class
+        .as_ref()
+        .map(name::parts)
+        .transpose()?
+        .and_then(|mut parts| parts.pop());
+    let expr = &column.column.expr;
+    let mut bare = expr;
+    while let ast::Expr::Nested(inner) = bare {
+        bare = inner;
+    }
+    let column = match bare {
+        ast::Expr::Identifier(ident) => Some(fold(ident)),
+        _ => None,
+    };
+    let name = label(bare).unwrap_or_else(|| "expr".into());
+    Ok(IndexPart { column, expr: plainly(bare), name, descending, other_nulls, class })
+}
+
+/// Returns the word that an expression contributes to a generated index name.
+fn label(mut expr: &ast::Expr) -> Option<String> {
+    let mut cast = None;
+    loop {
+        expr = match expr {
+            ast::Expr::Nested(inner) | ast::Expr::Collate { expr: inner, .. } => inner,
+            ast::Expr::Cast { expr: inner, data_type, .. } => {
+                let built_in = crate::types::resolve(data_type).ok().map(|ty| ty.typname());
+                cast = cast.or(built_in).or_else(|| crate::types::last_name(data_type));
+                inner
+            }
+            ast::Expr::CompoundFieldAccess { root, access_chain } => match access_chain.last() {
+                Some(ast::AccessExpr::Dot(field)) => field,
+                _ => &**root,
+            },
+            ast::Expr::Trim { trim_where, .. } => {
+                return Some(match trim_where {
+                    Some(ast::TrimWhereField::Leading) => "ltrim".into(),
+                    Some(ast::TrimWhereField::Trailing) => "rtrim".into(),
+                    _ => "btrim".into(),
+                });
+            }
+            ast::Expr::Identifier(ident) => return Some(fold(ident)),
+            ast::Expr::CompoundIdentifier(idents) => return idents.last().map(fold),
+            ast::Expr::Function(call) => return name::parts(&call.name).ok()?.pop(),
+            ast::Expr::Substring { shorthand: true, .. } => return Some("substr".into()),
+            ast::Expr::Substring { .. } => return Some("substring".into()),
+            ast::Expr::Extract { .. } => return Some("extract".into()),
+            ast::Expr::AtTimeZone { .. } => return Some("timezone".into()),
+            ast::Expr::Case { .. } => return cast.or_else(|| Some("case".into())),
+            _ => return cast,
+        };
+    }
+}
+
+impl CreateIndex {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
+        if !(cursor.is("index") || cursor.is("unique") && cursor.is_at(1, "index")) {
+            return Ok(None);
+        }
+        let (mut tokens, Storage { buckets, options }) = super::buckets::of_index(cursor)?;
+        let at = |index| Cursor { index, ..*cursor };
+        let only = (1..tokens.len()).find(|only| at(only - 1).is("on") && at(*only).is("only"));
+        if let Some(only) = only {
+            tokens.remove(only);
+        }
+        match &*tree(cursor, tokens)? {
+            ast::Statement::CreateIndex(create) => {
+                let create = of(create, &cursor.source.source_map)?;
+                Ok(Some(CreateIndex { only: only.is_some(), buckets, options, ..create }))
+            }
+            _ => Ok(None),
+        }
+    }
+}
+
+fn of(create: &ast::CreateIndex, source_map: &SourceMap) -> SqlResult<CreateIndex> {
+    match &create.using {
+        // An ordered index serves every lookup that a hash index does.
+        None | Some(ast::IndexType::BTree | ast::IndexType::Hash) => {}
+        Some(other) => return Err(SqlError::unsupported(format!("access method {other}"))),
+    }
+    let name = match &create.name {
+        Some(name) => Some(object(name, source_map)?.name),
+        None => None,
+    };
+    Ok(CreateIndex {
+        name,
+        table: object(&create.table_name, source_map)?,
+        unique: create.unique,
+        nulls_equal: create.nulls_distinct == Some(false),
+        buckets: 0,
+        is_hash: create.using == Some(ast::IndexType::Hash),
+        options: Vec::new(),
+        only: false,
+        if_not_exists: create.if_not_exists,
+        concurrently: create.concurrently,
+        parts: create.columns.iter().map(part).collect::<SqlResult<_>>()?,
+        include: create.include.iter().map(fold).collect(),
+        predicate: create.predicate.as_ref().map(plainly),
+    })
+}

@@ -1,0 +1,138 @@
+//! Identity columns, and other column clauses that sqlparser cannot parse.
+
+use std::collections::VecDeque;
+
+use sql_values::error::SqlResult;
+use sql_values::stack::Tree;
+use sqlparser::ast;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::buckets;
+use super::sequence::{SequenceOption, option, options};
+use crate::cursor::Cursor;
+
+/// How a sequence gives a column its values.
+#[derive(Clone, Debug)]
+pub enum Generated {
+    /// A serial type, whose default is the next value of an owned sequence.
+    Serial,
+    /// GENERATED … AS IDENTITY.
+    Identity {
+        /// ALWAYS instead of BY DEFAULT.
+        always: bool,
+        /// The sequence options.
+        options: Vec<SequenceOption>,
+    },
+}
+
+/// A change to an identity column.
+#[derive(Clone, Debug)]
+pub enum IdentityChange {
+    /// SET GENERATED: ALWAYS (true) or BY DEFAULT.
+    Always(bool),
+    /// SET with a sequence option, or RESTART.
+    Option(SequenceOption),
+}
+
+/// Clauses stripped before sqlparser runs, in source order.
+#[derive(Debug, Default)]
+pub(super) struct ExtractedClauses {
+    /// The sequence options of each identity column.
+    pub(super) identities: VecDeque<Vec<SequenceOption>>,
+    /// Whether each inline UNIQUE has NULLS NOT DISTINCT.
+    pub(super) nulls_equal: VecDeque<bool>,
+    /// The storage clauses of each inline PRIMARY KEY and UNIQUE.
+    pub(super) column_buckets: VecDeque<buckets::Storage>,
+    /// The storage clauses of each table-level PRIMARY KEY and UNIQUE.
+    pub(super) table_buckets: VecDeque<buckets::Storage>,
+}
+
+/// Parses the tokens after extracting identity options (which sqlparser accepts in only one order),
+/// the NULLS clause of inline UNIQUE, and the storage clauses of keys.
+pub(super) fn tree(
+    cursor: &Cursor<'_>,
+    tokens: &[TokenWithSpan],
+) -> SqlResult<(Tree<ast::Statement>, ExtractedClauses)> {
+    let mut said = ExtractedClauses::default();
+    let mut kept = Vec::with_capacity(tokens.len());
+    let mut part = Cursor { source: cursor.source, tokens, end: cursor.end, index: 0 };
+    while let Some(token) = tokens.get(part.index) {
+        let is_identity = part.is("identity") && part.index > 0 && {
+            let before = &tokens[part.index - 1].token;
+            matches!(before, Token::Word(word) if word.value.eq_ignore_ascii_case("as"))
+        };
+        let is_unique = part.is("unique");
+        let is_primary = part.is("key")
+            && part.index > 0
+            && Cursor { index: part.index - 1, ..part }.is("primary");
+        kept.push(token.clone());
+        part.index += 1;
+        if is_identity {
+            said.identities.push_back(in_parentheses(&mut part)?);
+        }
+        if is_unique || is_primary {
+            let start = part.index;
+            let nulls_equal = part.eat("nulls not distinct");
+            part.eat("nulls distinct");
+            // A table-level key is followed by a column list or USING INDEX.
+            if part.peek() == Some(&Token::LParen) {
+                buckets::group(&mut part);
+                if part.eat("include") {
+                    buckets::group(&mut part);
+                }
+                kept.extend_from_slice(&tokens[start..part.index]);
+                said.table_buckets.push_back(buckets::of_key(&mut part)?);
+            } else if part.is("using") && !part.is_at(1, "hash") {
+                part.index = start;
+            } else {
+                said.nulls_equal.extend(is_unique.then_some(nulls_equal));
+                said.column_buckets.push_back(buckets::of_key(&mut part)?);
+            }
+        }
+    }
+    let tree = cursor.source.statement(kept, cursor.end)?;
+    Ok((tree, said))
+}
+
+pub(super) fn in_parentheses(cursor: &mut Cursor<'_>) -> SqlResult<Vec<SequenceOption>> {
+    if !cursor.eat_token(&Token::LParen) {
+        return Ok(Vec::new());
+    }
+    let options = options(cursor)?;
+    if options.is_empty() {
+        return Err(cursor.error());
+    }
+    cursor.expect_token(&Token::RParen)?;
+    Ok(options)
+}
+
+/// ALWAYS or BY DEFAULT.
+pub(super) fn always(cursor: &mut Cursor<'_>) -> SqlResult<bool> {
+    if cursor.eat("always") {
+        return Ok(true);
+    }
+    cursor.expect("by default").map(|()| false)
+}
+
+pub(super) fn changes(cursor: &mut Cursor<'_>) -> SqlResult<Vec<IdentityChange>> {
+    let mut changes = Vec::new();
+    loop {
+        let start = cursor.index;
+        if cursor.is("restart") {
+            changes.extend(option(cursor)?.map(IdentityChange::Option));
+        } else if cursor.eat("set generated") {
+            changes.push(IdentityChange::Always(always(cursor)?));
+        } else if cursor.eat("set") {
+            match option(cursor)? {
+                Some(option) => changes.push(IdentityChange::Option(option)),
+                None => {
+                    // SET DEFAULT and SET NOT NULL are parsed elsewhere.
+                    cursor.index = start;
+                    return Ok(changes);
+                }
+            }
+        } else {
+            return Ok(changes);
+        }
+    }
+}

@@ -1,0 +1,469 @@
+//! Source positions, and side tables for clauses that sqlparser's tree cannot hold.
+//!
+//! The side tables are keyed by the location of a name or a single token, never by an expression's
+//! span. Some expressions, such as `ARRAY[]`, have no span. That may leave an error without a
+//! position, but must not change a statement's meaning.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sql_values::stack::Tree;
+use sqlparser::ast::{self, Spanned};
+use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan};
+
+use super::clause::{AsOf, ConflictKey, CurrentOf, FrameExclude, Recursion};
+
+/// The number of characters between cached byte offsets.
+const STRIDE: usize = 256;
+
+/// A source map from sqlparser's lines and columns to PostgreSQL's one-based character positions.
+#[derive(Clone, Debug, Default)]
+pub struct SourceMap {
+    /// Line and byte offsets, shared by all statements of the text.
+    marks: Arc<LineIndex>,
+    /// Sorted operator locations, which sqlparser's tree does not record.
+    operators: Vec<Location>,
+    /// An INSERT's OVERRIDING clause.
+    overriding: Option<Overriding>,
+    /// The AS OF SYSTEM TIME clause.
+    as_of: Option<Arc<AsOf>>,
+    /// FOR NO KEY UPDATE and FOR KEY SHARE: the name after OF, and whether it is a placeholder for
+    /// all tables.
+    weaker_locks: Vec<(Location, bool)>,
+    /// Frame exclusions by base window name, and whether that name is a placeholder.
+    excluded: BTreeMap<Location, (FrameExclude, bool)>,
+    /// ON CONFLICT targets with expressions or a predicate.
+    conflict_keys: Vec<ConflictKey>,
+    /// WHERE CURRENT OF, with the location of its placeholder condition.
+    current_of: Option<(Location, CurrentOf)>,
+    /// SEARCH and CYCLE clauses, by the WITH query's closing parenthesis.
+    recursions: BTreeMap<Location, Recursion>,
+    /// Table names marked ONLY.
+    only: Vec<Location>,
+    /// Aliases of JOIN … USING, by the first column.
+    join_names: BTreeMap<Location, ast::Ident>,
+    /// Column definition lists in ROWS FROM, by the start of the call.
+    row_columns: BTreeMap<Location, Vec<ast::TableAliasColumnDef>>,
+    /// Column lists of ON DELETE SET, by the referenced table's name.
+    set_columns: BTreeMap<Location, Vec<ast::Ident>>,
+    /// Assignment targets such as `a[1]`, by the column name.
+    parts: BTreeMap<Location, Tree<ast::Expr>>,
+}
+
+/// The OVERRIDING clause, for identity columns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Overriding {
+    /// SYSTEM VALUE: use the supplied values.
+    System,
+    /// USER VALUE: use the sequence's values.
+    User,
+}
+
+/// An index of a text's line and byte offsets.
+#[derive(Debug, Default)]
+struct LineIndex {
+    /// The number of characters before this text in the client's query string.
+    before: u32,
+    /// The character offset of each line. Empty for generated text, which has no positions.
+    lines: Vec<u32>,
+    /// The byte offset of one character in every [`STRIDE`].
+    bytes: Vec<usize>,
+}
+
+impl SourceMap {
+    /// Indexes a text that starts `before` characters into the client's query string.
+    pub(crate) fn of(text: &str, before: u32) -> Self {
+        let (mut lines, mut bytes) = (vec![0], Vec::new());
+        let mut count = 0;
+        for (byte, c) in text.char_indices() {
+            if (count as usize).is_multiple_of(STRIDE) {
+                bytes.push(byte);
+            }
+            count += 1;
+            if c == '\n' {
+                lines.push(count);
+            }
+        }
+        SourceMap { marks: Arc::new(LineIndex { before, lines, bytes }), ..SourceMap::default() }
+    }
+
+    /// Returns a map without positions.
+    pub fn none() -> Self {
+        SourceMap::default()
+    }
+
+    /// Returns the position of the text's first character.
+    pub(crate) fn first(&self) -> u32 {
+        self.marks.before + 1
+    }
+
+    /// Remembers where operators are.
+    pub(crate) fn note_operators(&mut self, tokens: &[TokenWithSpan]) {
+        for token in tokens {
+            let operator = match &token.token {
+                Token::Word(word) => {
+                    word.quote_style.is_none()
+                        && matches!(
+                            word.value.to_ascii_uppercase().as_str(),
+                            "LIKE"
+                                | "ILIKE"
+                                | "IN"
+                                | "BETWEEN"
+                                | "IS"
+                                | "AND"
+                                | "OR"
+                                | "NOT"
+                                | "SIMILAR"
+                                | "OPERATOR"
+                        )
+                }
+                Token::Number(..)
+                | Token::SingleQuotedString(_)
+                | Token::EscapedStringLiteral(_)
+                | Token::DollarQuotedString(_)
+                | Token::Placeholder(_)
+                | Token::Period
+                | Token::Comma
+                | Token::LParen
+                | Token::RParen
+                | Token::LBracket
+                | Token::RBracket => false,
+                _ => true,
+            };
+            if operator {
+                self.operators.push(token.span.start);
+            }
+        }
+    }
+
+    pub(crate) fn note_overriding(&mut self, overriding: Overriding) {
+        self.overriding = Some(overriding);
+    }
+
+    pub(crate) fn note_as_of(&mut self, as_of: Arc<AsOf>) {
+        self.as_of = Some(as_of);
+    }
+
+    /// Returns the AS OF SYSTEM TIME clause.
+    pub(crate) fn as_of(&self) -> Option<Arc<AsOf>> {
+        self.as_of.clone()
+    }
+
+    /// Returns the OVERRIDING clause.
+    pub fn overriding(&self) -> Option<Overriding> {
+        self.overriding
+    }
+
+    /// Remembers the target of an ON CONFLICT. Returns its number.
+    pub(crate) fn note_conflict_key(&mut self, key: ConflictKey) -> usize {
+        self.conflict_keys.push(key);
+        self.conflict_keys.len() - 1
+    }
+
+    pub(crate) fn conflict_keys(&self) -> &[ConflictKey] {
+        &self.conflict_keys
+    }
+
+    pub(crate) fn note_current_of(&mut self, location: Location, current_of: CurrentOf) {
+        self.current_of = Some((location, current_of));
+    }
+
+    /// Returns the WHERE CURRENT OF clause.
+    pub fn current_of(&self) -> Option<&CurrentOf> {
+        self.current_of.as_ref().map(|(_, current_of)| current_of)
+    }
+
+    /// Returns the WHERE CURRENT OF clause, if `condition` is its placeholder.
+    pub fn current_of_at(&self, condition: &ast::Expr) -> Option<&CurrentOf> {
+        let (location, current_of) = self.current_of.as_ref()?;
+        (start(condition) == *location).then_some(current_of)
+    }
+
+    /// Remembers that FOR NO KEY UPDATE or FOR KEY SHARE was written, by the name after its OF.
+    pub(crate) fn note_weaker_lock(&mut self, name: Location, all: bool) {
+        self.weaker_locks.push((name, all));
+    }
+
+    /// Returns `Some` if the lock on `name` is FOR NO KEY UPDATE or FOR KEY SHARE. The value is
+    /// true if `name` is a placeholder for all tables.
+    pub fn weaker_lock(&self, name: &ast::ObjectName) -> Option<bool> {
+        let start = name.span().start;
+        let found = self.weaker_locks.iter().find(|(location, _)| *location == start);
+        found.map(|(_, all)| *all)
+    }
+
+    /// Remembers SEARCH and CYCLE, by the parenthesis that closes the query.
+    pub(crate) fn note_recursion(&mut self, closing: Location, recursion: Recursion) {
+        self.recursions.insert(closing, recursion);
+    }
+
+    /// Returns a WITH query's SEARCH and CYCLE clauses.
+    pub fn recursion(&self, cte: &ast::Cte) -> Recursion {
+        let closing = cte.closing_paren_token.0.span.start;
+        self.recursions.get(&closing).cloned().unwrap_or_default()
+    }
+
+    /// Remembers which part of a column is assigned to, by the column's name.
+    pub(crate) fn note_part(&mut self, column: Location, part: Tree<ast::Expr>) {
+        self.parts.insert(column, part);
+    }
+
+    /// Returns the subscripts and field names of an assignment target.
+    pub fn part(&self, column: &ast::ObjectName) -> Vec<ast::AccessExpr> {
+        match self.parts.get(&column.span().start).map(|part| &**part) {
+            Some(ast::Expr::CompoundFieldAccess { access_chain, .. }) => access_chain.clone(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Records that a table name is marked ONLY.
+    pub(crate) fn note_only(&mut self, name: Location) {
+        self.only.push(name);
+    }
+
+    /// True if the table name is marked ONLY.
+    pub fn is_only(&self, name: &ast::ObjectName) -> bool {
+        !self.only.is_empty() && self.only.contains(&name.span().start)
+    }
+
+    /// Records the alias of a JOIN … USING, keyed by its first column.
+    pub(crate) fn note_join_name(&mut self, column: Location, name: ast::Ident) {
+        self.join_names.insert(column, name);
+    }
+
+    /// Records a call's column definition list in ROWS FROM.
+    pub(crate) fn note_row_columns(
+        &mut self,
+        call: Location,
+        columns: Vec<ast::TableAliasColumnDef>,
+    ) {
+        self.row_columns.insert(call, columns);
+    }
+
+    /// Returns a call's column definition list in ROWS FROM.
+    pub fn row_columns(&self, call: &ast::ObjectName) -> &[ast::TableAliasColumnDef] {
+        self.row_columns.get(&call.span().start).map_or(&[], Vec::as_slice)
+    }
+
+    /// Records the columns of ON DELETE SET, keyed by the referenced table's name.
+    pub(crate) fn note_set_columns(&mut self, target: Location, columns: Vec<ast::Ident>) {
+        self.set_columns.insert(target, columns);
+    }
+
+    /// Returns the columns of ON DELETE SET. Empty means all.
+    pub(crate) fn set_columns(&self, target: &ast::ObjectName) -> &[ast::Ident] {
+        self.set_columns.get(&target.span().start).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the alias of a JOIN … USING, which exposes only the merged columns.
+    pub fn join_name(&self, columns: &[ast::ObjectName]) -> Option<&ast::Ident> {
+        self.join_names.get(&columns.first()?.span().start)
+    }
+
+    /// Remembers EXCLUDE, by the name that the window's definition begins with.
+    pub(crate) fn note_excluded(&mut self, name: Location, excluded: FrameExclude, is_none: bool) {
+        self.excluded.insert(name, (excluded, is_none));
+    }
+
+    /// Returns the frame exclusion recorded for a base window name, and whether the name is a
+    /// placeholder.
+    pub fn excluded(&self, name: &ast::Ident) -> Option<(FrameExclude, bool)> {
+        self.excluded.get(&name.span.start).copied()
+    }
+
+    /// Converts a one-based position in the client's query string to a byte offset in `text`.
+    pub(crate) fn byte_of(&self, text: &str, position: u32) -> usize {
+        let index = position.saturating_sub(self.marks.before + 1) as usize;
+        let Some(before) = self.marks.bytes.get(index / STRIDE) else { return text.len() };
+        let rest = text.get(*before..).unwrap_or_default();
+        rest.char_indices().nth(index % STRIDE).map_or(text.len(), |(byte, _)| before + byte)
+    }
+
+    /// Converts a location to a byte offset in `text`.
+    pub(crate) fn byte_at(&self, text: &str, location: Location) -> usize {
+        self.at(location).map_or(text.len(), |position| self.byte_of(text, position))
+    }
+
+    /// Returns the position of the operator after an expression.
+    pub fn operator_after(&self, left: &ast::Expr) -> Option<u32> {
+        let from = end(left);
+        let index = self.operators.partition_point(|location| *location < from);
+        self.operators.get(index).and_then(|location| self.at(*location))
+    }
+
+    /// Returns the position of the operator before an expression.
+    pub fn operator_before(&self, right: &ast::Expr) -> Option<u32> {
+        let to = start(right);
+        let index = self.operators.partition_point(|location| *location < to);
+        self.operators.get(index.checked_sub(1)?).and_then(|location| self.at(*location))
+    }
+
+    /// Converts a location to a character position.
+    pub fn at(&self, location: Location) -> Option<u32> {
+        let line = usize::try_from(location.line).ok()?.checked_sub(1)?;
+        let before = self.marks.before + *self.marks.lines.get(line)?;
+        Some(before + u32::try_from(location.column).ok()?)
+    }
+
+    /// Where a query begins.
+    pub fn of_query(&self, query: &ast::Query) -> Option<u32> {
+        self.at(query_start(query))
+    }
+
+    /// Where a span begins.
+    pub fn of_span(&self, span: Span) -> Option<u32> {
+        self.at(span.start)
+    }
+
+    /// Returns the position just after a span.
+    pub fn end_of(&self, span: Span) -> Option<u32> {
+        self.at(span.end)
+    }
+
+    /// Where an expression begins.
+    pub fn of_expr(&self, expr: &ast::Expr) -> Option<u32> {
+        self.at(start(expr))
+    }
+
+    /// Where an identifier begins.
+    pub fn of_ident(&self, ident: &ast::Ident) -> Option<u32> {
+        self.of_span(ident.span)
+    }
+
+    /// Where a name begins.
+    pub fn of_name(&self, name: &ast::ObjectName) -> Option<u32> {
+        self.of_span(name.span())
+    }
+}
+
+/// Returns an expression's start by walking its left edge. `span()` traverses the whole expression,
+/// so calling it on every subexpression would be quadratic.
+fn start(expr: &ast::Expr) -> Location {
+    use ast::Expr as E;
+    let mut expr = expr;
+    loop {
+        expr = match expr {
+            E::BinaryOp { left, .. } | E::AnyOp { left, .. } | E::AllOp { left, .. } => left,
+            E::IsDistinctFrom(left, _) | E::IsNotDistinctFrom(left, _) => left,
+            E::CompoundFieldAccess { root, .. } => root,
+            E::AtTimeZone { timestamp, .. } => timestamp,
+            E::InList { expr, .. }
+            | E::InSubquery { expr, .. }
+            | E::Between { expr, .. }
+            | E::Like { expr, .. }
+            | E::ILike { expr, .. }
+            | E::SimilarTo { expr, .. }
+            | E::Collate { expr, .. } => expr,
+            E::Substring { expr, .. } | E::Overlay { expr, .. } | E::Position { expr, .. } => expr,
+            E::Trim { expr, trim_what, .. } => trim_what.as_deref().unwrap_or(expr),
+            E::Tuple(parts) | E::Array(ast::Array { elem: parts, .. }) => match parts.first() {
+                Some(first) => first,
+                None => return expr.span().start,
+            },
+            E::Function(function) => return function.name.span().start,
+            E::Case { case_token, .. } => return case_token.0.span.start,
+            E::Subquery(query) | E::Exists { subquery: query, .. } => return query_start(query),
+            other => match only_part(other) {
+                Some(part) => part,
+                None => return other.span().start,
+            },
+        };
+    }
+}
+
+/// Where an expression ends, as its span says.
+fn end(expr: &ast::Expr) -> Location {
+    use ast::Expr as E;
+    let mut expr = expr;
+    loop {
+        expr = match expr {
+            E::BinaryOp { right, .. } | E::AnyOp { right, .. } | E::AllOp { right, .. } => right,
+            E::IsDistinctFrom(_, right) | E::IsNotDistinctFrom(_, right) => right,
+            E::AtTimeZone { time_zone, .. } => time_zone,
+            E::Between { high, .. } => high,
+            E::Like { pattern, .. } | E::ILike { pattern, .. } | E::SimilarTo { pattern, .. } => {
+                pattern
+            }
+            E::InList { expr, list, .. } => list.last().unwrap_or(expr),
+            E::Position { r#in, .. } => r#in,
+            E::Substring { expr, substring_from, substring_for, .. } => {
+                substring_for.as_deref().or(substring_from.as_deref()).unwrap_or(expr)
+            }
+            E::Overlay { overlay_from, overlay_for, .. } => {
+                overlay_for.as_deref().unwrap_or(overlay_from)
+            }
+            E::Tuple(parts) | E::Array(ast::Array { elem: parts, .. }) => match parts.last() {
+                Some(last) => last,
+                None => return expr.span().end,
+            },
+            E::Function(function) => match last_argument(function) {
+                Some(last) => last,
+                None => return function.span().end,
+            },
+            E::Case { end_token, .. } => return end_token.0.span.end,
+            other => match only_part(other) {
+                Some(part) => part,
+                None => return other.span().end,
+            },
+        };
+    }
+}
+
+/// Returns a call's last argument, if the call has no further clauses.
+fn last_argument(function: &ast::Function) -> Option<&ast::Expr> {
+    if function.filter.is_some() || !function.within_group.is_empty() {
+        return None;
+    }
+    let ast::FunctionArguments::List(list) = &function.args else { return None };
+    match list.args.last() {
+        Some(ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(last)))
+            if list.clauses.is_empty() =>
+        {
+            Some(last)
+        }
+        _ => None,
+    }
+}
+
+/// Returns the sole operand, if it has the same span as the expression.
+fn only_part(expr: &ast::Expr) -> Option<&ast::Expr> {
+    use ast::Expr as E;
+    match expr {
+        E::Nested(part)
+        | E::IsNull(part)
+        | E::IsNotNull(part)
+        | E::IsTrue(part)
+        | E::IsNotTrue(part)
+        | E::IsFalse(part)
+        | E::IsNotFalse(part)
+        | E::IsUnknown(part)
+        | E::IsNotUnknown(part) => Some(part),
+        E::UnaryOp { expr, .. }
+        | E::Cast { expr, .. }
+        | E::Extract { expr, .. }
+        | E::Ceil { expr, .. }
+        | E::Floor { expr, .. } => Some(expr),
+        E::Interval(interval) => Some(&interval.value),
+        E::Prefixed { value, .. } => Some(value),
+        _ => None,
+    }
+}
+
+/// Where a query begins.
+fn query_start(query: &ast::Query) -> Location {
+    let mut query = query;
+    loop {
+        if let Some(with) = &query.with {
+            return with.with_token.0.span.start;
+        }
+        let mut body = &*query.body;
+        while let ast::SetExpr::SetOperation { left, .. } = body {
+            body = left;
+        }
+        match body {
+            ast::SetExpr::Query(inner) => query = inner,
+            ast::SetExpr::Select(select) => return select.select_token.0.span.start,
+            other => return other.span().start,
+        }
+    }
+}

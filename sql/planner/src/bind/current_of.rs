@@ -1,0 +1,54 @@
+//! WHERE CURRENT OF, and the row keys that it needs from the cursor's query.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::TableDescriptor;
+use sql_plan::{Expr, MORE_SLOTS};
+use sql_values::error::{SqlError, SqlResult};
+use sqlparser::ast;
+
+use super::Binder;
+use super::scope::Scope;
+use super::target::Target;
+
+impl Binder<'_> {
+    /// Binds a DML WHERE clause. CURRENT OF becomes a primary key match.
+    pub(crate) fn written_where(
+        &mut self,
+        target: &Target,
+        condition: Option<&ast::Expr>,
+    ) -> SqlResult<Option<Expr>> {
+        let said = condition.and_then(|condition| self.source_map.current_of_at(condition));
+        let Some(first) = said.map(|current_of| current_of.parameters) else {
+            return self.where_clause(condition);
+        };
+        // In a function, the key follows the variables.
+        let first = first.max(self.arguments.map_or(0, |arguments| arguments.names.len()));
+        let primary =
+            target.primary().ok_or_else(|| SqlError::internal("table has no primary index"))?;
+        let mut parts = Vec::new();
+        for ((id, _), index) in primary.key.iter().zip(first..) {
+            let at = target.position(*id).unwrap_or_default();
+            let ty = target.columns[at].ty;
+            self.parameter(index, None)?;
+            self.set_parameter(index, ty, None)?;
+            let sides = vec![(Expr::Slot(at, ty), None), (Expr::Param(index, ty), None)];
+            parts.push(self.operator("=", sides, None)?);
+        }
+        Ok(Some(if parts.len() == 1 { parts.remove(0) } else { Expr::And(parts) }))
+    }
+}
+
+/// Returns the primary key slots if FROM is a single table.
+pub(crate) fn key_of(scope: &Scope) -> Vec<Expr> {
+    let [item] = scope.items.as_slice() else { return Vec::new() };
+    // Keys are not unique across an inheritance hierarchy.
+    let more = if item.oid.is_some() { MORE_SLOTS } else { 0 };
+    let is_one = |table: &&Arc<TableDescriptor>| {
+        scope.width == table.columns.len() + more && (more == 0 || table.is_partitioned())
+    };
+    let Some(table) = item.table.as_ref().filter(is_one) else { return Vec::new() };
+    let key = table.primary().map(|primary| primary.key.as_slice()).unwrap_or_default();
+    let slot = |at: usize| Expr::Slot(at, table.columns[at].ty);
+    key.iter().filter_map(|(id, _)| table.position(*id)).map(slot).collect()
+}

@@ -1,0 +1,494 @@
+//! Deparses calls and expressions with special syntax.
+
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::definition::ObjectRef;
+use sql_catalog::function::{Body, Function, ParamType};
+use sql_parse::{FrameExclude, VARIADIC, name};
+use sql_plan::Expr;
+use sql_values::error::SqlResult;
+use sql_values::identifier::quoted_identifier;
+use sql_values::types::{Datum, SqlType};
+use sqlparser::ast::{
+    self, AccessExpr, DuplicateTreatment, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
+    FunctionArguments, Subscript, WindowFrameBound, WindowType,
+};
+
+use super::{Enclosing, Fragment, Printer, Shape, unknown};
+use crate::bind::call::function_name;
+use crate::bind::candidates::CallArguments;
+use crate::bind::udf::Callee;
+
+impl Printer<'_, '_> {
+    /// Prints a call or function-like expression.
+    pub(super) fn call(&mut self, call: &ast::Function) -> SqlResult<Fragment> {
+        let list = match &call.args {
+            FunctionArguments::None => {
+                // A keyword such as CURRENT_DATE.
+                let ty = self.binder.call(call)?.ty();
+                return Ok(Fragment::new(call.name.to_string().to_uppercase(), ty, Shape::Plain));
+            }
+            FunctionArguments::Subquery(query) => {
+                let ty = self.binder.call(call)?.ty();
+                let callee = function_name(&call.name, self.binder.catalog.database())?;
+                let text = format!("({})", self.inner(query)?);
+                return match callee.name.as_str() {
+                    "array" => Ok(Fragment::new(format!("ARRAY{text}"), ty, Shape::Plain)),
+                    _ => self.resolved(
+                        &callee,
+                        vec![Fragment::new(text, ty, Shape::Plain)],
+                        false,
+                        "",
+                    ),
+                };
+            }
+            FunctionArguments::List(list) => list,
+        };
+        let mut behind = String::new();
+        let mut keys = Vec::new();
+        for clause in &list.clauses {
+            let FunctionArgumentClause::OrderBy(order) = clause else {
+                return Err(unknown(clause));
+            };
+            let mut key = |printer: &mut Self, expr: &ast::Expr| {
+                let piece = printer.expr(expr)?;
+                let piece = printer.settled(piece)?;
+                Ok(printer.key(&piece))
+            };
+            keys.push(self.order(order, &mut key)?);
+        }
+        let order = keys.first().map_or(String::new(), |keys| format!(" ORDER BY {keys}"));
+        let mut sorted = Vec::new();
+        if !call.within_group.is_empty() {
+            let (mut texts, mut at) = (Vec::new(), 0);
+            for key in &call.within_group {
+                let piece = self.expr(&key.expr)?;
+                sorted.push(self.settled(piece)?);
+            }
+            let mut key = |printer: &mut Self, _: &ast::Expr| {
+                at += 1;
+                Ok(printer.key(&sorted[at - 1]))
+            };
+            texts.push(self.order(&call.within_group, &mut key)?);
+            behind.push_str(&format!(" WITHIN GROUP (ORDER BY {})", texts.concat()));
+        }
+        if let Some(filter) = &call.filter {
+            let filter = self.expr(filter)?;
+            behind.push_str(&format!(" FILTER (WHERE {})", filter.text));
+        }
+        match &call.over {
+            None => {}
+            Some(WindowType::NamedWindow(name)) => {
+                behind.push_str(&format!(" OVER {}", quoted_identifier(&name::fold(name))));
+            }
+            Some(WindowType::WindowSpec(spec)) => {
+                let window = self.window(spec)?;
+                behind.push_str(&format!(" OVER {window}"));
+            }
+        }
+        let is_distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
+        let first = if is_distinct { "DISTINCT " } else { "" };
+        let piece = self.listed(&call.name, &list.args, (first, &order), sorted)?;
+        Ok(Fragment { text: piece.text + &behind, ..piece })
+    }
+
+    /// A function with its arguments.
+    pub(super) fn call_of(
+        &mut self,
+        name: &ast::ObjectName,
+        args: &[FunctionArg],
+    ) -> SqlResult<Fragment> {
+        self.listed(name, args, ("", ""), Vec::new())
+    }
+
+    /// Prints a call with text before and after its arguments. `sorted` holds the WITHIN GROUP
+    /// keys.
+    fn listed(
+        &mut self,
+        name: &ast::ObjectName,
+        args: &[FunctionArg],
+        (first, last): (&str, &str),
+        sorted: Vec<Fragment>,
+    ) -> SqlResult<Fragment> {
+        let callee = function_name(name, self.binder.catalog.database())?;
+        let (mut pieces, mut is_variadic) = (Vec::with_capacity(args.len()), false);
+        for arg in args {
+            match arg {
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => pieces.push(self.expr(expr)?),
+                FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => {
+                    let (function, _, ty) =
+                        self.binder.any_function(&callee, Vec::new().into(), None)?;
+                    let text = format!("{}(*)", self.function_name(&callee, function)?);
+                    return Ok(Fragment::new(text, ty, Shape::Call));
+                }
+                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table))
+                    if callee.name != "row" =>
+                {
+                    let table = name::object(table, &self.binder.source_map)?;
+                    let ty = self.binder.column(&table.name, table.position)?.ty();
+                    let current = self.row_name(&table.name).filter(|_| !self.is_bare);
+                    let text = format!(
+                        "{}.*",
+                        current.map_or_else(|| quoted_identifier(&table.name), |(name, _)| name)
+                    );
+                    pieces.push(Fragment::new(text, ty, Shape::Plain));
+                }
+                FunctionArg::Named { name, arg: FunctionArgExpr::Expr(expr), .. }
+                    if name::is_marker(name, VARIADIC) =>
+                {
+                    is_variadic = true;
+                    pieces.push(self.expr(expr)?);
+                }
+                other => return Err(unknown(other)),
+            }
+        }
+        if !callee.is_elsewhere() {
+            let word = callee.name.to_uppercase();
+            match callee.name.as_str() {
+                "coalesce" | "greatest" | "least" => {
+                    let pieces = self.alike(pieces, &word)?;
+                    let ty = pieces.first().map_or(SqlType::Text, |piece| piece.ty);
+                    return Ok(Fragment::new(spelled(&word, &pieces), ty, Shape::Plain));
+                }
+                "nullif" => {
+                    let stands = pieces.iter().map(|piece| (piece.stand.clone(), None)).collect();
+                    let (_, fitted, _) = self.binder.resolve_operator("=", stands, None)?;
+                    let pieces = pieces.into_iter().zip(&fitted);
+                    let pieces = pieces.map(|(piece, fitted)| self.fitted(piece, fitted));
+                    let pieces = pieces.collect::<SqlResult<Vec<_>>>()?;
+                    let ty = pieces.first().map_or(SqlType::Text, |piece| piece.ty);
+                    return Ok(Fragment::new(spelled(&word, &pieces), ty, Shape::Plain));
+                }
+                "grouping" => {
+                    return Ok(Fragment::new(spelled(&word, &pieces), SqlType::Int4, Shape::Plain));
+                }
+                "row" => return self.row(pieces),
+                "pg_typeof" if pieces.len() == 1 => {
+                    let text = spelled(&callee.name, &pieces);
+                    return Ok(Fragment::new(text, SqlType::RegType, Shape::Call));
+                }
+                "current_timestamp" | "current_time" | "localtimestamp" | "localtime" => {
+                    let ty = self.binder.special(&callee.name, None)?.ty();
+                    return Ok(Fragment::new(spelled(&word, &pieces), ty, Shape::Plain));
+                }
+                _ => {}
+            }
+        }
+        let around = (first, last);
+        self.called(&callee, pieces, sorted, is_variadic, around)
+    }
+
+    /// A built-in function with arguments that are printed already.
+    pub(super) fn invoked(&mut self, name: &str, args: Vec<Fragment>) -> SqlResult<Fragment> {
+        let callee = Callee { schema: None, name: name.to_owned() };
+        self.resolved(&callee, args, false, "")
+    }
+
+    fn resolved(
+        &mut self,
+        callee: &Callee,
+        args: Vec<Fragment>,
+        is_variadic: bool,
+        first: &str,
+    ) -> SqlResult<Fragment> {
+        self.called(callee, args, Vec::new(), is_variadic, (first, ""))
+    }
+
+    fn called(
+        &mut self,
+        callee: &Callee,
+        args: Vec<Fragment>,
+        sorted: Vec<Fragment>,
+        is_variadic: bool,
+        (first, last): (&str, &str),
+    ) -> SqlResult<Fragment> {
+        let count = args.len();
+        let args: Vec<Fragment> = args.into_iter().chain(sorted).collect();
+        if !is_variadic && let [only] = args.as_slice() {
+            let given = CallArguments::from(vec![(only.stand.clone(), None)]);
+            if let Some(ty) = self.binder.type_called(callee, &given)? {
+                let stand = self.binder.explicit_cast(only.stand.clone(), ty, None, None)?;
+                let only = args.into_iter().next().ok_or_else(|| unknown(callee))?;
+                return if only.is_open() {
+                    self.fitted(only, &stand)
+                } else {
+                    self.cast(only, ty)
+                };
+            }
+        }
+        let (function, ty, mut args) = self.fitting(callee, args, is_variadic)?;
+        args.truncate(count);
+        let name = self.function_name(callee, function)?;
+        let mut texts: Vec<String> = args.into_iter().map(|arg| arg.text).collect();
+        if is_variadic && let Some(last) = texts.last_mut() {
+            last.insert_str(0, "VARIADIC ");
+        }
+        let text = format!("{name}({first}{}{last})", texts.join(", "));
+        Ok(Fragment::new(text, ty, Shape::Call))
+    }
+
+    /// Resolves a call. Returns the function, its result type and the coerced arguments.
+    fn fitting(
+        &mut self,
+        callee: &Callee,
+        args: Vec<Fragment>,
+        is_variadic: bool,
+    ) -> SqlResult<(&'static Function, SqlType, Vec<Fragment>)> {
+        let mut stands: Vec<_> = args.iter().map(|arg| (arg.stand.clone(), None)).collect();
+        if is_variadic && let Some((array, _)) = stands.pop() {
+            stands.push((Expr::Elements(Box::new(array)), None));
+        }
+        let (function, fitted, ty) = self.binder.any_function(callee, stands.into(), None)?;
+        // Print packed variadic arguments individually.
+        let mut each = Vec::with_capacity(args.len());
+        let own = function.args.len();
+        for (at, expr) in fitted.into_iter().enumerate() {
+            match expr {
+                Expr::Elements(array) => each.push(*array),
+                Expr::Array(items, _) if function.variadic && !is_variadic && at + 1 == own => {
+                    each.extend(items);
+                }
+                expr => each.push(expr),
+            }
+        }
+        let param = |at: usize| function.args.get(at).or(function.args.last());
+        let mut pieces = Vec::with_capacity(args.len());
+        for (at, (arg, fitted)) in args.into_iter().zip(&each).enumerate() {
+            pieces.push(match param(at) {
+                Some(ParamType::Any) => arg,
+                _ => self.fitted(arg, fitted)?,
+            });
+        }
+        Ok((function, ty, pieces))
+    }
+
+    /// Returns a function's name, qualified if this session requires it.
+    fn function_name(&self, callee: &Callee, function: &Function) -> SqlResult<String> {
+        let name = quoted_identifier(&callee.name);
+        let group = match function.body {
+            Body::UserFunction(written) => written.group,
+            Body::UserAggregate(folded) => folded.group,
+            // The constructor of a range type has the type's name.
+            _ if let ParamType::Exact(ty @ (SqlType::Range(_) | SqlType::Multirange(_))) =
+                function.result
+                && callee.schema.is_some() =>
+            {
+                return self.type_name(ty);
+            }
+            _ => return Ok(name),
+        };
+        let object = ObjectRef { descriptor: TableId(group), routine: Some(function.oid) };
+        Ok(self.binder.catalog.with_names(&object.labelled(function.name)))
+    }
+
+    /// A window's definition.
+    pub(super) fn window(&mut self, spec: &ast::WindowSpec) -> SqlResult<String> {
+        let excluded =
+            spec.window_name.as_ref().and_then(|ident| self.binder.source_map.excluded(ident));
+        let base = spec.window_name.as_ref().filter(|_| !matches!(excluded, Some((_, true))));
+        let mut parts: Vec<String> = Vec::new();
+        parts.extend(base.map(|name| quoted_identifier(&name::fold(name))));
+        let mut key = |printer: &mut Self, expr: &ast::Expr| {
+            let piece = printer.expr(expr)?;
+            let piece = printer.settled(piece)?;
+            Ok(printer.key(&piece))
+        };
+        if !spec.partition_by.is_empty() {
+            let keys = spec.partition_by.iter().map(|expr| key(self, expr));
+            let keys = keys.collect::<SqlResult<Vec<_>>>()?;
+            parts.push(format!("PARTITION BY {}", keys.join(", ")));
+        }
+        if !spec.order_by.is_empty() {
+            parts.push(format!("ORDER BY {}", self.order(&spec.order_by, &mut key)?));
+        }
+        if let Some(frame) = &spec.window_frame {
+            let start = self.frame_bound(&frame.start_bound)?;
+            parts.push(match &frame.end_bound {
+                None => format!("{} {start}", frame.units),
+                Some(end) => {
+                    format!("{} BETWEEN {start} AND {}", frame.units, self.frame_bound(end)?)
+                }
+            });
+            match excluded {
+                None | Some((FrameExclude::Nothing, _)) => {}
+                Some((FrameExclude::CurrentRow, _)) => parts.push("EXCLUDE CURRENT ROW".to_owned()),
+                Some((FrameExclude::Group, _)) => parts.push("EXCLUDE GROUP".to_owned()),
+                Some((FrameExclude::Ties, _)) => parts.push("EXCLUDE TIES".to_owned()),
+            }
+        }
+        Ok(format!("({})", parts.join(" ")))
+    }
+
+    fn frame_bound(&mut self, bound: &WindowFrameBound) -> SqlResult<String> {
+        let (offset, word) = match bound {
+            WindowFrameBound::CurrentRow => return Ok("CURRENT ROW".to_owned()),
+            WindowFrameBound::Preceding(None) => return Ok("UNBOUNDED PRECEDING".to_owned()),
+            WindowFrameBound::Following(None) => return Ok("UNBOUNDED FOLLOWING".to_owned()),
+            WindowFrameBound::Preceding(Some(offset)) => (offset, "PRECEDING"),
+            WindowFrameBound::Following(Some(offset)) => (offset, "FOLLOWING"),
+        };
+        let offset = self.expr(offset)?;
+        match offset.is_open() {
+            true => Err(unknown("an untyped frame offset")),
+            false => Ok(format!("{} {word}", offset.text)),
+        }
+    }
+
+    /// Prints an expression with special syntax.
+    pub(super) fn form(&mut self, expr: &ast::Expr) -> SqlResult<Fragment> {
+        use ast::Expr as E;
+        let plain = |text: String, ty: SqlType| Fragment::new(text, ty, Shape::Call);
+        match expr {
+            E::AtTimeZone { timestamp, time_zone } => {
+                let (ty, args) = self.parts_of("timezone", &[time_zone, timestamp])?;
+                let [zone, value] = args.as_slice() else { return Err(unknown(expr)) };
+                let value = self.within(value, Enclosing::Other);
+                let zone = self.within(zone, Enclosing::Other);
+                Ok(plain(format!("({value} AT TIME ZONE {zone})"), ty))
+            }
+            E::Extract { field, expr: source, .. } => {
+                let field = field.to_string().trim_matches(['\'', '"']).to_ascii_lowercase();
+                let source = self.expr(source)?;
+                let mut name = Fragment::new(String::new(), SqlType::Text, Shape::Constant);
+                name.stand = Expr::Const(Datum::text(field.as_str()), SqlType::Text);
+                let callee = Callee { schema: None, name: "extract".to_owned() };
+                let (_, ty, args) = self.fitting(&callee, vec![name, source], false)?;
+                let source = args.last().ok_or_else(|| unknown(expr))?;
+                Ok(plain(format!("EXTRACT({field} FROM {})", source.text), ty))
+            }
+            E::Position { expr: needle, r#in: hay } => {
+                let (ty, args) = self.parts_of("position", &[hay, needle])?;
+                let [hay, needle] = args.as_slice() else { return Err(unknown(expr)) };
+                Ok(plain(format!("POSITION(({}) IN ({}))", needle.text, hay.text), ty))
+            }
+            E::Substring { expr: text, substring_from, substring_for, special, shorthand } => {
+                let Some(from) = substring_from else { return Err(unknown(expr)) };
+                let mut args = vec![&**text, &**from];
+                args.extend(substring_for.as_deref());
+                let (ty, args) = self.parts_of("substring", &args)?;
+                let words = if *special { ["(", ", ", ", "] } else { ["(", " FROM ", " FOR "] };
+                let name = match (*special, *shorthand) {
+                    (true, true) => "substr",
+                    (true, false) => "\"substring\"",
+                    _ => "SUBSTRING",
+                };
+                let args = args.iter().zip(words).map(|(arg, word)| format!("{word}{}", arg.text));
+                Ok(plain(format!("{name}{})", args.collect::<String>()), ty))
+            }
+            E::Trim { trim_where, trim_what, expr: text, trim_characters: None } => {
+                let (name, word) = match trim_where {
+                    Some(ast::TrimWhereField::Leading) => ("ltrim", "LEADING"),
+                    Some(ast::TrimWhereField::Trailing) => ("rtrim", "TRAILING"),
+                    _ => ("btrim", "BOTH"),
+                };
+                let mut args = vec![&**text];
+                args.extend(trim_what.as_deref());
+                let (ty, args) = self.parts_of(name, &args)?;
+                let what = args.get(1).map_or(String::new(), |what| format!(" {}", what.text));
+                let text = args.first().map_or("", |text| text.text.as_str());
+                Ok(plain(format!("TRIM({word}{what} FROM {text})"), ty))
+            }
+            E::Overlay { expr: text, overlay_what, overlay_from, overlay_for } => {
+                let mut args = vec![&**text, &**overlay_what, &**overlay_from];
+                args.extend(overlay_for.as_deref());
+                let (ty, args) = self.parts_of("overlay", &args)?;
+                let words = ["(", " PLACING ", " FROM ", " FOR "];
+                let args = args.iter().zip(words).map(|(arg, word)| format!("{word}{}", arg.text));
+                Ok(plain(format!("OVERLAY{})", args.collect::<String>()), ty))
+            }
+            E::Ceil { expr: number, .. } | E::Floor { expr: number, .. } => {
+                // Binding rejects the non-numeric forms.
+                self.binder.expr(expr)?;
+                let name = if matches!(expr, E::Ceil { .. }) { "ceil" } else { "floor" };
+                let number = self.expr(number)?;
+                self.invoked(name, vec![number])
+            }
+            E::Collate { expr: value, .. } => {
+                let ty = self.binder.expr(expr)?.ty();
+                let named = ty.collation().ok_or_else(|| unknown(expr))?;
+                let name = self.binder.catalog.collation_called(&named.def)?;
+                let value = self.expr(value)?;
+                let value = self.settled(value)?;
+                let value = self.within(&value, Enclosing::Other);
+                let text = format!("{value} COLLATE {name}");
+                Ok(Fragment::new(self.enclosed(text), ty, Shape::Test))
+            }
+            E::CompoundFieldAccess { root, access_chain } => self.part(expr, root, access_chain),
+            other => Err(unknown(other)),
+        }
+    }
+
+    fn parts_of(&mut self, name: &str, args: &[&ast::Expr]) -> SqlResult<(SqlType, Vec<Fragment>)> {
+        let args = args.iter().map(|arg| self.expr(arg)).collect::<SqlResult<Vec<_>>>()?;
+        let callee = Callee { schema: None, name: name.to_owned() };
+        let (_, ty, args) = self.fitting(&callee, args, false)?;
+        Ok((ty, args))
+    }
+
+    /// An element, a slice or a field.
+    fn part(
+        &mut self,
+        whole: &ast::Expr,
+        root: &ast::Expr,
+        chain: &[AccessExpr],
+    ) -> SqlResult<Fragment> {
+        let ty = self.binder.expr(whole)?.ty();
+        let mut idents = match root {
+            ast::Expr::Identifier(ident) => vec![ident.clone()],
+            _ => Vec::new(),
+        };
+        let mut chain = chain;
+        while let ([AccessExpr::Dot(ast::Expr::Identifier(field)), rest @ ..], false) =
+            (chain, idents.is_empty())
+        {
+            idents.push(field.clone());
+            chain = rest;
+        }
+        let root = match idents.len() > 1 {
+            true => self.expr(&ast::Expr::CompoundIdentifier(idents))?,
+            false => self.expr(root)?,
+        };
+        let (is_jsonb, mut text, mut shape) = (root.ty == SqlType::Jsonb, root.text, root.shape);
+        for step in chain {
+            match step {
+                AccessExpr::Dot(ast::Expr::Identifier(field)) => {
+                    let field = quoted_identifier(&name::fold(field));
+                    text = match shape {
+                        Shape::Field => format!("{text}.{field}"),
+                        _ => format!("({text}).{field}"),
+                    };
+                }
+                AccessExpr::Dot(_) => return Err(unknown(whole)),
+                AccessExpr::Subscript(place) => {
+                    if !matches!(shape, Shape::Column | Shape::Field) {
+                        text = format!("({text})");
+                    }
+                    let mut bound = |place: &ast::Expr| {
+                        let piece = self.expr(place)?;
+                        match is_jsonb || !piece.is_open() {
+                            true => Ok(self.settled(piece)?.text),
+                            false => Err(unknown(whole)),
+                        }
+                    };
+                    let place = match place {
+                        Subscript::Index { index } => bound(index)?,
+                        Subscript::Slice { lower_bound, upper_bound, stride: None } => {
+                            let lower = lower_bound.as_ref().map(&mut bound).transpose()?;
+                            let upper = upper_bound.as_ref().map(&mut bound).transpose()?;
+                            format!("{}:{}", lower.unwrap_or_default(), upper.unwrap_or_default())
+                        }
+                        Subscript::Slice { .. } => return Err(unknown(whole)),
+                    };
+                    text.push_str(&format!("[{place}]"));
+                }
+            }
+            shape = Shape::Field;
+        }
+        Ok(Fragment::new(text, ty, shape))
+    }
+}
+
+/// `name(a, b)`.
+fn spelled(name: &str, args: &[Fragment]) -> String {
+    let args: Vec<&str> = args.iter().map(|arg| arg.text.as_str()).collect();
+    format!("{name}({})", args.join(", "))
+}

@@ -1,0 +1,37 @@
+//! PostgreSQL functions and types that Meridian lacks. Using one reports "not supported" (0A000)
+//! instead of "does not exist".
+
+use crate::error::SqlError;
+
+/// Each line has three `|`-separated fields: `types` or `functions`, a feature, and names.
+const UNSUPPORTED: &str = include_str!("unsupported.txt");
+
+/// The names of one kind, each with its feature.
+fn names(kind: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let lines = UNSUPPORTED
+        .lines()
+        .filter_map(move |line| line.strip_prefix(kind)?.strip_prefix(" | ")?.split_once(" | "));
+    lines.flat_map(|(feature, names)| names.split(' ').map(move |name| (name, feature)))
+}
+
+/// Returns the unsupported functions, each with its feature.
+pub fn functions() -> impl Iterator<Item = (&'static str, &'static str)> {
+    names("functions")
+}
+
+/// Returns the unsupported types, each with its feature.
+pub fn types() -> impl Iterator<Item = (&'static str, &'static str)> {
+    names("types")
+}
+
+/// Returns a 0A000 error if the function is listed as unsupported.
+pub fn function(name: &str) -> Option<SqlError> {
+    let (_, feature) = functions().find(|(known, _)| *known == name)?;
+    Some(SqlError::unsupported(format!("function {name} ({feature})")))
+}
+
+/// Returns a 0A000 error if the type is listed as unsupported.
+pub fn type_named(name: &str) -> Option<SqlError> {
+    let (_, feature) = types().find(|(known, _)| *known == name)?;
+    Some(SqlError::unsupported(format!("type {name} ({feature})")))
+}
