@@ -174,7 +174,7 @@ pub(crate) struct RangeArgs {
     pub dead_after: Duration,
 }
 
-impl From<RangeArgs> for node::real::process::RangeArgs {
+impl From<RangeArgs> for node::real::process::RangeOptions {
     fn from(range_options: RangeArgs) -> Self {
         let RangeArgs { range_size_max, range_requests_max, gc_age, replicas, dead_after } =
             range_options;

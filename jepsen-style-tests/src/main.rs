@@ -12,7 +12,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use crate::command::CommandResult;
+use crate::command::ExitStatus;
 
 /// Simulation is allocation-heavy.
 #[global_allocator]
@@ -58,18 +58,18 @@ fn main() -> ExitCode {
     let said = match Cli::parse().command {
         Command::Run(run) => command::run::run(&run),
         Command::Check(check) => command::check::run(&check),
-        Command::Sim(sim) => command::sim::run(&sim).map(CommandResult::from),
-        Command::Crash(crash) => command::crash::run(&crash).map(CommandResult::from),
-        Command::Failover(failover) => command::failover::run(&failover).map(CommandResult::from),
-        Command::Shapes(shapes) => command::shapes::run(&shapes).map(CommandResult::from),
-        Command::Compare(compare) => command::compare::run(&compare).map(CommandResult::from),
-        Command::Migrations(args) => command::migrations::run(&args).map(CommandResult::from),
-        Command::Fuzz(fuzz) => command::fuzz::run(&fuzz).map(CommandResult::from),
+        Command::Sim(sim) => command::sim::run(&sim).map(ExitStatus::from),
+        Command::Crash(crash) => command::crash::run(&crash).map(ExitStatus::from),
+        Command::Failover(failover) => command::failover::run(&failover).map(ExitStatus::from),
+        Command::Shapes(shapes) => command::shapes::run(&shapes).map(ExitStatus::from),
+        Command::Compare(compare) => command::compare::run(&compare).map(ExitStatus::from),
+        Command::Migrations(args) => command::migrations::run(&args).map(ExitStatus::from),
+        Command::Fuzz(fuzz) => command::fuzz::run(&fuzz).map(ExitStatus::from),
     };
     match said {
-        Ok(CommandResult::Good) => ExitCode::SUCCESS,
-        Ok(CommandResult::Bad) => ExitCode::FAILURE,
-        Ok(CommandResult::Unknown) => ExitCode::from(2),
+        Ok(ExitStatus::Good) => ExitCode::SUCCESS,
+        Ok(ExitStatus::Bad) => ExitCode::FAILURE,
+        Ok(ExitStatus::Unknown) => ExitCode::from(2),
         Err(error) => {
             eprintln!("{error:#}");
             ExitCode::from(2)

@@ -7,8 +7,8 @@
 //!   [`clock`], and deliberate bugs for testing ([`mutant`]).
 //! - Storage: the [`engine`] holds applied state and the Raft [`log`] holds entries. [`failure`]
 //!   classifies their errors, and [`lineage`] detects outdated copies.
-//! - The [`range`] model, replica [`placement`], node messages ([`rpc`]), status output ([`node_status`])
-//!   and offline dumps ([`inspect`]).
+//! - The [`range`] model, replica [`placement`], node messages ([`rpc`]), status output
+//!   ([`node_status`]) and offline dumps ([`inspect`]).
 //! - The injected environment ([`env`](mod@env)) and simulated storage ([`sim`]).
 //! - A Raft group (`raft`), and the [`store`] that runs many and implements the API in [`api`].
 //! - Routing to the leaseholder ([`router`]) and request handling ([`service`]).
@@ -36,11 +36,11 @@ pub mod lineage;
 
 pub mod range;
 
-pub mod node_status;
 pub mod placement;
 pub mod rpc;
 
 pub mod inspect;
+pub mod node_status;
 
 pub mod env;
 pub mod sim;

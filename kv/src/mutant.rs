@@ -77,7 +77,8 @@ mutants! {
     /// A node keeps running with a clock that agrees with no peer (breaks C2 and
     /// C3 of `kv::clock`).
     TrustWrongClock "trust-wrong-clock" Keys 60;
-    /// A leader ignores its voters' promises to an earlier leader (breaks Q2 of `store::store_liveness`).
+    /// A leader ignores its voters' promises to an earlier leader (breaks
+    /// Q2 of `store::store_liveness`).
     PromisesForgotten "promises-forgotten" Keys 10;
     /// A fortified follower votes for a leadership transfer's target (breaks
     /// Q2 of `store::store_liveness`).
@@ -85,7 +86,8 @@ mutants! {
     /// A split under a support-based lease gives the right range only the logged expiration (breaks
     /// Q4 of `store::store_liveness`).
     LeaseLeftResting "lease-left-resting" Keys 10;
-    /// A replica serves a follower read above the closed timestamp (breaks P1 of `store::closed_ts`).
+    /// A replica serves a follower read above the closed timestamp (breaks
+    /// P1 of `store::closed_ts`).
     ReadAboveClosed "read-above-closed" Keys 10;
     /// GC removes versions that are still readable (breaks X1 of `server::garbage`).
     CollectVisible "collect-visible" Keys 30;
@@ -274,7 +276,7 @@ mutants! {
     ResolveBeforeRecord "resolve-before-record" Keys 200;
     /// Transaction recovery does not prevent missing writes from landing (breaks
     /// Q1 of `command::query_writes`). Needs a write five seconds after its record: see
-    /// `coordinator::tests::stage`.
+    /// `txn/testdata/transactions/one_round_given_up`.
     RecoverWithoutReads "recover-without-reads" Nowhere 0;
     /// An abandoned commit is not cleaned up (breaks C3 of `coordinator::cleanup`). A five-second
     /// wait is normal under faults, so the harness's `sim::tests` checks a fault-free cluster.
@@ -347,7 +349,8 @@ mutants! {
     SupportOfMinority "support-of-minority" Keys 10;
     /// Any candidate releases a fortified follower (breaks Q3 of `store::store_liveness`).
     PledgeReleasedEarly "pledge-released-early" Keys 10;
-    /// A restarted store votes as if it had promised no support (breaks Q5 of `store::store_liveness`).
+    /// A restarted store votes as if it had promised no support (breaks
+    /// Q5 of `store::store_liveness`).
     RestartForgetsPromises "restart-forgets-promises" Keys 10;
     /// A leader stays quiesced when a member's node returns (breaks Q6 of `store::store_liveness`).
     SleeperIgnoresReturn "sleeper-ignores-return" Keys 10;

@@ -1,8 +1,8 @@
 //! A node's request handler and background maintenance.
 //!
 //! Batches go to the transaction server, and kv handles other requests. For its leased ranges, a
-//! node updates the directory and runs [`splits`], [`merges`] and consistency [`consistency`]. The meta
-//! range's leaseholder also manages [`nodes`] and [`placement`].
+//! node updates the directory and runs [`splits`], [`merges`] and consistency [`consistency`]. The
+//! meta range's leaseholder also manages [`nodes`] and [`placement`].
 
 mod consistency;
 mod health;

@@ -49,7 +49,8 @@ impl SessionFactory for Sessions {
 }
 
 impl Sessions {
-    /// Opens a session: 28000 for an unknown user, 3D000 for an unknown database, in PostgreSQL's order.
+    /// Opens a session: 28000 for an unknown user, 3D000 for an unknown database, in PostgreSQL's
+    /// order.
     async fn admit(&self, startup: Startup) -> SqlResult<NodeSession> {
         let Startup { user, database, settings, number } = &startup;
         let database = database.as_deref().unwrap_or(DATABASE);

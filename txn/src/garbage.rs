@@ -1,7 +1,7 @@
 //! Schedules MVCC garbage collection on leaseholders.
 //!
-//! Old versions are kept for the GC age from the range's zone configuration ([`crate::zone_config`]) or
-//! the node's default. Periodically:
+//! Old versions are kept for the GC age from the range's zone configuration
+//! ([`crate::zone_config`]) or the node's default. Periodically:
 //!
 //! 1. Each gateway with a long-running transaction publishes its oldest timestamp as a
 //!    *protection*: an expiring entry in the system range.

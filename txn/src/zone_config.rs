@@ -7,7 +7,7 @@
 //! - G1. The mark and the rules change in one transaction, so rules read after a mark are at least
 //!   as new as that mark.
 //! - G2. A node that cannot read keeps its previous rules. Until its first read, it neither moves
-//!   replicas nor collects garbage ([`Ranges::rules`]).
+//!   replicas nor collects garbage ([`Ranges::zone_configs`]).
 
 use std::ops::Range;
 use std::sync::Arc;

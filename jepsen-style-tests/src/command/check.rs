@@ -9,7 +9,7 @@ use jepsen_style_tests::history::History;
 use jepsen_style_tests::judge::Guarantees;
 use jepsen_style_tests::report::{Page, Part};
 
-use super::CommandResult;
+use super::ExitStatus;
 
 /// Check a history file.
 #[derive(clap::Args)]
@@ -29,7 +29,7 @@ pub(crate) struct Check {
 }
 
 /// Checks the history and prints the verdict.
-pub(crate) fn run(check: &Check) -> anyhow::Result<CommandResult> {
+pub(crate) fn run(check: &Check) -> anyhow::Result<ExitStatus> {
     let file = check.file.display();
     let text = std::fs::read_to_string(&check.file).with_context(|| file.to_string())?;
     let history =
@@ -49,5 +49,5 @@ pub(crate) fn run(check: &Check) -> anyhow::Result<CommandResult> {
     if let Some(path) = &check.report {
         std::fs::write(path, page.html())?;
     }
-    Ok(CommandResult::from(&page.verdict()))
+    Ok(ExitStatus::from(&page.verdict()))
 }

@@ -21,7 +21,7 @@ use jepsen_style_tests::history::History;
 use jepsen_style_tests::level::Level;
 
 /// A command's exit status.
-pub(crate) enum CommandResult {
+pub(crate) enum ExitStatus {
     /// 0: passed.
     Good,
     /// 1: failed.
@@ -30,18 +30,18 @@ pub(crate) enum CommandResult {
     Unknown,
 }
 
-impl From<bool> for CommandResult {
+impl From<bool> for ExitStatus {
     fn from(good: bool) -> Self {
-        if good { CommandResult::Good } else { CommandResult::Bad }
+        if good { ExitStatus::Good } else { ExitStatus::Bad }
     }
 }
 
-impl From<&Verdict> for CommandResult {
+impl From<&Verdict> for ExitStatus {
     fn from(verdict: &Verdict) -> Self {
         match verdict {
-            Verdict::Valid => CommandResult::Good,
-            Verdict::Invalid(_) => CommandResult::Bad,
-            Verdict::Unknown(_) => CommandResult::Unknown,
+            Verdict::Valid => ExitStatus::Good,
+            Verdict::Invalid(_) => ExitStatus::Bad,
+            Verdict::Unknown(_) => ExitStatus::Unknown,
         }
     }
 }

@@ -14,7 +14,7 @@ use jepsen_style_tests::report::{Page, Part};
 use jepsen_style_tests::sim::{SeedOptions, SeedOutcome, run_seed};
 use jepsen_style_tests::{live, shapes};
 
-use super::{CommandResult, coverage};
+use super::{ExitStatus, coverage};
 
 /// The simulator requires a fixed number of operations in the last fifth of a run.
 const SHORT_RUN: Duration = Duration::from_secs(30);
@@ -252,7 +252,7 @@ impl Run {
 }
 
 /// Runs it, and writes the report.
-pub(crate) fn run(run: &Run) -> anyhow::Result<CommandResult> {
+pub(crate) fn run(run: &Run) -> anyhow::Result<ExitStatus> {
     let world = match run.world {
         World::Sim => "sim",
         World::Processes => "processes",
@@ -285,5 +285,5 @@ pub(crate) fn run(run: &Run) -> anyhow::Result<CommandResult> {
     std::fs::write(&report, page.html())?;
     print!("{}", page.text());
     println!("report: {}", report.display());
-    Ok(CommandResult::from(&page.verdict()))
+    Ok(ExitStatus::from(&page.verdict()))
 }

@@ -1,5 +1,5 @@
-//! The observer: checks the rules of `docs/internals/invariants.md` across all simulated nodes, at the
-//! step where each rule applies.
+//! The observer: checks the rules of `docs/internals/invariants.md` across all simulated nodes, at
+//! the step where each rule applies.
 //!
 //! ```text
 //!  log, engine, transport (taps) ─┐

@@ -62,12 +62,12 @@ pub(crate) fn disturb(
         (PAUSE, &[]),
         [calm, end],
     ))];
-    for table in 0..linger::TABLES {
+    for table in 0..long_txns::TABLES {
         let (rng, changes) = (rng(1 + table), long_txns::changes(table));
         let changing = change_schema(cluster.clone(), rng, changes, (PAUSE / 5, &[]), [calm, end]);
         tasks.push(tokio::task::spawn_local(changing));
     }
-    for number in 0..linger::CLIENTS {
+    for number in 0..long_txns::CLIENTS {
         let rng = SeedRng::stream(seed, "linger", number.unsigned_abs().into());
         let lingering = long_txns::linger(cluster.clone(), rng, number, end);
         tasks.push(tokio::task::spawn_local(lingering));
@@ -82,7 +82,7 @@ pub(crate) fn disturb(
         [calm, end],
     );
     tasks.push(tokio::task::spawn_local(changing));
-    for number in 0..reshaped::CLIENTS {
+    for number in 0..table_rewrite::CLIENTS {
         let rng = SeedRng::stream(seed, "reshaped", number);
         tasks.push(tokio::task::spawn_local(table_rewrite::write(
             cluster.clone(),
@@ -174,7 +174,7 @@ pub(crate) async fn final_check(cluster: &Rc<Cluster>, rng: SeedRng) -> Vec<Stri
         let work = async {
             link.run(INDEX, &[]).await?;
             read_every_way(&mut link).await?;
-            for table in 0..linger::TABLES {
+            for table in 0..long_txns::TABLES {
                 link.run(&long_txns::index(table), &[]).await?;
                 long_txns::check(&mut link, table).await?;
             }

@@ -81,7 +81,8 @@ fn look(cluster: &Cluster) -> Vec<String> {
         if scope.live() > TASKS_MAX {
             found.push(format!("{id} has {} tasks at rest", scope.live()));
         }
-        let (now, rules) = (node.env().clock.now(), node.store().rules().unwrap_or_default());
+        let (now, rules) =
+            (node.env().clock.now(), node.store().zone_configs().unwrap_or_default());
         for range in node.store().held() {
             let (id, size) = (range.descriptor.id(), range.size);
             let promised = rules.of(&range.descriptor.start).garbage_age;

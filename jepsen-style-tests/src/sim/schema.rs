@@ -36,7 +36,7 @@ pub(super) async fn load(
     let mut creation: Vec<String> =
         tables.chain(&bulk_delete::CREATION).map(|text| (*text).to_owned()).collect();
     if cluster.mixes_levels() {
-        creation.splice(..0, (0..linger::TABLES).flat_map(long_txns::creation));
+        creation.splice(..0, (0..long_txns::TABLES).flat_map(long_txns::creation));
         creation.extend(
             library::CREATION.into_iter().chain(wire_atomicity::CREATION).map(str::to_owned),
         );

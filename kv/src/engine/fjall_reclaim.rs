@@ -6,8 +6,8 @@
 //! or deletes are rewritten.
 //!
 //! An obsolete table is deleted once no snapshot can read it. fjall does not expose its oldest
-//! snapshot, so the engine approximates it with epochs (`SnapshotEpochs`), each with a first sequence number
-//! and a count of open snapshots.
+//! snapshot, so the engine approximates it with epochs (`SnapshotEpochs`), each with a first
+//! sequence number and a count of open snapshots.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

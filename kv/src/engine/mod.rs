@@ -8,8 +8,8 @@
 //! - I3. A snapshot is immutable and shows exactly the batches applied before it.
 //!
 //! Durability requires `sync`; the Raft log replays lost batches. All data is in one fjall
-//! keyspace, prefixed by a space byte (`docs/internals/storage-format.md`), because independently flushed
-//! keyspaces would violate I2.
+//! keyspace, prefixed by a space byte (`docs/internals/storage-format.md`), because independently
+//! flushed keyspaces would violate I2.
 
 mod batch;
 pub mod fjall;

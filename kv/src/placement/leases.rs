@@ -2,8 +2,8 @@
 //!
 //! Three criteria apply, in order of priority:
 //!
-//! 1. *Lease preferences* (`ResolvedZoneConfig::lease_preferences`): only replicas that match the first
-//!    satisfiable preference are eligible. Planned here, and respected by other transfers.
+//! 1. *Lease preferences* (`ResolvedZoneConfig::lease_preferences`): only replicas that match the
+//!    first satisfiable preference are eligible. Planned here, and respected by other transfers.
 //! 2. *Follow-the-workload*: a lease moves to a dominant gateway after four seconds
 //!    (`store::follow_workload`). It is not rebalanced while over half of its requests are local.
 //! 3. *Balance*: the remaining shared or idle ranges' leases move to less loaded nodes. Planned

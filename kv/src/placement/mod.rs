@@ -21,8 +21,8 @@
 //! - D8. Replicas are spread over as many localities as possible, widest tier first ([`locality`]):
 //!   three regions rather than two, or three zones in one region. A node with three times the
 //!   average load is a last resort.
-//! - D9. The zone configuration sets the voter count ([`zone_config::ResolvedZoneConfig::votes`]). Voters are spread
-//!   too, and are all added before any non-voter.
+//! - D9. The zone configuration sets the voter count ([`zone_config::ResolvedZoneConfig::votes`]).
+//!   Voters are spread too, and are all added before any non-voter.
 //!
 //! A round visits each range once, and each locality for ranges that move, so its cost is linear in
 //! cluster size. `Fleet::taker` selects targets. See [`leases`] for lease placement.

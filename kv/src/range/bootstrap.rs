@@ -32,8 +32,9 @@ pub const KEYSPACE_END: &[u8] = &[0xff];
 /// Ids below it are never allocated.
 const FIRST_ALLOCATED_ID: u64 = 100;
 const IDENT: &[u8] = b"ident";
-/// Version of all key and value encodings, from the engine to SQL (`docs/internals/storage-format.md`).
-/// Stored as the first byte of the identity, where every build can read it.
+/// Version of all key and value encodings, from the engine to SQL
+/// (`docs/internals/storage-format.md`). Stored as the first byte of the identity, where every
+/// build can read it.
 pub const STORE_FORMAT: u8 = 10;
 /// Older formats that are subsets of the current one. Opening such a store upgrades it.
 const FORMER_FORMATS: RangeInclusive<u8> = 2..=9;

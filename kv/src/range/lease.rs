@@ -28,13 +28,13 @@
 //!    finds lease 6 expired. It proposes lease 7 for `[10.00, 12.00)`. Once that applies, n1 serves
 //!    timestamps below 11.50. At 10.80 it extends the lease to 12.80 through the Raft log.
 //! 2. **Store liveness.** n1 fortifies its leadership: n2 and n3 promise not to vote while their
-//!    nodes support n1 (`store::store_liveness`). n1 requests support twice a second, for all its ranges
-//!    at once. At 20.00, n2 grants support until 21.75. Together they are a quorum, so lease 7
-//!    lasts until 21.75 without a log entry, and n1 serves timestamps below 21.25.
-//! 3. **Transfer.** At 20.20, n2 agrees to take the lease (`store::lease_transfer`). n1 stops serving,
-//!    waits for in-flight requests, and proposes lease 8 for `[20.20, 22.20)` with a read summary.
-//!    If n1 served a read of a key at 20.15, the summary keeps n2 from writing that key at or below
-//!    20.15. n2 serves once it has applied the lease and its own clock reaches 20.20. Raft
+//!    nodes support n1 (`store::store_liveness`). n1 requests support twice a second, for all its
+//!    ranges at once. At 20.00, n2 grants support until 21.75. Together they are a quorum, so lease
+//!    7 lasts until 21.75 without a log entry, and n1 serves timestamps below 21.25.
+//! 3. **Transfer.** At 20.20, n2 agrees to take the lease (`store::lease_transfer`). n1 stops
+//!    serving, waits for in-flight requests, and proposes lease 8 for `[20.20, 22.20)` with a read
+//!    summary. If n1 served a read of a key at 20.15, the summary keeps n2 from writing that key at
+//!    or below 20.15. n2 serves once it has applied the lease and its own clock reaches 20.20. Raft
 //!    leadership moves to n2, which fortifies it in turn.
 //! 4. **Failover.** At 30.00, n2 obtains support until 31.75, and at 30.10 it crashes. n1 and n3
 //!    withdraw support when their clocks pass 31.75, and n3 campaigns. n1's vote reports the

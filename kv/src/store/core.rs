@@ -7,8 +7,8 @@
 //! - I1. A leader proposes a lease only after applying an entry of its own term, so it knows the
 //!   current lease.
 //! - I2. The lease of another replica or an earlier incarnation is replaced only after it expires
-//!   by the local clock, or by a transfer ([`super::lease_transfer`]). A leaseholder never serves the
-//!   last maximum offset of its lease, so no clock within the offset sees two holders of a
+//!   by the local clock, or by a transfer ([`super::lease_transfer`]). A leaseholder never serves
+//!   the last maximum offset of its lease, so no clock within the offset sees two holders of a
 //!   timestamp.
 //! - I3. A lease is extended when [`StoreConfig::lease_renewal`] remains, unless fortification
 //!   ([`fortification`]) sustains it. A group has at most one lease proposal in flight.

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Under light load, thread wakeups are a write's main cost besides fsync. A caller that delivers a
-//! proposal, message or completed write therefore runs the next turn itself if the [`DriverLock`] lock is
-//! free.
+//! proposal, message or completed write therefore runs the next turn itself if the [`DriverLock`]
+//! lock is free.
 //!
 //! - D1. Turns run one at a time, under the lock.
 //! - D2. Only the loop awaits while holding the lock. Other callers leave unfinished work in the

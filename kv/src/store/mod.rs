@@ -11,13 +11,14 @@
 //!
 //! - The [`core`] is sans-I/O: it turns inputs and time into effects.
 //! - The *consensus loop* ([`driver`]) executes effects; under light load, callers do so inline. It
-//!   never waits for the engine: excess entries stay in the log ([`backpressure`]). A leader does not
-//!   wait for its own log either ([`writer`]). Appends that the quorum does not need are batched
-//!   ([`append_batching`]).
+//!   never waits for the engine: excess entries stay in the log ([`backpressure`]). A leader does
+//!   not wait for its own log either ([`writer`]). Appends that the quorum does not need are
+//!   batched ([`append_batching`]).
 //! - The *apply loop* ([`apply`]) owns the range states and the engine.
 //! - The *sync loop* ([`sync`]) syncs the engine periodically and reports durable indexes to the
 //!   log.
-//! - Leases are transferred when draining ([`lease_transfer`]) or to follow the workload ([`follow_workload`]).
+//! - Leases are transferred when draining ([`lease_transfer`]) or to follow the workload
+//!   ([`follow_workload`]).
 //! - Closed timestamps let any replica serve historical reads ([`closed_ts`]).
 //! - Consistency checks compare replicas periodically ([`consistency`]).
 //! - Store liveness sustains leases and lets idle ranges quiesce ([`store_liveness`]).

@@ -901,10 +901,8 @@ impl goldenscript::Runner for World {
             "step" => {
                 let mut places = Vec::new();
                 if let Some(name) = args.take_key("follows") {
-                    places.push(ReplicaTarget {
-                        follows: true,
-                        ..ReplicaTarget::first_of(node(Some(name))?)
-                    });
+                    let target = ReplicaTarget::first_of(node(Some(name))?);
+                    places.push(ReplicaTarget { follows: true, ..target });
                 }
                 while let Some(name) = args.next_pos() {
                     places.push(ReplicaTarget::first_of(node(Some(name))?));

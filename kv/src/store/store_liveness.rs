@@ -1,10 +1,10 @@
 //! Store liveness: one heartbeat per pair of nodes sustains the leases of all their ranges.
 //!
-//! A leader that holds the lease asks its followers to fortify it (`store::core::fortification`). The
-//! lease then needs no extensions: it lasts while a majority of voters supports the leaseholder's
-//! node. An idle range also quiesces (`store::core::quiesce`), with no ticks, heartbeats or entries.
-//! These are CockroachDB's leader leases, except that promises travel with votes instead of being
-//! persisted (`docs/internals/leases.md`).
+//! A leader that holds the lease asks its followers to fortify it (`store::core::fortification`).
+//! The lease then needs no extensions: it lasts while a majority of voters supports the
+//! leaseholder's node. An idle range also quiesces (`store::core::quiesce`), with no ticks,
+//! heartbeats or entries. These are CockroachDB's leader leases, except that promises travel with
+//! votes instead of being persisted (`docs/internals/leases.md`).
 //!
 //! ```text
 //!  per node, twice a second  n1 ─▶ n2  request support until 70

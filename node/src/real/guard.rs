@@ -1,7 +1,8 @@
 //! HTTP connections that are limited in number, and end when idle or when the scope stops.
 //!
-//! tonic spawns a task of its own for every accepted connection, which outlives the listener. This wraps the
-//! socket so that reading and writing fail as soon as the scope has stopped, and the task ends.
+//! tonic spawns a task of its own for every accepted connection, which outlives the listener. This
+//! wraps the socket so that reading and writing fail as soon as the scope has stopped, and the task
+//! ends.
 
 use std::io;
 use std::pin::Pin;

@@ -1,7 +1,8 @@
 //! Health over HTTP, for load balancers and supervisors.
 //!
 //! - `GET /health`: 200 as long as the process answers.
-//! - `GET /health?ready=1`: 200 while clients may be sent to this node, otherwise 503 and the reason.
+//! - `GET /health?ready=1`: 200 while clients may be sent to this node, otherwise 503 and the
+//!   reason.
 //! - `GET /health?replicated=1`: the same, but also 503 while a range on this node is
 //!   under-replicated. For rolling restarts; a load balancer would drop every surviving node.
 

@@ -105,8 +105,8 @@ pub struct RealNode {
 }
 
 impl RealNode {
-    /// Opens the node's store, bootstraps it if it is new, and listens. On the current runtime, which must be
-    /// multi-threaded.
+    /// Opens the node's store, bootstraps it if it is new, and listens. On the current runtime,
+    /// which must be multi-threaded.
     pub async fn start(options: RealOptions, listener: TcpListener) -> Result<Self, StartError> {
         Self::start_by(options, listener, Arc::new(RealTime::new())).await
     }

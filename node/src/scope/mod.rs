@@ -82,7 +82,8 @@ impl ScopeHandle {
         ScopeHandle { inner: Arc::new(inner), runtime }
     }
 
-    /// The same scope, whose tasks run on another runtime when they are spawned through this handle.
+    /// The same scope, whose tasks run on another runtime when they are spawned through this
+    /// handle.
     pub(crate) fn on(&self, runtime: Handle) -> Self {
         ScopeHandle { inner: self.inner.clone(), runtime: Some(runtime) }
     }
@@ -131,8 +132,8 @@ impl ScopeHandle {
         self.wait_until(|state| state.aborted).await;
     }
 
-    /// Completes when the scope has been aborted and its last task dropped (I2). Never completes within a
-    /// task of the scope.
+    /// Completes when the scope has been aborted and its last task dropped (I2). Never completes
+    /// within a task of the scope.
     pub async fn gone(&self) {
         self.wait_until(State::is_gone).await;
     }
@@ -257,7 +258,8 @@ impl TaskScope for ScopeHandle {
     }
 
     fn give_way(&self) -> BoxFuture<'static, ()> {
-        // Unlike a task that wakes itself, this lets the runtime look at its sockets and timers first.
+        // Unlike a task that wakes itself, this lets the runtime look at its sockets and timers
+        // first.
         Box::pin(tokio::task::yield_now())
     }
 
@@ -285,7 +287,8 @@ impl Inner {
     }
 }
 
-/// A task and its entry in the scope. The order of the fields matters: the entry is dropped last (I2).
+/// A task and its entry in the scope. The order of the fields matters: the entry is dropped last
+/// (I2).
 struct Tracked {
     task: BoxFuture<'static, ()>,
     entry: Entry,

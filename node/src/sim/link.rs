@@ -50,8 +50,8 @@ impl LinkProfile {
         if unit == 0 {
             return self.base;
         }
-        // Coin tosses until the first head give the whole steps, with mean one; a uniform part fills the
-        // steps. Both together have a mean of one and a half units.
+        // Coin tosses until the first head give the whole steps, with mean one; a uniform part
+        // fills the steps. Both together have a mean of one and a half units.
         let steps = u64::from(rng.next_u64().trailing_zeros().min(10));
         let nanos = unit.saturating_mul(steps).saturating_add(rng.below(unit));
         self.base.saturating_add(Duration::from_nanos(nanos))

@@ -34,8 +34,9 @@ impl SimScope {
         SimScope { preemptions: Some((rng, per_mille)), ..self }
     }
 
-    /// Ends every task where it stands, and drops later ones unstarted. No task is polled again, but they are
-    /// dropped only when the runtime gets to it: wait for [`SimScope::gone`] before restarting the node.
+    /// Ends every task where it stands, and drops later ones unstarted. No task is polled again,
+    /// but they are dropped only when the runtime gets to it: wait for [`SimScope::gone`] before
+    /// restarting the node.
     pub fn crash(&self) {
         self.handle.abort();
     }
@@ -50,7 +51,8 @@ impl SimScope {
         self.handle.is_aborted()
     }
 
-    /// Stops the node's tasks from running, as SIGSTOP does. Its clocks go on, and messages still queue up.
+    /// Stops the node's tasks from running, as SIGSTOP does. Its clocks go on, and messages still
+    /// queue up.
     pub fn pause(&self) {
         self.handle.pause();
     }

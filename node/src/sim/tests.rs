@@ -17,7 +17,8 @@ use crate::inbound::Inbound;
 
 const BASE: u64 = 1_800_000_000_000;
 
-/// Remembers Raft messages; answers every request with the count of requests so far, after some time.
+/// Remembers Raft messages; answers every request with the count of requests so far, after some
+/// time.
 struct Node {
     id: NodeId,
     time: SimTime,

@@ -13,8 +13,9 @@ pub const RATE_TRUE_PPM: u64 = 1_000_000;
 
 /// One node's time. Survives the node's crashes, as a machine's clock does. Clones share it.
 ///
-/// `wall = base + offset + node time`, and `monotonic = node time`, which runs at `rate` times the world's
-/// time. Changing the offset moves the wall clock only; changing the rate makes nothing jump.
+/// `wall = base + offset + node time`, and `monotonic = node time`, which runs at `rate` times the
+/// world's time. Changing the offset moves the wall clock only; changing the rate makes nothing
+/// jump.
 #[derive(Clone)]
 pub struct SimTime(Arc<Inner>);
 

@@ -93,7 +93,8 @@ impl Cluster {
 
     /// Like [`Cluster::restart`], with a custom time source.
     pub(crate) async fn restart_by(&mut self, node_id: NodeId, time: Arc<dyn TimeSource>) {
-        // Tasks that were running when the node was stopped may hold its port and its store a moment longer.
+        // Tasks that were running when the node was stopped may hold its port and its store a
+        // moment longer.
         let node = loop {
             let listener = match TcpListener::bind(self.members[&node_id]).await {
                 Ok(listener) => listener,

@@ -138,7 +138,8 @@ impl Unresolved {
         }
     }
 
-    /// Makes an implicit commit explicit (G3 of `stage`). Returns whether the record is committed.
+    /// Makes an implicit commit explicit (G3 of `parallel_commit`). Returns whether the record is
+    /// committed.
     async fn confirm(&mut self, sender: &Sender, staged_ts: Timestamp, deadline: Duration) -> bool {
         let TxnMeta { id: txn_id, anchor, min_ts, .. } = self.meta.clone();
         let staged_ts = staged_ts.raw();

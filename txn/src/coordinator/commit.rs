@@ -3,14 +3,14 @@
 //! A transaction without writes has nothing to commit. One confined to a single range commits in
 //! one batch and one replicated command (one-phase commit). Otherwise the coordinator writes
 //! intents on each range and a record at the anchor. With few buffered writes it sends both
-//! together (parallel commit, [`super::parallel_commit`]). With many, the record follows the intents and is
-//! the commit point (two-phase commit). Span deletions have no intents and require a one-phase
-//! commit.
+//! together (parallel commit, [`super::parallel_commit`]). With many, the record follows the
+//! intents and is the commit point (two-phase commit). Span deletions have no intents and require a
+//! one-phase commit.
 //!
 //! - M1. `phase` is `Committing` from before a commit is sent until its outcome is known. Even if
 //!   this future is dropped, the gateway therefore lets the record decide (C3 of `cleanup`) and
-//!   never assumes an abort. A parallel commit (`parallel_commit`) does not set it: until all responses
-//!   arrive, the client has no acknowledgement and the record may still be aborted.
+//!   never assumes an abort. A parallel commit (`parallel_commit`) does not set it: until all
+//!   responses arrive, the client has no acknowledgement and the record may still be aborted.
 //! - M2. A commit is sent with `read_ts == write_ts` and all reads valid at that timestamp. For a
 //!   one-phase commit without reads, the server chooses the timestamp.
 //! - M3. After an unknown outcome, only the record proves failure. A refused retry does not: the

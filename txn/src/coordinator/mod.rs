@@ -15,8 +15,8 @@
 //!    set (`spans`) is unchanged. `certainty` avoids this for read-only work.
 //! 4. `delete_span` deletes whole spans, as a transaction's only write.
 //! 5. `commit` uses one phase on a single range. Otherwise it writes intents and a record, in
-//!    parallel (`parallel_commit`) or in sequence. `heartbeat` keeps the transaction alive, `cleanup`
-//!    resolves intents after the acknowledgement, and `commit_wait` optionally delays the
+//!    parallel (`parallel_commit`) or in sequence. `heartbeat` keeps the transaction alive,
+//!    `cleanup` resolves intents after the acknowledgement, and `commit_wait` optionally delays the
 //!    acknowledgement.
 //! 6. `state` holds the timestamps and observed clock readings.
 //! 7. `session` provides locks that outlive transactions.

@@ -3,8 +3,8 @@
 //! The newest version is in the data space under the bare key. When superseded, it moves to the
 //! history space under the key and its inverted timestamp, so newer versions sort first. A current
 //! read is thus one point lookup, a current scan meets no old versions, and a deleted key costs one
-//! entry however long its history. A range tombstone ([`super::range_tombstone`]) is one entry, ordered
-//! among a key's versions by timestamp alone.
+//! entry however long its history. A range tombstone ([`super::range_tombstone`]) is one entry,
+//! ordered among a key's versions by timestamp alone.
 //!
 //! - I1. A key with stored versions has its newest in the data space, and only older ones in the
 //!   history.

@@ -1,4 +1,4 @@
-//! Range tombstones (`RangeTombstone`): one entry deletes a whole span.
+//! Range tombstones: one entry deletes a whole span.
 //!
 //! A key's versions are its stored versions plus a tombstone for each covering range tombstone.
 //! Redundant tombstones may be omitted: those for a key without stored versions, or directly above

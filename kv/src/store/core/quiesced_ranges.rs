@@ -1,9 +1,9 @@
 //! Quiesced ranges led by this store. Their leases and closed timestamps advance twice a second, at
 //! a cost independent of their number.
 //!
-//! Leases with the same supporters share a `SupporterSet` and advance together in a [`Cohort`]. A range is
-//! handled individually (`single`) if it has just quiesced, has left its cohort, or its support is
-//! expiring or changing.
+//! Leases with the same supporters share a `SupporterSet` and advance together in a [`Cohort`]. A
+//! range is handled individually (`single`) if it has just quiesced, has left its cohort, or its
+//! support is expiring or changing.
 //!
 //! - I1. A quiesced range is in `single` or its cohort, or has left the cohort and enters `single`
 //!   on the next pass.
@@ -167,7 +167,8 @@ impl QuiescedRanges {
         });
     }
 
-    /// Runs `step` for each `SupporterSet`. If it returns false, the cohort's ranges move to `single`.
+    /// Runs `step` for each `SupporterSet`. If it returns false, the cohort's ranges move to
+    /// `single`.
     fn move_cohorts(&mut self, step: impl Fn(&SupporterSet, &mut SupportedRanges) -> bool) {
         for (supporter_set, parties) in &mut self.pacts {
             if !step(supporter_set, parties) {

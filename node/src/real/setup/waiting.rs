@@ -33,8 +33,8 @@ pub struct Waiting {
     pub join: BTreeSet<SocketAddr>,
 }
 
-/// Waits until the cluster is created, here or by a peer, and records this store as a member of it: a founding one, or a new
-/// one if it exists already.
+/// Waits until the cluster is created, here or by a peer, and records this store as a member of it:
+/// a founding one, or a new one if it exists already.
 pub async fn wait_for_membership(
     waiting: Waiting,
     listener: TcpListener,

@@ -167,8 +167,8 @@ struct Peer {
 }
 
 impl RealTransport {
-    /// A transport which dials the known peers at once. It listens after [`RealTransport::listen`] and
-    /// delivers after [`RealTransport::register`].
+    /// A transport which dials the known peers at once. It listens after [`RealTransport::listen`]
+    /// and delivers after [`RealTransport::register`].
     pub fn new(
         config: TransportConfig,
         clock: Clock,

@@ -538,7 +538,7 @@ async fn older_peer_is_rejected_in_its_own_protocol() {
 #[tokio::test]
 async fn queue_to_a_slow_peer_is_bounded_and_ordered() {
     let (mut far, near) = tokio::io::duplex(10);
-    let frame_writer = Arc::new(frame_writer::FrameWriter::new(near, 1_000));
+    let frame_writer = Arc::new(writer::FrameWriter::new(near, 1_000));
     let hello = |n: u64| frame::encode(&wire::proto::Hello { to: n + 1, ..Default::default() });
     let sent = (0..).take_while(|n| frame_writer.send(hello(*n)).is_ok()).count() as u64;
     assert!((50..150).contains(&sent), "{sent}");
@@ -560,6 +560,6 @@ async fn queue_to_a_slow_peer_is_bounded_and_ordered() {
     let before = frame_writer.queued();
     (0..100).for_each(|n| frame_writer.queue(hello(n)).map(drop).unwrap_or_default());
     assert_eq!(frame_writer.end(), before);
-    assert_eq!(frame_writer.queue(hello(0)), Err(frame_writer::NotQueued::Ended));
+    assert_eq!(frame_writer.queue(hello(0)), Err(writer::NotQueued::Ended));
     assert_eq!(task.await.unwrap(), LinkError::Down("closed here".into()));
 }

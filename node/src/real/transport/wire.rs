@@ -205,7 +205,8 @@ impl std::fmt::Display for ClusterId {
     }
 }
 
-/// Divides messages into frames, in order: at most a mebibyte each, unless one message alone is larger.
+/// Divides messages into frames, in order: at most a mebibyte each, unless one message alone is
+/// larger.
 pub(super) fn divide(messages: Vec<RaftMessage>) -> Vec<Vec<RaftMessage>> {
     let (mut frames, mut frame, mut bytes) = (Vec::new(), Vec::new(), 0);
     for message in messages {

@@ -1,7 +1,7 @@
 //! Span deletions within a one-phase commit.
 //!
-//! The commit writes one range tombstone ([`RangeTombstone`]) per span. It needs no intents, because its
-//! latches exclude other requests until it applies.
+//! The commit writes one range tombstone ([`RangeTombstone`]) per span. It needs no intents,
+//! because its latches exclude other requests until it applies.
 //!
 //! - I1. It acts as a write to every possible key of the span: no other transaction has a lock or
 //!   intent there, and it commits above all others' reads, all versions and all range tombstones.

@@ -20,8 +20,8 @@ use crate::server::evaluation::{Conflict, Evaluation, Mode, NewVersion, Stop, er
 use crate::server::plan::Plan;
 
 impl Put {
-    /// Rejects writes on a nearly full disk, except system keys and, at `DiskStatus::Short`, deletions
-    /// (O1 and O2 of `kv::store::disk_reserve`).
+    /// Rejects writes on a nearly full disk, except system keys and, at `DiskStatus::Short`,
+    /// deletions (O1 and O2 of `kv::store::disk_reserve`).
     fn fits_disk(&self, shortage: Option<DiskShortage>) -> Result<(), Stop> {
         let Some(DiskShortage { node, room }) = shortage else { return Ok(()) };
         let makes_room = self.value.is_none() && room == DiskStatus::Short;
