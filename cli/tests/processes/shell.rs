@@ -14,13 +14,13 @@ fn nothing_is_sent_in_the_clear_where_encryption_is_asked_for() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let url = format!("postgresql://root@{}/defaultdb", listener.local_addr().unwrap());
-    for operation in ["sslmode=require", "channel_binding=require", "sslmode=verify-full"] {
-        let refused = run(&["sql", "--url", &format!("{url}?{operation}"), "-e", "SELECT 1"]);
+    for option in ["sslmode=require", "channel_binding=require", "sslmode=verify-full"] {
+        let refused = run(&["sql", "--url", &format!("{url}?{option}"), "-e", "SELECT 1"]);
         assert_eq!((text(&refused.stdout).as_str(), refused.status.code()), ("", Some(1)));
         let error = text(&refused.stderr);
         assert!(
-            error.contains(operation) || error.contains("cannot read the URL"),
-            "{operation}: {error}"
+            error.contains(option) || error.contains("cannot read the URL"),
+            "{option}: {error}"
         );
         let nobody = listener.accept().map(|(_, address)| address).unwrap_err();
         assert_eq!(nobody.kind(), std::io::ErrorKind::WouldBlock);
