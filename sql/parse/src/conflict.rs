@@ -15,7 +15,7 @@ const TARGET: &str = "conflict target ";
 
 impl SourceMap {
     /// Returns the conflict target for a marker constraint name.
-    pub fn conflict_key(&self, constraint: &ObjectName) -> Option<&ConflictKey> {
+    pub(crate) fn conflict_key(&self, constraint: &ObjectName) -> Option<&ConflictKey> {
         let marker = constraint.0.first()?.as_ident().filter(|word| word.quote_style.is_none())?;
         let number: usize = marker.value.strip_prefix(TARGET)?.parse().ok()?;
         self.conflict_keys().get(number)

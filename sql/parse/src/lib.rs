@@ -1,5 +1,6 @@
 //! The SQL parser. It combines sqlparser's PostgreSQL dialect, a small custom parser for utility
-//! statements, and token-level rewrites for syntax that sqlparser lacks.
+//! statements, and token-level rewrites for syntax that sqlparser lacks. Other crates read
+//! rewritten syntax through [`syntax`] and [`source_map::SourceMap`].
 //!
 //! The modules are listed in reading order.
 
@@ -35,6 +36,7 @@ mod storage;
 pub mod types;
 
 mod source;
+pub mod syntax;
 
 mod cursor;
 mod display;
@@ -69,14 +71,10 @@ pub use control::*;
 use cursor::Cursor;
 pub use ddl::*;
 pub use definition::{Resolution, parse_placed_expression, with_resolutions};
-pub use dialect::operators::symmetric;
 pub use display::{
     CurrentNames, Edits, display_query, edited, with_literals, with_type_names, without_parentheses,
 };
-pub use parts::{ALL_FIELDS, VARIADIC};
 pub use relation::{mentions_column, normalized_expression, with_column_renamed};
-pub use rewrite::distinct_sets;
-pub use rows_from::ROWS_FROM;
 pub use script::Script;
 use source::Source;
 pub use source_map::Overriding;

@@ -17,12 +17,12 @@ pub fn fold(ident: &ast::Ident) -> String {
 
 /// True for a word that the parser inserted to stand for syntax that sqlparser lacks. A marker is
 /// unquoted and contains a blank or a star, so the lexer cannot produce it.
-pub fn is_marker(ident: &ast::Ident, marker: &str) -> bool {
+pub(crate) fn is_marker(ident: &ast::Ident, marker: &str) -> bool {
     ident.quote_style.is_none() && ident.value == marker
 }
 
 /// True if the name consists of this marker.
-pub fn is_marked(name: &ast::ObjectName, marker: &str) -> bool {
+pub(crate) fn is_marked(name: &ast::ObjectName, marker: &str) -> bool {
     matches!(name.0.as_slice(), [ast::ObjectNamePart::Identifier(only)] if is_marker(only, marker))
 }
 

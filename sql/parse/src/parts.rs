@@ -12,10 +12,10 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::dialect::subquery::is_word;
 
 /// The marker field name that replaces the star in `(row).*`.
-pub const ALL_FIELDS: &str = "*";
+pub(super) const ALL_FIELDS: &str = "*";
 
 /// The marker argument name for a VARIADIC array.
-pub const VARIADIC: &str = "VARIADIC ";
+pub(super) const VARIADIC: &str = "VARIADIC ";
 
 pub(super) fn is(token: Option<&TokenWithSpan>, keyword: Keyword) -> bool {
     token.is_some_and(|token| is_word(&token.token, keyword))

@@ -1,26 +1,16 @@
 //! Rewrites syntax that sqlparser lacks into equivalent syntax that it accepts.
 
-use sqlparser::ast::Expr;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::dialect::subquery::is_word;
-use super::name::is_marker;
 use super::parts::is;
 
 /// The marker key that represents GROUP BY DISTINCT.
-const DISTINCT_SETS: &str = "distinct sets";
-
-/// Returns whether a GROUP BY has DISTINCT, and its real keys.
-pub fn distinct_sets(keys: &[Expr]) -> (bool, &[Expr]) {
-    match keys {
-        [Expr::Identifier(first), rest @ ..] if is_marker(first, DISTINCT_SETS) => (true, rest),
-        keys => (false, keys),
-    }
-}
+pub(super) const DISTINCT_SETS: &str = "distinct sets";
 
 /// Flattens nested GROUPING SETS, drops the redundant ALL, and turns DISTINCT into a leading marker
-/// key ([`distinct_sets`]).
+/// key ([`DISTINCT_SETS`]).
 pub(super) fn grouping(tokens: &mut Vec<TokenWithSpan>) {
     // For each open parenthesis: whether it belongs to GROUPING SETS, and whether it is dropped.
     let mut open: Vec<(bool, bool)> = Vec::new();

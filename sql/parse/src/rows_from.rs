@@ -8,7 +8,7 @@ use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Word};
 use super::parts::is;
 
 /// The marker function for `ROWS FROM (f(…), g(…))`. The calls become its arguments.
-pub const ROWS_FROM: &str = "rows from";
+pub(super) const ROWS_FROM: &str = "rows from";
 
 fn is_rows_from(token: &TokenWithSpan) -> bool {
     matches!(&token.token,

@@ -173,7 +173,7 @@ impl SourceMap {
         self.current_of.as_ref().map(|(_, current_of)| current_of)
     }
 
-    /// Returns the WHERE CURRENT OF clause, if `condition` is its placeholder.
+    /// Returns the cursor reference, if this WHERE condition is CURRENT OF.
     pub fn current_of_at(&self, condition: &ast::Expr) -> Option<&CurrentOf> {
         let (location, current_of) = self.current_of.as_ref()?;
         (start(condition) == *location).then_some(current_of)
@@ -186,7 +186,7 @@ impl SourceMap {
 
     /// Returns `Some` if the lock on `name` is FOR NO KEY UPDATE or FOR KEY SHARE. The value is
     /// true if `name` is a placeholder for all tables.
-    pub fn weaker_lock(&self, name: &ast::ObjectName) -> Option<bool> {
+    pub(crate) fn weaker_lock(&self, name: &ast::ObjectName) -> Option<bool> {
         let start = name.span().start;
         let found = self.weaker_locks.iter().find(|(location, _)| *location == start);
         found.map(|(_, all)| *all)
@@ -267,7 +267,7 @@ impl SourceMap {
 
     /// Returns the frame exclusion recorded for a base window name, and whether the name is a
     /// placeholder.
-    pub fn excluded(&self, name: &ast::Ident) -> Option<(FrameExclude, bool)> {
+    pub(crate) fn excluded(&self, name: &ast::Ident) -> Option<(FrameExclude, bool)> {
         self.excluded.get(&name.span.start).copied()
     }
 

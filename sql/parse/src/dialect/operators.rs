@@ -58,7 +58,7 @@ pub(crate) enum Kind {
 const SYMMETRIC: &str = "SYMMETRIC";
 
 /// Returns the unwrapped lower bound, if the BETWEEN is SYMMETRIC.
-pub fn symmetric(low: &Expr) -> Option<&Expr> {
+pub(crate) fn symmetric(low: &Expr) -> Option<&Expr> {
     match low {
         Expr::Prefixed { prefix, value } if prefix.value == SYMMETRIC => Some(value),
         _ => None,

@@ -6,11 +6,12 @@ use sql_catalog::descriptor::{
     ColumnId, Deferral, IndexDescriptor, IndexId, TableDescriptor, TableId,
 };
 use sql_parse::source_map::SourceMap;
+use sql_parse::syntax::{self, ConflictTarget};
 use sql_parse::{ConflictKey, name};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use sqlparser::ast::{self, ConflictTarget};
+use sqlparser::ast;
 
 use super::family::none_matches;
 use super::implication::implies;
@@ -28,20 +29,19 @@ impl Binder<'_> {
         &mut self,
         target: &Target,
         item: &Item,
-        conflict: Option<&ConflictTarget>,
+        conflict: Option<&ast::ConflictTarget>,
     ) -> SqlResult<Arbiter> {
         let table: &Arc<TableDescriptor> = target;
+        let conflict = conflict.map(|target| syntax::conflict_target(target, &self.source_map));
         let index = match conflict {
             None if table.indexes.iter().any(|index| index.deferral != Deferral::Never) => {
                 Err(no_arbiter())
             }
             None => Ok(None),
             Some(ConflictTarget::Columns(columns)) => self.over_columns(target, columns).map(Some),
-            Some(ConflictTarget::OnConstraint(constraint)) => {
+            Some(ConflictTarget::Key(key)) => return self.over_parts(target, item, &key),
+            Some(ConflictTarget::Constraint(constraint)) => {
                 let name = name::object(constraint, &self.source_map)?;
-                if let Some(key) = self.source_map.conflict_key(constraint).cloned() {
-                    return self.over_parts(target, item, &key);
-                }
                 let found = table.indexes.iter().find(|i| i.constraint && i.name == name.name);
                 if found.is_some_and(|index| !index.unique) {
                     return Err(no_arbiter());

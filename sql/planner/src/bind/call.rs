@@ -2,7 +2,7 @@
 
 use sql_catalog::function::{Body, Function, ParamType, Registry};
 use sql_catalog::system;
-use sql_parse::{VARIADIC, name};
+use sql_parse::{name, syntax};
 use sql_plan::walk::own_slot;
 use sql_plan::{AggregateCall, Expr, SortKey};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -190,9 +190,7 @@ impl Binder<'_> {
                     let text = "syntax error at or near \"*\"";
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
                 }
-                FunctionArg::Named { name, arg: FunctionArgExpr::Expr(expr), .. }
-                    if name::is_marker(name, VARIADIC) =>
-                {
+                argument if let Some(expr) = syntax::variadic_argument(argument) => {
                     let (array, place) = self.placed(expr)?;
                     args.push((Expr::Elements(Box::new(array)), place));
                 }

@@ -2,7 +2,7 @@
 
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::function::{Function, ParamType};
-use sql_parse::name;
+use sql_parse::{name, syntax};
 use sql_plan::node::{self, SetCall};
 use sql_plan::walk::own_slot;
 use sql_plan::{Expr, JoinKind, Node, RowLock};
@@ -329,7 +329,7 @@ impl Binder<'_> {
         alias: Option<&ast::TableAlias>,
         left: Option<&Scope>,
     ) -> SqlResult<Source> {
-        let is_rows_from = name::is_marked(name, sql_parse::ROWS_FROM);
+        let is_rows_from = syntax::is_rows_from(name);
         let (name, args, position) = self.written_call(name, args)?;
         let mut said = Vec::new();
         let calls = match name.name.as_str() {

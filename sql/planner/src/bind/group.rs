@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use sql_parse::name;
+use sql_parse::{name, syntax};
 use sql_plan::walk::own_slot;
 use sql_plan::{Expr, Node, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -77,8 +77,8 @@ impl Binder<'_> {
         parts.is_grouped = !exprs.is_empty();
         let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
         let mut is_plain = true;
-        let (is_distinct, exprs) = sql_parse::distinct_sets(exprs);
-        for expr in exprs {
+        let syntax::GroupBy { is_distinct, items } = syntax::group_by(exprs);
+        for expr in items {
             let (more, plain) = self.grouping_sets(expr, parts)?;
             is_plain &= plain;
             check_sets(sets.len().saturating_mul(more.len()))?;
@@ -105,16 +105,8 @@ impl Binder<'_> {
         parts: &mut BoundSelect,
     ) -> SqlResult<(Vec<Vec<usize>>, bool)> {
         use ast::Expr as E;
-        if let E::Function(call) = expr
-            && let Some((name, items)) = call_of_sets(call)
-        {
-            let items = items.into_iter().map(|item| match item {
-                E::Tuple(exprs) => exprs,
-                item => vec![item],
-            });
-            let items = items.collect();
-            let written = if name == "cube" { E::Cube(items) } else { E::Rollup(items) };
-            return self.grouping_sets(&written, parts);
+        if let Some(nested) = syntax::nested_grouping(expr) {
+            return self.grouping_sets(&nested, parts);
         }
         let (E::Rollup(items) | E::Cube(items) | E::GroupingSets(items)) = expr else {
             return Ok((vec![self.group_key(expr, parts)?], true));
@@ -325,21 +317,6 @@ fn union(one: &[usize], other: &[usize]) -> Vec<usize> {
     let mut both = one.to_vec();
     both.extend(other.iter().filter(|key| !one.contains(key)));
     both
-}
-
-/// Matches ROLLUP or CUBE inside GROUPING SETS, which sqlparser parses as calls. Returns the name
-/// and arguments.
-fn call_of_sets(call: &ast::Function) -> Option<(String, Vec<ast::Expr>)> {
-    let name = name::parts(&call.name).ok()?.pop()?;
-    let ast::FunctionArguments::List(list) = &call.args else { return None };
-    if !matches!(name.as_str(), "rollup" | "cube") {
-        return None;
-    }
-    let args = list.args.iter().map(|arg| match arg {
-        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr)) => Some(expr.clone()),
-        _ => None,
-    });
-    Some((name, args.collect::<Option<_>>()?))
 }
 
 /// How many grouping sets a query may have.

@@ -1,7 +1,7 @@
 //! The select list.
 
 use sql_catalog::descriptor::{ColumnId, TableId};
-use sql_parse::{ALL_FIELDS, name};
+use sql_parse::{name, syntax};
 use sql_plan::{Expr, OutputColumn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -122,10 +122,8 @@ impl Binder<'_> {
     /// Expands `(row).*` or `table.column.*`. Returns `None` for other items.
     fn all_fields(&mut self, item: &SelectItem) -> SqlResult<Option<Vec<Output>>> {
         let (row, position) = match item {
-            SelectItem::UnnamedExpr(ast::Expr::CompoundFieldAccess { root, access_chain })
-                if let [chain @ .., ast::AccessExpr::Dot(ast::Expr::Identifier(last))] =
-                    access_chain.as_slice()
-                    && name::is_marker(last, ALL_FIELDS) =>
+            SelectItem::UnnamedExpr(expr)
+                if let Some((root, chain)) = syntax::field_wildcard(expr) =>
             {
                 let position = self.pos(root);
                 match chain {

@@ -1,6 +1,7 @@
 //! Row locking clauses, such as FOR UPDATE.
 
 use sql_parse::source_map::SourceMap;
+use sql_parse::syntax::{self, RowLockMode};
 use sql_parse::{Query, name};
 use sql_plan::{LockStrength, RowLock, WaitPolicy};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -44,12 +45,11 @@ pub(crate) fn shown(lock: RowLock) -> &'static str {
 }
 
 fn strength(clause: &ast::LockClause, source_map: &SourceMap) -> LockStrength {
-    let is_weaker = clause.of.as_ref().is_some_and(|of| source_map.weaker_lock(of).is_some());
-    match (&clause.lock_type, is_weaker) {
-        (ast::LockType::Update, false) => LockStrength::Update,
-        (ast::LockType::Update, true) => LockStrength::NoKeyUpdate,
-        (ast::LockType::Share, false) => LockStrength::Share,
-        (ast::LockType::Share, true) => LockStrength::KeyShare,
+    match syntax::lock_mode(clause, source_map) {
+        RowLockMode::Update => LockStrength::Update,
+        RowLockMode::NoKeyUpdate => LockStrength::NoKeyUpdate,
+        RowLockMode::Share => LockStrength::Share,
+        RowLockMode::KeyShare => LockStrength::KeyShare,
     }
 }
 
@@ -64,7 +64,6 @@ pub fn first_lock(query: &Query) -> Option<&'static str> {
 impl Binder<'_> {
     /// Resolves a locking clause's table and mode.
     fn row_lock(&self, clause: &ast::LockClause) -> SqlResult<Clause> {
-        let weaker = clause.of.as_ref().and_then(|of| self.source_map.weaker_lock(of));
         let strength = strength(clause, &self.source_map);
         let policy = match &clause.nonblock {
             None => WaitPolicy::Block,
@@ -72,7 +71,7 @@ impl Binder<'_> {
             Some(ast::NonBlock::SkipLocked) => WaitPolicy::Skip,
         };
         let lock = RowLock { strength, policy };
-        let of = match clause.of.as_ref().filter(|_| weaker != Some(true)) {
+        let of = match syntax::locked_table(clause, &self.source_map) {
             None => None,
             Some(of) => {
                 let name = name::object(of, &self.source_map)?;

@@ -1,11 +1,11 @@
 //! Queries: WITH, a body, ORDER BY, LIMIT, locks.
 
 use sql_catalog::function::CastContext;
-use sql_parse::name;
+use sql_parse::{name, syntax};
 use sql_plan::{Expr, Node, OutputColumn, SortKey, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-use sqlparser::ast::{self, LimitClause, OrderByKind, SetExpr};
+use sqlparser::ast::{self, OrderByKind, SetExpr};
 
 use super::level::{Clause, Level};
 use super::scope::Scope;
@@ -100,33 +100,19 @@ impl Binder<'_> {
 
     /// LIMIT, OFFSET and FETCH: bigint without slots.
     fn limits(&mut self, query: &ast::Query) -> SqlResult<(Option<Expr>, Option<Expr>)> {
-        let (mut limit, mut offset) = match &query.limit_clause {
-            None => (None, None),
-            Some(LimitClause::LimitOffset { limit, offset, .. }) => {
-                (limit.as_ref(), offset.as_ref().map(|offset| &offset.value))
-            }
-            Some(LimitClause::OffsetCommaLimit { .. }) => {
-                return Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "LIMIT #,# syntax is not supported",
-                )
-                .hint("Use separate LIMIT and OFFSET clauses."));
-            }
-        };
+        let syntax::RowLimits { count: mut limit, offset } = syntax::row_limits(query)?;
         let one = ast::Expr::Value(ast::Value::Number("1".into(), false).with_empty_span());
         if let Some(fetch) = &query.fetch {
             if fetch.percent {
                 let text = "syntax error at or near \"percent\"";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
             }
-            // The parser passes a parenthesized FETCH count as a LIMIT.
-            limit = Some(fetch.quantity.as_ref().or(limit).unwrap_or(&one));
+            limit = limit.or(Some(&one));
         }
         // LIMIT ALL and LIMIT NULL are no limit.
         limit = limit.filter(
             |expr| !matches!(expr, ast::Expr::Identifier(i) if i.quote_style.is_none() && i.value.eq_ignore_ascii_case("all")),
         );
-        offset = offset.filter(|_| true);
         Ok((self.limit(limit, "LIMIT")?, self.limit(offset, "OFFSET")?))
     }
 

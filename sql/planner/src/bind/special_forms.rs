@@ -1,6 +1,6 @@
 //! Expressions with special syntax, such as IS tests, LIKE and EXTRACT.
 
-use sql_parse::{name, types};
+use sql_parse::{name, syntax};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
@@ -46,10 +46,10 @@ impl Binder<'_> {
             }
             E::Between { expr, negated, low, high } => {
                 let position = self.source_map.operator_before(low);
-                let symmetric = sql_parse::symmetric(low);
+                let low = syntax::lower_bound(low);
                 let value = self.placed(expr)?;
-                let (from, to) = (self.placed(symmetric.unwrap_or(low))?, self.placed(high)?);
-                if symmetric.is_none() {
+                let (from, to) = (self.placed(low.expr)?, self.placed(high)?);
+                if !low.is_symmetric {
                     return self.between(value, from, to, *negated, position);
                 }
                 let again = self.copy_placed(&value)?;
@@ -323,40 +323,10 @@ impl Binder<'_> {
                 .at_if(position));
             }
         };
-        let ty = interval_type(interval).ok_or_else(|| {
+        let ty = syntax::interval_type(interval).ok_or_else(|| {
             SqlError::new(SqlState::SYNTAX_ERROR, "an interval cannot have these fields")
                 .at_if(position)
         })?;
         self.literal(text, ty, true).map_err(|error| error.at_if(position))
     }
-}
-
-/// Returns the type for an interval's fields and precision, or `None` if they are invalid.
-fn interval_type(interval: &ast::Interval) -> Option<SqlType> {
-    use ast::{DateTimeField as D, IntervalFields as I};
-    let fields = match (&interval.leading_field, &interval.last_field) {
-        (None, None) => None,
-        (Some(D::Year), None) => Some(I::Year),
-        (Some(D::Month), None) => Some(I::Month),
-        (Some(D::Day), None) => Some(I::Day),
-        (Some(D::Hour), None) => Some(I::Hour),
-        (Some(D::Minute), None) => Some(I::Minute),
-        (Some(D::Second), None) => Some(I::Second),
-        (Some(D::Year), Some(D::Month)) => Some(I::YearToMonth),
-        (Some(D::Day), Some(D::Hour)) => Some(I::DayToHour),
-        (Some(D::Day), Some(D::Minute)) => Some(I::DayToMinute),
-        (Some(D::Day), Some(D::Second)) => Some(I::DayToSecond),
-        (Some(D::Hour), Some(D::Minute)) => Some(I::HourToMinute),
-        (Some(D::Hour), Some(D::Second)) => Some(I::HourToSecond),
-        (Some(D::Minute), Some(D::Second)) => Some(I::MinuteToSecond),
-        _ => return None,
-    };
-    // sqlparser stores the digits of `SECOND(2)` as a leading precision, which PostgreSQL allows on
-    // no other field.
-    let digits = match (&fields, interval.leading_precision) {
-        (Some(I::Second) | None, Some(digits)) => Some(digits),
-        (_, None) => interval.fractional_seconds_precision,
-        (_, Some(_)) => return None,
-    };
-    Some(types::interval(fields.as_ref(), digits))
 }

@@ -1,7 +1,7 @@
 //! Binds window calls and definitions, and places them in a SELECT's plan.
 
 use sql_catalog::function::{Body, CastContext, ParamType};
-use sql_parse::{FrameExclude, name};
+use sql_parse::{FrameExclude, name, syntax};
 use sql_plan::{
     AggregateCall, Expr, Frame, FrameBound, FrameExclusion, FrameOffset, FrameUnit, Node, SortKey,
     node,
@@ -145,8 +145,8 @@ impl Binder<'_> {
     }
 
     fn window_here(&mut self, spec: &ast::WindowSpec) -> SqlResult<(Window, bool)> {
-        let excluded = spec.window_name.as_ref().and_then(|ident| self.source_map.excluded(ident));
-        let base = spec.window_name.as_ref().filter(|_| !matches!(excluded, Some((_, true))));
+        let exclude = syntax::frame_exclude(spec, &self.source_map);
+        let base = syntax::base_window(spec, &self.source_map);
         let mut partition = Vec::with_capacity(spec.partition_by.len());
         for expr in &spec.partition_by {
             let (expr, place) = self.placed(expr)?;
@@ -190,11 +190,11 @@ impl Binder<'_> {
         let frame = match &spec.window_frame {
             None => Frame::DEFAULT,
             Some(frame) => {
-                let exclude = match excluded {
-                    None | Some((FrameExclude::Nothing, _)) => FrameExclusion::None,
-                    Some((FrameExclude::CurrentRow, _)) => FrameExclusion::CurrentRow,
-                    Some((FrameExclude::Group, _)) => FrameExclusion::Group,
-                    Some((FrameExclude::Ties, _)) => FrameExclusion::Ties,
+                let exclude = match exclude {
+                    FrameExclude::Nothing => FrameExclusion::None,
+                    FrameExclude::CurrentRow => FrameExclusion::CurrentRow,
+                    FrameExclude::Group => FrameExclusion::Group,
+                    FrameExclude::Ties => FrameExclusion::Ties,
                 };
                 self.frame(frame, exclude, &order)?
             }
@@ -254,11 +254,7 @@ impl Binder<'_> {
             WindowFrameBound::Preceding(Some(offset)) => (offset, FrameBound::Preceding),
             WindowFrameBound::Following(Some(offset)) => (offset, FrameBound::Following),
         };
-        // sqlparser takes every string here for an interval.
-        let offset = match &**offset {
-            ast::Expr::Interval(ast::Interval { value, leading_field: None, .. }) => value,
-            _ => offset,
-        };
+        let offset = syntax::frame_offset(offset);
         let (what, clause) = match unit {
             FrameUnit::Rows => ("ROWS", "window ROWS"),
             FrameUnit::Range => ("RANGE", "window RANGE"),

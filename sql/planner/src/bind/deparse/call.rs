@@ -3,7 +3,7 @@
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::function::{Body, Function, ParamType};
-use sql_parse::{FrameExclude, VARIADIC, name};
+use sql_parse::{FrameExclude, name, syntax};
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
@@ -132,9 +132,7 @@ impl Printer<'_, '_> {
                     );
                     pieces.push(Fragment::new(text, ty, Shape::Plain));
                 }
-                FunctionArg::Named { name, arg: FunctionArgExpr::Expr(expr), .. }
-                    if name::is_marker(name, VARIADIC) =>
-                {
+                argument if let Some(expr) = syntax::variadic_argument(argument) => {
                     is_variadic = true;
                     pieces.push(self.expr(expr)?);
                 }
@@ -282,9 +280,8 @@ impl Printer<'_, '_> {
 
     /// A window's definition.
     pub(super) fn window(&mut self, spec: &ast::WindowSpec) -> SqlResult<String> {
-        let excluded =
-            spec.window_name.as_ref().and_then(|ident| self.binder.source_map.excluded(ident));
-        let base = spec.window_name.as_ref().filter(|_| !matches!(excluded, Some((_, true))));
+        let exclude = syntax::frame_exclude(spec, &self.binder.source_map);
+        let base = syntax::base_window(spec, &self.binder.source_map);
         let mut parts: Vec<String> = Vec::new();
         parts.extend(base.map(|name| quoted_identifier(&name::fold(name))));
         let mut key = |printer: &mut Self, expr: &ast::Expr| {
@@ -308,11 +305,11 @@ impl Printer<'_, '_> {
                     format!("{} BETWEEN {start} AND {}", frame.units, self.frame_bound(end)?)
                 }
             });
-            match excluded {
-                None | Some((FrameExclude::Nothing, _)) => {}
-                Some((FrameExclude::CurrentRow, _)) => parts.push("EXCLUDE CURRENT ROW".to_owned()),
-                Some((FrameExclude::Group, _)) => parts.push("EXCLUDE GROUP".to_owned()),
-                Some((FrameExclude::Ties, _)) => parts.push("EXCLUDE TIES".to_owned()),
+            match exclude {
+                FrameExclude::Nothing => {}
+                FrameExclude::CurrentRow => parts.push("EXCLUDE CURRENT ROW".to_owned()),
+                FrameExclude::Group => parts.push("EXCLUDE GROUP".to_owned()),
+                FrameExclude::Ties => parts.push("EXCLUDE TIES".to_owned()),
             }
         }
         Ok(format!("({})", parts.join(" ")))

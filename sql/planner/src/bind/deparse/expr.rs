@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::function::ParamType;
-use sql_parse::name;
+use sql_parse::{name, syntax};
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
@@ -326,9 +326,10 @@ impl Printer<'_, '_> {
             }
             E::InList { expr, list, negated } => self.in_list(expr, list, *negated),
             E::Between { expr: value, negated, low, high } => {
-                let Some(low) = sql_parse::symmetric(low) else {
+                let syntax::LowerBound { expr: low, is_symmetric } = syntax::lower_bound(low);
+                if !is_symmetric {
                     return self.between(value, [low, high], *negated);
-                };
+                }
                 let one = self.between(value, [low, high], *negated)?;
                 let other = self.between(value, [high, low], *negated)?;
                 Ok(self.logic(if *negated { "AND" } else { "OR" }, &[one, other]))

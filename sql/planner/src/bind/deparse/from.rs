@@ -1,7 +1,7 @@
 //! Deparses FROM: tables under their current names, subqueries, functions and joins.
 
 use sql_catalog::descriptor::TableDescriptor;
-use sql_parse::name;
+use sql_parse::{name, syntax};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableWithJoins};
@@ -179,7 +179,7 @@ impl Printer<'_, '_> {
         ordinality: bool,
         alias: Option<&TableAlias>,
     ) -> SqlResult<String> {
-        if name::is_marked(name, sql_parse::ROWS_FROM) {
+        if syntax::is_rows_from(name) {
             return Err(unknown("ROWS FROM"));
         }
         if alias.is_some_and(|alias| alias.columns.iter().any(|c| c.data_type.is_some())) {

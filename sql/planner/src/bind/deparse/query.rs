@@ -1,9 +1,9 @@
 //! Deparses WITH, SELECT, set operations and their trailing clauses.
 
-use sql_parse::name;
+use sql_parse::{name, syntax};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
-use sqlparser::ast::{self, Distinct, GroupByExpr, LimitClause, OrderByKind, SetExpr, SetOperator};
+use sqlparser::ast::{self, Distinct, GroupByExpr, OrderByKind, SetExpr, SetOperator};
 
 use super::{CLAUSE, Fragment, ITEM, Printer, Shape, own_name, unknown};
 use crate::bind::level::{Clause, Level};
@@ -24,18 +24,11 @@ fn tail(query: &ast::Query) -> SqlResult<Tail<'_>> {
         Some(ast::OrderBy { kind: OrderByKind::Expressions(list), .. }) => list,
         Some(_) => return Err(unknown("ORDER BY ALL")),
     };
-    let (mut limit, offset) = match &query.limit_clause {
-        None => (None, None),
-        Some(LimitClause::LimitOffset { limit, offset, .. }) => {
-            (limit.as_ref(), offset.as_ref().map(|offset| &offset.value))
-        }
-        Some(_) => return Err(unknown("this LIMIT")),
-    };
-    let mut ties = false;
-    if let Some(fetch) = &query.fetch {
-        ties = fetch.with_ties;
-        let quantity = fetch.quantity.as_ref().or(limit);
-        limit = Some(quantity.ok_or_else(|| unknown("FETCH without a number"))?);
+    let syntax::RowLimits { count: limit, offset } =
+        syntax::row_limits(query).map_err(|_| unknown("this LIMIT"))?;
+    let ties = query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
+    if query.fetch.is_some() && limit.is_none() {
+        return Err(unknown("FETCH without a number"));
     }
     if !query.locks.is_empty() {
         return Err(unknown("row locks"));
@@ -337,7 +330,7 @@ impl Printer<'_, '_> {
             GroupByExpr::Expressions(by, modifiers) if modifiers.is_empty() => {
                 if !by.is_empty() {
                     text.push_str(&self.line(" GROUP BY ", -CLAUSE, CLAUSE, 1));
-                    let (is_distinct, by) = sql_parse::distinct_sets(by);
+                    let syntax::GroupBy { is_distinct, items: by } = syntax::group_by(by);
                     text.push_str(if is_distinct { "DISTINCT " } else { "" });
                     let by = by.iter().map(|expr| self.group(select, expr));
                     let by = by.collect::<SqlResult<Vec<_>>>()?;
