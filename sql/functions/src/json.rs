@@ -4,12 +4,12 @@
 //! | File | Contents |
 //! |---|---|
 //! | `text` | locating elements and members in `json` text |
-//! | `make` | conversion of SQL values to `json` or `jsonb` |
+//! | `construct` | conversion of SQL values to `json` or `jsonb` |
 //! | `access` | extraction and containment |
-//! | `change` | setting, inserting and deleting |
+//! | `modify` | setting, inserting and deleting |
 //! | `aggregate` | aggregates |
 //! | `record` | conversion to records and rows |
-//! | `moment` | datetime items in paths |
+//! | `datetime` | datetime items in paths |
 //! | `path` | the SQL/JSON path language |
 
 mod text;

@@ -1,9 +1,9 @@
 //! PostgreSQL's number formats for `to_char` and `to_number`.
 //!
-//! A format is parsed once into global flags and a list of elements ([`NumberFormat`]), which then drive
-//! formatting ([`write()`]) or parsing ([`read`]). The rules follow the behaviour of PostgreSQL's
-//! formatter, which has no simple grammar: for example, the sign's position depends on the number
-//! of leading blanks.
+//! A format is parsed once into global flags and a list of elements ([`NumberFormat`]), which then
+//! drive formatting ([`write()`]) or parsing ([`read`]). The rules follow the behaviour of
+//! PostgreSQL's formatter, which has no simple grammar: for example, the sign's position depends on
+//! the number of leading blanks.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,5 @@
-//! Clauses that sqlparser does not support, stored beside its tree in [`super::source_map::SourceMap`].
+//! Clauses that sqlparser does not support, stored beside its tree in
+//! [`super::source_map::SourceMap`].
 
 use sqlparser::ast::Value;
 use sqlparser::tokenizer::Location;

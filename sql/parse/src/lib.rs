@@ -47,9 +47,10 @@ mod relation;
 
 mod script;
 
+mod ddl;
+
 mod control;
 mod copy;
-mod ddl;
 mod portal;
 
 mod definition;

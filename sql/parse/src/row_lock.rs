@@ -2,8 +2,8 @@
 //!
 //! sqlparser supports only FOR UPDATE and FOR SHARE, with one name after OF.
 //! `FOR UPDATE OF a, b NOWAIT` therefore becomes one clause per name. `FOR NO KEY UPDATE` and
-//! `FOR KEY SHARE` become their stronger counterparts, and `SourceMap` records the weaker mode under
-//! the name after OF. Without OF, a placeholder name for all tables is inserted.
+//! `FOR KEY SHARE` become their stronger counterparts, and `SourceMap` records the weaker mode
+//! under the name after OF. Without OF, a placeholder name for all tables is inserted.
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 

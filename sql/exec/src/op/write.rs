@@ -7,7 +7,7 @@ use sql_values::memory::row_bytes;
 use super::Input;
 use crate::batch::{Batch, next_batch};
 use crate::context::Run;
-use crate::write::{WriteResult, input_of};
+use crate::write::{WriteResult, input_of, try_delete_range};
 
 /// Row and byte limits of a write batch. The last row may exceed the byte limit.
 const BATCH_ROWS: usize = 1_000;
@@ -46,7 +46,7 @@ impl Write {
             loop {
                 let more = self.write_batch(node, most, &mut written, run).await?;
                 if may_erase && written.affected >= run.txn.erases_from() as u64 {
-                    if run.erase(node, &mut written).await? {
+                    if try_delete_range(run, node, &mut written).await? {
                         break;
                     }
                     may_erase = false;

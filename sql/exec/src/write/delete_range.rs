@@ -27,67 +27,64 @@ const PAGE: usize = 10_000;
 /// A half-open span of keys.
 type KeySpan = (Bytes, Bytes);
 
-impl Run<'_> {
-    /// Tries to replace the statement's row deletions with span deletions. Returns false if it must
-    /// continue row by row.
-    pub(crate) async fn erase(
-        &mut self,
-        node: &Node,
-        written: &mut WriteResult,
-    ) -> SqlResult<bool> {
-        let is_all = self.ctx.may_repeat && !self.shared.has_ctes;
-        if !is_all || self.shared.pending.has_written_through() {
-            return Ok(false);
-        }
-        let Some((rows, others)) = self.whole_spans(node).await? else { return Ok(false) };
-        let Some(count) = self.count(rows.clone()).await? else { return Ok(false) };
-        self.shared.pending.drop_entries();
-        self.txn.delete_spans(std::iter::once(rows).chain(others)).or_sql()?;
-        written.affected = count;
-        Ok(true)
+/// Tries to replace the statement's row deletions with span deletions. Returns false if it must
+/// continue row by row.
+pub(crate) async fn try_delete_range(
+    run: &mut Run<'_>,
+    node: &Node,
+    written: &mut WriteResult,
+) -> SqlResult<bool> {
+    let is_all = run.ctx.may_repeat && !run.shared.has_ctes;
+    if !is_all || run.shared.pending.has_written_through() {
+        return Ok(false);
     }
+    let Some((rows, others)) = whole_spans(run, node).await? else { return Ok(false) };
+    let Some(count) = count_rows(run, rows.clone()).await? else { return Ok(false) };
+    run.shared.pending.drop_entries();
+    run.txn.delete_spans(std::iter::once(rows).chain(others)).or_sql()?;
+    written.affected = count;
+    Ok(true)
+}
 
-    /// Returns the primary and secondary index spans to delete, if they contain only deleted rows.
-    async fn whole_spans(&mut self, node: &Node) -> SqlResult<Option<(KeySpan, Vec<KeySpan>)>> {
-        let Node::Delete(Delete { table, input, leaves: None, returning: None, .. }) = node else {
-            return Ok(None);
-        };
-        let Node::Scan(Scan { index, spans, filter: None, limit: None, .. }) = &**input else {
-            return Ok(None);
-        };
-        // Referencing foreign keys and triggers need the individual rows.
-        if !table.references.is_empty() || !table.triggers.is_empty() {
-            return Ok(None);
-        }
-        let Some(primary) = table.primary().filter(|primary| primary.id == *index) else {
-            return Ok(None);
-        };
-        let others =
-            table.maintained().skip(1).map(|index| row::index_span(table.place(), index.id));
-        let others: Vec<_> = others.map(|span| (span.start, span.end)).collect();
-        if !others.is_empty() && !spans.is_empty() {
-            return Ok(None);
-        }
-        Ok(match &read::keys(table, primary, spans, self).await?[..] {
-            [Keys::Span(start, end)] => Some(((start.clone(), end.clone()), others)),
-            _ => None,
-        })
+/// Returns the primary and secondary index spans to delete, if they contain only deleted rows.
+async fn whole_spans(run: &mut Run<'_>, node: &Node) -> SqlResult<Option<(KeySpan, Vec<KeySpan>)>> {
+    let Node::Delete(Delete { table, input, leaves: None, returning: None, .. }) = node else {
+        return Ok(None);
+    };
+    let Node::Scan(Scan { index, spans, filter: None, limit: None, .. }) = &**input else {
+        return Ok(None);
+    };
+    // Referencing foreign keys and triggers need the individual rows.
+    if !table.references.is_empty() || !table.triggers.is_empty() {
+        return Ok(None);
     }
+    let Some(primary) = table.primary().filter(|primary| primary.id == *index) else {
+        return Ok(None);
+    };
+    let others = table.maintained().skip(1).map(|index| row::index_span(table.place(), index.id));
+    let others: Vec<_> = others.map(|span| (span.start, span.end)).collect();
+    if !others.is_empty() && !spans.is_empty() {
+        return Ok(None);
+    }
+    Ok(match &read::keys(table, primary, spans, run).await?[..] {
+        [Keys::Span(start, end)] => Some(((start.clone(), end.clone()), others)),
+        _ => None,
+    })
+}
 
-    /// Counts the rows in a span. Returns `None` above `MAX_DELETED_KEYS`.
-    async fn count(&mut self, (mut start, end): KeySpan) -> SqlResult<Option<u64>> {
-        let mut count = 0;
-        loop {
-            let span = (start, end.clone());
-            let rows = self.txn.scan_rows(span, Order::Ascending, PAGE, None).await.or_sql()?;
-            count += rows.len();
-            self.ctx.eval.interrupt.spend(rows.len() as u32)?;
-            self.step().await?;
-            match rows.last_key() {
-                _ if count > MAX_DELETED_KEYS => return Ok(None),
-                Some(last) if rows.len() == PAGE => start = crate::store::after(last),
-                _ => return Ok(Some(count as u64)),
-            }
+/// Counts the rows in a span. Returns `None` above `MAX_DELETED_KEYS`.
+async fn count_rows(run: &mut Run<'_>, (mut start, end): KeySpan) -> SqlResult<Option<u64>> {
+    let mut count = 0;
+    loop {
+        let span = (start, end.clone());
+        let rows = run.txn.scan_rows(span, Order::Ascending, PAGE, None).await.or_sql()?;
+        count += rows.len();
+        run.ctx.eval.interrupt.spend(rows.len() as u32)?;
+        run.step().await?;
+        match rows.last_key() {
+            _ if count > MAX_DELETED_KEYS => return Ok(None),
+            Some(last) if rows.len() == PAGE => start = crate::store::after(last),
+            _ => return Ok(Some(count as u64)),
         }
     }
 }

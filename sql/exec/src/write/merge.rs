@@ -1,7 +1,6 @@
 //! MERGE: applies the first matching WHEN clause to each row.
 
-use sql_plan::node;
-use sql_plan::node::{MergeAction, MergeClause};
+use sql_plan::node::{self, MergeAction, MergeClause};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
@@ -9,48 +8,50 @@ use super::modify::stored_part;
 use crate::context::Run;
 use crate::row::Row;
 
-impl Run<'_> {
-    /// Processes one input row. Returns `None` if nothing is written.
-    pub(super) async fn merge(&mut self, node: &node::Merge, input: Row) -> SqlResult<Option<Row>> {
-        let node::Merge { table, clauses, rules, leaves, .. } = node;
-        let leaves = leaves.as_deref();
-        let is_there = match leaves {
-            Some(_) => !input.get(table.columns.len()).is_none_or(Datum::is_null),
-            None => has_row(table, &input)?,
-        };
-        for MergeClause { matched, condition, action } in clauses {
-            if *matched != is_there {
-                continue;
-            }
-            if let Some(condition) = condition
-                && !self.holds(condition, &input).await?
-            {
-                continue;
-            }
-            let repeated_writes = self.shared.repeated_writes;
-            let written = match action {
-                MergeAction::Nothing => return Ok(None),
-                MergeAction::Insert(exprs) => {
-                    let row = self.eval_all(exprs, &input).await?;
-                    return self.insert_row(table, leaves, row, rules, None).await;
-                }
-                MergeAction::Update(assignments) => {
-                    self.update_row(table, leaves, input, assignments, rules).await?
-                }
-                MergeAction::Delete => self.delete_row(table, leaves, input, rules).await?,
-            };
-            if self.shared.repeated_writes == repeated_writes {
-                // A BEFORE trigger may have skipped the row.
-                return Ok(written);
-            }
-            return written.map(Some).ok_or_else(|| {
-                let text = "MERGE command cannot affect row a second time";
-                SqlError::new(SqlState::CARDINALITY_VIOLATION, text)
-                    .hint("Ensure that not more than one source row matches any one target row.")
-            });
+/// Processes one input row. Returns `None` if nothing is written.
+pub(super) async fn merge_row(
+    run: &mut Run<'_>,
+    node: &node::Merge,
+    input: Row,
+) -> SqlResult<Option<Row>> {
+    let node::Merge { table, clauses, rules, leaves, .. } = node;
+    let leaves = leaves.as_deref();
+    let is_there = match leaves {
+        Some(_) => !input.get(table.columns.len()).is_none_or(Datum::is_null),
+        None => has_row(table, &input)?,
+    };
+    for MergeClause { matched, condition, action } in clauses {
+        if *matched != is_there {
+            continue;
         }
-        Ok(None)
+        if let Some(condition) = condition
+            && !run.holds(condition, &input).await?
+        {
+            continue;
+        }
+        let repeated_writes = run.shared.repeated_writes;
+        let written = match action {
+            MergeAction::Nothing => return Ok(None),
+            MergeAction::Insert(exprs) => {
+                let row = run.eval_all(exprs, &input).await?;
+                return run.insert_row(table, leaves, row, rules, None).await;
+            }
+            MergeAction::Update(assignments) => {
+                run.update_row(table, leaves, input, assignments, rules).await?
+            }
+            MergeAction::Delete => run.delete_row(table, leaves, input, rules).await?,
+        };
+        if run.shared.repeated_writes == repeated_writes {
+            // A BEFORE trigger may have skipped the row.
+            return Ok(written);
+        }
+        return written.map(Some).ok_or_else(|| {
+            let text = "MERGE command cannot affect row a second time";
+            SqlError::new(SqlState::CARDINALITY_VIOLATION, text)
+                .hint("Ensure that not more than one source row matches any one target row.")
+        });
     }
+    Ok(None)
 }
 
 /// True if the input row matched a target row, whose primary key is never NULL.

@@ -35,7 +35,6 @@ mod trigger;
 
 use std::collections::VecDeque;
 
-use insert::Conflict;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_plan::{Expr, Leaf, Leaves, Node, OnConflict, WriteRules, node};
 use sql_values::error::{SqlError, SqlResult};
@@ -44,6 +43,10 @@ use sql_values::types::Datum;
 
 use crate::context::Run;
 use crate::row::Row;
+pub(crate) use delete_range::try_delete_range;
+use insert::Conflict;
+use merge::merge_row;
+use prefetch::prefetch_rows;
 
 /// A write's row count and RETURNING rows.
 pub(crate) struct WriteResult {
@@ -65,7 +68,7 @@ impl WriteResult {
         rows: Vec<Row>,
         run: &mut Run<'_>,
     ) -> Result<(), (usize, SqlError)> {
-        run.prefetch_rows(node, &rows).await.map_err(|error| (0, error))?;
+        prefetch_rows(run, node, &rows).await.map_err(|error| (0, error))?;
         for (number, row) in rows.into_iter().enumerate() {
             run.step().await.map_err(|error| (number, error))?;
             self.write(node, row, run).await.map_err(|error| (number, error))?;
@@ -88,7 +91,7 @@ impl WriteResult {
             Node::Delete(node::Delete { table, rules, leaves, returning, .. }) => {
                 (run.delete_row(table, leaves.as_deref(), row, rules).await?, returning)
             }
-            Node::Merge(node) => (run.merge(node, row).await?, &None),
+            Node::Merge(node) => (merge_row(run, node, row).await?, &None),
             _ => return Err(SqlError::internal("expected a write node")),
         };
         let Some(row) = written else {

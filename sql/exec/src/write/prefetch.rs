@@ -15,142 +15,144 @@ use crate::context::Run;
 use crate::row::Row;
 use crate::store;
 
-impl Run<'_> {
-    /// Locks and reads the keys that writing `rows` will need.
-    pub(super) async fn prefetch_rows(&mut self, node: &Node, rows: &[Row]) -> SqlResult<()> {
-        match node {
-            Node::Insert(node::Insert { table, leaves: Some(leaves), on_conflict, .. }) => {
-                // Ignoring the arbiter only locks a few extra keys.
-                let may_update = on_conflict.as_ref().is_some_and(|said| said.update.is_some());
-                if may_update { Ok(()) } else { self.prefetch_placed(table, leaves, rows).await }
+/// Locks and reads the keys that writing `rows` will need.
+pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) -> SqlResult<()> {
+    match node {
+        Node::Insert(node::Insert { table, leaves: Some(leaves), on_conflict, .. }) => {
+            // Ignoring the arbiter only locks a few extra keys.
+            let may_update = on_conflict.as_ref().is_some_and(|said| said.update.is_some());
+            if may_update { Ok(()) } else { prefetch_placed(run, table, leaves, rows).await }
+        }
+        Node::Update(node::Update { leaves: Some(_), .. })
+        | Node::Delete(node::Delete { leaves: Some(_), .. })
+        | Node::Merge(node::Merge { leaves: Some(_), .. }) => Ok(()),
+        Node::Insert(node::Insert { table, on_conflict: None, .. }) => {
+            let keys = keys_of(table, table.maintained(), rows);
+            run.prefetch(keys).await
+        }
+        Node::Insert(node::Insert { table, on_conflict: Some(conflict), .. }) => {
+            prefetch_conflicts(run, table, conflict, rows).await
+        }
+        Node::Delete(node::Delete { table, .. }) => prefetch_written(run, table, rows).await,
+        Node::Update(node::Update { table, assignments, .. }) => {
+            prefetch_written(run, table, rows).await?;
+            if rows.len() < 2 {
+                return Ok(());
             }
-            Node::Update(node::Update { leaves: Some(_), .. })
-            | Node::Delete(node::Delete { leaves: Some(_), .. })
-            | Node::Merge(node::Merge { leaves: Some(_), .. }) => Ok(()),
-            Node::Insert(node::Insert { table, on_conflict: None, .. }) => {
-                let keys = keys_of(table, table.maintained(), rows);
-                self.prefetch(keys).await
-            }
-            Node::Insert(node::Insert { table, on_conflict: Some(conflict), .. }) => {
-                self.prefetch_conflicts(table, conflict, rows).await
-            }
-            Node::Delete(node::Delete { table, .. }) => self.prefetch_written(table, rows).await,
-            Node::Update(node::Update { table, assignments, .. }) => {
-                self.prefetch_written(table, rows).await?;
-                if rows.len() < 2 {
-                    return Ok(());
+            let keys = moved_keys(run, table, assignments, rows).await;
+            run.prefetch(keys).await
+        }
+        Node::Merge(node::Merge { table, .. }) => prefetch_written(run, table, rows).await,
+        _ => Ok(()),
+    }
+}
+
+/// Prefetches for inserted rows that are routed to leaf tables.
+async fn prefetch_placed(
+    run: &mut Run<'_>,
+    table: &TableDescriptor,
+    leaves: &Leaves,
+    rows: &[Row],
+) -> SqlResult<()> {
+    if rows.len() < 2 {
+        return Ok(());
+    }
+    let mut keys = Vec::new();
+    for row in rows {
+        if let Ok((leaf, row)) = run.placed(table, leaves, row).await {
+            keys.extend(keys_of(&leaf.table, leaf.table.maintained(), [&row]));
+        }
+    }
+    run.prefetch(keys).await
+}
+
+/// Finds rows that an earlier flush has written, so that none is written twice (W3).
+async fn prefetch_written(
+    run: &mut Run<'_>,
+    table: &TableDescriptor,
+    rows: &[Row],
+) -> SqlResult<()> {
+    if !run.shared.pending.has_written_through() {
+        return Ok(());
+    }
+    let key = |row: &Row| {
+        let (primary, row) = (table.primary()?, stored_part(table, row).ok()?);
+        store::entry_key(table, primary, row).ok()
+    };
+    let keys: Vec<Bytes> = rows.iter().filter_map(key).collect();
+    run.find_written(&keys).await
+}
+
+/// Prefetches arbiter keys first, because a conflicting row needs no other index.
+async fn prefetch_conflicts(
+    run: &mut Run<'_>,
+    table: &TableDescriptor,
+    conflict: &OnConflict,
+    rows: &[Row],
+) -> SqlResult<()> {
+    let (arbiters, others): (Vec<_>, Vec<_>) =
+        table.maintained().partition(|index| conflict.is_arbiter(index.id));
+    run.prefetch(keys_of(table, arbiters.iter().copied(), rows)).await?;
+    let mut keys = Vec::new();
+    for row in rows {
+        match prefetched_conflict(run, table, &arbiters, row) {
+            None => keys.extend(keys_of(table, others.iter().copied(), [row])),
+            Some((index, key, value)) if conflict.update.is_some() => {
+                if !table.holds_rows(index) {
+                    keys.extend(store::row_key(table, index, &key, &value));
                 }
-                let keys = self.moved_keys(table, assignments, rows).await;
-                self.prefetch(keys).await
             }
-            Node::Merge(node::Merge { table, .. }) => self.prefetch_written(table, rows).await,
-            _ => Ok(()),
+            Some(_) => {}
         }
     }
+    run.prefetch(keys).await
+}
 
-    /// Prefetches for inserted rows that are routed to leaf tables.
-    async fn prefetch_placed(
-        &mut self,
-        table: &TableDescriptor,
-        leaves: &Leaves,
-        rows: &[Row],
-    ) -> SqlResult<()> {
-        if rows.len() < 2 {
-            return Ok(());
-        }
-        let mut keys = Vec::new();
-        for row in rows {
-            if let Ok((leaf, row)) = self.placed(table, leaves, row).await {
-                keys.extend(keys_of(&leaf.table, leaf.table.maintained(), [&row]));
-            }
-        }
-        self.prefetch(keys).await
-    }
+fn prefetched_conflict<'i>(
+    run: &Run<'_>,
+    table: &TableDescriptor,
+    arbiters: &[&'i IndexDescriptor],
+    row: &Row,
+) -> Option<(&'i IndexDescriptor, Bytes, Bytes)> {
+    arbiters.iter().find_map(|index| {
+        let key = store::exclusive_key(table, index, row).ok()??;
+        let value = run.shared.pending.known(&key)?.clone()?;
+        Some((*index, key, value))
+    })
+}
 
-    /// Finds rows that an earlier flush has written, so that none is written twice (W3).
-    async fn prefetch_written(&mut self, table: &TableDescriptor, rows: &[Row]) -> SqlResult<()> {
-        if !self.shared.pending.has_written_through() {
-            return Ok(());
-        }
-        let key = |row: &Row| {
-            let (primary, row) = (table.primary()?, stored_part(table, row).ok()?);
-            store::entry_key(table, primary, row).ok()
-        };
-        let keys: Vec<Bytes> = rows.iter().filter_map(key).collect();
-        self.find_written(&keys).await
+/// Returns the new unique keys of updated rows. This evaluates the assignments an extra time,
+/// but only if they change a unique index's columns.
+async fn moved_keys(
+    run: &mut Run<'_>,
+    table: &TableDescriptor,
+    assignments: &[(usize, Expr)],
+    rows: &[Row],
+) -> Vec<Bytes> {
+    let is_assigned = |index: &&IndexDescriptor| {
+        let mut columns = index.key.iter().filter_map(|(id, _)| table.position(*id));
+        let is_moved = columns.any(|column| assignments.iter().any(|(at, _)| *at == column));
+        index.unique && is_moved
+    };
+    let moved: Vec<_> = table.maintained().filter(is_assigned).collect();
+    let mut keys = Vec::new();
+    // A volatile expression must not be evaluated twice.
+    let is_volatile = |(_, value): &(usize, Expr)| value.is_volatile() || value.has_effects();
+    if moved.is_empty() || assignments.iter().any(is_volatile) {
+        return keys;
     }
-
-    /// Prefetches arbiter keys first, because a conflicting row needs no other index.
-    async fn prefetch_conflicts(
-        &mut self,
-        table: &TableDescriptor,
-        conflict: &OnConflict,
-        rows: &[Row],
-    ) -> SqlResult<()> {
-        let (arbiters, others): (Vec<_>, Vec<_>) =
-            table.maintained().partition(|index| conflict.is_arbiter(index.id));
-        self.prefetch(keys_of(table, arbiters.iter().copied(), rows)).await?;
-        let mut keys = Vec::new();
-        for row in rows {
-            match self.prefetched_conflict(table, &arbiters, row) {
-                None => keys.extend(keys_of(table, others.iter().copied(), [row])),
-                Some((index, key, value)) if conflict.update.is_some() => {
-                    if !table.holds_rows(index) {
-                        keys.extend(store::row_key(table, index, &key, &value));
-                    }
-                }
-                Some(_) => {}
-            }
+    for row in rows {
+        let Ok(old) = stored_part(table, row) else { continue };
+        let mut new = old.to_vec();
+        if super::assign(&mut new, assignments, row, None, run).await.is_err() {
+            continue;
         }
-        self.prefetch(keys).await
-    }
-
-    fn prefetched_conflict<'i>(
-        &self,
-        table: &TableDescriptor,
-        arbiters: &[&'i IndexDescriptor],
-        row: &Row,
-    ) -> Option<(&'i IndexDescriptor, Bytes, Bytes)> {
-        arbiters.iter().find_map(|index| {
-            let key = store::exclusive_key(table, index, row).ok()??;
-            let value = self.shared.pending.known(&key)?.clone()?;
-            Some((*index, key, value))
-        })
-    }
-
-    /// Returns the new unique keys of updated rows. This evaluates the assignments an extra time,
-    /// but only if they change a unique index's columns.
-    async fn moved_keys(
-        &mut self,
-        table: &TableDescriptor,
-        assignments: &[(usize, Expr)],
-        rows: &[Row],
-    ) -> Vec<Bytes> {
-        let is_assigned = |index: &&IndexDescriptor| {
-            let mut columns = index.key.iter().filter_map(|(id, _)| table.position(*id));
-            let is_moved = columns.any(|column| assignments.iter().any(|(at, _)| *at == column));
-            index.unique && is_moved
-        };
-        let moved: Vec<_> = table.maintained().filter(is_assigned).collect();
-        let mut keys = Vec::new();
-        // A volatile expression must not be evaluated twice.
-        let is_volatile = |(_, value): &(usize, Expr)| value.is_volatile() || value.has_effects();
-        if moved.is_empty() || assignments.iter().any(is_volatile) {
-            return keys;
+        for index in &moved {
+            let key = |row: &[Datum]| store::exclusive_key(table, index, row).ok().flatten();
+            keys.extend(key(&new).filter(|after| key(old).as_ref() != Some(after)));
         }
-        for row in rows {
-            let Ok(old) = stored_part(table, row) else { continue };
-            let mut new = old.to_vec();
-            if super::assign(&mut new, assignments, row, None, self).await.is_err() {
-                continue;
-            }
-            for index in &moved {
-                let key = |row: &[Datum]| store::exclusive_key(table, index, row).ok().flatten();
-                keys.extend(key(&new).filter(|after| key(old).as_ref() != Some(after)));
-            }
-        }
-        keys
     }
+    keys
 }
 
 /// Returns the rows' keys that need uniqueness checks in the given indexes.

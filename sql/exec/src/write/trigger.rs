@@ -1,7 +1,7 @@
 //! Trigger execution.
 //!
-//! - G1. The plan lists the triggers to fire ([`sql_plan::WriteRules::fires`]), from the descriptor of
-//!   the table that stores the row. Every row write calls [`Run::before`] and [`Run::after`].
+//! - G1. The plan lists the triggers to fire ([`sql_plan::WriteRules::fires`]), from the descriptor
+//!   of the table that stores the row. Every row write calls [`Run::before`] and [`Run::after`].
 //! - G2. BEFORE and INSTEAD OF triggers run as each row is processed. AFTER triggers are queued
 //!   ([`crate::changes`]) until the statement ends.
 //! - G3. As in PostgreSQL, a trigger sees the statement's earlier writes, and the statement does

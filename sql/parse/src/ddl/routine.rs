@@ -6,9 +6,10 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::role::RoleSpec;
 use crate::cursor::Cursor;
+use crate::parts::VARIADIC;
 use crate::relation::plainly;
 use crate::types::{NamedType, resolve_or_name};
-use crate::{Name, Reset, Set, VARIADIC};
+use crate::{Name, Reset, Set};
 
 /// The kind of routine that a statement names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -144,3 +144,27 @@ fn ungrouped(
     };
     SqlError::new(SqlState::GROUPING_ERROR, message).at_if(read.and_then(|(_, _, place)| *place))
 }
+
+/// Returns how many levels out an aggregate over `args` belongs. If they read only outer columns,
+/// it is the nearest query that supplies one.
+pub(crate) fn query_of<'e>(args: impl Iterator<Item = &'e Expr>) -> usize {
+    let (mut own, mut nearest) = (false, None);
+    for part in args {
+        part.look(&mut |e, depth| {
+            own |= own_slot(e, depth).is_some();
+            if let Expr::Outer { level, .. } = e
+                && *level >= depth
+            {
+                let level = *level - depth;
+                nearest = Some(nearest.map_or(level, |before: usize| before.min(level)));
+            }
+        });
+    }
+    nearest.filter(|_| !own).map_or(0, |nearest| nearest + 1)
+}
+
+/// 42803: an aggregate within another of the same query.
+pub(crate) fn nested_aggregate(position: Option<u32>) -> SqlError {
+    let text = "aggregate function calls cannot be nested";
+    SqlError::new(SqlState::GROUPING_ERROR, text).at_if(position)
+}

@@ -17,7 +17,7 @@ use sql_values::types::SqlType;
 
 use super::definition::{BoundDefinition, ConstantMode, recording};
 use super::inline::statements_of;
-use super::udf::Arguments;
+use super::udf::{Arguments, refresh_input_types};
 use super::{Binder, Environment};
 
 /// A rename that the catalog already shows and a body has yet to follow.
@@ -117,8 +117,8 @@ pub fn bind_body(
 ) -> SqlResult<BoundDefinition> {
     let mut arguments = Arguments { function: name.to_owned(), ..Arguments::default() };
     let mut types = Vec::new();
-    let present =
-        Binder::new(environment, Arc::new(SourceMap::none())).with_present_inputs(routine)?;
+    let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
+    let present = refresh_input_types(&mut binder, routine)?;
     for input in present.inputs() {
         let ParamType::Exact(ty) = input.ty else {
             return Err(SqlError::unsupported("binding the body of a polymorphic function"));

@@ -4,7 +4,7 @@ use sql_plan::Expr;
 use sqlparser::ast;
 
 use super::level::Level;
-use super::list::Output;
+use super::output::Output;
 
 /// The expressions of a SELECT over its FROM's row.
 pub(crate) struct BoundSelect {

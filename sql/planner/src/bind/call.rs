@@ -6,18 +6,34 @@ use sql_parse::{name, syntax};
 use sql_plan::walk::own_slot;
 use sql_plan::{AggregateCall, Expr, SortKey};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, Field, MAX_TIME_DIGITS, SqlType, TypeId, UserType};
+use sql_values::types::{Datum, Field, MAX_TIME_DIGITS, SqlType, UserType};
 use sqlparser::ast::{
     self, DuplicateTreatment, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
     FunctionArguments,
 };
 
-use super::Binder;
+use super::access::{field_at, row_fields};
+use super::aggregate::{nested_aggregate, query_of};
 use super::candidates::CallArguments;
-use super::collate::{agreed, derivation_of, with_collation};
-use super::compare::LocatedExpr;
+use super::collate::{
+    agreed, bind_collation_for, collated_min_max, derivation_of, in_collation, with_collation,
+};
+use super::comparable::normalize_operands;
+use super::domain::with_domain_checks;
+use super::fold::fold_constant;
+use super::function_columns::{described, reads_rows, set_types};
+use super::group::bind_grouping_call;
+use super::inline::inline_scalar;
 use super::level::{AGGREGATES, SETS};
-use super::udf::Callee;
+use super::ordered_set::{bind_ordered_set, set_in_aggregate};
+use super::set_returning::{forbid_set_calls, register_set_call};
+use super::subquery::{array_subquery, scalar_subquery};
+use super::udf::{
+    Callee, record_user_call, refresh_row_type, user_function_columns, user_functions,
+};
+use super::user_aggregate::{bind_user_aggregate, names_aggregate};
+use super::window::bind_window_call;
+use super::{Binder, LocatedExpr};
 
 impl Binder<'_> {
     /// Binds a call or function-like expression.
@@ -29,25 +45,25 @@ impl Binder<'_> {
         let list = match &call.args {
             FunctionArguments::None => return self.special(&name, position),
             FunctionArguments::Subquery(query) if name == "array" => {
-                return self.array_subquery(query);
+                return array_subquery(self, query);
             }
             FunctionArguments::Subquery(query) => {
                 // f((SELECT …)) with one pair of parentheses lost.
-                let arg = (self.scalar_subquery(query)?, position);
+                let arg = (scalar_subquery(self, query)?, position);
                 return self.invoke(&name, vec![arg], position);
             }
             FunctionArguments::List(list) => list,
         };
         if !call.within_group.is_empty() {
-            return self.ordered_set(&name, call, list, position);
+            return bind_ordered_set(self, &name, call, list, position);
         }
         if name == "grouping" {
-            return self.grouping(list, position);
+            return bind_grouping_call(self, list, position);
         }
         if let Some(over) = &call.over {
-            return self.window_call(&callee, call, list, over, position);
+            return bind_window_call(self, &callee, call, list, over, position);
         }
-        let aggregate = self.is_aggregate(&callee)?;
+        let aggregate = names_aggregate(self, &callee)?;
         if matches!(list.args.as_slice(), [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)])
             && !aggregate
         {
@@ -57,13 +73,14 @@ impl Binder<'_> {
         let is_within = aggregate && self.enter_aggregate()?;
         let given = match name.as_str() {
             "coalesce" if !callee.is_elsewhere() => {
-                self.lazily("COALESCE", |b| b.arguments(&name, &list.args, position))?.into()
+                forbid_set_calls(self, "COALESCE", |b| b.arguments(&name, &list.args, position))?
+                    .into()
             }
             _ => self.arguments_of(&callee, &list.args, position)?,
         };
         if aggregate {
             let noted = self.aggregate(&callee, call, list, given, position)?;
-            self.set_in_aggregate(is_within);
+            set_in_aggregate(self, is_within);
             // A nested aggregate is allowed if it belongs to an outer query.
             return match noted {
                 Expr::Slot(..) if is_within => Err(nested_aggregate(position)),
@@ -89,7 +106,7 @@ impl Binder<'_> {
             }
             "nullif" => self.nullif(args, position),
             "greatest" | "least" => self.extreme(&name, args, position),
-            "pg_collation_for" if args.len() == 1 => self.collation_for(&args[0].0),
+            "pg_collation_for" if args.len() == 1 => bind_collation_for(self, &args[0].0),
             "pg_typeof" if args.len() == 1 => {
                 let oid = args.first().map_or(SqlType::Unknown, |(expr, _)| expr.ty()).oid();
                 Ok(Expr::Const(Datum::Oid(oid), SqlType::RegType))
@@ -167,17 +184,17 @@ impl Binder<'_> {
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) if name == "row_to_json" => {
                     args.push((self.row_operand(expr)?, self.pos(expr)));
                 }
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => args.push(self.placed(expr)?),
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => args.push(self.located(expr)?),
                 // `*` in a zero-argument aggregate.
                 FunctionArg::Unnamed(FunctionArgExpr::Wildcard)
                     if name == "count" || self.functions.functions(name).is_empty() => {}
                 FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => {
                     let table = name::object(table, &self.source_map)?;
                     let row = self.starred(&table.name, table.position)?;
-                    match self.fields(&row).filter(|_| name == "row") {
+                    match row_fields(self, &row).filter(|_| name == "row") {
                         Some(fields) => {
                             for (at, (_, ty)) in fields.into_iter().enumerate() {
-                                args.push((self.field_at(&row, at, ty)?, table.position));
+                                args.push((field_at(self, &row, at, ty)?, table.position));
                             }
                         }
                         None if name == "row_to_json" => {
@@ -191,17 +208,17 @@ impl Binder<'_> {
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
                 }
                 argument if let Some(expr) = syntax::variadic_argument(argument) => {
-                    let (array, place) = self.placed(expr)?;
+                    let (array, place) = self.located(expr)?;
                     args.push((Expr::Elements(Box::new(array)), place));
                 }
                 FunctionArg::Named { name, arg: FunctionArgExpr::Expr(expr), .. } => {
-                    named.push((name::fold(name), self.placed(expr)?));
+                    named.push((name::fold(name), self.located(expr)?));
                 }
                 FunctionArg::ExprNamed {
                     name: ast::Expr::Identifier(name),
                     arg: FunctionArgExpr::Expr(expr),
                     ..
-                } => named.push((name::fold(name), self.placed(expr)?)),
+                } => named.push((name::fold(name), self.located(expr)?)),
                 FunctionArg::Named { .. } | FunctionArg::ExprNamed { .. } => {
                     return Err(SqlError::unsupported("this named argument").at_if(position));
                 }
@@ -222,7 +239,7 @@ impl Binder<'_> {
     /// FILTER.
     pub(crate) fn filter(&mut self, call: &ast::Function) -> SqlResult<Option<Expr>> {
         let Some(filter) = &call.filter else { return Ok(None) };
-        let (filter, place) = self.placed(filter)?;
+        let (filter, place) = self.located(filter)?;
         Ok(Some(self.boolean(filter, "FILTER", place)?))
     }
 
@@ -241,27 +258,27 @@ impl Binder<'_> {
         let (function, args, ty) = self.any_function(callee, given, position)?;
         match function.body {
             Body::UserFunction(written) => {
-                self.enter_written(function, written, false, position)?;
-                let ty = self.present_type(ty)?;
+                record_user_call(self, function, written, false, position)?;
+                let ty = refresh_row_type(self, ty)?;
                 if written.is_set {
-                    return self.set_call(function, args, ty, position);
+                    return register_set_call(self, function, args, ty, position);
                 }
-                let inlined = self.inlined(function, written, &args, ty);
+                let inlined = inline_scalar(self, function, written, &args, ty);
                 let derivation = args.iter().find_map(derivation_of);
                 with_collation(inlined.unwrap_or(Expr::Call { function, args, ty }), derivation)
             }
             Body::Scalar(_) | Body::Request(_) => {
-                let (function, args) = self.in_collation(function, args)?;
-                let call = self.fold(Expr::Call { function, args, ty }, position)?;
-                if function.with_type { self.checked(call, ty) } else { Ok(call) }
+                let (function, args) = in_collation(self, function, args)?;
+                let call = fold_constant(self, Expr::Call { function, args, ty }, position)?;
+                if function.with_type { with_domain_checks(self, call, ty) } else { Ok(call) }
             }
             Body::Aggregate(_) | Body::UserAggregate(_) => {
                 Err(SqlError::internal("unexpected aggregate in a scalar call"))
             }
             Body::OrderedSet(_) | Body::Window(_) => Err(self.incomplete(function, position)),
             Body::Set(..) => {
-                let call = self.set_call(function, args, ty, position)?;
-                if function.with_type { self.checked(call, ty) } else { Ok(call) }
+                let call = register_set_call(self, function, args, ty, position)?;
+                if function.with_type { with_domain_checks(self, call, ty) } else { Ok(call) }
             }
         }
     }
@@ -274,7 +291,7 @@ impl Binder<'_> {
             [ParamType::Exact(SqlType::Composite(ty))] => ty.identity.oid == rows,
             _ => false,
         };
-        Ok(self.written_functions(&callee)?.iter().any(takes_row))
+        Ok(user_functions(self, &callee)?.iter().any(takes_row))
     }
 
     /// Binds `row.name` as `name(row)`.
@@ -308,7 +325,7 @@ impl Binder<'_> {
         {
             return Ok(Some(ty));
         }
-        if !known.is_empty() || !self.written_functions(callee)?.is_empty() {
+        if !known.is_empty() || !user_functions(self, callee)?.is_empty() {
             return Ok(None);
         }
         let found = self.catalog.type_descriptor(callee.schema.as_deref(), name)?;
@@ -367,8 +384,9 @@ impl Binder<'_> {
             Some(_) => {
                 self.operator("=", sides.into_iter().map(|side| (side, None)).collect(), position)?
             }
-            None => self.fold(
-                Expr::Call { function: equals, args: self.compared_by(equals, sides)?, ty },
+            None => fold_constant(
+                self,
+                Expr::Call { function: equals, args: normalize_operands(self, equals, sides)?, ty },
                 position,
             )?,
         };
@@ -395,7 +413,7 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let (args, places): (Vec<_>, Vec<_>) = args.into_iter().unzip();
         let (mut args, ty) = self.unify(args, &places, &name.to_ascii_uppercase())?;
-        if let Some(call) = self.collated_extreme(name, &mut args, ty)? {
+        if let Some(call) = collated_min_max(self, name, &mut args, ty)? {
             return Ok(call);
         }
         let beats = if name == "greatest" { ">" } else { "<" };
@@ -437,7 +455,7 @@ impl Binder<'_> {
             match clause {
                 FunctionArgumentClause::OrderBy(keys) => {
                     for key in keys {
-                        let (expr, place) = self.placed(&key.expr)?;
+                        let (expr, place) = self.located(&key.expr)?;
                         let expr = self.settle(expr, place)?;
                         order.push(super::output::sort_key(expr, &key.options)?);
                         places.push(place);
@@ -452,7 +470,7 @@ impl Binder<'_> {
         }
         let distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
         let (function, args, ty) = self.any_function(callee, given, position)?;
-        let fold = self.fold_of(function, &args)?;
+        let fold = bind_user_aggregate(self, function, &args)?;
         for (key, place) in order.iter_mut().zip(places).filter(|_| distinct) {
             // Ignore implicit casts when matching.
             let Some(arg) = args.iter().find(|arg| as_written(arg) == as_written(&key.expr)) else {
@@ -473,7 +491,7 @@ impl Binder<'_> {
                 }
             }
         }
-        let (function, args) = self.in_collation(function, args)?;
+        let (function, args) = in_collation(self, function, args)?;
         let call = AggregateCall { function, args, distinct, filter, order, ty, fold };
         self.note_aggregate(call, position)
     }
@@ -548,9 +566,9 @@ impl Binder<'_> {
         }
         if let Body::UserFunction(of_user) = function.body {
             let is_call = std::mem::take(&mut self.is_call);
-            self.enter_written(function, of_user, is_call, position)?;
-            let ty = self.present_type(ty)?;
-            let columns = self.columns_of_written(function, of_user, ty, written);
+            record_user_call(self, function, of_user, is_call, position)?;
+            let ty = refresh_row_type(self, ty)?;
+            let columns = user_function_columns(function, of_user, ty, written);
             return Ok((Some(function), args, columns.map_err(|error| error.at_if(position))?));
         }
         if let (SqlType::Composite(composite), Body::Set(..) | Body::Scalar(_)) =
@@ -566,7 +584,7 @@ impl Binder<'_> {
                     "a column definition list is required for functions returning \"record\"";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
             };
-            let fields = args.first().and_then(|row| self.fields(row));
+            let fields = args.first().and_then(|row| row_fields(self, row));
             match fields.filter(|_| function.with_type) {
                 // The row argument already has named fields.
                 Some(fields) => check_row(&fields, &columns)?,
@@ -615,17 +633,10 @@ impl Binder<'_> {
             return Ok((Some(function), args, columns));
         };
         let field = Expr::Field(Box::new(Expr::Call { function, args, ty }), 0, *only);
-        let field = if reads_rows(function) { self.checked(field, *only)? } else { field };
+        let field =
+            if reads_rows(function) { with_domain_checks(self, field, *only)? } else { field };
         Ok((None, vec![field], columns))
     }
-}
-
-/// Returns whether the function parses rows of a caller-specified type from a document. Their
-/// fields still need domain checks.
-pub(super) fn reads_rows(function: &Function) -> bool {
-    let is_told = matches!(function.body, Body::Set(_, []))
-        && function.result == ParamType::Exact(SqlType::Record);
-    function.with_type || is_told
 }
 
 /// True iff a word is the name of one of Unicode's normal forms.
@@ -692,32 +703,6 @@ fn check_row(fields: &[(String, SqlType)], columns: &[(String, SqlType)]) -> Sql
     }
 }
 
-/// Encodes a column definition list as two array arguments: names and type numbers.
-pub(crate) fn described(columns: &[(String, SqlType)]) -> [Expr; 2] {
-    let names = columns.iter().map(|(name, _)| Datum::text(name.as_str()));
-    let types = columns.iter().map(|(_, ty)| Datum::Int8(ty.number()));
-    [
-        Expr::Const(Datum::Array(names.collect()), TypeId::Text.array()),
-        Expr::Const(Datum::Array(types.collect()), TypeId::Int8.array()),
-    ]
-}
-
-/// Returns the column types of a multi-column set. If undeclared, they are text or, as for
-/// `_pg_expandarray`, the array argument's element type followed by an integer.
-pub(crate) fn set_types(function: &Function, count: usize, args: &[Expr]) -> Vec<SqlType> {
-    if !function.columns.is_empty() {
-        return function.columns.to_vec();
-    }
-    let element = args.first().and_then(|arg| arg.ty().element());
-    let mut types = vec![element.unwrap_or(SqlType::Text); count];
-    if element.is_some()
-        && let Some(last) = types.last_mut()
-    {
-        *last = SqlType::Int4;
-    }
-    types
-}
-
 /// Puts named arguments in parameter order and fills in defaults.
 pub(crate) fn in_order(
     function: &str,
@@ -767,28 +752,4 @@ pub(crate) fn in_order(
         (None, None) => Err(missing()),
     });
     filled.collect()
-}
-
-/// Returns how many levels out an aggregate over `args` belongs. If they read only outer columns,
-/// it is the nearest query that supplies one.
-pub(crate) fn query_of<'e>(args: impl Iterator<Item = &'e Expr>) -> usize {
-    let (mut own, mut nearest) = (false, None);
-    for part in args {
-        part.look(&mut |e, depth| {
-            own |= own_slot(e, depth).is_some();
-            if let Expr::Outer { level, .. } = e
-                && *level >= depth
-            {
-                let level = *level - depth;
-                nearest = Some(nearest.map_or(level, |before: usize| before.min(level)));
-            }
-        });
-    }
-    nearest.filter(|_| !own).map_or(0, |nearest| nearest + 1)
-}
-
-/// 42803: an aggregate within another of the same query.
-pub(crate) fn nested_aggregate(position: Option<u32>) -> SqlError {
-    let text = "aggregate function calls cannot be nested";
-    SqlError::new(SqlState::GROUPING_ERROR, text).at_if(position)
 }

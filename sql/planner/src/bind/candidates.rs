@@ -4,7 +4,7 @@ use sql_catalog::function::{Body, Function, ParamType};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
-use super::compare::LocatedExpr;
+use super::LocatedExpr;
 
 /// The arguments of a call as they are written.
 pub(crate) struct CallArguments {

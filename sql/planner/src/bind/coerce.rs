@@ -10,6 +10,8 @@ use sql_values::types::{
 
 use super::Binder;
 use super::collate::{derivation_of, labelled, together, with_collation};
+use super::domain::{cast_row, with_domain_checks};
+use super::fold::fold_constant;
 
 impl Binder<'_> {
     /// Returns whether a cast exists in `context`, ignoring type modifiers.
@@ -80,11 +82,11 @@ impl Binder<'_> {
         }
         if matches!(to, SqlType::Domain(_)) {
             let value = self.try_coerce(expr, to.underlying(), context, position)?;
-            return value.map(|value| self.checked(value, to)).transpose();
+            return value.map(|value| with_domain_checks(self, value, to)).transpose();
         }
         if from == SqlType::Unknown {
             let value = self.decide(expr, to, explicit, position)?;
-            return self.checked(value, to).map(Some);
+            return with_domain_checks(self, value, to).map(Some);
         }
         if !self.can_coerce(from, to, context) {
             return Ok(None);
@@ -95,7 +97,7 @@ impl Binder<'_> {
         let (from_base, to_base) = (from.base(), to.base());
         match (from_base, to_base) {
             (SqlType::Record, SqlType::Composite(ty)) => {
-                return self.row_as(expr, ty, context, position).map(Some);
+                return cast_row(self, expr, ty, context, position).map(Some);
             }
             (SqlType::Composite(_), SqlType::Record) => return Ok(Some(expr)),
             _ => {}
@@ -135,7 +137,7 @@ impl Binder<'_> {
                         if function.with_type {
                             args.push(Expr::Const(Datum::Int8(to_base.number()), SqlType::Int8));
                         }
-                        self.fold(Expr::Call { function, args, ty: to_base }, position)?
+                        fold_constant(self, Expr::Call { function, args, ty: to_base }, position)?
                     }
                     _ => Expr::Cast { input: Box::new(expr), ty: to_base, explicit },
                 },
@@ -149,8 +151,8 @@ impl Binder<'_> {
                 expr => Expr::Cast { input: Box::new(expr), ty: to, explicit },
             };
         }
-        let value = self.fold(expr, position)?;
-        self.checked(value, to).map(Some)
+        let value = fold_constant(self, expr, position)?;
+        with_domain_checks(self, value, to).map(Some)
     }
 
     /// Resolves an untyped literal or parameter to type `to`.
@@ -199,7 +201,7 @@ impl Binder<'_> {
         match (ty == SqlType::RegClass).then(|| self.sequence_named(text)) {
             Some(Ok(Some(sequence))) => {
                 if !number {
-                    self.need_named(&sequence);
+                    self.require_named(&sequence);
                 }
                 return Ok(Expr::Const(Datum::Oid(sequence.id.0), ty));
             }

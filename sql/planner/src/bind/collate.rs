@@ -12,9 +12,9 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{DEFAULT_COLLATION, Datum, Derivation, IcuOrder, SqlType, TypeId};
 use sqlparser::ast;
 
-use super::Binder;
-use super::comparable::{constant, pattern_of};
-use super::compare::LocatedExpr;
+use super::comparable::{constant, internal_function, pattern_of};
+use super::fold::fold_constant;
+use super::{Binder, LocatedExpr};
 
 /// The function that gives a text's sort key.
 pub(crate) const KEY: &str = "collation_key";
@@ -146,136 +146,128 @@ fn told(order: &str) -> Expr {
     Expr::Const(Datum::text(order), SqlType::Text)
 }
 
-impl Binder<'_> {
-    /// `value COLLATE name`.
-    pub(crate) fn collate(
-        &mut self,
-        value: &ast::Expr,
-        written: &ast::ObjectName,
-    ) -> SqlResult<Expr> {
-        let (value, place) = self.placed(value)?;
-        let (value, name) = (self.settle(value, place)?, name::object(written, &self.source_map)?);
-        if !value.ty().is_collatable() {
-            return Err(sql_parse::not_collatable(value.ty()).at_if(name.position));
-        }
-        name.within(self.catalog.database())?;
-        let found = self.catalog.collation(name.schema.as_deref(), &name.name)?;
-        let (collation, made) = found.ok_or_else(|| sql_parse::no_collation(&name))?;
-        if let Some(made) = made {
-            self.depend(&made);
-        }
-        with_collation(value, Some(Derivation::Explicit(collation)))
+/// `value COLLATE name`.
+pub(super) fn bind_collate(
+    binder: &mut Binder<'_>,
+    value: &ast::Expr,
+    written: &ast::ObjectName,
+) -> SqlResult<Expr> {
+    let (value, place) = binder.located(value)?;
+    let (value, name) = (binder.settle(value, place)?, name::object(written, &binder.source_map)?);
+    if !value.ty().is_collatable() {
+        return Err(sql_parse::not_collatable(value.ty()).at_if(name.position));
     }
-
-    /// `pg_collation_for`: the name of an expression's collation.
-    pub(crate) fn collation_for(&mut self, expr: &Expr) -> SqlResult<Expr> {
-        let ty = expr.ty();
-        let name = match (ty.derivation(), ty.collation()) {
-            _ if ty == SqlType::Unknown => None,
-            _ if !ty.is_collatable() => return Err(sql_parse::not_collatable(ty)),
-            (None, _) if ty.collation_oid() == DEFAULT_COLLATION => Some("\"default\"".to_owned()),
-            (None, _) => Some("\"C\"".to_owned()),
-            (_, collation) => {
-                collation.map(|known| self.catalog.collation_called(&known.def)).transpose()?
-            }
-        };
-        Ok(Expr::Const(name.map_or(Datum::Null, Datum::text), SqlType::Text))
+    name.within(binder.catalog.database())?;
+    let found = binder.catalog.collation(name.schema.as_deref(), &name.name)?;
+    let (collation, made) = found.ok_or_else(|| sql_parse::no_collation(&name))?;
+    if let Some(made) = made {
+        binder.depend(&made);
     }
+    with_collation(value, Some(Derivation::Explicit(collation)))
+}
 
-    /// Returns the operands with their common collation, or their sort keys if the operator needs
-    /// those. With `is_quantified`, the second operand is an ANY/ALL array.
-    pub(crate) fn collated_operands(
-        &mut self,
-        operator: &str,
-        operands: Vec<LocatedExpr>,
-        is_quantified: bool,
-    ) -> SqlResult<(Vec<LocatedExpr>, Option<Derivation>)> {
-        let (operands, derivation) = agreed(operands)?;
-        let Some(known) = derivation else { return Ok((operands, None)) };
-        let compared = |(at, (expr, place)): (usize, &LocatedExpr)| match expr.ty().element() {
-            Some(element) if is_quantified && at == 1 => (element.base(), *place),
-            _ => (expr.ty().base(), *place),
-        };
-        let types: Vec<_> = operands.iter().enumerate().map(compared).collect();
-        let are_texts = types.iter().all(|(ty, _)| *ty == SqlType::Unknown || ty.category() == 'S');
-        if are_texts {
-            check_searchable(operator, derivation)?;
+/// `pg_collation_for`: the name of an expression's collation.
+pub(super) fn bind_collation_for(binder: &mut Binder<'_>, expr: &Expr) -> SqlResult<Expr> {
+    let ty = expr.ty();
+    let name = match (ty.derivation(), ty.collation()) {
+        _ if ty == SqlType::Unknown => None,
+        _ if !ty.is_collatable() => return Err(sql_parse::not_collatable(ty)),
+        (None, _) if ty.collation_oid() == DEFAULT_COLLATION => Some("\"default\"".to_owned()),
+        (None, _) => Some("\"C\"".to_owned()),
+        (_, collation) => {
+            collation.map(|known| binder.catalog.collation_called(&known.def)).transpose()?
         }
-        let Some(order) = order_for(operator, known)?.filter(|_| are_texts) else {
-            return Ok((operands, derivation));
-        };
-        // A literal compared with `character` takes that type and ignores trailing blanks.
-        let is_padded = |(ty, _): &(SqlType, _)| matches!(ty, SqlType::Char(_) | SqlType::Unknown);
-        let steps: &[TypeId] = if types.iter().all(is_padded) {
-            &[TypeId::Char, TypeId::Text]
-        } else {
-            &[TypeId::Text]
-        };
-        let mut keys = Vec::with_capacity(operands.len());
-        for (at, (mut expr, place)) in operands.into_iter().enumerate() {
-            let is_array = is_quantified && at == 1;
-            let of = |id: TypeId| if is_array { id.array() } else { id.def().ty };
-            for step in steps {
-                expr = self.common(expr, of(*step), operator, place)?;
-            }
-            let function = self.own_function(if is_array { "collation_keys" } else { KEY })?;
-            let call = Expr::Call {
-                function,
-                args: vec![expr, told(order.text())],
-                ty: of(TypeId::Bytea),
-            };
-            keys.push((self.fold(call, place)?, place));
+    };
+    Ok(Expr::Const(name.map_or(Datum::Null, Datum::text), SqlType::Text))
+}
+
+/// Returns the operands with their common collation, or their sort keys if the operator needs
+/// those. With `is_quantified`, the second operand is an ANY/ALL array.
+pub(super) fn collated_operands(
+    binder: &mut Binder<'_>,
+    operator: &str,
+    operands: Vec<LocatedExpr>,
+    is_quantified: bool,
+) -> SqlResult<(Vec<LocatedExpr>, Option<Derivation>)> {
+    let (operands, derivation) = agreed(operands)?;
+    let Some(known) = derivation else { return Ok((operands, None)) };
+    let compared = |(at, (expr, place)): (usize, &LocatedExpr)| match expr.ty().element() {
+        Some(element) if is_quantified && at == 1 => (element.base(), *place),
+        _ => (expr.ty().base(), *place),
+    };
+    let types: Vec<_> = operands.iter().enumerate().map(compared).collect();
+    let are_texts = types.iter().all(|(ty, _)| *ty == SqlType::Unknown || ty.category() == 'S');
+    if are_texts {
+        check_searchable(operator, derivation)?;
+    }
+    let Some(order) = order_for(operator, known)?.filter(|_| are_texts) else {
+        return Ok((operands, derivation));
+    };
+    // A literal compared with `character` takes that type and ignores trailing blanks.
+    let is_padded = |(ty, _): &(SqlType, _)| matches!(ty, SqlType::Char(_) | SqlType::Unknown);
+    let steps: &[TypeId] =
+        if types.iter().all(is_padded) { &[TypeId::Char, TypeId::Text] } else { &[TypeId::Text] };
+    let mut keys = Vec::with_capacity(operands.len());
+    for (at, (mut expr, place)) in operands.into_iter().enumerate() {
+        let is_array = is_quantified && at == 1;
+        let of = |id: TypeId| if is_array { id.array() } else { id.def().ty };
+        for step in steps {
+            expr = binder.common(expr, of(*step), operator, place)?;
         }
-        Ok((keys, None))
+        let function = internal_function(binder, if is_array { "collation_keys" } else { KEY })?;
+        let call =
+            Expr::Call { function, args: vec![expr, told(order.text())], ty: of(TypeId::Bytea) };
+        keys.push((fold_constant(binder, call, place)?, place));
     }
+    Ok((keys, None))
+}
 
-    /// Substitutes a built-in function's collation-aware variant if its argument needs one.
-    pub(crate) fn in_collation(
-        &self,
-        function: &'static Function,
-        mut args: Vec<Expr>,
-    ) -> SqlResult<(&'static Function, Vec<Expr>)> {
-        let (ty, name) = match args.as_slice() {
-            [only] if only.ty().derivation().is_some() => (only.ty(), function.name),
-            _ => return Ok((function, args)),
-        };
-        let more = match (name, function.body, ty.collation()) {
-            ("min" | "max", Body::Aggregate(_), None) => {
-                return Err(indeterminate("string comparison"));
-            }
-            ("lower" | "upper" | "initcap", Body::Scalar(_), None) => {
-                return Err(indeterminate(&format!("{name}() function")));
-            }
-            ("min" | "max", Body::Aggregate(_), _) if ty.text_order().is_some() => {
-                constant(pattern_of(ty))
-            }
-            ("lower" | "upper", Body::Scalar(_), Some(collation)) => match &collation.order {
-                Some(order) => told(order.text()),
-                None if matches!(collation.def.locale.as_str(), "C" | "POSIX") => told(""),
-                None => return Ok((function, args)),
-            },
-            _ => return Ok((function, args)),
-        };
-        args.push(more);
-        Ok((self.own_function(&format!("collated_{name}"))?, args))
-    }
-
-    /// GREATEST or LEAST of values of one type, if its collation matters.
-    pub(crate) fn collated_extreme(
-        &self,
-        name: &str,
-        args: &mut Vec<Expr>,
-        ty: SqlType,
-    ) -> SqlResult<Option<Expr>> {
-        if ty.derivation().is_some_and(|known| known.collation().is_none()) {
+/// Substitutes a built-in function's collation-aware variant if its argument needs one.
+pub(super) fn in_collation(
+    binder: &Binder<'_>,
+    function: &'static Function,
+    mut args: Vec<Expr>,
+) -> SqlResult<(&'static Function, Vec<Expr>)> {
+    let (ty, name) = match args.as_slice() {
+        [only] if only.ty().derivation().is_some() => (only.ty(), function.name),
+        _ => return Ok((function, args)),
+    };
+    let more = match (name, function.body, ty.collation()) {
+        ("min" | "max", Body::Aggregate(_), None) => {
             return Err(indeterminate("string comparison"));
         }
-        let pattern = pattern_of(ty);
-        if pattern.is_null() || ty.is_text() && ty.text_order().is_none() {
-            return Ok(None);
+        ("lower" | "upper" | "initcap", Body::Scalar(_), None) => {
+            return Err(indeterminate(&format!("{name}() function")));
         }
-        args.insert(0, constant(pattern));
-        let function = self.own_function(&format!("collated_{name}"))?;
-        Ok(Some(Expr::Call { function, args: std::mem::take(args), ty }))
+        ("min" | "max", Body::Aggregate(_), _) if ty.text_order().is_some() => {
+            constant(pattern_of(ty))
+        }
+        ("lower" | "upper", Body::Scalar(_), Some(collation)) => match &collation.order {
+            Some(order) => told(order.text()),
+            None if matches!(collation.def.locale.as_str(), "C" | "POSIX") => told(""),
+            None => return Ok((function, args)),
+        },
+        _ => return Ok((function, args)),
+    };
+    args.push(more);
+    Ok((internal_function(binder, &format!("collated_{name}"))?, args))
+}
+
+/// GREATEST or LEAST of values of one type, if its collation matters.
+pub(super) fn collated_min_max(
+    binder: &Binder<'_>,
+    name: &str,
+    args: &mut Vec<Expr>,
+    ty: SqlType,
+) -> SqlResult<Option<Expr>> {
+    if ty.derivation().is_some_and(|known| known.collation().is_none()) {
+        return Err(indeterminate("string comparison"));
     }
+    let pattern = pattern_of(ty);
+    if pattern.is_null() || ty.is_text() && ty.text_order().is_none() {
+        return Ok(None);
+    }
+    args.insert(0, constant(pattern));
+    let function = internal_function(binder, &format!("collated_{name}"))?;
+    Ok(Some(Expr::Call { function, args: std::mem::take(args), ty }))
 }

@@ -1,14 +1,19 @@
 //! Expressions.
 
 use sql_catalog::system;
-use sql_parse::name;
-use sql_parse::types;
+use sql_parse::{name, types};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Bits, Datum, Numeric, SqlType};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator, Value};
 
 use super::Binder;
+use super::compare::compare_or_call;
+use super::qualify::qualify_type;
+use super::resolve::operator_name;
+use super::set_returning::forbid_set_calls;
+use super::special_forms::bind_special_form;
+use super::subquery::{bind_exists, compared_subquery, in_subquery, scalar_subquery};
 
 impl Binder<'_> {
     /// Binds an expression. Its type may still be unknown.
@@ -17,7 +22,7 @@ impl Binder<'_> {
     }
 
     /// Binds an expression and returns its source position.
-    pub(crate) fn placed(&mut self, expr: &ast::Expr) -> SqlResult<(Expr, Option<u32>)> {
+    pub(crate) fn located(&mut self, expr: &ast::Expr) -> SqlResult<(Expr, Option<u32>)> {
         Ok((self.expr(expr)?, self.pos(expr)))
     }
 
@@ -51,21 +56,22 @@ impl Binder<'_> {
                 let position = self.pos(expr);
                 self.explicit_cast(literal, ty, position, position)
             }
-            ast::Expr::Case { operand, conditions, else_result, .. } => self
-                .lazily("CASE", |binder| {
+            ast::Expr::Case { operand, conditions, else_result, .. } => {
+                forbid_set_calls(self, "CASE", |binder| {
                     binder.case(operand.as_deref(), conditions, else_result.as_deref())
-                }),
-            ast::Expr::Exists { subquery, negated } => self.exists(subquery, *negated),
-            ast::Expr::Subquery(query) => self.scalar_subquery(query),
+                })
+            }
+            ast::Expr::Exists { subquery, negated } => bind_exists(self, subquery, *negated),
+            ast::Expr::Subquery(query) => scalar_subquery(self, query),
             ast::Expr::InSubquery { expr, subquery, negated } => {
-                self.in_subquery(expr, subquery, *negated)
+                in_subquery(self, expr, subquery, *negated)
             }
             ast::Expr::Tuple(exprs) => {
                 let exprs = exprs.iter().map(|e| self.expr(e)).collect::<SqlResult<Vec<_>>>()?;
                 self.row(exprs)
             }
             ast::Expr::Array(array) => self.array(array, None),
-            other => self.form(other),
+            other => bind_special_form(self, other),
         }
     }
 
@@ -148,14 +154,14 @@ impl Binder<'_> {
             spine.push((op, right));
             first = left;
         }
-        let (mut expr, mut place) = self.placed(first)?;
+        let (mut expr, mut place) = self.located(first)?;
         for (op, right) in spine.into_iter().rev() {
             let position = self.source_map.operator_before(right);
             let right = match (&expr, bare(right)) {
                 (Expr::Row(parts, None), ast::Expr::Subquery(query)) => {
-                    (self.compared_subquery(query, parts.len(), position)?, self.pos(right))
+                    (compared_subquery(self, query, parts.len(), position)?, self.pos(right))
                 }
-                _ => self.placed(right)?,
+                _ => self.located(right)?,
             };
             expr = self.operate(op, (expr, place), right, position)?;
             place = position;
@@ -171,7 +177,7 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let name = operator_name(op);
-        self.compare_or_call(&name, left, right, position)
+        compare_or_call(self, &name, left, right, position)
     }
 
     /// Binds a chain of AND or OR as one list.
@@ -197,7 +203,7 @@ impl Binder<'_> {
         let what = if is_and { "AND" } else { "OR" };
         let mut exprs = Vec::with_capacity(operands.len());
         for operand in operands.into_iter().rev() {
-            let (expr, place) = self.placed(operand)?;
+            let (expr, place) = self.located(operand)?;
             exprs.push(self.boolean(expr, what, place)?);
         }
         Ok(if is_and { Expr::And(exprs) } else { Expr::Or(exprs) })
@@ -210,7 +216,7 @@ impl Binder<'_> {
             let sign = if negative { "" } else { "-" };
             return number(&format!("{sign}{digits}")).map_err(|error| error.at_if(position));
         }
-        let (expr, place) = self.placed(operand)?;
+        let (expr, place) = self.located(operand)?;
         let name = match op {
             UnaryOperator::Not => {
                 let expr = self.boolean(expr, "NOT", place)?;
@@ -240,7 +246,7 @@ impl Binder<'_> {
             None => self.catalog.table(schema, &name.name)?.ok_or_else(|| named.undefined())?,
         };
         self.depend(&found);
-        self.spell_type(ty, &found);
+        qualify_type(self, ty, &found);
         let ty = match found.user_type() {
             Some(ty) => ty.ty(),
             None => system::type_of_rows(&found)?,
@@ -264,7 +270,7 @@ impl Binder<'_> {
         if let (ast::Expr::Array(array), Some(element)) = (bare(input), ty.element()) {
             return self.array(array, Some((element, ty)));
         }
-        let (expr, place) = self.placed(input)?;
+        let (expr, place) = self.located(input)?;
         self.explicit_cast(expr, ty, place, position)
     }
 
@@ -274,25 +280,25 @@ impl Binder<'_> {
         conditions: &[ast::CaseWhen],
         otherwise: Option<&ast::Expr>,
     ) -> SqlResult<Expr> {
-        let operand = operand.map(|operand| self.placed(operand)).transpose()?;
+        let operand = operand.map(|operand| self.located(operand)).transpose()?;
         let mut whens = Vec::new();
         let (mut results, mut places) = (Vec::new(), Vec::new());
         for branch in conditions {
-            let (when, place) = self.placed(&branch.condition)?;
+            let (when, place) = self.located(&branch.condition)?;
             whens.push(match &operand {
                 None => self.boolean(when, "CASE/WHEN", place)?,
                 Some((value, at)) => {
                     let value = (self.copy(value)?, *at);
-                    self.compare_or_call("=", value, (when, place), place)?
+                    compare_or_call(self, "=", value, (when, place), place)?
                 }
             });
-            let (result, place) = self.placed(&branch.result)?;
+            let (result, place) = self.located(&branch.result)?;
             results.push(result);
             places.push(place);
         }
         // As in PostgreSQL, ELSE (or its implicit NULL) comes first in type resolution.
         let (result, place) = match otherwise {
-            Some(otherwise) => self.placed(otherwise)?,
+            Some(otherwise) => self.located(otherwise)?,
             None => (Expr::Const(Datum::Null, SqlType::Unknown), None),
         };
         results.insert(0, result);
@@ -313,7 +319,7 @@ impl Binder<'_> {
                     let place = self.pos(element);
                     (self.part(|binder| binder.array(inner, cast))?, place)
                 }
-                _ => self.placed(element)?,
+                _ => self.located(element)?,
             };
             exprs.push(expr);
             places.push(place);
@@ -348,12 +354,6 @@ impl Binder<'_> {
         })?;
         Ok(Expr::Array(exprs, array))
     }
-}
-
-/// Strips `pg_catalog.` from an `OPERATOR(…)` name. Other schemas have no operators, so their names
-/// stay qualified and fail lookup.
-pub(crate) fn catalog_operator(name: &str) -> &str {
-    name.strip_prefix("pg_catalog.").unwrap_or(name)
 }
 
 /// Strips enclosing parentheses.
@@ -396,16 +396,4 @@ pub(crate) fn number(digits: &str) -> SqlResult<Expr> {
         return Ok(Expr::Const(Datum::Int8(value), SqlType::Int8));
     }
     Ok(Expr::Const(Datum::Numeric(Numeric::parse(digits)?), SqlType::Numeric(None)))
-}
-
-/// An operator's name in `pg_operator`.
-pub(crate) fn operator_name(op: &BinaryOperator) -> String {
-    match op {
-        BinaryOperator::NotEq => "<>".to_owned(),
-        BinaryOperator::PGCustomBinaryOperator(parts) => match catalog_operator(&parts.join(".")) {
-            "!=" => "<>".to_owned(),
-            name => name.to_owned(),
-        },
-        other => other.to_string(),
-    }
 }

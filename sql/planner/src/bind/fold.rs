@@ -16,12 +16,14 @@ const MAX_CONSTANT: usize = 1024;
 const MAX_WORK: u32 = 2_000;
 const MAX_BYTES: usize = 64 << 10;
 
-impl Binder<'_> {
-    /// Folds an immutable call with constant arguments. A failing call is kept, since it may never
-    /// be evaluated.
-    pub(crate) fn fold(&self, expr: Expr, _position: Option<u32>) -> SqlResult<Expr> {
-        fold_call(expr, self.functions, self.catalog, false)
-    }
+/// Folds an immutable call with constant arguments. A failing call is kept, since it may never
+/// be evaluated.
+pub(super) fn fold_constant(
+    binder: &Binder<'_>,
+    expr: Expr,
+    _position: Option<u32>,
+) -> SqlResult<Expr> {
+    fold_call(expr, binder.functions, binder.catalog, false)
 }
 
 /// Casts a text constant using the current catalog.

@@ -12,19 +12,18 @@ use sqlparser::ast::{
     self, FunctionArg, FunctionArgExpr, TableFactor, TableSampleKind, TableWithJoins,
 };
 
+use super::domain::with_domain_checks;
+use super::family::expand_hierarchy;
+use super::function_columns::reads_rows;
+use super::inline::inline_table_function;
+use super::join::{Source, bind_join, pair};
 use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
+use super::suggest::with_lateral_hint;
 use super::udf::Callee;
-use super::with::CteReference;
+use super::view::{relation_columns, relation_rows};
+use super::with::{CteReference, resolve_cte};
 use super::{Binder, call};
-
-/// A bound FROM item and its scope.
-pub(crate) struct Source {
-    pub(crate) node: Node,
-    pub(crate) scope: Scope,
-    /// True if it reads preceding FROM items through [`Expr::Outer`].
-    pub(crate) lateral: bool,
-}
 
 impl Binder<'_> {
     /// Binds FROM. A missing clause yields one empty row.
@@ -98,7 +97,7 @@ impl Binder<'_> {
 
     fn joins(&mut self, mut source: Source, joins: &[ast::Join]) -> SqlResult<Source> {
         for join in joins {
-            source = self.deeper(|binder| binder.join(source, join))?;
+            source = self.deeper(|binder| bind_join(binder, source, join))?;
         }
         Ok(source)
     }
@@ -123,7 +122,7 @@ impl Binder<'_> {
                 let wanted = named.and_then(|name| self.locking.of(name));
                 let table = source.scope.items.first().and_then(|item| item.table.clone());
                 if let (Some(_), Some(table)) = (wanted, table) {
-                    self.need_on(&table, Privileges::UPDATE);
+                    self.require_on(&table, Privileges::UPDATE);
                 }
                 match &mut source.node {
                     Node::Scan(node::Scan { lock, .. }) => *lock = wanted,
@@ -140,7 +139,7 @@ impl Binder<'_> {
                             return Err(SqlError::unsupported("a row lock on this view"));
                         }
                         if wanted.is_some() {
-                            self.need_locks_behind(node);
+                            self.require_locks_behind(node);
                         }
                     }
                     _ => {}
@@ -193,7 +192,7 @@ impl Binder<'_> {
                         let level = Level::new(left.clone(), Clause::From);
                         self.laterally(level, |b| b.query(subquery, None))?
                     }
-                    None => self.beside(before, |b| b.query(subquery, None))?,
+                    None => with_lateral_hint(self, before, |b| b.query(subquery, None))?,
                 };
                 let mut scope = Scope::default();
                 scope.add(
@@ -276,7 +275,7 @@ impl Binder<'_> {
         let (exprs, _) = self.within(level, |binder| {
             let mut exprs = Vec::new();
             for expr in [&quantity.value].into_iter().chain(&seed) {
-                let (expr, place) = binder.placed(expr)?;
+                let (expr, place) = binder.located(expr)?;
                 exprs.push(binder.common(expr, SqlType::Float8, "TABLESAMPLE", place)?);
             }
             Ok(exprs)
@@ -292,7 +291,7 @@ impl Binder<'_> {
     fn named_table(&mut self, written: &ast::ObjectName) -> SqlResult<Source> {
         let name = name::object(written, &self.source_map)?;
         if name.schema.is_none()
-            && let Some(CteReference { node, columns, hidden }) = self.with_query(&name.name)?
+            && let Some(CteReference { node, columns, hidden }) = resolve_cte(self, &name.name)?
         {
             let mut scope = Scope::default();
             scope.add(
@@ -303,20 +302,20 @@ impl Binder<'_> {
             return Ok(Source { node, scope, lateral: false });
         }
         let table = self.table(&name)?;
-        self.need_on(&table, Privileges::SELECT);
+        self.require_on(&table, Privileges::SELECT);
         let mut scope = Scope::default();
         let item = Item { name: name.name.clone(), ..Item::of(&table) };
-        scope.add(item, self.columns_of(&table, &name));
+        scope.add(item, relation_columns(self, &table, &name));
         let family = match self.source_map.is_only(written) {
             true => None,
-            false => self.family(&table)?,
+            false => expand_hierarchy(self, &table)?,
         };
         let node = match family {
             Some(family) => {
                 scope.add_more();
                 family.rows(None)
             }
-            None => self.rows_of(&table)?,
+            None => relation_rows(self, &table)?,
         };
         Ok(Source { node, scope, lateral: false })
     }
@@ -446,7 +445,7 @@ impl Binder<'_> {
         }
         let types: Vec<SqlType> = columns.iter().map(|(_, ty)| *ty).collect();
         let inlined = match set_calls.as_slice() {
-            [only] if !ordinality => self.inlined_rows(only.function, &only.args, &types),
+            [only] if !ordinality => inline_table_function(self, only.function, &only.args, &types),
             _ => None,
         };
         let node = if let Some(rows) = inlined {
@@ -466,14 +465,13 @@ impl Binder<'_> {
 
     /// Builds the function scan, with domain checks on columns parsed from documents.
     fn function_rows(&mut self, functions: node::TableFunction) -> SqlResult<Node> {
-        let is_read =
-            |call: &SetCall| std::iter::repeat_n(call::reads_rows(call.function), call.slots);
+        let is_read = |call: &SetCall| std::iter::repeat_n(reads_rows(call.function), call.slots);
         let mut are_read = functions.calls.iter().flat_map(is_read);
         let mut exprs = Vec::with_capacity(functions.types.len());
         for (slot, ty) in functions.types.iter().enumerate() {
             let value = Expr::Slot(slot, *ty);
             exprs.push(if are_read.next() == Some(true) {
-                self.checked(value, *ty)?
+                with_domain_checks(self, value, *ty)?
             } else {
                 value
             });
@@ -572,21 +570,6 @@ fn lock_rows(node: &mut Node, wanted: RowLock) -> bool {
         Node::Values(_) => true,
         _ => false,
     }
-}
-
-/// Joins two items, using an Apply if the right one is lateral.
-pub(crate) fn pair(
-    kind: JoinKind,
-    left: Node,
-    right: Node,
-    lateral: bool,
-    condition: Option<Expr>,
-) -> Node {
-    let (left, right) = (Box::new(left), Box::new(right));
-    if lateral {
-        return Node::Apply(node::Apply { kind, input: left, inner: right, condition });
-    }
-    Node::Join(node::Join { kind, left, right, equal: Vec::new(), condition })
 }
 
 /// Applies table and column aliases.

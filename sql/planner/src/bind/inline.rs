@@ -35,139 +35,133 @@ struct BoundBody {
     columns: Vec<OutputColumn>,
 }
 
-impl Binder<'_> {
-    /// Inlines a scalar call, if possible.
-    pub(crate) fn inlined(
-        &mut self,
-        function: &'static Function,
-        written: &UserFunction,
-        args: &[Expr],
-        ty: SqlType,
-    ) -> Option<Expr> {
-        let takes_row = matches!(ty.underlying(), SqlType::Composite(_) | SqlType::Record);
-        if written.is_set || takes_row || ty == SqlType::Void {
-            return None;
-        }
-        let BoundBody { root, columns } = self.said(function, written, args)?;
-        let Node::Project(node::Project { input, mut exprs }) = root else { return None };
-        let is_alone =
-            matches!(&*input, Node::Values(node::Values { rows, .. }) if rows.len() == 1);
-        let (1, 1, true, Some(mut expr)) = (columns.len(), exprs.len(), is_alone, exprs.pop())
-        else {
-            return None;
-        };
-        if expr.has_subquery() && function.volatility == Volatility::Volatile {
-            return None;
-        }
-        if columns[0].ty != ty {
-            expr = self.try_coerce(expr, ty, CastContext::Assignment, None).ok()??;
-        }
-        let mut uses = vec![0; args.len()];
-        expr.look(&mut |part, _| count(part, &mut uses));
-        if function.strict && (!is_strict(&expr) || uses.contains(&0)) {
-            return None;
-        }
-        may_replace(args, &uses).then_some(())?;
-        self.repeat(expr.size()).ok()?;
-        expr.change(0, &mut |part, depth| replace(part, depth, args));
-        Some(expr)
+/// Inlines a scalar call, if possible.
+pub(super) fn inline_scalar(
+    binder: &mut Binder<'_>,
+    function: &'static Function,
+    written: &UserFunction,
+    args: &[Expr],
+    ty: SqlType,
+) -> Option<Expr> {
+    let takes_row = matches!(ty.underlying(), SqlType::Composite(_) | SqlType::Record);
+    if written.is_set || takes_row || ty == SqlType::Void {
+        return None;
     }
+    let BoundBody { root, columns } = bind_inline_body(binder, function, written, args)?;
+    let Node::Project(node::Project { input, mut exprs }) = root else { return None };
+    let is_alone = matches!(&*input, Node::Values(node::Values { rows, .. }) if rows.len() == 1);
+    let (1, 1, true, Some(mut expr)) = (columns.len(), exprs.len(), is_alone, exprs.pop()) else {
+        return None;
+    };
+    if expr.has_subquery() && function.volatility == Volatility::Volatile {
+        return None;
+    }
+    if columns[0].ty != ty {
+        expr = binder.try_coerce(expr, ty, CastContext::Assignment, None).ok()??;
+    }
+    let mut uses = vec![0; args.len()];
+    expr.look(&mut |part, _| count(part, &mut uses));
+    if function.strict && (!is_strict(&expr) || uses.contains(&0)) {
+        return None;
+    }
+    may_replace(args, &uses).then_some(())?;
+    binder.repeat(expr.size()).ok()?;
+    expr.change(0, &mut |part, depth| replace(part, depth, args));
+    Some(expr)
+}
 
-    /// Inlines a call in FROM, if possible. The arguments read preceding items as outer rows.
-    pub(crate) fn inlined_rows(
-        &mut self,
-        function: &'static Function,
-        args: &[Expr],
-        types: &[SqlType],
-    ) -> Option<Node> {
-        let Body::UserFunction(written) = function.body else { return None };
-        if !written.is_set || function.strict || function.volatility == Volatility::Volatile {
-            return None;
-        }
-        let BoundBody { mut root, columns } = self.said(function, written, args)?;
-        if columns.iter().map(|column| column.ty).ne(types.iter().copied()) {
-            return None;
-        }
-        let mut uses = vec![0; args.len()];
-        root.change(0, &mut |part, _| {
-            count(part, &mut uses);
-            true
-        });
-        // Each use may be evaluated for many rows.
-        uses.iter_mut().for_each(|uses| *uses *= 2);
-        may_replace(args, &uses).then_some(())?;
-        self.repeat(root.size()).ok()?;
-        root.change(0, &mut |part, depth| replace(part, depth, args));
-        Some(root)
+/// Inlines a call in FROM, if possible. The arguments read preceding items as outer rows.
+pub(super) fn inline_table_function(
+    binder: &mut Binder<'_>,
+    function: &'static Function,
+    args: &[Expr],
+    types: &[SqlType],
+) -> Option<Node> {
+    let Body::UserFunction(written) = function.body else { return None };
+    if !written.is_set || function.strict || function.volatility == Volatility::Volatile {
+        return None;
     }
+    let BoundBody { mut root, columns } = bind_inline_body(binder, function, written, args)?;
+    if columns.iter().map(|column| column.ty).ne(types.iter().copied()) {
+        return None;
+    }
+    let mut uses = vec![0; args.len()];
+    root.change(0, &mut |part, _| {
+        count(part, &mut uses);
+        true
+    });
+    // Each use may be evaluated for many rows.
+    uses.iter_mut().for_each(|uses| *uses *= 2);
+    may_replace(args, &uses).then_some(())?;
+    binder.repeat(root.size()).ok()?;
+    root.change(0, &mut |part, depth| replace(part, depth, args));
+    Some(root)
+}
 
-    fn said(
-        &mut self,
-        function: &'static Function,
-        written: &UserFunction,
-        args: &[Expr],
-    ) -> Option<BoundBody> {
-        let is_known = self.inlining.contains(&function.oid);
-        let has_names = args.iter().any(|arg| arg.ty().holds_names());
-        if self.keeps_calls || written.writes || written.is_procedure || is_known || has_names {
-            return None;
-        }
-        let group = self.catalog.table_by_id(TableId(written.group)).ok()??;
-        let routine = group.routine(function.oid)?;
-        let is_sql = routine.language == Language::Sql && routine.aggregate.is_none();
-        let is_marked = routine.options.iter().any(|option| option == "SECURITY DEFINER");
-        if !is_sql || !routine.settings.is_empty() || is_marked || self.inlining.len() >= MAX_WITHIN
-        {
-            return None;
-        }
-        // ADD COLUMN evaluates a default without the binder's privilege list, so the call stays.
-        let is_default =
-            self.levels.last().is_some_and(|level| level.clause == super::level::Clause::Default);
-        if is_default && group.rights.of_routine(function.oid).grants.is_some() {
-            return None;
-        }
-        let mut statements = statements_of(routine).ok()?;
-        let (Some(only), true) = (statements.pop(), statements.is_empty()) else { return None };
-        let Statement::Query(query) = only.statement else { return None };
-        if query.kind != QueryKind::Select {
-            return None;
-        }
-        let names = routine.inputs().map(|input| input.name.clone()).collect();
-        let arguments =
-            Arguments { function: function.name.to_owned(), names, ..Arguments::default() };
-        let types: Vec<SqlType> = args.iter().map(Expr::ty).collect();
-        let catalog: &dyn CatalogView = self.catalog;
-        let environment = Environment {
-            catalog,
-            functions: self.functions,
-            parameters: &types,
-            arguments: Some(&arguments),
-            keeps_calls: false,
-        };
-        let mut binder = Binder::new(&environment, query.source_map.clone());
-        binder.inlining.clone_from(&self.inlining);
-        binder.inlining.push(function.oid);
-        let (root, columns) = binder.statement(&query).ok()?;
-        if !binder.ctes.is_empty() || binder.writes || binder.parameters.len() > types.len() {
-            return None;
-        }
-        if function.volatility != Volatility::Volatile && is_volatile(&root) {
-            return None;
-        }
-        self.repeat(binder.repeated).ok()?;
-        self.joins += binder.joins;
-        self.look_up(binder.looks_up);
-        merge_privileges(
-            &mut self.required_privileges,
-            std::mem::take(&mut binder.required_privileges),
-        );
-        for entry in std::mem::take(&mut binder.tables) {
-            if !self.tables.contains(&entry) {
-                self.tables.push(entry);
-            }
-        }
-        Some(BoundBody { root, columns })
+fn bind_inline_body(
+    binder: &mut Binder<'_>,
+    function: &'static Function,
+    written: &UserFunction,
+    args: &[Expr],
+) -> Option<BoundBody> {
+    let is_known = binder.inlining.contains(&function.oid);
+    let has_names = args.iter().any(|arg| arg.ty().holds_names());
+    if binder.keeps_calls || written.writes || written.is_procedure || is_known || has_names {
+        return None;
     }
+    let group = binder.catalog.table_by_id(TableId(written.group)).ok()??;
+    let routine = group.routine(function.oid)?;
+    let is_sql = routine.language == Language::Sql && routine.aggregate.is_none();
+    let is_marked = routine.options.iter().any(|option| option == "SECURITY DEFINER");
+    if !is_sql || !routine.settings.is_empty() || is_marked || binder.inlining.len() >= MAX_WITHIN {
+        return None;
+    }
+    // ADD COLUMN evaluates a default without the binder's privilege list, so the call stays.
+    let is_default =
+        binder.levels.last().is_some_and(|level| level.clause == super::level::Clause::Default);
+    if is_default && group.rights.of_routine(function.oid).grants.is_some() {
+        return None;
+    }
+    let mut statements = statements_of(routine).ok()?;
+    let (Some(only), true) = (statements.pop(), statements.is_empty()) else { return None };
+    let Statement::Query(query) = only.statement else { return None };
+    if query.kind != QueryKind::Select {
+        return None;
+    }
+    let names = routine.inputs().map(|input| input.name.clone()).collect();
+    let arguments = Arguments { function: function.name.to_owned(), names, ..Arguments::default() };
+    let types: Vec<SqlType> = args.iter().map(Expr::ty).collect();
+    let catalog: &dyn CatalogView = binder.catalog;
+    let environment = Environment {
+        catalog,
+        functions: binder.functions,
+        parameters: &types,
+        arguments: Some(&arguments),
+        keeps_calls: false,
+    };
+    let mut nested = Binder::new(&environment, query.source_map.clone());
+    nested.inlining.clone_from(&binder.inlining);
+    nested.inlining.push(function.oid);
+    let (root, columns) = nested.statement(&query).ok()?;
+    if !nested.ctes.is_empty() || nested.writes || nested.parameters.len() > types.len() {
+        return None;
+    }
+    if function.volatility != Volatility::Volatile && is_volatile(&root) {
+        return None;
+    }
+    binder.repeat(nested.repeated).ok()?;
+    binder.joins += nested.joins;
+    binder.look_up(nested.looks_up);
+    merge_privileges(
+        &mut binder.required_privileges,
+        std::mem::take(&mut nested.required_privileges),
+    );
+    for entry in std::mem::take(&mut nested.tables) {
+        if !binder.tables.contains(&entry) {
+            binder.tables.push(entry);
+        }
+    }
+    Some(BoundBody { root, columns })
 }
 
 /// Returns whether the plan calls a volatile function or locks rows.

@@ -12,335 +12,342 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use sqlparser::ast::{self, OnConflictAction, OnInsert, SetExpr, TableObject};
 
+use super::access::assign_to_path;
+use super::arbiter::infer_arbiter;
+use super::leaves::bind_leaves;
 use super::level::{Clause, Level};
-use super::returning::is_default;
+use super::returning::{assigned_part, bind_assignments, bind_returning, is_default};
 use super::scope::{Item, Scope};
-use super::target::{Target, Write};
+use super::target::{Target, Write, bind_target};
 use super::trigger::WriteEvents;
+use super::udf::fields_of_argument;
+use super::with::{pop_with, push_with};
+use super::write_rules::bind_write_rules;
 use super::{Binder, set_returning};
 
-impl Binder<'_> {
-    /// Binds an INSERT.
-    pub(crate) fn insert(&mut self, insert: &ast::Insert) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        let TableObject::TableName(target) = &insert.table else {
-            return Err(SqlError::unsupported("INSERT into a non-table target"));
-        };
-        let target = self.written(target, Write::Insert)?;
-        let table = &target;
-        let targets = self.target_columns(&target, &insert.columns)?;
-        let implicit = insert.columns.is_empty();
-        let written: Vec<usize> = match insert.source.as_deref().map(|query| &*query.body) {
-            // Without a column list, a short row leaves the last columns to their defaults.
-            Some(SetExpr::Values(values))
-                if implicit
-                    && !values.rows.is_empty()
-                    && insert.source.as_deref().is_some_and(is_plain) =>
-            {
-                let width = self.spread(&values.rows[0].content)?.len();
-                targets.iter().take(width).map(|target| target.column).collect()
+/// Binds an INSERT.
+pub(super) fn bind_insert(
+    binder: &mut Binder<'_>,
+    insert: &ast::Insert,
+) -> SqlResult<(Node, Vec<OutputColumn>)> {
+    let TableObject::TableName(target) = &insert.table else {
+        return Err(SqlError::unsupported("INSERT into a non-table target"));
+    };
+    let target = bind_target(binder, target, Write::Insert)?;
+    let table = &target;
+    let targets = target_columns(binder, &target, &insert.columns)?;
+    let implicit = insert.columns.is_empty();
+    let written: Vec<usize> = match insert.source.as_deref().map(|query| &*query.body) {
+        // Without a column list, a short row leaves the last columns to their defaults.
+        Some(SetExpr::Values(values))
+            if implicit
+                && !values.rows.is_empty()
+                && insert.source.as_deref().is_some_and(is_plain) =>
+        {
+            let width = expand_row_variables(binder, &values.rows[0].content)?.len();
+            targets.iter().take(width).map(|target| target.column).collect()
+        }
+        Some(_) => targets.iter().map(|target| target.column).collect(),
+        None => Vec::new(),
+    };
+    binder.require_written(&target, Privileges::INSERT, &written);
+    let before = match &insert.source {
+        Some(query) => push_with(binder, query.with.as_ref())?,
+        None => push_with(binder, None)?,
+    };
+    let input = match insert.source.as_deref() {
+        None => {
+            let rows = vec![default_values(binder, table)?];
+            Node::Values(node::Values { rows, types: types_of(table) })
+        }
+        Some(query) => match &*query.body {
+            SetExpr::Values(values) if is_plain(query) => {
+                insert_values(binder, table, &targets, values, implicit)?
             }
-            Some(_) => targets.iter().map(|target| target.column).collect(),
-            None => Vec::new(),
+            _ => insert_query(binder, table, &targets, query, implicit)?,
+        },
+    };
+    pop_with(binder, before);
+    let item = match &insert.table_alias {
+        Some(alias) => target.aliased(name::fold(&alias.alias)),
+        None => target.item(),
+    };
+    let on_conflict = match &insert.on {
+        None => None,
+        Some(OnInsert::OnConflict(conflict)) => {
+            Some(bind_on_conflict(binder, &target, &item, conflict)?)
+        }
+        Some(_) => {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "syntax error at or near \"DUPLICATE\"",
+            ));
+        }
+    };
+    let mut writes = WriteEvents::of(Event::Insert);
+    if let Some(assignments) = on_conflict.as_ref().and_then(|conflict| conflict.update.as_ref()) {
+        writes = writes.and(WriteEvents::update(assignments));
+    }
+    let rules = bind_write_rules(binder, &target, &writes)?;
+    let scope = target.scope(item);
+    let (returning, columns) = bind_returning(binder, insert.returning.as_deref(), scope)?;
+    let leaves = match target.family() {
+        Some(family) => {
+            let arbiter = on_conflict.as_ref().and_then(|conflict| conflict.index);
+            Some(Arc::new(bind_leaves(binder, family, arbiter, true, &writes)?))
+        }
+        None => None,
+    };
+    let (table, input) = (target.into_table(), Box::new(input));
+    let insert = node::Insert { table, input, rules, leaves, on_conflict, returning };
+    Ok((Node::Insert(insert), columns))
+}
+
+/// Resolves the target column list, which defaults to all visible columns.
+pub(super) fn target_columns(
+    binder: &Binder<'_>,
+    target: &Target,
+    names: &[ast::ObjectName],
+) -> SqlResult<Vec<InsertColumn>> {
+    if names.is_empty() {
+        let whole = |column| InsertColumn { column, part: Vec::new(), position: None };
+        let all = target.all_columns().into_iter();
+        let column = |(at, place): (usize, Option<usize>)| {
+            place.map(whole).ok_or_else(|| target.refuse(at, Write::Insert))
         };
-        self.need_written(&target, Privileges::INSERT, &written);
-        let before = match &insert.source {
-            Some(query) => self.push_with(query.with.as_ref())?,
-            None => self.push_with(None)?,
-        };
-        let input = match insert.source.as_deref() {
-            None => {
-                let rows = vec![self.default_values(table)?];
-                Node::Values(node::Values { rows, types: types_of(table) })
-            }
-            Some(query) => match &*query.body {
-                SetExpr::Values(values) if is_plain(query) => {
-                    self.insert_values(table, &targets, values, implicit)?
-                }
-                _ => self.insert_query(table, &targets, query, implicit)?,
-            },
-        };
-        self.pop_with(before);
-        let item = match &insert.table_alias {
-            Some(alias) => target.aliased(name::fold(&alias.alias)),
-            None => target.item(),
-        };
-        let on_conflict = match &insert.on {
-            None => None,
-            Some(OnInsert::OnConflict(conflict)) => {
-                Some(self.on_conflict(&target, &item, conflict)?)
-            }
-            Some(_) => {
+        return all.map(column).collect();
+    }
+    let mut targets: Vec<InsertColumn> = Vec::new();
+    for column in names {
+        let position = binder.source_map.of_name(column);
+        let (column, part) = assigned_part(binder, target, column)?;
+        let column = name::parts(&column)?.pop().unwrap_or_default();
+        let index = target.column(&column, position, Write::Insert)?;
+        let is_whole = |target: &InsertColumn| target.part.is_empty() || part.is_empty();
+        if targets.iter().any(|target| target.column == index && is_whole(target)) {
+            return Err(SqlError::new(
+                SqlState::DUPLICATE_COLUMN,
+                format!("column \"{column}\" specified more than once"),
+            )
+            .at_if(position));
+        }
+        targets.push(InsertColumn { column: index, part, position });
+    }
+    Ok(targets)
+}
+
+/// Returns whether OVERRIDING USER VALUE discards the value for this column.
+fn ignores_value(binder: &Binder<'_>, column: &ColumnDescriptor) -> bool {
+    column.identity.is_some() && binder.source_map.overriding() == Some(Overriding::User)
+}
+
+/// The default of each column.
+pub(super) fn default_values(binder: &mut Binder<'_>, target: &Target) -> SqlResult<Vec<Expr>> {
+    let default = |(at, column): (usize, &ColumnDescriptor)| match target.inserted_default(at) {
+        None => binder.default_of(column),
+        Some(text) => {
+            binder.default_of(&ColumnDescriptor { default: Some(text.clone()), ..column.clone() })
+        }
+    };
+    target.columns.iter().enumerate().map(default).collect()
+}
+
+fn insert_values(
+    binder: &mut Binder<'_>,
+    table: &Target,
+    targets: &[InsertColumn],
+    values: &ast::Values,
+    implicit: bool,
+) -> SqlResult<Node> {
+    let default = default_values(binder, table)?;
+    let clause = if values.rows.len() == 1 { Clause::InsertedRow } else { Clause::Values };
+    let level = Level::new(Scope::default(), clause);
+    let mut width = None;
+    let (mut rows, mut level) = binder.within(level, |binder| {
+        let mut rows = Vec::with_capacity(values.rows.len());
+        for row in &values.rows {
+            let row = expand_row_variables(binder, &row.content)?;
+            let row: &[ast::Expr] = &row;
+            if row.len() != *width.get_or_insert(row.len()) {
                 return Err(SqlError::new(
                     SqlState::SYNTAX_ERROR,
-                    "syntax error at or near \"DUPLICATE\"",
-                ));
-            }
-        };
-        let mut deeds = WriteEvents::of(Event::Insert);
-        if let Some(assignments) =
-            on_conflict.as_ref().and_then(|conflict| conflict.update.as_ref())
-        {
-            deeds = deeds.and(WriteEvents::update(assignments));
-        }
-        let rules = self.rules_of(&target, &deeds)?;
-        let scope = target.scope(item);
-        let (returning, columns) = self.returning(insert.returning.as_deref(), scope)?;
-        let leaves = match target.family() {
-            Some(family) => {
-                let arbiter = on_conflict.as_ref().and_then(|conflict| conflict.index);
-                Some(Arc::new(self.leaves(family, arbiter, true, &deeds)?))
-            }
-            None => None,
-        };
-        let (table, input) = (target.into_table(), Box::new(input));
-        let insert = node::Insert { table, input, rules, leaves, on_conflict, returning };
-        Ok((Node::Insert(insert), columns))
-    }
-
-    /// Resolves the target column list, which defaults to all visible columns.
-    pub(crate) fn target_columns(
-        &self,
-        target: &Target,
-        names: &[ast::ObjectName],
-    ) -> SqlResult<Vec<InsertColumn>> {
-        if names.is_empty() {
-            let whole = |column| InsertColumn { column, part: Vec::new(), position: None };
-            let all = target.all_columns().into_iter();
-            let column = |(at, place): (usize, Option<usize>)| {
-                place.map(whole).ok_or_else(|| target.refuse(at, Write::Insert))
-            };
-            return all.map(column).collect();
-        }
-        let mut targets: Vec<InsertColumn> = Vec::new();
-        for column in names {
-            let position = self.source_map.of_name(column);
-            let (column, part) = self.assigned_part(target, column)?;
-            let column = name::parts(&column)?.pop().unwrap_or_default();
-            let index = target.column(&column, position, Write::Insert)?;
-            let is_whole = |target: &InsertColumn| target.part.is_empty() || part.is_empty();
-            if targets.iter().any(|target| target.column == index && is_whole(target)) {
-                return Err(SqlError::new(
-                    SqlState::DUPLICATE_COLUMN,
-                    format!("column \"{column}\" specified more than once"),
+                    "VALUES lists must all be the same length",
                 )
-                .at_if(position));
+                .at_if(row.first().and_then(|expr| binder.pos(expr))));
             }
-            targets.push(InsertColumn { column: index, part, position });
+            let mut full = default.clone();
+            insert_row(binder, table, targets, row, implicit, &mut full)?;
+            rows.push(full);
         }
-        Ok(targets)
+        Ok(rows)
+    })?;
+    if let (false, [row]) = (level.sets.is_empty(), rows.as_mut_slice()) {
+        let one = Node::Values(node::Values { rows: vec![Vec::new()], types: Vec::new() });
+        let node = set_returning::expand(one, &mut level, &|_| true);
+        set_returning::place(row.iter_mut().collect(), &level);
+        let exprs = std::mem::take(row);
+        return Ok(Node::Project(node::Project { input: Box::new(node), exprs }));
     }
+    Ok(Node::Values(node::Values { rows, types: types_of(table) }))
+}
 
-    /// Returns whether OVERRIDING USER VALUE discards the value for this column.
-    fn ignores_value(&self, column: &ColumnDescriptor) -> bool {
-        column.identity.is_some() && self.source_map.overriding() == Some(Overriding::User)
+/// Expands row variables such as `new.*` into their fields.
+fn expand_row_variables<'v>(
+    binder: &mut Binder<'_>,
+    values: &'v [ast::Expr],
+) -> SqlResult<Cow<'v, [ast::Expr]>> {
+    let is_row = |value: &ast::Expr| matches!(value, ast::Expr::QualifiedWildcard(..));
+    if !values.iter().any(is_row) {
+        return Ok(Cow::Borrowed(values));
     }
+    let mut spread = Vec::with_capacity(values.len());
+    for value in values {
+        let fields = match value {
+            ast::Expr::QualifiedWildcard(table, _) => fields_of_argument(binder, table)?,
+            _ => None,
+        };
+        spread.extend(fields.unwrap_or_else(|| vec![value.clone()]));
+    }
+    Ok(Cow::Owned(spread))
+}
 
-    /// The default of each column.
-    pub(crate) fn default_values(&mut self, target: &Target) -> SqlResult<Vec<Expr>> {
-        let default = |(at, column): (usize, &ColumnDescriptor)| match target.inserted_default(at) {
-            None => self.default_of(column),
-            Some(text) => {
-                self.default_of(&ColumnDescriptor { default: Some(text.clone()), ..column.clone() })
+/// Binds a VALUES row into `full`, which initially holds the defaults.
+pub(super) fn insert_row(
+    binder: &mut Binder<'_>,
+    table: &Arc<TableDescriptor>,
+    targets: &[InsertColumn],
+    row: &[ast::Expr],
+    implicit: bool,
+    full: &mut [Expr],
+) -> SqlResult<()> {
+    check_count(binder, row.len(), targets, row, implicit)?;
+    for (at, (expr, target)) in row.iter().zip(targets).enumerate() {
+        if is_default(expr) {
+            target.check_no_default()?;
+            continue;
+        }
+        let Some(column) = table.columns.get(target.column) else { continue };
+        if ignores_value(binder, column) {
+            continue;
+        }
+        binder.check_may_insert(column)?;
+        let (bound, place) = binder.located(expr)?;
+        let slot = full.get_mut(target.column);
+        let slot = slot.ok_or_else(|| SqlError::internal("target column missing from row"))?;
+        *slot = match target.part.is_empty() {
+            true => binder.assign(bound, &column.name, column.ty, place)?,
+            false => {
+                let before = first_part(&targets[..at], target, slot, column.ty);
+                let ty = target.column_type(column.ty, &targets[at + 1..]);
+                let column = (column.name.as_str(), ty);
+                assign_to_path(binder, column, before, &target.part, (bound, place))?
             }
         };
-        target.columns.iter().enumerate().map(default).collect()
     }
+    Ok(())
+}
 
-    fn insert_values(
-        &mut self,
-        table: &Target,
-        targets: &[InsertColumn],
-        values: &ast::Values,
-        implicit: bool,
-    ) -> SqlResult<Node> {
-        let default = self.default_values(table)?;
-        let clause = if values.rows.len() == 1 { Clause::InsertedRow } else { Clause::Values };
-        let level = Level::new(Scope::default(), clause);
-        let mut width = None;
-        let (mut rows, mut level) = self.within(level, |binder| {
-            let mut rows = Vec::with_capacity(values.rows.len());
-            for row in &values.rows {
-                let row = binder.spread(&row.content)?;
-                let row: &[ast::Expr] = &row;
-                if row.len() != *width.get_or_insert(row.len()) {
-                    return Err(SqlError::new(
-                        SqlState::SYNTAX_ERROR,
-                        "VALUES lists must all be the same length",
-                    )
-                    .at_if(row.first().and_then(|expr| binder.pos(expr))));
-                }
-                let mut full = default.clone();
-                binder.insert_row(table, targets, row, implicit, &mut full)?;
-                rows.push(full);
+/// Checks the number of values. A short row is allowed only without a column list.
+fn check_count(
+    binder: &Binder<'_>,
+    count: usize,
+    targets: &[InsertColumn],
+    row: &[ast::Expr],
+    implicit: bool,
+) -> SqlResult<()> {
+    if count > targets.len() {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "INSERT has more expressions than target columns",
+        )
+        .at_if(row.get(targets.len()).and_then(|expr| binder.pos(expr))));
+    }
+    if count < targets.len() && !implicit {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "INSERT has more target columns than expressions",
+        )
+        .at_if(targets.get(count).and_then(|target| target.position)));
+    }
+    Ok(())
+}
+
+fn insert_query(
+    binder: &mut Binder<'_>,
+    table: &Target,
+    targets: &[InsertColumn],
+    query: &ast::Query,
+    implicit: bool,
+) -> SqlResult<Node> {
+    let wanted =
+        |target: &InsertColumn| Some(part_type(table.columns.get(target.column)?.ty, &target.part));
+    let wanted: Vec<SqlType> = targets.iter().filter_map(wanted).collect();
+    let plain = ast::Query { with: None, ..query.clone() };
+    let (node, columns) = binder.query(&plain, Some(&wanted))?;
+    check_count(binder, columns.len(), targets, &[], implicit)?;
+    let mut exprs = default_values(binder, table)?;
+    for (slot, (output, target)) in columns.iter().zip(targets).enumerate() {
+        let Some(column) = table.columns.get(target.column) else { continue };
+        if ignores_value(binder, column) {
+            continue;
+        }
+        binder.check_may_insert(column)?;
+        let value = Expr::Slot(slot, output.ty);
+        let place = exprs.get_mut(target.column);
+        let place = place.ok_or_else(|| SqlError::internal("target column missing from row"))?;
+        *place = match target.part.is_empty() {
+            true => binder.assign(value, &column.name, column.ty, None)?,
+            false => {
+                let before = first_part(&targets[..slot], target, place, column.ty);
+                let ty = target.column_type(column.ty, &targets[slot + 1..]);
+                let column = (column.name.as_str(), ty);
+                assign_to_path(binder, column, before, &target.part, (value, None))?
             }
-            Ok(rows)
-        })?;
-        if let (false, [row]) = (level.sets.is_empty(), rows.as_mut_slice()) {
-            let one = Node::Values(node::Values { rows: vec![Vec::new()], types: Vec::new() });
-            let node = set_returning::expand(one, &mut level, &|_| true);
-            set_returning::place(row.iter_mut().collect(), &level);
-            let exprs = std::mem::take(row);
-            return Ok(Node::Project(node::Project { input: Box::new(node), exprs }));
-        }
-        Ok(Node::Values(node::Values { rows, types: types_of(table) }))
-    }
-
-    /// Expands row variables such as `new.*` into their fields.
-    fn spread<'v>(&mut self, values: &'v [ast::Expr]) -> SqlResult<Cow<'v, [ast::Expr]>> {
-        let is_row = |value: &ast::Expr| matches!(value, ast::Expr::QualifiedWildcard(..));
-        if !values.iter().any(is_row) {
-            return Ok(Cow::Borrowed(values));
-        }
-        let mut spread = Vec::with_capacity(values.len());
-        for value in values {
-            let fields = match value {
-                ast::Expr::QualifiedWildcard(table, _) => self.fields_of_argument(table)?,
-                _ => None,
-            };
-            spread.extend(fields.unwrap_or_else(|| vec![value.clone()]));
-        }
-        Ok(Cow::Owned(spread))
-    }
-
-    /// Binds a VALUES row into `full`, which initially holds the defaults.
-    pub(crate) fn insert_row(
-        &mut self,
-        table: &Arc<TableDescriptor>,
-        targets: &[InsertColumn],
-        row: &[ast::Expr],
-        implicit: bool,
-        full: &mut [Expr],
-    ) -> SqlResult<()> {
-        self.check_count(row.len(), targets, row, implicit)?;
-        for (at, (expr, target)) in row.iter().zip(targets).enumerate() {
-            if is_default(expr) {
-                target.check_no_default()?;
-                continue;
-            }
-            let Some(column) = table.columns.get(target.column) else { continue };
-            if self.ignores_value(column) {
-                continue;
-            }
-            self.check_may_insert(column)?;
-            let (bound, place) = self.placed(expr)?;
-            let slot = full.get_mut(target.column);
-            let slot = slot.ok_or_else(|| SqlError::internal("target column missing from row"))?;
-            *slot = match target.part.is_empty() {
-                true => self.assign(bound, &column.name, column.ty, place)?,
-                false => {
-                    let before = first_part(&targets[..at], target, slot, column.ty);
-                    let ty = target.column_type(column.ty, &targets[at + 1..]);
-                    let column = (column.name.as_str(), ty);
-                    self.store(column, before, &target.part, (bound, place))?
-                }
-            };
-        }
-        Ok(())
-    }
-
-    /// Checks the number of values. A short row is allowed only without a column list.
-    fn check_count(
-        &self,
-        count: usize,
-        targets: &[InsertColumn],
-        row: &[ast::Expr],
-        implicit: bool,
-    ) -> SqlResult<()> {
-        if count > targets.len() {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "INSERT has more expressions than target columns",
-            )
-            .at_if(row.get(targets.len()).and_then(|expr| self.pos(expr))));
-        }
-        if count < targets.len() && !implicit {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "INSERT has more target columns than expressions",
-            )
-            .at_if(targets.get(count).and_then(|target| target.position)));
-        }
-        Ok(())
-    }
-
-    fn insert_query(
-        &mut self,
-        table: &Target,
-        targets: &[InsertColumn],
-        query: &ast::Query,
-        implicit: bool,
-    ) -> SqlResult<Node> {
-        let wanted = |target: &InsertColumn| {
-            Some(part_type(table.columns.get(target.column)?.ty, &target.part))
         };
-        let wanted: Vec<SqlType> = targets.iter().filter_map(wanted).collect();
-        let plain = ast::Query { with: None, ..query.clone() };
-        let (node, columns) = self.query(&plain, Some(&wanted))?;
-        self.check_count(columns.len(), targets, &[], implicit)?;
-        let mut exprs = self.default_values(table)?;
-        for (slot, (output, target)) in columns.iter().zip(targets).enumerate() {
-            let Some(column) = table.columns.get(target.column) else { continue };
-            if self.ignores_value(column) {
-                continue;
-            }
-            self.check_may_insert(column)?;
-            let value = Expr::Slot(slot, output.ty);
-            let place = exprs.get_mut(target.column);
-            let place =
-                place.ok_or_else(|| SqlError::internal("target column missing from row"))?;
-            *place = match target.part.is_empty() {
-                true => self.assign(value, &column.name, column.ty, None)?,
-                false => {
-                    let before = first_part(&targets[..slot], target, place, column.ty);
-                    let ty = target.column_type(column.ty, &targets[slot + 1..]);
-                    let column = (column.name.as_str(), ty);
-                    self.store(column, before, &target.part, (value, None))?
-                }
-            };
-        }
-        Ok(Node::Project(node::Project { input: Box::new(node), exprs }))
     }
+    Ok(Node::Project(node::Project { input: Box::new(node), exprs }))
+}
 
-    fn on_conflict(
-        &mut self,
-        target: &Target,
-        item: &Item,
-        conflict: &ast::OnConflict,
-    ) -> SqlResult<OnConflict> {
-        let (index, candidates) = self.arbiter(target, item, conflict.conflict_target.as_ref())?;
-        if target.view_name().is_none() {
-            self.need_arbiter(target, index);
-        }
-        let update = match &conflict.action {
-            OnConflictAction::DoNothing => {
-                return Ok(OnConflict { index, candidates, update: None, condition: None });
-            }
-            OnConflictAction::DoUpdate(update) => update,
-        };
-        if index.is_none() {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "ON CONFLICT DO UPDATE requires inference specification or constraint name",
-            )
-            .hint("For example, ON CONFLICT (column_name)."));
-        }
-        let mut scope = target.scope(item.clone());
-        scope.append(target.scope(Item::derived("excluded".to_owned())))?;
-        let level = Level::new(scope, Clause::Set);
-        let ((assignments, condition), _) = self.within(level, |binder| {
-            let assignments = binder.assignments(target, &update.assignments)?;
-            binder.clause(Clause::Where);
-            let condition = match &update.selection {
-                None => None,
-                Some(condition) => {
-                    let (condition, place) = binder.placed(condition)?;
-                    Some(binder.boolean(condition, "WHERE", place)?)
-                }
-            };
-            Ok((assignments, condition))
-        })?;
-        Ok(OnConflict { index, candidates, update: Some(assignments), condition })
+fn bind_on_conflict(
+    binder: &mut Binder<'_>,
+    target: &Target,
+    item: &Item,
+    conflict: &ast::OnConflict,
+) -> SqlResult<OnConflict> {
+    let (index, candidates) =
+        infer_arbiter(binder, target, item, conflict.conflict_target.as_ref())?;
+    if target.view_name().is_none() {
+        binder.require_arbiter(target, index);
     }
+    let update = match &conflict.action {
+        OnConflictAction::DoNothing => {
+            return Ok(OnConflict { index, candidates, update: None, condition: None });
+        }
+        OnConflictAction::DoUpdate(update) => update,
+    };
+    if index.is_none() {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "ON CONFLICT DO UPDATE requires inference specification or constraint name",
+        )
+        .hint("For example, ON CONFLICT (column_name)."));
+    }
+    let mut scope = target.scope(item.clone());
+    scope.append(target.scope(Item::derived("excluded".to_owned())))?;
+    let level = Level::new(scope, Clause::Set);
+    let ((assignments, condition), _) = binder.within(level, |binder| {
+        let assignments = bind_assignments(binder, target, &update.assignments)?;
+        binder.clause(Clause::Where);
+        let condition = match &update.selection {
+            None => None,
+            Some(condition) => {
+                let (condition, place) = binder.located(condition)?;
+                Some(binder.boolean(condition, "WHERE", place)?)
+            }
+        };
+        Ok((assignments, condition))
+    })?;
+    Ok(OnConflict { index, candidates, update: Some(assignments), condition })
 }
 
 /// An INSERT target: a column or part of one.

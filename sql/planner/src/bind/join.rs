@@ -8,9 +8,16 @@ use sql_values::types::{Datum, SqlType};
 use sqlparser::ast::{self, JoinConstraint, JoinOperator};
 
 use super::Binder;
-use super::from::{Source, pair};
 use super::level::{Clause, Level};
 use super::scope::{Entry, PresenceMarkers, Scope};
+
+/// A bound FROM item and its scope.
+pub(crate) struct Source {
+    pub(crate) node: Node,
+    pub(crate) scope: Scope,
+    /// True if it reads preceding FROM items through [`Expr::Outer`].
+    pub(crate) lateral: bool,
+}
 
 /// A join as written.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,163 +28,159 @@ enum JoinSyntax {
     Full,
 }
 
-impl Binder<'_> {
-    /// Joins a FROM item to `left`.
-    pub(crate) fn join(&mut self, left: Source, join: &ast::Join) -> SqlResult<Source> {
-        self.joined()?;
-        let (written, constraint) = match &join.join_operator {
-            JoinOperator::Join(c) | JoinOperator::Inner(c) => (JoinSyntax::Inner, c),
-            JoinOperator::CrossJoin(_) => (JoinSyntax::Inner, &JoinConstraint::None),
-            JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (JoinSyntax::Left, c),
-            JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (JoinSyntax::Right, c),
-            JoinOperator::FullOuter(c) => (JoinSyntax::Full, c),
-            _ => return Err(SqlError::unsupported("this kind of join")),
-        };
-        let right = self.factor(&join.relation, Some(&left.scope))?;
-        if right.lateral && matches!(written, JoinSyntax::Right | JoinSyntax::Full) {
-            return Err(lateral_refused(right.node, &left.scope));
-        }
-        let may_lack = |side| {
-            self.witnesses == PresenceMarkers::Made && [side, JoinSyntax::Full].contains(&written)
-        };
-        let left = if may_lack(JoinSyntax::Right) { witnessed(left) } else { left };
-        let right = if may_lack(JoinSyntax::Left) { witnessed(right) } else { right };
-        // Only USING and NATURAL need the two scopes separately.
-        let merges = matches!(constraint, JoinConstraint::Using(_) | JoinConstraint::Natural);
-        let sides = merges.then(|| (left.scope.clone(), right.scope.clone()));
-        let (left_scope, right_scope) = sides.unwrap_or_default();
-        let (left_width, right_width) = (left.scope.width, right.scope.width);
-        let mut scope = left.scope;
-        let before = scope.items.len();
-        scope.append(right.scope)?;
-        for (at, item) in scope.items.iter_mut().enumerate() {
-            let side = if at < before { JoinSyntax::Right } else { JoinSyntax::Left };
-            item.nullable |= written == JoinSyntax::Full || written == side;
-        }
-        let condition = match constraint {
-            JoinConstraint::None => None,
-            JoinConstraint::On(on) => {
-                let level = Level::new(scope, Clause::On);
-                let (condition, level) = self.within(level, |binder| {
-                    let (condition, place) = binder.placed(on)?;
-                    binder.boolean(condition, "JOIN/ON", place)
-                })?;
-                scope = level.scope;
-                Some(condition)
-            }
-            JoinConstraint::Using(names) => {
-                let alias = self.source_map.join_name(names).map(name::fold);
-                let names = names
-                    .iter()
-                    .map(|name| Ok(name::object(name, &self.source_map)?.name))
-                    .collect::<SqlResult<Vec<_>>>()?;
-                let condition =
-                    self.merge_columns(&names, written, &left_scope, &right_scope, &mut scope)?;
-                if let Some(alias) = alias {
-                    scope.name_merged(alias, names.len())?;
-                }
-                condition
-            }
-            JoinConstraint::Natural => {
-                let names = common_names(&left_scope, &right_scope);
-                self.merge_columns(&names, written, &left_scope, &right_scope, &mut scope)?
-            }
-        };
-        let lateral = left.lateral;
-        let node = match written {
-            JoinSyntax::Inner => {
-                pair(JoinKind::Inner, left.node, right.node, right.lateral, condition)
-            }
-            JoinSyntax::Left => {
-                pair(JoinKind::Left, left.node, right.node, right.lateral, condition)
-            }
-            JoinSyntax::Full => pair(JoinKind::Full, left.node, right.node, false, condition),
-            JoinSyntax::Right => {
-                right_join(left.node, right.node, left_width, right_width, condition)
-            }
-        };
-        Ok(Source { node, scope, lateral })
+/// Joins a FROM item to `left`.
+pub(super) fn bind_join(
+    binder: &mut Binder<'_>,
+    left: Source,
+    join: &ast::Join,
+) -> SqlResult<Source> {
+    binder.joined()?;
+    let (written, constraint) = match &join.join_operator {
+        JoinOperator::Join(c) | JoinOperator::Inner(c) => (JoinSyntax::Inner, c),
+        JoinOperator::CrossJoin(_) => (JoinSyntax::Inner, &JoinConstraint::None),
+        JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (JoinSyntax::Left, c),
+        JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (JoinSyntax::Right, c),
+        JoinOperator::FullOuter(c) => (JoinSyntax::Full, c),
+        _ => return Err(SqlError::unsupported("this kind of join")),
+    };
+    let right = binder.factor(&join.relation, Some(&left.scope))?;
+    if right.lateral && matches!(written, JoinSyntax::Right | JoinSyntax::Full) {
+        return Err(lateral_refused(right.node, &left.scope));
     }
+    let may_lack = |side| {
+        binder.presence_markers == PresenceMarkers::Made
+            && [side, JoinSyntax::Full].contains(&written)
+    };
+    let left = if may_lack(JoinSyntax::Right) { with_presence_markers(left) } else { left };
+    let right = if may_lack(JoinSyntax::Left) { with_presence_markers(right) } else { right };
+    // Only USING and NATURAL need the two scopes separately.
+    let merges = matches!(constraint, JoinConstraint::Using(_) | JoinConstraint::Natural);
+    let sides = merges.then(|| (left.scope.clone(), right.scope.clone()));
+    let (left_scope, right_scope) = sides.unwrap_or_default();
+    let (left_width, right_width) = (left.scope.width, right.scope.width);
+    let mut scope = left.scope;
+    let before = scope.items.len();
+    scope.append(right.scope)?;
+    for (at, item) in scope.items.iter_mut().enumerate() {
+        let side = if at < before { JoinSyntax::Right } else { JoinSyntax::Left };
+        item.nullable |= written == JoinSyntax::Full || written == side;
+    }
+    let condition = match constraint {
+        JoinConstraint::None => None,
+        JoinConstraint::On(on) => {
+            let level = Level::new(scope, Clause::On);
+            let (condition, level) = binder.within(level, |binder| {
+                let (condition, place) = binder.located(on)?;
+                binder.boolean(condition, "JOIN/ON", place)
+            })?;
+            scope = level.scope;
+            Some(condition)
+        }
+        JoinConstraint::Using(names) => {
+            let alias = binder.source_map.join_name(names).map(name::fold);
+            let names = names
+                .iter()
+                .map(|name| Ok(name::object(name, &binder.source_map)?.name))
+                .collect::<SqlResult<Vec<_>>>()?;
+            let condition =
+                merge_columns(binder, &names, written, &left_scope, &right_scope, &mut scope)?;
+            if let Some(alias) = alias {
+                scope.name_merged(alias, names.len())?;
+            }
+            condition
+        }
+        JoinConstraint::Natural => {
+            let names = common_names(&left_scope, &right_scope);
+            merge_columns(binder, &names, written, &left_scope, &right_scope, &mut scope)?
+        }
+    };
+    let lateral = left.lateral;
+    let node = match written {
+        JoinSyntax::Inner => pair(JoinKind::Inner, left.node, right.node, right.lateral, condition),
+        JoinSyntax::Left => pair(JoinKind::Left, left.node, right.node, right.lateral, condition),
+        JoinSyntax::Full => pair(JoinKind::Full, left.node, right.node, false, condition),
+        JoinSyntax::Right => right_join(left.node, right.node, left_width, right_width, condition),
+    };
+    Ok(Source { node, scope, lateral })
+}
 
-    /// Binds USING: equates each pair of columns and merges it into one.
-    fn merge_columns(
-        &mut self,
-        names: &[String],
-        written: JoinSyntax,
-        left: &Scope,
-        right: &Scope,
-        scope: &mut Scope,
-    ) -> SqlResult<Option<Expr>> {
-        let mut conditions = Vec::new();
-        let mut merged = Vec::new();
-        for (at, name) in names.iter().enumerate() {
-            // A view of an earlier release may repeat a name.
-            if self.view.is_none() && names[..at].contains(name) {
-                let text = format!("column name \"{name}\" appears more than once in USING clause");
-                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
-            }
-            let one = left_or_error(left, name, "left")?.clone();
-            let mut other = left_or_error(right, name, "right")?.clone();
-            other.expr.shift(left.width);
-            self.need_column(one.source);
-            self.need_column(other.source);
-            let operands = vec![(self.copy(&one.expr)?, None), (self.copy(&other.expr)?, None)];
-            conditions.push(self.operator("=", operands, None)?);
-            let types = [(one.expr.ty(), None), (other.expr.ty(), None)];
-            let ty = self.common_type(&types, "JOIN/USING")?;
-            // The values are equal, so prefer the side that needs no cast, as PostgreSQL does.
-            let takes_right =
-                written == JoinSyntax::Inner && one.expr.ty() != ty && other.expr.ty() == ty;
-            let expr = match written {
-                _ if takes_right => other.expr,
-                JoinSyntax::Inner | JoinSyntax::Left => self.merged_side(one.expr, ty)?,
-                JoinSyntax::Right => self.merged_side(other.expr, ty)?,
-                JoinSyntax::Full => {
-                    let sides =
-                        vec![self.merged_side(one.expr, ty)?, self.merged_side(other.expr, ty)?];
-                    Expr::Coalesce(sides, ty)
-                }
-            };
-            let source = match written {
-                JoinSyntax::Full => None,
-                _ if takes_right => other.source,
-                JoinSyntax::Right => other.source,
-                _ => one.source,
-            };
-            for entry in scope.entries.iter_mut().filter(|entry| entry.name == *name) {
-                entry.qualified = true;
-            }
-            merged.push(Entry {
-                table: None,
-                name: name.clone(),
-                expr,
-                source,
-                qualified: false,
-                fields: None,
-            });
+/// Binds USING: equates each pair of columns and merges it into one.
+fn merge_columns(
+    binder: &mut Binder<'_>,
+    names: &[String],
+    written: JoinSyntax,
+    left: &Scope,
+    right: &Scope,
+    scope: &mut Scope,
+) -> SqlResult<Option<Expr>> {
+    let mut conditions = Vec::new();
+    let mut merged = Vec::new();
+    for (at, name) in names.iter().enumerate() {
+        // A view of an earlier release may repeat a name.
+        if binder.view.is_none() && names[..at].contains(name) {
+            let text = format!("column name \"{name}\" appears more than once in USING clause");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
         }
-        let entries = &scope.entries;
-        let hidden = |index: &usize| {
-            entries.get(*index).is_some_and(|e| e.qualified && names.contains(&e.name))
+        let one = left_or_error(left, name, "left")?.clone();
+        let mut other = left_or_error(right, name, "right")?.clone();
+        other.expr.shift(left.width);
+        binder.require_column(one.source);
+        binder.require_column(other.source);
+        let operands = vec![(binder.copy(&one.expr)?, None), (binder.copy(&other.expr)?, None)];
+        conditions.push(binder.operator("=", operands, None)?);
+        let types = [(one.expr.ty(), None), (other.expr.ty(), None)];
+        let ty = binder.common_type(&types, "JOIN/USING")?;
+        // The values are equal, so prefer the side that needs no cast, as PostgreSQL does.
+        let takes_right =
+            written == JoinSyntax::Inner && one.expr.ty() != ty && other.expr.ty() == ty;
+        let expr = match written {
+            _ if takes_right => other.expr,
+            JoinSyntax::Inner | JoinSyntax::Left => merged_side(binder, one.expr, ty)?,
+            JoinSyntax::Right => merged_side(binder, other.expr, ty)?,
+            JoinSyntax::Full => {
+                let sides =
+                    vec![merged_side(binder, one.expr, ty)?, merged_side(binder, other.expr, ty)?];
+                Expr::Coalesce(sides, ty)
+            }
         };
-        let mut star: Vec<usize> = (entries.len()..entries.len() + merged.len()).collect();
-        star.extend(scope.star.iter().copied().filter(|index| !hidden(index)));
-        scope.star = star;
-        scope.entries.extend(merged);
-        Ok(match conditions.len() {
-            0 => None,
-            1 => conditions.pop(),
-            _ => Some(Expr::And(conditions)),
-        })
+        let source = match written {
+            JoinSyntax::Full => None,
+            _ if takes_right => other.source,
+            JoinSyntax::Right => other.source,
+            _ => one.source,
+        };
+        for entry in scope.entries.iter_mut().filter(|entry| entry.name == *name) {
+            entry.qualified = true;
+        }
+        merged.push(Entry {
+            table: None,
+            name: name.clone(),
+            expr,
+            source,
+            qualified: false,
+            fields: None,
+        });
     }
+    let entries = &scope.entries;
+    let hidden =
+        |index: &usize| entries.get(*index).is_some_and(|e| e.qualified && names.contains(&e.name));
+    let mut star: Vec<usize> = (entries.len()..entries.len() + merged.len()).collect();
+    star.extend(scope.star.iter().copied().filter(|index| !hidden(index)));
+    scope.star = star;
+    scope.entries.extend(merged);
+    Ok(match conditions.len() {
+        0 => None,
+        1 => conditions.pop(),
+        _ => Some(Expr::And(conditions)),
+    })
+}
 
-    fn merged_side(&mut self, expr: Expr, ty: SqlType) -> SqlResult<Expr> {
-        self.common(expr, ty, "JOIN/USING", None)
-    }
+fn merged_side(binder: &mut Binder<'_>, expr: Expr, ty: SqlType) -> SqlResult<Expr> {
+    binder.common(expr, ty, "JOIN/USING", None)
 }
 
 /// Adds a non-NULL marker slot to the nullable side of an outer join.
-fn witnessed(Source { node, mut scope, lateral }: Source) -> Source {
+fn with_presence_markers(Source { node, mut scope, lateral }: Source) -> Source {
     for item in scope.items.iter_mut().filter(|item| !item.nullable) {
         item.witness = Some(scope.width);
     }
@@ -257,4 +260,19 @@ pub(crate) fn right_join(
     let exprs = types.enumerate().map(|(slot, ty)| Expr::Slot(exchanged(slot), ty)).collect();
     let node = pair(JoinKind::Left, right, left, false, condition);
     Node::Project(node::Project { input: Box::new(node), exprs })
+}
+
+/// Joins two items, using an Apply if the right one is lateral.
+pub(crate) fn pair(
+    kind: JoinKind,
+    left: Node,
+    right: Node,
+    lateral: bool,
+    condition: Option<Expr>,
+) -> Node {
+    let (left, right) = (Box::new(left), Box::new(right));
+    if lateral {
+        return Node::Apply(node::Apply { kind, input: left, inner: right, condition });
+    }
+    Node::Join(node::Join { kind, left, right, equal: Vec::new(), condition })
 }

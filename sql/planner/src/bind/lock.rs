@@ -61,69 +61,72 @@ pub fn first_lock(query: &Query) -> Option<&'static str> {
     Some(shown(RowLock { strength, policy: WaitPolicy::Block }))
 }
 
-impl Binder<'_> {
-    /// Resolves a locking clause's table and mode.
-    fn row_lock(&self, clause: &ast::LockClause) -> SqlResult<Clause> {
-        let strength = strength(clause, &self.source_map);
-        let policy = match &clause.nonblock {
-            None => WaitPolicy::Block,
-            Some(ast::NonBlock::Nowait) => WaitPolicy::Error,
-            Some(ast::NonBlock::SkipLocked) => WaitPolicy::Skip,
-        };
-        let lock = RowLock { strength, policy };
-        let of = match syntax::locked_table(clause, &self.source_map) {
-            None => None,
-            Some(of) => {
-                let name = name::object(of, &self.source_map)?;
-                if name.schema.is_some() {
-                    let text = format!("{} must specify unqualified relation names", shown(lock));
-                    let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
-                    return Err(error.at_if(name.position));
-                }
-                Some(name.name)
+/// Resolves a locking clause's table and mode.
+fn bind_lock_clause(binder: &Binder<'_>, clause: &ast::LockClause) -> SqlResult<Clause> {
+    let strength = strength(clause, &binder.source_map);
+    let policy = match &clause.nonblock {
+        None => WaitPolicy::Block,
+        Some(ast::NonBlock::Nowait) => WaitPolicy::Error,
+        Some(ast::NonBlock::SkipLocked) => WaitPolicy::Skip,
+    };
+    let lock = RowLock { strength, policy };
+    let of = match syntax::locked_table(clause, &binder.source_map) {
+        None => None,
+        Some(of) => {
+            let name = name::object(of, &binder.source_map)?;
+            if name.schema.is_some() {
+                let text = format!("{} must specify unqualified relation names", shown(lock));
+                let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
+                return Err(error.at_if(name.position));
             }
-        };
-        Ok(Clause { of, lock })
-    }
-
-    /// Sets the locks for FROM: the query's own clauses, plus enclosing ones without OF.
-    pub(crate) fn note_locks(&mut self, locks: &[ast::LockClause]) -> SqlResult<()> {
-        self.locking.0.retain(|clause| clause.of.is_none());
-        for lock in locks {
-            let clause = self.row_lock(lock)?;
-            self.locking.0.push(clause);
+            Some(name.name)
         }
-        Ok(())
-    }
+    };
+    Ok(Clause { of, lock })
+}
 
-    /// Checks that every name after OF is a table in FROM.
-    pub(crate) fn check_locks(&self, locks: &[ast::LockClause], scope: &Scope) -> SqlResult<()> {
-        for lock in locks {
-            let Clause { of: Some(of), lock: row_lock } = self.row_lock(lock)? else { continue };
-            let position = lock.of.as_ref().and_then(|name| self.source_map.of_name(name));
-            let what = shown(row_lock);
-            match scope.items.iter().find(|item| item.name == of) {
-                Some(item) if item.table.is_some() => {}
-                Some(_) => {
-                    let error =
-                        SqlError::unsupported(format!("{what} of a FROM item that is not a table"));
-                    return Err(error.at_if(position));
-                }
-                None => {
-                    let text =
-                        format!("relation \"{of}\" in {what} clause not found in FROM clause");
-                    return Err(SqlError::new(SqlState::UNDEFINED_TABLE, text).at_if(position));
-                }
+/// Sets the locks for FROM: the query's own clauses, plus enclosing ones without OF.
+pub(super) fn set_locks(binder: &mut Binder<'_>, locks: &[ast::LockClause]) -> SqlResult<()> {
+    binder.locking.0.retain(|clause| clause.of.is_none());
+    for lock in locks {
+        let clause = bind_lock_clause(binder, lock)?;
+        binder.locking.0.push(clause);
+    }
+    Ok(())
+}
+
+/// Checks that every name after OF is a table in FROM.
+pub(super) fn check_locks(
+    binder: &Binder<'_>,
+    locks: &[ast::LockClause],
+    scope: &Scope,
+) -> SqlResult<()> {
+    for lock in locks {
+        let Clause { of: Some(of), lock: row_lock } = bind_lock_clause(binder, lock)? else {
+            continue;
+        };
+        let position = lock.of.as_ref().and_then(|name| binder.source_map.of_name(name));
+        let what = shown(row_lock);
+        match scope.items.iter().find(|item| item.name == of) {
+            Some(item) if item.table.is_some() => {}
+            Some(_) => {
+                let error =
+                    SqlError::unsupported(format!("{what} of a FROM item that is not a table"));
+                return Err(error.at_if(position));
+            }
+            None => {
+                let text = format!("relation \"{of}\" in {what} clause not found in FROM clause");
+                return Err(SqlError::new(SqlState::UNDEFINED_TABLE, text).at_if(position));
             }
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// Returns error 0A000 for a query whose rows do not map to lockable table rows.
-    pub(crate) fn locks_refused(&self, locks: &[ast::LockClause], what: &str) -> SqlError {
-        let clause = locks.first().and_then(|lock| self.row_lock(lock).ok());
-        let clause = clause.map_or("FOR UPDATE", |clause| shown(clause.lock));
-        let text = format!("{clause} is not allowed with {what}");
-        SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
-    }
+/// Returns error 0A000 for a query whose rows do not map to lockable table rows.
+pub(super) fn not_lockable(binder: &Binder<'_>, locks: &[ast::LockClause], what: &str) -> SqlError {
+    let clause = locks.first().and_then(|lock| bind_lock_clause(binder, lock).ok());
+    let clause = clause.map_or("FOR UPDATE", |clause| shown(clause.lock));
+    let text = format!("{clause} is not allowed with {what}");
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
 }

@@ -3,6 +3,11 @@
 //!
 //! Each query being bound is a [`Level`]. The innermost level's row is read through [`Expr::Slot`]
 //! and the others through [`Expr::Outer`], matching the rows that the executor holds at run time.
+//!
+//! [`Binder`]'s methods are the recursive entry points (queries, FROM items, expressions and calls)
+//! and the services that all constructs share: name and overload resolution, coercion, privileges
+//! and the recording of definitions. Each statement, clause or special form is a module of free
+//! functions that take the binder.
 
 mod access;
 mod aggregate;
@@ -24,23 +29,24 @@ mod expr;
 mod family;
 mod fold;
 mod from;
+mod function_columns;
 mod group;
 mod implication;
 mod inline;
 mod insert;
 mod join;
+mod leaves;
 mod level;
 mod list;
 mod lock;
 mod merge;
-mod name_subscript;
+mod order_limit;
 mod ordered_set;
 mod output;
 mod prefetch;
 mod privilege;
 mod qualify;
 mod query;
-mod recursion;
 mod reference;
 mod resolve;
 mod returning;
@@ -75,8 +81,12 @@ use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 use sqlparser::ast;
 
+use delete::bind_delete;
+use insert::bind_insert;
 use level::{Clause, Level};
+use merge::bind_merge;
 use scope::{Item, Scope};
+use update::bind_update;
 
 pub(crate) use arbiter::indexed;
 pub use body::{Rename, bind_body};
@@ -100,6 +110,9 @@ pub use write_rules::as_generated;
 
 /// The tables of functions, operators and casts.
 pub type Functions = sql_catalog::function::Registry;
+
+/// An expression with its source position.
+pub(crate) type LocatedExpr = (Expr, Option<u32>);
 
 /// The context in which a statement is bound.
 #[derive(Clone, Copy)]
@@ -288,7 +301,7 @@ pub(crate) struct Binder<'a> {
     /// The last ID assigned to a shared subquery.
     shared: usize,
     /// The nesting depth of CTEs being rebound at their references.
-    anew: usize,
+    rebind_depth: usize,
     /// The query nesting depth; at most 1 at the top level.
     pub(crate) queries: usize,
     /// The last ID assigned to a recursive query. `steps` counts the recursive terms being bound.
@@ -309,7 +322,7 @@ pub(crate) struct Binder<'a> {
     is_call: bool,
     /// OIDs of the functions currently being inlined.
     inlining: Vec<u32>,
-    witnesses: scope::PresenceMarkers,
+    presence_markers: scope::PresenceMarkers,
     keeps_calls: bool,
 }
 
@@ -336,7 +349,7 @@ impl<'a> Binder<'a> {
             around: 0,
             subqueries: 0,
             shared: 0,
-            anew: 0,
+            rebind_depth: 0,
             queries: 0,
             recursions: 0,
             steps: 0,
@@ -348,31 +361,34 @@ impl<'a> Binder<'a> {
             arguments: environment.arguments,
             is_call: false,
             inlining: Vec::new(),
-            witnesses: scope::PresenceMarkers::None,
+            presence_markers: scope::PresenceMarkers::None,
             keeps_calls: environment.keeps_calls,
         }
     }
 
     /// Runs `bind`, then reruns it from the saved state if it needs [`scope::PresenceMarkers`].
-    fn witnessed<T>(&mut self, bind: impl Fn(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
+    fn with_presence_markers<T>(
+        &mut self,
+        bind: impl Fn(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
         let before = self.clone();
         let bound = bind(self)?;
-        if self.witnesses != scope::PresenceMarkers::Wanted {
+        if self.presence_markers != scope::PresenceMarkers::Wanted {
             return Ok(bound);
         }
-        *self = Binder { witnesses: scope::PresenceMarkers::Made, ..before };
+        *self = Binder { presence_markers: scope::PresenceMarkers::Made, ..before };
         bind(self)
     }
 
     fn statement(&mut self, query: &Query) -> SqlResult<(Node, Vec<OutputColumn>)> {
         self.is_call = query.kind == QueryKind::Call;
         let (root, columns) = self
-            .witnessed(|binder| match &*query.ast {
+            .with_presence_markers(|binder| match &*query.ast {
                 ast::Statement::Query(query) => binder.query(query, None),
-                ast::Statement::Insert(insert) => binder.insert(insert),
-                ast::Statement::Update(update) => binder.update(update),
-                ast::Statement::Delete(delete) => binder.delete(delete),
-                ast::Statement::Merge(merge) => binder.merge(merge),
+                ast::Statement::Insert(insert) => bind_insert(binder, insert),
+                ast::Statement::Update(update) => bind_update(binder, update),
+                ast::Statement::Delete(delete) => bind_delete(binder, delete),
+                ast::Statement::Merge(merge) => bind_merge(binder, merge),
                 _ => Err(SqlError::internal("statement is not a query")),
             })
             .inspect_err(|_| {
@@ -424,7 +440,7 @@ impl<'a> Binder<'a> {
         if self.depth >= MAX_DEPTH {
             return Err(too_complex());
         }
-        if self.anew > 0 {
+        if self.rebind_depth > 0 {
             self.repeat(1)?;
         }
         self.depth += 1;
@@ -478,11 +494,8 @@ impl<'a> Binder<'a> {
     }
 
     /// Like `copy`, keeping the source position.
-    pub(crate) fn copy_placed(
-        &mut self,
-        placed: &compare::LocatedExpr,
-    ) -> SqlResult<compare::LocatedExpr> {
-        Ok((self.copy(&placed.0)?, placed.1))
+    pub(crate) fn copy_located(&mut self, located: &LocatedExpr) -> SqlResult<LocatedExpr> {
+        Ok((self.copy(&located.0)?, located.1))
     }
 
     /// Clones a plan, counting it against `MAX_REPEATED`.
@@ -492,10 +505,13 @@ impl<'a> Binder<'a> {
     }
 
     /// Rebinds a definition at a reference, counting the work against `MAX_REPEATED`.
-    pub(crate) fn anew<T>(&mut self, run: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
-        self.anew += 1;
+    pub(crate) fn rebind<T>(
+        &mut self,
+        run: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        self.rebind_depth += 1;
         let result = self.deeper(run);
-        self.anew -= 1;
+        self.rebind_depth -= 1;
         result
     }
 

@@ -1,11 +1,23 @@
 //! Result columns: their names, and the order of rows.
 
+use sql_catalog::descriptor::{ColumnId, TableId};
 use sql_parse::name;
 use sql_plan::{Expr, SortKey};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::Derivation;
-use sql_values::types::SqlType;
+use sql_values::types::{Derivation, SqlType};
 use sqlparser::ast;
+
+use super::scope::Field;
+
+/// A column of the select list.
+pub(crate) struct Output {
+    pub(crate) expr: Expr,
+    pub(crate) name: String,
+    pub(crate) source: Option<(TableId, ColumnId)>,
+    pub(crate) position: Option<u32>,
+    /// The fields of a `record`, if known.
+    pub(crate) fields: Option<Vec<Field>>,
+}
 
 /// The name that PostgreSQL gives to a column without one.
 pub(crate) fn column_name(expr: &ast::Expr) -> String {

@@ -41,7 +41,7 @@ impl Binder<'_> {
     }
 
     /// Locking rows through a view requires its owner to have UPDATE on the tables behind it.
-    pub(crate) fn need_locks_behind(&mut self, rows: &Node) {
+    pub(crate) fn require_locks_behind(&mut self, rows: &Node) {
         let catalog = self.catalog;
         let is_within = |table: &TableDescriptor, id: TableId| {
             let parent =
@@ -64,19 +64,19 @@ impl Binder<'_> {
     }
 
     /// Records a reference to a relation or type.
-    pub(crate) fn need_named(&mut self, table: &TableDescriptor) {
+    pub(crate) fn require_named(&mut self, table: &TableDescriptor) {
         let need = RequiredPrivilege::new(table.id, None, self.named_by());
         self.need(need);
     }
 
     /// Requires a privilege to read or lock a relation.
-    pub(crate) fn need_on(&mut self, table: &TableDescriptor, wanted: Privileges) {
+    pub(crate) fn require_on(&mut self, table: &TableDescriptor, wanted: Privileges) {
         let need = RequiredPrivilege::new(table.id, None, self.named_by());
         self.need(need).add(wanted, []);
     }
 
     /// Requires EXECUTE of the current role, even if the call is in a view.
-    pub(crate) fn need_call(&mut self, group: u32, routine: u32) {
+    pub(crate) fn require_call(&mut self, group: u32, routine: u32) {
         let need = RequiredPrivilege::new(TableId(group), Some(routine), None);
         self.need(need).add(Privileges::EXECUTE, []);
     }
@@ -98,7 +98,7 @@ impl Binder<'_> {
     }
 
     /// Requires SELECT on a column, unless a stored expression reads it.
-    pub(crate) fn need_column(&mut self, source: Source) {
+    pub(crate) fn require_column(&mut self, source: Source) {
         self.record_column(source);
         let Some((table, column)) = source else { return };
         if self.is_in_stored_clause() {
@@ -114,7 +114,12 @@ impl Binder<'_> {
     }
 
     /// Requires a write privilege on columns, given by position in the base table.
-    pub(crate) fn need_written(&mut self, target: &Target, wanted: Privileges, places: &[usize]) {
+    pub(crate) fn require_written(
+        &mut self,
+        target: &Target,
+        wanted: Privileges,
+        places: &[usize],
+    ) {
         let (named, columns) = target.named_columns(places);
         let need = RequiredPrivilege::new(named, None, None);
         self.need(need).add(wanted, columns);
@@ -135,13 +140,13 @@ impl Binder<'_> {
     }
 
     /// Requires SELECT on the columns of the ON CONFLICT arbiter.
-    pub(crate) fn need_arbiter(&mut self, table: &TableDescriptor, index: Option<IndexId>) {
+    pub(crate) fn require_arbiter(&mut self, table: &TableDescriptor, index: Option<IndexId>) {
         let index = index.and_then(|id| table.index(id));
         let key = index.map(|index| index.declared().to_vec()).unwrap_or_default();
         let is_visible =
             |id: &ColumnId| table.position(*id).is_some_and(|at| !table.columns[at].hidden);
         for (id, _) in key.into_iter().filter(|(id, _)| is_visible(id)) {
-            self.need_column(Some((table.id, id)));
+            self.require_column(Some((table.id, id)));
         }
     }
 }

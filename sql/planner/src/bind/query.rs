@@ -2,24 +2,23 @@
 
 use sql_catalog::function::CastContext;
 use sql_parse::{name, syntax};
-use sql_plan::{Expr, Node, OutputColumn, SortKey, node};
+use sql_plan::{Expr, Node, OutputColumn, SortKey};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use sqlparser::ast::{self, OrderByKind, SetExpr};
 
+use super::delete::bind_delete;
+use super::insert::bind_insert;
 use super::level::{Clause, Level};
+use super::lock::not_lockable;
+use super::merge::bind_merge;
+use super::order_limit::{Tail, limited, ordinal, sorted};
 use super::scope::Scope;
+use super::select::bind_select;
+use super::setop::bind_set_expr;
+use super::update::bind_update;
+use super::with::{pop_with, push_with};
 use super::{Binder, output};
-
-/// The clauses after a query's body.
-pub(crate) struct Tail<'a> {
-    pub(crate) order: &'a [ast::OrderByExpr],
-    pub(crate) limit: Option<Expr>,
-    pub(crate) offset: Option<Expr>,
-    /// WITH TIES.
-    pub(crate) ties: bool,
-    pub(crate) locks: &'a [ast::LockClause],
-}
 
 impl Binder<'_> {
     /// Binds a query. `wanted` holds the destination column types, which untyped literals adopt.
@@ -30,9 +29,9 @@ impl Binder<'_> {
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
         self.queries += 1;
         let result = self.deeper(|binder| {
-            let before = binder.push_with(query.with.as_ref())?;
+            let before = push_with(binder, query.with.as_ref())?;
             let result = binder.body(query, wanted);
-            binder.pop_with(before);
+            pop_with(binder, before);
             result
         });
         self.queries -= 1;
@@ -73,7 +72,7 @@ impl Binder<'_> {
         }
         let tail = Tail { order, limit, offset, ties, locks: &query.locks };
         match &*query.body {
-            SetExpr::Select(select) => self.select(select, tail, wanted),
+            SetExpr::Select(select) => bind_select(self, select, tail, wanted),
             SetExpr::Query(inner)
                 if tail.order.is_empty()
                     && tail.limit.is_none()
@@ -82,15 +81,15 @@ impl Binder<'_> {
             {
                 self.query(inner, wanted)
             }
-            SetExpr::Insert(ast::Statement::Insert(insert)) => self.insert(insert),
-            SetExpr::Update(ast::Statement::Update(update)) => self.update(update),
-            SetExpr::Delete(ast::Statement::Delete(delete)) => self.delete(delete),
-            SetExpr::Merge(ast::Statement::Merge(merge)) => self.merge(merge),
+            SetExpr::Insert(ast::Statement::Insert(insert)) => bind_insert(self, insert),
+            SetExpr::Update(ast::Statement::Update(update)) => bind_update(self, update),
+            SetExpr::Delete(ast::Statement::Delete(delete)) => bind_delete(self, delete),
+            SetExpr::Merge(ast::Statement::Merge(merge)) => bind_merge(self, merge),
             body => {
                 if !tail.locks.is_empty() {
-                    return Err(self.locks_refused(tail.locks, "UNION/INTERSECT/EXCEPT"));
+                    return Err(not_lockable(self, tail.locks, "UNION/INTERSECT/EXCEPT"));
                 }
-                let (node, columns) = self.set_expr(body, wanted)?;
+                let (node, columns) = bind_set_expr(self, body, wanted)?;
                 let keys = self.order_by_outputs(&columns, tail.order)?;
                 let node = sorted(node, &keys);
                 Ok((limited(node, tail, keys), columns))
@@ -195,49 +194,4 @@ impl Binder<'_> {
         }
         Ok(keys)
     }
-}
-
-/// Resolves an ordinal in ORDER BY or GROUP BY.
-pub(crate) fn ordinal(
-    expr: &ast::Expr,
-    count: usize,
-    clause: &str,
-    position: Option<u32>,
-) -> SqlResult<Option<usize>> {
-    let ast::Expr::Value(value) = expr else { return Ok(None) };
-    match &value.value {
-        ast::Value::Number(digits, _) => match digits.parse::<usize>() {
-            Ok(number) if (1..=count).contains(&number) => Ok(Some(number - 1)),
-            Ok(number) => Err(SqlError::new(
-                SqlState::INVALID_COLUMN_REFERENCE,
-                format!("{clause} position {number} is not in select list"),
-            )
-            .at_if(position)),
-            Err(_) => Err(non_integer(clause).at_if(position)),
-        },
-        ast::Value::SingleQuotedString(_) => Err(non_integer(clause).at_if(position)),
-        _ => Ok(None),
-    }
-}
-
-fn non_integer(clause: &str) -> SqlError {
-    SqlError::new(SqlState::SYNTAX_ERROR, format!("non-integer constant in {clause}"))
-}
-
-/// Adds a Sort if there are keys.
-pub(crate) fn sorted(node: Node, keys: &[SortKey]) -> Node {
-    if keys.is_empty() {
-        return node;
-    }
-    Node::Sort(node::Sort { input: Box::new(node), keys: keys.to_vec(), limit: None })
-}
-
-/// Adds a Limit if needed. `order` is used for WITH TIES.
-pub(crate) fn limited(node: Node, tail: Tail<'_>, order: Vec<SortKey>) -> Node {
-    let Tail { limit, offset, ties, .. } = tail;
-    if limit.is_none() && offset.is_none() {
-        return node;
-    }
-    let ties = if ties { order } else { Vec::new() };
-    Node::Limit(node::Limit { input: Box::new(node), limit, offset, ties })
 }

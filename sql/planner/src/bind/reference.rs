@@ -10,13 +10,16 @@ use sql_values::types::{Datum, SqlType};
 use sqlparser::ast;
 
 use super::Binder;
+use super::qualify::qualify_column;
 use super::scope::{PresenceMarkers, Scope};
-use super::suggest::Missing;
+use super::suggest::{Missing, similar_column};
+use super::udf::{procedural_variable, resolve_argument};
+use super::view::current_row;
 
 impl Binder<'_> {
     /// An unqualified column, or a whole row by its table's name.
     pub(crate) fn column(&mut self, name: &str, position: Option<u32>) -> SqlResult<Expr> {
-        if let Some(variable) = self.procedural_variable(None, None, name, position)? {
+        if let Some(variable) = procedural_variable(self, None, None, name, position)? {
             return Ok(variable);
         }
         let mut found = None;
@@ -44,8 +47,8 @@ impl Binder<'_> {
             }
         }
         if let Some((level, expr, name, table, source)) = found {
-            self.need_column(source);
-            self.spell_column(position, table);
+            self.require_column(source);
+            qualify_column(self, position, table);
             return Ok(self.read(level, expr, name, position));
         }
         if let Some((level, expr)) = self.table_oid(name, position)? {
@@ -55,10 +58,10 @@ impl Binder<'_> {
             self.check_unique_table(level, name, position)?;
             return self.row_of(level, item, position);
         }
-        if let Some(argument) = self.argument(None, name, position)? {
+        if let Some(argument) = resolve_argument(self, None, name, position)? {
             if self.levels.iter().any(|query| !query.scope.items.is_empty()) {
                 let function = self.arguments.map(|arguments| arguments.function.clone());
-                self.spell_column(position, function);
+                qualify_column(self, position, function);
             }
             return Ok(argument);
         }
@@ -72,7 +75,7 @@ impl Binder<'_> {
         let error =
             SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
                 .at_if(position);
-        match self.similar_column(None, name) {
+        match similar_column(self, None, name) {
             Some(hint) => Err(error.hint(hint)),
             None => {
                 self.missing = Some(Missing::Column(name.to_owned()));
@@ -193,7 +196,7 @@ impl Binder<'_> {
         let (mut row, name) = (whole_row(scope, item), called.name.clone());
         let own = scope.entries.iter().filter(|entry| entry.table == Some(item));
         let mut sources: Vec<_> = own.map(|entry| entry.source).collect();
-        if let (Some(table), Some(current)) = (&called.table, self.current_row(scope, item)) {
+        if let (Some(table), Some(current)) = (&called.table, current_row(self, scope, item)) {
             row = unless_absent(scope, item, current);
             let visible = table.columns.iter().filter(|column| !column.hidden);
             sources = visible.map(|column| Some((table.id, column.id))).collect();
@@ -201,10 +204,10 @@ impl Binder<'_> {
         let stored = called.table.iter().filter(|table| table.view().is_none());
         let has_value =
             stored.flat_map(|table| &table.columns).any(|column| column.not_null && !column.hidden);
-        if called.nullable && !has_value && self.witnesses == PresenceMarkers::None {
-            self.witnesses = PresenceMarkers::Wanted;
+        if called.nullable && !has_value && self.presence_markers == PresenceMarkers::None {
+            self.presence_markers = PresenceMarkers::Wanted;
         }
-        sources.into_iter().for_each(|source| self.need_column(source));
+        sources.into_iter().for_each(|source| self.require_column(source));
         Ok(self.read(level, row, name, position))
     }
 
@@ -234,7 +237,7 @@ impl Binder<'_> {
         name: &str,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
-        if let Some(variable) = self.procedural_variable(schema, Some(table), name, position)? {
+        if let Some(variable) = procedural_variable(self, schema, Some(table), name, position)? {
             return Ok(variable);
         }
         let mut found = None;
@@ -263,7 +266,7 @@ impl Binder<'_> {
                     }
                     let text = format!("column {table}.{name} does not exist");
                     let error = SqlError::new(SqlState::UNDEFINED_COLUMN, text).at_if(position);
-                    return Err(match self.similar_column(Some(table), name) {
+                    return Err(match similar_column(self, Some(table), name) {
                         Some(hint) => error.hint(hint),
                         None => error,
                     });
@@ -273,11 +276,11 @@ impl Binder<'_> {
         }
         match found {
             Some((level, expr, source)) => {
-                self.need_column(source);
+                self.require_column(source);
                 Ok(self.read(level, expr, format!("{table}.{name}"), position))
             }
             None => {
-                if let Some(argument) = self.argument(Some(table), name, position)? {
+                if let Some(argument) = resolve_argument(self, Some(table), name, position)? {
                     return Ok(argument);
                 }
                 self.missing = Some(Missing::Table(table.to_owned()));

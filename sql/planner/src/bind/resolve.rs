@@ -5,13 +5,16 @@ use sql_catalog::function::{Body, CastContext, Function, Operator, ParamType};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, SqlType, TypeId, kept};
+use sqlparser::ast::BinaryOperator;
 
-use super::Binder;
-use super::call::described;
+use super::access::row_fields;
 use super::candidates::{CallArguments, Candidate, candidates, repeated};
-use super::collate::{agreed, check_searchable};
-use super::compare::LocatedExpr;
-use super::udf::Callee;
+use super::collate::{agreed, check_searchable, collated_operands};
+use super::comparable::{normalize_operands, normalize_search_arguments};
+use super::fold::fold_constant;
+use super::function_columns::described;
+use super::udf::{Callee, bind_argument_default, user_functions};
+use super::{Binder, LocatedExpr};
 
 /// How many arguments a call may have.
 const MAX_ARGUMENTS: usize = 100;
@@ -236,14 +239,18 @@ impl Binder<'_> {
         operands: Vec<(Expr, Option<u32>)>,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
-        let (operands, derivation) = self.collated_operands(name, operands, false)?;
+        let (operands, derivation) = collated_operands(self, name, operands, false)?;
         let (operator, exprs, ty) = self.resolve_operator(name, operands, position)?;
         let function = self.functions.function_of(&operator)?;
-        let mut exprs = self.compared_by(function, exprs)?;
+        let mut exprs = normalize_operands(self, function, exprs)?;
         if function.with_type {
             exprs.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
         }
-        self.fold(Expr::Call { function, args: exprs, ty: ty.collated(derivation)? }, position)
+        fold_constant(
+            self,
+            Expr::Call { function, args: exprs, ty: ty.collated(derivation)? },
+            position,
+        )
     }
 
     /// The operator, its operands cast, and the type of its result.
@@ -348,7 +355,7 @@ impl Binder<'_> {
         let params: Vec<_> = fitting.map(|candidate| candidate.params).collect();
         let is_known = matches!(self.choose(&types, &params), Choice::One(_));
         if callee.schema.is_some() || !is_known {
-            all.extend(self.written_functions(callee)?);
+            all.extend(user_functions(self, callee)?);
         }
         let name = callee.to_string();
         let (function, args, ty) = self.function_of(&all, &name, given, is_variadic, position)?;
@@ -446,7 +453,7 @@ impl Binder<'_> {
             for (at, arg) in all.into_iter().enumerate() {
                 args.push(match arg {
                     Some(arg) => arg,
-                    None => (self.written_default(function, at)?, None),
+                    None => (bind_argument_default(self, function, at)?, None),
                 });
             }
             params = function.args.to_vec();
@@ -462,7 +469,7 @@ impl Binder<'_> {
             check_searchable(function.name, derivation)?;
             ty = ty.collated(derivation)?;
         }
-        let mut exprs = self.searched_by(function, exprs)?;
+        let mut exprs = normalize_search_arguments(self, function, exprs)?;
         if function.with_values {
             exprs.extend(exprs.first().map(|expr| values_of(expr.ty())));
         }
@@ -485,7 +492,7 @@ impl Binder<'_> {
             exprs.push(Expr::Array(items, array.ok_or_else(|| no_array().at_if(position))?));
         }
         if function.with_type && ty == SqlType::Record {
-            let fields = exprs.first().and_then(|row| self.fields(row));
+            let fields = exprs.first().and_then(|row| row_fields(self, row));
             exprs.extend(described(&fields.unwrap_or_default()));
         } else if function.with_type {
             exprs.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
@@ -584,6 +591,26 @@ impl Binder<'_> {
         let ty = decided(result)?;
         Ok((exprs, ty))
     }
+
+    /// Calls the built-in function that implements a syntactic form.
+    pub(crate) fn invoke(
+        &mut self,
+        name: &str,
+        args: Vec<LocatedExpr>,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let found = self.function(name, args, position).map_err(|mut error| {
+            // PostgreSQL's grammar qualifies these names, except `ceil` and `floor`, which are
+            // plain calls.
+            let of_name = [SqlState::UNDEFINED_FUNCTION, SqlState::AMBIGUOUS_FUNCTION];
+            if of_name.contains(&error.state) && !matches!(name, "ceil" | "floor") {
+                error.message = error.message.replacen("function ", "function pg_catalog.", 1);
+            }
+            error
+        });
+        let (function, args, ty) = found?;
+        fold_constant(self, Expr::Call { function, args, ty }, position)
+    }
 }
 
 /// Returns whether there are polymorphic arguments and all are untyped.
@@ -672,4 +699,22 @@ fn element_type(params: &[ParamType], args: &[SqlType]) -> Result<Option<SqlType
         element = Some(SqlType::Text);
     }
     Ok(element)
+}
+
+/// Strips `pg_catalog.` from an `OPERATOR(…)` name. Other schemas have no operators, so their names
+/// stay qualified and fail lookup.
+pub(crate) fn catalog_operator(name: &str) -> &str {
+    name.strip_prefix("pg_catalog.").unwrap_or(name)
+}
+
+/// An operator's name in `pg_operator`.
+pub(crate) fn operator_name(op: &BinaryOperator) -> String {
+    match op {
+        BinaryOperator::NotEq => "<>".to_owned(),
+        BinaryOperator::PGCustomBinaryOperator(parts) => match catalog_operator(&parts.join(".")) {
+            "!=" => "<>".to_owned(),
+            name => name.to_owned(),
+        },
+        other => other.to_string(),
+    }
 }

@@ -7,198 +7,197 @@ use sql_plan::{Expr, OutputColumn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast::{self, AssignmentTarget, SelectItem};
 
+use super::access::assign_to_path;
 use super::level::{Clause, Level};
-use super::list::Output;
+use super::list::bind_select_list;
+use super::output::Output;
+use super::subquery::row_subquery;
 use super::target::{Target, Write};
 use super::{Binder, Scope};
 
 /// RETURNING expressions and their result columns.
 pub(crate) type Returning = (Option<Vec<Expr>>, Vec<OutputColumn>);
 
-impl Binder<'_> {
-    /// Binds RETURNING over a scope.
-    pub(crate) fn returning(
-        &mut self,
-        items: Option<&[SelectItem]>,
-        scope: Scope,
-    ) -> SqlResult<Returning> {
-        let Some(items) = items else { return Ok((None, Vec::new())) };
-        let level = Level::new(scope, Clause::Returning);
-        let (outputs, _) = self.within(level, |binder| binder.select_list(items, None))?;
-        let columns = outputs.iter().map(Output::column).collect();
-        Ok((Some(outputs.into_iter().map(|output| output.expr).collect()), columns))
-    }
+/// Binds RETURNING over a scope.
+pub(super) fn bind_returning(
+    binder: &mut Binder<'_>,
+    items: Option<&[SelectItem]>,
+    scope: Scope,
+) -> SqlResult<Returning> {
+    let Some(items) = items else { return Ok((None, Vec::new())) };
+    let level = Level::new(scope, Clause::Returning);
+    let (outputs, _) = binder.within(level, |binder| bind_select_list(binder, items, None))?;
+    let columns = outputs.iter().map(Output::column).collect();
+    Ok((Some(outputs.into_iter().map(|output| output.expr).collect()), columns))
+}
 
-    /// Binds SET in the current scope. Returns new values by column position.
-    pub(crate) fn assignments(
-        &mut self,
-        table: &Target,
-        assignments: &[ast::Assignment],
-    ) -> SqlResult<Vec<(usize, Expr)>> {
-        let mut result: Vec<(usize, Expr)> = Vec::new();
-        for assignment in assignments {
-            match &assignment.target {
-                AssignmentTarget::ColumnName(name) => {
-                    let (column, chain) = self.assigned_part(table, name)?;
-                    if chain.is_empty() {
-                        let pair = self.assignment(table, name, &assignment.value)?;
-                        result.push(pair);
-                        continue;
-                    }
-                    let (index, column) = self.assigned_column(table, &column)?;
-                    self.check_may_update(&column)?;
-                    // Build on any earlier assignment to the same column.
-                    let known = result.iter().position(|(known, _)| *known == index);
-                    let before = match known {
-                        Some(at) => result.remove(at).1,
-                        None => self.column_as_read(table, &column)?,
-                    };
-                    let value = self.placed(&assignment.value)?;
-                    let target = (column.name.as_str(), column.ty);
-                    result.push((index, self.store(target, before, &chain, value)?));
+/// Binds SET in the current scope. Returns new values by column position.
+pub(super) fn bind_assignments(
+    binder: &mut Binder<'_>,
+    table: &Target,
+    assignments: &[ast::Assignment],
+) -> SqlResult<Vec<(usize, Expr)>> {
+    let mut result: Vec<(usize, Expr)> = Vec::new();
+    for assignment in assignments {
+        match &assignment.target {
+            AssignmentTarget::ColumnName(name) => {
+                let (column, chain) = assigned_part(binder, table, name)?;
+                if chain.is_empty() {
+                    let pair = bind_assignment(binder, table, name, &assignment.value)?;
+                    result.push(pair);
+                    continue;
                 }
-                AssignmentTarget::Tuple(columns)
-                    if let ast::Expr::Subquery(query) = &assignment.value =>
-                {
-                    let position = self.pos(&assignment.value);
-                    let values = self.row_subquery(query, columns.len(), position)?;
-                    for (column, value) in columns.iter().zip(values) {
-                        let (index, column) = self.assigned_column(table, column)?;
-                        self.check_may_update(&column)?;
-                        result
-                            .push((index, self.assign(value, &column.name, column.ty, position)?));
-                    }
-                }
-                // The width of `*` is known only after binding.
-                AssignmentTarget::Tuple(columns)
-                    if let ast::Expr::Function(call) = &assignment.value
-                        && is_row(call)
-                        && has_star(call)
-                        && let Expr::Row(values, _) = self.expr(&assignment.value)?
-                        && values.len() == columns.len() =>
-                {
-                    let position = self.pos(&assignment.value);
-                    for (column, value) in columns.iter().zip(values) {
-                        let (index, column) = self.assigned_column(table, column)?;
-                        self.check_may_update(&column)?;
-                        result
-                            .push((index, self.assign(value, &column.name, column.ty, position)?));
-                    }
-                }
-                AssignmentTarget::Tuple(columns) => {
-                    let values = match &assignment.value {
-                        ast::Expr::Tuple(values) => values.clone(),
-                        ast::Expr::Nested(value) if columns.len() == 1 => vec![(**value).clone()],
-                        ast::Expr::Function(call) if is_row(call) => row_args(call),
-                        value if columns.len() == 1 => vec![value.clone()],
-                        _ => Vec::new(),
-                    };
-                    if values.len() != columns.len() {
-                        return Err(SqlError::new(
-                            SqlState::SYNTAX_ERROR,
-                            "number of columns does not match number of values",
-                        )
-                        .at_if(self.pos(&assignment.value)));
-                    }
-                    for (column, value) in columns.iter().zip(&values) {
-                        let pair = self.assignment(table, column, value)?;
-                        result.push(pair);
-                    }
-                }
-            }
-        }
-        for (index, (column, _)) in result.iter().enumerate() {
-            if result[..index].iter().any(|(before, _)| before == column) {
-                let name = table.columns.get(*column).map_or("", |c| c.name.as_str());
-                return Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    format!("multiple assignments to same column \"{name}\""),
-                ));
-            }
-        }
-        let written: Vec<usize> = result.iter().map(|(column, _)| *column).collect();
-        self.need_written(table, Privileges::UPDATE, &written);
-        Ok(result)
-    }
-
-    /// Splits an assignment target into its column and its subscripts or fields.
-    pub(crate) fn assigned_part(
-        &self,
-        table: &Target,
-        name: &ast::ObjectName,
-    ) -> SqlResult<(ast::ObjectName, Vec<ast::AccessExpr>)> {
-        let chain = self.source_map.part(name);
-        if !chain.is_empty() {
-            return Ok((name.clone(), chain));
-        }
-        // Treat a dotted name as `column.field` if it starts with a column.
-        let first = name::parts(name)?.first().cloned().unwrap_or_default();
-        let is_column = table.find(&first).is_some();
-        match name.0.as_slice() {
-            [column, fields @ ..] if is_column => {
-                let field = |part: &ast::ObjectNamePart| {
-                    Some(ast::AccessExpr::Dot(ast::Expr::Identifier(part.as_ident()?.clone())))
+                let (index, column) = assigned_column(binder, table, &column)?;
+                binder.check_may_update(&column)?;
+                // Build on any earlier assignment to the same column.
+                let known = result.iter().position(|(known, _)| *known == index);
+                let before = match known {
+                    Some(at) => result.remove(at).1,
+                    None => old_value(binder, table, &column)?,
                 };
-                let chain = fields.iter().filter_map(field).collect();
-                Ok((ast::ObjectName(vec![column.clone()]), chain))
+                let value = binder.located(&assignment.value)?;
+                let target = (column.name.as_str(), column.ty);
+                result.push((index, assign_to_path(binder, target, before, &chain, value)?));
             }
-            _ => Ok((name.clone(), Vec::new())),
+            AssignmentTarget::Tuple(columns)
+                if let ast::Expr::Subquery(query) = &assignment.value =>
+            {
+                let position = binder.pos(&assignment.value);
+                let values = row_subquery(binder, query, columns.len(), position)?;
+                for (column, value) in columns.iter().zip(values) {
+                    let (index, column) = assigned_column(binder, table, column)?;
+                    binder.check_may_update(&column)?;
+                    result.push((index, binder.assign(value, &column.name, column.ty, position)?));
+                }
+            }
+            // The width of `*` is known only after binding.
+            AssignmentTarget::Tuple(columns)
+                if let ast::Expr::Function(call) = &assignment.value
+                    && is_row(call)
+                    && has_star(call)
+                    && let Expr::Row(values, _) = binder.expr(&assignment.value)?
+                    && values.len() == columns.len() =>
+            {
+                let position = binder.pos(&assignment.value);
+                for (column, value) in columns.iter().zip(values) {
+                    let (index, column) = assigned_column(binder, table, column)?;
+                    binder.check_may_update(&column)?;
+                    result.push((index, binder.assign(value, &column.name, column.ty, position)?));
+                }
+            }
+            AssignmentTarget::Tuple(columns) => {
+                let values = match &assignment.value {
+                    ast::Expr::Tuple(values) => values.clone(),
+                    ast::Expr::Nested(value) if columns.len() == 1 => vec![(**value).clone()],
+                    ast::Expr::Function(call) if is_row(call) => row_args(call),
+                    value if columns.len() == 1 => vec![value.clone()],
+                    _ => Vec::new(),
+                };
+                if values.len() != columns.len() {
+                    return Err(SqlError::new(
+                        SqlState::SYNTAX_ERROR,
+                        "number of columns does not match number of values",
+                    )
+                    .at_if(binder.pos(&assignment.value)));
+                }
+                for (column, value) in columns.iter().zip(&values) {
+                    let pair = bind_assignment(binder, table, column, value)?;
+                    result.push(pair);
+                }
+            }
         }
     }
-
-    /// Returns a target column's old value.
-    fn column_as_read(
-        &mut self,
-        table: &TableDescriptor,
-        column: &ColumnDescriptor,
-    ) -> SqlResult<Expr> {
-        let source = Some((table.id, column.id));
-        let scope = self.levels.last().map(|level| &level.scope);
-        let found = scope.and_then(|scope| scope.entries.iter().find(|e| e.source == source));
-        let found = found.map(|entry| entry.expr.clone());
-        found.ok_or_else(|| SqlError::unsupported("a part of a view's column as a target"))
-    }
-
-    fn assignment(
-        &mut self,
-        table: &Target,
-        column: &ast::ObjectName,
-        value: &ast::Expr,
-    ) -> SqlResult<(usize, Expr)> {
-        let (index, column) = self.assigned_column(table, column)?;
-        if is_default(value) {
-            return Ok((index, self.default_of(&table.with_default(index, column))?));
-        }
-        self.check_may_update(&column)?;
-        let (expr, place) = self.placed(value)?;
-        Ok((index, self.assign(expr, &column.name, column.ty, place)?))
-    }
-
-    /// The column that SET names.
-    fn assigned_column(
-        &self,
-        table: &Target,
-        column: &ast::ObjectName,
-    ) -> SqlResult<(usize, ColumnDescriptor)> {
-        let position = self.source_map.of_name(column);
-        let parts = name::parts(column)?;
-        let [name] = parts.as_slice() else {
+    for (index, (column, _)) in result.iter().enumerate() {
+        if result[..index].iter().any(|(before, _)| before == column) {
+            let name = table.columns.get(*column).map_or("", |c| c.name.as_str());
             return Err(SqlError::new(
-                SqlState::UNDEFINED_COLUMN,
-                format!(
-                    "column \"{}\" of relation \"{}\" does not exist",
-                    parts.first().map_or("", String::as_str),
-                    table.name
-                ),
-            )
-            .hint("SET target columns cannot be qualified with the relation name.")
-            .at_if(position));
-        };
-        let index = table.column(name, position, Write::Update)?;
-        match table.columns.get(index) {
-            Some(column) => Ok((index, column.clone())),
-            None => Err(SqlError::internal("column position out of range")),
+                SqlState::SYNTAX_ERROR,
+                format!("multiple assignments to same column \"{name}\""),
+            ));
         }
+    }
+    let written: Vec<usize> = result.iter().map(|(column, _)| *column).collect();
+    binder.require_written(table, Privileges::UPDATE, &written);
+    Ok(result)
+}
+
+/// Splits an assignment target into its column and its subscripts or fields.
+pub(super) fn assigned_part(
+    binder: &Binder<'_>,
+    table: &Target,
+    name: &ast::ObjectName,
+) -> SqlResult<(ast::ObjectName, Vec<ast::AccessExpr>)> {
+    let chain = binder.source_map.part(name);
+    if !chain.is_empty() {
+        return Ok((name.clone(), chain));
+    }
+    // Treat a dotted name as `column.field` if it starts with a column.
+    let first = name::parts(name)?.first().cloned().unwrap_or_default();
+    let is_column = table.find(&first).is_some();
+    match name.0.as_slice() {
+        [column, fields @ ..] if is_column => {
+            let field = |part: &ast::ObjectNamePart| {
+                Some(ast::AccessExpr::Dot(ast::Expr::Identifier(part.as_ident()?.clone())))
+            };
+            let chain = fields.iter().filter_map(field).collect();
+            Ok((ast::ObjectName(vec![column.clone()]), chain))
+        }
+        _ => Ok((name.clone(), Vec::new())),
+    }
+}
+
+/// Returns a target column's old value.
+fn old_value(
+    binder: &mut Binder<'_>,
+    table: &TableDescriptor,
+    column: &ColumnDescriptor,
+) -> SqlResult<Expr> {
+    let source = Some((table.id, column.id));
+    let scope = binder.levels.last().map(|level| &level.scope);
+    let found = scope.and_then(|scope| scope.entries.iter().find(|e| e.source == source));
+    let found = found.map(|entry| entry.expr.clone());
+    found.ok_or_else(|| SqlError::unsupported("a part of a view's column as a target"))
+}
+
+fn bind_assignment(
+    binder: &mut Binder<'_>,
+    table: &Target,
+    column: &ast::ObjectName,
+    value: &ast::Expr,
+) -> SqlResult<(usize, Expr)> {
+    let (index, column) = assigned_column(binder, table, column)?;
+    if is_default(value) {
+        return Ok((index, binder.default_of(&table.with_default(index, column))?));
+    }
+    binder.check_may_update(&column)?;
+    let (expr, place) = binder.located(value)?;
+    Ok((index, binder.assign(expr, &column.name, column.ty, place)?))
+}
+
+/// The column that SET names.
+fn assigned_column(
+    binder: &Binder<'_>,
+    table: &Target,
+    column: &ast::ObjectName,
+) -> SqlResult<(usize, ColumnDescriptor)> {
+    let position = binder.source_map.of_name(column);
+    let parts = name::parts(column)?;
+    let [name] = parts.as_slice() else {
+        return Err(SqlError::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!(
+                "column \"{}\" of relation \"{}\" does not exist",
+                parts.first().map_or("", String::as_str),
+                table.name
+            ),
+        )
+        .hint("SET target columns cannot be qualified with the relation name.")
+        .at_if(position));
+    };
+    let index = table.column(name, position, Write::Update)?;
+    match table.columns.get(index) {
+        Some(column) => Ok((index, column.clone())),
+        None => Err(SqlError::internal("column position out of range")),
     }
 }
 

@@ -18,75 +18,71 @@ fn set_of(slot: usize) -> Option<usize> {
     if slot < WINDOWS { slot.checked_sub(SETS) } else { None }
 }
 
-impl Binder<'_> {
-    /// Registers a set-returning call and returns its placeholder slot.
-    pub(crate) fn set_call(
-        &mut self,
-        function: &'static Function,
-        args: Vec<Expr>,
-        ty: SqlType,
-        position: Option<u32>,
-    ) -> SqlResult<Expr> {
-        let Some(level) = self.levels.last_mut() else {
-            return Err(SqlError::internal("an expression outside of a query"));
-        };
-        let within = match () {
-            () if level.in_aggregate => Some(
-                "aggregate function calls cannot contain set-returning function calls".to_owned(),
-            ),
-            () if level.in_window => {
-                Some("window function calls cannot contain set-returning function calls".to_owned())
-            }
-            () => {
-                level.lazy.map(|form| format!("set-returning functions are not allowed in {form}"))
-            }
-        };
-        let refuse =
-            |text: String| SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position);
-        if let Some(text) = within {
-            return Err(refuse(text).hint(
-                "You might be able to move the set-returning function into a LATERAL FROM item.",
-            ));
+/// Registers a set-returning call and returns its placeholder slot.
+pub(super) fn register_set_call(
+    binder: &mut Binder<'_>,
+    function: &'static Function,
+    args: Vec<Expr>,
+    ty: SqlType,
+    position: Option<u32>,
+) -> SqlResult<Expr> {
+    let Some(level) = binder.levels.last_mut() else {
+        return Err(SqlError::internal("an expression outside of a query"));
+    };
+    let within = match () {
+        () if level.in_aggregate => {
+            Some("aggregate function calls cannot contain set-returning function calls".to_owned())
         }
-        if !matches!(
-            level.clause,
-            Clause::Select
-                | Clause::OrderBy
-                | Clause::DistinctOn
-                | Clause::GroupBy
-                | Clause::InsertedRow
-        ) {
-            return Err(refuse(match level.clause {
-                Clause::Function => {
-                    "set-returning functions must appear at top level of FROM".to_owned()
-                }
-                clause => format!("set-returning functions are not allowed in {}", clause.name()),
-            }));
+        () if level.in_window => {
+            Some("window function calls cannot contain set-returning function calls".to_owned())
         }
-        // Identical calls advance in lockstep, so share one unless the arguments are volatile.
-        let shared = level.clause.repeats() || !args.iter().any(Expr::is_volatile);
-        let same = |set: &SetOf| shared && set.function == function && set.args == args;
-        let known = level.sets.iter().position(same);
-        let index = known.unwrap_or_else(|| {
-            level.sets.push(SetOf { function, args, ty, place: None });
-            level.sets.len() - 1
-        });
-        Ok(Expr::Slot(SETS + index, ty))
+        () => level.lazy.map(|form| format!("set-returning functions are not allowed in {form}")),
+    };
+    let refuse =
+        |text: String| SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position);
+    if let Some(text) = within {
+        return Err(refuse(text).hint(
+            "You might be able to move the set-returning function into a LATERAL FROM item.",
+        ));
     }
+    if !matches!(
+        level.clause,
+        Clause::Select
+            | Clause::OrderBy
+            | Clause::DistinctOn
+            | Clause::GroupBy
+            | Clause::InsertedRow
+    ) {
+        return Err(refuse(match level.clause {
+            Clause::Function => {
+                "set-returning functions must appear at top level of FROM".to_owned()
+            }
+            clause => format!("set-returning functions are not allowed in {}", clause.name()),
+        }));
+    }
+    // Identical calls advance in lockstep, so share one unless the arguments are volatile.
+    let shared = level.clause.repeats() || !args.iter().any(Expr::is_volatile);
+    let same = |set: &SetOf| shared && set.function == function && set.args == args;
+    let known = level.sets.iter().position(same);
+    let index = known.unwrap_or_else(|| {
+        level.sets.push(SetOf { function, args, ty, place: None });
+        level.sets.len() - 1
+    });
+    Ok(Expr::Slot(SETS + index, ty))
+}
 
-    /// Binds a lazily evaluated construct, in which set-returning calls are not allowed.
-    pub(crate) fn lazily<T>(
-        &mut self,
-        form: &'static str,
-        run: impl FnOnce(&mut Self) -> SqlResult<T>,
-    ) -> SqlResult<T> {
-        let before = self.levels.last_mut().and_then(|level| level.lazy.replace(form));
-        let result = run(self);
-        if let Some(level) = self.levels.last_mut() {
-            level.lazy = before;
-        }
-        result
+/// Binds a lazily evaluated construct, in which set-returning calls are not allowed.
+pub(super) fn forbid_set_calls<T>(
+    binder: &mut Binder<'_>,
+    form: &'static str,
+    run: impl FnOnce(&mut Binder<'_>) -> SqlResult<T>,
+) -> SqlResult<T> {
+    let before = binder.levels.last_mut().and_then(|level| level.lazy.replace(form));
+    let result = run(binder);
+    if let Some(level) = binder.levels.last_mut() {
+        level.lazy = before;
     }
+    result
 }
 
 /// Expands the calls that `wanted` selects, and those they depend on.

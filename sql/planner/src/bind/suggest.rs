@@ -33,60 +33,62 @@ fn distance(a: &str, b: &str, max: usize) -> Option<usize> {
     row.last().copied().filter(|distance| *distance <= max)
 }
 
-impl Binder<'_> {
-    /// Returns a hint with the one or two closest column names.
-    pub(crate) fn similar_column(&self, table: Option<&str>, name: &str) -> Option<String> {
-        let (mut best, mut found) = (DISTANCE_MAX, Vec::new());
-        let scopes = self.levels.iter().rev().map(|level| &level.scope);
-        let columns = scopes.flat_map(|scope| {
-            let named = |entry: &'_ super::scope::Entry| {
-                let item = scope.items.get(entry.table?)?;
-                (!item.name.is_empty()).then(|| (item.name.clone(), entry.name.clone()))
-            };
-            scope.entries.iter().filter_map(named).collect::<Vec<_>>()
-        });
-        for (item, column) in columns {
-            let of_table = match table {
-                Some(table) => distance(table, &item, DISTANCE_MAX),
-                None => Some(0),
-            };
-            let half = name.chars().count() / 2;
-            let of_column = distance(name, &column, half.min(DISTANCE_MAX));
-            let Some(sum) = of_table.zip(of_column).map(|(table, column)| table + column) else {
-                continue;
-            };
-            if sum > best {
-                continue;
-            }
-            if sum < best {
-                found.clear();
-            }
-            best = sum;
-            found.push(format!("the column \"{item}.{column}\""));
-        }
-        // Give no hint if more than two tie.
-        let meant = match found.as_slice() {
-            [one] => one.clone(),
-            [one, other] => format!("{one} or {other}"),
-            _ => return None,
+/// Returns a hint with the one or two closest column names.
+pub(super) fn similar_column(
+    binder: &Binder<'_>,
+    table: Option<&str>,
+    name: &str,
+) -> Option<String> {
+    let (mut best, mut found) = (DISTANCE_MAX, Vec::new());
+    let scopes = binder.levels.iter().rev().map(|level| &level.scope);
+    let columns = scopes.flat_map(|scope| {
+        let named = |entry: &'_ super::scope::Entry| {
+            let item = scope.items.get(entry.table?)?;
+            (!item.name.is_empty()).then(|| (item.name.clone(), entry.name.clone()))
         };
-        Some(format!("Perhaps you meant to reference {meant}."))
+        scope.entries.iter().filter_map(named).collect::<Vec<_>>()
+    });
+    for (item, column) in columns {
+        let of_table = match table {
+            Some(table) => distance(table, &item, DISTANCE_MAX),
+            None => Some(0),
+        };
+        let half = name.chars().count() / 2;
+        let of_column = distance(name, &column, half.min(DISTANCE_MAX));
+        let Some(sum) = of_table.zip(of_column).map(|(table, column)| table + column) else {
+            continue;
+        };
+        if sum > best {
+            continue;
+        }
+        if sum < best {
+            found.clear();
+        }
+        best = sum;
+        found.push(format!("the column \"{item}.{column}\""));
     }
+    // Give no hint if more than two tie.
+    let meant = match found.as_slice() {
+        [one] => one.clone(),
+        [one, other] => format!("{one} or {other}"),
+        _ => return None,
+    };
+    Some(format!("Perhaps you meant to reference {meant}."))
+}
 
-    /// Binds a non-lateral FROM item, adding a hint if it references a preceding item.
-    pub(crate) fn beside<T>(
-        &mut self,
-        before: Option<&Scope>,
-        run: impl FnOnce(&mut Self) -> SqlResult<T>,
-    ) -> SqlResult<T> {
-        self.missing = None;
-        let result = run(self);
-        let Some(before) = before else { return result };
-        result.map_err(|error| match self.missing.take() {
-            Some(missing) => out_of_sight(error, missing, before),
-            None => error,
-        })
-    }
+/// Binds a non-lateral FROM item, adding a hint if it references a preceding item.
+pub(super) fn with_lateral_hint<T>(
+    binder: &mut Binder<'_>,
+    before: Option<&Scope>,
+    run: impl FnOnce(&mut Binder<'_>) -> SqlResult<T>,
+) -> SqlResult<T> {
+    binder.missing = None;
+    let result = run(binder);
+    let Some(before) = before else { return result };
+    result.map_err(|error| match binder.missing.take() {
+        Some(missing) => out_of_sight(error, missing, before),
+        None => error,
+    })
 }
 
 fn out_of_sight(error: SqlError, missing: Missing, before: &Scope) -> SqlError {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::view::ViewName;
 use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, DescriptorKind, Identity, TableDescriptor, TableId,
 };
@@ -11,6 +12,7 @@ use sql_plan::{Expr, Node, RowLock, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
+use super::domain::default_of_type;
 use super::scope::{Column, Item};
 use super::{Binder, fold};
 
@@ -104,7 +106,7 @@ impl Binder<'_> {
         match found {
             Some(table) => {
                 self.depend(&table);
-                self.need_named(&table);
+                self.require_named(&table);
                 if self.view.is_none() {
                     self.named.push((name.clone(), table.clone()));
                 }
@@ -176,12 +178,26 @@ impl Binder<'_> {
         match &column.default {
             // Skip domain checks on the placeholder for a generated column.
             None if column.generated.is_some() => Ok(Expr::Const(Datum::Null, column.ty)),
-            None => self.default_of_type(column.ty),
+            None => default_of_type(self, column.ty),
             Some(text) => {
                 let expression = parse::parse_expression(text)?;
                 self.stored_expression(&expression, None, column.ty)
             }
         }
+    }
+
+    /// Resolves a table name in the view being bound, if any.
+    pub(crate) fn table_in_view(&mut self, name: &Name) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        let known = self.named_in_view(name).map(|known| known.table);
+        match known {
+            Some(id) => self.catalog.table_by_id(id),
+            None => Ok(None),
+        }
+    }
+
+    pub(super) fn named_in_view(&self, name: &Name) -> Option<&ViewName> {
+        let definition = self.view.as_ref()?.view()?;
+        definition.named(name.schema.as_deref(), &name.name)
     }
 }
 

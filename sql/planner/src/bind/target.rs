@@ -18,9 +18,9 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, GroupByExpr, SetExpr, TableFactor};
 
-use super::family::Family;
+use super::family::{Family, expand_hierarchy};
 use super::scope::{Entry, Item, Scope};
-use super::view::behind_barrier;
+use super::view::{behind_barrier, expand_view};
 use super::{Binder, Environment, table};
 
 /// PostgreSQL's explanation of why a view is not updatable.
@@ -380,136 +380,135 @@ fn only_relation(select: &ast::Select) -> Result<&ast::ObjectName, Reason> {
     }
 }
 
-impl Binder<'_> {
-    /// Resolves a DML target.
-    pub(crate) fn written(&mut self, written: &ast::ObjectName, write: Write) -> SqlResult<Target> {
-        let name = &name::object(written, &self.source_map)?;
-        self.writes = true;
-        let table = self.table(name)?;
-        if table.is_virtual() {
-            return Err(SqlError::new(
-                SqlState::INSUFFICIENT_PRIVILEGE,
-                format!("permission denied: \"{}\" is a system catalog", table.name),
-            ));
-        }
-        let kind = table.object_kind();
-        if matches!(kind, ObjectKind::Sequence | ObjectKind::MaterializedView) {
-            let kind = kind.keyword().to_lowercase();
-            let text = format!("cannot change {kind} \"{}\"", table.name);
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
-        }
-        if kind != ObjectKind::View {
-            // INSERT does not route rows to inheritance children.
-            let is_own = write == Write::Insert && !table.is_partitioned();
-            let family = match is_own || self.source_map.is_only(written) {
-                true => None,
-                false => self.family(&table)?,
-            };
-            return Ok(Target { family, ..Target::of(table) });
-        }
-        let event = match write {
-            Write::Insert => Event::Insert,
-            Write::Update => Event::Update,
-            Write::Delete => Event::Delete,
-        };
-        if table.has_instead(event) {
-            let rows = if write == Write::Insert { None } else { Some(self.view_rows(&table)?) };
-            return Ok(Target { of_view: rows, ..Target::of(table) });
-        }
-        let outer_needs = std::mem::take(&mut self.required_privileges);
-        let target = self.through(&table);
-        let mut required_privileges = std::mem::replace(&mut self.required_privileges, outer_needs);
-        let target = target?.map_err(|reason| refused(&table, write, reason))?;
-        // Writing through a view requires no SELECT behind it, unless a subquery reads there.
-        let has_subquery = target.view.iter().any(|seen| {
-            seen.columns.iter().any(Expr::has_subquery)
-                || seen.conditions.iter().any(|(_, condition)| condition.has_subquery())
-        });
-        for need in
-            required_privileges.iter_mut().filter(|need| !has_subquery && need.routine.is_none())
-        {
-            need.if_reads = target
-                .through
-                .iter()
-                .any(|(behind, _)| behind.id == need.table)
-                .then_some(table.id);
-        }
-        sql_plan::merge_privileges(&mut self.required_privileges, required_privileges);
-        let can_write = target.all_columns().iter().any(|(_, place)| place.is_some());
-        if write != Write::Delete && !can_write {
-            let reason = "Views that have no updatable columns are not automatically updatable.";
-            return Err(refused(&table, write, reason));
-        }
-        Ok(target)
+/// Resolves a DML target.
+pub(super) fn bind_target(
+    binder: &mut Binder<'_>,
+    written: &ast::ObjectName,
+    write: Write,
+) -> SqlResult<Target> {
+    let name = &name::object(written, &binder.source_map)?;
+    binder.writes = true;
+    let table = binder.table(name)?;
+    if table.is_virtual() {
+        return Err(SqlError::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            format!("permission denied: \"{}\" is a system catalog", table.name),
+        ));
     }
+    let kind = table.object_kind();
+    if matches!(kind, ObjectKind::Sequence | ObjectKind::MaterializedView) {
+        let kind = kind.keyword().to_lowercase();
+        let text = format!("cannot change {kind} \"{}\"", table.name);
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+    }
+    if kind != ObjectKind::View {
+        // INSERT does not route rows to inheritance children.
+        let is_own = write == Write::Insert && !table.is_partitioned();
+        let family = match is_own || binder.source_map.is_only(written) {
+            true => None,
+            false => expand_hierarchy(binder, &table)?,
+        };
+        return Ok(Target { family, ..Target::of(table) });
+    }
+    let event = match write {
+        Write::Insert => Event::Insert,
+        Write::Update => Event::Update,
+        Write::Delete => Event::Delete,
+    };
+    if table.has_instead(event) {
+        let rows = if write == Write::Insert { None } else { Some(expand_view(binder, &table)?) };
+        return Ok(Target { of_view: rows, ..Target::of(table) });
+    }
+    let outer_needs = std::mem::take(&mut binder.required_privileges);
+    let target = resolve_base_table(binder, &table);
+    let mut required_privileges = std::mem::replace(&mut binder.required_privileges, outer_needs);
+    let target = target?.map_err(|reason| refused(&table, write, reason))?;
+    // Writing through a view requires no SELECT behind it, unless a subquery reads there.
+    let has_subquery = target.view.iter().any(|seen| {
+        seen.columns.iter().any(Expr::has_subquery)
+            || seen.conditions.iter().any(|(_, condition)| condition.has_subquery())
+    });
+    for need in
+        required_privileges.iter_mut().filter(|need| !has_subquery && need.routine.is_none())
+    {
+        need.if_reads =
+            target.through.iter().any(|(behind, _)| behind.id == need.table).then_some(table.id);
+    }
+    sql_plan::merge_privileges(&mut binder.required_privileges, required_privileges);
+    let can_write = target.all_columns().iter().any(|(_, place)| place.is_some());
+    if write != Write::Delete && !can_write {
+        let reason = "Views that have no updatable columns are not automatically updatable.";
+        return Err(refused(&table, write, reason));
+    }
+    Ok(target)
+}
 
-    /// Resolves a view's base table, or returns the reason the view is not updatable.
-    fn through(&mut self, view: &Arc<TableDescriptor>) -> SqlResult<Result<Target, Reason>> {
-        let Some(definition) = view.view() else {
-            return Err(SqlError::internal("a view without a query"));
-        };
-        let query = sql_parse::parse_query(&definition.query)?;
-        let ast::Statement::Query(ast) = &*query.ast else { return Ok(Err(SINGLE)) };
-        let select = match plain_select(ast) {
-            Ok(select) => select,
+/// Resolves a view's base table, or returns the reason the view is not updatable.
+fn resolve_base_table(
+    binder: &mut Binder<'_>,
+    view: &Arc<TableDescriptor>,
+) -> SqlResult<Result<Target, Reason>> {
+    let Some(definition) = view.view() else {
+        return Err(SqlError::internal("a view without a query"));
+    };
+    let query = sql_parse::parse_query(&definition.query)?;
+    let ast::Statement::Query(ast) = &*query.ast else { return Ok(Err(SINGLE)) };
+    let select = match plain_select(ast) {
+        Ok(select) => select,
+        Err(reason) => return Ok(Err(reason)),
+    };
+    let relation = match only_relation(select) {
+        Ok(relation) => name::object(relation, &SourceMap::none())?,
+        // Prefer a more specific reason, such as aggregation.
+        Err(reason) => {
+            let node = expand_view(binder, view)?;
+            let found = over_table(node, view).err();
+            return Ok(Err(found.unwrap_or(reason)));
+        }
+    };
+    let outside = binder.view.replace(view.clone());
+    let behind = binder.table(&relation);
+    binder.view = outside;
+    let behind = behind?;
+    let named = (behind.clone(), (!definition.is_invokers()).then_some(view.id));
+    let inner = match behind.object_kind() {
+        ObjectKind::Table if behind.is_stored() => {
+            Target { family: expand_hierarchy(binder, &behind)?, ..Target::of(behind) }
+        }
+        ObjectKind::View if behind.triggers.iter().any(|t| t.timing == Timing::InsteadOf) => {
+            return Ok(Err(BEHIND));
+        }
+        ObjectKind::View => match binder.deeper(|binder| resolve_base_table(binder, &behind))? {
+            Ok(target) => target,
             Err(reason) => return Ok(Err(reason)),
-        };
-        let relation = match only_relation(select) {
-            Ok(relation) => name::object(relation, &SourceMap::none())?,
-            // Prefer a more specific reason, such as aggregation.
-            Err(reason) => {
-                let node = self.view_rows(view)?;
-                let found = over_table(node, view).err();
-                return Ok(Err(found.unwrap_or(reason)));
-            }
-        };
-        let outside = self.view.replace(view.clone());
-        let behind = self.table(&relation);
-        self.view = outside;
-        let behind = behind?;
-        let named = (behind.clone(), (!definition.is_invokers()).then_some(view.id));
-        let inner = match behind.object_kind() {
-            ObjectKind::Table if behind.is_stored() => {
-                Target { family: self.family(&behind)?, ..Target::of(behind) }
-            }
-            ObjectKind::View if behind.triggers.iter().any(|t| t.timing == Timing::InsteadOf) => {
-                return Ok(Err(BEHIND));
-            }
-            ObjectKind::View => match self.deeper(|binder| binder.through(&behind))? {
-                Ok(target) => target,
-                Err(reason) => return Ok(Err(reason)),
-            },
-            _ => return Ok(Err(SINGLE)),
-        };
-        let (columns, all) = match over_table(self.view_rows(view)?, &inner.table) {
-            Ok(found) => found,
-            Err(reason) => return Ok(Err(reason)),
-        };
-        let (known, demanded, behind) = inner
-            .view
-            .map(|seen| (seen.conditions, seen.checks, seen.defaults))
-            .unwrap_or_default();
-        let default = |(column, expr): (&ColumnDescriptor, &Expr)| {
-            Some((written_as(expr, &inner.table)?, column.default.clone()?))
-        };
-        let defaults =
-            view.columns.iter().zip(&columns).filter_map(default).chain(behind).collect();
-        let own = all.len().saturating_sub(known.len());
-        let own = all.into_iter().take(own).map(|condition| (view.name.clone(), condition));
-        let conditions: Vec<_> = own.chain(known.iter().cloned()).collect();
-        let own = || conditions[..conditions.len() - known.len()].iter().cloned();
-        // Check the innermost view first.
-        let checks = match definition.check {
-            None => demanded,
-            Some(CheckOption::Local) => demanded.into_iter().chain(own()).collect(),
-            Some(CheckOption::Cascaded) => conditions.iter().rev().cloned().collect(),
-        };
-        let seen = ViewMapping { view: view.clone(), columns, conditions, checks, defaults };
-        let mut through = inner.through;
-        through.push(named);
-        let (table, family) = (inner.table, inner.family);
-        Ok(Ok(Target { table, view: Some(seen), family, of_view: None, through }))
-    }
+        },
+        _ => return Ok(Err(SINGLE)),
+    };
+    let (columns, all) = match over_table(expand_view(binder, view)?, &inner.table) {
+        Ok(found) => found,
+        Err(reason) => return Ok(Err(reason)),
+    };
+    let (known, demanded, behind) =
+        inner.view.map(|seen| (seen.conditions, seen.checks, seen.defaults)).unwrap_or_default();
+    let default = |(column, expr): (&ColumnDescriptor, &Expr)| {
+        Some((written_as(expr, &inner.table)?, column.default.clone()?))
+    };
+    let defaults = view.columns.iter().zip(&columns).filter_map(default).chain(behind).collect();
+    let own = all.len().saturating_sub(known.len());
+    let own = all.into_iter().take(own).map(|condition| (view.name.clone(), condition));
+    let conditions: Vec<_> = own.chain(known.iter().cloned()).collect();
+    let own = || conditions[..conditions.len() - known.len()].iter().cloned();
+    // Check the innermost view first.
+    let checks = match definition.check {
+        None => demanded,
+        Some(CheckOption::Local) => demanded.into_iter().chain(own()).collect(),
+        Some(CheckOption::Cascaded) => conditions.iter().rev().cloned().collect(),
+    };
+    let seen = ViewMapping { view: view.clone(), columns, conditions, checks, defaults };
+    let mut through = inner.through;
+    through.push(named);
+    let (table, family) = (inner.table, inner.family);
+    Ok(Ok(Target { table, view: Some(seen), family, of_view: None, through }))
 }
 
 /// Determines a view's updatability.
@@ -518,7 +517,7 @@ pub(crate) fn writable(
     environment: &Environment<'_>,
 ) -> SqlResult<Writable> {
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
-    Ok(match binder.through(view)? {
+    Ok(match resolve_base_table(&mut binder, view)? {
         Err(reason) => Writable { columns: Vec::new(), refused: Some(reason) },
         Ok(target) => {
             let written = target.all_columns().into_iter().filter(|(_, place)| place.is_some());

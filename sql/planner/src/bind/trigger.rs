@@ -56,113 +56,112 @@ fn is_on(trigger: &TriggerDescriptor) -> bool {
     trigger.enabled != Enabled::Disabled
 }
 
-impl Binder<'_> {
-    /// Returns the row triggers (if `is_row`) or statement triggers that `deeds` fires.
-    pub(crate) fn fires(
-        &mut self,
-        table: &Arc<TableDescriptor>,
-        deeds: &WriteEvents,
-        is_row: bool,
-    ) -> SqlResult<Vec<BoundTrigger>> {
-        let mut fires = Vec::new();
-        for (at, trigger) in table.triggers.iter().enumerate() {
-            if trigger.is_row != is_row || !is_on(trigger) {
-                continue;
-            }
-            for event in &deeds.events {
-                let is_meant = trigger.events.has(*event)
-                    && (*event != Event::Update
-                        || trigger.columns.is_empty()
-                        || self.assigns(table, deeds, &trigger.columns)?);
-                if is_meant {
-                    let when = match &trigger.condition {
-                        Some(text) => Some(self.trigger_condition(table, text)?),
-                        None => None,
-                    };
-                    fires.push(BoundTrigger { at, event: *event, when });
-                }
+/// Returns the row triggers (if `is_row`) or statement triggers that `writes` fires.
+pub(super) fn bind_triggers(
+    binder: &mut Binder<'_>,
+    table: &Arc<TableDescriptor>,
+    writes: &WriteEvents,
+    is_row: bool,
+) -> SqlResult<Vec<BoundTrigger>> {
+    let mut fires = Vec::new();
+    for (at, trigger) in table.triggers.iter().enumerate() {
+        if trigger.is_row != is_row || !is_on(trigger) {
+            continue;
+        }
+        for event in &writes.events {
+            let is_meant = trigger.events.has(*event)
+                && (*event != Event::Update
+                    || trigger.columns.is_empty()
+                    || assigns_any(binder, table, writes, &trigger.columns)?);
+            if is_meant {
+                let when = match &trigger.condition {
+                    Some(text) => Some(trigger_condition(binder, table, text)?),
+                    None => None,
+                };
+                fires.push(BoundTrigger { at, event: *event, when });
             }
         }
-        Ok(fires)
     }
+    Ok(fires)
+}
 
-    /// Returns whether an UPDATE assigns one of `columns`, or an input of a generated one.
-    fn assigns(
-        &mut self,
-        table: &Arc<TableDescriptor>,
-        deeds: &WriteEvents,
-        columns: &[ColumnId],
-    ) -> SqlResult<bool> {
-        for at in columns.iter().filter_map(|id| table.position(*id)) {
-            if deeds.assigned.contains(&at) {
-                return Ok(true);
-            }
-            let column = &table.columns[at];
-            // A BEFORE trigger may change any column.
-            let may_change = |trigger: &TriggerDescriptor| {
-                trigger.is_row
-                    && trigger.timing == Timing::Before
-                    && trigger.events.has(Event::Update)
-            };
-            if column.generated.is_some() && table.triggers.iter().any(may_change) {
-                return Ok(true);
-            }
-            if let Some(text) = &column.generated {
-                let expression = parse::parse_expression(text)?;
-                let value = self.value_over(&expression, table, &column.name, column.ty)?;
-                if value.slots().iter().any(|slot| deeds.assigned.contains(slot)) {
-                    return Ok(true);
-                }
-            }
+/// Returns whether an UPDATE assigns one of `columns`, or an input of a generated one.
+fn assigns_any(
+    binder: &mut Binder<'_>,
+    table: &Arc<TableDescriptor>,
+    writes: &WriteEvents,
+    columns: &[ColumnId],
+) -> SqlResult<bool> {
+    for at in columns.iter().filter_map(|id| table.position(*id)) {
+        if writes.assigned.contains(&at) {
+            return Ok(true);
         }
-        Ok(false)
-    }
-
-    /// Binds a WHEN condition over the old row followed by the new row.
-    fn trigger_condition(&mut self, table: &Arc<TableDescriptor>, text: &str) -> SqlResult<Expr> {
-        let expression = parse::parse_expression(text)?;
-        let mut scope = Scope::default();
-        for side in ["old", "new"] {
-            scope.add(Item::derived(side.to_owned()), table::columns(table));
-        }
-        // The statement's source map does not apply to stored text.
-        let source_map = std::mem::replace(&mut self.source_map, expression.source_map.clone());
-        let result = self.within(Level::new(scope, Clause::Trigger), |binder| {
-            let expr = binder.expr(&expression.ast)?;
-            binder.boolean(expr, "WHEN", None)
-        });
-        self.source_map = source_map;
-        Ok(result?.0)
-    }
-
-    /// Returns the transition table layout for rows of `holder`, if triggers on `named` need one.
-    pub(crate) fn shows(
-        &self,
-        named: &TableDescriptor,
-        holder: &TableDescriptor,
-        deeds: &WriteEvents,
-    ) -> Option<TransitionLayout> {
-        let wanting = |wants: fn(&TriggerDescriptor) -> bool| {
-            let is_wanted = |event: &&Event| {
-                let mut triggers = named.triggers.iter();
-                triggers.any(|trigger| {
-                    trigger.timing == Timing::After
-                        && is_on(trigger)
-                        && trigger.events.has(**event)
-                        && wants(trigger)
-                })
-            };
-            Events::of(&deeds.events.iter().filter(is_wanted).copied().collect::<Vec<_>>())
+        let column = &table.columns[at];
+        // A BEFORE trigger may change any column.
+        let may_change = |trigger: &TriggerDescriptor| {
+            trigger.is_row && trigger.timing == Timing::Before && trigger.events.has(Event::Update)
         };
-        let old = wanting(|trigger| trigger.old_table.is_some());
-        let new = wanting(|trigger| trigger.new_table.is_some());
-        if old == Events::default() && new == Events::default() {
-            return None;
+        if column.generated.is_some() && table.triggers.iter().any(may_change) {
+            return Ok(true);
         }
-        let visible = named.columns.iter().filter(|column| !column.hidden);
-        let places = visible.map(|column| holder.counterpart(column)).collect();
-        Some(TransitionLayout { table: named.id, places, old, new })
+        if let Some(text) = &column.generated {
+            let expression = parse::parse_expression(text)?;
+            let value = binder.value_over(&expression, table, &column.name, column.ty)?;
+            if value.slots().iter().any(|slot| writes.assigned.contains(slot)) {
+                return Ok(true);
+            }
+        }
     }
+    Ok(false)
+}
+
+/// Binds a WHEN condition over the old row followed by the new row.
+fn trigger_condition(
+    binder: &mut Binder<'_>,
+    table: &Arc<TableDescriptor>,
+    text: &str,
+) -> SqlResult<Expr> {
+    let expression = parse::parse_expression(text)?;
+    let mut scope = Scope::default();
+    for side in ["old", "new"] {
+        scope.add(Item::derived(side.to_owned()), table::columns(table));
+    }
+    // The statement's source map does not apply to stored text.
+    let source_map = std::mem::replace(&mut binder.source_map, expression.source_map.clone());
+    let result = binder.within(Level::new(scope, Clause::Trigger), |binder| {
+        let expr = binder.expr(&expression.ast)?;
+        binder.boolean(expr, "WHEN", None)
+    });
+    binder.source_map = source_map;
+    Ok(result?.0)
+}
+
+/// Returns the transition table layout for rows of `holder`, if triggers on `named` need one.
+pub(super) fn transition_layout(
+    named: &TableDescriptor,
+    holder: &TableDescriptor,
+    writes: &WriteEvents,
+) -> Option<TransitionLayout> {
+    let wanting = |wants: fn(&TriggerDescriptor) -> bool| {
+        let is_wanted = |event: &&Event| {
+            let mut triggers = named.triggers.iter();
+            triggers.any(|trigger| {
+                trigger.timing == Timing::After
+                    && is_on(trigger)
+                    && trigger.events.has(**event)
+                    && wants(trigger)
+            })
+        };
+        Events::of(&writes.events.iter().filter(is_wanted).copied().collect::<Vec<_>>())
+    };
+    let old = wanting(|trigger| trigger.old_table.is_some());
+    let new = wanting(|trigger| trigger.new_table.is_some());
+    if old == Events::default() && new == Events::default() {
+        return None;
+    }
+    let visible = named.columns.iter().filter(|column| !column.hidden);
+    let places = visible.map(|column| holder.counterpart(column)).collect();
+    Some(TransitionLayout { table: named.id, places, old, new })
 }
 
 /// Binds a WHEN condition over the old row followed by the new row, to validate it and find the
@@ -173,7 +172,7 @@ pub fn bind_trigger_condition(
     environment: &Environment<'_>,
 ) -> SqlResult<Expr> {
     let mut binder = Binder::new(environment, Arc::new(parse::source_map::SourceMap::none()));
-    let bound = binder.trigger_condition(table, text);
+    let bound = trigger_condition(&mut binder, table, text);
     let expr = bound.map_err(|error| SqlError { position: None, ..error })?;
     match expr.ty() {
         SqlType::Bool => Ok(expr),

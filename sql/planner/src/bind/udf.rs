@@ -22,6 +22,8 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Field, SqlType, UserType, kept};
 use sqlparser::ast;
 
+use super::access::{field_at, row_fields};
+use super::domain::with_domain_checks;
 use super::level::{Clause, Level};
 use super::scope::Scope;
 use super::{Binder, Environment};
@@ -81,338 +83,340 @@ impl Arguments {
 /// The columns of a function's rows, with their types.
 type Columns = Vec<(String, SqlType)>;
 
-impl Binder<'_> {
-    /// Returns the user-defined overloads of a name. The plan depends on the whole set.
-    pub(crate) fn written_functions(
-        &mut self,
-        callee: &Callee,
-    ) -> SqlResult<Vec<&'static Function>> {
-        let mut all = Vec::new();
-        for group in self.catalog.routines(callee.schema.as_deref(), &callee.name)? {
-            self.depend(&group);
-            for routine in group.routines() {
-                all.push(self.with_present_inputs(routine)?.function(&group)?);
-            }
+/// Returns the user-defined overloads of a name. The plan depends on the whole set.
+pub(super) fn user_functions(
+    binder: &mut Binder<'_>,
+    callee: &Callee,
+) -> SqlResult<Vec<&'static Function>> {
+    let mut all = Vec::new();
+    for group in binder.catalog.routines(callee.schema.as_deref(), &callee.name)? {
+        binder.depend(&group);
+        for routine in group.routines() {
+            all.push(refresh_input_types(binder, routine)?.function(&group)?);
         }
-        if all.is_empty() {
-            all = self.constructors(callee)?;
+    }
+    if all.is_empty() {
+        all = range_constructors(binder, callee)?;
+    }
+    if let (true, Some(schema)) = (all.is_empty() && callee.is_elsewhere(), &callee.schema)
+        && ObjectRef::parse(schema).is_none()
+    {
+        // Loading a schema's tables also loads the schema list.
+        binder.catalog.tables(schema)?;
+        if !binder.catalog.schemas().iter().any(|(known, _)| known == schema) {
+            let text = format!("schema \"{schema}\" does not exist");
+            return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, text));
         }
-        if let (true, Some(schema)) = (all.is_empty() && callee.is_elsewhere(), &callee.schema)
-            && ObjectRef::parse(schema).is_none()
+    }
+    Ok(all)
+}
+
+/// Returns the constructors of a user-defined range or multirange type, modelled on `int4range`
+/// and `int4multirange`.
+fn range_constructors(
+    binder: &mut Binder<'_>,
+    callee: &Callee,
+) -> SqlResult<Vec<&'static Function>> {
+    let found = binder.catalog.type_descriptor(callee.schema.as_deref(), &callee.name)?;
+    let (like, ty, first) = match found.as_ref().and_then(|found| found.user_type()) {
+        Some(UserType::Range(ty)) => ("int4range", ty, ty.identity.oid + 4),
+        Some(UserType::Multirange(ty)) => ("int4multirange", ty, ty.identity.oid + 6),
+        _ => return Ok(Vec::new()),
+    };
+    let range = SqlType::Range(ty);
+    let own = |param: &ParamType| match param {
+        ParamType::Exact(SqlType::Int4) => ParamType::Exact(ty.subtype),
+        ParamType::Exact(SqlType::Int4Range) => ParamType::Exact(range),
+        ParamType::Exact(SqlType::Int4Multirange) => ParamType::Exact(SqlType::Multirange(ty)),
+        ParamType::Exact(SqlType::Array(_)) => range.array().map_or(*param, ParamType::Exact),
+        other => *other,
+    };
+    let known = binder.functions.functions(like).iter().zip(first..);
+    known
+        .map(|(known, oid)| {
+            let content = format!("constructor {oid} {ty:?}");
+            let parts: (String, Vec<ParamType>) =
+                (callee.name.clone(), known.args.iter().map(own).collect());
+            let (name, args) = kept(format!("parts of {content}"), parts)?;
+            let result = own(&known.result);
+            kept(content, Function { oid, name, args, result, ..**known })
+        })
+        .collect()
+}
+
+/// Binds the default of an omitted argument.
+pub(super) fn bind_argument_default(
+    binder: &mut Binder<'_>,
+    function: &Function,
+    at: usize,
+) -> SqlResult<Expr> {
+    let text = match function.body {
+        Body::UserFunction(written) => {
+            let first = function.args.len().saturating_sub(written.defaults.len());
+            at.checked_sub(first).and_then(|at| written.defaults.get(at))
+        }
+        _ => None,
+    };
+    let text = text.ok_or_else(|| SqlError::internal("omitted argument has no default"))?;
+    let expression = parse::parse_expression(text)?;
+    match function.args.get(at) {
+        Some(ParamType::Exact(ty)) => binder.stored_expression(&expression, None, *ty),
+        _ => free_expression(binder, &expression),
+    }
+}
+
+/// Binds an expression of any type with no columns in scope.
+fn free_expression(binder: &mut Binder<'_>, expression: &Expression) -> SqlResult<Expr> {
+    // The statement's source map does not apply to stored text.
+    let source_map = std::mem::replace(&mut binder.source_map, expression.source_map.clone());
+    let result = binder.within(Level::new(Scope::default(), Clause::Default), |binder| {
+        let expr = binder.expr(&expression.ast)?;
+        binder.settle(expr, None)
+    });
+    binder.source_map = source_map;
+    Ok(result?.0)
+}
+
+/// Records a user-defined call's writes and EXECUTE privilege. Fails with 42809 for a procedure
+/// outside CALL or a function in CALL.
+pub(super) fn record_user_call(
+    binder: &mut Binder<'_>,
+    function: &Function,
+    written: &UserFunction,
+    is_call: bool,
+    position: Option<u32>,
+) -> SqlResult<()> {
+    binder.writes |= written.writes;
+    binder.require_call(written.group, function.oid);
+    if written.is_procedure == is_call {
+        return Ok(());
+    }
+    let types = function.args.iter().map(|ty| match ty {
+        ParamType::Exact(ty) => ty.name(),
+        _ => "anyelement".to_owned(),
+    });
+    let shown = format!("{}({})", function.name, types.collect::<Vec<_>>().join(", "));
+    let (text, hint) = match written.is_procedure {
+        true => (format!("{shown} is a procedure"), "To call a procedure, use CALL."),
+        false => (format!("{shown} is not a procedure"), "To call a function, use SELECT."),
+    };
+    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).hint(hint).at_if(position))
+}
+
+/// Returns a user-defined function's columns in FROM. `said` is the column definition list.
+pub(super) fn user_function_columns(
+    function: &Function,
+    written: &UserFunction,
+    ty: SqlType,
+    said: Option<Columns>,
+) -> SqlResult<Columns> {
+    if !function.columns.is_empty() {
+        return Ok(written.columns.iter().cloned().zip(function.columns.iter().copied()).collect());
+    }
+    match (ty.underlying(), said) {
+        (SqlType::Record, Some(said)) => Ok(said),
+        (SqlType::Record, None) => {
+            let text = "a column definition list is required for functions returning \"record\"";
+            Err(SqlError::new(SqlState::SYNTAX_ERROR, text))
+        }
+        (SqlType::Composite(ty), _) => {
+            let field = |field: &Field| (field.name.to_string(), field.ty);
+            Ok(ty.fields.iter().map(field).collect())
+        }
+        _ => {
+            let name = written.columns.first().map_or(function.name, String::as_str);
+            Ok(vec![(name.to_owned(), ty)])
+        }
+    }
+}
+
+/// Refreshes the arguments that have a table's row type, or an array of it.
+pub(super) fn refresh_input_types<'r>(
+    binder: &mut Binder<'_>,
+    routine: &'r RoutineDescriptor,
+) -> SqlResult<Cow<'r, RoutineDescriptor>> {
+    let mut present = Cow::Borrowed(routine);
+    for (at, parameter) in routine.parameters.iter().enumerate() {
+        if let (true, ParamType::Exact(ty)) = (parameter.mode.is_input(), parameter.ty)
+            && let SqlType::Composite(old) = ty.element().unwrap_or(ty)
+            && let SqlType::Composite(new) = refresh_row_type(binder, SqlType::Composite(old))?
+            // Type equality ignores fields, but identical definitions are interned.
+            && !std::ptr::eq(old, new)
         {
-            // Loading a schema's tables also loads the schema list.
-            self.catalog.tables(schema)?;
-            if !self.catalog.schemas().iter().any(|(known, _)| known == schema) {
-                let text = format!("schema \"{schema}\" does not exist");
-                return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, text));
-            }
-        }
-        Ok(all)
-    }
-
-    /// Returns the constructors of a user-defined range or multirange type, modelled on `int4range`
-    /// and `int4multirange`.
-    fn constructors(&mut self, callee: &Callee) -> SqlResult<Vec<&'static Function>> {
-        let found = self.catalog.type_descriptor(callee.schema.as_deref(), &callee.name)?;
-        let (like, ty, first) = match found.as_ref().and_then(|found| found.user_type()) {
-            Some(UserType::Range(ty)) => ("int4range", ty, ty.identity.oid + 4),
-            Some(UserType::Multirange(ty)) => ("int4multirange", ty, ty.identity.oid + 6),
-            _ => return Ok(Vec::new()),
-        };
-        let range = SqlType::Range(ty);
-        let own = |param: &ParamType| match param {
-            ParamType::Exact(SqlType::Int4) => ParamType::Exact(ty.subtype),
-            ParamType::Exact(SqlType::Int4Range) => ParamType::Exact(range),
-            ParamType::Exact(SqlType::Int4Multirange) => ParamType::Exact(SqlType::Multirange(ty)),
-            ParamType::Exact(SqlType::Array(_)) => range.array().map_or(*param, ParamType::Exact),
-            other => *other,
-        };
-        let known = self.functions.functions(like).iter().zip(first..);
-        known
-            .map(|(known, oid)| {
-                let content = format!("constructor {oid} {ty:?}");
-                let parts: (String, Vec<ParamType>) =
-                    (callee.name.clone(), known.args.iter().map(own).collect());
-                let (name, args) = kept(format!("parts of {content}"), parts)?;
-                let result = own(&known.result);
-                kept(content, Function { oid, name, args, result, ..**known })
-            })
-            .collect()
-    }
-
-    /// Binds the default of an omitted argument.
-    pub(crate) fn written_default(&mut self, function: &Function, at: usize) -> SqlResult<Expr> {
-        let text = match function.body {
-            Body::UserFunction(written) => {
-                let first = function.args.len().saturating_sub(written.defaults.len());
-                at.checked_sub(first).and_then(|at| written.defaults.get(at))
-            }
-            _ => None,
-        };
-        let text = text.ok_or_else(|| SqlError::internal("omitted argument has no default"))?;
-        let expression = parse::parse_expression(text)?;
-        match function.args.get(at) {
-            Some(ParamType::Exact(ty)) => self.stored_expression(&expression, None, *ty),
-            _ => self.free_expression(&expression),
+            let ty = ty.with_type(UserType::Composite(new))?;
+            present.to_mut().parameters[at].ty = ParamType::Exact(ty);
         }
     }
+    Ok(present)
+}
 
-    /// Binds an expression of any type with no columns in scope.
-    fn free_expression(&mut self, expression: &Expression) -> SqlResult<Expr> {
-        // The statement's source map does not apply to stored text.
-        let source_map = std::mem::replace(&mut self.source_map, expression.source_map.clone());
-        let result = self.within(Level::new(Scope::default(), Clause::Default), |binder| {
-            let expr = binder.expr(&expression.ast)?;
-            binder.settle(expr, None)
-        });
-        self.source_map = source_map;
-        Ok(result?.0)
+/// Refreshes a table's row type, which may have changed since the function was created.
+pub(super) fn refresh_row_type(binder: &mut Binder<'_>, ty: SqlType) -> SqlResult<SqlType> {
+    let SqlType::Composite(composite) = ty else { return Ok(ty) };
+    let Some((table, _)) = system::table_of_row_type(composite.identity.oid) else {
+        return Ok(ty);
+    };
+    let table = binder.catalog.table_by_id(sql_catalog::descriptor::TableId(table))?;
+    let Some(table) = table else { return Ok(ty) };
+    binder.depend(&table);
+    system::type_of_rows(&table)
+}
+
+/// Resolves a name in a function body as an argument or one of its fields (W2).
+pub(super) fn resolve_argument(
+    binder: &mut Binder<'_>,
+    table: Option<&str>,
+    name: &str,
+    position: Option<u32>,
+) -> SqlResult<Option<Expr>> {
+    let parts: Vec<&str> = table.into_iter().chain([name]).collect();
+    bind_variable(binder, &parts, position)
+}
+
+/// Binds `[label.]variable[.field]`.
+fn bind_variable(
+    binder: &mut Binder<'_>,
+    parts: &[&str],
+    position: Option<u32>,
+) -> SqlResult<Option<Expr>> {
+    let Some(arguments) = binder.arguments else { return Ok(None) };
+    let (at, field) = match *parts {
+        [name] => (arguments.place(name), None),
+        [first, second] => match arguments.place_in(first, second) {
+            Some(at) => (Some(at), None),
+            None => (arguments.place(first), Some(second)),
+        },
+        [label, name, field] => (arguments.place_in(label, name), Some(field)),
+        _ => (None, None),
+    };
+    let Some(at) = at else { return Ok(None) };
+    let value = binder.parameter(at, position)?;
+    let Some(field) = field else { return Ok(Some(value)) };
+    let fields = row_fields(binder, &value).unwrap_or_default();
+    let found = fields.iter().position(|(known, _)| known == field);
+    found.map(|at| field_at(binder, &value, at, fields[at].1)).transpose()
+}
+
+/// Binds a reference as a PL/pgSQL variable, unless it means a column. Fails with 42702 if it
+/// could be either.
+pub(super) fn procedural_variable(
+    binder: &mut Binder<'_>,
+    schema: Option<&str>,
+    table: Option<&str>,
+    name: &str,
+    position: Option<u32>,
+) -> SqlResult<Option<Expr>> {
+    let Some(conflict) = binder.arguments.and_then(|arguments| arguments.conflict) else {
+        return Ok(None);
+    };
+    // Views, checks and other stored definitions do not see the caller's variables.
+    if !binder.is_in_own_text() || binder.is_in_stored_clause() {
+        return Ok(None);
     }
-
-    /// Records a user-defined call's writes and EXECUTE privilege. Fails with 42809 for a procedure
-    /// outside CALL or a function in CALL.
-    pub(crate) fn enter_written(
-        &mut self,
-        function: &Function,
-        written: &UserFunction,
-        is_call: bool,
-        position: Option<u32>,
-    ) -> SqlResult<()> {
-        self.writes |= written.writes;
-        self.need_call(written.group, function.oid);
-        if written.is_procedure == is_call {
-            return Ok(());
-        }
-        let types = function.args.iter().map(|ty| match ty {
-            ParamType::Exact(ty) => ty.name(),
-            _ => "anyelement".to_owned(),
-        });
-        let shown = format!("{}({})", function.name, types.collect::<Vec<_>>().join(", "));
-        let (text, hint) = match written.is_procedure {
-            true => (format!("{shown} is a procedure"), "To call a procedure, use CALL."),
-            false => (format!("{shown} is not a procedure"), "To call a function, use SELECT."),
-        };
-        Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).hint(hint).at_if(position))
-    }
-
-    /// Returns a user-defined function's columns in FROM. `said` is the column definition list.
-    pub(crate) fn columns_of_written(
-        &mut self,
-        function: &Function,
-        written: &UserFunction,
-        ty: SqlType,
-        said: Option<Columns>,
-    ) -> SqlResult<Columns> {
-        if !function.columns.is_empty() {
-            return Ok(written
-                .columns
-                .iter()
-                .cloned()
-                .zip(function.columns.iter().copied())
-                .collect());
-        }
-        match (ty.underlying(), said) {
-            (SqlType::Record, Some(said)) => Ok(said),
-            (SqlType::Record, None) => {
-                let text =
-                    "a column definition list is required for functions returning \"record\"";
-                Err(SqlError::new(SqlState::SYNTAX_ERROR, text))
-            }
-            (SqlType::Composite(ty), _) => {
-                let field = |field: &Field| (field.name.to_string(), field.ty);
-                Ok(ty.fields.iter().map(field).collect())
-            }
-            _ => {
-                let name = written.columns.first().map_or(function.name, String::as_str);
-                Ok(vec![(name.to_owned(), ty)])
-            }
-        }
-    }
-
-    /// Refreshes the arguments that have a table's row type, or an array of it.
-    pub(super) fn with_present_inputs<'r>(
-        &mut self,
-        routine: &'r RoutineDescriptor,
-    ) -> SqlResult<Cow<'r, RoutineDescriptor>> {
-        let mut present = Cow::Borrowed(routine);
-        for (at, parameter) in routine.parameters.iter().enumerate() {
-            if let (true, ParamType::Exact(ty)) = (parameter.mode.is_input(), parameter.ty)
-                && let SqlType::Composite(old) = ty.element().unwrap_or(ty)
-                && let SqlType::Composite(new) = self.present_type(SqlType::Composite(old))?
-                // Type equality ignores fields, but identical definitions are interned.
-                && !std::ptr::eq(old, new)
-            {
-                let ty = ty.with_type(UserType::Composite(new))?;
-                present.to_mut().parameters[at].ty = ParamType::Exact(ty);
-            }
-        }
-        Ok(present)
-    }
-
-    /// Refreshes a table's row type, which may have changed since the function was created.
-    pub(crate) fn present_type(&mut self, ty: SqlType) -> SqlResult<SqlType> {
-        let SqlType::Composite(composite) = ty else { return Ok(ty) };
-        let Some((table, _)) = system::table_of_row_type(composite.identity.oid) else {
-            return Ok(ty);
-        };
-        let table = self.catalog.table_by_id(sql_catalog::descriptor::TableId(table))?;
-        let Some(table) = table else { return Ok(ty) };
-        self.depend(&table);
-        system::type_of_rows(&table)
-    }
-
-    /// Resolves a name in a function body as an argument or one of its fields (W2).
-    pub(crate) fn argument(
-        &mut self,
-        table: Option<&str>,
-        name: &str,
-        position: Option<u32>,
-    ) -> SqlResult<Option<Expr>> {
-        let parts: Vec<&str> = table.into_iter().chain([name]).collect();
-        self.variable(&parts, position)
-    }
-
-    /// Binds `[label.]variable[.field]`.
-    fn variable(&mut self, parts: &[&str], position: Option<u32>) -> SqlResult<Option<Expr>> {
-        let Some(arguments) = self.arguments else { return Ok(None) };
-        let (at, field) = match *parts {
-            [name] => (arguments.place(name), None),
-            [first, second] => match arguments.place_in(first, second) {
-                Some(at) => (Some(at), None),
-                None => (arguments.place(first), Some(second)),
-            },
-            [label, name, field] => (arguments.place_in(label, name), Some(field)),
-            _ => (None, None),
-        };
-        let Some(at) = at else { return Ok(None) };
-        let value = self.parameter(at, position)?;
-        let Some(field) = field else { return Ok(Some(value)) };
-        let fields = self.fields(&value).unwrap_or_default();
-        let found = fields.iter().position(|(known, _)| known == field);
-        found.map(|at| self.field_at(&value, at, fields[at].1)).transpose()
-    }
-
-    /// Binds a reference as a PL/pgSQL variable, unless it means a column. Fails with 42702 if it
-    /// could be either.
-    pub(crate) fn procedural_variable(
-        &mut self,
-        schema: Option<&str>,
-        table: Option<&str>,
-        name: &str,
-        position: Option<u32>,
-    ) -> SqlResult<Option<Expr>> {
-        let Some(conflict) = self.arguments.and_then(|arguments| arguments.conflict) else {
-            return Ok(None);
-        };
-        // Views, checks and other stored definitions do not see the caller's variables.
-        if !self.is_in_own_text() || self.is_in_stored_clause() {
-            return Ok(None);
-        }
-        let parts: Vec<&str> = schema.into_iter().chain(table).chain([name]).collect();
-        let Some(variable) = self.variable(&parts, position)? else { return Ok(None) };
-        let mut scopes =
-            self.levels.iter().rev().filter(|level| !level.closed).map(|level| &level.scope);
-        let is_column = match table {
-            None => scopes.any(|scope| {
-                !matches!(scope.unqualified(name), Ok(None)) || scope.item(None, name).is_some()
+    let parts: Vec<&str> = schema.into_iter().chain(table).chain([name]).collect();
+    let Some(variable) = bind_variable(binder, &parts, position)? else { return Ok(None) };
+    let mut scopes =
+        binder.levels.iter().rev().filter(|level| !level.closed).map(|level| &level.scope);
+    let is_column = match table {
+        None => scopes.any(|scope| {
+            !matches!(scope.unqualified(name), Ok(None)) || scope.item(None, name).is_some()
+        }),
+        Some(table) => scopes
+            .find_map(|scope| Some((scope, scope.item(schema, table)?)))
+            .is_some_and(|(scope, item)| {
+                scope.named().any(|entry| entry.table == Some(item) && entry.name == name)
             }),
-            Some(table) => scopes
-                .find_map(|scope| Some((scope, scope.item(schema, table)?)))
-                .is_some_and(|(scope, item)| {
-                    scope.named().any(|entry| entry.table == Some(item) && entry.name == name)
-                }),
-        };
-        match conflict {
-            VariableConflict::UseColumn if is_column => Ok(None),
-            VariableConflict::Error if is_column => {
-                let text = format!("column reference \"{}\" is ambiguous", parts.join("."));
-                let detail = "It could refer to either a PL/pgSQL variable or a table column.";
-                Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, text).detail(detail).at_if(position))
-            }
-            _ => Ok(Some(variable)),
+    };
+    match conflict {
+        VariableConflict::UseColumn if is_column => Ok(None),
+        VariableConflict::Error if is_column => {
+            let text = format!("column reference \"{}\" is ambiguous", parts.join("."));
+            let detail = "It could refer to either a PL/pgSQL variable or a table column.";
+            Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, text).detail(detail).at_if(position))
         }
+        _ => Ok(Some(variable)),
     }
+}
 
-    /// Expands a row variable such as `new.*` into field references. Returns `None` for other
-    /// names.
-    pub(crate) fn fields_of_argument(
-        &mut self,
-        table: &ast::ObjectName,
-    ) -> SqlResult<Option<Vec<ast::Expr>>> {
-        let (Some(arguments), [part]) = (self.arguments, table.0.as_slice()) else {
-            return Ok(None);
+/// Expands a row variable such as `new.*` into field references. Returns `None` for other
+/// names.
+pub(super) fn fields_of_argument(
+    binder: &mut Binder<'_>,
+    table: &ast::ObjectName,
+) -> SqlResult<Option<Vec<ast::Expr>>> {
+    let (Some(arguments), [part]) = (binder.arguments, table.0.as_slice()) else {
+        return Ok(None);
+    };
+    let Some(ident) = part.as_ident() else { return Ok(None) };
+    let Some(at) = arguments.place(&name::fold(ident)) else { return Ok(None) };
+    let row = binder.parameter(at, None)?;
+    let field = |(field, _)| {
+        ast::Expr::CompoundIdentifier(vec![ident.clone(), ast::Ident::with_quote('"', field)])
+    };
+    Ok(row_fields(binder, &row).map(|fields| fields.into_iter().map(field).collect()))
+}
+
+/// Coerces a query's columns to a function's result types, or fails with 42P13.
+fn coerce_result(
+    binder: &mut Binder<'_>,
+    root: Node,
+    columns: &mut [sql_plan::OutputColumn],
+    types: &[SqlType],
+) -> SqlResult<Node> {
+    if columns.len() != types.len() {
+        let detail = match columns.len() < types.len() {
+            _ if types.len() == 1 => "Final statement must return exactly one column.",
+            true => "Final statement returns too few columns.",
+            false => "Final statement returns too many columns.",
         };
-        let Some(ident) = part.as_ident() else { return Ok(None) };
-        let Some(at) = arguments.place(&name::fold(ident)) else { return Ok(None) };
-        let row = self.parameter(at, None)?;
-        let field = |(field, _)| {
-            ast::Expr::CompoundIdentifier(vec![ident.clone(), ast::Ident::with_quote('"', field)])
-        };
-        Ok(self.fields(&row).map(|fields| fields.into_iter().map(field).collect()))
+        return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, detail));
     }
-
-    /// Coerces a query's columns to a function's result types, or fails with 42P13.
-    fn gives(
-        &mut self,
-        root: Node,
-        columns: &mut [sql_plan::OutputColumn],
-        types: &[SqlType],
-    ) -> SqlResult<Node> {
-        if columns.len() != types.len() {
-            let detail = match columns.len() < types.len() {
-                _ if types.len() == 1 => "Final statement must return exactly one column.",
-                true => "Final statement returns too few columns.",
-                false => "Final statement returns too many columns.",
+    let mut exprs = Vec::with_capacity(columns.len());
+    let mut is_same = true;
+    for (at, (column, ty)) in columns.iter_mut().zip(types).enumerate() {
+        let slot = Expr::Slot(at, column.ty);
+        if column.ty == *ty || *ty == SqlType::Void {
+            exprs.push(slot);
+            continue;
+        }
+        is_same = false;
+        let from = column.ty;
+        let cast = binder.try_coerce(slot, *ty, CastContext::Assignment, None)?;
+        exprs.push(cast.ok_or_else(|| {
+            let detail = match types.len() {
+                1 => format!("Actual return type is {}.", from.name()),
+                _ => format!(
+                    "Final statement returns {} instead of {} at column {}.",
+                    from.name(),
+                    ty.name(),
+                    at + 1
+                ),
             };
-            return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, detail));
-        }
-        let mut exprs = Vec::with_capacity(columns.len());
-        let mut is_same = true;
-        for (at, (column, ty)) in columns.iter_mut().zip(types).enumerate() {
-            let slot = Expr::Slot(at, column.ty);
-            if column.ty == *ty || *ty == SqlType::Void {
-                exprs.push(slot);
-                continue;
-            }
-            is_same = false;
-            let from = column.ty;
-            let cast = self.try_coerce(slot, *ty, CastContext::Assignment, None)?;
-            exprs.push(cast.ok_or_else(|| {
-                let detail = match types.len() {
-                    1 => format!("Actual return type is {}.", from.name()),
-                    _ => format!(
-                        "Final statement returns {} instead of {} at column {}.",
-                        from.name(),
-                        ty.name(),
-                        at + 1
-                    ),
-                };
-                SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, detail)
-            })?);
-            column.ty = *ty;
-        }
-        if is_same {
-            return Ok(root);
-        }
-        let is_query =
-            !matches!(root, Node::Insert(_) | Node::Update(_) | Node::Delete(_) | Node::Merge(_));
-        let input = match is_query {
-            true => root,
-            // Run DML as a materialized CTE, so it completes even if its rows are not read.
-            false => {
-                let types = root.types();
-                self.ctes.push(root);
-                let index = self.ctes.len() - 1;
-                Node::CteScan(node::CteScan { index, types, materialized: Some(true) })
-            }
-        };
-        Ok(Node::Project(node::Project { input: Box::new(input), exprs }))
+            SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, detail)
+        })?);
+        column.ty = *ty;
     }
+    if is_same {
+        return Ok(root);
+    }
+    let is_query =
+        !matches!(root, Node::Insert(_) | Node::Update(_) | Node::Delete(_) | Node::Merge(_));
+    let input = match is_query {
+        true => root,
+        // Run DML as a materialized CTE, so it completes even if its rows are not read.
+        false => {
+            let types = root.types();
+            binder.ctes.push(root);
+            let index = binder.ctes.len() - 1;
+            Node::CteScan(node::CteScan { index, types, materialized: Some(true) })
+        }
+    };
+    Ok(Node::Project(node::Project { input: Box::new(input), exprs }))
 }
 
 /// Binds the default of a polymorphic parameter.
 pub fn bind_free(expression: &Expression, environment: &Environment<'_>) -> SqlResult<Expr> {
-    Binder::new(environment, expression.source_map.clone()).free_expression(expression)
+    free_expression(&mut Binder::new(environment, expression.source_map.clone()), expression)
 }
 
 /// Binds a function's final statement, which produces its result.
@@ -423,25 +427,24 @@ pub(crate) fn bind_as(
 ) -> SqlResult<Plan> {
     let mut binder = Binder::new(environment, query.source_map.clone());
     let (root, mut columns) = binder.statement(query)?;
-    let root = binder.gives(root, &mut columns, types)?;
+    let root = coerce_result(&mut binder, root, &mut columns, types)?;
     binder.finish(root, columns)
 }
 
-impl Binder<'_> {
-    /// Converts a value by assignment cast, or else through text.
-    fn as_type(&mut self, value: Expr, ty: SqlType) -> SqlResult<Expr> {
-        if let Some(cast) = self.try_coerce(value.clone(), ty, CastContext::Assignment, None)? {
-            return Ok(cast);
-        }
-        let cast = Expr::Cast { input: Box::new(value), ty: ty.underlying(), explicit: false };
-        self.checked(cast, ty)
+/// Converts a value by assignment cast, or else through text.
+fn convert_value(binder: &mut Binder<'_>, value: Expr, ty: SqlType) -> SqlResult<Expr> {
+    if let Some(cast) = binder.try_coerce(value.clone(), ty, CastContext::Assignment, None)? {
+        return Ok(cast);
     }
+    let cast = Expr::Cast { input: Box::new(value), ty: ty.underlying(), explicit: false };
+    with_domain_checks(binder, cast, ty)
 }
 
 /// Binds a conversion to `ty`, through text if necessary.
 pub fn bind_cast(value: Expr, ty: SqlType, environment: &Environment<'_>) -> SqlResult<Expr> {
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
-    Ok(binder.within(Level::new(Scope::default(), Clause::Default), |b| b.as_type(value, ty))?.0)
+    let level = Level::new(Scope::default(), Clause::Default);
+    Ok(binder.within(level, |binder| convert_value(binder, value, ty))?.0)
 }
 
 /// Binds a single-column query and converts its result to `ty`.
@@ -456,7 +459,7 @@ pub(crate) fn bind_typed(
     if column.ty == ty {
         return binder.finish(root, columns);
     }
-    let cast = binder.as_type(Expr::Slot(0, column.ty), ty)?;
+    let cast = convert_value(&mut binder, Expr::Slot(0, column.ty), ty)?;
     column.ty = ty;
     let root = Node::Project(node::Project { input: Box::new(root), exprs: vec![cast] });
     binder.finish(root, columns)

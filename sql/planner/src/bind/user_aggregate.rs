@@ -8,101 +8,98 @@ use sql_plan::{Expr, Fold};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 
-use super::Binder;
-use super::compare::LocatedExpr;
-use super::udf::Callee;
+use super::inline::inline_scalar;
+use super::udf::{Callee, record_user_call, user_functions};
+use super::{Binder, LocatedExpr};
 
-impl Binder<'_> {
-    /// Returns whether `callee` names an aggregate.
-    pub(crate) fn is_aggregate(&mut self, callee: &Callee) -> SqlResult<bool> {
-        let known = match callee.is_elsewhere() {
-            true => &[][..],
-            false => self.functions.functions(&callee.name),
-        };
-        if !known.is_empty() {
-            return Ok(known.iter().any(|function| matches!(function.body, Body::Aggregate(_))));
+/// Returns whether `callee` names an aggregate.
+pub(super) fn names_aggregate(binder: &mut Binder<'_>, callee: &Callee) -> SqlResult<bool> {
+    let known = match callee.is_elsewhere() {
+        true => &[][..],
+        false => binder.functions.functions(&callee.name),
+    };
+    if !known.is_empty() {
+        return Ok(known.iter().any(|function| matches!(function.body, Body::Aggregate(_))));
+    }
+    let written = user_functions(binder, callee)?;
+    Ok(written.iter().any(|function| matches!(function.body, Body::UserAggregate(_))))
+}
+
+/// Binds a user-defined aggregate for these arguments. Returns `None` for a built-in one.
+pub(super) fn bind_user_aggregate(
+    binder: &mut Binder<'_>,
+    function: &'static Function,
+    args: &[Expr],
+) -> SqlResult<Option<Arc<Fold>>> {
+    let Body::UserAggregate(folded) = function.body else { return Ok(None) };
+    binder.require_call(folded.group, function.oid);
+    let located = |arg: &Expr| (arg.clone(), None);
+    let given: Vec<LocatedExpr> = args.iter().map(located).collect();
+    let (_, state) = binder.fit(function.args, folded.state, given, None)?;
+    let start = match &folded.start {
+        Some(text) => {
+            let literal = Expr::Const(Datum::text(text.as_str()), SqlType::Unknown);
+            binder.explicit_cast(literal, state, None, None)?
         }
-        let written = self.written_functions(callee)?;
-        Ok(written.iter().any(|function| matches!(function.body, Body::UserAggregate(_))))
-    }
-
-    /// Binds a user-defined aggregate for these arguments. Returns `None` for a built-in one.
-    pub(crate) fn fold_of(
-        &mut self,
-        function: &'static Function,
-        args: &[Expr],
-    ) -> SqlResult<Option<Arc<Fold>>> {
-        let Body::UserAggregate(folded) = function.body else { return Ok(None) };
-        self.need_call(folded.group, function.oid);
-        let placed = |arg: &Expr| (arg.clone(), None);
-        let given: Vec<LocatedExpr> = args.iter().map(placed).collect();
-        let (_, state) = self.fit(function.args, folded.state, given, None)?;
-        let start = match &folded.start {
-            Some(text) => {
-                let literal = Expr::Const(Datum::text(text.as_str()), SqlType::Unknown);
-                self.explicit_cast(literal, state, None, None)?
-            }
-            None => Expr::Const(Datum::Null, state),
-        };
-        let slots = [state].into_iter().chain(args.iter().map(Expr::ty)).enumerate();
-        let slots = slots.map(|(at, ty)| (Expr::Slot(at, ty), None)).collect();
-        let step = self.callable(folded.step)?;
-        let step_is_strict = step.strict;
-        let step = self.call_with(step, slots, function.variadic && step.variadic)?;
-        let from = step.ty();
-        let step = self.try_coerce(step, state, CastContext::Implicit, None)?.ok_or_else(|| {
-            SqlError::internal(format!(
-                "transition function returns {} instead of {}",
-                from.name(),
-                state.name()
-            ))
-        })?;
-        let last: LocatedExpr = (Expr::Slot(0, state), None);
-        let end = match folded.end {
-            Some(end) => {
-                let end = self.callable(end)?;
-                let more = args.iter().filter(|_| folded.end_takes_all);
-                let more = more.map(|arg| (Expr::Const(Datum::Null, arg.ty()), None));
-                let given = [last].into_iter().chain(more).collect();
-                self.call_with(end, given, function.variadic && end.variadic)?
-            }
-            None => last.0,
-        };
-        Ok(Some(Arc::new(Fold { start, step, is_strict: step_is_strict, end })))
-    }
-
-    fn callable(&mut self, callable: Callable) -> SqlResult<&'static Function> {
-        let found = match callable.group {
-            0 => self.functions.function(callable.oid),
-            group => {
-                let group = self.catalog.table_by_id(TableId(group))?;
-                if let Some(group) = &group {
-                    self.depend(group);
-                }
-                let routine = group
-                    .as_ref()
-                    .and_then(|group| Some(group.routine(callable.oid)?.function(group)));
-                routine.transpose()?
-            }
-        };
-        found.ok_or_else(|| SqlError::internal("aggregate support function not found"))
-    }
-
-    /// Builds a call to an already resolved function.
-    fn call_with(
-        &mut self,
-        function: &'static Function,
-        args: Vec<LocatedExpr>,
-        is_variadic: bool,
-    ) -> SqlResult<Expr> {
-        let (function, args, ty) =
-            self.function_of(&[function], function.name, args.into(), is_variadic, None)?;
-        if let Body::UserFunction(written) = function.body {
-            self.enter_written(function, written, false, None)?;
-            if let Some(inlined) = self.inlined(function, written, &args, ty) {
-                return Ok(inlined);
-            }
+        None => Expr::Const(Datum::Null, state),
+    };
+    let slots = [state].into_iter().chain(args.iter().map(Expr::ty)).enumerate();
+    let slots = slots.map(|(at, ty)| (Expr::Slot(at, ty), None)).collect();
+    let step = resolve_callable(binder, folded.step)?;
+    let step_is_strict = step.strict;
+    let step = call_with(binder, step, slots, function.variadic && step.variadic)?;
+    let from = step.ty();
+    let step = binder.try_coerce(step, state, CastContext::Implicit, None)?.ok_or_else(|| {
+        SqlError::internal(format!(
+            "transition function returns {} instead of {}",
+            from.name(),
+            state.name()
+        ))
+    })?;
+    let last: LocatedExpr = (Expr::Slot(0, state), None);
+    let end = match folded.end {
+        Some(end) => {
+            let end = resolve_callable(binder, end)?;
+            let more = args.iter().filter(|_| folded.end_takes_all);
+            let more = more.map(|arg| (Expr::Const(Datum::Null, arg.ty()), None));
+            let given = [last].into_iter().chain(more).collect();
+            call_with(binder, end, given, function.variadic && end.variadic)?
         }
-        Ok(Expr::Call { function, args, ty })
+        None => last.0,
+    };
+    Ok(Some(Arc::new(Fold { start, step, is_strict: step_is_strict, end })))
+}
+
+fn resolve_callable(binder: &mut Binder<'_>, callable: Callable) -> SqlResult<&'static Function> {
+    let found = match callable.group {
+        0 => binder.functions.function(callable.oid),
+        group => {
+            let group = binder.catalog.table_by_id(TableId(group))?;
+            if let Some(group) = &group {
+                binder.depend(group);
+            }
+            let routine =
+                group.as_ref().and_then(|group| Some(group.routine(callable.oid)?.function(group)));
+            routine.transpose()?
+        }
+    };
+    found.ok_or_else(|| SqlError::internal("aggregate support function not found"))
+}
+
+/// Builds a call to an already resolved function.
+fn call_with(
+    binder: &mut Binder<'_>,
+    function: &'static Function,
+    args: Vec<LocatedExpr>,
+    is_variadic: bool,
+) -> SqlResult<Expr> {
+    let (function, args, ty) =
+        binder.function_of(&[function], function.name, args.into(), is_variadic, None)?;
+    if let Body::UserFunction(written) = function.body {
+        record_user_call(binder, function, written, false, None)?;
+        if let Some(inlined) = inline_scalar(binder, function, written, &args, ty) {
+            return Ok(inlined);
+        }
     }
+    Ok(Expr::Call { function, args, ty })
 }

@@ -19,95 +19,85 @@ use sqlparser::ast;
 use super::scope::{Column, Scope};
 use super::{Binder, Environment, table};
 
-impl Binder<'_> {
-    /// The rows of a view: its own columns, in their order.
-    pub(crate) fn view_rows(&mut self, view: &Arc<TableDescriptor>) -> SqlResult<Node> {
-        let Some(definition) = view.view() else {
-            return Err(SqlError::internal("a view without a query"));
-        };
-        let query = sql_parse::parse_query(&definition.query)?;
-        // The enclosing statement's names are not in scope.
-        let source_map = replace(&mut self.source_map, query.source_map.clone());
-        let outside = (take(&mut self.levels), take(&mut self.withs), take(&mut self.locking));
-        let view_outside = self.view.replace(view.clone());
-        let bound = match &*query.ast {
-            ast::Statement::Query(query) => self.anew(|binder| binder.query(query, None)),
-            _ => Err(SqlError::internal("view definition is not a query")),
-        };
-        self.view = view_outside;
-        (self.levels, self.withs, self.locking) = outside;
-        self.source_map = source_map;
-        let (node, columns) = bound.map_err(|error| SqlError { position: None, ..error })?;
-        Ok(as_declared(node, &columns, view))
-    }
+/// The rows of a view: its own columns, in their order.
+pub(super) fn expand_view(binder: &mut Binder<'_>, view: &Arc<TableDescriptor>) -> SqlResult<Node> {
+    let Some(definition) = view.view() else {
+        return Err(SqlError::internal("a view without a query"));
+    };
+    let query = sql_parse::parse_query(&definition.query)?;
+    // The enclosing statement's names are not in scope.
+    let source_map = replace(&mut binder.source_map, query.source_map.clone());
+    let outside = (take(&mut binder.levels), take(&mut binder.withs), take(&mut binder.locking));
+    let view_outside = binder.view.replace(view.clone());
+    let bound = match &*query.ast {
+        ast::Statement::Query(query) => binder.rebind(|binder| binder.query(query, None)),
+        _ => Err(SqlError::internal("view definition is not a query")),
+    };
+    binder.view = view_outside;
+    (binder.levels, binder.withs, binder.locking) = outside;
+    binder.source_map = source_map;
+    let (node, columns) = bound.map_err(|error| SqlError { position: None, ..error })?;
+    Ok(as_declared(node, &columns, view))
+}
 
-    /// Resolves a table name in the view being bound, if any.
-    pub(crate) fn table_in_view(&mut self, name: &Name) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        let known = self.named_in_view(name).map(|known| known.table);
-        match known {
-            Some(id) => self.catalog.table_by_id(id),
-            None => Ok(None),
-        }
-    }
-
-    fn named_in_view(&self, name: &Name) -> Option<&ViewName> {
-        let definition = self.view.as_ref()?.view()?;
-        definition.named(name.schema.as_deref(), &name.name)
-    }
-
-    /// Returns a table's columns. Within a view, only those present at its creation are visible,
-    /// under their original names.
-    pub(crate) fn columns_of(&self, table: &TableDescriptor, name: &Name) -> Vec<Column> {
-        let mut columns = table::columns(table);
-        if let Some(known) = self.named_in_view(name) {
-            for column in &mut columns {
-                let found = column
-                    .2
-                    .and_then(|(_, id)| known.columns.iter().find(|(column, _)| *column == id));
-                match found {
-                    Some((_, name)) => column.0.clone_from(name),
-                    None => column.3 = true,
-                }
+/// Returns a table's columns. Within a view, only those present at its creation are visible,
+/// under their original names.
+pub(super) fn relation_columns(
+    binder: &Binder<'_>,
+    table: &TableDescriptor,
+    name: &Name,
+) -> Vec<Column> {
+    let mut columns = table::columns(table);
+    if let Some(known) = binder.named_in_view(name) {
+        for column in &mut columns {
+            let found =
+                column.2.and_then(|(_, id)| known.columns.iter().find(|(column, _)| *column == id));
+            match found {
+                Some((_, name)) => column.0.clone_from(name),
+                None => column.3 = true,
             }
         }
-        columns
     }
+    columns
+}
 
-    /// Returns the whole row of a table whose columns have changed since the view was created. The
-    /// scope has the old columns, but a whole-row reference follows the table.
-    pub(crate) fn current_row(&self, scope: &Scope, item: usize) -> Option<Expr> {
-        let table = scope.items.get(item)?.table.as_ref()?;
-        let names = &self.view.as_ref()?.view()?.names;
-        let known = names.iter().find(|name| name.table == table.id)?;
-        let visible = || table.columns.iter().enumerate().filter(|(_, column)| !column.hidden);
-        let current = visible().map(|(_, column)| (&column.id, &column.name));
-        if current.eq(known.columns.iter().map(|(id, name)| (id, name))) {
-            return None;
-        }
-        let entry = scope.entries.iter().find(|entry| entry.table == Some(item))?;
-        let Expr::Slot(slot, _) = &entry.expr else { return None };
-        let first = slot.checked_sub(table.position(entry.source?.1)?)?;
-        let values = visible().map(|(at, column)| Expr::Slot(first + at, column.ty)).collect();
-        Some(Expr::Row(
-            values,
-            Some(visible().map(|(_, column)| column.name.as_str().into()).collect()),
-        ))
+/// Returns the whole row of a table whose columns have changed since the view was created. The
+/// scope has the old columns, but a whole-row reference follows the table.
+pub(super) fn current_row(binder: &Binder<'_>, scope: &Scope, item: usize) -> Option<Expr> {
+    let table = scope.items.get(item)?.table.as_ref()?;
+    let names = &binder.view.as_ref()?.view()?.names;
+    let known = names.iter().find(|name| name.table == table.id)?;
+    let visible = || table.columns.iter().enumerate().filter(|(_, column)| !column.hidden);
+    let current = visible().map(|(_, column)| (&column.id, &column.name));
+    if current.eq(known.columns.iter().map(|(id, name)| (id, name))) {
+        return None;
     }
+    let entry = scope.entries.iter().find(|entry| entry.table == Some(item))?;
+    let Expr::Slot(slot, _) = &entry.expr else { return None };
+    let first = slot.checked_sub(table.position(entry.source?.1)?)?;
+    let values = visible().map(|(at, column)| Expr::Slot(first + at, column.ty)).collect();
+    Some(Expr::Row(
+        values,
+        Some(visible().map(|(_, column)| column.name.as_str().into()).collect()),
+    ))
+}
 
-    /// Expands a view or scans a table. Fails with 55000 for an unpopulated materialized view.
-    pub(crate) fn rows_of(&mut self, table: &Arc<TableDescriptor>) -> SqlResult<Node> {
-        if table.is_view() {
-            let rows = self.view_rows(table)?;
-            return Ok(behind_barrier(rows, table));
-        }
-        // A query that is only analyzed reads no rows.
-        if !self.keeps_calls && table.view().is_some_and(|view| !view.populated) {
-            let text = format!("materialized view \"{}\" has not been populated", table.name);
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
-                .hint("Use the REFRESH MATERIALIZED VIEW command."));
-        }
-        Ok(table::scan(table, None))
+/// Expands a view or scans a table. Fails with 55000 for an unpopulated materialized view.
+pub(super) fn relation_rows(
+    binder: &mut Binder<'_>,
+    table: &Arc<TableDescriptor>,
+) -> SqlResult<Node> {
+    if table.is_view() {
+        let rows = expand_view(binder, table)?;
+        return Ok(behind_barrier(rows, table));
     }
+    // A query that is only analyzed reads no rows.
+    if !binder.keeps_calls && table.view().is_some_and(|view| !view.populated) {
+        let text = format!("materialized view \"{}\" has not been populated", table.name);
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+            .hint("Use the REFRESH MATERIALIZED VIEW command."));
+    }
+    Ok(table::scan(table, None))
 }
 
 /// Shields the rows of a security-barrier view with a limit without bounds. The optimizer pushes
@@ -125,7 +115,7 @@ pub(crate) fn bind_view(
     environment: &Environment<'_>,
 ) -> SqlResult<Plan> {
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
-    let root = binder.witnessed(|binder| binder.view_rows(view))?;
+    let root = binder.with_presence_markers(|binder| expand_view(binder, view))?;
     binder.finish(root, Vec::new())
 }
 

@@ -4,6 +4,8 @@
 //! including a recursion's work table, is rebound at each reference in the scope of its definition.
 //! [`super::recursion`] handles recursive CTEs.
 
+mod recursion;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -16,6 +18,7 @@ use sql_values::stack::{Tree, grow_stack};
 use sqlparser::ast::{self, CteAsMaterialized};
 
 use super::Binder;
+use recursion::bind_recursive;
 
 /// A CTE in scope.
 #[derive(Clone)]
@@ -53,116 +56,117 @@ fn writes(query: &ast::Query) -> bool {
     }
 }
 
-impl Binder<'_> {
-    /// Brings CTEs into scope. Returns the previous count, for `pop_with`.
-    pub(crate) fn push_with(&mut self, with: Option<&ast::With>) -> SqlResult<usize> {
-        let before = self.withs.len();
-        let Some(with) = with else { return Ok(before) };
-        let mut names = BTreeSet::new();
-        for cte in &with.cte_tables {
-            let name = name::fold(&cte.alias.name);
-            if !names.insert(name.clone()) {
-                let text = format!("WITH query name \"{name}\" specified more than once");
-                let error = SqlError::new(SqlState::DUPLICATE_ALIAS, text);
-                return Err(error.at_if(self.source_map.of_ident(&cte.alias.name)));
-            }
-        }
-        for cte in order(with, &self.source_map)? {
-            let name = name::fold(&cte.alias.name);
-            let recursive = with.recursive && refers(&cte.query, &name);
-            let is_top = self.levels.is_empty() && self.queries <= 1;
-            let kind = if writes(&cte.query) && !is_top {
-                let text =
-                    "WITH clause containing a data-modifying statement must be at the top level";
-                let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text);
-                return Err(error.at_if(self.source_map.of_ident(&cte.alias.name)));
-            } else if self.levels.is_empty() && self.steps == 0 {
-                let (node, columns) = self.cte(cte, recursive)?;
-                let materialized = cte.materialized.as_ref();
-                let materialized =
-                    materialized.map(|said| matches!(said, CteAsMaterialized::Materialized));
-                let is_silent = columns.is_empty() && writes(&cte.query);
-                self.ctes.push(node);
-                match is_silent {
-                    true => Kind::Silent,
-                    false => Kind::Once(self.ctes.len() - 1, columns, materialized),
-                }
-            } else {
-                Kind::Anew {
-                    cte: Arc::new(Tree::new(cte.clone())),
-                    recursive,
-                    levels: self.levels.len(),
-                    withs: self.withs.len(),
-                }
-            };
-            self.withs.push(With { name, kind });
-        }
-        Ok(before)
-    }
-
-    /// Removes CTEs from scope.
-    pub(crate) fn pop_with(&mut self, before: usize) {
-        self.withs.truncate(before);
-    }
-
-    fn cte(&mut self, cte: &ast::Cte, recursive: bool) -> SqlResult<(Node, Vec<OutputColumn>)> {
+/// Brings CTEs into scope. Returns the previous count, for `pop_with`.
+pub(super) fn push_with(binder: &mut Binder<'_>, with: Option<&ast::With>) -> SqlResult<usize> {
+    let before = binder.withs.len();
+    let Some(with) = with else { return Ok(before) };
+    let mut names = BTreeSet::new();
+    for cte in &with.cte_tables {
         let name = name::fold(&cte.alias.name);
-        let recursion = self.source_map.recursion(cte);
-        if recursive {
-            return self.recursive(cte, &name, &recursion);
+        if !names.insert(name.clone()) {
+            let text = format!("WITH query name \"{name}\" specified more than once");
+            let error = SqlError::new(SqlState::DUPLICATE_ALIAS, text);
+            return Err(error.at_if(binder.source_map.of_ident(&cte.alias.name)));
         }
-        if recursion != sql_parse::Recursion::default() {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "WITH query is not recursive"));
-        }
-        let (node, mut columns) = self.query(&cte.query, None)?;
-        let place = self.source_map.of_ident(&cte.alias.name);
-        rename(&mut columns, cte, &name).map_err(|error| error.at_if(place))?;
-        Ok((node, columns))
     }
+    for cte in order(with, &binder.source_map)? {
+        let name = name::fold(&cte.alias.name);
+        let recursive = with.recursive && refers(&cte.query, &name);
+        let is_top = binder.levels.is_empty() && binder.queries <= 1;
+        let kind = if writes(&cte.query) && !is_top {
+            let text = "WITH clause containing a data-modifying statement must be at the top level";
+            let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text);
+            return Err(error.at_if(binder.source_map.of_ident(&cte.alias.name)));
+        } else if binder.levels.is_empty() && binder.steps == 0 {
+            let (node, columns) = bind_cte(binder, cte, recursive)?;
+            let materialized = cte.materialized.as_ref();
+            let materialized =
+                materialized.map(|said| matches!(said, CteAsMaterialized::Materialized));
+            let is_silent = columns.is_empty() && writes(&cte.query);
+            binder.ctes.push(node);
+            match is_silent {
+                true => Kind::Silent,
+                false => Kind::Once(binder.ctes.len() - 1, columns, materialized),
+            }
+        } else {
+            Kind::Anew {
+                cte: Arc::new(Tree::new(cte.clone())),
+                recursive,
+                levels: binder.levels.len(),
+                withs: binder.withs.len(),
+            }
+        };
+        binder.withs.push(With { name, kind });
+    }
+    Ok(before)
+}
 
-    /// Resolves a CTE by name.
-    pub(crate) fn with_query(&mut self, name: &str) -> SqlResult<Option<CteReference>> {
-        let Some(with) = self.withs.iter().rev().find(|with| with.name == name).cloned() else {
-            return Ok(None);
-        };
-        let types = |columns: &[OutputColumn]| columns.iter().map(|column| column.ty).collect();
-        let (node, columns, hidden) = match with.kind {
-            Kind::Once(index, columns, materialized) => {
-                let types = types(&columns);
-                let scan = node::CteScan { index, types, materialized };
-                (Node::CteScan(scan), columns, 0)
-            }
-            Kind::Silent => {
-                let text = format!("WITH query \"{name}\" does not have a RETURNING clause");
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
-            }
-            Kind::Recursion(number, columns, hidden) => {
-                let types = types(&columns);
-                (Node::WorkTableScan(node::WorkTableScan { number, types }), columns, hidden)
-            }
-            Kind::Anew { cte, recursive, levels, withs } => {
-                // Hide the names of the levels between definition and reference. They still count
-                // as correlation levels.
-                let hidden = self.withs.split_off(withs);
-                let mut closed = Vec::new();
-                for (index, level) in self.levels.iter_mut().enumerate().skip(levels) {
-                    if !level.closed {
-                        level.closed = true;
-                        closed.push(index);
-                    }
-                }
-                let result = self.anew(|binder| binder.cte(&cte, recursive));
-                for index in closed {
-                    self.levels[index].closed = false;
-                }
-                self.withs.truncate(withs);
-                self.withs.extend(hidden);
-                let (node, columns) = result?;
-                (node, columns, 0)
-            }
-        };
-        Ok(Some(CteReference { node, columns, hidden }))
+/// Removes CTEs from scope.
+pub(super) fn pop_with(binder: &mut Binder<'_>, before: usize) {
+    binder.withs.truncate(before);
+}
+
+fn bind_cte(
+    binder: &mut Binder<'_>,
+    cte: &ast::Cte,
+    recursive: bool,
+) -> SqlResult<(Node, Vec<OutputColumn>)> {
+    let name = name::fold(&cte.alias.name);
+    let recursion = binder.source_map.recursion(cte);
+    if recursive {
+        return bind_recursive(binder, cte, &name, &recursion);
     }
+    if recursion != sql_parse::Recursion::default() {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "WITH query is not recursive"));
+    }
+    let (node, mut columns) = binder.query(&cte.query, None)?;
+    let place = binder.source_map.of_ident(&cte.alias.name);
+    rename(&mut columns, cte, &name).map_err(|error| error.at_if(place))?;
+    Ok((node, columns))
+}
+
+/// Resolves a CTE by name.
+pub(super) fn resolve_cte(binder: &mut Binder<'_>, name: &str) -> SqlResult<Option<CteReference>> {
+    let Some(with) = binder.withs.iter().rev().find(|with| with.name == name).cloned() else {
+        return Ok(None);
+    };
+    let types = |columns: &[OutputColumn]| columns.iter().map(|column| column.ty).collect();
+    let (node, columns, hidden) = match with.kind {
+        Kind::Once(index, columns, materialized) => {
+            let types = types(&columns);
+            let scan = node::CteScan { index, types, materialized };
+            (Node::CteScan(scan), columns, 0)
+        }
+        Kind::Silent => {
+            let text = format!("WITH query \"{name}\" does not have a RETURNING clause");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        }
+        Kind::Recursion(number, columns, hidden) => {
+            let types = types(&columns);
+            (Node::WorkTableScan(node::WorkTableScan { number, types }), columns, hidden)
+        }
+        Kind::Anew { cte, recursive, levels, withs } => {
+            // Hide the names of the levels between definition and reference. They still count
+            // as correlation levels.
+            let hidden = binder.withs.split_off(withs);
+            let mut closed = Vec::new();
+            for (index, level) in binder.levels.iter_mut().enumerate().skip(levels) {
+                if !level.closed {
+                    level.closed = true;
+                    closed.push(index);
+                }
+            }
+            let result = binder.rebind(|binder| bind_cte(binder, &cte, recursive));
+            for index in closed {
+                binder.levels[index].closed = false;
+            }
+            binder.withs.truncate(withs);
+            binder.withs.extend(hidden);
+            let (node, columns) = result?;
+            (node, columns, 0)
+        }
+    };
+    Ok(Some(CteReference { node, columns, hidden }))
 }
 
 /// Applies a CTE's column aliases.

@@ -9,8 +9,9 @@ use sql_values::error::SqlResult;
 use sql_values::types::SqlType;
 
 use super::Binder;
+use super::family::partition_condition;
 use super::target::Target;
-use super::trigger::WriteEvents;
+use super::trigger::{WriteEvents, bind_triggers, transition_layout};
 
 /// Returns the value to write to generated column `at`. A generate-once column keeps its existing
 /// value.
@@ -22,51 +23,48 @@ pub fn as_generated(table: &TableDescriptor, at: usize, value: Expr) -> Expr {
     }
 }
 
-impl Binder<'_> {
-    /// Binds all write rules for a target.
-    pub(crate) fn rules_of(
-        &mut self,
-        target: &Target,
-        deeds: &WriteEvents,
-    ) -> SqlResult<WriteRules> {
-        let table: &Arc<TableDescriptor> = target;
-        let mut own = match target.family() {
-            // Each leaf has its own rules.
-            Some(_) => WriteRules::default(),
-            None => self.own_rules(table, table, deeds)?,
-        };
-        own.fires.append(&mut self.fires(table, deeds, false)?);
-        let partition = self.partition_condition(table)?;
-        Ok(WriteRules { partition, demands: target.demands(), ..own })
-    }
+/// Binds all write rules for a target.
+pub(super) fn bind_write_rules(
+    binder: &mut Binder<'_>,
+    target: &Target,
+    writes: &WriteEvents,
+) -> SqlResult<WriteRules> {
+    let table: &Arc<TableDescriptor> = target;
+    let mut own = match target.family() {
+        // Each leaf has its own rules.
+        Some(_) => WriteRules::default(),
+        None => bind_table_rules(binder, table, table, writes)?,
+    };
+    own.fires.append(&mut bind_triggers(binder, table, writes, false)?);
+    let partition = partition_condition(binder, table)?;
+    Ok(WriteRules { partition, demands: target.demands(), ..own })
+}
 
-    /// Binds a table's own generated columns, checks and row triggers. `named` is the statement's
-    /// target: this table or an ancestor.
-    pub(crate) fn own_rules(
-        &mut self,
-        table: &Arc<TableDescriptor>,
-        named: &TableDescriptor,
-        deeds: &WriteEvents,
-    ) -> SqlResult<WriteRules> {
-        let mut generated = Vec::new();
-        for (at, column) in table.columns.iter().enumerate() {
-            if let Some(text) = &table.generation(column) {
-                let expression = parse::parse_expression(text)?;
-                let value = self.value_over(&expression, table, &column.name, column.ty)?;
-                generated.push((at, as_generated(table, at, value)));
-            }
-        }
-        let mut checks = Vec::new();
-        let next = table.layout.transition.iter().flat_map(|transition| &transition.checks);
-        let next = next.map(|(name, text)| (name, text));
-        for (name, text) in table.checks.iter().map(|check| (&check.name, &check.expr)).chain(next)
-        {
+/// Binds a table's own generated columns, checks and row triggers. `named` is the statement's
+/// target: this table or an ancestor.
+pub(super) fn bind_table_rules(
+    binder: &mut Binder<'_>,
+    table: &Arc<TableDescriptor>,
+    named: &TableDescriptor,
+    writes: &WriteEvents,
+) -> SqlResult<WriteRules> {
+    let mut generated = Vec::new();
+    for (at, column) in table.columns.iter().enumerate() {
+        if let Some(text) = &table.generation(column) {
             let expression = parse::parse_expression(text)?;
-            let expr = self.stored_expression(&expression, Some(table), SqlType::Bool)?;
-            checks.push((name.clone(), expr));
+            let value = binder.value_over(&expression, table, &column.name, column.ty)?;
+            generated.push((at, as_generated(table, at, value)));
         }
-        let fires = self.fires(table, deeds, true)?;
-        let shows = self.shows(named, table, deeds);
-        Ok(WriteRules { generated, checks, fires, shows, ..WriteRules::default() })
     }
+    let mut checks = Vec::new();
+    let next = table.layout.transition.iter().flat_map(|transition| &transition.checks);
+    let next = next.map(|(name, text)| (name, text));
+    for (name, text) in table.checks.iter().map(|check| (&check.name, &check.expr)).chain(next) {
+        let expression = parse::parse_expression(text)?;
+        let expr = binder.stored_expression(&expression, Some(table), SqlType::Bool)?;
+        checks.push((name.clone(), expr));
+    }
+    let fires = bind_triggers(binder, table, writes, true)?;
+    let shows = transition_layout(named, table, writes);
+    Ok(WriteRules { generated, checks, fires, shows, ..WriteRules::default() })
 }

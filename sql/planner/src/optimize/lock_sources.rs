@@ -109,7 +109,7 @@ fn take_locks(node: &mut Node, consumer: Consumer) -> Vec<LockSource> {
     let types = node.types();
     let is_sorted = matches!(node, Node::Sort(_));
     let take_lock = |Traced { scan, slots, oid_slot, is_appended, is_filtered }: Traced<'_>| {
-        // `late` has already handled single tables, except those with a volatile filter.
+        // `late_locking` handles single tables, except those with a volatile filter.
         let is_volatile = is_sorted && scan.filter.iter().any(Expr::is_volatile);
         if !(is_filtered || consumer == Consumer::Limit && (is_appended || is_volatile)) {
             return None;

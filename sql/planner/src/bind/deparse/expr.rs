@@ -13,7 +13,7 @@ use sql_values::types::{SqlType, UserType};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::{Enclosing, Fragment, ITEM, Printer, Shape, unknown};
-use crate::bind::expr::operator_name;
+use crate::bind::resolve::operator_name;
 use crate::bind::scope::{Entry, Scope};
 
 /// Returns a column's FROM item index and current name.

@@ -2,8 +2,8 @@
 //! explicit.
 //!
 //! The printer walks the syntax tree and resolves each part with the binder. An expression becomes
-//! a [`Fragment`]: its text, type and precedence class. Output is fully parenthesized unless `pretty`
-//! is set.
+//! a [`Fragment`]: its text, type and precedence class. Output is fully parenthesized unless
+//! `pretty` is set.
 //!
 //! - V1. The output has the same meaning when parsed again, in Meridian or PostgreSQL.
 //! - V2. Unsupported syntax fails with 0A000, and the caller shows the original text.

@@ -9,6 +9,9 @@ use super::{CLAUSE, Fragment, ITEM, Printer, Shape, own_name, unknown};
 use crate::bind::level::{Clause, Level};
 use crate::bind::output;
 use crate::bind::scope::Scope;
+use crate::bind::setop::bind_set_expr;
+use crate::bind::window::define_windows;
+use crate::bind::with::{pop_with, push_with};
 
 /// The clauses after a query's body.
 struct Tail<'q> {
@@ -52,9 +55,9 @@ impl Printer<'_, '_> {
     /// Prints a query whose untyped outputs take the types of the enclosing set operation.
     fn operand_query(&mut self, query: &ast::Query, names: Option<&[String]>) -> SqlResult<String> {
         let indent = self.indent;
-        let before = self.binder.push_with(query.with.as_ref())?;
+        let before = push_with(self.binder, query.with.as_ref())?;
         let printed = self.whole(query, names);
-        self.binder.pop_with(before);
+        pop_with(self.binder, before);
         self.indent = indent;
         printed
     }
@@ -123,7 +126,7 @@ impl Printer<'_, '_> {
                 self.tail(tail, text, &mut |_, key| Err(unknown(key)))
             }
             body => {
-                let (_, columns) = self.binder.set_expr(body, None)?;
+                let (_, columns) = bind_set_expr(self.binder, body, None)?;
                 self.result_types = columns.iter().map(|column| column.ty).collect();
                 self.combined(body, names, text)?;
                 let names = first_names(body)?;
@@ -289,7 +292,7 @@ impl Printer<'_, '_> {
         let next = std::mem::take(&mut self.next);
         let level = Level::new(scope, Clause::Select);
         let printed = self.at(level, |printer| {
-            printer.binder.define_windows(&select.named_window)?;
+            define_windows(printer.binder, &select.named_window)?;
             printer.parts(select, tail, names, text)
         });
         self.next = next;

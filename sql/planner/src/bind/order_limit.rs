@@ -1,0 +1,60 @@
+//! ORDER BY and LIMIT helpers, shared by SELECT and set operations.
+
+use sql_plan::{Expr, Node, SortKey, node};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sqlparser::ast;
+
+/// The clauses after a query's body.
+pub(crate) struct Tail<'a> {
+    pub(crate) order: &'a [ast::OrderByExpr],
+    pub(crate) limit: Option<Expr>,
+    pub(crate) offset: Option<Expr>,
+    /// WITH TIES.
+    pub(crate) ties: bool,
+    pub(crate) locks: &'a [ast::LockClause],
+}
+
+/// Resolves an ordinal in ORDER BY or GROUP BY.
+pub(crate) fn ordinal(
+    expr: &ast::Expr,
+    count: usize,
+    clause: &str,
+    position: Option<u32>,
+) -> SqlResult<Option<usize>> {
+    let ast::Expr::Value(value) = expr else { return Ok(None) };
+    match &value.value {
+        ast::Value::Number(digits, _) => match digits.parse::<usize>() {
+            Ok(number) if (1..=count).contains(&number) => Ok(Some(number - 1)),
+            Ok(number) => Err(SqlError::new(
+                SqlState::INVALID_COLUMN_REFERENCE,
+                format!("{clause} position {number} is not in select list"),
+            )
+            .at_if(position)),
+            Err(_) => Err(non_integer(clause).at_if(position)),
+        },
+        ast::Value::SingleQuotedString(_) => Err(non_integer(clause).at_if(position)),
+        _ => Ok(None),
+    }
+}
+
+/// Adds a Sort if there are keys.
+pub(crate) fn sorted(node: Node, keys: &[SortKey]) -> Node {
+    if keys.is_empty() {
+        return node;
+    }
+    Node::Sort(node::Sort { input: Box::new(node), keys: keys.to_vec(), limit: None })
+}
+
+/// Adds a Limit if needed. `order` is used for WITH TIES.
+pub(crate) fn limited(node: Node, tail: Tail<'_>, order: Vec<SortKey>) -> Node {
+    let Tail { limit, offset, ties, .. } = tail;
+    if limit.is_none() && offset.is_none() {
+        return node;
+    }
+    let ties = if ties { order } else { Vec::new() };
+    Node::Limit(node::Limit { input: Box::new(node), limit, offset, ties })
+}
+
+fn non_integer(clause: &str) -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, format!("non-integer constant in {clause}"))
+}

@@ -1,0 +1,502 @@
+//! WITH RECURSIVE: `non-recursive term UNION [ALL] recursive term`.
+//!
+//! SEARCH and CYCLE add tracking columns: the path to a row, its depth and the cycle mark. The
+//! recursive term sees them under internal names.
+
+use std::ops::ControlFlow;
+
+use sql_parse::source_map::SourceMap;
+use sql_parse::{Cycle, Recursion, Search};
+use sql_plan::{Expr, JoinKind, Node, OutputColumn, node};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::stack::grow_stack;
+use sql_values::types::{Datum, SqlType, TypeId};
+use sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier, TableFactor};
+
+use super::{Kind, With, pop_with, push_with, rename, unqualified};
+use crate::bind::Binder;
+use crate::bind::level::{Clause, Level};
+use crate::bind::scope::Scope;
+use crate::bind::setop::{bind_set_expr, cast_outputs};
+
+fn invalid(text: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_RECURSION, text)
+}
+
+/// Returns the source positions of references to `name`, in order.
+fn references<V: ast::Visit>(tree: &V, name: &str, source_map: &SourceMap) -> Vec<Option<u32>> {
+    let mut found = Vec::new();
+    let _: ControlFlow<()> = grow_stack(|| {
+        ast::visit_relations(tree, |relation| {
+            if unqualified(relation).is_some_and(|known| known == name) {
+                found.push(source_map.of_name(relation));
+            }
+            ControlFlow::Continue(())
+        })
+    });
+    found
+}
+
+/// Internal names of the tracking columns.
+const WAY: &str = "*way*";
+const DEPTH: &str = "*depth*";
+const MARK: &str = "*mark*";
+const PATH: &str = "*path*";
+
+/// A tracking column for SEARCH or CYCLE.
+struct TrackingColumn {
+    name: &'static str,
+    /// The initial value, over a row of the non-recursive term.
+    first: Expr,
+    /// The next value, over a new row followed by its parent's tracking columns.
+    next: Expr,
+}
+
+/// Binds a recursive query.
+pub(super) fn bind_recursive(
+    binder: &mut Binder<'_>,
+    cte: &ast::Cte,
+    name: &str,
+    recursion: &Recursion,
+) -> SqlResult<(Node, Vec<OutputColumn>)> {
+    let query = &*cte.query;
+    let own = binder.source_map.of_ident(&cte.alias.name);
+    if matches!(
+        &*query.body,
+        SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_)
+    ) {
+        let text = format!("recursive query \"{name}\" must not contain data-modifying statements");
+        return Err(invalid(text).at_if(own));
+    }
+    let SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right } =
+        &*query.body
+    else {
+        return Err(invalid(format!(
+            "recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] recursive-term"
+        ))
+        .at_if(own));
+    };
+    check_tail(query, &binder.source_map)?;
+    if let Some(position) = references(&**left, name, &binder.source_map).first() {
+        return Err(invalid(format!(
+            "recursive reference to query \"{name}\" must not appear within its non-recursive term"
+        ))
+        .at_if(*position));
+    }
+    let before = push_with(binder, query.with.as_ref())?;
+    let (base, mut columns) = bind_set_expr(binder, left, None)?;
+    rename(&mut columns, cte, name).map_err(|error| error.at_if(own))?;
+    let carried = tracking_columns(binder, &columns, recursion)?;
+    let mut working = columns.clone();
+    working.extend(carried.iter().map(|column| OutputColumn::new(column.name, column.first.ty())));
+    binder.recursions += 1;
+    let number = binder.recursions;
+    let kind = Kind::Recursion(number, working, carried.len());
+    binder.withs.push(With { name: name.to_owned(), kind });
+    binder.steps += 1;
+    let step = match carried.is_empty() {
+        true => bind_set_expr(binder, right, Some(&[])),
+        false => bind_tracked_term(binder, right, name, &carried),
+    };
+    binder.steps -= 1;
+    pop_with(binder, before);
+    let (step, found) = step?;
+    check_references(&step, number, name, &references(&**right, name, &binder.source_map))?;
+    let found = &found[..found.len() - carried.len()];
+    let step = coerce_recursive_term(binder, name, step, &columns, found, &carried).map_err(
+        |mut error| {
+            // Point at the mismatched column in the non-recursive term.
+            if let (Some(column), SetExpr::Select(first)) = (error.position.take(), &**left) {
+                error = error.at_if(item_position(binder, first, column as usize));
+            }
+            error
+        },
+    )?;
+    let distinct = *set_quantifier != SetQuantifier::All;
+    let (base, step) = add_tracking_columns(binder, base, step, &columns, carried, recursion)?;
+    let (base, step) = (Box::new(base), Box::new(step));
+    let union = Node::RecursiveUnion(node::RecursiveUnion { base, step, number, distinct });
+    Ok(shown(union, columns, recursion))
+}
+
+/// Where an item of a select list begins, by its number from 0.
+fn item_position(binder: &Binder<'_>, select: &ast::Select, number: usize) -> Option<u32> {
+    match select.projection.get(number)? {
+        ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
+            binder.pos(expr)
+        }
+        _ => None,
+    }
+}
+
+/// Coerces the recursive term to the non-recursive term's types, which must be the common
+/// types. A mismatch error carries the zero-based column number as its position.
+fn coerce_recursive_term(
+    binder: &mut Binder<'_>,
+    name: &str,
+    step: Node,
+    columns: &[OutputColumn],
+    found: &[OutputColumn],
+    carried: &[TrackingColumn],
+) -> SqlResult<Node> {
+    if found.len() != columns.len() {
+        let text = "each UNION query must have the same number of columns";
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+    }
+    let mut types = Vec::with_capacity(columns.len() + carried.len());
+    for (number, (column, found)) in columns.iter().zip(found).enumerate() {
+        let both = binder.common_type(&[(column.ty, None), (found.ty, None)], "UNION")?;
+        if both.uncollated() == column.ty.uncollated()
+            && both.collation_oid() != column.ty.collation_oid()
+        {
+            let named =
+                |ty: SqlType| ty.collation().map_or("default", |known| known.def.name.as_str());
+            let text = format!(
+                "recursive query \"{name}\" column {} has collation \"{}\" in non-recursive term but collation \"{}\" overall",
+                number + 1,
+                named(column.ty),
+                named(both)
+            );
+            return Err(SqlError::new(SqlState::COLLATION_MISMATCH, text)
+                .hint("Use the COLLATE clause to set the collation of the non-recursive term."));
+        }
+        if both.uncollated() != column.ty.uncollated() {
+            let text = format!(
+                "recursive query \"{name}\" column {} has type {} in non-recursive term but type {} overall",
+                number + 1,
+                column.ty.name(),
+                both.name()
+            );
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text)
+                .hint("Cast the output of the non-recursive term to the correct type.")
+                .at(number as u32));
+        }
+        types.push(both);
+    }
+    types.extend(carried.iter().map(|column| column.first.ty()));
+    cast_outputs(binder, step, &types, "UNION")
+}
+
+/// Binds the recursive term with the parent row's tracking columns appended.
+fn bind_tracked_term(
+    binder: &mut Binder<'_>,
+    right: &SetExpr,
+    name: &str,
+    carried: &[TrackingColumn],
+) -> SqlResult<(Node, Vec<OutputColumn>)> {
+    let alias = match right {
+        SetExpr::Select(select) => alias_in(&select.from, name),
+        _ => None,
+    };
+    let (SetExpr::Select(select), Some(alias)) = (right, alias) else {
+        let text = format!(
+            "with a SEARCH or CYCLE clause, the recursive reference to WITH query \"{name}\" must be at the top level of its right-hand SELECT"
+        );
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+    };
+    let mut select = select.clone();
+    for column in carried {
+        let column = ast::Ident::with_quote('"', column.name);
+        let column = ast::Expr::CompoundIdentifier(vec![alias.clone(), column]);
+        select.projection.push(ast::SelectItem::UnnamedExpr(column));
+    }
+    bind_set_expr(binder, &SetExpr::Select(select), Some(&[]))
+}
+
+/// Builds the tracking columns for SEARCH and CYCLE.
+fn tracking_columns(
+    binder: &mut Binder<'_>,
+    columns: &[OutputColumn],
+    Recursion { search, cycle }: &Recursion,
+) -> SqlResult<Vec<TrackingColumn>> {
+    let mut carried = Vec::new();
+    let width = columns.len();
+    let appended = |before: Expr, row: Expr, binder: &Binder<'_>| -> SqlResult<Expr> {
+        let function = binder.functions.functions("array_append").first();
+        let function = function.ok_or_else(|| SqlError::internal("no array_append"))?;
+        let ty = before.ty();
+        Ok(Expr::Call { function, args: vec![before, row], ty })
+    };
+    let records = TypeId::Record.array();
+    if let Some(search) = search {
+        let key = key_of(columns, &search.columns, "search").and_then(|key| {
+            check_new(columns, &search.sequence, "search sequence column name")?;
+            Ok(key)
+        });
+        let key = key.map_err(|error| error.at_if(binder.source_map.at(search.place)))?;
+        if search.depth_first {
+            let next = appended(Expr::Slot(width, records), key.clone(), binder)?;
+            carried.push(TrackingColumn {
+                name: WAY,
+                first: Expr::Array(vec![key], records),
+                next,
+            });
+        } else {
+            let one = (Expr::Const(Datum::Int8(1), SqlType::Int8), None);
+            let before = (Expr::Slot(width, SqlType::Int8), None);
+            let next = binder.operator("+", vec![before, one], None)?;
+            let first = Expr::Const(Datum::Int8(0), SqlType::Int8);
+            carried.push(TrackingColumn { name: DEPTH, first, next });
+        }
+    }
+    let Some(cycle) = cycle else { return Ok(carried) };
+    let place = binder.source_map.at(cycle.place);
+    let key = cycle_key(columns, cycle).map_err(|error| error.at_if(place))?;
+    let sequence = search.as_ref().map(|search| (&search.sequence, search.place));
+    for (other, what) in [(&cycle.mark, "mark"), (&cycle.path, "path")] {
+        if let Some((_, place)) = sequence.filter(|(name, _)| *name == other) {
+            let text =
+                format!("search sequence column name and cycle {what} column name are the same");
+            let error = SqlError::new(SqlState::SYNTAX_ERROR, text);
+            return Err(error.at_if(binder.source_map.at(place)));
+        }
+    }
+    let (value, default) = cycle_marks(binder, cycle)?;
+    let place = width + carried.len();
+    let path = Expr::Slot(place + 1, records);
+    let equals = binder.find_operator("=", &[SqlType::Record, SqlType::Record], None)?;
+    let is_cycle = Expr::Quantified {
+        input: Box::new(key.clone()),
+        array: Box::new(path.clone()),
+        function: binder.functions.function_of(&equals)?,
+        all: false,
+    };
+    let ty = value.ty();
+    let (branches, otherwise) = (vec![(is_cycle, value)], Some(Box::new(default.clone())));
+    let next = Expr::Case { branches, otherwise, ty };
+    carried.push(TrackingColumn { name: MARK, first: default, next });
+    let next = appended(path, key.clone(), binder)?;
+    carried.push(TrackingColumn { name: PATH, first: Expr::Array(vec![key], records), next });
+    Ok(carried)
+}
+
+/// The two values of a cycle's mark.
+fn cycle_marks(binder: &mut Binder<'_>, cycle: &Cycle) -> SqlResult<(Expr, Expr)> {
+    let literal = |value: &ast::Value| ast::Expr::Value(value.clone().with_empty_span());
+    let (value, default) = match &cycle.values {
+        Some((value, default)) => (literal(value), literal(default)),
+        None => (literal(&ast::Value::Boolean(true)), literal(&ast::Value::Boolean(false))),
+    };
+    let level = Level::new(Scope::default(), Clause::Values);
+    let (both, _) = binder.within(level, |binder| {
+        let both = vec![binder.expr(&value)?, binder.expr(&default)?];
+        Ok(binder.unify(both, &[None, None], "CYCLE")?.0)
+    })?;
+    let mut both = both.into_iter();
+    match (both.next(), both.next()) {
+        (Some(value), Some(default)) => Ok((value, default)),
+        _ => Err(SqlError::internal("missing CYCLE mark values")),
+    }
+}
+
+/// Adds the tracking columns to both terms. Rows that close a cycle are not expanded.
+fn add_tracking_columns(
+    binder: &mut Binder<'_>,
+    base: Node,
+    step: Node,
+    columns: &[OutputColumn],
+    carried: Vec<TrackingColumn>,
+    recursion: &Recursion,
+) -> SqlResult<(Node, Node)> {
+    if carried.is_empty() {
+        return Ok((base, step));
+    }
+    let mut step = step;
+    if let Some(cycle) = &recursion.cycle {
+        let (value, _) = cycle_marks(binder, cycle)?;
+        let mark = Expr::Slot(columns.len() + carried.len() - 2, value.ty());
+        let predicate = binder.operator("<>", vec![(mark, None), (value, None)], None)?;
+        step = Node::Filter(node::Filter { input: Box::new(step), predicate });
+    }
+    let own = || columns.iter().enumerate().map(|(slot, column)| Expr::Slot(slot, column.ty));
+    let (first, next): (Vec<Expr>, Vec<Expr>) =
+        carried.into_iter().map(|column| (column.first, column.next)).unzip();
+    let project = |input: Node, exprs: Vec<Expr>| {
+        let exprs = own().chain(exprs).collect();
+        Node::Project(node::Project { input: Box::new(input), exprs })
+    };
+    Ok((project(base, first), project(step, next)))
+}
+
+/// Projects the query's columns, followed by its SEARCH and CYCLE columns.
+fn shown(
+    union: Node,
+    mut columns: Vec<OutputColumn>,
+    Recursion { search, cycle }: &Recursion,
+) -> (Node, Vec<OutputColumn>) {
+    let width = columns.len();
+    let mut exprs: Vec<Expr> =
+        union.types().into_iter().enumerate().map(|(slot, ty)| Expr::Slot(slot, ty)).collect();
+    let mut names = Vec::new();
+    if let Some(Search { depth_first, columns: by, sequence, .. }) = search {
+        names.push(sequence);
+        if !depth_first {
+            let key = by.iter().filter_map(|name| columns.iter().position(|c| c.name == *name));
+            let parts = [width].into_iter().chain(key).map(|slot| exprs[slot].clone()).collect();
+            exprs[width] = Expr::Row(parts, None);
+        }
+    }
+    if let Some(cycle) = cycle {
+        names.extend([&cycle.mark, &cycle.path]);
+    }
+    if names.is_empty() {
+        return (union, columns);
+    }
+    for (name, expr) in names.into_iter().zip(&exprs[width..]) {
+        columns.push(OutputColumn::new(name.clone(), expr.ty()));
+    }
+    (Node::Project(node::Project { input: Box::new(union), exprs }), columns)
+}
+
+/// The row of the columns that SEARCH or CYCLE names.
+fn key_of(columns: &[OutputColumn], names: &[String], what: &str) -> SqlResult<Expr> {
+    let mut slots = Vec::with_capacity(names.len());
+    for name in names {
+        let slot = columns.iter().position(|column| column.name == *name).ok_or_else(|| {
+            let text = format!("{what} column \"{name}\" not in WITH query column list");
+            SqlError::new(SqlState::SYNTAX_ERROR, text)
+        })?;
+        if slots.contains(&slot) {
+            let text = format!("{what} column \"{name}\" specified more than once");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
+        }
+        slots.push(slot);
+    }
+    let parts = slots.into_iter().map(|slot| Expr::Slot(slot, columns[slot].ty)).collect();
+    Ok(Expr::Row(parts, None))
+}
+
+/// Validates a CYCLE clause and returns its key as a row.
+fn cycle_key(columns: &[OutputColumn], cycle: &Cycle) -> SqlResult<Expr> {
+    let key = key_of(columns, &cycle.columns, "cycle")?;
+    check_new(columns, &cycle.mark, "cycle mark column name")?;
+    check_new(columns, &cycle.path, "cycle path column name")?;
+    if cycle.mark == cycle.path {
+        let text = "cycle mark column name and cycle path column name are the same";
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+    }
+    Ok(key)
+}
+
+fn check_new(columns: &[OutputColumn], name: &str, what: &str) -> SqlResult<()> {
+    if columns.iter().all(|column| column.name != name) {
+        return Ok(());
+    }
+    let text = format!("{what} \"{name}\" already used in WITH query column list");
+    Err(SqlError::new(SqlState::SYNTAX_ERROR, text))
+}
+
+/// Rejects ORDER BY, OFFSET, LIMIT and locking clauses, which would apply to each iteration.
+fn check_tail(query: &ast::Query, source_map: &SourceMap) -> SqlResult<()> {
+    let (limit, offset) = match &query.limit_clause {
+        Some(ast::LimitClause::LimitOffset { limit, offset, .. }) => {
+            (limit.as_ref(), offset.as_ref().map(|offset| &offset.value))
+        }
+        Some(ast::LimitClause::OffsetCommaLimit { offset, limit }) => (Some(limit), Some(offset)),
+        None => (None, None),
+    };
+    let order = query.order_by.as_ref().map(|order| match &order.kind {
+        ast::OrderByKind::Expressions(keys) => keys.first().map(|key| &key.expr),
+        ast::OrderByKind::All(_) => None,
+    });
+    let refused = [
+        (order, "ORDER BY"),
+        (offset.map(Some), "OFFSET"),
+        (limit.map(Some).or(query.fetch.as_ref().map(|_| None)), "LIMIT"),
+        (query.locks.first().map(|_| None), "FOR UPDATE/SHARE"),
+    ];
+    for (clause, what) in refused {
+        if let Some(expr) = clause {
+            let text = format!("{what} in a recursive query is not implemented");
+            let position = expr.and_then(|expr| source_map.of_expr(expr));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position));
+        }
+    }
+    Ok(())
+}
+
+/// Returns a table's alias or name at the top level of FROM.
+fn alias_in(from: &[ast::TableWithJoins], name: &str) -> Option<ast::Ident> {
+    let factors = from.iter().flat_map(|tables| {
+        [&tables.relation].into_iter().chain(tables.joins.iter().map(|join| &join.relation))
+    });
+    factors.into_iter().find_map(|factor| match factor {
+        TableFactor::Table { name: table, alias, args: None, .. }
+            if unqualified(table).is_some_and(|table| table == name) =>
+        {
+            Some(
+                alias
+                    .as_ref()
+                    .map_or_else(|| ast::Ident::with_quote('"', name), |alias| alias.name.clone()),
+            )
+        }
+        _ => None,
+    })
+}
+
+/// Rejects the recursive references that PostgreSQL does: repeated ones, and those in a subquery,
+/// aggregate, outer join, INTERSECT or EXCEPT.
+fn check_references(
+    step: &Node,
+    number: usize,
+    name: &str,
+    positions: &[Option<u32>],
+) -> SqlResult<()> {
+    let mut count = 0;
+    find(step, number, None, &mut |wrong| {
+        count += 1;
+        let place = positions.get(count - 1).copied().flatten();
+        let invalid = |text: String| invalid(text).at_if(place);
+        match wrong {
+            Some("aggregate") => Err(SqlError {
+                position: None,
+                ..invalid(
+                    "aggregate functions are not allowed in a recursive query's recursive term"
+                        .into(),
+                )
+            }),
+            Some(place) => Err(invalid(format!(
+                "recursive reference to query \"{name}\" must not appear within {place}"
+            ))),
+            None if count > 1 => Err(invalid(format!(
+                "recursive reference to query \"{name}\" must not appear more than once"
+            ))),
+            None => Ok(()),
+        }
+    })
+}
+
+type ReferenceVisitor<'f> = dyn FnMut(Option<&'static str>) -> SqlResult<()> + 'f;
+
+fn find(
+    node: &Node,
+    number: usize,
+    within: Option<&'static str>,
+    found: &mut ReferenceVisitor<'_>,
+) -> SqlResult<()> {
+    if matches!(node, Node::WorkTableScan(scan) if scan.number == number) {
+        return found(within);
+    }
+    let mut inputs = Vec::new();
+    node.inputs(&mut |input, _| inputs.push(input));
+    for plan in node.subplans() {
+        grow_stack(|| find(plan, number, within.or(Some("a subquery")), found))?;
+    }
+    for (at, input) in inputs.into_iter().enumerate() {
+        let here = match node {
+            Node::Aggregate(node) if !node.aggregates.is_empty() => Some("aggregate"),
+            Node::Join(node::Join { kind: JoinKind::Full, .. }) => Some("an outer join"),
+            Node::Join(node::Join { kind: JoinKind::Left, .. })
+            | Node::Apply(node::Apply { kind: JoinKind::Left, .. })
+                if at == 1 =>
+            {
+                Some("an outer join")
+            }
+            Node::SetOp(node::SetOp { except: false, .. }) => Some("INTERSECT"),
+            Node::SetOp(node::SetOp { except: true, .. }) => Some("EXCEPT"),
+            _ => None,
+        };
+        grow_stack(|| find(input, number, within.or(here), found))?;
+    }
+    Ok(())
+}
