@@ -66,7 +66,7 @@ mutants! {
     TimestampCacheLostOnLeaseChange "timestamp-cache-lost-on-lease-change" Keys 10;
     /// A replica serves without a valid lease (breaks I1 of `kv::api`).
     StaleLeaseRead "stale-lease-read" Keys 10;
-    /// A commit ignores the expiration of its schema leases (breaks L1 of `sql::catalog::lease`).
+    /// A commit ignores the expiration of its schema leases (breaks L1 of `sql_schema::lease`).
     CommitPastSchemaLease "commit-past-schema-lease" Sql 60;
     /// The target of a lease transfer ignores the read summary (breaks I1 of `server::summary`).
     ReadSummaryLost "read-summary-lost" Keys 10;
@@ -254,19 +254,21 @@ mutants! {
     /// An update leaves old index entries behind (breaks W8 of `sql_exec::write`).
     IndexEntryStays "index-entry-stays" Sql 10;
     /// A delete leaves the row's data for the table's next schema version (breaks
-    /// F3 of `ddl::transition`).
+    /// F3 of `sql_ddl::jobs::transition`).
     NextFormKeepsRow "next-form-keeps-row" Sql 30;
     /// An UPDATE skips the uniqueness check (breaks W2 of `sql_exec::write`).
     UniqueKeyTaken "unique-key-taken" Sql 30;
-    /// A foreign key check does not lock the referenced row (breaks R2 of `work::constraints`).
+    /// A foreign key check does not lock the referenced row
+    /// (breaks R2 of `sql_statement::context::constraints`).
     ReferredKeyUnlocked "referred-key-unlocked" Sql 60;
     /// Unused sequence values are returned after others have allocated later ones (breaks
-    /// N2 of `work::sequences`).
+    /// N2 of `sql_statement::context::sequences`).
     SequenceSetBack "sequence-set-back" Sql 30;
     /// A schema change does not wait for users of the old version (breaks
-    /// L3 of `sql::catalog::lease`).
+    /// L3 of `sql_schema::lease`).
     SchemaChangeDoesNotWait "schema-change-does-not-wait" Sql 30;
-    /// An ambiguous commit is reported as retryable (breaks T4 of `work::transaction`).
+    /// An ambiguous commit is reported as retryable
+    /// (breaks T4 of `sql_statement::context::transaction`).
     UnknownSaidRetry "unknown-said-retry" Sql 30;
     /// A parallel commit is acknowledged with a write above its record's timestamp (breaks
     /// G1 of `coordinator::parallel_commit`).
@@ -314,13 +316,14 @@ mutants! {
     ToldTooSoon "told-too-soon" Strict 30;
     /// An INSERT looks for unique keys without locking them (breaks W2 of `sql_exec::write`).
     UniqueKeyUnlocked "unique-key-unlocked" Sql 60;
-    /// Deferred constraints are not checked at commit (breaks R3 of `work::constraints`).
+    /// Deferred constraints are not checked at commit
+    /// (breaks R3 of `sql_statement::context::constraints`).
     DeferredForgotten "deferred-forgotten" Sql 60;
-    /// A cached plan runs after its tables have changed (breaks P1 of `sql::work`).
+    /// A cached plan runs after its tables have changed (breaks P1 of `sql_statement::context`).
     PlanOfOldSchema "plan-of-old-schema" Sql 60;
     /// COPY counts its last rows without inserting them (breaks C1 of `session::copy_in`).
     CopyLosesItsEnd "copy-loses-its-end" Sql 10;
-    /// A retried query repeats statements that already committed (breaks R1 of `session::repeat`).
+    /// A retried query repeats statements that already committed (breaks R1 of `session::retry`).
     CommittedRunAgain "committed-run-again" Sql 60;
     /// A cancelled commit is reported as having had no effect (breaks I5 of `node::pg`).
     CancelledTakenForUndone "cancelled-taken-for-undone" Sql 60;
@@ -332,7 +335,8 @@ mutants! {
     ReadyBeforeCommit "ready-before-commit" Sql 30;
     /// A disconnect in mid-pipeline commits the partial work (breaks I7 of `node::pg`).
     EndTakenForSync "end-taken-for-sync" Sql 10;
-    /// A new listener misses transactions that are about to commit (breaks N2 of `sql::notify`).
+    /// A new listener misses transactions that are about to commit
+    /// (breaks N2 of `sql_statement::notify`).
     ListensTooLate "listens-too-late" Sql 60;
     /// A lease may start before its predecessor expires (breaks I1 of `kv::range::lease`).
     LeasesOverlap "leases-overlap" Keys 10;

@@ -224,20 +224,20 @@ impl PgSession for NodeSession {
         Box::pin(self.0.sync())
     }
 
-    fn begin_stretch(&mut self) -> bool {
-        self.0.begin_stretch()
+    fn begin_retry_scope(&mut self) -> bool {
+        self.0.begin_retry_scope()
     }
 
-    fn can_repeat(&self, error: &SqlError) -> bool {
-        self.0.can_repeat(error)
+    fn can_retry(&self, error: &SqlError) -> bool {
+        self.0.can_retry(error)
     }
 
-    fn repeat<'a>(
+    fn retry_scope<'a>(
         &'a mut self,
         attempt: u32,
         sink: &'a mut dyn ResultSink,
     ) -> BoxFuture<'a, SqlResult<()>> {
-        Box::pin(self.0.repeat(attempt, sink))
+        Box::pin(self.0.retry_scope(attempt, sink))
     }
 
     fn batch_failed(&mut self) {

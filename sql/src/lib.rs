@@ -7,12 +7,11 @@
 //!                                       ▲ sql-catalog (tables and functions as data)    │
 //!  ResultSink ◀── session (transactions, retry, portals) ◀── sql-exec ◀─────────────────┘
 //!                   │                                         │ rows as keys and values
-//!                   ├── ddl (schema changes)                  ▼ txn
-//!                   └── catalog (descriptors: store, leases, gates)
+//!                   ├── sql-statement, sql-ddl                ▼ txn
+//!                   └── sql-schema (descriptors, leases, schema locks)
 //! ```
 //!
-//! Each crate imports only earlier ones, which the compiler enforces. This crate's modules
-//! are also listed in reading order, and each uses only earlier ones:
+//! Each crate imports only earlier ones, which the compiler enforces:
 //!
 //! | Crate | Contents |
 //! |---|---|
@@ -23,21 +22,23 @@
 //! | `sql-plan` | plan nodes, expressions and traversals |
 //! | `sql-planner` | syntax trees to plans: binder, rules, EXPLAIN |
 //! | `sql-exec` | plan execution in a transaction; row encoding |
-//! | `sql` | `activity`, `catalog`, `notify`, `settings`, `system`, `work`, `ddl`, `session` |
+//! | `sql-schema` | the stored catalog, schema leases and locks, job records |
+//! | `sql-system` | settings and system tables |
+//! | `sql-statement` | the statement context: privileges, constraints, triggers, PL/pgSQL |
+//! | `sql-ddl` | schema changes |
+//! | `sql` | sessions: transaction control, retries, portals, COPY, job runners |
 //!
 //! These crates do not depend directly on Raft, ranges, sockets, files, clocks or threads. Only
-//! `sql-exec` and `sql` use transactions. Time and randomness come from the transaction or the
-//! session's environment.
+//! `sql-exec` and later crates use transactions. Time and randomness come from the transaction or
+//! the session's environment.
 
-mod activity;
-pub mod catalog;
-pub mod notify;
-mod settings;
-mod system;
-mod work;
-
-mod ddl;
 pub mod session;
+
+/// The parts of the catalog that the node and the test harness use.
+pub mod catalog {
+    pub use sql_catalog::descriptor;
+    pub use sql_schema::{decode_table, is_readable};
+}
 
 pub use sql_exec::row;
 pub use sql_plan as plan;

@@ -9,7 +9,7 @@ use crate::source::{Source, sources};
 use crate::uses::{module_of, paths};
 
 /// The workspace crates to check.
-const CRATES: [&str; 14] = [
+const CRATES: [&str; 18] = [
     "kv",
     "txn",
     "node",
@@ -23,6 +23,10 @@ const CRATES: [&str; 14] = [
     "sql/planner",
     "sql/exec",
     "sql/testing",
+    "sql/schema",
+    "sql/system",
+    "sql/statement",
+    "sql/ddl",
     "tidy",
 ];
 

@@ -142,15 +142,15 @@ pub trait PgSession: Send + 'static {
     /// The end of a batch: commits the implicit transaction, or rolls it back after an error.
     fn sync(&mut self) -> BoxFuture<'_, SqlResult<()>>;
     /// Begins a retry scope. Returns false if an open transaction prevents that.
-    fn begin_stretch(&mut self) -> bool {
+    fn begin_retry_scope(&mut self) -> bool {
         false
     }
     /// Returns whether retrying the scope may succeed after this error.
-    fn can_repeat(&self, _error: &SqlError) -> bool {
+    fn can_retry(&self, _error: &SqlError) -> bool {
         false
     }
     /// Rolls back the retry scope so that the caller can replay it.
-    fn repeat<'a>(
+    fn retry_scope<'a>(
         &'a mut self,
         _attempt: u32,
         _sink: &'a mut dyn ResultSink,

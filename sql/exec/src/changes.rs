@@ -1,5 +1,5 @@
 //! Records a statement's changes to constrained keys and its queued trigger events. Both are
-//! processed at the end of the statement (`sql::work::constraints`, `sql::work::triggers`).
+//! processed at the end of the statement (`constraints` and `triggers` of `sql_statement`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

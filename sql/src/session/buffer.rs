@@ -6,12 +6,12 @@ use sql_plan::OutputColumn;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, TextStyle};
 
-use super::kept::{KEPT_BYTES_MAX, Kept};
+use super::row_buffer::{KEPT_BYTES_MAX, RowBuffer};
 
 /// Buffers a statement's rows for a client that fetches them in batches.
 pub(super) struct Buffer<'a> {
     pub(super) sink: &'a mut dyn ResultSink,
-    pub(super) rows: Kept,
+    pub(super) rows: RowBuffer,
     pub(super) tag: Option<String>,
 }
 
@@ -54,7 +54,7 @@ impl ResultSink for Buffer<'_> {
         self.sink.can_discard()
     }
     fn discard(&mut self) {
-        self.rows = Kept::default();
+        self.rows = RowBuffer::default();
         self.sink.discard();
     }
     fn ready(&mut self) -> BoxFuture<'_, SqlResult<()>> {

@@ -7,7 +7,6 @@ use sql_values::types::{Datum, SqlType};
 
 /// The file signature.
 const SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";
-
 /// Estimated ratio of decoded to encoded size, based on array elements.
 pub(super) const GROWTH: usize = 8;
 

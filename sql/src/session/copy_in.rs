@@ -16,18 +16,17 @@ use sql_exec::Row;
 use sql_parse as parse;
 use sql_parse::{Copy, CopyColumns, CopySource, Script, Statement};
 use sql_plan::Plan;
+use sql_statement::context::transaction::State;
+use sql_statement::context::{StatementContext, undefined};
+use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Pool, Reservation};
 use sql_values::types::{SqlType, TextFormat};
 use txn::Mutant;
 
-use self::line_ends::LineEnds;
 use super::copy_lines::Dialect;
-use super::statement::Mode;
-use super::{ResultSink, Session, Step};
-use crate::work::Work;
-use crate::work::sinks::Collected;
-use crate::work::transaction::State;
+use super::{Mode, ResultSink, Session, Step};
+use line_ends::LineEnds;
 
 /// How COPY's data is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,86 +88,83 @@ pub(super) fn quote_names(names: &[String]) -> String {
     names.iter().map(|name| quote_name(name)).collect::<Vec<_>>().join(", ")
 }
 
-impl Work<'_> {
-    /// The table's name as SQL, and its columns' names and types.
-    pub(super) async fn copy_target(
-        &mut self,
-        name: &parse::Name,
-        columns: &[String],
-    ) -> SqlResult<(String, Vec<String>, Vec<SqlType>)> {
-        let table = self.find_table(name).await?.ok_or_else(|| crate::work::undefined(name))?;
-        let visible = || table.columns.iter().filter(|column| !column.hidden);
-        let mut chosen = Vec::new();
-        for name in columns {
-            let column = visible().find(|column| column.name == *name).ok_or_else(|| {
-                let text =
-                    format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
-                SqlError::new(SqlState::UNDEFINED_COLUMN, text)
-            })?;
-            if chosen.contains(&column) {
-                let text = format!("column \"{name}\" specified more than once");
-                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
-            }
-            if column.generated.is_some() {
-                let text = format!("column \"{name}\" is a generated column");
-                return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, text)
-                    .detail("Generated columns cannot be used in COPY."));
-            }
-            chosen.push(column);
+/// The table's name as SQL, and its columns' names and types.
+pub(super) async fn copy_target(
+    cx: &mut StatementContext<'_>,
+    name: &parse::Name,
+    columns: &[String],
+) -> SqlResult<(String, Vec<String>, Vec<SqlType>)> {
+    let table = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
+    let visible = || table.columns.iter().filter(|column| !column.hidden);
+    let mut chosen = Vec::new();
+    for name in columns {
+        let column = visible().find(|column| column.name == *name).ok_or_else(|| {
+            let text = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
+            SqlError::new(SqlState::UNDEFINED_COLUMN, text)
+        })?;
+        if chosen.contains(&column) {
+            let text = format!("column \"{name}\" specified more than once");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
         }
-        if columns.is_empty() {
-            chosen = visible().filter(|column| column.generated.is_none()).collect();
+        if column.generated.is_some() {
+            let text = format!("column \"{name}\" is a generated column");
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, text)
+                .detail("Generated columns cannot be used in COPY."));
         }
-        let names: Vec<_> = chosen.iter().map(|column| column.name.clone()).collect();
-        let target = format!("{}.{}", quote_name(&table.schema), quote_name(&table.name));
-        Ok((target, names, chosen.iter().map(|column| column.ty).collect()))
+        chosen.push(column);
     }
+    if columns.is_empty() {
+        chosen = visible().filter(|column| column.generated.is_none()).collect();
+    }
+    let names: Vec<_> = chosen.iter().map(|column| column.name.clone()).collect();
+    let target = format!("{}.{}", quote_name(&table.schema), quote_name(&table.name));
+    Ok((target, names, chosen.iter().map(|column| column.ty).collect()))
+}
 
-    /// Plans one of COPY's internal statements.
-    pub(super) async fn copy_plan(
-        &mut self,
-        text: &str,
-        parameters: &[SqlType],
-    ) -> SqlResult<Arc<Plan>> {
-        match parse::parse(text)?.as_slice() {
-            [parse::Parsed { statement: Statement::Query(query), .. }] => {
-                self.plan(query, text, parameters).await
-            }
-            _ => Err(SqlError::internal("expected a query for COPY")),
+/// Plans one of COPY's internal statements.
+pub(super) async fn copy_plan(
+    cx: &mut StatementContext<'_>,
+    text: &str,
+    parameters: &[SqlType],
+) -> SqlResult<Arc<Plan>> {
+    match parse::parse(text)?.as_slice() {
+        [parse::Parsed { statement: Statement::Query(query), .. }] => {
+            cx.plan(query, text, parameters).await
         }
+        _ => Err(SqlError::internal("expected a query for COPY")),
     }
+}
 
-    /// Flags the columns that an option applies to.
-    pub(super) async fn copy_columns(
-        &mut self,
-        table: Option<&parse::Name>,
-        names: &[String],
-        option: &str,
-        about: Option<&CopyColumns>,
-    ) -> SqlResult<Vec<bool>> {
-        let about = match about {
-            None => return Ok(vec![false; names.len()]),
-            Some(CopyColumns::All) => return Ok(vec![true; names.len()]),
-            Some(CopyColumns::These(about)) => about,
-        };
-        if let Some(table) = table {
-            // Report unknown columns.
-            self.copy_target(table, about).await?;
-        }
-        if let Some(missing) = about.iter().find(|column| !names.contains(column)) {
-            return Err(match table {
-                Some(_) => SqlError::new(
-                    SqlState::INVALID_COLUMN_REFERENCE,
-                    format!("{option} column \"{missing}\" not referenced by COPY"),
-                ),
-                None => SqlError::new(
-                    SqlState::UNDEFINED_COLUMN,
-                    format!("column \"{missing}\" does not exist"),
-                ),
-            });
-        }
-        Ok(names.iter().map(|name| about.contains(name)).collect())
+/// Flags the columns that an option applies to.
+pub(super) async fn copy_columns(
+    cx: &mut StatementContext<'_>,
+    table: Option<&parse::Name>,
+    names: &[String],
+    option: &str,
+    about: Option<&CopyColumns>,
+) -> SqlResult<Vec<bool>> {
+    let about = match about {
+        None => return Ok(vec![false; names.len()]),
+        Some(CopyColumns::All) => return Ok(vec![true; names.len()]),
+        Some(CopyColumns::These(about)) => about,
+    };
+    if let Some(table) = table {
+        // Report unknown columns.
+        copy_target(cx, table, about).await?;
     }
+    if let Some(missing) = about.iter().find(|column| !names.contains(column)) {
+        return Err(match table {
+            Some(_) => SqlError::new(
+                SqlState::INVALID_COLUMN_REFERENCE,
+                format!("{option} column \"{missing}\" not referenced by COPY"),
+            ),
+            None => SqlError::new(
+                SqlState::UNDEFINED_COLUMN,
+                format!("column \"{missing}\" does not exist"),
+            ),
+        });
+    }
+    Ok(names.iter().map(|name| about.contains(name)).collect())
 }
 
 impl Session {
@@ -178,14 +174,14 @@ impl Session {
         let CopySource::Table { name, columns } = &copy.source else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY FROM needs a table"));
         };
-        let mut work = self.work()?;
-        work.check_not_read_only("COPY FROM")?;
-        let (target, names, types) = work.copy_target(name, columns).await?;
+        let mut cx = self.statement_context()?;
+        cx.check_not_read_only("COPY FROM")?;
+        let (target, names, types) = copy_target(&mut cx, name, columns).await?;
         let options = &copy.options;
         let about = options.force_not_null.as_ref();
-        let never_null = work.copy_columns(Some(name), &names, "FORCE_NOT_NULL", about).await?;
+        let never_null = copy_columns(&mut cx, Some(name), &names, "FORCE_NOT_NULL", about).await?;
         let about = options.force_null.as_ref();
-        let null_in_quotes = work.copy_columns(Some(name), &names, "FORCE_NULL", about).await?;
+        let null_in_quotes = copy_columns(&mut cx, Some(name), &names, "FORCE_NULL", about).await?;
         let slots: Vec<_> = (1..=types.len()).map(|number| format!("${number}")).collect();
         let columns = quote_names(&names);
         // COPY may supply values for identity columns.
@@ -196,25 +192,25 @@ impl Session {
         };
         // Length and scale belong to the column, not to the parameter.
         let parameters: Vec<_> = types.iter().map(|ty| ty.base()).collect();
-        let plan = work.copy_plan(&text, &parameters).await?;
+        let plan = copy_plan(&mut cx, &text, &parameters).await?;
         // Refuse before the client sends data: psql would take the rest of its script for rows.
-        work.check_needs(&plan).await?;
+        cx.check_needs(&plan).await?;
         let mut condition = None;
         if let Some(said) = &copy.condition {
             let (table, row) = (quote_name(&name.name), slots.join(", "));
             let text = format!("select from (values ({row})) {table} ({columns}) where {said}");
-            let plan = match work.copy_plan(&text, &parameters).await {
+            let plan = match copy_plan(&mut cx, &text, &parameters).await {
                 Err(error) if error.state == SqlState::UNDEFINED_COLUMN => {
                     let of_table = format!("select from {target} where {said}");
                     let refused =
                         SqlError::unsupported("a condition of COPY on a column that is not copied");
-                    work.copy_plan(&of_table, &[]).await.and(Err(refused))
+                    copy_plan(&mut cx, &of_table, &[]).await.and(Err(refused))
                 }
                 plan => plan,
             };
             condition = Some(plan.map_err(|error| SqlError { position: None, ..error })?);
         }
-        let memory = work.memory();
+        let memory = cx.memory();
         self.read_ahead().await?;
         let columns = types.len();
         let format = if dialect.binary { CopyFormat::Binary } else { CopyFormat::Text };
@@ -288,7 +284,8 @@ impl Session {
         if let Some(condition) = &copy.condition {
             for (row, line) in std::mem::take(&mut rows).into_iter().zip(std::mem::take(&mut lines))
             {
-                let found = self.work()?.run(condition, &row, &mut Collected::default()).await;
+                let found =
+                    self.statement_context()?.run(condition, &row, &mut Collected::default()).await;
                 if found.map_err(|error| copy.in_line(error, &line))? > 0 {
                     rows.push(row);
                     lines.push(line);
@@ -298,14 +295,14 @@ impl Session {
         if rows.is_empty() {
             return Ok(());
         }
-        let mut work = self.work()?;
-        copy.rows += work.run_each(&copy.plan, &rows).await.map_err(|(number, error)| {
+        let mut cx = self.statement_context()?;
+        copy.rows += cx.run_each(&copy.plan, &rows).await.map_err(|(number, error)| {
             copy.in_line(
                 error,
                 lines.get(number).unwrap_or(&Line { number: copy.line, text: None }),
             )
         })?;
-        work.settle_portion(&copy.plan).await
+        cx.settle_batch(&copy.plan).await
     }
 
     /// Finishes the COPY and runs the query's remaining statements.
@@ -331,11 +328,11 @@ impl Session {
         }
         if copy.rows == 0 {
             // Statement triggers fire even without rows.
-            let none = self.work()?.run_each(&copy.plan, &[]).await;
+            let none = self.statement_context()?.run_each(&copy.plan, &[]).await;
             none.map_err(|(_, error)| error)?;
         }
-        self.work()?.settle().await?;
-        self.settle_asked(sink)?;
+        self.statement_context()?.settle().await?;
+        self.apply_call_effects(sink)?;
         if let State::Open(open) = &mut self.state {
             open.statements += 1;
         }

@@ -8,7 +8,7 @@ use sql_plan::OutputColumn;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 
-use super::copy_in::quote_names;
+use super::copy_in::{self, quote_names};
 use super::copy_lines::Dialect;
 use super::portal::gives_rows;
 use super::{Session, copy_binary};
@@ -22,10 +22,10 @@ impl Session {
     ) -> SqlResult<String> {
         let dialect = Dialect::new(&copy.options, false)?;
         let format = self.text_format();
-        let mut work = self.work()?;
+        let mut cx = self.statement_context()?;
         let plan = match &copy.source {
             CopySource::Query { query, text } => {
-                let plan = work.plan(query, text, &[]).await?;
+                let plan = cx.plan(query, text, &[]).await?;
                 if !gives_rows(query, &plan.columns) {
                     let text = "COPY query must have a RETURNING clause";
                     return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
@@ -33,15 +33,15 @@ impl Session {
                 plan
             }
             CopySource::Table { name, columns } => {
-                let (target, names, _) = work.copy_target(name, columns).await?;
-                if work.find_table(name).await?.is_some_and(|table| table.is_partitioned()) {
+                let (target, names, _) = copy_in::copy_target(&mut cx, name, columns).await?;
+                if cx.find_table(name).await?.is_some_and(|table| table.is_partitioned()) {
                     let text = format!("cannot copy from partitioned table \"{}\"", name.name);
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
                         .hint("Try the COPY (SELECT ...) TO variant."));
                 }
                 // Exclude descendants' rows.
                 let text = format!("select {} from only {target}", quote_names(&names));
-                work.copy_plan(&text, &[]).await?
+                copy_in::copy_plan(&mut cx, &text, &[]).await?
             }
         };
         if !plan.parameters.is_empty() {
@@ -54,8 +54,8 @@ impl Session {
             CopySource::Query { .. } => None,
         };
         let about = copy.options.force_quote.as_ref();
-        let quoted = work.copy_columns(table, &names, "FORCE_QUOTE", about).await?;
-        work.check_needs(&plan).await?;
+        let quoted = copy_in::copy_columns(&mut cx, table, &names, "FORCE_QUOTE", about).await?;
+        cx.check_needs(&plan).await?;
         sink.copy_out(plan.columns.len(), dialect.binary)?;
         let types: Vec<_> = plan.columns.iter().map(|column| column.ty).collect();
         let header = dialect.binary.then(copy_binary::header);
@@ -64,7 +64,7 @@ impl Session {
             lines.line(names.into_iter().map(Some).collect())?;
         }
         lines.quoted = quoted;
-        work.run(&plan, &[], &mut lines).await?;
+        cx.run(&plan, &[], &mut lines).await?;
         let (rows, binary) = (lines.rows, lines.dialect.binary);
         if binary {
             lines.binary(copy_binary::end())?;

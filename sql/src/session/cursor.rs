@@ -7,22 +7,21 @@
 //!
 //! [`KEPT_BYTES_MAX`]: super::kept::KEPT_BYTES_MAX
 
-mod procedural;
+pub(crate) mod plpgsql;
 
 use std::sync::Arc;
 
 use sql_parse::{DeclareCursor, FetchDirection, Statement};
 use sql_planner::bind;
+use sql_statement::sinks::give;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use super::kept::Scroll;
-use super::portal::Portal;
-use super::statement::Mode;
-use super::{ResultSink, Session};
-use crate::work::sinks::give;
+use super::portal::{self, Portal};
+use super::row_buffer::Scroll;
+use super::{Mode, ResultSink, Session};
 
 /// Rows read ahead at a time.
-const PORTION: usize = 1_024;
+const BATCH_ROWS: usize = 1_024;
 
 impl Session {
     /// DECLARE.
@@ -49,14 +48,14 @@ impl Session {
             return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, text));
         }
         if let Some(Statement::Query(query)) = prepared.statement() {
-            let mut work = self.work()?;
-            let plan = work.plan_of(&prepared, query).await?;
-            work.check_needs(&plan).await?;
+            let mut cx = self.statement_context()?;
+            let plan = portal::plan_of(&mut cx, &prepared, query).await?;
+            cx.check_needs(&plan).await?;
         }
         let mut portal = Portal::new(Arc::new(prepared), mode.params.to_vec());
         portal.scroll = match declare.scroll {
             Some(false) => Scroll::Never,
-            None => Scroll::AtHand,
+            None => Scroll::Limited,
             Some(true) => Scroll::Always,
         };
         (portal.hold, portal.is_binary) = (declare.hold, declare.binary);
@@ -73,7 +72,9 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<String> {
         let verb = if only_move { "MOVE" } else { "FETCH" };
-        if let Some(count) = self.fetch_procedural(name, direction, only_move, sink).await? {
+        if let Some(count) =
+            plpgsql::fetch_procedural(self, name, direction, only_move, sink).await?
+        {
             return Ok(format!("{verb} {count}"));
         }
         let mut portal = self.take_portal(name)?;
@@ -171,7 +172,7 @@ impl Session {
 
     async fn read_to_end(&mut self, portal: &mut Portal) -> SqlResult<()> {
         while portal.end.is_none() {
-            self.read_on(portal, PORTION).await?;
+            self.read_on(portal, BATCH_ROWS).await?;
         }
         Ok(())
     }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use sql_catalog::descriptor::roles::role_of_name;
+use sql_schema::store::roles_now;
 use sql_values::error::SqlResult;
 
 use super::Session;
-use crate::catalog::store::roles_now;
 
 /// How long a new connection waits for the defaults.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use sql_parse::{QueryKind, Statement};
 use sql_plan::OutputColumn;
+use sql_statement::context::transaction::State;
+use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::buffer::Buffer;
-use super::kept::Kept;
 use super::portal::{Description, Portal, parameters};
 use super::reply::{unknown_cursor, unknown_statement};
-use super::statement::Mode;
-use super::{ResultSink, Session, Step, TxnStatus};
-use crate::work::sinks::Collected;
-use crate::work::transaction::State;
+use super::retry::Attempts;
+use super::row_buffer::RowBuffer;
+use super::{Mode, ResultSink, Session, Step, TxnStatus, as_of};
 
 pub use parameters::Value;
 
@@ -133,9 +133,9 @@ impl Session {
         };
         let statement = &parsed.statement;
         if !matches!(statement, Statement::Query(_)) {
-            let in_portions = max_rows > 0 && prepared.columns.is_some();
-            if in_portions || portal.tag.is_some() {
-                return Box::pin(self.execute_in_portions(name, max_rows, last, sink)).await;
+            let in_batches = max_rows > 0 && prepared.columns.is_some();
+            if in_batches || portal.tag.is_some() {
+                return Box::pin(self.execute_in_batches(name, max_rows, last, sink)).await;
             }
             let params = portal.params.clone();
             let Some(parsed) = &prepared.parsed else { return Ok(Step::Done) };
@@ -145,41 +145,33 @@ impl Session {
         self.check_not_failed(statement)?;
         sink.text_style(self.settings.present().style);
         self.note_statement(&parsed.text);
-        self.find_time(parsed).await?;
-        self.note_lasting(statement);
+        as_of::find_time(self, parsed).await?;
+        self.note_side_effects(statement);
         self.note_whether_alone();
         let max = (max_rows > 0).then_some(max_rows as usize);
         if let Some(columns) = &prepared.columns {
             sink.columns(columns)?;
         }
-        let most = self.attempts();
+        let mut attempts = Attempts::for_statement(self, statement);
         // A portal that has returned rows cannot be retried.
         let was_begun = self.portals.get(name).is_some_and(|portal| portal.is_begun());
         self.begin_statement(Some(name)).await?;
-        let mut attempt = 0;
         let tag = loop {
             let error = match self.attempt_portal(name, max, last, sink).await {
                 Ok(tag) => break tag,
                 Err(error) => error,
             };
-            attempt += 1;
-            let again = self.is_worth_another(&error)
-                && !was_begun
-                && attempt < most
-                && self.is_unheard(sink);
-            let Some(params) = self.lost_params.take().filter(|_| again) else {
-                return Err(error);
-            };
-            if !Box::pin(self.restart(attempt)).await? {
-                return Err(error);
-            }
+            let params = self.retry.portal_params.take().filter(|_| !was_begun);
+            let restarted =
+                attempts.restart_statement(self, &error, params.is_some(), sink).await?;
+            let Some(params) = params.filter(|_| restarted) else { return Err(error) };
             sink.discard();
             if let Some(columns) = &prepared.columns {
                 sink.columns(columns)?;
             }
             // The failed attempt consumed the portal.
             self.keep_portal(name, Portal::new(prepared.clone(), params))?;
-            self.pause(attempt).await;
+            attempts.back_off(&self.engine.env).await;
         };
         if let State::Open(open) = &mut self.state {
             open.statements += 1;
@@ -197,7 +189,7 @@ impl Session {
 
     /// Returns up to `max_rows` rows of a utility statement (FETCH, SHOW). As in PostgreSQL, the
     /// first call computes them all.
-    async fn execute_in_portions(
+    async fn execute_in_batches(
         &mut self,
         name: &str,
         max_rows: u32,
@@ -210,7 +202,7 @@ impl Session {
             let Some(parsed) = &prepared.parsed else { return Ok(Step::Done) };
             let params = portal.params.clone();
             let mode = Mode { types: &prepared.types, params: &params, last: false };
-            let mut buffer = Buffer { sink: &mut *sink, rows: Kept::default(), tag: None };
+            let mut buffer = Buffer { sink: &mut *sink, rows: RowBuffer::default(), tag: None };
             self.timed(parsed, mode, &mut buffer).await?;
             let Buffer { rows, tag, .. } = buffer;
             let portal = self.portals.get_mut(name).ok_or_else(|| unknown_cursor(name))?;
@@ -251,7 +243,7 @@ impl Session {
             self.note_whole(last);
         }
         let (given, more) = self.take_rows_timed(name, max, sink).await?;
-        self.settle_asked(sink)?;
+        self.apply_call_effects(sink)?;
         if more {
             self.make_certain().await?;
             return Ok(None);
@@ -265,7 +257,7 @@ impl Session {
             Some((plan, written)) if plan.writes => sql_exec::tag(plan, written),
             _ => format!("SELECT {given}"),
         };
-        if last || self.is_alone_in_the_past() {
+        if last || as_of::is_single_statement(self) {
             self.finish_implicit(sink).await?;
         }
         Ok(Some(tag))
@@ -277,7 +269,7 @@ impl Session {
         max: Option<usize>,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<(u64, bool)> {
-        self.lost_params = self.portals.get(name).map(|portal| portal.params.clone());
+        self.retry.portal_params = self.portals.get(name).map(|portal| portal.params.clone());
         let Some(limit) = self.start_timer() else {
             return Box::pin(self.take_rows(name, max, sink)).await;
         };

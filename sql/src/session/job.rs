@@ -1,4 +1,4 @@
-//! Job runners (`catalog::jobs`): internal sessions that run a job one transaction at a time.
+//! Job runners (`sql_schema::jobs`): internal sessions that run a job one transaction at a time.
 //!
 //! The statement that creates a job runs it, or waits for it if another runner takes over. Every
 //! node periodically adopts jobs whose runners died and resumes from their checkpoints.
@@ -15,18 +15,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_ddl::SchemaChanger;
 use sql_exec::OrSql;
+use sql_schema::databases;
+use sql_schema::jobs::{self, Job, JobKey, Progress, Status};
+use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{Txn, TxnError, TxnOptions};
 
+use super::retry::is_transient;
 use super::{Login, Session, SqlEngine};
-use crate::catalog::databases;
-use crate::catalog::jobs::{self, Job, JobKey, Progress, Status};
-use crate::work::sinks::Collected;
 
 /// Maximum rows per step. A backfill locks them for the whole step.
-const PORTION: usize = 500;
+const BATCH_ROWS: usize = 500;
 /// Retry delay, and polling interval for another runner's job.
 const AGAIN: Duration = Duration::from_millis(100);
 /// Consecutive failures after which a runner abandons the job to another.
@@ -65,18 +67,18 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
 }
 
 /// A job to run once its transaction commits.
-pub(super) struct Begun {
+pub(super) struct PendingJob {
     engine: Arc<SqlEngine>,
     key: JobKey,
     /// A statement waits for the job, so dropping this cancels it (R2).
     is_awaited: bool,
 }
 
-impl Begun {
+impl PendingJob {
     /// Takes the jobs of a transaction that is about to commit.
-    pub(super) fn all(engine: &Arc<SqlEngine>, jobs: &mut Vec<(JobKey, bool)>) -> Vec<Begun> {
+    pub(super) fn all(engine: &Arc<SqlEngine>, jobs: &mut Vec<(JobKey, bool)>) -> Vec<PendingJob> {
         jobs.drain(..)
-            .map(|(key, is_awaited)| Begun { engine: engine.clone(), key, is_awaited })
+            .map(|(key, is_awaited)| PendingJob { engine: engine.clone(), key, is_awaited })
             .collect()
     }
 
@@ -106,7 +108,7 @@ impl Begun {
     }
 }
 
-impl Drop for Begun {
+impl Drop for PendingJob {
     fn drop(&mut self) {
         if !self.is_awaited {
             return;
@@ -153,18 +155,7 @@ fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, (
     })
 }
 
-/// Returns whether an error is transient (R1).
-fn may_pass(error: &SqlError) -> bool {
-    let passing = [
-        SqlState::STATEMENT_COMPLETION_UNKNOWN,
-        SqlState::SYSTEM_ERROR,
-        SqlState::LOCK_NOT_AVAILABLE,
-        SqlState::SNAPSHOT_TOO_OLD,
-    ];
-    error.asks_for_another_attempt() || passing.contains(&error.state)
-}
-
-/// Stores the job if its runner still owns it (J2 of `catalog::jobs`).
+/// Stores the job if its runner still owns it (J2 of `sql_schema::jobs`).
 async fn record(txn: &mut Txn, job: &Job, now: i64) -> SqlResult<()> {
     if jobs::lock(txn, job.key()).await.or_sql()?.is_none_or(|found| found.runner != job.runner) {
         return Err(SqlError::new(
@@ -182,8 +173,8 @@ async fn record_alone(engine: &SqlEngine, job: &Job) -> SqlResult<()> {
     txn.commit().await.map(|_| ()).or_sql()
 }
 
-/// Returns the job's fixed validation timestamp (U4 of `ddl::backfill`) once the local clock
-/// reaches it. The statement's commit or another runner's choice may be ahead of that clock.
+/// Returns the job's fixed validation timestamp (U4 of `sql_ddl::jobs::backfill`) once the local
+/// clock reaches it. The statement's commit or another runner's choice may be ahead of that clock.
 async fn time_of_validation(engine: &SqlEngine, job: &Job) -> SqlResult<Timestamp> {
     let as_of = match job.progress.as_of {
         Some(chosen) => Timestamp::from_raw(chosen),
@@ -202,7 +193,7 @@ struct Runner {
     key: JobKey,
     id: u64,
     /// Size of the next batch.
-    portion: usize,
+    batch_rows: usize,
     /// A transaction that protects the validation timestamp from GC between steps.
     keeps: Option<Txn>,
 }
@@ -228,9 +219,9 @@ impl Runner {
         let (name, settings) = (database.name.clone(), kept.collect::<Vec<_>>());
         let session = Session::new(engine.within(database).await?, &job.user, &name, &settings)?;
         let mut session = session.of_role(Login::on_behalf_of(job.role));
-        // The runner may hold a gate or lease, so it must yield to long-held row locks.
+        // The runner may hold a schema lock or lease, so it must yield to long-held row locks.
         session.changing = true;
-        Ok(Some(Runner { session, key: job.key(), id, portion: PORTION, keeps: None }))
+        Ok(Some(Runner { session, key: job.key(), id, batch_rows: BATCH_ROWS, keeps: None }))
     }
 
     async fn take_steps(&mut self) {
@@ -250,10 +241,10 @@ impl Runner {
             };
             if let Err(error) = step {
                 tracing::debug!(%error, key = ?self.key, "retrying job step");
-                (failures, self.portion) = (failures + 1, self.portion.div_ceil(2));
+                (failures, self.batch_rows) = (failures + 1, self.batch_rows.div_ceil(2));
                 engine.env.clock.sleep(AGAIN).await;
             } else {
-                (failures, self.portion) = (0, PORTION.min(2 * self.portion));
+                (failures, self.batch_rows) = (0, BATCH_ROWS.min(2 * self.batch_rows));
             }
         }
     }
@@ -269,8 +260,8 @@ impl Runner {
         if error.state == SqlState::SNAPSHOT_TOO_OLD && job.progress.as_of.is_some() {
             // The GC threshold passed the validation timestamp while the job had no runner.
             (job.progress, self.keeps) = (Progress::default(), None);
-        } else if may_pass(&error)
-            || too_large && self.portion > 1
+        } else if is_transient(&error)
+            || too_large && self.batch_rows > 1
             || job.status() == Status::Reverting
         {
             return Err(error);
@@ -284,15 +275,17 @@ impl Runner {
         let engine = self.session.engine.clone();
         self.session.find_schema_of_user().await?;
         self.session.statement_time = engine.now();
-        let mut work = self.session.work()?;
+        let mut cx = self.session.statement_context()?;
         if job.status() == Status::Reverting {
-            work.revert_job(&job).await?;
+            sql_ddl::revert_job(&mut SchemaChanger::new(&mut cx), &job).await?;
             job.reverted();
         } else if job.progress.is_through {
-            Box::pin(work.complete_job(&job)).await?;
+            Box::pin(sql_ddl::complete_job(&mut SchemaChanger::new(&mut cx), &job)).await?;
             job.set_status(Status::Succeeded);
         } else if job.writes() {
-            let progress = work.write_portion(&job, self.portion).await?;
+            let progress =
+                sql_ddl::write_batch(&mut SchemaChanger::new(&mut cx), &job, self.batch_rows)
+                    .await?;
             job.advance(progress);
         } else {
             let as_of = time_of_validation(&engine, &job).await?;
@@ -300,13 +293,15 @@ impl Runner {
             let mut keeps = engine.db.begin(TxnOptions::default());
             keeps.look_back(as_of).or_sql()?;
             self.keeps = Some(keeps);
-            work.open.txn.look_back(as_of).or_sql()?;
-            work.open.catalog.look_back();
-            job.progress = work.validate_portion(&job, self.portion).await?;
+            cx.open.txn.look_back(as_of).or_sql()?;
+            cx.open.catalog.look_back();
+            job.progress =
+                sql_ddl::validate_batch(&mut SchemaChanger::new(&mut cx), &job, self.batch_rows)
+                    .await?;
             self.session.roll_back(&mut Collected::default())?;
             return record_alone(&engine, &job).await;
         }
-        record(&mut work.open.txn, &job, engine.now()).await?;
+        record(&mut cx.open.txn, &job, engine.now()).await?;
         self.session.commit(&mut Collected::default()).await
     }
 }

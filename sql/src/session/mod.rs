@@ -2,11 +2,11 @@
 //!
 //! ```text
 //!  simple_query ─┐                     ┌─ control (transactions, settings, cursors)
-//!  parse, bind,  ├─▶ statement: retry ─┼─ work (plan, run)          ─▶ ResultSink
-//!  execute ──────┘                     └─ ddl, copy
+//!  parse, bind,  ├─▶ statement: retry ─┼─ sql-statement (plan, run) ─▶ ResultSink
+//!  execute ──────┘                     └─ sql-ddl, copy
 //! ```
 //!
-//! In addition to the transaction rules (T1 to T4 of `work::transaction`):
+//! In addition to the transaction rules (T1 to T4 of `sql_statement::context::transaction`):
 //!
 //! - S1. A session's future may be dropped at any await, on cancellation or disconnect. The session
 //!   is then either unchanged or its transaction has failed. The transaction is therefore never
@@ -18,6 +18,7 @@
 //! - S4. A portal returns the rows as of its creation. They are read ahead before its transaction
 //!   writes (`cursor`).
 
+mod as_of;
 mod buffer;
 mod control;
 mod copy_binary;
@@ -28,14 +29,11 @@ mod cursor;
 mod defaults;
 mod extended;
 mod job;
-mod kept;
 mod notify;
-mod past;
 mod portal;
-mod positioned;
-mod repeat;
 mod reply;
-mod shown;
+mod retry;
+mod row_buffer;
 mod statement;
 
 use std::collections::BTreeMap;
@@ -43,43 +41,42 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::function::Generator;
+use sql_ddl::SchemaChanger;
 use sql_parse::{Parsed, Script};
+use sql_schema::activity::{ActivityEntry, ActivityState};
+use sql_schema::store::SchemaLocks;
+use sql_schema::temporary::TemporarySchema;
+use sql_statement::context::advisory::SessionAdvisory;
+use sql_statement::context::authority::LoginIdentity;
+use sql_statement::context::sequences::SessionSequences;
+use sql_statement::context::transaction::State;
+use sql_statement::engine::InterruptEnv;
+use sql_statement::notify::Listening;
+use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
-use sql_values::types::Datum;
+use sql_values::types::{Datum, SqlType};
 use txn::Mutant;
 
-use crate::activity::{Doing, Seat};
-use crate::catalog::store::Gates;
-use crate::catalog::temporary::TemporarySchema;
-use crate::notify::Listening;
-use crate::settings::Settings;
-use crate::work::advisory::SessionAdvisory;
-use crate::work::authority::Connected;
-use crate::work::engine::Surroundings;
-use crate::work::sequences::SessionSequences;
-use crate::work::transaction::State;
 use copy_in::CopyIn;
 use portal::{Portal, Prepared};
-use repeat::{MAX_REPEATS, Stretch};
 use reply::tell;
-use statement::Mode;
+use retry::{Attempts, RetryState};
 
-pub use sql_exec::sink::{Notice, ResultSink};
-
-pub use crate::activity::{Addresses, Remote};
-pub use crate::notify::Notification;
-pub use crate::settings::Keepalive;
-pub use crate::work::authority::{Login, login};
-pub use crate::work::engine::SqlEngine;
 pub use copy_in::CopyFormat;
 pub use extended::Value;
 pub use job::resume_jobs;
 pub use portal::Description;
+pub use retry::MAX_SCOPE_ATTEMPTS;
+pub use sql_exec::sink::{Notice, ResultSink};
+pub use sql_schema::activity::{Addresses, Remote};
+pub use sql_statement::context::authority::{Login, login};
+pub use sql_statement::engine::SqlEngine;
+pub use sql_statement::notify::Notification;
+pub use sql_system::settings::Keepalive;
 
 /// Cost of parsing and binding a text, relative to scanning it.
 const TEXT_WORK: usize = 64;
-
 /// The hint of every 40001.
 const RETRY_HINT: &str = "The transaction might succeed if retried. If the application cannot retry, \
     run it at READ COMMITTED: ALTER ROLE ... SET default_transaction_isolation = 'read committed' \
@@ -110,15 +107,26 @@ pub enum Step {
     },
 }
 
+/// How a statement is run.
+#[derive(Clone, Copy)]
+struct Mode<'a> {
+    /// Types of the parameters, as far as they are known.
+    types: &'a [SqlType],
+    /// Parameter values.
+    params: &'a [Datum],
+    /// The statement ends an implicit transaction, whose commit is retried with it.
+    last: bool,
+}
+
 /// A connection's SQL state.
 pub struct Session {
     engine: Arc<SqlEngine>,
-    connected: Connected,
+    connected: LoginIdentity,
     database: String,
     /// The connection ID, or zero.
     number: i32,
     /// The `pg_stat_activity` entry, if the session has a connection ID.
-    seat: Option<Seat>,
+    activity_entry: Option<ActivityEntry>,
     settings: Settings,
     /// The stored defaults could not be read yet.
     lacks_defaults: bool,
@@ -129,7 +137,7 @@ pub struct Session {
     /// The temporary schema, created on first use.
     temporary: Option<TemporarySchema>,
     state: State,
-    gates: Gates,
+    schema_locks: SchemaLocks,
     statements: BTreeMap<String, Arc<Prepared>>,
     portals: BTreeMap<String, Box<Portal>>,
     /// Statements of a simple query that are still to come.
@@ -143,21 +151,14 @@ pub struct Session {
     statement_time: i64,
     /// The present statement changes the schema.
     changing: bool,
-    /// The present statement is the first of an implicit transaction.
-    was_alone: bool,
     /// The running statement is its own transaction despite being in a block. Its failure fails the
     /// block.
     has_left_block: bool,
     /// The transaction has made or dropped schemas.
     has_changed_schemas: bool,
-    /// Parameters of the portal that is being run.
-    lost_params: Option<Vec<Datum>>,
-    /// Number of committed transactions.
-    commits: u64,
     /// The statement has finished and is waiting for its advisory lock releases to take effect.
     settling: bool,
-    /// The current retry scope.
-    stretch: Option<Stretch>,
+    retry: RetryState,
     /// Number of statements in the running simple query.
     text_len: usize,
 }
@@ -172,23 +173,23 @@ impl Session {
     ) -> SqlResult<Session> {
         let settings = Settings::new(user, startup)?;
         let statement_time = engine.now();
-        let interrupt = Interrupt::new(Surroundings(engine.env.clone()));
+        let interrupt = Interrupt::new(InterruptEnv(engine.env.clone()));
         Ok(Session {
             advisory: SessionAdvisory::new(engine.database),
             listening: Listening::new(engine.database),
             engine,
             interrupt,
-            connected: Connected::first(user),
+            connected: LoginIdentity::first(user),
             database: database.to_owned(),
             number: 0,
-            seat: None,
+            activity_entry: None,
             settings,
             lacks_defaults: false,
             sequences: SessionSequences::default(),
             generator: Generator::default(),
             temporary: None,
             state: State::Idle,
-            gates: Gates::default(),
+            schema_locks: SchemaLocks::default(),
             statements: BTreeMap::new(),
             portals: BTreeMap::new(),
             queue: Script::empty(),
@@ -197,12 +198,9 @@ impl Session {
             statement_time,
             changing: false,
             has_left_block: false,
-            was_alone: false,
             has_changed_schemas: false,
-            lost_params: None,
-            commits: 0,
             settling: false,
-            stretch: None,
+            retry: RetryState::default(),
             text_len: 0,
         })
     }
@@ -211,46 +209,50 @@ impl Session {
     pub fn of_role(mut self, login: Login) -> Session {
         self.connected.set_role(login);
         self.settings.know_superuser(login.is_superuser);
-        self.seat.iter().for_each(|seat| seat.set_role(self.connected.role()));
+        self.activity_entry
+            .iter()
+            .for_each(|activity_entry| activity_entry.set_role(self.connected.role()));
         self
     }
 
     /// Sets the connection ID and registers the session's activity.
     pub fn with_number(mut self, number: u32) -> Session {
         self.number = i32::try_from(number).unwrap_or(0);
-        let seat = self.engine.activities.enter(
+        let activity_entry = self.engine.activities.enter(
             self.number,
             (self.engine.database, self.database.as_str().into()),
             self.engine.now(),
         );
-        seat.set_role(self.connected.role());
-        self.seat = Some(seat);
+        activity_entry.set_role(self.connected.role());
+        self.activity_entry = Some(activity_entry);
         self
     }
 
     /// Sets the handle with which other sessions cancel or terminate this one.
     pub fn reached_by(&mut self, connection: Arc<dyn Remote>) {
-        self.seat.iter().for_each(|seat| seat.set_connection(connection.clone()));
+        self.activity_entry
+            .iter()
+            .for_each(|activity_entry| activity_entry.set_connection(connection.clone()));
     }
 
     /// Records the start of a statement.
     fn note_statement(&mut self, text: &str) {
         self.statement_time = self.engine.now();
         self.settling = false;
-        if let Some(seat) = &self.seat {
-            seat.begin(self.statement_time, text, &self.settings.present().application);
+        if let Some(activity_entry) = &self.activity_entry {
+            activity_entry.begin(self.statement_time, text, &self.settings.present().application);
         }
     }
 
     /// Records that the session is waiting for its client.
     pub fn note_rest(&mut self) {
-        let Some(seat) = &self.seat else { return };
+        let Some(activity_entry) = &self.activity_entry else { return };
         let doing = match self.status() {
-            TxnStatus::Idle => Doing::Nothing,
-            TxnStatus::InBlock => Doing::Block,
-            TxnStatus::Failed => Doing::FailedBlock,
+            TxnStatus::Idle => ActivityState::Nothing,
+            TxnStatus::InBlock => ActivityState::Block,
+            TxnStatus::Failed => ActivityState::FailedBlock,
         };
-        seat.rest(self.engine.now(), doing);
+        activity_entry.rest(self.engine.now(), doing);
     }
 
     /// Returns a handle with which other tasks cancel the running statement or check whether it is
@@ -318,18 +320,17 @@ impl Session {
             Err(error) => return Err(self.failed(error)),
         }
         self.text_len = self.queue.len();
-        self.stretch = None;
+        self.retry.scope = None;
         for attempt in 1.. {
             let error = match self.run_queue(sink).await {
                 Ok(step) => return Ok(step),
                 Err(error) => error,
             };
-            // A single statement has already been retried.
-            let before = self.stretch.map(|stretch| stretch.before).filter(|_| self.in_text);
-            let again = attempt < MAX_REPEATS && self.can_repeat(&error) && sink.can_take_back();
-            let Some(before) = before.filter(|_| again) else { return Err(error) };
+            let Some(before) = self.retry_position(&error, attempt, sink) else {
+                return Err(error);
+            };
             sink.take_back();
-            self.repeat(attempt, sink).await?;
+            self.retry_scope(attempt, sink).await?;
             self.queue = self.script(text)?;
             self.queue.by_ref().take(before).for_each(drop);
         }
@@ -351,8 +352,8 @@ impl Session {
     pub(super) async fn run_queue(&mut self, sink: &mut dyn ResultSink) -> SqlResult<Step> {
         loop {
             let goes_on = || self.engine.env.mutation(Mutant::CommittedRunAgain);
-            if matches!(self.state, State::Idle) && !(self.stretch.is_some() && goes_on()) {
-                self.stretch = self.new_stretch(self.text_len - self.queue.len());
+            if matches!(self.state, State::Idle) && !(self.retry.scope.is_some() && goes_on()) {
+                self.retry.scope = self.new_retry_scope(self.text_len - self.queue.len());
                 sink.mark();
             }
             let Some(parsed) = self.queue.next() else { return Ok(Step::Done) };
@@ -415,12 +416,6 @@ impl Session {
         self.engine.env.mutation(mutant)
     }
 
-    /// Returns whether the output is still unsent, which a retry requires
-    /// (T3 of `work::transaction`).
-    pub(super) fn is_unheard(&self, sink: &dyn ResultSink) -> bool {
-        sink.can_discard() || self.mutation(Mutant::RowsSentAgain)
-    }
-
     fn is_committing(&self) -> bool {
         matches!(&self.state, State::Open(open) if open.is_committing())
     }
@@ -428,7 +423,7 @@ impl Session {
     /// Waits for advisory lock releases to take effect before acknowledging the statement.
     async fn settle_locks(&mut self) {
         if self.advisory.has_changed_session() {
-            self.is_lasting();
+            self.forbid_scope_retry();
         }
         self.settling = true;
         self.advisory.settled(&self.engine.env.clock).await;
@@ -436,7 +431,7 @@ impl Session {
     }
 
     /// Handles an error: rolls back an implicit transaction or marks a block as failed (T2 and
-    /// T4 of `work::transaction`).
+    /// T4 of `sql_statement::context::transaction`).
     fn failed(&mut self, error: SqlError) -> SqlError {
         self.interrupt.set_timeout(None);
         self.settling = false;
@@ -447,7 +442,7 @@ impl Session {
                 let dead = error.asks_for_another_attempt();
                 let savepoint = open.depth().checked_sub(1).filter(|_| !dead);
                 if dead || open.give_back() {
-                    self.gates.clear();
+                    self.schema_locks.clear();
                 }
                 self.advisory.roll_back(savepoint);
                 self.state = State::Failed((!dead).then_some(open));
@@ -461,7 +456,7 @@ impl Session {
             self.state = State::Failed(None);
         }
         if self.advisory.has_changed_session() {
-            self.is_lasting();
+            self.forbid_scope_retry();
         }
         self.advisory.settle();
         match error.state {
@@ -473,7 +468,7 @@ impl Session {
     /// Resets transaction-scoped state. Returns the parameter changes to report.
     fn end_transaction(&mut self, committed: bool) -> Vec<(String, String)> {
         self.state = State::Idle;
-        self.gates.clear();
+        self.schema_locks.clear();
         self.advisory.roll_back(None);
         self.listening.end(committed);
         self.end_cursors(committed);
@@ -489,7 +484,9 @@ impl Session {
         open.begin_end();
         let commits = self.interrupt.commits();
         let prepared = match open.constraints.are_waiting() {
-            true => Box::pin(self.settle_waiting()).await.and_then(|()| self.settle_asked(sink)),
+            true => {
+                Box::pin(self.check_deferred()).await.and_then(|()| self.apply_call_effects(sink))
+            }
             false => Ok(()),
         };
         let prepared = match prepared {
@@ -512,18 +509,18 @@ impl Session {
         self.advisory.bind(&mut open.txn, true);
         open.txn.set_commit_wait(self.settings.present().commit_wait);
         // If the commit fails, dropping these cancels the jobs in case it applied after all.
-        let jobs = job::Begun::all(&self.engine, &mut open.jobs);
+        let jobs = job::PendingJob::all(&self.engine, &mut open.jobs);
         let result = open.commit().await;
         drop(commits);
         if let Ok(ts) = &result {
-            self.commits += 1;
+            self.retry.commits += 1;
             self.listening.committed(*ts, &open.notes);
         }
-        // Keep the gates closed for a retry. Without a retry, `failed` opens them.
+        // Keep the schema locks for a retry. Without a retry, `failed` releases them.
         let again = result.as_ref().is_err_and(SqlError::asks_for_another_attempt);
-        let gates = again.then(|| std::mem::take(&mut self.gates));
+        let schema_locks = again.then(|| std::mem::take(&mut self.schema_locks));
         let changes = self.end_transaction(result.is_ok());
-        self.gates = gates.unwrap_or_default();
+        self.schema_locks = schema_locks.unwrap_or_default();
         tell(sink, &changes)?;
         result?;
         self.tell_notices(sink)?;
@@ -533,11 +530,42 @@ impl Session {
         Ok(())
     }
 
+    /// Checks deferred constraints. At READ COMMITTED this acts as a statement, with a new snapshot
+    /// and its own retries.
+    async fn check_deferred(&mut self) -> SqlResult<()> {
+        let waiting = match &mut self.state {
+            State::Open(open) if open.is_read_committed() => {
+                let waiting = open.constraints.clone();
+                open.begin_statement().await?;
+                waiting
+            }
+            _ => return self.statement_context()?.settle_all().await,
+        };
+        let mut attempts = Attempts::new(self);
+        loop {
+            let Err(error) = self.statement_context()?.settle_all().await else { break };
+            let State::Open(open) = &mut self.state else { return Err(error) };
+            if !attempts.may_repeat_step(open, &error) {
+                return Err(error);
+            }
+            open.constraints = waiting.clone();
+            open.repeat_statement().await?;
+            attempts.back_off(&self.engine.env).await;
+        }
+        if let State::Open(open) = &mut self.state {
+            open.end_statement();
+        }
+        Ok(())
+    }
+
     /// Runs the ON COMMIT actions of temporary tables.
     async fn end_temporary(&mut self) -> SqlResult<()> {
         match &self.state {
             State::Open(open) if !open.temporary.is_empty() => {
-                Box::pin(self.work()?.end_temporary()).await?;
+                Box::pin(sql_ddl::end_temporary(&mut SchemaChanger::new(
+                    &mut self.statement_context()?,
+                )))
+                .await?;
                 self.settings.note_shadows();
                 Ok(())
             }
@@ -550,7 +578,7 @@ impl Session {
         if self.temporary.as_ref().is_some_and(TemporarySchema::is_alive) {
             return Ok(());
         }
-        let oid = self.work()?.open.catalog.allocate(1).await?;
+        let oid = self.statement_context()?.open.catalog.allocate(1).await?;
         let schema =
             TemporarySchema::create(&self.engine.leases, self.engine.database, oid).await?;
         self.settings.set_temporary(Some(schema.name().clone()));
@@ -596,7 +624,7 @@ impl Session {
         self.advisory.close();
         self.listening = Listening::new(self.engine.database);
         self.temporary = None;
-        self.seat = None;
+        self.activity_entry = None;
         self.portals.clear();
         self.statements.clear();
         self.queue = Script::empty();

@@ -1,19 +1,19 @@
-//! A session's side of `crate::notify`. Clients receive notifications between transactions.
+//! A session's side of `sql_statement::notify`. Clients receive notifications between transactions.
 
 use std::sync::Arc;
 
+use sql_statement::context::transaction::State;
+use sql_statement::notify::NotifyActions;
 use sql_values::error::SqlResult;
 use tokio::sync::Notify;
 
 use super::{Notification, Session, TxnStatus};
-use crate::notify::Notes;
-use crate::work::transaction::State;
 
 impl Session {
     /// Returns the pending notifications and their memory pool, opening a transaction if needed.
-    pub(super) fn notes(&mut self) -> SqlResult<(&mut Notes, &sql_values::memory::Memory)> {
-        let work = self.work()?;
-        Ok((&mut work.open.notes, &work.engine.memory))
+    pub(super) fn notes(&mut self) -> SqlResult<(&mut NotifyActions, &sql_values::memory::Memory)> {
+        let cx = self.statement_context()?;
+        Ok((&mut cx.open.notes, &cx.session.engine.memory))
     }
 
     /// Applies pending LISTEN and NOTIFY actions, as the last step before a commit.

@@ -1,6 +1,8 @@
 //! Prepared statements, and portals: cursors are portals that were declared.
 
-pub(super) mod parameters;
+pub(crate) mod current_of;
+pub(crate) mod listing;
+pub(crate) mod parameters;
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
@@ -8,29 +10,30 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_exec::{Execution, Row};
 use sql_parse::{
-    Change, CreateTableAs, DeclareCursor, Expression, Parsed, Query, QueryKind, Statement,
+    CreateTableAs, Ddl, DeclareCursor, Expression, Parsed, Query, QueryKind, Statement,
 };
 use sql_plan::{Node, OutputColumn, Plan, node};
+use sql_statement::context::StatementContext;
+use sql_statement::context::transaction::State;
+use sql_statement::engine::Shape;
+use sql_statement::sinks::give;
+use sql_system::settings::ParsedSettings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
 
-use super::kept::{KEPT_BYTES_MAX, Kept, Scroll};
 use super::reply::{text_column, unknown_cursor, unknown_statement};
-use super::{ResultSink, Session, control};
-use crate::settings::Present;
-use crate::work::Work;
-use crate::work::engine::Shape;
-use crate::work::sinks::give;
-use crate::work::transaction::State;
+use super::retry::Attempts;
+use super::row_buffer::{KEPT_BYTES_MAX, RowBuffer, Scroll};
+use super::{ResultSink, Session, as_of, control};
 
 /// Maximum prepared statements per session.
 const MAX_STATEMENTS: usize = 10_000;
 /// Maximum portals per session.
 const MAX_PORTALS: usize = 1_000;
 /// Default batch size in rows.
-const PORTION: usize = 1_024;
+const BATCH_ROWS: usize = 1_024;
 
 /// A prepared statement's parameter and result types.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -63,7 +66,7 @@ struct OwnPlan {
     /// The search path and temporary-object state at binding.
     search_path: Arc<[String]>,
     shadows: u64,
-    without: Option<sql_planner::Without>,
+    without: Option<sql_planner::DisabledOptimization>,
 }
 
 impl Prepared {
@@ -77,7 +80,7 @@ impl Prepared {
     }
 
     /// Returns the cached plan if the settings match. The caller must check its table versions.
-    pub(super) fn plan(&self, present: &Present) -> Option<Arc<Plan>> {
+    pub(super) fn plan(&self, present: &ParsedSettings) -> Option<Arc<Plan>> {
         let own = self.plan.lock().unwrap_or_else(PoisonError::into_inner);
         let own = own.as_ref()?;
         let search_path = &present.search_path;
@@ -90,7 +93,7 @@ impl Prepared {
     }
 
     /// Caches `plan`, or clears the cache if `present` is `None`.
-    pub(super) fn keep(&self, plan: &Arc<Plan>, present: Option<&Present>) {
+    pub(super) fn keep(&self, plan: &Arc<Plan>, present: Option<&ParsedSettings>) {
         let own = present.map(|present| OwnPlan {
             plan: Arc::downgrade(plan),
             search_path: present.search_path.clone(),
@@ -132,7 +135,7 @@ pub(super) struct Portal {
     /// The one-based position: zero before the first row, count plus one after the last.
     pub(super) at: u64,
     /// Rows that it may go back to, and rows that were read ahead.
-    pub(super) kept: Kept,
+    pub(super) kept: RowBuffer,
     pub(super) scroll: Scroll,
     /// It was declared BINARY.
     pub(super) is_binary: bool,
@@ -161,7 +164,7 @@ impl Portal {
             ran: None,
             end: None,
             at: 0,
-            kept: Kept::default(),
+            kept: RowBuffer::default(),
             scroll: Scroll::Never,
             is_binary: false,
             table: None,
@@ -210,25 +213,23 @@ impl Portal {
     }
 }
 
-impl Work<'_> {
-    /// Returns a prepared statement's plan, replanning if it is stale.
-    pub(super) async fn plan_of(
-        &mut self,
-        prepared: &Prepared,
-        query: &Query,
-    ) -> SqlResult<Arc<Plan>> {
-        if let Some(plan) = prepared.plan(self.settings.present())
-            && self.is_current(&plan).await?
-            && self.resolves_alike(&plan).await?
-        {
-            return Ok(plan);
-        }
-        let shape = if prepared.gives_keys { Shape::WithKeys } else { Shape::Said };
-        let (text, types) = (prepared.text(), &prepared.types);
-        let (plan, is_plain) = Box::pin(self.plan_shaped(query, text, types, shape)).await?;
-        prepared.keep(&plan, is_plain.then(|| self.settings.present()));
-        Ok(plan)
+/// Returns a prepared statement's plan, replanning if it is stale.
+pub(super) async fn plan_of(
+    cx: &mut StatementContext<'_>,
+    prepared: &Prepared,
+    query: &Query,
+) -> SqlResult<Arc<Plan>> {
+    if let Some(plan) = prepared.plan(cx.session.settings.present())
+        && cx.is_current(&plan).await?
+        && cx.resolves_alike(&plan).await?
+    {
+        return Ok(plan);
     }
+    let shape = if prepared.gives_keys { Shape::WithKeys } else { Shape::Plain };
+    let (text, types) = (prepared.text(), &prepared.types);
+    let (plan, is_plain) = Box::pin(cx.plan_shaped(query, text, types, shape)).await?;
+    prepared.keep(&plan, is_plain.then(|| cx.session.settings.present()));
+    Ok(plan)
 }
 
 impl Session {
@@ -247,7 +248,7 @@ impl Session {
         }
         if let Some(parsed) = &parsed {
             self.statement_time = self.engine.now();
-            self.find_time(parsed).await?;
+            as_of::find_time(self, parsed).await?;
         }
         let text = parsed.as_ref().map_or("", |parsed| parsed.text.as_str());
         let (types, columns) = match statement {
@@ -255,7 +256,7 @@ impl Session {
                 let plan = self.plan_ahead(query, text, &types).await?;
                 let columns = gives_rows(query, &plan.columns).then(|| plan.columns.clone());
                 let mut types = plan.parameters.clone();
-                if let Some(positioned) = query.places.positioned() {
+                if let Some(positioned) = query.source_map.current_of() {
                     types.truncate(positioned.parameters);
                 }
                 (types, columns)
@@ -289,8 +290,8 @@ impl Session {
         text: &str,
         types: &[SqlType],
     ) -> SqlResult<Arc<Plan>> {
-        self.read_catalog_ahead(&(query, text, types), |work, (query, text, types)| {
-            Box::pin(work.plan(query, text, types))
+        self.read_catalog_ahead(&(query, text, types), |cx, (query, text, types)| {
+            Box::pin(cx.plan(query, text, types))
         })
         .await
     }
@@ -300,23 +301,22 @@ impl Session {
     async fn read_catalog_ahead<I, T>(
         &mut self,
         input: &I,
-        read: impl for<'w> Fn(&'w mut Work<'_>, &'w I) -> BoxFuture<'w, SqlResult<T>>,
+        read: impl for<'w> Fn(&'w mut StatementContext<'_>, &'w I) -> BoxFuture<'w, SqlResult<T>>,
     ) -> SqlResult<T> {
-        let open = self.work()?.open;
+        let open = self.statement_context()?.open;
         if !open.is_read_committed() || open.can_repeat_statement() {
-            return read(&mut self.work()?, input).await;
+            return read(&mut self.statement_context()?, input).await;
         }
         self.begin_statement(None).await?;
-        let mut attempts = 1..self.attempts();
-        let mut work = self.work()?;
+        let mut attempts = Attempts::new(self);
+        let mut cx = self.statement_context()?;
         loop {
-            let planned = read(&mut work, input).await;
-            let again = planned.as_ref().is_err_and(SqlError::asks_for_another_attempt);
-            if !again || !work.open.can_repeat_statement() || attempts.next().is_none() {
-                work.open.end_statement();
+            let planned = read(&mut cx, input).await;
+            if !planned.as_ref().is_err_and(|error| attempts.may_repeat_step(cx.open, error)) {
+                cx.open.end_statement();
                 return planned;
             }
-            Box::pin(work.open.repeat_statement()).await?;
+            Box::pin(cx.open.repeat_statement()).await?;
         }
     }
 
@@ -368,15 +368,12 @@ impl Session {
             );
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).detail(detail));
         }
-        let params = self.work()?.values_of(arguments, &prepared.types).await?;
+        let params = self.statement_context()?.values_of(arguments, &prepared.types).await?;
         Ok((prepared, params))
     }
 
     /// Substitutes the prepared query into CREATE TABLE AS EXECUTE. Otherwise returns `None`.
-    pub(super) async fn with_called(
-        &mut self,
-        create: &CreateTableAs,
-    ) -> SqlResult<Option<Change>> {
+    pub(super) async fn with_called(&mut self, create: &CreateTableAs) -> SqlResult<Option<Ddl>> {
         let Statement::Execute { name, arguments } = &create.query.statement else {
             return Ok(None);
         };
@@ -396,7 +393,7 @@ impl Session {
             let text = "prepared statement is not a SELECT";
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
         };
-        Ok(Some(Change::CreateTableAs(CreateTableAs { query: Box::new(query), ..create.clone() })))
+        Ok(Some(Ddl::CreateTableAs(CreateTableAs { query: Box::new(query), ..create.clone() })))
     }
 
     /// Fetches up to `max` rows, or all. Returns the count and whether more may follow.
@@ -427,7 +424,7 @@ impl Session {
             return Err(SqlError::internal("a portal without a query"));
         };
         let plan = self.plan_for(&prepared, query, &mut params).await?;
-        let count = Box::pin(self.work()?.run(&plan, &params, sink)).await?;
+        let count = Box::pin(self.statement_context()?.run(&plan, &params, sink)).await?;
         if let Some(portal) = self.portals.get_mut(name) {
             portal.broken = false;
             (portal.at, portal.end, portal.ran) = (1, Some(Ok(())), Some((plan, count)));
@@ -442,13 +439,13 @@ impl Session {
         query: &Query,
         params: &mut Vec<Datum>,
     ) -> SqlResult<Arc<Plan>> {
-        let plan = self.work()?.plan_of(prepared, query).await?;
+        let plan = plan_of(&mut self.statement_context()?, prepared, query).await?;
         check_same(prepared, query, &plan)?;
-        self.note_shown(&plan);
+        listing::capture(self, &plan);
         if plan.writes {
             self.read_ahead().await?;
         }
-        if let Some(positioned) = self.with_position(query, &plan, params)? {
+        if let Some(positioned) = current_of::with_position(self, query, &plan, params)? {
             *params = positioned;
         }
         Ok(plan)
@@ -464,9 +461,9 @@ impl Session {
         let mut given = 0;
         while max.is_none_or(|max| given < max) {
             let left = max.map_or(u64::MAX, |max| max - given);
-            let portion = usize::try_from(left).unwrap_or(PORTION).min(PORTION);
+            let batch_rows = usize::try_from(left).unwrap_or(BATCH_ROWS).min(BATCH_ROWS);
             let mut count = 0;
-            while count < portion
+            while count < batch_rows
                 && let Some(row) = portal.kept.get(portal.at + 1)
             {
                 if let Some(sink) = &mut sink {
@@ -485,11 +482,11 @@ impl Session {
                 }
                 sink.ready().await?;
             }
-            if count == portion {
+            if count == batch_rows {
                 continue;
             }
             match &portal.end {
-                None => self.read_on(portal, portion - count).await?,
+                None => self.read_on(portal, batch_rows - count).await?,
                 Some(Ok(())) => {
                     portal.at = portal.kept.last() + 1;
                     portal.kept.forget(portal.scroll, portal.at);
@@ -510,7 +507,7 @@ impl Session {
             portal.end = Some(Ok(()));
         }
         rows.into_iter().for_each(|row| portal.kept.push(row));
-        if others + portal.kept.bytes() > KEPT_BYTES_MAX && portal.kept.is_more_than(PORTION) {
+        if others + portal.kept.bytes() > KEPT_BYTES_MAX && portal.kept.is_more_than(BATCH_ROWS) {
             return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
                 .detail(format!(
                     "The cursors of a session keep at most {KEPT_BYTES_MAX} bytes of rows."
@@ -534,13 +531,13 @@ impl Session {
         if portal.run.is_none() {
             let plan = self.plan_for(&prepared, query, &mut portal.params).await?;
             portal.table = table_of(&plan);
-            let execution = Execution::new(&plan, &self.work()?.memory());
+            let execution = Execution::new(&plan, &self.statement_context()?.memory());
             portal.run = Some((plan, execution));
         }
         let Some((plan, execution)) = &mut portal.run else {
             return Err(SqlError::internal("portal is not running"));
         };
-        self.work()?.fetch_rows(plan, execution, &portal.params, max).await
+        self.statement_context()?.fetch_rows(plan, execution, &portal.params, max).await
     }
 }
 

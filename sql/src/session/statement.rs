@@ -1,47 +1,22 @@
-//! Runs and retries one statement, dispatching to `control`, `copy_in`, `copy_out`, `ddl` or
-//! [`Work`].
+//! Runs and retries one statement, dispatching to `control`, `copy_in`, `copy_out`, `sql_ddl` or
+//! [`StatementContext`].
 
-use std::time::Duration;
-
-use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
+use sql_ddl::SchemaChanger;
+use sql_exec::OrSql;
 use sql_exec::sink::ResultSink;
-use sql_exec::{OrSql, from_txn};
-use sql_parse::{Change, IsolationLevel, Parsed, Query, QueryKind, Statement};
+use sql_parse::{Ddl, Parsed, Query, QueryKind, Statement};
+use sql_schema::store::{self, schema_exists};
+use sql_statement::context::authority::SessionIdentity;
+use sql_statement::context::transaction::{OpenTxn, State};
+use sql_statement::context::{SessionContext, StatementContext};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType};
-use txn::db::TxnError;
+use sql_values::types::SqlType;
 
-use super::portal::{check_same, gives_rows};
+use super::cursor::plpgsql;
+use super::portal::{self, check_same, current_of, gives_rows, listing};
 use super::reply::text_rows;
-use super::{Session, Step, control};
-use crate::catalog::store::{self, Gates, schema_exists};
-use crate::ddl;
-use crate::work::Work;
-use crate::work::authority::{Acting, Who};
-use crate::work::routines::Depth;
-use crate::work::transaction::{OpenTxn, State};
-
-/// Maximum attempts after serialization failures.
-const MAX_ATTEMPTS: u32 = 10;
-/// The limit at READ COMMITTED, where clients expect no retry errors. Attempts keep their locks.
-const MAX_COMMITTED_ATTEMPTS: u32 = 1_000;
-/// The limit for a schema change, which under its gate conflicts only with earlier unleased
-/// transactions.
-const MAX_CHANGE_ATTEMPTS: u32 = 100;
-
-/// Row lock wait after which a schema change restarts, since its gates and leases may block others.
-const CHANGE_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How a statement is run.
-#[derive(Clone, Copy)]
-pub(super) struct Mode<'a> {
-    /// Types of the parameters, as far as they are known.
-    pub(super) types: &'a [SqlType],
-    /// Parameter values.
-    pub(super) params: &'a [Datum],
-    /// The statement ends an implicit transaction, whose commit is retried with it.
-    pub(super) last: bool,
-}
+use super::retry::{Attempts, CHANGE_LOCK_TIMEOUT};
+use super::{Mode, Session, Step, as_of, control};
 
 impl Session {
     /// Runs a statement.
@@ -93,7 +68,7 @@ impl Session {
     }
 
     /// Runs a statement, retrying serialization failures until output is sent
-    /// (T3 of `work::transaction`).
+    /// (T3 of `sql_statement::context::transaction`).
     async fn run_attempts(
         &mut self,
         parsed: &Parsed,
@@ -105,12 +80,9 @@ impl Session {
         }
         sink.text_style(self.settings.present().style);
         self.note_statement(&parsed.text);
-        self.find_time(parsed).await?;
-        self.note_lasting(&parsed.statement);
-        let most = match parsed.statement {
-            Statement::Change(_) => MAX_CHANGE_ATTEMPTS.max(self.attempts()),
-            _ => self.attempts(),
-        };
+        as_of::find_time(self, parsed).await?;
+        self.note_side_effects(&parsed.statement);
+        let mut attempts = Attempts::for_statement(self, &parsed.statement);
         if !matches!(parsed.statement, Statement::Control(_) | Statement::Fetch { .. }) {
             self.begin_statement(None).await?;
         } else if let State::Open(open) = &mut self.state {
@@ -120,7 +92,6 @@ impl Session {
         if streams_rows(&parsed.statement) {
             self.note_restartable();
         }
-        let mut attempt = 0;
         loop {
             let error = match self.attempt(parsed, mode, sink).await {
                 Ok(step) => {
@@ -133,75 +104,16 @@ impl Session {
                     self.settle_locks().await;
                     return Ok(step);
                 }
-                Err(error) => self.given_way(error),
+                Err(error) => self.retryable_lock_timeout(error),
             };
-            attempt += 1;
-            let again = self.is_worth_another(&error)
-                && attempt < most
-                && self.is_unheard(sink)
-                && Box::pin(self.restart(attempt)).await?;
-            if !again {
+            if !attempts.restart_statement(self, &error, true, sink).await? {
                 // Send the notices raised before the failure.
                 self.tell_notices(sink)?;
                 return Err(error);
             }
             sink.discard();
-            self.pause(attempt).await;
+            attempts.back_off(&self.engine.env).await;
         }
-    }
-
-    /// Converts a schema change's internal lock timeout to a retryable error.
-    fn given_way(&self, error: SqlError) -> SqlError {
-        let client = self.settings.present().lock_timeout;
-        // The client's `lock_timeout` spans all attempts.
-        let waited = Duration::from_micros(self.engine.now().abs_diff(self.statement_time));
-        let own = client.is_none_or(|client| client > CHANGE_LOCK_TIMEOUT.max(waited));
-        if !self.changing || !own || error != from_txn(TxnError::LockTimeout) {
-            return error;
-        }
-        let text = "could not serialize access due to concurrent transactions";
-        SqlError::new(SqlState::SERIALIZATION_FAILURE, text)
-            .detail("A row that the schema change needs stayed locked.")
-            .hint("The transaction might succeed if retried.")
-    }
-
-    /// Remembers whether the statement that begins now is the first of an implicit transaction.
-    pub(super) fn note_whether_alone(&mut self) {
-        self.was_alone = match &self.state {
-            State::Open(open) => !open.explicit && open.statements == 0,
-            State::Idle => true,
-            State::Failed(_) => false,
-        };
-    }
-
-    /// Returns the attempt limit for the isolation level.
-    pub(super) fn attempts(&self) -> u32 {
-        let modes = match &self.state {
-            State::Open(open) => open.modes(),
-            _ => self.settings.present().modes,
-        };
-        match modes.isolation {
-            IsolationLevel::Serializable | IsolationLevel::RepeatableRead => MAX_ATTEMPTS,
-            IsolationLevel::ReadCommitted | IsolationLevel::ReadUncommitted => {
-                MAX_COMMITTED_ATTEMPTS
-            }
-        }
-    }
-
-    /// Returns whether a retry could succeed.
-    pub(super) fn is_worth_another(&mut self, error: &SqlError) -> bool {
-        let was_victim = self.advisory.was_victim();
-        if was_victim {
-            self.is_lasting();
-        }
-        if let State::Open(open) = &mut self.state
-            && error.state == SqlState::DEADLOCK_DETECTED
-        {
-            // Only a transaction that releases everything lets the others go on.
-            open.is_deadlock_victim = !was_victim && open.statements == 0;
-            return open.is_deadlock_victim;
-        }
-        !was_victim && error.asks_for_another_attempt()
     }
 
     /// Begins a statement or a portal's first execution. READ COMMITTED takes a new snapshot, which
@@ -238,53 +150,8 @@ impl Session {
         }
     }
 
-    /// Restarts the statement, or the transaction if it has run nothing else. A failed implicit
-    /// commit leaves no transaction open.
-    pub(super) async fn restart(&mut self, attempt: u32) -> SqlResult<bool> {
-        self.advisory.undo();
-        if let State::Open(open) = &mut self.state
-            && open.is_deadlock_victim
-        {
-            open.give_back();
-            if self.changing {
-                self.gates.clear();
-                self.engine.env.clock.sleep(Gates::GIVE_WAY).await;
-            }
-        }
-        match &mut self.state {
-            State::Open(open) if open.can_repeat_statement() => open.repeat_statement().await?,
-            State::Open(open) if open.statements == 0 => {
-                *open = open.restarted(&self.engine, attempt);
-                open.begin_statement().await?;
-            }
-            State::Idle if self.was_alone => {
-                let modes = self.settings.present().modes;
-                let time = self.statement_time;
-                let mut open = OpenTxn::begin_again(&self.engine, false, modes, time, attempt);
-                open.begin_statement().await?;
-                self.state = State::Open(open);
-            }
-            _ => return Ok(false),
-        }
-        if !self.changing {
-            self.note_restartable();
-        }
-        Ok(true)
-    }
-
-    /// Backs off exponentially with jitter. The first retry is immediate: it takes the locks that
-    /// the first attempt lacked and waits there.
-    pub(super) async fn pause(&self, attempt: u32) {
-        if attempt == 1 {
-            return;
-        }
-        let longest = 1_000u64 << attempt.min(8);
-        let micros = longest / 2 + self.engine.env.rng.below(longest / 2 + 1);
-        self.engine.env.clock.sleep(Duration::from_micros(micros)).await;
-    }
-
     /// In a failed block, fails with 25P02 unless the statement ends or rewinds it
-    /// (T2 of `work::transaction`).
+    /// (T2 of `sql_statement::context::transaction`).
     pub(super) fn check_not_failed(&self, statement: &Statement) -> SqlResult<()> {
         let cures =
             matches!(statement, Statement::Control(control) if control::ends_failed_block(control));
@@ -319,7 +186,7 @@ impl Session {
     }
 
     /// Returns the statement context, opening a transaction if needed.
-    pub(crate) fn work(&mut self) -> SqlResult<Work<'_>> {
+    pub(crate) fn statement_context(&mut self) -> SqlResult<StatementContext<'_>> {
         self.ensure_open();
         let State::Open(open) = &mut self.state else {
             return Err(SqlError::internal("no open transaction"));
@@ -337,29 +204,25 @@ impl Session {
             is_first: open.statements == 0,
             is_read_only: open.read_only,
         });
-        open.catalog.know_gates(&self.gates);
+        open.catalog.set_schema_locks(&self.schema_locks);
         let temporary = self.temporary.as_ref().map(|schema| (schema.name().clone(), schema.oid()));
         open.catalog.know_temporary(temporary);
         self.advisory.bind(&mut open.txn, false);
-        Ok(Work {
+        let session = SessionContext {
             engine: &self.engine,
             settings: &self.settings,
-            open,
-            gates: &mut self.gates,
-            who: Who { connected: &self.connected, definer: None },
-            acting: Acting { role: BOOTSTRAP_ROLE, bound: None },
+            identity: SessionIdentity { connected: &self.connected, definer: None },
             database: &self.database,
-            number: self.number,
-            time: self.statement_time,
+            connection_id: self.number,
+            statement_time: self.statement_time,
             interrupt: &self.interrupt,
             sequences: &self.sequences,
             generator: &self.generator,
             advisory: &self.advisory,
             listening: &self.listening,
             temporary: self.temporary.as_ref(),
-            arguments: None,
-            calls: Depth::default(),
-        })
+        };
+        Ok(StatementContext::new(session, open, &mut self.schema_locks))
     }
 
     async fn attempt(
@@ -377,8 +240,8 @@ impl Session {
                 let mode = Mode { types: &prepared.types, params: &params, last: false };
                 match prepared.statement() {
                     Some(Statement::Query(query)) => {
-                        let mut work = self.work()?;
-                        let plan = work.plan_of(&prepared, query).await?;
+                        let mut cx = self.statement_context()?;
+                        let plan = portal::plan_of(&mut cx, &prepared, query).await?;
                         check_same(&prepared, query, &plan)?;
                         self.run_query(query, prepared.text(), mode, sink).await?
                     }
@@ -406,13 +269,13 @@ impl Session {
             Statement::Fetch { name, direction, only_move } => {
                 Box::pin(self.fetch_cursor(name, *direction, *only_move, sink)).await?
             }
-            Statement::Change(change) => {
+            Statement::Ddl(change) => {
                 let called = match change {
-                    Change::CreateTableAs(create) => Box::pin(self.with_called(create)).await?,
+                    Ddl::CreateTableAs(create) => Box::pin(self.with_called(create)).await?,
                     _ => None,
                 };
                 let change = called.as_ref().unwrap_or(change);
-                if let Some(what) = ddl::runs_alone(change) {
+                if let Some(what) = sql_ddl::runs_alone(change) {
                     self.forbid_transaction(what)?;
                 }
                 self.read_ahead().await?;
@@ -424,9 +287,10 @@ impl Session {
                 // At every isolation level, a schema change's catalog and row reads must hold at
                 // commit.
                 self.rely(self.changing);
-                let work = self.work()?;
-                work.open.change = work.open.alone.then(|| parsed.text.clone());
-                let (tag, notices) = Box::pin(ddl::run(work, change)).await?;
+                let mut cx = self.statement_context()?;
+                cx.open.change = cx.open.alone.then(|| parsed.text.clone());
+                let (tag, notices) =
+                    Box::pin(sql_ddl::run(SchemaChanger::new(&mut cx), change)).await?;
                 self.rely(false);
                 if self.temporary.is_some() {
                     self.settings.note_shadows();
@@ -434,7 +298,7 @@ impl Session {
                 for notice in notices {
                     self.notify(notice, sink)?;
                 }
-                self.has_changed_schemas |= ddl::changes_schemas(change);
+                self.has_changed_schemas |= sql_ddl::changes_schemas(change);
                 tag
             }
             Statement::Control(control) => {
@@ -442,8 +306,8 @@ impl Session {
             }
             Statement::Unsupported(what) => return Err(SqlError::unsupported(what)),
         };
-        self.settle_asked(sink)?;
-        if mode.last || self.is_alone_in_the_past() {
+        self.apply_call_effects(sink)?;
+        if mode.last || as_of::is_single_statement(self) {
             self.finish_implicit(sink).await?;
         }
         sink.complete(&tag)?;
@@ -460,7 +324,7 @@ impl Session {
     /// Records whether the running statement is the whole transaction.
     pub(super) fn note_whole(&mut self, last: bool) {
         if let State::Open(open) = &mut self.state {
-            open.note_whole(last && self.was_alone);
+            open.note_whole(last && self.retry.was_alone);
         }
     }
 
@@ -473,8 +337,8 @@ impl Session {
     ) -> SqlResult<String> {
         self.ensure_open();
         self.note_whole(last);
-        let plan = self.work()?.plan(query, text, types).await?;
-        let positioned = self.with_position(query, &plan, params)?;
+        let plan = self.statement_context()?.plan(query, text, types).await?;
+        let positioned = current_of::with_position(self, query, &plan, params)?;
         let params = positioned.as_deref().unwrap_or(params);
         if plan.parameters.len() > params.len() {
             let text = format!("there is no parameter ${}", params.len() + 1);
@@ -486,8 +350,8 @@ impl Session {
         if plan.writes {
             self.read_ahead().await?;
         }
-        self.note_shown(&plan);
-        let affected = self.work()?.run(&plan, params, sink).await?;
+        listing::capture(self, &plan);
+        let affected = self.statement_context()?.run(&plan, params, sink).await?;
         Ok(match query.kind {
             QueryKind::Call => "CALL".into(),
             _ => sql_exec::tag(&plan, affected),
@@ -500,15 +364,15 @@ impl Session {
     }
 
     /// Hands the notices, setting changes and cursors of function calls to the session.
-    pub(super) fn settle_asked(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
+    pub(super) fn apply_call_effects(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         self.tell_notices(sink)?;
         let State::Open(open) = &mut self.state else { return Ok(()) };
-        for assignment in open.asked.replace(Vec::new()) {
+        for assignment in open.assignments.replace(Vec::new()) {
             if let Some((name, value)) = assignment.apply(&mut self.settings)? {
                 sink.parameter(&name, &value)?;
             }
         }
-        self.publish_cursors()
+        plpgsql::publish_cursors(self)
     }
 
     async fn explain(
@@ -521,16 +385,16 @@ impl Session {
         if analyze {
             return Err(SqlError::unsupported("EXPLAIN ANALYZE"));
         }
-        let mut work = self.work()?;
-        let plan = work.plan(query, text, types).await?;
-        work.check_needs(&plan).await?;
+        let mut cx = self.statement_context()?;
+        let plan = cx.plan(query, text, types).await?;
+        cx.check_needs(&plan).await?;
         Ok(sql_plan::explain::explain(&plan, sql_functions::registry()))
     }
 }
 
 /// True for DDL. DO is dispatched like DDL, but only runs queries.
 fn changes_schema(statement: &Statement) -> bool {
-    matches!(statement, Statement::Change(change) if !matches!(change, Change::DoBlock(_)))
+    matches!(statement, Statement::Ddl(change) if !matches!(change, Ddl::DoBlock(_)))
 }
 
 /// True if the statement may send rows to the client while it is still reading.

@@ -95,7 +95,7 @@ async fn no_statement_sends_a_request_a_row() {
     ];
     for text in statements {
         let requests = world.requests_of(text).await;
-        // A large index takes two gate cycles and a few requests per batch.
+        // A large index takes two schema lock cycles and a few requests per batch.
         let most = if text.starts_with("create") { 60 } else { 30 };
         assert!(requests < most, "{requests} for {text}");
     }

@@ -10,7 +10,7 @@ use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine};
 use txn::Env;
 use txn::db::{Config, Db};
-use txn::testing::{LocalCluster, MAX_OFFSET, Meeting, Way};
+use txn::testing::{FaultTrigger, LocalCluster, MAX_OFFSET, SendFault};
 
 use super::jobs::youngest;
 use super::schema::pause;
@@ -62,7 +62,7 @@ async fn a_constraint_is_validated_by_a_node_whose_clock_is_behind_its_commit() 
     assert_eq!(youngest(&mut behind).await.1, "succeeded");
 }
 
-/// A lease must not start before its descriptor's read timestamp (L9 of `catalog::lease`).
+/// A lease must not start before its descriptor's read timestamp (L9 of `sql_schema::lease`).
 /// Otherwise an old transaction could use a new index whose entries lie beyond its uncertainty
 /// interval.
 #[tokio::test(start_paused = true)]
@@ -147,7 +147,7 @@ async fn commit_late(cluster: &Arc<LocalCluster>, meanwhile: impl Future) -> usi
     begin_without_lease(cluster, &mut writer, "insert into t values (901, -1)").await;
     read_new_row(cluster, &mut writer).await;
     pause(10).await;
-    cluster.meet(Meeting { request: "commit".into(), fate: Way::Late(3_000), times: 1 });
+    cluster.meet(FaultTrigger { request: "commit".into(), fate: SendFault::Late(3_000), times: 1 });
     let (committed, ()) = futures::join!(run(&mut writer, "commit"), async {
         pause(1).await;
         meanwhile.await;
@@ -204,14 +204,14 @@ async fn change_beside(commit: impl AsyncFn(&Arc<LocalCluster>, LocalBoxFuture<'
 }
 
 /// A job must scan above its statement's commit, or it misses rows in between
-/// (U6 of `ddl::backfill`).
+/// (U6 of `sql_ddl::jobs::backfill`).
 #[tokio::test(start_paused = true)]
 async fn no_row_arrives_where_a_change_has_been() {
     change_beside(async |cluster, change| commit_late(cluster, change).await).await;
 }
 
-/// The scan timestamp rule (U6 of `ddl::backfill`) also holds without a lease to wait for. The test
-/// loses each of the node's commits in turn.
+/// The scan timestamp rule (U6 of `sql_ddl::jobs::backfill`) also holds without a lease to wait for.
+/// The test loses each of the node's commits in turn.
 #[tokio::test(start_paused = true)]
 async fn no_row_arrives_where_a_job_without_a_lease_has_been() {
     for spared in 1..16 {
@@ -219,8 +219,8 @@ async fn no_row_arrives_where_a_job_without_a_lease_has_been() {
         tables(&cluster, 600).await;
         let mut changer = behind(&cluster);
         let made = commit_late(&cluster, async {
-            for (fate, times) in [(Way::Late(0), spared), (Way::Unreachable, 1)] {
-                cluster.meet(Meeting { request: "commit".into(), fate, times });
+            for (fate, times) in [(SendFault::Late(0), spared), (SendFault::Unreachable, 1)] {
+                cluster.meet(FaultTrigger { request: "commit".into(), fate, times });
             }
             // A failed build leaves no index, which is also correct.
             let _ = run(&mut changer, "create index on t (b)").await;
@@ -231,7 +231,7 @@ async fn no_row_arrives_where_a_job_without_a_lease_has_been() {
 }
 
 /// A lease released at the local time would let the change run below the commit
-/// (L10 of `catalog::lease`).
+/// (L10 of `sql_schema::lease`).
 #[tokio::test(start_paused = true)]
 async fn a_change_sees_the_row_of_a_commit_that_it_has_waited_for() {
     change_beside(async |cluster, change| commit_pushed(cluster, change).await).await;

@@ -9,14 +9,17 @@ use sql::session::{Session, SqlEngine, resume_jobs};
 use tokio::task::JoinHandle;
 use txn::Env;
 use txn::db::{Config, Db};
-use txn::testing::{LocalCluster, Mortal};
+use txn::testing::{CrashableScope, LocalCluster};
 
 use super::schema::{large, lock_row, pause};
 use super::{engine, ok, run, session};
 
 /// A node that can crash, and a statement that runs there.
-pub(super) fn on_mortal_node(cluster: &Arc<LocalCluster>, text: &'static str) -> Arc<Mortal> {
-    let life = Arc::new(Mortal::default());
+pub(super) fn on_mortal_node(
+    cluster: &Arc<LocalCluster>,
+    text: &'static str,
+) -> Arc<CrashableScope> {
+    let life = Arc::new(CrashableScope::default());
     let env = Env { tasks: life.clone(), ..cluster.env.clone() };
     let db = Db::new(env.clone(), cluster.clone(), Config::default());
     let mut session = session(&SqlEngine::new(db, env.clone(), Memory::new(DEFAULT_NODE_BYTES)));

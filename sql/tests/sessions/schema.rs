@@ -14,11 +14,11 @@ use sql::types::{Datum, SqlType};
 use tokio::time::Instant;
 use txn::Env;
 use txn::db::{Config, Db, Txn, TxnOptions};
-use txn::testing::{LocalCluster, Mortal};
+use txn::testing::{CrashableScope, LocalCluster};
 
 use super::{engine, ok, run, session};
 
-/// Time limit for an unblocked change: gate polling and a few requests.
+/// Time limit for an unblocked change: schema lock polling and a few requests.
 const SHORT: Duration = Duration::from_secs(2);
 
 pub(super) async fn pause(millis: u64) {
@@ -70,11 +70,11 @@ async fn a_change_waits_for_open_blocks_and_new_statements_for_the_change() {
 }
 
 /// A node whose lease expired must not read newer rows with a stale descriptor
-/// (C4 of `catalog::store`).
+/// (C4 of `sql_schema::store`).
 #[tokio::test(start_paused = true)]
 async fn who_has_outlived_a_lease_reads_on_only_if_the_table_is_the_same() {
     let cluster = LocalCluster::new();
-    let life = Arc::new(Mortal::default());
+    let life = Arc::new(CrashableScope::default());
     let env = Env { tasks: life.clone(), ..cluster.env.clone() };
     let cut_off = SqlEngine::new(super::db(&cluster), env, Memory::new(DEFAULT_NODE_BYTES));
     let (mut changer, mut reader) = (session(&engine(&cluster)), session(&cut_off));
@@ -332,7 +332,7 @@ async fn writers_maintain_an_index_that_is_being_built() {
     assert_eq!(ok(&mut two, "select a from t where c = 'x1351'").await, ["SELECT 0"]);
 }
 
-/// As in PostgreSQL, a failed block stops blocking others: it releases its leases and gates.
+/// As in PostgreSQL, a failed block stops blocking others: it releases its leases and schema locks.
 #[tokio::test(start_paused = true)]
 async fn a_failed_block_is_not_waited_for() {
     let cluster = LocalCluster::new();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sql::row::{index_span, table_span};
 use sql::session::{Session, TxnStatus, resume_jobs};
-use sql_catalog::descriptor::database::{DatabaseId, TablePlace};
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{FIRST_INDEX, TableId};
 use txn::db::{Txn, TxnOptions};
 use txn::testing::LocalCluster;
@@ -39,7 +39,7 @@ const WRITES: &[&str] = &[
     "delete from p where id = 699",
 ];
 
-async fn place(session: &mut Session) -> TablePlace {
+async fn place(session: &mut Session) -> QualifiedTableId {
     let oid = ok(session, "select 't'::regclass::oid").await[0].parse().expect("an oid");
     DatabaseId::FIRST.place(TableId(oid))
 }

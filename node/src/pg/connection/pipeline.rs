@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use sql::error::{SqlError, SqlResult};
+use sql::session::MAX_SCOPE_ATTEMPTS;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Connection, End};
@@ -18,8 +19,6 @@ use crate::pg::sink::WireSink;
 
 /// Bytes of messages that are kept.
 const PIPELINE_BYTES_MAX: usize = 1 << 20;
-/// Attempts of a pipeline.
-const ATTEMPTS_MAX: u32 = 10;
 
 /// The messages received since the last ReadyForQuery.
 #[derive(Default)]
@@ -84,7 +83,7 @@ where
     pub(super) fn begin_pipeline(&mut self) {
         if self.pipeline.messages.is_empty() && !self.pipeline.is_whole && self.pipeline.bytes == 0
         {
-            self.pipeline.is_whole = self.session.begin_stretch();
+            self.pipeline.is_whole = self.session.begin_retry_scope();
             // A nonzero size marks the pipeline as started, even if it cannot be retried.
             self.pipeline.bytes = 1;
             if self.pipeline.is_whole {
@@ -102,9 +101,9 @@ where
         mut result: SqlResult<()>,
     ) -> Result<SqlResult<()>, End> {
         self.pipeline.add(message);
-        for attempt in 1..ATTEMPTS_MAX {
+        for attempt in 1..MAX_SCOPE_ATTEMPTS {
             match &result {
-                Err(error) if self.can_repeat(error) => result = self.run_again(attempt).await?,
+                Err(error) if self.can_retry(error) => result = self.run_again(attempt).await?,
                 _ => break,
             }
         }
@@ -116,9 +115,9 @@ where
         &mut self,
         mut result: SqlResult<()>,
     ) -> Result<SqlResult<()>, End> {
-        for attempt in 1..ATTEMPTS_MAX {
+        for attempt in 1..MAX_SCOPE_ATTEMPTS {
             match &result {
-                Err(error) if self.can_repeat(error) => {
+                Err(error) if self.can_retry(error) => {
                     result = self.run_again(attempt).await?;
                     if result.is_ok() {
                         result = self.session.sync().await;
@@ -130,8 +129,8 @@ where
         Ok(result)
     }
 
-    fn can_repeat(&self, error: &SqlError) -> bool {
-        self.pipeline.is_whole && self.wire.writer.can_take_back() && self.session.can_repeat(error)
+    fn can_retry(&self, error: &SqlError) -> bool {
+        self.pipeline.is_whole && self.wire.writer.can_take_back() && self.session.can_retry(error)
     }
 
     async fn run_again(&mut self, attempt: u32) -> Result<SqlResult<()>, End> {
@@ -144,7 +143,7 @@ where
             }
         }
         let mut sink = WireSink::simple(&mut self.wire.writer, &mut self.values);
-        let mut result = self.session.repeat(attempt, &mut sink).await;
+        let mut result = self.session.retry_scope(attempt, &mut sink).await;
         for (at, message) in messages.iter().enumerate() {
             if result.is_ok() {
                 result = self.step(message, at + 1 == messages.len()).await?;

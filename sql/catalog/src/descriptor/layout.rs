@@ -25,7 +25,7 @@ pub struct Layout {
 }
 
 /// The extra state that writers maintain for the new schema while a job backfills existing rows
-/// (`sql::ddl::transition`). All indexes being built belong to the new schema.
+/// (`sql_ddl::jobs::transition`). All indexes being built belong to the new schema.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transition {
     /// Shadow columns that hold the new values, in evaluation order.

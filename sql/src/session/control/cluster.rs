@@ -22,10 +22,10 @@ const COLUMNS: [(&str, SqlType); 8] = [
 
 impl Run for ShowCluster {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
-        let mut work = session.work()?;
-        work.acting = work.acting().await?;
-        work.check_superuser("see the cluster")?;
-        let nodes = work.engine.db.nodes().await.map_err(sql_exec::from_txn)?;
+        let mut cx = session.statement_context()?;
+        cx.current_role = cx.current_role().await?;
+        cx.check_superuser("see the cluster")?;
+        let nodes = cx.session.engine.db.nodes().await.map_err(sql_exec::from_txn)?;
         sink.columns(&output(&COLUMNS))?;
         for node in nodes {
             let status = node.status();

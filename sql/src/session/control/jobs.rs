@@ -3,13 +3,13 @@
 use sql_exec::sink::ResultSink;
 use sql_parse::ShowJobs;
 use sql_plan::OutputColumn;
+use sql_schema::databases;
+use sql_schema::jobs::{self, Job, Status, Task};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 use txn::db::TxnOptions;
 
 use super::{Run, Tag, number, output};
-use crate::catalog::databases;
-use crate::catalog::jobs::{self, Job, Status, Task};
 use crate::session::Session;
 
 const COLUMNS: [(&str, SqlType); 12] = [
@@ -29,9 +29,9 @@ const COLUMNS: [(&str, SqlType); 12] = [
 
 impl Run for ShowJobs {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
-        let mut work = session.work()?;
-        let bound = work.acting().await?.bound;
-        let db = &work.engine.db;
+        let mut cx = session.statement_context()?;
+        let bound = cx.current_role().await?.bound;
+        let db = &cx.session.engine.db;
         let databases = databases::all(&mut db.begin(TxnOptions::default())).await?;
         let is_shown = |job: &Job| {
             self.only.is_none_or(|id| id == u64::from(job.id))
@@ -41,8 +41,8 @@ impl Run for ShowJobs {
         sink.columns(&output(&COLUMNS))?;
         for job in all.into_iter().filter(is_shown) {
             let database = databases.iter().find(|known| known.id.0 == job.database);
-            let database = database.map(|known| match known.id == work.engine.database {
-                true => work.database,
+            let database = database.map(|known| match known.id == cx.session.engine.database {
+                true => cx.session.database,
                 false => &known.name,
             });
             sink.row(&[

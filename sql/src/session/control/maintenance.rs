@@ -1,7 +1,9 @@
 //! Tables as a whole: VACUUM, ANALYZE, REINDEX, CLUSTER, CHECKPOINT, LOCK TABLE.
 
+use sql_ddl::SchemaChanger;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Analyze, Checkpoint, Cluster, LockTable, Name, Reindex, Vacuum};
+use sql_statement::context::undefined;
 use sql_values::error::{SqlResult, SqlState};
 
 use super::{Run, Tag};
@@ -11,14 +13,14 @@ impl Run for Vacuum {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
         // There is nothing to vacuum, and there are no statistics yet.
         session.forbid_transaction("VACUUM")?;
-        session.check_tables(&self.tables).await?;
+        check_tables(session, &self.tables).await?;
         Ok("VACUUM".into())
     }
 }
 
 impl Run for Analyze {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
-        session.check_tables(&self.tables).await?;
+        check_tables(session, &self.tables).await?;
         Ok("ANALYZE".into())
     }
 }
@@ -28,19 +30,20 @@ impl Run for Reindex {
         // Indexes always match their table, so nothing is rebuilt.
         match &self.name {
             Some(name) if self.index => {
-                let found = session.work()?.index_or_primary(name, true).await;
+                let found = SchemaChanger::new(&mut session.statement_context()?)
+                    .index_or_primary(name, true)
+                    .await;
                 let (table, _) = found.map_err(|error| match error.state {
-                    SqlState::UNDEFINED_OBJECT => crate::work::undefined(name),
+                    SqlState::UNDEFINED_OBJECT => undefined(name),
                     _ => error,
                 })?;
                 as_current_role(session).await?.check_owns(&table)?;
             }
             Some(name) => {
-                let mut work = as_current_role(session).await?;
-                let table =
-                    work.find_table(name).await?.ok_or_else(|| crate::work::undefined(name))?;
-                work.check_owns(&table)?;
-                if table.kind == sql_catalog::descriptor::TableKind::View {
+                let mut cx = as_current_role(session).await?;
+                let table = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
+                cx.check_owns(&table)?;
+                if table.is_view() {
                     let text = format!("\"{}\" is not a table or materialized view", table.name);
                     return Err(sql_values::error::SqlError::new(
                         SqlState::WRONG_OBJECT_TYPE,
@@ -57,7 +60,7 @@ impl Run for Reindex {
 impl Run for Cluster {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
         // Rows are in the order of their primary key, always.
-        session.check_tables(&self.tables).await?;
+        check_tables(session, &self.tables).await?;
         Ok("CLUSTER".into())
     }
 }
@@ -73,23 +76,23 @@ impl Run for Checkpoint {
 impl Run for LockTable {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
         session.require_transaction("LOCK TABLE")?;
-        session.work()?.lock_tables(self).await?;
+        session.statement_context()?.lock_tables(self).await?;
         Ok("LOCK TABLE".into())
     }
 }
 
-async fn as_current_role(session: &mut Session) -> SqlResult<crate::work::Work<'_>> {
-    let mut work = session.work()?;
-    work.acting = work.acting().await?;
-    Ok(work)
+async fn as_current_role(
+    session: &mut Session,
+) -> SqlResult<sql_statement::context::StatementContext<'_>> {
+    let mut cx = session.statement_context()?;
+    cx.current_role = cx.current_role().await?;
+    Ok(cx)
 }
 
-impl Session {
-    async fn check_tables(&mut self, tables: &[Name]) -> SqlResult<()> {
-        let mut work = self.work()?;
-        for name in tables {
-            work.find_table(name).await?.ok_or_else(|| crate::work::undefined(name))?;
-        }
-        Ok(())
+async fn check_tables(session: &mut Session, tables: &[Name]) -> SqlResult<()> {
+    let mut cx = session.statement_context()?;
+    for name in tables {
+        cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
     }
+    Ok(())
 }

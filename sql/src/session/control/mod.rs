@@ -16,11 +16,11 @@ use std::borrow::Cow;
 use sql_exec::sink::ResultSink;
 use sql_parse::Control;
 use sql_plan::OutputColumn;
+use sql_statement::context::transaction::{OpenTxn, State};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
 use super::Session;
-use crate::work::transaction::{OpenTxn, State};
 
 /// A command tag.
 pub(super) type Tag = Cow<'static, str>;
@@ -30,7 +30,8 @@ trait Run {
     /// Runs the statement.
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag>;
 
-    /// Returns whether the statement ends or rewinds a failed block (T2 of `work::transaction`).
+    /// Returns whether the statement ends or rewinds a failed block
+    /// (T2 of `sql_statement::context::transaction`).
     fn ends_failed_block(&self) -> bool {
         false
     }

@@ -1,5 +1,6 @@
 //! Prepared statements and cursors: PREPARE, DEALLOCATE, CLOSE, DISCARD.
 
+use sql_ddl::SchemaChanger;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Close, Deallocate, Discard, Prepare};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -18,7 +19,9 @@ impl Run for Prepare {
         let mut known = Vec::with_capacity(types.len());
         for (ty, named) in types {
             known.push(match named {
-                Some(named) => session.work()?.type_named(named).await?,
+                Some(named) => {
+                    SchemaChanger::new(&mut session.statement_context()?).type_named(named).await?
+                }
                 None => *ty,
             });
         }
@@ -51,18 +54,17 @@ impl Run for Close {
     }
 }
 
-impl Session {
-    async fn discard_temporary(&mut self) -> SqlResult<()> {
-        if self.temporary.is_none() {
-            return Ok(());
-        }
-        self.ensure_open();
-        self.rely(true);
-        let dropped = self.work()?.drop_temporary().await;
-        self.rely(false);
-        self.settings.note_shadows();
-        dropped
+async fn discard_temporary(session: &mut Session) -> SqlResult<()> {
+    if session.temporary.is_none() {
+        return Ok(());
     }
+    session.ensure_open();
+    session.rely(true);
+    let dropped =
+        sql_ddl::drop_temporary(&mut SchemaChanger::new(&mut session.statement_context()?)).await;
+    session.rely(false);
+    session.settings.note_shadows();
+    dropped
 }
 
 impl Run for Discard {
@@ -78,7 +80,7 @@ impl Run for Discard {
                     let (notes, memory) = session.notes()?;
                     notes.unlisten(memory, None)?;
                 }
-                session.discard_temporary().await?;
+                discard_temporary(session).await?;
                 tell(sink, &session.settings.reset())?;
                 session.settings.set_role("session_authorization", None, false);
                 "DISCARD ALL"
@@ -89,7 +91,7 @@ impl Run for Discard {
                 "DISCARD SEQUENCES"
             }
             Discard::Temp => {
-                session.discard_temporary().await?;
+                discard_temporary(session).await?;
                 "DISCARD TEMP"
             }
         };

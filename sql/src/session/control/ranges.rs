@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_ddl::{SchemaChanger, zone};
 use sql_exec::row;
 use sql_exec::sink::ResultSink;
-use sql_parse::{RangesOf, ShowRanges};
+use sql_parse::{ShowRanges, ZoneTarget};
 use sql_plan::OutputColumn;
+use sql_schema::store::descriptors_of;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
 use super::{Run, Tag, number, output};
-use crate::catalog::store::descriptors_of;
 use crate::session::Session;
 
 const COLUMNS: [(&str, SqlType); 7] = [
@@ -26,17 +27,20 @@ const COLUMNS: [(&str, SqlType); 7] = [
 
 impl Run for ShowRanges {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
-        let mut work = session.work()?;
-        work.acting = work.acting().await?;
-        work.check_superuser("see ranges")?;
-        let database = RangesOf::Database(work.database.to_owned());
-        let zone = work.zone(self.of.as_ref().unwrap_or(&database)).await?;
-        let ranges = work.engine.db.ranges(zone.span.clone()).await.map_err(sql_exec::from_txn)?;
+        let mut cx = session.statement_context()?;
+        cx.current_role = cx.current_role().await?;
+        cx.check_superuser("see ranges")?;
+        let database = ZoneTarget::Database(cx.session.database.to_owned());
+        let zone =
+            zone::resolve(&mut SchemaChanger::new(&mut cx), self.of.as_ref().unwrap_or(&database))
+                .await?;
+        let ranges =
+            cx.session.engine.db.ranges(zone.span.clone()).await.map_err(sql_exec::from_txn)?;
         let mut all = Vec::new();
         if zone.table.is_none() {
-            for database in work.all_databases().await? {
+            for database in SchemaChanger::new(&mut cx).all_databases().await? {
                 if zone.span.contains(&bytes::Bytes::from(row::database_prefix(database.id))) {
-                    all.extend(descriptors_of(&mut work.open.txn, database.id).await?);
+                    all.extend(descriptors_of(&mut cx.open.txn, database.id).await?);
                 }
             }
         }

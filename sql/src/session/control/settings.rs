@@ -3,15 +3,15 @@
 use sql_exec::sink::ResultSink;
 use sql_parse::{Reset, Set, SetValue, Show, TransactionModes};
 use sql_plan::OutputColumn;
+use sql_statement::context::set_config::check_may_set;
+use sql_statement::context::transaction::State;
+use sql_system::settings::{Settings, level_named};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
-use super::{Run, Tag};
+use super::{Run, Tag, transaction};
 use crate::session::Session;
 use crate::session::reply::{tell, text_column, text_rows};
-use crate::settings::{Settings, level_named};
-use crate::work::set_config::check_may_set;
-use crate::work::transaction::State;
 
 impl Run for Set {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
@@ -26,11 +26,11 @@ impl Run for Set {
         };
         session.ensure_open();
         if Settings::is_role(name) {
-            session.become_role(name, value.as_deref(), *local).await?;
+            become_role(session, name, value.as_deref(), *local).await?;
             return Ok("SET".into());
         }
-        check_may_set(&mut session.work()?, name).await?;
-        if session.set_of_transaction(name, value.as_deref())? {
+        check_may_set(&mut session.statement_context()?, name).await?;
+        if set_of_transaction(session, name, value.as_deref())? {
             return Ok("SET".into());
         }
         if let Some((name, value)) = session.settings.set(name, value.as_deref(), *local)? {
@@ -49,11 +49,11 @@ impl Run for Reset {
         session.ensure_open();
         let changes = match &self.0 {
             Some(name) if Settings::is_role(name) => {
-                session.become_role(name, None, false).await?;
+                become_role(session, name, None, false).await?;
                 Vec::new()
             }
             Some(name) => {
-                check_may_set(&mut session.work()?, name).await?;
+                check_may_set(&mut session.statement_context()?, name).await?;
                 session.settings.set(name, None, false)?.into_iter().collect()
             }
             None => session.settings.reset(),
@@ -65,7 +65,7 @@ impl Run for Reset {
 
 impl Run for Show {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
-        session.show(&self.0, sink)?;
+        show(session, &self.0, sink)?;
         Ok("SHOW".into())
     }
 
@@ -84,63 +84,73 @@ impl Run for Show {
 /// The columns of SHOW ALL.
 const OF_ALL: [&str; 3] = ["name", "setting", "description"];
 
-impl Session {
-    /// Runs SET ROLE or SET SESSION AUTHORIZATION. A denied request changes nothing.
-    pub(super) async fn become_role(
-        &mut self,
-        key: &str,
-        role: Option<&str>,
-        local: bool,
-    ) -> SqlResult<()> {
-        let mut settings = self.settings.clone();
-        settings.set_role(key, role.filter(|role| *role != "none" || key == "role"), local);
-        self.work()?.with_settings(&settings).acting().await?;
-        self.settings = settings;
-        Ok(())
-    }
+/// Runs SET ROLE or SET SESSION AUTHORIZATION. A denied request changes nothing.
+async fn become_role(
+    session: &mut Session,
+    key: &str,
+    role: Option<&str>,
+    local: bool,
+) -> SqlResult<()> {
+    let mut settings = session.settings.clone();
+    settings.set_role(key, role.filter(|role| *role != "none" || key == "role"), local);
+    session.statement_context()?.with_settings(&settings).current_role().await?;
+    session.settings = settings;
+    Ok(())
+}
 
-    /// Sets a transaction characteristic. Returns false for any other setting.
-    fn set_of_transaction(&mut self, name: &str, value: Option<&str>) -> SqlResult<bool> {
-        if !Settings::is_of_transaction(name) {
-            return Ok(false);
-        }
-        let value = match value {
-            Some(value) => self.settings.checked(name, Some(value))?,
-            None => self.settings.get(&format!("default_{name}")).unwrap_or_default(),
-        };
-        if name == "transaction_read_only" {
-            let read_only = Some(value == "on");
-            self.set_modes(false, &TransactionModes { read_only, ..TransactionModes::default() })?;
-        }
-        if name == "transaction_deferrable" {
-            let deferrable = Some(value == "on");
-            self.set_modes(false, &TransactionModes { deferrable, ..TransactionModes::default() })?;
-        }
-        if name == "transaction_isolation" {
-            let isolation = level_named(&value);
-            self.set_modes(false, &TransactionModes { isolation, ..TransactionModes::default() })?;
-        }
-        Ok(true)
+/// Sets a transaction characteristic. Returns false for any other setting.
+fn set_of_transaction(session: &mut Session, name: &str, value: Option<&str>) -> SqlResult<bool> {
+    if !Settings::is_of_transaction(name) {
+        return Ok(false);
     }
+    let value = match value {
+        Some(value) => session.settings.checked(name, Some(value))?,
+        None => session.settings.get(&format!("default_{name}")).unwrap_or_default(),
+    };
+    if name == "transaction_read_only" {
+        let read_only = Some(value == "on");
+        transaction::set_modes(
+            session,
+            false,
+            &TransactionModes { read_only, ..TransactionModes::default() },
+        )?;
+    }
+    if name == "transaction_deferrable" {
+        let deferrable = Some(value == "on");
+        transaction::set_modes(
+            session,
+            false,
+            &TransactionModes { deferrable, ..TransactionModes::default() },
+        )?;
+    }
+    if name == "transaction_isolation" {
+        let isolation = level_named(&value);
+        transaction::set_modes(
+            session,
+            false,
+            &TransactionModes { isolation, ..TransactionModes::default() },
+        )?;
+    }
+    Ok(true)
+}
 
-    fn show(&mut self, name: &str, sink: &mut dyn ResultSink) -> SqlResult<()> {
-        if name == "all" {
-            let columns: Vec<_> = OF_ALL.into_iter().map(text_column).collect();
-            sink.columns(&columns)?;
-            for (name, value) in self.settings.all() {
-                sink.row(&[Datum::text(name), Datum::text(value), Datum::text("")])?;
-            }
-            return Ok(());
+fn show(session: &mut Session, name: &str, sink: &mut dyn ResultSink) -> SqlResult<()> {
+    if name == "all" {
+        let columns: Vec<_> = OF_ALL.into_iter().map(text_column).collect();
+        sink.columns(&columns)?;
+        for (name, value) in session.settings.all() {
+            sink.row(&[Datum::text(name), Datum::text(value), Datum::text("")])?;
         }
-        let modes = match &self.state {
-            State::Open(open) => open.modes(),
-            _ => self.settings.present().modes,
-        };
-        let value = self.settings.of_transaction(name, modes).or_else(|| self.settings.get(name));
-        let value = value.ok_or_else(|| {
-            let text = format!("unrecognized configuration parameter \"{name}\"");
-            SqlError::new(SqlState::UNDEFINED_OBJECT, text)
-        })?;
-        text_rows(sink, &Settings::name_of(name), &[value])
+        return Ok(());
     }
+    let modes = match &session.state {
+        State::Open(open) => open.modes(),
+        _ => session.settings.present().modes,
+    };
+    let value = session.settings.of_transaction(name, modes).or_else(|| session.settings.get(name));
+    let value = value.ok_or_else(|| {
+        let text = format!("unrecognized configuration parameter \"{name}\"");
+        SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+    })?;
+    text_rows(sink, &Settings::name_of(name), &[value])
 }

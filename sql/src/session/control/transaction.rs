@@ -5,21 +5,21 @@ use sql_parse::{
     Begin, Commit, FinishPrepared, PrepareTransaction, Release, Rollback, RollbackTo, Savepoint,
     SetConstraints, SetSnapshot, SetTransaction, TransactionModes,
 };
+use sql_statement::context::transaction::{OpenTxn, State};
+use sql_statement::snapshot;
+use sql_system::settings::{level_name, on_or_off};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::{Run, Tag};
-use crate::session::{Session, tell};
-use crate::settings::{level_name, on_or_off};
-use crate::work::snapshot;
-use crate::work::transaction::{OpenTxn, State};
+use crate::session::{Session, as_of, tell};
 
 impl Run for Begin {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
         session.load_defaults().await?;
         if let Some(as_of) = &self.as_of {
-            session.look_back(as_of).await?;
+            as_of::look_back(session, as_of).await?;
         }
-        session.begin_block(&self.modes, sink)?;
+        begin_block(session, &self.modes, sink)?;
         Ok(if self.is_start { "START TRANSACTION" } else { "BEGIN" }.into())
     }
 
@@ -33,9 +33,9 @@ impl Run for SetTransaction {
         // The settings persist if this transaction commits.
         session.ensure_open();
         if let Some(as_of) = &self.as_of {
-            session.look_back(as_of).await?;
+            as_of::look_back(session, as_of).await?;
         }
-        session.set_modes(self.session, &self.modes)?;
+        set_modes(session, self.session, &self.modes)?;
         Ok("SET".into())
     }
 
@@ -50,8 +50,8 @@ impl Run for SetSnapshot {
             let text = "SET TRANSACTION can only be used in transaction blocks";
             session.notify(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, text), sink)?;
         }
-        let work = session.work()?;
-        let (engine, open) = (work.engine, work.open);
+        let cx = session.statement_context()?;
+        let (engine, open) = (cx.session.engine, cx.open);
         if open.statements > 0 || open.txn.has_read() || open.past().is_some() {
             let text = "SET TRANSACTION SNAPSHOT must be called before any query";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text));
@@ -70,15 +70,15 @@ impl Run for SetConstraints {
             let text = "SET CONSTRAINTS can only be used in transaction blocks";
             session.notify(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, text), sink)?;
         }
-        session.work()?.set_constraints(self.names.as_deref(), self.deferred).await?;
-        session.settle_asked(sink)?;
+        session.statement_context()?.set_constraints(self.names.as_deref(), self.deferred).await?;
+        session.apply_call_effects(sink)?;
         Ok("SET CONSTRAINTS".into())
     }
 }
 
 impl Run for Commit {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
-        Ok(session.end_block(true, self.chain, sink).await?.into())
+        Ok(end_block(session, true, self.chain, sink).await?.into())
     }
 
     /// A transaction started by AND CHAIN has run nothing yet.
@@ -93,7 +93,7 @@ impl Run for Commit {
 
 impl Run for Rollback {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
-        Ok(session.end_block(false, self.chain, sink).await?.into())
+        Ok(end_block(session, false, self.chain, sink).await?.into())
     }
 
     /// A transaction started by AND CHAIN has run nothing yet.
@@ -111,9 +111,9 @@ impl Run for PrepareTransaction {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
         let uses_temporary = match &session.state {
             State::Open(open) if open.explicit => open.uses_temporary,
-            _ => return Ok(session.end_block(false, false, sink).await?.into()),
+            _ => return Ok(end_block(session, false, false, sink).await?.into()),
         };
-        session.end_block(false, false, sink).await?;
+        end_block(session, false, false, sink).await?;
         Err(match uses_temporary {
             true => {
                 let text = "cannot PREPARE a transaction that has operated on temporary objects";
@@ -143,7 +143,7 @@ impl Run for FinishPrepared {
 
 impl Run for RollbackTo {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
-        session.rollback_to(&self.0, sink).await?;
+        rollback_to(session, &self.0, sink).await?;
         Ok("ROLLBACK".into())
     }
 
@@ -169,123 +169,129 @@ impl Run for Release {
     }
 }
 
-impl Session {
-    fn begin_block(
-        &mut self,
-        modes: &TransactionModes,
-        sink: &mut dyn ResultSink,
-    ) -> SqlResult<()> {
-        self.ensure_open();
-        if self.in_block() {
-            let text = "there is already a transaction in progress";
-            self.notify(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text), sink)?;
-        }
-        let State::Open(open) = &mut self.state else {
-            return Err(SqlError::internal("no open transaction for BEGIN"));
-        };
-        // Statements before BEGIN in the same text belong to the block, as in PostgreSQL.
-        open.explicit = true;
-        self.set_modes(false, modes)
+fn begin_block(
+    session: &mut Session,
+    modes: &TransactionModes,
+    sink: &mut dyn ResultSink,
+) -> SqlResult<()> {
+    session.ensure_open();
+    if session.in_block() {
+        let text = "there is already a transaction in progress";
+        session.notify(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text), sink)?;
     }
+    let State::Open(open) = &mut session.state else {
+        return Err(SqlError::internal("no open transaction for BEGIN"));
+    };
+    // Statements before BEGIN in the same text belong to the block, as in PostgreSQL.
+    open.explicit = true;
+    set_modes(session, false, modes)
+}
 
-    pub(super) fn set_modes(&mut self, session: bool, modes: &TransactionModes) -> SqlResult<()> {
-        if session {
-            if let Some(read_only) = modes.read_only {
-                let value = Some(on_or_off(read_only));
-                self.settings.set("default_transaction_read_only", value, false)?;
-            }
-            if let Some(deferrable) = modes.deferrable {
-                let value = Some(on_or_off(deferrable));
-                self.settings.set("default_transaction_deferrable", value, false)?;
-            }
-            if let Some(isolation) = modes.isolation {
-                let level = Some(level_name(isolation));
-                self.settings.set("default_transaction_isolation", level, false)?;
-            }
-            return Ok(());
-        }
-        let State::Open(open) = &mut self.state else { return Ok(()) };
-        if let Some(isolation) = modes.isolation {
-            open.set_isolation(isolation)?;
-        }
-        open.deferrable = modes.deferrable.unwrap_or(open.deferrable);
+pub(super) fn set_modes(
+    session: &mut Session,
+    for_session: bool,
+    modes: &TransactionModes,
+) -> SqlResult<()> {
+    if for_session {
         if let Some(read_only) = modes.read_only {
-            if !read_only && open.read_only && (open.statements > 0 || open.depth() > 0) {
-                let text = match open.depth() {
-                    0 => "transaction read-write mode must be set before any query",
-                    _ => "cannot set transaction read-write mode inside a read-only transaction",
-                };
-                return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text));
-            }
-            open.set_read_only(read_only)?;
+            let value = Some(on_or_off(read_only));
+            session.settings.set("default_transaction_read_only", value, false)?;
         }
-        Ok(())
+        if let Some(deferrable) = modes.deferrable {
+            let value = Some(on_or_off(deferrable));
+            session.settings.set("default_transaction_deferrable", value, false)?;
+        }
+        if let Some(isolation) = modes.isolation {
+            let level = Some(level_name(isolation));
+            session.settings.set("default_transaction_isolation", level, false)?;
+        }
+        return Ok(());
     }
-
-    async fn end_block(
-        &mut self,
-        commit: bool,
-        chain: bool,
-        sink: &mut dyn ResultSink,
-    ) -> SqlResult<&'static str> {
-        let explicit = match &self.state {
-            State::Open(open) => open.explicit,
-            State::Failed(_) => true,
-            State::Idle => false,
-        };
-        if !explicit {
-            if chain {
-                let what = if commit { "COMMIT" } else { "ROLLBACK" };
-                let text = format!("{what} AND CHAIN can only be used in transaction blocks");
-                return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, text));
-            }
-            let text = "there is no transaction in progress";
-            self.notify(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, text), sink)?;
+    let State::Open(open) = &mut session.state else { return Ok(()) };
+    if let Some(isolation) = modes.isolation {
+        open.set_isolation(isolation)?;
+    }
+    open.deferrable = modes.deferrable.unwrap_or(open.deferrable);
+    if let Some(read_only) = modes.read_only {
+        if !read_only && open.read_only && (open.statements > 0 || open.depth() > 0) {
+            let text = match open.depth() {
+                0 => "transaction read-write mode must be set before any query",
+                _ => "cannot set transaction read-write mode inside a read-only transaction",
+            };
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text));
         }
-        let modes = match &self.state {
-            State::Open(open) | State::Failed(Some(open)) => open.modes(),
-            State::Failed(None) | State::Idle => self.settings.present().modes,
-        };
-        let tag = if commit && !matches!(self.state, State::Failed(_)) {
-            self.commit(sink).await?;
-            "COMMIT"
-        } else {
-            if let State::Open(open) | State::Failed(Some(open)) = &mut self.state {
-                open.txn.rollback();
-                open.txn.released().await;
-            }
-            self.roll_back(sink)?;
-            "ROLLBACK"
-        };
+        open.set_read_only(read_only)?;
+    }
+    Ok(())
+}
+
+async fn end_block(
+    session: &mut Session,
+    commit: bool,
+    chain: bool,
+    sink: &mut dyn ResultSink,
+) -> SqlResult<&'static str> {
+    let explicit = match &session.state {
+        State::Open(open) => open.explicit,
+        State::Failed(_) => true,
+        State::Idle => false,
+    };
+    if !explicit {
         if chain {
-            self.state =
-                State::Open(OpenTxn::begin(&self.engine, true, modes, self.statement_time));
+            let what = if commit { "COMMIT" } else { "ROLLBACK" };
+            let text = format!("{what} AND CHAIN can only be used in transaction blocks");
+            return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, text));
         }
-        Ok(tag)
+        let text = "there is no transaction in progress";
+        session.notify(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, text), sink)?;
     }
+    let modes = match &session.state {
+        State::Open(open) | State::Failed(Some(open)) => open.modes(),
+        State::Failed(None) | State::Idle => session.settings.present().modes,
+    };
+    let tag = if commit && !matches!(session.state, State::Failed(_)) {
+        session.commit(sink).await?;
+        "COMMIT"
+    } else {
+        if let State::Open(open) | State::Failed(Some(open)) = &mut session.state {
+            open.txn.rollback();
+            open.txn.released().await;
+        }
+        session.roll_back(sink)?;
+        "ROLLBACK"
+    };
+    if chain {
+        session.state =
+            State::Open(OpenTxn::begin(&session.engine, true, modes, session.statement_time));
+    }
+    Ok(tag)
+}
 
-    async fn rollback_to(&mut self, name: &str, sink: &mut dyn ResultSink) -> SqlResult<()> {
-        let savepoint = match &mut self.state {
-            State::Failed(Some(open)) => {
-                let savepoint = open.rollback_to(name).await?;
-                if let State::Failed(Some(open)) = std::mem::take(&mut self.state) {
-                    self.state = State::Open(open);
-                }
-                savepoint
+async fn rollback_to(
+    session: &mut Session,
+    name: &str,
+    sink: &mut dyn ResultSink,
+) -> SqlResult<()> {
+    let savepoint = match &mut session.state {
+        State::Failed(Some(open)) => {
+            let savepoint = open.rollback_to(name).await?;
+            if let State::Failed(Some(open)) = std::mem::take(&mut session.state) {
+                session.state = State::Open(open);
             }
-            // No savepoint can recover an aborted transaction, as after a serialization failure.
-            State::Failed(None) => {
-                let text = "the transaction has ended and cannot go back to a savepoint";
-                return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
-            }
-            State::Open(_) | State::Idle => {
-                self.block("ROLLBACK TO SAVEPOINT")?.rollback_to(name).await?
-            }
-        };
-        self.roll_back_cursors(savepoint);
-        self.advisory.roll_back(Some(savepoint));
-        let State::Open(open) = &self.state else { return Ok(()) };
-        let changes = open.saved_settings().map(|saved| self.settings.restore(saved));
-        tell(sink, &changes.unwrap_or_default())
-    }
+            savepoint
+        }
+        // No savepoint can recover an aborted transaction, as after a serialization failure.
+        State::Failed(None) => {
+            let text = "the transaction has ended and cannot go back to a savepoint";
+            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
+        }
+        State::Open(_) | State::Idle => {
+            session.block("ROLLBACK TO SAVEPOINT")?.rollback_to(name).await?
+        }
+    };
+    session.roll_back_cursors(savepoint);
+    session.advisory.roll_back(Some(savepoint));
+    let State::Open(open) = &session.state else { return Ok(()) };
+    let changes = open.saved_settings().map(|saved| session.settings.restore(saved));
+    tell(sink, &changes.unwrap_or_default())
 }

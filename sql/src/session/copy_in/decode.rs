@@ -16,10 +16,9 @@ use crate::session::copy_binary::{self, Next};
 
 /// Longest line.
 const MAX_LINE: usize = 16 << 20;
-
 /// Batch limits in lines and bytes. The last line may exceed the byte limit.
-const PORTION_LINES: usize = 1_000;
-const PORTION_BYTES: usize = 1 << 20;
+const BATCH_LINES: usize = 1_000;
+const BATCH_BYTES: usize = 1 << 20;
 
 impl CopyIn {
     /// Accounts for `more` bytes in the buffer.
@@ -35,7 +34,7 @@ impl CopyIn {
         let mut start = 0;
         let mut enough = Ok(false);
         while !self.ended {
-            if self.waiting.len() >= PORTION_LINES || self.waiting_bytes >= PORTION_BYTES {
+            if self.waiting.len() >= BATCH_LINES || self.waiting_bytes >= BATCH_BYTES {
                 enough = Ok(true);
                 break;
             }
@@ -70,7 +69,7 @@ impl CopyIn {
         let mut start = 0;
         let mut enough = Ok(false);
         while !self.ended {
-            if self.waiting.len() >= PORTION_LINES || self.waiting_bytes >= PORTION_BYTES {
+            if self.waiting.len() >= BATCH_LINES || self.waiting_bytes >= BATCH_BYTES {
                 enough = Ok(true);
                 break;
             }

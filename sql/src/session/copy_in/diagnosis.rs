@@ -6,7 +6,6 @@ use crate::session::copy_lines::Dialect;
 
 /// Bytes of a line or value that an error shows.
 const EXCERPT_BYTES: usize = 100;
-
 /// COPY keeps a byte order mark, as PostgreSQL does: a dumped value may begin with U+FEFF.
 pub(super) const BOM_HINT: &str = "The data begins with a byte order mark (BOM), which COPY reads \
     as part of the first field. Save the file as UTF-8 without a BOM.";

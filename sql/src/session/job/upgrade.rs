@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::roles::ROLES;
+use sql_ddl::{SchemaChanger, definition};
+use sql_schema::{databases, store};
+use sql_statement::sinks::Collected;
 use sql_values::error::SqlResult;
 use txn::db::TxnOptions;
 
-use crate::catalog::{databases, store};
-use crate::ddl::definition;
 use crate::session::{Session, SqlEngine};
-use crate::work::sinks::Collected;
 
 /// The first and the longest pause between attempts.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -64,6 +64,6 @@ async fn upgrade_all(engine: Arc<SqlEngine>) -> SqlResult<()> {
 
 async fn upgrade_one(session: &mut Session, id: TableId) -> SqlResult<()> {
     session.statement_time = session.engine.now();
-    definition::upgrade(&mut session.work()?, id).await?;
+    definition::upgrade(&mut SchemaChanger::new(&mut session.statement_context()?), id).await?;
     session.commit(&mut Collected::default()).await
 }

@@ -8,14 +8,14 @@ use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::system;
 use sql_parse::{Parsed, Statement};
+use sql_statement::context::{FIRST_USER_ID, StatementContext};
+use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType, TextFormat, UserType, checked_text};
 
-use crate::session::Session;
-use crate::session::portal::Prepared;
-use crate::work::sinks::Collected;
-use crate::work::{FIRST_USER_ID, Work};
+use super::Prepared;
+use crate::session::{Session, as_of};
 
 /// Parameters smaller than this in total are not counted against the node's memory.
 const SMALL_PARAMS: usize = 64 << 10;
@@ -87,12 +87,12 @@ pub(in crate::session) async fn refreshed(
 async fn look_up(session: &mut Session, parsed: &Parsed, oid: u32) -> SqlResult<Option<SqlType>> {
     session.check_not_failed(&parsed.statement)?;
     session.statement_time = session.engine.now();
-    session.find_time(parsed).await?;
-    session.read_catalog_ahead(&oid, |work, oid| Box::pin(type_with_oid(work, *oid))).await
+    as_of::find_time(session, parsed).await?;
+    session.read_catalog_ahead(&oid, |cx, oid| Box::pin(type_with_oid(cx, *oid))).await
 }
 
-async fn type_with_oid(work: &mut Work<'_>, oid: u32) -> SqlResult<Option<SqlType>> {
-    let open = &mut *work.open;
+async fn type_with_oid(cx: &mut StatementContext<'_>, oid: u32) -> SqlResult<Option<SqlType>> {
+    let open = &mut *cx.open;
     if let Some((table, is_array)) = system::table_of_row_type(oid) {
         let table = open.catalog.table_by_id(&mut open.txn, TableId(table)).await?;
         let row = table.map(|table| system::type_of_rows(&table)).transpose()?;
@@ -178,17 +178,15 @@ pub(in crate::session) async fn check_domains(
         Datum::Null => Datum::Null,
         value => Datum::text(value.to_text(ty, &session.text_format())),
     };
-    session
-        .read_catalog_ahead(&text, |work, text| Box::pin(cast_text(work, text.clone(), ty)))
-        .await
+    session.read_catalog_ahead(&text, |cx, text| Box::pin(cast_text(cx, text.clone(), ty))).await
 }
 
-async fn cast_text(work: &mut Work<'_>, text: Datum, ty: SqlType) -> SqlResult<()> {
+async fn cast_text(cx: &mut StatementContext<'_>, text: Datum, ty: SqlType) -> SqlResult<()> {
     let statement = sql_parse::parse("select $1")?.pop().map(|parsed| parsed.statement);
     let Some(Statement::Query(query)) = statement else {
         return Err(SqlError::internal("expected a query"));
     };
-    let plan = work.bind_with(&[SqlType::Text], |env| sql_planner::plan_value(&query, ty, env));
+    let plan = cx.bind_with(&[SqlType::Text], |env| sql_planner::plan_value(&query, ty, env));
     let plan = plan.await?;
-    work.run(&plan, &[text], &mut Collected::default()).await.map(drop)
+    cx.run(&plan, &[text], &mut Collected::default()).await.map(drop)
 }

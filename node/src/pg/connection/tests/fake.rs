@@ -273,16 +273,16 @@ impl PgSession for FakeSession {
         done(Ok(()))
     }
 
-    fn begin_stretch(&mut self) -> bool {
+    fn begin_retry_scope(&mut self) -> bool {
         self.attempts = 0;
         !self.in_block
     }
 
-    fn can_repeat(&self, error: &SqlError) -> bool {
+    fn can_retry(&self, error: &SqlError) -> bool {
         error.state == SqlState::SERIALIZATION_FAILURE
     }
 
-    fn repeat<'a>(
+    fn retry_scope<'a>(
         &'a mut self,
         attempt: u32,
         _: &'a mut dyn ResultSink,

@@ -1,0 +1,7 @@
+//! Roles, ownership and privileges.
+
+mod grant;
+pub(crate) mod owner;
+mod rights;
+mod role;
+mod stored_settings;

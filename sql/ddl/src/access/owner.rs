@@ -1,0 +1,235 @@
+//! OWNER TO, REASSIGN OWNED, DROP OWNED and schema privileges.
+
+use sql_catalog::descriptor::rights::{Privileges, Rights, Securable, TableRights};
+use sql_catalog::descriptor::roles::{ROLES, Roles};
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::system;
+use sql_parse::{DropOwned, ReassignOwned, RoleSpec};
+use sql_schema::links;
+use sql_statement::context::authority::denied;
+use sql_values::error::SqlResult;
+
+use crate::changer::{Done, Run, SchemaChanger};
+use crate::object_address::{ObjectAddress, Part};
+
+impl Run for ReassignOwned {
+    const NAME: &str = "REASSIGN OWNED";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let to = changer.role_of(&self.to).await?;
+        changer.check_may_become(to, &self.to).await?;
+        for from in &self.from {
+            let role = changer.role_of(from).await?;
+            changer.check_may_become(role, from).await?;
+            if changer
+                .cx
+                .current_role
+                .bound
+                .as_ref()
+                .is_some_and(|bound| !bound.has_role(role) || !bound.has_role(to))
+            {
+                return Err(denied("permission denied to reassign objects"));
+            }
+            let roles = changer.cx.roles().await?;
+            let has_schema = |roles: &Roles| roles.schemas.iter().any(|(_, own)| own.owner == role);
+            if roles.is_some_and(|table| table.roles().is_some_and(has_schema)) {
+                changer.check_may_create_schemas().await?;
+            }
+            for (table, part) in things_of(changer, role).await? {
+                let old = changer.cx.follow_change(table).await?;
+                let mut new = (*old).clone();
+                match part {
+                    None => give_table(&mut new.rights, to),
+                    Some(part) => new.rights.parts.entry(part).or_default().give_to(to),
+                }
+                changer.put_table(&old, new)?;
+            }
+            let databases = changer.all_databases().await?;
+            changer
+                .change_roles(|roles| {
+                    for (_, rights) in roles.schemas.iter_mut().filter(|(_, r)| r.owner == role) {
+                        rights.give_to(to);
+                    }
+                    for database in &databases {
+                        let mut rights = roles.of(database);
+                        if rights.owner == role {
+                            rights.give_to(to);
+                            roles.set_of(database, rights);
+                        }
+                    }
+                    Ok(())
+                })
+                .await?;
+        }
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}
+
+impl Run for DropOwned {
+    const NAME: &str = "DROP OWNED";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let (mut doomed, mut all) = (Vec::new(), Vec::new());
+        for spec in &self.roles {
+            let role = changer.role_of(spec).await?;
+            changer.check_may_become(role, spec).await?;
+            all.push(role);
+            for (id, part) in things_of(changer, role).await? {
+                let open = &mut *changer.cx.open;
+                let Some(table) = open.catalog.table_by_id(&mut open.txn, id).await? else {
+                    continue;
+                };
+                // An owned sequence is dropped with its column.
+                if table.sequence().is_some_and(|sequence| sequence.owner.is_some()) {
+                    continue;
+                }
+                doomed.push(match part {
+                    None => ObjectAddress::Relation(table),
+                    Some(oid) => ObjectAddress::Part(table, Part::Routine(oid)),
+                });
+            }
+            let table = changer.cx.roles().await?;
+            let roles = table.as_ref().and_then(|table| table.roles());
+            for (name, rights) in roles.iter().flat_map(|roles| &roles.schemas) {
+                let open = &mut *changer.cx.open;
+                if rights.owner == role
+                    && !system::exists(name)
+                    && let Some(oid) = open.catalog.schema(&mut open.txn, name).await?
+                {
+                    doomed.push(ObjectAddress::Schema(name.clone(), oid));
+                }
+            }
+        }
+        let notices = changer.drop_all(doomed, self.cascade).await?;
+        for role in all {
+            forget_grants(changer, role).await?;
+        }
+        Ok((Self::NAME.into(), notices))
+    }
+}
+
+/// Transfers the owner's privileges on a relation and its columns.
+fn give_table(rights: &mut TableRights, to: u32) {
+    rights.own.give_to(to);
+    rights.parts.values_mut().for_each(|part| part.give_to(to));
+}
+
+/// Removes all grants to or by `role`.
+fn forget(rights: &mut Rights, role: u32) {
+    if let Some(grants) = &mut rights.grants {
+        grants.retain(|grant| grant.grantee != role && grant.grantor != role);
+    }
+}
+
+/// Returns a role's relations, types and functions by descriptor ID, plus the OID for
+/// functions.
+async fn things_of(
+    changer: &mut SchemaChanger<'_>,
+    role: u32,
+) -> SqlResult<Vec<(TableId, Option<u32>)>> {
+    changer.cx.open.catalog.load_whole(&mut changer.cx.open.txn).await?;
+    let known = changer.cx.open.catalog.known().filter(|table| table.id != ROLES);
+    let mut found = Vec::new();
+    for table in known {
+        if table.is_routine_group() {
+            let own = table.routines().iter().map(|routine| routine.oid);
+            let own = own.filter(|oid| table.rights.of_routine(*oid).owner == role);
+            found.extend(own.map(|oid| (table.id, Some(oid))));
+        } else if table.rights.own.owner == role {
+            found.push((table.id, None));
+        }
+    }
+    Ok(found)
+}
+
+/// Revokes all of a role's grants.
+async fn forget_grants(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<()> {
+    changer.cx.open.catalog.load_whole(&mut changer.cx.open.txn).await?;
+    let named = changer.cx.open.catalog.known().filter(|table| table.rights.names(role));
+    let named: Vec<TableId> = named.map(|table| table.id).filter(|id| *id != ROLES).collect();
+    for id in named {
+        let old = changer.cx.follow_change(id).await?;
+        let mut new = (*old).clone();
+        forget(&mut new.rights.own, role);
+        new.rights.parts.values_mut().for_each(|part| forget(part, role));
+        changer.put_table(&old, new)?;
+    }
+    changer
+        .change_roles(|roles| {
+            roles.schemas.iter_mut().for_each(|(_, rights)| forget(rights, role));
+            forget(&mut roles.database, role);
+            roles.elsewhere.values_mut().for_each(|there| forget(&mut there.database, role));
+            roles.defaults.retain(|known| {
+                let mut grants = known.grants.iter();
+                known.role != role && !grants.any(|grant| grant.grantee == role)
+            });
+            Ok(())
+        })
+        .await
+}
+
+/// Changes the owner of a relation or type, including owned sequences.
+pub(crate) async fn give_to(
+    changer: &mut SchemaChanger<'_>,
+    table: TableId,
+    to: &RoleSpec,
+) -> SqlResult<()> {
+    let old = changer.cx.begin_change(table).await?;
+    let role = new_owner(changer, &old.schema, to).await?;
+    let mut all = vec![old];
+    for (_, id) in
+        links::owned(&mut changer.cx.open.txn, changer.cx.session.engine.database.place(table))
+            .await?
+    {
+        all.push(changer.cx.follow_change(id).await?);
+    }
+    for old in all.into_iter().filter(|old| old.rights.own.owner != role) {
+        let mut new: TableDescriptor = (*old).clone();
+        give_table(&mut new.rights, role);
+        changer.put_table(&old, new)?;
+    }
+    Ok(())
+}
+
+/// Resolves the new owner of an object in `schema`. Fails with 42501 if not permitted.
+pub(crate) async fn new_owner(
+    changer: &mut SchemaChanger<'_>,
+    schema: &str,
+    to: &RoleSpec,
+) -> SqlResult<u32> {
+    let role = changer.role_of(to).await?;
+    changer.check_may_become(role, to).await?;
+    if changer.cx.current_role.bound.is_some() {
+        let table = changer.cx.roles().await?;
+        let roles = table.as_ref().and_then(|table| table.roles());
+        let may = roles.is_none_or(|roles| {
+            let known = roles.authority(role).privileges(&roles.schema(schema), Securable::Schema);
+            known.has(Privileges::CREATE)
+        });
+        if !may {
+            return Err(denied(format!("permission denied for schema {schema}")));
+        }
+    }
+    Ok(role)
+}
+
+/// Removes a dropped schema's ACL and default privileges.
+pub(crate) async fn forget_schema(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<()> {
+    let table = changer.cx.roles().await?;
+    let roles = table.as_ref().and_then(|table| table.roles());
+    let is_named = |roles: &Roles| {
+        let mut defaults = roles.defaults.iter();
+        roles.schemas.iter().any(|(known, _)| known == name)
+            || defaults.any(|known| known.schema.as_deref() == Some(name))
+    };
+    if !roles.is_some_and(is_named) {
+        return Ok(());
+    }
+    changer
+        .change_roles(|roles| {
+            roles.schemas.retain(|(known, _)| known != name);
+            roles.defaults.retain(|known| known.schema.as_deref() != Some(name));
+            Ok(())
+        })
+        .await
+}

@@ -1,0 +1,429 @@
+//! CREATE ROLE, ALTER ROLE, DROP ROLE.
+
+use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::rights::Rights;
+use sql_catalog::descriptor::roles::{DATABASE_OWNER, Membership, ROLES, Role, RoleOptions, Roles};
+use sql_parse::{AlterRole, AlterRoleAction, CreateRole, DropRole, RoleSpec};
+use sql_schema::level::Level;
+use sql_schema::store::descriptors_of;
+use sql_statement::context::authority::{denied, name_in_errors, noun};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use crate::changer::{Done, Run, SchemaChanger};
+use crate::errors::notice;
+use crate::object_address::shown;
+
+/// Maximum number of roles. Every session subject to privilege checks loads them all.
+const MAX_ROLES: usize = 10_000;
+/// Maximum lines in an error detail.
+const MAX_LINES: usize = 100;
+
+impl Run for CreateRole {
+    const NAME: &str = "CREATE ROLE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let mut options = RoleOptions {
+            superuser: false,
+            inherit: true,
+            create_role: false,
+            create_db: false,
+            login: self.is_user,
+            replication: false,
+            bypass_rls: false,
+        };
+        set_options(&mut options, &self.said.options);
+        check_may_make_roles(changer, &options, "create").await?;
+        check_name(&self.name)?;
+        let spec = RoleSpec::Named(self.name.clone());
+        if changer.role_of(&spec).await.is_ok() {
+            return Err(exists(&self.name));
+        }
+        let oid = changer.allocate(1).await?;
+        let mut members = Vec::new();
+        for role in &self.said.within {
+            members.push((changer.role_of(role).await?, oid, false));
+        }
+        for (member, admin) in &self.said.members {
+            members.push((oid, changer.role_of(member).await?, *admin));
+        }
+        let (name, grantor) = (self.name.clone(), changer.cx.current_role.role);
+        changer
+            .change_roles(|roles| {
+                if roles.roles.len() >= MAX_ROLES {
+                    let text = format!("there are {MAX_ROLES} roles at most");
+                    return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+                }
+                roles.roles.push(Role { oid, name, options });
+                let one = |(role, member, admin)| Membership { role, member, grantor, admin };
+                roles.members.extend(members.into_iter().map(one));
+                Ok(())
+            })
+            .await?;
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}
+
+impl Run for AlterRole {
+    const NAME: &str = "ALTER ROLE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let role = changer.role_of(&self.role).await?;
+        let table = changer.cx.roles().await?;
+        let roles = table.as_ref().and_then(|table| table.roles());
+        let Some(known) = roles.and_then(|roles| roles.role(role)).cloned() else {
+            return Err(SqlError::unsupported("changing the role that a cluster begins with"));
+        };
+        let mut options = known.options;
+        if let AlterRoleAction::Options(said) = &self.action {
+            set_options(&mut options, said);
+        }
+        check_may_make_roles(changer, &options, "alter").await?;
+        if known.options.superuser {
+            changer.cx.check_superuser("alter superuser roles or change superuser attribute")?;
+        }
+        let mut notices = Vec::new();
+        match &self.action {
+            AlterRoleAction::Options(_) => {
+                changer
+                    .change_roles(|roles| {
+                        let found = roles.roles.iter_mut().find(|known| known.oid == role);
+                        found.into_iter().for_each(|found| found.options = options);
+                        Ok(())
+                    })
+                    .await?;
+            }
+            AlterRoleAction::Rename(name) => {
+                if known.name
+                    == changer
+                        .cx
+                        .session
+                        .identity
+                        .session_name(changer.cx.session.settings.present())
+                {
+                    let text = "session user cannot be renamed";
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+                }
+                check_name(name)?;
+                if changer.role_of(&RoleSpec::Named(name.clone())).await.is_ok() {
+                    return Err(exists(name));
+                }
+                changer
+                    .change_roles(|roles| {
+                        let found = roles.roles.iter_mut().find(|known| known.oid == role);
+                        found.into_iter().for_each(|found| found.name.clone_from(name));
+                        Ok(())
+                    })
+                    .await?;
+            }
+            AlterRoleAction::Members(members, adds) => {
+                let mut all = Vec::new();
+                for member in members {
+                    all.push(changer.role_of(member).await?);
+                }
+                notices = change_members(changer, &[role], &all, !adds, false).await?;
+            }
+        }
+        Ok((Self::NAME.into(), notices))
+    }
+}
+
+impl Run for DropRole {
+    const NAME: &str = "DROP ROLE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let (mut notices, mut doomed) = (Vec::new(), Vec::new());
+        check_may_drop_roles(changer).await?;
+        for spec in &self.roles {
+            let RoleSpec::Named(name) = spec else {
+                let text = "cannot use special role specifier in DROP ROLE";
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+            };
+            let role = match changer.role_of(spec).await {
+                Ok(role) => role,
+                Err(_) if self.if_exists => {
+                    let text = format!("role \"{name}\" does not exist, skipping");
+                    notices.push(notice(text));
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            let in_use = |text: &str| Err(SqlError::new(SqlState::OBJECT_IN_USE, text));
+            if role == changer.cx.current_role.role {
+                return in_use("current user cannot be dropped");
+            }
+            if *name
+                == changer.cx.session.identity.session_name(changer.cx.session.settings.present())
+            {
+                return in_use("session user cannot be dropped");
+            }
+            if role < sql_statement::context::FIRST_USER_ID {
+                let text = format!(
+                    "cannot drop role {name} because it is required by the database system"
+                );
+                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text));
+            }
+            // Waits for schema changes that may be giving the role something.
+            let open = &mut *changer.cx.open;
+            open.catalog
+                .begin_change_at(&mut open.txn, changer.cx.schema_locks, ROLES, Level::Structure)
+                .await?;
+            let uses = uses_of_role(changer, role).await?;
+            if !uses.is_empty() {
+                let text =
+                    format!("role \"{name}\" cannot be dropped because some objects depend on it");
+                let lines = uses.into_iter().take(MAX_LINES).collect::<Vec<_>>().join("\n");
+                return Err(
+                    SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text).detail(lines)
+                );
+            }
+            doomed.push(role);
+        }
+        changer
+            .change_roles(|roles| {
+                roles.roles.retain(|role| !doomed.contains(&role.oid));
+                let stays = |known: &Membership| {
+                    !doomed.contains(&known.role) && !doomed.contains(&known.member)
+                };
+                roles.members.retain(stays);
+                roles
+                    .settings
+                    .retain(|known| known.role.is_none_or(|role| !doomed.contains(&role)));
+                Ok(())
+            })
+            .await?;
+        Ok((Self::NAME.into(), notices))
+    }
+}
+
+fn set_options(options: &mut RoleOptions, said: &[(&'static str, bool)]) {
+    for (word, is) in said {
+        let option = match *word {
+            "superuser" => &mut options.superuser,
+            "inherit" => &mut options.inherit,
+            "createrole" => &mut options.create_role,
+            "createdb" => &mut options.create_db,
+            "login" => &mut options.login,
+            "replication" => &mut options.replication,
+            _ => &mut options.bypass_rls,
+        };
+        *option = *is;
+    }
+}
+
+fn exists(name: &str) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{name}\" already exists"))
+}
+
+/// Fails with 42939 for a reserved name.
+fn check_name(name: &str) -> SqlResult<()> {
+    if name.starts_with("pg_") {
+        let text = format!("role name \"{name}\" is reserved");
+        return Err(SqlError::new(SqlState::RESERVED_NAME, text)
+            .detail("Role names starting with \"pg_\" are reserved."));
+    }
+    if matches!(name, "public" | "none") {
+        let text = format!("role name \"{name}\" is reserved");
+        return Err(SqlError::new(SqlState::RESERVED_NAME, text));
+    }
+    Ok(())
+}
+
+async fn check_may_make_roles(
+    changer: &mut SchemaChanger<'_>,
+    options: &RoleOptions,
+    how: &str,
+) -> SqlResult<()> {
+    if options.superuser {
+        changer.cx.check_superuser(match how {
+            "create" => "create superusers",
+            _ => "alter superuser roles or change superuser attribute",
+        })?;
+    }
+    if options.replication || options.bypass_rls {
+        changer.cx.check_superuser(&format!("{how} replication or bypassrls users"))?;
+    }
+    match changer.has_option(|own| own.create_role).await? {
+        true => Ok(()),
+        false if how == "create" => Err(denied("permission denied to create role")),
+        false => Err(denied("permission denied")),
+    }
+}
+
+async fn check_may_drop_roles(changer: &mut SchemaChanger<'_>) -> SqlResult<()> {
+    match changer.has_option(|own| own.create_role).await? {
+        true => Ok(()),
+        false => Err(denied("permission denied to drop role")),
+    }
+}
+
+/// Lists the dependencies that block DROP ROLE, in PostgreSQL's wording.
+async fn uses_of_role(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<Vec<String>> {
+    changer.cx.open.catalog.load_whole(&mut changer.cx.open.txn).await?;
+    let path = changer.cx.session.settings.present().search_path.clone();
+    let mut found: Vec<(u32, String)> = Vec::new();
+    let mut use_of = |oid: u32, rights: &Rights, what: String| {
+        if rights.owner == role {
+            found.push((oid, format!("owner of {what}")));
+        } else if rights.names(role) {
+            found.push((oid, format!("privileges for {what}")));
+        }
+    };
+    let named = |table: &TableDescriptor, name: &str| match path.contains(&table.schema) {
+        true => name.to_owned(),
+        false => format!("{}.{name}", table.schema),
+    };
+    for table in changer.cx.open.catalog.known().filter(|table| table.id != ROLES) {
+        if table.is_routine_group() {
+            for routine in table.routines() {
+                let name = shown(&named(table, table.routine_name()), routine);
+                let rights = table.rights.of_routine(routine.oid);
+                use_of(routine.oid, &rights, format!("function {name}"));
+            }
+            continue;
+        }
+        let what = format!("{} {}", noun(table), named(table, name_in_errors(table)));
+        use_of(table.id.0, &table.rights.own, what.clone());
+        for column in &table.columns {
+            if let Some(rights) = table.rights.parts.get(&column.id.0.into()) {
+                use_of(table.id.0, rights, format!("column {} of {what}", column.name));
+            }
+        }
+    }
+    found.sort();
+    let mut lines: Vec<String> = found.into_iter().map(|(_, line)| line).collect();
+    let table = changer.cx.roles().await?;
+    let none = Roles::default();
+    let roles = table.as_ref().and_then(|table| table.roles()).unwrap_or(&none);
+    for (name, rights) in &roles.schemas {
+        if rights.owner == role {
+            lines.push(format!("owner of schema {name}"));
+        } else if rights.names(role) {
+            lines.push(format!("privileges for schema {name}"));
+        }
+    }
+    for known in &roles.defaults {
+        let mut grants = known.grants.iter();
+        if known.role == role || grants.any(|grant| grant.grantee == role) {
+            let kind = known.kind.noun();
+            let (maker, place) = (changer.cx.name_of_role(roles, known.role), &known.schema);
+            let place = place.as_ref().map_or(String::new(), |s| format!(" in schema {s}"));
+            lines.push(format!(
+                "privileges for default privileges on new {kind}s belonging to role {maker}{place}"
+            ));
+        }
+    }
+    lines.extend(uses_in_databases(changer, role).await?);
+    Ok(lines)
+}
+
+/// Grants or revokes role memberships.
+pub(super) async fn change_members(
+    changer: &mut SchemaChanger<'_>,
+    of: &[u32],
+    members: &[u32],
+    revokes: bool,
+    option: bool,
+) -> SqlResult<Vec<SqlError>> {
+    let may_any = changer.has_option(|own| own.create_role).await?;
+    let (current_role, who) = (changer.cx.current_role.clone(), changer.cx.session.identity);
+    let bootstrap = who.connected.bootstrap_name();
+    let name_of = |roles: &Roles, role: u32| {
+        let name = sql_catalog::descriptor::roles::name_of_role(Some(roles), bootstrap, role);
+        name.unwrap_or_default()
+    };
+    changer
+        .change_roles(|roles| {
+            let mut notices = Vec::new();
+            for role in of {
+                let name = name_of(roles, *role);
+                if *role == DATABASE_OWNER {
+                    let text = format!("role \"{name}\" cannot have explicit members");
+                    return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, text));
+                }
+                let is_superuser = roles.authority(*role).is_superuser;
+                let admins = |known: &&Membership| {
+                    let has = current_role.bound.as_ref().is_some_and(|b| b.has_role(known.member));
+                    known.role == *role && known.admin && has
+                };
+                let is_admin = roles.members.iter().any(|known| admins(&known));
+                if current_role.bound.is_some() && is_superuser {
+                    return Err(denied("must be superuser to alter superusers"));
+                }
+                if current_role.bound.is_some() && !may_any && !is_admin {
+                    let text = format!("must have admin option on role \"{name}\"");
+                    return Err(denied(text));
+                }
+                for member in members {
+                    let other = name_of(roles, *member);
+                    let is_it = |known: &Membership| (known.role, known.member) == (*role, *member);
+                    let known = roles.members.iter().position(is_it);
+                    match (known, revokes) {
+                        (Some(at), true) if option => roles.members[at].admin = false,
+                        (Some(at), true) => drop(roles.members.remove(at)),
+                        (None, true) => {
+                            let text =
+                                format!("role \"{other}\" is not a member of role \"{name}\"");
+                            notices.push(SqlError::new(SqlState::WARNING, text));
+                        }
+                        (Some(at), false) if roles.members[at].admin || !option => {
+                            let text =
+                                format!("role \"{other}\" is already a member of role \"{name}\"");
+                            notices.push(notice(text));
+                        }
+                        (Some(at), false) => roles.members[at].admin = true,
+                        (None, false) if roles.authority(*role).is_member_of(*member) => {
+                            let text = format!("role \"{name}\" is a member of role \"{other}\"");
+                            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, text));
+                        }
+                        (None, false) => roles.members.push(Membership {
+                            role: *role,
+                            member: *member,
+                            grantor: current_role.role,
+                            admin: option,
+                        }),
+                    }
+                }
+            }
+            Ok(notices)
+        })
+        .await
+}
+
+/// Lists a role's dependencies on databases and within other databases, in PostgreSQL's
+/// wording.
+async fn uses_in_databases(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<Vec<String>> {
+    let (mut lines, mut elsewhere) = (Vec::new(), Vec::new());
+    let table = changer.cx.roles().await?;
+    let Some(roles) = table.as_ref().and_then(|table| table.roles()) else {
+        return Ok(lines);
+    };
+    let is_named = |rights: &Rights| rights.owner == role || rights.names(role);
+    for database in changer.all_databases().await? {
+        let (rights, name) = (roles.of(&database), &database.name);
+        if is_named(&rights) {
+            let what = if rights.owner == role { "owner of" } else { "privileges for" };
+            lines.push(format!("{what} database {name}"));
+        }
+        if database.id == changer.cx.session.engine.database {
+            continue;
+        }
+        let tables = descriptors_of(&mut changer.cx.open.txn, database.id).await?;
+        let tables = tables.iter().filter(|table| table.id != ROLES);
+        let all = tables.flat_map(|table| table.rights.parts.values().chain([&table.rights.own]));
+        let mut count = all.filter(|rights| is_named(rights)).count();
+        if let Some(there) = roles.elsewhere.get(&database.id) {
+            count += there.schemas.iter().filter(|(_, rights)| is_named(rights)).count();
+            let defaults = there.defaults.iter().filter(|known| {
+                known.role == role || known.grants.iter().any(|grant| grant.grantee == role)
+            });
+            count += defaults.count();
+        }
+        match count {
+            0 => {}
+            1 => elsewhere.push(format!("1 object in database {name}")),
+            _ => elsewhere.push(format!("{count} objects in database {name}")),
+        }
+    }
+    lines.extend(elsewhere);
+    Ok(lines)
+}

@@ -1,0 +1,125 @@
+//! ALTER ROLE and ALTER DATABASE with SET or RESET: the defaults of new sessions.
+
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::roles::{DATABASE_OWNER, DATABASE_OWNER_NAME, StoredSetting};
+use sql_parse::{
+    AlterDatabaseSettings, AlterRoleSettings, Reset, RoleSpec, SetValue, SettingClause,
+};
+use sql_statement::context::authority::denied;
+use sql_statement::context::set_config::check_may_set;
+use sql_system::settings::REPLICATION_ROLE;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use crate::changer::{Done, Run, SchemaChanger};
+
+/// The most defaults of one role, database, or role in a database.
+const MAX_PER_SCOPE: usize = 200;
+/// The most bytes of all defaults together. Every new session reads them.
+const MAX_BYTES: usize = 1 << 20;
+
+impl Run for AlterRoleSettings {
+    const NAME: &str = "ALTER ROLE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        alter(changer, self.role.as_ref(), self.database.as_deref(), &self.clause).await?;
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}
+
+impl Run for AlterDatabaseSettings {
+    const NAME: &str = "ALTER DATABASE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        alter(changer, None, Some(&self.name), &self.clause).await?;
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}
+
+async fn alter(
+    changer: &mut SchemaChanger<'_>,
+    role: Option<&RoleSpec>,
+    database: Option<&str>,
+    clause: &SettingClause,
+) -> SqlResult<()> {
+    let role = match role {
+        Some(spec) => Some(alterable_role(changer, spec).await?),
+        None => None,
+    };
+    let database = match database {
+        Some(name) => Some(changer.database_named(name).await?),
+        None => None,
+    };
+    match (role, &database) {
+        (None, None) => changer.cx.check_superuser("alter settings globally")?,
+        (None, Some(database)) => changer.check_owns_database(database).await?,
+        (Some(_), _) => {}
+    }
+    let database = database.map(|database| database.id);
+    let (name, value) = match clause {
+        SettingClause::Set(set) => match &set.value {
+            SetValue::Default => (&set.name, None),
+            SetValue::Values(values) => (&set.name, Some(values.join(", "))),
+        },
+        SettingClause::FromCurrent(name) => (name, changer.cx.session.settings.get(name)),
+        SettingClause::Reset(Reset(Some(name))) => (name, None),
+        SettingClause::Reset(Reset(None)) => return reset_all(changer, role, database).await,
+    };
+    check_may_set(&mut changer.cx, name).await?;
+    let name = changer.cx.session.settings.storable(name, value.as_deref())?;
+    let changed = changer.change_roles(|roles| {
+        let all = &mut roles.settings;
+        let in_scope = |known: &StoredSetting| (known.role, known.database) == (role, database);
+        match (all.iter().position(|known| in_scope(known) && known.name == name), value) {
+            (Some(at), Some(value)) => all[at].value = value,
+            (Some(at), None) => drop(all.remove(at)),
+            (None, Some(value)) => all.push(StoredSetting { database, role, name, value }),
+            (None, None) => {}
+        }
+        let bytes: usize = all.iter().map(|known| known.name.len() + known.value.len()).sum();
+        if bytes > MAX_BYTES || all.iter().filter(|known| in_scope(known)).count() > MAX_PER_SCOPE {
+            let error = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many stored settings");
+            return Err(error.detail(format!(
+                "The limits are {MAX_PER_SCOPE} per role or database, and {MAX_BYTES} bytes in total."
+            )));
+        }
+        Ok(())
+    });
+    changed.await
+}
+
+/// RESET ALL, which keeps the settings that the current user may not change.
+async fn reset_all(
+    changer: &mut SchemaChanger<'_>,
+    role: Option<u32>,
+    database: Option<DatabaseId>,
+) -> SqlResult<()> {
+    let is_superuser = changer.cx.current_role.bound.is_none();
+    let changed = changer.change_roles(|roles| {
+        roles.settings.retain(|known| {
+            (known.role, known.database) != (role, database)
+                || known.name == REPLICATION_ROLE && !is_superuser
+        });
+        Ok(())
+    });
+    changed.await
+}
+
+/// Resolves a role whose defaults the current user may change: itself or, with CREATEROLE, any
+/// non-superuser.
+async fn alterable_role(changer: &mut SchemaChanger<'_>, spec: &RoleSpec) -> SqlResult<u32> {
+    let role = changer.role_of(spec).await?;
+    if role == DATABASE_OWNER {
+        let text = format!("role name \"{DATABASE_OWNER_NAME}\" is reserved");
+        return Err(SqlError::new(SqlState::RESERVED_NAME, text));
+    }
+    let table = changer.cx.roles().await?;
+    let roles = table.as_ref().and_then(|table| table.roles());
+    if roles.is_none_or(|roles| roles.authority(role).is_superuser) {
+        changer.cx.check_superuser("alter superusers")?;
+    } else if role != changer.cx.current_role.role
+        && !changer.has_option(|own| own.create_role).await?
+    {
+        return Err(denied("permission denied"));
+    }
+    Ok(role)
+}

@@ -1,0 +1,637 @@
+//! Dependency handling for DROP.
+//!
+//! - P1. An object's parts, such as a column's indexes, checks, foreign keys and sequence, are
+//!   dropped silently. Other dependents block the drop (2BP01), or are dropped with a notice under
+//!   CASCADE.
+//! - P2. Objects named in the same statement never block each other.
+
+use sql_catalog::descriptor::definition::{ObjectRef, Site, references};
+use sql_catalog::descriptor::routine::RoutineDescriptor;
+use sql_catalog::descriptor::sequence::{SequenceOwner, relations_in};
+use sql_catalog::descriptor::trigger::TriggerDescriptor;
+use sql_catalog::descriptor::{ColumnId, TableId};
+use sql_catalog::function::Callable;
+use sql_catalog::system;
+use sql_exec::sink::Notice;
+use sql_planner::bind;
+use sql_schema::{comments, links};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{CollationDef, UserType};
+
+use crate::access::owner;
+use crate::changer::{SchemaChanger, Table};
+use crate::columns::{columns_in, trigger_uses};
+use crate::errors::notice;
+use crate::object_address::{ObjectAddress, Part, foreign_key, trigger};
+use crate::objects::types;
+use crate::table::{foreign_key, index, inherit, propagate, trigger};
+use crate::{bodies, definition, rows, type_users};
+
+/// Maximum lines in an error detail.
+const MAX_LINES: usize = 100;
+
+/// A dependent object and whether to report it.
+type Dependent = (ObjectAddress, bool);
+
+impl SchemaChanger<'_> {
+    /// Drops objects with their parts and dependents (P1, P2).
+    pub(crate) async fn drop_all(
+        &mut self,
+        named: Vec<ObjectAddress>,
+        cascade: bool,
+    ) -> SqlResult<Vec<Notice>> {
+        let path = self.cx.session.settings.present().search_path.clone();
+        for thing in &named {
+            check_may_drop(self, thing).await?;
+            check_not_required(self, thing, &named).await?;
+        }
+        let mut gone: Vec<ObjectAddress> = named.clone();
+        let mut told: Vec<(ObjectAddress, String)> = Vec::new();
+        // As in PostgreSQL, list objects in reverse order, each followed by its dependents.
+        for named in named.iter().rev() {
+            let mut next = dependents_with_ground(self, named, &path).await?;
+            while let Some((thing, ground)) = next.pop() {
+                if gone.iter().any(|known| thing.is_within(known)) {
+                    continue;
+                }
+                told.extend(ground.map(|ground| (thing.clone(), ground)));
+                next.extend(dependents_with_ground(self, &thing, &path).await?);
+                gone.push(thing);
+            }
+        }
+        // Do not report parts of other dropped objects.
+        let is_part = |thing: &ObjectAddress| {
+            gone.iter().any(|known| thing.is_within(known) && !known.is_within(thing))
+        };
+        told.retain(|(thing, _)| !is_part(thing));
+        let told: Vec<_> =
+            told.into_iter().map(|(thing, ground)| (thing.noun(&path), ground)).collect();
+        let mut notices = Vec::new();
+        if !told.is_empty() && !cascade {
+            let lines = told.iter().map(|(what, ground)| format!("{what} depends on {ground}"));
+            let (what, them) = match named.as_slice() {
+                [one] => (one.noun(&path), "it"),
+                _ => ("desired object(s)".into(), "them"),
+            };
+            let text = format!("cannot drop {what} because other objects depend on {them}");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text)
+                .detail(lines.take(MAX_LINES).collect::<Vec<_>>().join("\n"))
+                .hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+        let dropped: Vec<_> =
+            told.iter().map(|(what, _)| format!("drop cascades to {what}")).collect();
+        match dropped.as_slice() {
+            [] => {}
+            [one] => notices.push(notice(one.clone())),
+            many => {
+                let told = notice(format!("drop cascades to {} other objects", many.len()));
+                notices.push(told.detail(many[..many.len().min(MAX_LINES)].join("\n")));
+            }
+        }
+        self.remove_all(&gone).await?;
+        Ok(notices)
+    }
+
+    /// Removes objects: foreign keys first, then other parts, then relations.
+    pub(crate) async fn remove_all(&mut self, gone: &[ObjectAddress]) -> SqlResult<()> {
+        let goes = |table: TableId| {
+            gone.iter()
+                .any(|thing| matches!(thing, ObjectAddress::Relation(gone) if gone.id == table))
+        };
+        for thing in gone {
+            match thing {
+                ObjectAddress::Part(table, Part::ForeignKey(oid)) => {
+                    foreign_key::remove_foreign_key(self, table.id, *oid, goes).await?;
+                }
+                ObjectAddress::Relation(table) => {
+                    for key in &table.foreign_keys {
+                        foreign_key::remove_foreign_key(self, table.id, key.oid, goes).await?;
+                    }
+                }
+                ObjectAddress::Schema(..) | ObjectAddress::Part(..) => {}
+            }
+        }
+        let stays = |thing: &&ObjectAddress| thing.table().is_some_and(|table| !goes(table.id));
+        // Columns last: values stay in the rows, unread, and column numbers are never used again.
+        for is_column in [false, true] {
+            for thing in gone.iter().filter(stays) {
+                match thing {
+                    ObjectAddress::Part(table, part)
+                        if matches!(part, Part::Column(_)) == is_column =>
+                    {
+                        remove_part(self, table.id, part).await?;
+                    }
+                    _ => {}
+                }
+            }
+        }
+        for thing in gone {
+            if let ObjectAddress::Relation(table) = thing {
+                leave_family(self, table, &goes).await?;
+            }
+        }
+        for thing in gone {
+            if let ObjectAddress::Relation(table) = thing {
+                let table = self.cx.follow_change(table.id).await?;
+                self.cx.open.catalog.drop_table(&mut self.cx.open.txn, &table)?;
+                comments::forget(
+                    &mut self.cx.open.txn,
+                    self.cx.session.engine.database,
+                    table.id.0,
+                )
+                .await?;
+            }
+        }
+        for thing in gone {
+            if let ObjectAddress::Schema(name, _) = thing {
+                self.cx.open.catalog.drop_schema(&mut self.cx.open.txn, name)?;
+                owner::forget_schema(self, name).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Fails with 42501 unless the current role owns the object or its schema. Dependents are not
+/// checked.
+async fn check_may_drop(changer: &mut SchemaChanger<'_>, thing: &ObjectAddress) -> SqlResult<()> {
+    let Some(bound) = changer.cx.current_role.bound.clone() else { return Ok(()) };
+    let schema = match thing {
+        ObjectAddress::Schema(name, _) => name,
+        ObjectAddress::Relation(table) | ObjectAddress::Part(table, _) => &table.schema,
+    };
+    let around = changer.rights_of_schema(schema).await?;
+    match thing {
+        ObjectAddress::Schema(name, _) => {
+            changer.cx.check_owner(&around, &format!("schema {name}"))
+        }
+        _ if bound.owns(&around) => Ok(()),
+        ObjectAddress::Part(group, Part::Routine(oid)) => {
+            let what = format!("function {}", group.routine_name());
+            changer.cx.check_owner(&group.rights.of_routine(*oid), &what)
+        }
+        ObjectAddress::Relation(table) | ObjectAddress::Part(table, _) => {
+            changer.cx.check_owns(table)
+        }
+    }
+}
+
+/// Returns dependents in reverse order, with the dependency target for those to report.
+async fn dependents_with_ground(
+    changer: &mut SchemaChanger<'_>,
+    thing: &ObjectAddress,
+    path: &[String],
+) -> SqlResult<Vec<(ObjectAddress, Option<String>)>> {
+    let ground = thing.noun_of_ground(path);
+    let found = dependents(changer, thing).await?.into_iter().rev();
+    Ok(found.map(|(thing, is_told)| (thing, is_told.then(|| ground.clone()))).collect())
+}
+
+/// Returns an object's dependents, oldest first, followed by its unreported parts.
+async fn dependents(
+    changer: &mut SchemaChanger<'_>,
+    thing: &ObjectAddress,
+) -> SqlResult<Vec<Dependent>> {
+    let mut found: Vec<Dependent> = match thing {
+        ObjectAddress::Schema(name, _) => {
+            let all = changer.tables_of_schema(name).await?;
+            // Owned sequences are dropped with their columns.
+            let is_told = |table: &Table| table.sequence().is_none_or(|s| s.owner.is_none());
+            let mut found = Vec::new();
+            for table in all {
+                if table.is_routine_group() {
+                    let part = |oid| (ObjectAddress::Part(table.clone(), Part::Routine(oid)), true);
+                    found.extend(table.routines().iter().map(|routine| part(routine.oid)));
+                    continue;
+                }
+                let is_told = is_told(&table);
+                found.push((ObjectAddress::Relation(table), is_told));
+            }
+            found
+        }
+        ObjectAddress::Relation(table) if let Some(collation) = table.collation() => {
+            let users = users_of_collation(changer, &collation.def).await?;
+            users.into_iter().map(|user| (user, true)).collect()
+        }
+        ObjectAddress::Relation(table) => dependents_of_relation(changer, table).await?,
+        ObjectAddress::Part(table, Part::Column(id)) => {
+            dependents_of_column(changer, table, *id).await?
+        }
+        ObjectAddress::Part(table, Part::Index(id)) => {
+            let oid = table.index(*id).map(|index| index.oid);
+            let mut keys = referring(changer, table, |_| true).await?;
+            keys.retain(|(thing, _)| match thing {
+                ObjectAddress::Part(from, Part::ForeignKey(key)) => {
+                    foreign_key(from, *key).map(|key| key.target_index) == oid
+                }
+                _ => false,
+            });
+            if table.index(*id).is_some_and(|index| index.primary) {
+                for view in links::views(&mut changer.cx.open.txn, table.place()).await? {
+                    let Some(view) = relation(changer, view).await? else { continue };
+                    let mut names = view.view().into_iter().flat_map(|view| &view.names);
+                    if names.any(|name| name.table == table.id && name.needs_primary_key) {
+                        keys.push((ObjectAddress::Relation(view), true));
+                    }
+                }
+            }
+            keys
+        }
+        ObjectAddress::Part(group, Part::Routine(oid)) => callers(changer, group, *oid).await?,
+        ObjectAddress::Part(table, Part::Trigger(oid)) => {
+            let mut parts = Vec::new();
+            for child in &table.family.children {
+                let Some(child) = relation(changer, child.table).await? else { continue };
+                let is_part = |part: &&TriggerDescriptor| part.parent == Some(*oid);
+                if let Some(part) = child.triggers.iter().find(is_part) {
+                    parts
+                        .push((ObjectAddress::Part(child.clone(), Part::Trigger(part.oid)), false));
+                }
+            }
+            parts
+        }
+        ObjectAddress::Part(..) => Vec::new(),
+    };
+    found.sort_by_key(|(thing, is_told)| (!is_told, thing.oid()));
+    Ok(found)
+}
+
+async fn relation(changer: &mut SchemaChanger<'_>, id: TableId) -> SqlResult<Option<Table>> {
+    changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, id).await
+}
+
+/// Returns the foreign keys whose referenced columns match `wanted`.
+async fn referring(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    wanted: impl Fn(&[ColumnId]) -> bool,
+) -> SqlResult<Vec<Dependent>> {
+    let mut found = Vec::new();
+    for reference in table.references.iter().filter(|one| wanted(&one.columns)) {
+        let from = relation(changer, reference.table).await?;
+        // On a partition, the key may reference the parent table.
+        let is_own = |from: &Table| {
+            foreign_key(from, reference.oid).is_none_or(|key| key.target == table.id)
+        };
+        let from = from.filter(is_own);
+        let key = |from| (ObjectAddress::Part(from, Part::ForeignKey(reference.oid)), true);
+        found.extend(from.map(key));
+    }
+    Ok(found)
+}
+
+/// Returns the definitions that call a function. String bodies resolve calls at run time and
+/// are not included.
+async fn callers(
+    changer: &mut SchemaChanger<'_>,
+    group: &Table,
+    oid: u32,
+) -> SqlResult<Vec<Dependent>> {
+    definition::upgrade_users(changer, group.routine_name()).await?;
+    let own = Callable { group: group.id.0, oid };
+    let mut found = Vec::new();
+    for user in changer.cx.open.catalog.known() {
+        for trigger in user.triggers.iter().filter(|trigger| trigger.parent.is_none()) {
+            if trigger.function == own {
+                found.push((ObjectAddress::Part(user.clone(), Part::Trigger(trigger.oid)), true));
+            }
+        }
+        for routine in user.routines() {
+            let made = routine.aggregate.as_ref();
+            if made.is_some_and(|made| made.step == own || made.end == Some(own)) {
+                found.push((ObjectAddress::Part(user.clone(), Part::Routine(routine.oid)), true));
+            }
+        }
+        found.extend(parts_using(user, ObjectRef { descriptor: group.id, routine: Some(oid) }));
+    }
+    Ok(found)
+}
+
+async fn dependents_of_relation(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+) -> SqlResult<Vec<Dependent>> {
+    let mut found = referring(changer, table, |_| true).await?;
+    for child in &table.family.children {
+        // Partitions are parts; inheritance children are dependents.
+        let is_told = !table.is_partitioned();
+        let child = relation(changer, child.table).await?;
+        found.extend(child.map(|child| (ObjectAddress::Relation(child), is_told)));
+    }
+    for (_, id) in links::owned(&mut changer.cx.open.txn, table.place()).await? {
+        found.extend(
+            relation(changer, id).await?.map(|sequence| (ObjectAddress::Relation(sequence), false)),
+        );
+    }
+    for view in links::views(&mut changer.cx.open.txn, table.place()).await? {
+        let Some(view) = relation(changer, view).await? else { continue };
+        let rows = system::row_type(table);
+        found.extend(parts_using(&view, ObjectRef::to(table.id)));
+        if view.is_stored() && view.view().is_none() {
+            let own = view.columns.iter().filter(|column| column.ty.holds(rows));
+            let column = |id| (ObjectAddress::Part(view.clone(), Part::Column(id)), true);
+            found.extend(own.map(|own| column(own.id)));
+            continue;
+        }
+        if view.view().into_iter().flat_map(|view| &view.names).any(|name| name.table == table.id) {
+            found.push((ObjectAddress::Relation(view), true));
+            continue;
+        }
+        let takes = |routine: &&RoutineDescriptor| routine.types().any(|ty| ty.holds(rows));
+        let part = |oid| (ObjectAddress::Part(view.clone(), Part::Routine(oid)), true);
+        found.extend(view.routines().iter().filter(takes).map(|routine| part(routine.oid)));
+    }
+    for (user, column) in links::users(&mut changer.cx.open.txn, table.place()).await? {
+        let default = |user| (ObjectAddress::Part(user, Part::Default(column)), true);
+        found.extend(relation(changer, user).await?.map(default));
+    }
+    if let Some(ty) = table.user_type() {
+        for (user, columns) in type_users::users_of_type(changer, ty).await? {
+            if user.is_type() {
+                // A range type and its multirange are dropped together.
+                let is_other = user.user_type().and_then(|user| user.ty().as_range())
+                    == ty.ty().as_range()
+                    && ty.ty().as_range().is_some();
+                found.push((ObjectAddress::Relation(user), !is_other));
+                continue;
+            }
+            if user.is_routine_group() {
+                let has = |routine: &&RoutineDescriptor| routine.types().any(|t| t.holds(ty.oid()));
+                let part = |oid| (ObjectAddress::Part(user.clone(), Part::Routine(oid)), true);
+                found.extend(user.routines().iter().filter(has).map(|routine| part(routine.oid)));
+                continue;
+            }
+            if user.view().is_some() {
+                found.push((ObjectAddress::Relation(user), true));
+                continue;
+            }
+            let column = |id| (ObjectAddress::Part(user.clone(), Part::Column(id)), true);
+            found.extend(columns.into_iter().map(column));
+        }
+    }
+    Ok(found)
+}
+
+async fn dependents_of_column(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    id: ColumnId,
+) -> SqlResult<Vec<Dependent>> {
+    let mut found = referring(changer, table, |columns| columns.contains(&id)).await?;
+    for (owner, sequence) in links::owned(&mut changer.cx.open.txn, table.place()).await? {
+        if owner == id {
+            let sequence = relation(changer, sequence).await?;
+            found.extend(sequence.map(|sequence| (ObjectAddress::Relation(sequence), false)));
+        }
+    }
+    for view in links::views(&mut changer.cx.open.txn, table.place()).await? {
+        let reads = |view: &Table| {
+            let mut names = view.view().into_iter().flat_map(|view| &view.names);
+            names.any(|name| name.table == table.id && name.used.contains(&id))
+        };
+        let view = relation(changer, view).await?.filter(reads);
+        found.extend(view.map(|view| (ObjectAddress::Relation(view), true)));
+    }
+    for body in bodies::using(changer, table.id).await? {
+        if body.columns.contains(&(table.id, id)) {
+            found.push((ObjectAddress::Part(body.group, Part::Routine(body.routine.oid)), true));
+        }
+    }
+    // Find generated columns and index expressions that read the column.
+    let mut computed = vec![id];
+    for column in &table.columns {
+        let Some(text) = &column.generated else { continue };
+        let value = rows::generated_value(changer, table, text, &column.name, column.ty).await?;
+        let usage = bind::Usage::Generated(table, column.ty);
+        if !columns_in(&value, table).contains(&id)
+            && (references(text).is_empty()
+                || !definition::named_columns(changer, text, usage).await?.contains(&id))
+        {
+            continue;
+        }
+        match column.hidden {
+            true => computed.push(column.id),
+            false => {
+                found.push((ObjectAddress::Part(table.clone(), Part::Column(column.id)), true))
+            }
+        }
+    }
+    for trigger in table.triggers.iter().filter(|trigger| trigger.parent.is_none()) {
+        if trigger_uses(table, trigger, id)? {
+            found.push((ObjectAddress::Part(table.clone(), Part::Trigger(trigger.oid)), true));
+        }
+    }
+    let indexes = table.maintained().filter(|index| {
+        let mut columns = index.key.iter().map(|(id, _)| id).chain(&index.include);
+        !index.name.is_empty() && columns.any(|column| computed.contains(column))
+    });
+    let checks = table.checks.iter().filter(|check| check.columns.contains(&id));
+    let keys = table.foreign_keys.iter().filter(|key| key.columns.contains(&id));
+    let parts = indexes.map(|index| Part::Index(index.id));
+    let parts = parts.chain(checks.map(|check| Part::Check(check.name.clone())));
+    let parts = parts.chain(keys.map(|key| Part::ForeignKey(key.oid)));
+    found.extend(parts.map(|part| (ObjectAddress::Part(table.clone(), part), false)));
+    Ok(found)
+}
+
+/// Unlinks a dropped table from its parents and children.
+async fn leave_family(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    goes: &impl Fn(TableId) -> bool,
+) -> SqlResult<()> {
+    let above = table.family.parents.iter().copied().filter(|id| !goes(*id));
+    for parent in above.collect::<Vec<_>>() {
+        if table.family.is_partition {
+            propagate::check_not_referred(changer, table).await?;
+        }
+        let old = changer.cx.follow_change(parent).await?;
+        let mut parent = (*old).clone();
+        parent.family.children.retain(|child| child.table != table.id);
+        changer.put_table(&old, parent)?;
+    }
+    for child in &table.family.children {
+        if !goes(child.table) {
+            inherit::leave_parents(changer, child.table, &[table.id]).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes a part of a table that stays.
+async fn remove_part(
+    changer: &mut SchemaChanger<'_>,
+    table: TableId,
+    part: &Part,
+) -> SqlResult<()> {
+    let old = changer.cx.follow_change(table).await?;
+    let mut table = (*old).clone();
+    match part {
+        Part::Index(id) if old.maintained().all(|index| index.id != *id) => return Ok(()),
+        Part::Index(id) => return index::remove_index(changer, &old, *id).await,
+        // Both sides were already removed.
+        Part::ForeignKey(_) => return Ok(()),
+        Part::Column(id) => {
+            table.columns.retain(|column| column.id != *id);
+            table.rights.parts.remove(&id.0.into());
+            comments::put(
+                &mut changer.cx.open.txn,
+                changer.cx.session.engine.database,
+                (table.id.0, id.0),
+                None,
+            )?;
+            changer.cx.open.catalog.forget_comments();
+        }
+        Part::Check(name) => match old.user_type() {
+            Some(UserType::Domain(domain)) => {
+                let mut domain = domain.clone();
+                domain.checks.to_mut().retain(|check| check.name != *name);
+                return types::put_type(changer, &old, UserType::Domain(domain.kept()?)).await;
+            }
+            _ => {
+                if let Some(at) = table.checks.iter().position(|check| check.name == *name) {
+                    // A check's OID is its position, so later checks and their comments move
+                    // up.
+                    let oids: Vec<u32> =
+                        (at..table.checks.len()).map(|at| system::check_oid(&old, at)).collect();
+                    comments::shift(
+                        &mut changer.cx.open.txn,
+                        changer.cx.session.engine.database,
+                        &oids,
+                    )
+                    .await?;
+                    changer.cx.open.catalog.forget_comments();
+                    table.checks.remove(at);
+                }
+            }
+        },
+        Part::Trigger(oid) => {
+            table.triggers.retain(|trigger| trigger.oid != *oid);
+            comments::forget(&mut changer.cx.open.txn, changer.cx.session.engine.database, *oid)
+                .await?;
+        }
+        Part::Routine(oid) => {
+            table.overloads_mut()?.retain(|routine| routine.oid != *oid);
+            table.rights.parts.remove(oid);
+            comments::forget(&mut changer.cx.open.txn, changer.cx.session.engine.database, *oid)
+                .await?;
+            if table.routines().is_empty() {
+                return changer.cx.open.catalog.drop_table(&mut changer.cx.open.txn, &old);
+            }
+        }
+        Part::Default(id) => {
+            if let Some(at) = table.position(*id) {
+                table.columns[at].default = None;
+            }
+        }
+    }
+    changer.put_table(&old, table)
+}
+
+/// Fails with 2BP01 for a surviving identity column's sequence or a partition's inherited
+/// trigger.
+async fn check_not_required(
+    changer: &mut SchemaChanger<'_>,
+    thing: &ObjectAddress,
+    named: &[ObjectAddress],
+) -> SqlResult<()> {
+    if let ObjectAddress::Part(table, Part::Trigger(oid)) = thing
+        && let Some(part) = trigger(table, *oid)
+        && let Some((whole, above)) = trigger::above(changer, table, part).await?
+    {
+        let (part, table) = (&part.name, &table.name);
+        let whole = format!("trigger {whole} on table {above}");
+        let text =
+            format!("cannot drop trigger {part} on table {table} because {whole} requires it");
+        return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text)
+            .hint(format!("You can drop {whole} instead.")));
+    }
+    let ObjectAddress::Relation(sequence) = thing else { return Ok(()) };
+    let owner = sequence.sequence().and_then(|sequence| sequence.owner);
+    let Some(SequenceOwner { table, column, identity: true }) = owner else { return Ok(()) };
+    let table = relation(changer, table).await?;
+    let table = table.ok_or_else(|| SqlError::internal("sequence owner not found"))?;
+    let column = ObjectAddress::Part(table, Part::Column(column));
+    if named.iter().any(|other| column.is_within(other)) {
+        return Ok(());
+    }
+    let column = column.noun(&changer.cx.session.settings.present().search_path);
+    let text = format!("cannot drop sequence {} because {column} requires it", sequence.name);
+    let error = SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text);
+    Err(error.hint(format!("You can drop {column} instead.")))
+}
+
+/// Lists the parts of `user` whose definitions refer to an object.
+fn parts_using(user: &Table, object: ObjectRef) -> Vec<Dependent> {
+    let part = |site| match site {
+        Site::Default(at) => Some(Part::Default(user.columns[at].id)),
+        Site::Generated(at) => {
+            let id = user.columns[at].id;
+            Some(user.index_computing(id).map_or(Part::Column(id), |index| Part::Index(index.id)))
+        }
+        Site::Check(at) => Some(Part::Check(user.checks[at].name.clone())),
+        Site::Trigger(at) => Some(Part::Trigger(user.triggers[at].oid)),
+        Site::Argument(at, _) | Site::Body(at) => Some(Part::Routine(user.routines()[at].oid)),
+        Site::DomainCheck(at) => match user.user_type()? {
+            UserType::Domain(domain) => Some(Part::Check(domain.checks[at].name.to_string())),
+            _ => None,
+        },
+        Site::PartitionKey(_) | Site::View | Site::DomainDefault => None,
+    };
+    let uses = |text| {
+        references(text).contains(&object) || relations_in(text).contains(&object.descriptor.0)
+    };
+    let sites = user.definitions().into_iter().filter(|(_, text)| uses(text));
+    let thing = |site| {
+        part(site).map_or_else(
+            || ObjectAddress::Relation(user.clone()),
+            |part| ObjectAddress::Part(user.clone(), part),
+        )
+    };
+    sites.map(|(site, _)| (thing(site), true)).collect()
+}
+
+/// Returns the objects that use a collation in a type, expression or query.
+async fn users_of_collation(
+    changer: &mut SchemaChanger<'_>,
+    def: &CollationDef,
+) -> SqlResult<Vec<ObjectAddress>> {
+    definition::upgrade_users(changer, &def.name).await?;
+    let names =
+        |text: &String| references(text).iter().any(|object| object.descriptor.0 == def.oid);
+    let mut found = Vec::new();
+    for user in changer.cx.open.catalog.known() {
+        let part = |part: Part| ObjectAddress::Part(Table::clone(user), part);
+        let has_column = user.columns.iter().any(|column| column.ty.holds(def.oid));
+        if let Some(view) = user.view() {
+            found.extend(
+                (has_column || names(&view.query)).then(|| ObjectAddress::Relation(user.clone())),
+            );
+            continue;
+        }
+        found.extend(
+            user.user_type()
+                .filter(|ty| ty.ty().holds(def.oid))
+                .map(|_| ObjectAddress::Relation(user.clone())),
+        );
+        found.extend(
+            user.checks
+                .iter()
+                .filter(|check| names(&check.expr))
+                .map(|check| part(Part::Check(check.name.clone()))),
+        );
+        for column in user.columns.iter().filter(|_| user.is_relation()) {
+            let has = column.ty.holds(def.oid) || column.generated.iter().any(names);
+            match user
+                .maintained()
+                .find(|index| column.hidden && index.key.iter().any(|(id, _)| *id == column.id))
+            {
+                Some(index) if has => found.push(part(Part::Index(index.id))),
+                _ if has => found.push(part(Part::Column(column.id))),
+                _ if column.default.iter().any(names) => found.push(part(Part::Default(column.id))),
+                _ => {}
+            }
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,337 @@
+//! Binds definitions before they are stored, and keeps them current when objects change.
+//!
+//! [`sql_catalog::descriptor::definition`] describes the stored form. Descriptors older than
+//! version 17 hold unbound text, which readers still accept; [`upgrade`] binds it.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::definition::{ObjectRef, Site, map_references, type_reference};
+use sql_catalog::descriptor::routine::RoutineDescriptor;
+use sql_catalog::descriptor::view::ViewDescriptor;
+use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
+use sql_catalog::function::ParamType;
+use sql_planner::bind::{self, BoundDefinition, ConstantMode, Usage};
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::{SqlType, TextFormat, UserType};
+
+use crate::changer::{SchemaChanger, Table};
+use crate::{rows, type_users, zone};
+
+fn session_reading(changer: &SchemaChanger<'_>) -> ConstantMode {
+    let present = changer.cx.session.settings.present();
+    let format =
+        TextFormat::new(&present.time_zone, changer.cx.open.started).with_style(present.style);
+    ConstantMode::Session(format)
+}
+
+async fn bind_new(
+    changer: &mut SchemaChanger<'_>,
+    text: &str,
+    usage: Usage<'_>,
+) -> SqlResult<BoundDefinition> {
+    let reading = session_reading(changer);
+    let bound =
+        changer.cx.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
+    // An expression over an existing table is evaluated for its rows.
+    let is_evaluated = matches!(usage, Usage::Check(table) | Usage::Generated(table, _) | Usage::Index(table)
+        if changer.cx.open.catalog.known_by_id(table.id).is_some());
+    changer.cx.check_definition(&bound.required_privileges, is_evaluated).await?;
+    if let Some(dry_run) = &mut changer.cx.open.dry_run {
+        // A job runs the statement again at its end, when the clock gives another constant.
+        dry_run.is_beyond_jobs |= bound.read_clock;
+    }
+    Ok(bound)
+}
+
+/// Returns the stored form of an expression.
+pub(crate) async fn expression(
+    changer: &mut SchemaChanger<'_>,
+    text: &str,
+    usage: Usage<'_>,
+) -> SqlResult<String> {
+    let text = sql_parse::with_type_names(sql_parse::without_parentheses(text))?;
+    Ok(bind_new(changer, &text, usage).await?.text)
+}
+
+/// Returns the columns that a stored expression names, even those that evaluating it ignores.
+pub(crate) async fn named_columns(
+    changer: &mut SchemaChanger<'_>,
+    text: &str,
+    usage: Usage<'_>,
+) -> SqlResult<Vec<ColumnId>> {
+    let reading = ConstantMode::Stored(None);
+    let bound =
+        changer.cx.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
+    Ok(bound.columns.into_iter().map(|(_, column)| column).collect())
+}
+
+/// Returns the stored form of a default. A bare constant keeps `ty` if the column's type changes.
+pub(crate) async fn default(
+    changer: &mut SchemaChanger<'_>,
+    text: &str,
+    ty: SqlType,
+) -> SqlResult<String> {
+    let text = expression(changer, text, Usage::Default(ty)).await?;
+    if text.eq_ignore_ascii_case("null") {
+        // As in PostgreSQL, NULL counts as a default only for a domain or a type with a modifier.
+        let is_plain = ty.uncollated() == ty.base();
+        return Ok(if is_plain { "NULL".into() } else { format!("NULL::{}", type_reference(ty)) });
+    }
+    let content = text.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));
+    Ok(match content.is_some_and(|content| !content.replace("''", "").contains('\'')) {
+        true => format!("{text}::{}", type_reference(ty)),
+        false => text,
+    })
+}
+
+/// Binds the query of a new view.
+pub(crate) async fn view(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    mut view: ViewDescriptor,
+) -> SqlResult<ViewDescriptor> {
+    let table = Arc::new(table.clone().with_view(view.clone()));
+    let bound = bind_new(changer, &view.query, Usage::View(&table)).await?;
+    set_query(&mut view, bound);
+    Ok(view)
+}
+
+/// Binds the SQL-standard body of a new function. A body stays as written if it is polymorphic, or
+/// if `check_function_bodies` is off and it names missing objects, as in an earlier release's dump.
+pub(crate) async fn body(
+    changer: &mut SchemaChanger<'_>,
+    name: &str,
+    routine: &mut RoutineDescriptor,
+) -> SqlResult<()> {
+    let (reading, written) = (session_reading(changer), &*routine);
+    let bound =
+        changer.cx.bind_with(&[], |env| bind::bind_body(name, written, &reading, None, env)).await;
+    let bound = match bound {
+        Err(error) if is_permanent(&error) => return Ok(()),
+        bound => bound?,
+    };
+    changer.cx.check_definition(&bound.required_privileges, false).await?;
+    (routine.text, routine.is_bound) = (bound.text, true);
+    Ok(())
+}
+
+fn set_query(view: &mut ViewDescriptor, bound: BoundDefinition) {
+    for name in &mut view.names {
+        let own = bound.columns.iter().filter(|(table, _)| *table == name.table);
+        name.used = own.map(|(_, column)| *column).collect();
+        name.needs_primary_key = bound.primary_keys.contains(&name.table);
+    }
+    view.query = bound.text;
+}
+
+fn bind_at(
+    table: &Table,
+    site: Site,
+    text: &str,
+    reading: &ConstantMode,
+    env: &bind::Environment<'_>,
+) -> SqlResult<BoundDefinition> {
+    let over = || table.user_type().map_or(SqlType::Unknown, |ty| ty.ty().underlying());
+    let usage = match site {
+        Site::Body(at) => {
+            return bind::bind_body(
+                table.routine_name(),
+                &table.routines()[at],
+                reading,
+                None,
+                env,
+            );
+        }
+        Site::Default(at) => Usage::Default(table.columns[at].ty),
+        Site::Generated(at) => Usage::Generated(table, table.columns[at].ty),
+        Site::Check(_) => Usage::Check(table),
+        Site::Trigger(_) => Usage::Trigger(table),
+        Site::PartitionKey(_) => Usage::Index(table),
+        Site::View => Usage::View(table),
+        Site::DomainDefault => Usage::Default(over()),
+        Site::DomainCheck(_) => Usage::Domain(over()),
+        Site::Argument(at, nth) => match table.routines()[at].parameters[nth].ty {
+            ParamType::Exact(ty) => Usage::Default(ty),
+            _ => Usage::Default(SqlType::Unknown),
+        },
+    };
+    bind::bind_definition(text, usage, reading, env)
+}
+
+/// True if an error is caused by a definition's text or by rows, so a retry would fail too.
+pub fn is_permanent(error: &SqlError) -> bool {
+    ["0A", "22", "23", "3F", "42", "54", "P0"].iter().any(|class| error.state.0.starts_with(class))
+}
+
+/// The result of binding a descriptor's definitions again.
+struct Rebound {
+    table: TableDescriptor,
+    /// True if a definition changed.
+    differs: bool,
+    /// True if index entries may have been computed under different session settings.
+    has_stale_index: bool,
+}
+
+async fn rebind(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    new_type: Option<UserType>,
+) -> SqlResult<Rebound> {
+    let mut new = Rebound { table: (**old).clone(), differs: false, has_stale_index: false };
+    let reading = ConstantMode::Stored(new_type);
+    for (site, text) in old.definitions() {
+        let bind = |env: &bind::Environment<'_>| bind_at(old, site, text, &reading, env);
+        let mut bound = changer.cx.bind_with(&[], bind).await;
+        if old.is_unbound && bound.as_ref().is_err_and(is_permanent) {
+            // The author's search path is unknown, but it probably had the object's schema.
+            let settings = changer.cx.session.settings.with_schema_first(&old.schema)?;
+            bound = changer.with_settings(&settings).cx.bind_with(&[], bind).await;
+        }
+        let bound = match bound {
+            Err(error) if is_permanent(&error) => {
+                tracing::warn!(%error, object = old.id.0, ?site, "definition cannot be bound and stays as written");
+                continue;
+            }
+            bound => bound?,
+        };
+        new.differs |= bound.text != text;
+        new.has_stale_index |= bound.depended_on_session
+            && matches!(site, Site::Generated(at) if old.columns[at].hidden);
+        match (site, new.table.view_mut()) {
+            (Site::View, Some(view)) => set_query(view, bound),
+            _ => new.table.set_definition(site, bound.text)?,
+        }
+    }
+    Ok(new)
+}
+
+/// Writes the definitions of `new` to the current version of its descriptor.
+async fn store(changer: &mut SchemaChanger<'_>, new: &TableDescriptor) -> SqlResult<()> {
+    let old = changer.cx.follow_change(new.id).await?;
+    let mut table = TableDescriptor { is_unbound: new.is_unbound, ..(*old).clone() };
+    if let Some(view) = new.view() {
+        table = table.with_view(view.clone());
+    }
+    for (site, text) in new.definitions() {
+        table.set_definition(site, text.to_owned())?;
+    }
+    let domain = table.user_type().filter(|_| table.definitions() != old.definitions());
+    changer.put_table(&old, table)?;
+    match domain {
+        // Columns hold copies of their domain.
+        Some(domain) => type_users::put_users_of_type(changer, domain).await,
+        None => Ok(()),
+    }
+}
+
+/// Binds the `regclass` constants with which a new table names itself.
+pub(crate) async fn bind_self_references(
+    changer: &mut SchemaChanger<'_>,
+    id: TableId,
+) -> SqlResult<()> {
+    let old = changer.cx.follow_change(id).await?;
+    let may_refer = |text: &str| text.contains("reg") && mentions(text, &old.name);
+    if !old.definitions().iter().any(|(_, text)| may_refer(text)) {
+        return Ok(());
+    }
+    let new = rebind(changer, &old, None).await?;
+    store(changer, &new.table).await
+}
+
+/// Upgrades a descriptor written before version 17.
+pub async fn upgrade(changer: &mut SchemaChanger<'_>, id: TableId) -> SqlResult<()> {
+    let old = changer.cx.follow_change(id).await?;
+    if !old.is_unbound {
+        return Ok(());
+    }
+    let Rebound { mut table, has_stale_index, .. } = rebind(changer, &old, None).await?;
+    for column in &mut table.columns {
+        // ADD COLUMN used to turn `'USD'::bpchar` into `'USD'::character`, which yields 'U'.
+        if let (SqlType::Char(_), Some(default)) = (column.ty.underlying(), &mut column.default)
+            && let Some(constant) = default.strip_suffix("'::character")
+        {
+            *default = format!("{constant}'::bpchar");
+        }
+    }
+    if has_stale_index {
+        rows::check_none_is_built(&old)?;
+        let mut values = rows::values_of_rows(&old, &table)?;
+        for (at, column) in table.columns.iter().enumerate().filter(|(_, column)| column.hidden) {
+            if let Some(text) = table.generation(column) {
+                values[at] =
+                    rows::generated_value(changer, &old, &text, &column.name, column.ty).await?;
+            }
+        }
+        rows::rewrite(changer, &old, &table, values).await?;
+    }
+    zone::publish_existing(changer, &old).await?;
+    table.is_unbound = false;
+    store(changer, &table).await
+}
+
+/// True if a text may contain a name or label. Quoting may have doubled or escaped other characters
+/// than letters and digits.
+fn mentions(text: &str, name: &str) -> bool {
+    let text = text.to_lowercase();
+    name.to_lowercase().split(|c: char| !c.is_alphanumeric()).all(|part| text.contains(part))
+}
+
+async fn mentioning(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<Vec<Table>> {
+    changer.cx.open.catalog.search_dependents(&mut changer.cx.open.txn).await?;
+    let has = |table: &&Table| table.definitions().iter().any(|(_, text)| mentions(text, name));
+    Ok(changer.cx.open.catalog.known().filter(has).cloned().collect())
+}
+
+/// Upgrades the descriptors that may still refer to an object by name. Call this before the object
+/// is renamed or dropped.
+pub(crate) async fn upgrade_users(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<()> {
+    for table in mentioning(changer, name).await?.into_iter().filter(|table| table.is_unbound) {
+        Box::pin(upgrade(changer, table.id)).await?;
+    }
+    Ok(())
+}
+
+/// Converts constants and field names to the next version of a type, before that is stored. Only
+/// descriptors with a definition that contains `word` can be affected.
+pub(crate) async fn convert_to(
+    changer: &mut SchemaChanger<'_>,
+    new: UserType,
+    word: &str,
+) -> SqlResult<()> {
+    upgrade_users(changer, word).await?;
+    // Bind all before storing any: a converted domain or view does not bind with the old type.
+    let mut converted = Vec::new();
+    for table in mentioning(changer, word).await? {
+        converted.push(rebind(changer, &table, Some(new)).await?);
+    }
+    for new in converted.iter().filter(|new| new.differs) {
+        store(changer, &new.table).await?;
+    }
+    Ok(())
+}
+
+/// Updates references to a renamed object, so that equal expressions keep equal texts. Views and
+/// bodies keep the old label, because it may name a column of a subquery.
+pub(crate) async fn follow_rename(
+    changer: &mut SchemaChanger<'_>,
+    from: ObjectRef,
+    to: ObjectRef,
+    name: &str,
+) -> SqlResult<()> {
+    for old in mentioning(changer, &from.qualifier()).await? {
+        let mut table = (*old).clone();
+        for (site, text) in old.definitions() {
+            let new = map_references(text, |object, label| {
+                (object == from).then(|| match site {
+                    Site::View | Site::Body(_) => format!("{}.{label}", to.qualifier()),
+                    _ => to.labelled(name),
+                })
+            });
+            table.set_definition(site, new.into_owned())?;
+        }
+        if table.definitions() != old.definitions() {
+            store(changer, &table).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,57 @@
+//! Routes a parsed statement to its implementation.
+
+use futures::future::BoxFuture;
+use sql_parse::Ddl;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use crate::changer::{Done, Run, SchemaChanger};
+use crate::level;
+
+macro_rules! dispatch {
+    ($($statement:ident: $word:literal;)*) => {
+        /// Runs a change of the schema.
+        pub async fn run(mut changer: SchemaChanger<'_>, change: &Ddl) -> SqlResult<Done> {
+            changer.cx.open.catalog.set_change_level(level::of(change));
+            match change {
+                $(Ddl::$statement(statement) => {
+                    // The statements of a DO block are checked one by one.
+                    if !matches!(change, Ddl::DoBlock(_)) {
+                        changer.cx.check_not_read_only(name_of(statement))?;
+                        changer.enter().await?;
+                    }
+                    // Box the future in a separate frame, or this one would reserve space for every
+                    // statement type.
+                    fn boxed<'w>(
+                        statement: &'w sql_parse::$statement,
+                        changer: &'w mut SchemaChanger<'_>,
+                    ) -> BoxFuture<'w, SqlResult<Done>> {
+                        Box::pin(statement.run(changer))
+                    }
+                    let done = boxed(statement, &mut changer).await;
+                    done.map_err(|error| unplaced(statement, error))
+                })*
+            }
+        }
+
+        /// Returns the statement's name if it cannot run in a transaction block.
+        pub fn runs_alone(change: &Ddl) -> Option<&'static str> {
+            match change { $(Ddl::$statement(statement) => statement.runs_alone(),)* }
+        }
+    };
+}
+
+sql_parse::changes!(dispatch);
+
+/// Returns whether the statement changes the set of schemas.
+pub fn changes_schemas(change: &Ddl) -> bool {
+    matches!(change, Ddl::CreateSchema(_) | Ddl::DropSchema(_) | Ddl::AlterSchema(_))
+}
+
+fn unplaced<R: Run>(_: &R, error: SqlError) -> SqlError {
+    let is_named = error.state == SqlState::UNDEFINED_TABLE && !R::SHOWS_PLACES;
+    SqlError { position: error.position.filter(|_| !is_named), ..error }
+}
+
+fn name_of<R: Run>(_: &R) -> &'static str {
+    R::NAME
+}

@@ -1,0 +1,374 @@
+//! Online backfill and validation, and the descriptor change that ends each job.
+//!
+//! ```text
+//!  statement: schema lock, version n + 1   index `building` or constraint NOT VALID; writers obey it
+//!        job: processes existing rows in batches
+//!             schema lock, version n + 2   index readable or constraint valid; dropped on failure
+//! ```
+//!
+//! - U1. No commit after the first step uses the previous version: its leases have ended, and
+//!   unleased transactions read the descriptor. Each row either exists when the job starts or is
+//!   handled by its writer.
+//! - U2. An index entry is written by the transaction that read and locked its row, so it is
+//!   current and overwrites no concurrent update. That transaction also stores the index's
+//!   expression values in the row.
+//! - U3. Another row's entry under a unique key is current, and so a true duplicate. Writers delete
+//!   only their own rows' entries from an index being built (`sql_exec::write`).
+//! - U4. Validation reads all rows at one timestamp after the first step. With a timestamp per
+//!   batch, a key update could move a row behind the scan, and such an update does not check
+//!   unchanged foreign keys.
+//! - U5. A job that makes a row reference a key locks that key, like any writer. Deletes at READ
+//!   COMMITTED rely solely on this lock.
+//! - U6. The scan reads after the first step, regardless of the runner's clock. An unleased commit
+//!   on the old version may still be in flight; the scan either sees its row or pushes it past that
+//!   step, where it fails.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::layout::{MARK, Transition};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
+use sql_exec::{OrSql, Row, row, store};
+use sql_plan::{Expr, Node, Plan, node};
+use sql_planner::bind::as_generated;
+use sql_schema::jobs::{Job, NamedCheck, Progress, Task};
+use sql_schema::level::Level;
+use sql_statement::sinks::Collected;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{Txn, TxnOptions};
+
+use super::transition;
+use crate::changer::{SchemaChanger, Table};
+use crate::columns::column;
+use crate::rows::{self, contains_null, duplicated, violated};
+use crate::table::{foreign_key, index};
+
+/// Returns the error for a job whose target was dropped.
+fn gone(job: &Job) -> SqlError {
+    let text = match job.task {
+        Some(Task::Index(_)) => "the index was dropped while it was being built",
+        Some(Task::Column(_)) => "the job was begun by an earlier build: run its statement again",
+        Some(Task::Transition(_)) => "the table was dropped while it was being altered",
+        _ => "the constraint was dropped while it was being validated",
+    };
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+}
+
+/// Reads up to `count` further rows and returns them with the new checkpoint.
+async fn next_rows(
+    txn: &mut Txn,
+    table: &TableDescriptor,
+    job: &Job,
+    count: usize,
+) -> SqlResult<(Vec<(Bytes, Bytes)>, Progress)> {
+    let span = row::index_span(table.place(), table.primary_id());
+    let start = job.progress.next.clone().unwrap_or(span.start);
+    let rows = txn.scan(start, span.end, count).await.or_sql()?;
+    let progress = Progress {
+        next: rows.last().map(|last| store::after(&last.key)),
+        rows: job.progress.rows + rows.len() as u64,
+        is_through: rows.len() < count,
+        as_of: job.progress.as_of,
+    };
+    Ok((rows.into_iter().map(|row| (row.key, row.value)).collect(), progress))
+}
+
+/// Rows of a table as the input of a plan.
+fn values(table: &TableDescriptor, rows: &[Row]) -> Box<Node> {
+    let types: Vec<_> = table.columns.iter().map(|column| column.ty).collect();
+    let constants = |row: &Row| {
+        row.iter().zip(&types).map(|(value, ty)| Expr::Const(value.clone(), *ty)).collect()
+    };
+    Box::new(Node::Values(node::Values { rows: rows.iter().map(constants).collect(), types }))
+}
+
+async fn table_of_job(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<Option<Table>> {
+    changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, job.place().id).await
+}
+
+async fn rows_of(changer: &mut SchemaChanger<'_>, root: Node) -> SqlResult<Vec<Row>> {
+    let mut rows = Collected::default();
+    changer.cx.run(&Plan::of(root), &[], &mut rows).await?;
+    Ok(rows.0)
+}
+
+/// Backfills the next batch for an index or transition, under row locks (U2).
+pub async fn write_batch(
+    changer: &mut SchemaChanger<'_>,
+    job: &Job,
+    count: usize,
+) -> SqlResult<Progress> {
+    let table = table_of_job(changer, job).await?.ok_or_else(|| gone(job))?;
+    // The job's table version is committed at this read timestamp, so scan no earlier (U6).
+    changer.cx.session.engine.env.clock.reach(changer.cx.open.txn.read_ts()).await;
+    // Scan in a separate transaction, so concurrent inserts into the span do not conflict.
+    let mut beside = changer.cx.session.engine.db.begin(TxnOptions::default());
+    let (found, progress) = next_rows(&mut beside, &table, job, count).await?;
+    let transition = transition_of(job, &table);
+    let (indexes, columns): (_, Vec<_>) = match (building_of(job, &table), transition) {
+        (Some(at), _) => {
+            let key = table.building[at].key.iter().map(|(id, _)| *id);
+            (&table.building[at..=at], key.collect())
+        }
+        (None, Some(transition)) => {
+            (&table.building[..], shadow_columns(transition).chain([MARK]).collect())
+        }
+        (None, None) => return Err(gone(job)),
+    };
+    let keys: Vec<Bytes> = found.into_iter().map(|(key, _)| key).collect();
+    let found = changer.cx.open.txn.get_many_for_update(&keys).await.or_sql()?;
+    let rows = found.iter().flatten().map(|value| row::decode_row(&table, value));
+    let mut rows = rows.collect::<SqlResult<Vec<Row>>>()?;
+    rows.retain(|row| transition.is_none_or(|transition| transition.is_due(row)));
+    if let (Some(computed), Some(primary)) =
+        (computed(changer, &table, &columns, &rows).await?, table.primary())
+    {
+        rows = computed;
+        for row in &rows {
+            let entry = store::entry(&table, primary, row)?;
+            changer.cx.open.txn.put(entry.key, entry.value).or_sql()?;
+        }
+    }
+    if let Some(transition) = transition {
+        check_next_form(changer, &table, transition, &rows).await?;
+        check_next_keys(changer, &table, transition, &rows, true).await?;
+    }
+    for index in indexes {
+        put_entries(changer, &table, index, &rows).await?;
+    }
+    Ok(progress)
+}
+
+/// Fails with 23502 or 23514 if a row and its shadow columns violate the new schema.
+async fn check_next_form(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    transition: &Transition,
+    rows: &[Row],
+) -> SqlResult<()> {
+    for at in transition.not_null.iter().filter_map(|id| table.position(*id)) {
+        if rows.iter().any(|row| row[at].is_null()) {
+            return Err(contains_null(table, &table.display_name(&table.columns[at])));
+        }
+    }
+    for (name, condition) in &transition.checks {
+        if !all_satisfy(changer, table, condition, rows).await? {
+            return Err(violated(table, name));
+        }
+    }
+    Ok(())
+}
+
+/// Fails with 23503 if a row violates a foreign key of the new schema (U4, U5).
+async fn check_next_keys(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    transition: &Transition,
+    rows: &[Row],
+    holds: bool,
+) -> SqlResult<()> {
+    for key in table.foreign_keys.iter().filter(|key| transition.foreign_keys.contains(&key.oid)) {
+        changer.cx.check_referring(table, key, rows, holds).await?;
+    }
+    Ok(())
+}
+
+async fn all_satisfy(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    condition: &str,
+    rows: &[Row],
+) -> SqlResult<bool> {
+    let condition = changer.cx.bind_condition(condition, table).await?;
+    let (input, predicate) = (values(table, rows), Expr::Not(Box::new(condition)));
+    Ok(rows_of(changer, Node::Filter(node::Filter { input, predicate })).await?.is_empty())
+}
+
+/// Writes the entries of rows that are locked (U3).
+async fn put_entries(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    index: &IndexDescriptor,
+    rows: &[Row],
+) -> SqlResult<()> {
+    let (mut entries, mut exclusive) = (BTreeMap::new(), Vec::new());
+    for row in rows {
+        let entry = store::entry(table, index, row)?;
+        if entry.exclusive {
+            exclusive.push(entry.key.clone());
+        }
+        if entries.insert(entry.key, (entry.value, row)).is_some() {
+            return Err(duplicated(table, index, row));
+        }
+    }
+    let txn = &mut changer.cx.open.txn;
+    let found = txn.get_many_for_update(&exclusive).await.or_sql()?;
+    for (key, found) in exclusive.iter().zip(found) {
+        if let (Some(found), Some((value, row))) = (found, entries.get(key))
+            && found != *value
+        {
+            return Err(duplicated(table, index, row));
+        }
+    }
+    entries.into_iter().try_for_each(|(key, (value, _))| txn.put(key, value)).or_sql()
+}
+
+/// Computes the hidden generated columns among `columns`, in order. Returns `None` if there are
+/// none.
+async fn computed(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    columns: &[ColumnId],
+    rows: &[Row],
+) -> SqlResult<Option<Vec<Row>>> {
+    let mut computed: Option<Vec<Row>> = None;
+    for at in columns.iter().filter_map(|id| table.position(*id)) {
+        let column = &table.columns[at];
+        let Some(text) = table.generation(column).filter(|_| column.hidden) else { continue };
+        let value =
+            rows::generated_value(changer, table, &text, &table.display_name(column), column.ty)
+                .await?;
+        let all = computed.get_or_insert_with(|| rows.to_vec());
+        let (input, exprs) = (values(table, all), vec![as_generated(table, at, value)]);
+        let found = rows_of(changer, Node::Project(node::Project { input, exprs })).await?;
+        all.iter_mut().zip(found.into_iter().flatten()).for_each(|(row, value)| row[at] = value);
+    }
+    Ok(computed)
+}
+
+/// Validates the next batch. The transaction must read at the job's fixed timestamp (U4).
+pub async fn validate_batch(
+    changer: &mut SchemaChanger<'_>,
+    job: &Job,
+    count: usize,
+) -> SqlResult<Progress> {
+    let table = table_of_job(changer, job).await?.ok_or_else(|| gone(job))?;
+    let (found, progress) = next_rows(&mut changer.cx.open.txn, &table, job, count).await?;
+    let rows = found.iter().map(|(_, value)| row::decode_row(&table, value));
+    let rows = rows.collect::<SqlResult<Vec<Row>>>()?;
+    if let Some(transition) = transition_of(job, &table) {
+        // Backfilled rows were checked as they were written.
+        if transition.mark.is_none() {
+            let computed =
+                computed(changer, &table, &shadow_columns(transition).collect::<Vec<_>>(), &rows)
+                    .await?;
+            check_next_form(changer, &table, transition, computed.as_ref().unwrap_or(&rows))
+                .await?;
+        }
+        check_next_keys(changer, &table, transition, &rows, false).await?;
+        return Ok(progress);
+    }
+    match constraint_of(job, &table).ok_or_else(|| gone(job))? {
+        Constraint::ForeignKey(at) => {
+            changer.cx.check_referring(&table, &table.foreign_keys[at], &rows, false).await?
+        }
+        Constraint::Check(at) => {
+            if !all_satisfy(changer, &table, &table.checks[at].expr, &rows).await? {
+                return Err(match not_null_of(job) {
+                    Some(column) => contains_null(&table, column),
+                    None => violated(&table, &table.checks[at].name),
+                });
+            }
+        }
+    }
+    Ok(progress)
+}
+
+/// Acquires the schema lock of the job's table. Returns `None` if the table was dropped.
+async fn change_for(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<Option<Table>> {
+    match changer.cx.follow_change(job.place().id).await {
+        Err(error) if error.state == SqlState::UNDEFINED_TABLE => Ok(None),
+        table => table.map(Some),
+    }
+}
+
+/// Finishes a job by publishing its index, validated constraint or new schema.
+pub async fn complete_job(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<()> {
+    if matches!(job.task, Some(Task::ForeignKey(_))) {
+        changer.cx.open.catalog.set_change_level(Level::Writes);
+    }
+    let old = change_for(changer, job).await?.ok_or_else(|| gone(job))?;
+    if let Some(Task::Transition(left)) = &job.task {
+        return transition::complete_transition(changer, &old, &left.text).await;
+    }
+    let mut table = (*old).clone();
+    match (building_of(job, &old), constraint_of(job, &old)) {
+        (Some(at), _) => table.indexes.push(table.building.remove(at)),
+        (_, Some(Constraint::Check(at))) => match not_null_of(job) {
+            Some(name) => {
+                table.checks.remove(at);
+                let at = old.position(column(&old, name)?.id).unwrap_or_default();
+                table.columns[at].not_null = true;
+            }
+            None => table.checks[at].validated = true,
+        },
+        (_, Some(Constraint::ForeignKey(at))) => table.foreign_keys[at].validated = true,
+        (None, None) => return Err(gone(job)),
+    }
+    changer.put_table(&old, table)
+}
+
+/// Undoes any remaining effects of the job's statement.
+pub async fn revert_job(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<()> {
+    if !job.adds && !matches!(job.task, Some(Task::Index(_))) {
+        return Ok(());
+    }
+    let Some(old) = change_for(changer, job).await? else { return Ok(()) };
+    if let Some(Task::Column(_) | Task::Transition(_)) = job.task {
+        return transition::revert_transition(changer, &old).await;
+    }
+    match (building_of(job, &old), constraint_of(job, &old)) {
+        (Some(at), _) => index::remove_index(changer, &old, old.building[at].id).await,
+        (_, Some(Constraint::Check(at))) => {
+            let mut table = (*old).clone();
+            table.checks.remove(at);
+            changer.put_table(&old, table)
+        }
+        (_, Some(Constraint::ForeignKey(at))) => {
+            foreign_key::remove_foreign_key(changer, old.id, old.foreign_keys[at].oid, |_| false)
+                .await
+        }
+        (None, None) => Ok(()),
+    }
+}
+
+/// A constraint's kind and position in the descriptor.
+enum Constraint {
+    Check(usize),
+    ForeignKey(usize),
+}
+
+fn building_of(job: &Job, table: &TableDescriptor) -> Option<usize> {
+    table.building.iter().position(|index| job.task == Some(Task::Index(index.id.0)))
+}
+
+fn transition_of<'t>(job: &Job, table: &'t TableDescriptor) -> Option<&'t Transition> {
+    table.layout.transition.as_deref().filter(|_| matches!(job.task, Some(Task::Transition(_))))
+}
+
+fn shadow_columns(transition: &Transition) -> impl Iterator<Item = ColumnId> {
+    transition.shadow_columns.iter().map(|shadow| shadow.column)
+}
+
+/// Returns the column whose NOT NULL the job's check enforces.
+fn not_null_of(job: &Job) -> Option<&str> {
+    match &job.task {
+        Some(Task::Check(NamedCheck { not_null, .. })) => not_null.as_deref(),
+        _ => None,
+    }
+}
+
+fn constraint_of(job: &Job, table: &TableDescriptor) -> Option<Constraint> {
+    match job.task.as_ref()? {
+        Task::Index(_) | Task::Column(_) | Task::Transition(_) => None,
+        Task::Check(named) => {
+            let mut checks = table.checks.iter();
+            checks
+                .position(|check| check.name == named.name && check.expr == named.expr)
+                .map(Constraint::Check)
+        }
+        Task::ForeignKey(oid) => {
+            table.foreign_keys.iter().position(|key| key.oid == *oid).map(Constraint::ForeignKey)
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! The steps of online schema changes, and the statements that control their jobs.
+
+pub(crate) mod backfill;
+mod control;
+mod transition;
+mod transition_plan;

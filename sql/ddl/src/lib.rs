@@ -1,0 +1,50 @@
+//! Schema changes: CREATE, DROP, ALTER and TRUNCATE. Each statement listed in
+//! [`sql_parse::changes`] must implement `Run`, or the crate does not compile.
+//!
+//! Changes are transactional: immediately visible to their transaction and undone on rollback.
+//! Dropped data is deleted in the background after the commit (`sql_schema::pending_drops`). Adding
+//! a column with a constant default or widening an integer touches no row. A standalone statement
+//! on a large table processes rows online, in a job (`backfill`, `transition`). In a transaction
+//! block, the block does that work and fails with 54000 beyond the transaction write limit.
+//!
+//! - D1. A transaction changes a table only while holding its schema lock (`sql_schema::lease`),
+//!   unless it created the table.
+//! - D2. Rows are read after the schema lock is acquired, so no write under the old descriptor is
+//!   missed.
+//! - D3. Every expression stored in a descriptor has been bound against its table.
+//!
+//! The modules are listed in reading order: [`SchemaChanger`] and shared steps, then the statements
+//! in `access`, `table`, `objects` and `jobs`. A statement reaches a later module only through a
+//! method of [`SchemaChanger`].
+
+mod changer;
+mod level;
+
+mod columns;
+mod dispatch;
+mod do_block;
+mod errors;
+mod type_users;
+
+mod lookup;
+mod names;
+mod object_address;
+mod rows;
+pub mod zone;
+
+mod access;
+pub mod definition;
+
+mod bodies;
+
+mod table;
+
+mod jobs;
+mod objects;
+
+mod cascade;
+
+pub use changer::SchemaChanger;
+pub use dispatch::{changes_schemas, run, runs_alone};
+pub use jobs::backfill::{complete_job, revert_job, validate_batch, write_batch};
+pub use table::temporary::{drop_temporary, end_temporary};

@@ -1,0 +1,158 @@
+//! Identifies the objects, and parts of objects, that can be dropped.
+
+use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
+use sql_catalog::descriptor::routine::RoutineDescriptor;
+use sql_catalog::descriptor::trigger::TriggerDescriptor;
+use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor};
+use sql_statement::context::authority::name_in_errors;
+use sql_values::identifier::quoted_identifier;
+
+use crate::changer::Table;
+use crate::columns::column_name;
+
+/// A droppable object.
+#[derive(Clone)]
+pub(crate) enum ObjectAddress {
+    /// A schema, with its oid.
+    Schema(String, u32),
+    /// A table, a view, a sequence, a type.
+    Relation(Table),
+    /// A part of a relation.
+    Part(Table, Part),
+}
+
+/// A part of a relation.
+#[derive(Clone, PartialEq)]
+pub(crate) enum Part {
+    /// A column.
+    Column(ColumnId),
+    /// A column's default.
+    Default(ColumnId),
+    /// A foreign key, by its oid.
+    ForeignKey(u32),
+    /// An index, or the constraint that it stands for.
+    Index(IndexId),
+    /// A check, by its name.
+    Check(String),
+    /// A function, by its oid.
+    Routine(u32),
+    /// A trigger, by its oid.
+    Trigger(u32),
+}
+
+impl ObjectAddress {
+    pub(crate) fn table(&self) -> Option<&Table> {
+        match self {
+            ObjectAddress::Schema(..) => None,
+            ObjectAddress::Relation(table) | ObjectAddress::Part(table, _) => Some(table),
+        }
+    }
+
+    /// Returns whether this is `other` or a part of it.
+    pub(crate) fn is_within(&self, other: &ObjectAddress) -> bool {
+        match (self, other) {
+            (ObjectAddress::Schema(_, a), ObjectAddress::Schema(_, b)) => a == b,
+            (
+                ObjectAddress::Relation(a) | ObjectAddress::Part(a, _),
+                ObjectAddress::Relation(b),
+            ) => a.id == b.id,
+            (ObjectAddress::Part(a, part), ObjectAddress::Part(b, other)) if a.id == b.id => {
+                match (part, other) {
+                    (Part::Default(column), Part::Column(gone)) => column == gone,
+                    _ => part == other,
+                }
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the object's OID, or its table's if it has none.
+    pub(crate) fn oid(&self) -> u32 {
+        match self {
+            ObjectAddress::Schema(_, oid)
+            | ObjectAddress::Part(
+                _,
+                Part::ForeignKey(oid) | Part::Routine(oid) | Part::Trigger(oid),
+            ) => *oid,
+            ObjectAddress::Relation(table) | ObjectAddress::Part(table, _) => table.id.0,
+        }
+    }
+
+    /// Describes the object as PostgreSQL does under this search path.
+    pub(crate) fn noun(&self, path: &[String]) -> String {
+        let named = |table: &TableDescriptor, name: &str| match path.contains(&table.schema) {
+            true => name.to_owned(),
+            false => format!("{}.{name}", table.schema),
+        };
+        let (table, part) = match self {
+            ObjectAddress::Schema(name, _) => return format!("schema {name}"),
+            ObjectAddress::Relation(table) => {
+                let kind = table.object_kind().keyword().to_ascii_lowercase();
+                let name = match table.user_type() {
+                    Some(ty) => named(table, &ty.ty().name()),
+                    None => named(table, &quoted_identifier(name_in_errors(table))),
+                };
+                return format!("{kind} {name}");
+            }
+            ObjectAddress::Part(table, part) => (table, part),
+        };
+        let of = named(table, &table.name);
+        match part {
+            Part::Column(id) => format!("column {} of table {of}", column_name(table, *id)),
+            Part::Default(id) => {
+                format!("default value for column {} of table {of}", column_name(table, *id))
+            }
+            Part::ForeignKey(oid) => {
+                let key = foreign_key(table, *oid).map_or("", |key| key.name.as_str());
+                format!("constraint {key} on table {of}")
+            }
+            Part::Index(id) => match table.maintained().find(|index| index.id == *id) {
+                Some(index) if index.constraint => {
+                    format!("constraint {} on table {of}", index.name)
+                }
+                Some(index) => format!("index {}", named(table, &index.name)),
+                None => String::new(),
+            },
+            Part::Check(check) if table.is_type() => format!("constraint {check}"),
+            Part::Check(check) => format!("constraint {check} on table {of}"),
+            Part::Trigger(oid) => {
+                let name = trigger(table, *oid).map_or("", |trigger| trigger.name.as_str());
+                let kind = table.object_kind().keyword().to_lowercase();
+                format!("trigger {name} on {kind} {of}")
+            }
+            Part::Routine(oid) => match table.routine(*oid) {
+                Some(routine) => {
+                    let kind = if routine.is_procedure { "procedure" } else { "function" };
+                    format!("{kind} {}", shown(&named(table, table.routine_name()), routine))
+                }
+                None => String::new(),
+            },
+        }
+    }
+
+    /// Describes the object as a dependency target, naming a constraint's index instead of the
+    /// constraint.
+    pub(crate) fn noun_of_ground(&self, path: &[String]) -> String {
+        match self {
+            ObjectAddress::Part(table, Part::Index(id)) => {
+                let index = table.maintained().find(|index| index.id == *id);
+                format!("index {}", index.map_or("", |index| index.name.as_str()))
+            }
+            other => other.noun(path),
+        }
+    }
+}
+
+pub(crate) fn foreign_key(table: &TableDescriptor, oid: u32) -> Option<&ForeignKeyDescriptor> {
+    table.foreign_keys.iter().find(|key| key.oid == oid)
+}
+
+pub(crate) fn trigger(table: &TableDescriptor, oid: u32) -> Option<&TriggerDescriptor> {
+    table.triggers.iter().find(|trigger| trigger.oid == oid)
+}
+
+/// Formats a signature such as `f(integer,text)`.
+pub(crate) fn shown(name: &str, routine: &RoutineDescriptor) -> String {
+    let types = routine.inputs().map(|input| input.ty.name()).collect::<Vec<_>>();
+    format!("{name}({})", types.join(","))
+}

@@ -1,0 +1,253 @@
+//! CREATE AGGREGATE. Support functions are resolved once, by argument types.
+
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::rights::Privileges;
+use sql_catalog::descriptor::routine::{
+    AggregateDescriptor, BodyForm, Language, Parameter, RoutineDescriptor,
+};
+use sql_catalog::function::{Callable, ParamType, Volatility};
+use sql_parse::{CreateAggregate, Name};
+use sql_plan::RequiredPrivilege;
+use sql_planner::bind::{self, Environment};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
+
+use super::routine::{self, invalid};
+use crate::changer::{Done, Run, SchemaChanger};
+
+impl Run for CreateAggregate {
+    const NAME: &str = "CREATE AGGREGATE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let warning = |name: &String| {
+            let text = format!("aggregate attribute \"{name}\" not recognized");
+            SqlError::new(SqlState::WARNING, text)
+        };
+        let notices = self.unknown.iter().map(warning).collect();
+        create_aggregate(changer, self).await?;
+        Ok((Self::NAME.into(), notices))
+    }
+}
+
+/// The binding of a polymorphic parameter: a concrete type, or still polymorphic.
+#[derive(Clone, Copy, PartialEq)]
+enum Element {
+    Exact(SqlType),
+    Open,
+}
+
+/// Infers the element type of `param` from `given`, or returns `None` on a mismatch.
+fn element(param: ParamType, given: ParamType) -> Option<Element> {
+    use ParamType as P;
+    let exact = |ty: Option<SqlType>| ty.map(Element::Exact);
+    match (param, given) {
+        (P::AnyElement | P::AnyCompatible, P::Exact(ty)) => exact(Some(ty)),
+        (P::AnyNonArray | P::AnyCompatibleNonArray, P::Exact(ty)) => {
+            exact(ty.element().is_none().then_some(ty))
+        }
+        (P::AnyArray | P::AnyCompatibleArray, P::Exact(ty)) => exact(ty.element()),
+        (P::AnyRange | P::AnyMultirange, P::Exact(ty)) => exact(ty.subtype()),
+        (param, given) => (param == given).then_some(Element::Open),
+    }
+}
+
+/// Resolves a polymorphic result type.
+fn result_of(result: ParamType, of: Option<Element>) -> ParamType {
+    use ParamType as P;
+    let Some(Element::Exact(ty)) = of else { return result };
+    let made = match result {
+        P::AnyElement | P::AnyNonArray | P::AnyEnum | P::AnyCompatible => Some(ty),
+        P::AnyArray | P::AnyCompatibleArray => ty.array(),
+        P::AnyRange => ty.range(),
+        P::AnyMultirange => ty.multirange(),
+        _ => None,
+    };
+    made.map_or(result, P::Exact)
+}
+
+/// A candidate overload.
+struct Candidate {
+    callable: Callable,
+    args: Vec<ParamType>,
+    result: ParamType,
+    strict: bool,
+}
+
+/// A resolved function and its result type.
+struct Found {
+    callable: Callable,
+    result: ParamType,
+    /// An argument needs a cast.
+    casts: bool,
+    strict: bool,
+}
+
+impl Candidate {
+    /// Matches the candidate against argument types.
+    fn taking(&self, given: &[ParamType]) -> Option<Found> {
+        if self.args.len() != given.len() {
+            return None;
+        }
+        let (mut of, mut casts) = (None, false);
+        for (param, given) in self.args.iter().zip(given) {
+            match (param, given) {
+                (ParamType::Any, _) => {}
+                (ParamType::Exact(a), ParamType::Exact(b)) if a != b => {
+                    let is_wider = a.category() == b.category() && a.preferred();
+                    let is_number = a.category() == 'N' && b.category() == 'N';
+                    if !is_wider && !is_number {
+                        return None;
+                    }
+                    casts = true;
+                }
+                (ParamType::Exact(_), _) if param == given => {}
+                (ParamType::Exact(_), _) => return None,
+                _ => {
+                    let found = element(*param, *given)?;
+                    if of.replace(found).is_some_and(|before| before != found) {
+                        return None;
+                    }
+                }
+            }
+        }
+        let result = result_of(self.result, of);
+        Some(Found { callable: self.callable, result, casts, strict: self.strict })
+    }
+}
+
+/// Resolves a function by name and argument types.
+async fn function_for(
+    changer: &mut SchemaChanger<'_>,
+    name: &Name,
+    given: &[ParamType],
+) -> SqlResult<Found> {
+    let mut candidates = Vec::new();
+    if name.schema.as_deref().is_none_or(|schema| schema == "pg_catalog") {
+        let known = sql_functions::registry().functions(&name.name);
+        candidates.extend(known.iter().map(|known| {
+            let callable = Callable { group: 0, oid: known.oid };
+            let args = known.args.to_vec();
+            Candidate { callable, args, result: known.result, strict: known.strict }
+        }));
+    }
+    for schema in changer.cx.schemas_for(name).await? {
+        let Some(group) = changer.group(&schema, &name.name).await? else { continue };
+        for known in group
+            .routines()
+            .iter()
+            .filter(|known| !known.is_procedure && !known.is_set && known.aggregate.is_none())
+        {
+            let callable = Callable { group: group.id.0, oid: known.oid };
+            let args = known.inputs().map(|input| input.ty).collect();
+            let (result, strict) = (known.result, known.strict);
+            candidates.push(Candidate { callable, args, result, strict });
+        }
+    }
+    // Prefer the first candidate that needs no cast.
+    let mut fitting = candidates.iter().filter_map(|candidate| candidate.taking(given));
+    let first = fitting.next();
+    let best = match first {
+        Some(first) if first.casts => Some(fitting.find(|next| !next.casts).unwrap_or(first)),
+        first => first,
+    };
+    let types: Vec<String> = given.iter().map(|ty| ty.name()).collect();
+    let shown = format!("function {}({})", name.name, types.join(", "));
+    match best {
+        Some(found) if found.casts => {
+            let text = format!("{shown} requires run-time type coercion");
+            Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text))
+        }
+        Some(found) => {
+            if found.callable.group != 0 {
+                let mut need = RequiredPrivilege::new(
+                    TableId(found.callable.group),
+                    Some(found.callable.oid),
+                    None,
+                );
+                need.add(Privileges::EXECUTE, []);
+                changer.cx.check_definition(&[need], true).await?;
+            }
+            Ok(found)
+        }
+        None => {
+            let text = format!("{shown} does not exist");
+            Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, text))
+        }
+    }
+}
+
+async fn create_aggregate(
+    changer: &mut SchemaChanger<'_>,
+    create: &CreateAggregate,
+) -> SqlResult<()> {
+    let schema = changer.target_schema(&create.name).await?;
+    let mut parameters: Vec<Parameter> = Vec::with_capacity(create.parameters.len());
+    for spec in &create.parameters {
+        parameters.push(routine::parameter(changer, spec).await?);
+    }
+    let state = changer.parameter_type(&create.state).await?;
+    let inputs: Vec<ParamType> = parameters.iter().map(|parameter| parameter.ty).collect();
+    if let Some(names) = state.lacks(inputs.iter().copied()) {
+        let ty = state.name();
+        let detail = format!("A result of type {ty} requires at least one input of type {names}.");
+        return Err(invalid("cannot determine transition data type").detail(detail));
+    }
+    let given: Vec<ParamType> = [state].into_iter().chain(inputs.iter().copied()).collect();
+    let step = function_for(changer, &create.step, &given).await?;
+    if step.result != state {
+        let text = format!(
+            "return type of transition function {} is not {}",
+            create.step.name,
+            state.name()
+        );
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
+    }
+    if create.start.is_none() && step.strict && inputs.first() != Some(&state) {
+        let text = "must not omit initial value when transition function is strict and transition type is not compatible with input type";
+        return Err(invalid(text));
+    }
+    let mut result = state;
+    let mut end = None;
+    if let Some(name) = &create.end {
+        let count = if create.end_takes_all { given.len() } else { 1 };
+        let found = function_for(changer, name, &given[..count]).await?;
+        (result, end) = (found.result, Some(found.callable));
+    }
+    if let Some(names) = result.lacks(inputs.iter().copied()) {
+        let ty = result.name();
+        let detail = format!("A result of type {ty} requires at least one input of type {names}.");
+        return Err(invalid("cannot determine result data type").detail(detail));
+    }
+    if let (Some(text), ParamType::Exact(ty)) = (&create.start, state) {
+        let literal = format!("'{}'", text.replace('\'', "''"));
+        let expression = sql_parse::parse_expression(&literal)?;
+        let bind = |environment: &Environment<'_>| {
+            bind::bind_expression(&expression, None, ty, environment)
+        };
+        changer.cx.bind_with(&[], bind).await?;
+    }
+    let routine = RoutineDescriptor {
+        oid: 0,
+        is_procedure: false,
+        parameters,
+        result,
+        is_set: false,
+        volatility: Volatility::Immutable,
+        strict: false,
+        options: Vec::new(),
+        settings: Vec::new(),
+        language: Language::Sql,
+        form: BodyForm::Text,
+        is_bound: false,
+        text: String::new(),
+        writes: false,
+        aggregate: Some(AggregateDescriptor {
+            state,
+            start: create.start.clone(),
+            step: step.callable,
+            end,
+            end_takes_all: create.end_takes_all,
+        }),
+    };
+    routine::add_routine(changer, &schema, &create.name.name, create.replace, routine).await
+}

@@ -1,0 +1,143 @@
+//! CREATE, DROP and ALTER COLLATION, and COLLATE in definitions.
+//!
+//! Like a type, a collation has a descriptor, a name and leases. Columns hold a copy of its
+//! immutable definition.
+
+use std::collections::BTreeMap;
+
+use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId, collation_name};
+use sql_parse::{AlterCollation, CreateCollation, DropCollation, no_collation};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{CollationDef, DEFAULT_COLLATION, Datum, SqlType, TextFormat};
+
+use crate::access::owner;
+use crate::changer::{Done, Run, SchemaChanger};
+use crate::errors::notice;
+use crate::object_address::ObjectAddress;
+
+fn invalid(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
+}
+
+/// Parses CREATE COLLATION options into `(locale, is_icu, is_deterministic)`.
+fn said(options: &[(String, String)]) -> SqlResult<(String, bool, bool)> {
+    let mut known = BTreeMap::new();
+    for (name, value) in options {
+        let names = ["locale", "lc_collate", "lc_ctype", "provider", "deterministic", "version"];
+        if !names.contains(&name.as_str()) {
+            let text = format!("collation attribute \"{name}\" not recognized");
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+        }
+        if known.insert(name.as_str(), value.as_str()).is_some() {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options"));
+        }
+    }
+    let is_icu = match known.get("provider").map(|name| name.to_ascii_lowercase()).as_deref() {
+        None | Some("libc") => false,
+        Some("icu") => true,
+        Some(_) => {
+            return Err(invalid(format!("unrecognized collation provider: {}", known["provider"])));
+        }
+    };
+    let truth = Datum::parse_text(
+        SqlType::Bool,
+        known.get("deterministic").unwrap_or(&"true"),
+        &TextFormat::UTC,
+    );
+    let truth = truth.map_err(|_| {
+        SqlError::new(SqlState::SYNTAX_ERROR, "deterministic requires a Boolean value")
+    })?;
+    let is_deterministic = truth == Datum::Bool(true);
+    let locale = known.get("locale").or(known.get("lc_collate").filter(|_| !is_icu));
+    let wanted = if is_icu { "locale" } else { "lc_collate" };
+    let locale =
+        locale.ok_or_else(|| invalid(format!("parameter \"{wanted}\" must be specified")))?;
+    if !is_icu && !is_deterministic {
+        let text = "nondeterministic collations not supported with this provider";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+    }
+    if !is_icu && !matches!(locale.split('.').next(), Some("C" | "POSIX")) {
+        let error =
+            SqlError::unsupported(format!("the locale \"{locale}\" of the operating system"));
+        return Err(error.hint("Use provider = icu: its orders are the same on every node."));
+    }
+    Ok(((*locale).to_owned(), is_icu, is_deterministic))
+}
+
+impl Run for CreateCollation {
+    const NAME: &str = "CREATE COLLATION";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let schema = changer.target_schema(&self.name).await?;
+        let (locale, is_icu, is_deterministic) = match &self.from {
+            None => said(&self.options)?,
+            Some(from) => match &changer.collation_named(from).await?.0.def {
+                def if def.oid == DEFAULT_COLLATION => {
+                    return Err(invalid("collation \"default\" cannot be copied"));
+                }
+                def => (def.locale.clone(), def.is_icu, def.is_deterministic),
+            },
+        };
+        let (name, stored) = (self.name.name.clone(), collation_name(&self.name.name));
+        if changer.is_named(&schema, &stored).await? {
+            let text = format!("collation \"{name}\" already exists");
+            return match self.if_not_exists {
+                true => Ok((Self::NAME.into(), vec![notice(format!("{text}, skipping"))])),
+                false => Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text)),
+            };
+        }
+        let oid = changer.allocate(1).await?;
+        let def =
+            CollationDef { oid, schema: schema.clone(), name, locale, is_icu, is_deterministic };
+        let table = TableDescriptor::new(
+            TableId(oid),
+            &schema,
+            &stored,
+            DescriptorKind::Collation(def.kept()?),
+        );
+        changer.cx.open.catalog.create(&mut changer.cx.open.txn, table)?;
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}
+
+impl Run for DropCollation {
+    const NAME: &str = "DROP COLLATION";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let (mut doomed, mut notices) = (Vec::new(), Vec::new());
+        for name in &self.0.names {
+            match changer.find_collation(name).await? {
+                Some((_, Some(made))) => doomed.push(ObjectAddress::Relation(made)),
+                Some((found, None)) => {
+                    let name = sql_values::identifier::quoted_identifier(&found.def.name);
+                    let text = format!(
+                        "cannot drop collation {name} because it is required by the database system"
+                    );
+                    return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text));
+                }
+                None if self.0.if_exists => notices
+                    .push(notice(format!("collation \"{}\" does not exist, skipping", name.name))),
+                None => return Err(no_collation(name)),
+            }
+        }
+        notices.extend(changer.drop_all(doomed, self.0.cascade).await?);
+        Ok((Self::NAME.into(), notices))
+    }
+}
+
+impl Run for AlterCollation {
+    const NAME: &str = "ALTER COLLATION";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        match (changer.collation_named(&self.name).await?, &self.owner) {
+            ((_, Some(made)), Some(owner)) => owner::give_to(changer, made.id, owner).await?,
+            (_, Some(_)) => {
+                return Err(SqlError::unsupported("changing the owner of a built-in collation"));
+            }
+            (_, None) => {
+                return Ok((Self::NAME.into(), vec![notice("version has not changed".into())]));
+            }
+        }
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}

@@ -1,0 +1,154 @@
+//! COMMENT ON.
+
+use sql_catalog::descriptor::{Object, ObjectKind};
+use sql_catalog::system::KEY_COMMENT;
+use sql_parse::{Comment, CommentTarget, Name};
+use sql_schema::comments::{self, PG_CLASS, PG_CONSTRAINT, PG_DATABASE};
+use sql_statement::context::undefined;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::UserType;
+
+use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::columns::column;
+use crate::errors::{no_constraint, no_schema, undefined_type};
+use crate::table::trigger::no_trigger;
+
+/// The catalogs that commented objects are in.
+const PG_TYPE: u32 = 1_247;
+const PG_PROC: u32 = 1_255;
+const PG_NAMESPACE: u32 = 2_615;
+const PG_TRIGGER: u32 = 2_620;
+
+impl Run for Comment {
+    const NAME: &str = "COMMENT";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let commented = match commented(changer, &self.on).await {
+            // A dump may be restored into a database with another name.
+            Err(error) if error.state == SqlState::INVALID_CATALOG_NAME => {
+                return Ok((Self::NAME.into(), vec![error]));
+            }
+            commented => commented?,
+        };
+        if let Some((class, place)) = commented {
+            let text = self.text.clone().filter(|text| !text.is_empty());
+            let comment = text.map(|text| comments::Comment { class, text });
+            let with = if class == PG_DATABASE {
+                comments::SHARED
+            } else {
+                changer.cx.session.engine.database
+            };
+            if matches!((class, place.1), (PG_CLASS, 0) | (_, KEY_COMMENT)) {
+                comments::separate_key(&mut changer.cx.open.txn, with, place.0).await?;
+            }
+            comments::put(&mut changer.cx.open.txn, with, place, comment)?;
+            changer.cx.open.catalog.forget_comments();
+        }
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}
+
+/// Resolves a comment's target, or returns `None` if the comment could never be read.
+async fn commented(
+    changer: &mut SchemaChanger<'_>,
+    on: &CommentTarget,
+) -> SqlResult<Option<(u32, comments::Place)>> {
+    Ok(Some(match on {
+        CommentTarget::Relation(kind, name) => {
+            let found = changer.cx.find_object(name).await?;
+            let Object { kind: found, oid, table } = found.ok_or_else(|| undefined(name))?;
+            let open = &mut *changer.cx.open;
+            if let Some(table) = open.catalog.table_by_id(&mut open.txn, table).await? {
+                changer.cx.check_owns(&table)?;
+            }
+            if found.keyword().to_lowercase() != *kind {
+                let kind = ObjectKind::with_keyword(kind).map_or("", ObjectKind::noun);
+                let text = format!("\"{}\" is not {kind}", name.name);
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+            }
+            (PG_CLASS, (oid, 0))
+        }
+        CommentTarget::Column(table, name) => {
+            if changer.cx.find_table(table).await?.is_none()
+                && changer.find_type(table).await?.is_some()
+            {
+                return Err(SqlError::unsupported("a comment on an attribute of a type"));
+            }
+            let table = found_table(changer, table).await?;
+            (PG_CLASS, (table.id.0, column(&table, name)?.id.0))
+        }
+        CommentTarget::Constraint(name, table) => {
+            let table = found_table(changer, table).await?;
+            let index = table.maintained().find(|index| index.constraint && index.name == *name);
+            let key = table.foreign_keys.iter().find(|key| key.name == *name);
+            let check = table.checks.iter().position(|check| check.name == *name);
+            let oid = index.map(|index| index.oid).or_else(|| key.map(|key| key.oid));
+            let oid =
+                oid.or_else(|| check.map(|number| sql_catalog::system::check_oid(&table, number)));
+            let missing = || {
+                let text =
+                    format!("constraint \"{name}\" for table \"{}\" does not exist", table.name);
+                SqlError { message: text, ..no_constraint(&table, name) }
+            };
+            let column = if index.is_some() { KEY_COMMENT } else { 0 };
+            (PG_CONSTRAINT, (oid.ok_or_else(missing)?, column))
+        }
+        CommentTarget::DomainConstraint(name, domain) => {
+            let found = changer.find_type(domain).await?.ok_or_else(|| undefined_type(domain))?;
+            changer.cx.check_owns(&found)?;
+            let oid = match found.user_type() {
+                Some(UserType::Domain(ty)) => {
+                    ty.checks.iter().find(|check| check.name == *name).map(|check| check.oid)
+                }
+                _ => None,
+            };
+            let text = format!("constraint \"{name}\" for domain {} does not exist", domain.name);
+            let oid = oid.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, text))?;
+            (PG_CONSTRAINT, (oid, 0))
+        }
+        CommentTarget::Trigger(name, table) => {
+            let table = found_table(changer, table).await?;
+            let trigger = table.trigger(name).ok_or_else(|| no_trigger(&table, name))?;
+            (PG_TRIGGER, (trigger.oid, 0))
+        }
+        CommentTarget::Type(name) | CommentTarget::Domain(name) => {
+            let found = changer.find_type(name).await?;
+            let found = found.ok_or_else(|| undefined_type(name))?;
+            let is_domain = matches!(found.user_type(), Some(UserType::Domain(_)));
+            if matches!(on, CommentTarget::Domain(_)) && !is_domain {
+                let text = format!("\"{}\" is not a domain", name.name);
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+            }
+            changer.cx.check_owns(&found)?;
+            (PG_TYPE, (found.id.0, 0))
+        }
+        CommentTarget::Routine(kind, name) => match changer.find_routine(*kind, name).await? {
+            Some((group, oid)) => {
+                let what = format!("function {}", group.routine_name());
+                changer.cx.check_owner(&group.rights.of_routine(oid), &what)?;
+                (PG_PROC, (oid, 0))
+            }
+            None => return Err(changer.no_routine(*kind, name).await),
+        },
+        CommentTarget::Schema(name) => {
+            let open = &mut *changer.cx.open;
+            let oid = open.catalog.schema(&mut open.txn, name).await?;
+            let oid = oid.ok_or_else(|| no_schema(name))?;
+            let rights = changer.rights_of_schema(name).await?;
+            changer.cx.check_owner(&rights, &format!("schema {name}"))?;
+            (PG_NAMESPACE, (oid, 0))
+        }
+        CommentTarget::Database(name) => {
+            let database = changer.database_named(name).await?;
+            changer.check_owns_database(&database).await?;
+            (PG_DATABASE, (database.id.0, 0))
+        }
+        CommentTarget::Extension => return Ok(None),
+    }))
+}
+
+async fn found_table(changer: &mut SchemaChanger<'_>, name: &Name) -> SqlResult<Table> {
+    let found = changer.cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
+    changer.cx.check_owns(&found)?;
+    Ok(found)
+}

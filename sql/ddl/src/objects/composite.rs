@@ -1,0 +1,187 @@
+//! Composite types.
+
+use std::borrow::Cow;
+
+use sql_exec::sink::Notice;
+use sql_parse::{AlterTypeAction, ColumnSpec, Name};
+use sql_schema::links;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{CompositeType, Field, Identity, UserType};
+
+use super::types;
+use crate::changer::{SchemaChanger, Table};
+use crate::columns::{MAX_COLUMNS, is_pseudo};
+use crate::definition;
+use crate::errors::{notice, type_exists};
+use crate::type_users::{self, check_in_no_key};
+
+/// Builds a field from its definition.
+async fn field(changer: &mut SchemaChanger<'_>, spec: &ColumnSpec) -> SqlResult<Field> {
+    let spec = changer.typed(spec).await?;
+    if spec.not_null || spec.default.is_some() || !spec.generated.is_empty() {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "an attribute cannot have constraints or a default",
+        )
+        .at_if(spec.position));
+    }
+    if is_pseudo(spec.ty) {
+        let text = format!("column \"{}\" has pseudo-type {}", spec.name, spec.ty.name());
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
+    }
+    Ok(Field { name: Cow::Owned(spec.name), ty: spec.ty })
+}
+
+pub(super) async fn create_composite(
+    changer: &mut SchemaChanger<'_>,
+    name: &Name,
+    specs: &[ColumnSpec],
+) -> SqlResult<()> {
+    if specs.len() > MAX_COLUMNS {
+        let text = format!("a type may have {MAX_COLUMNS} attributes at most");
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
+    }
+    let mut fields: Vec<Field> = Vec::with_capacity(specs.len());
+    for spec in specs {
+        let field = field(changer, spec).await?;
+        if fields.iter().any(|known| known.name == field.name) {
+            let text = format!("column \"{}\" specified more than once", field.name);
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
+        }
+        fields.push(field);
+    }
+    let make = |oid: u32, schema: &str| {
+        let identity = Identity {
+            oid,
+            array_oid: oid + 1,
+            schema: Cow::Owned(schema.to_owned()),
+            name: Cow::Owned(name.name.clone()),
+        };
+        let ty = CompositeType { identity, fields: Cow::Owned(fields), names: None };
+        ty.kept().map(UserType::Composite)
+    };
+    types::create_made(changer, name, 0, make).await
+}
+
+/// Runs ALTER TYPE … ATTRIBUTE. Fields are stored by position, so new ones go last, and
+/// dropping one requires that no column uses the type.
+pub(super) async fn alter_composite(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    before: &'static CompositeType,
+    action: &AlterTypeAction,
+) -> SqlResult<Vec<Notice>> {
+    let mut fields = before.fields.to_vec();
+    let place = |name: &str| before.fields.iter().position(|field| *field.name == *name);
+    let missing = |name: &str| {
+        let text =
+            format!("column \"{name}\" of relation \"{}\" does not exist", before.identity.name);
+        SqlError::new(SqlState::UNDEFINED_COLUMN, text)
+    };
+    let exists = |name: &str| {
+        let text =
+            format!("column \"{name}\" of relation \"{}\" already exists", before.identity.name);
+        SqlError::new(SqlState::DUPLICATE_COLUMN, text)
+    };
+    match action {
+        AlterTypeAction::AddField(spec) => {
+            let field = field(changer, spec).await?;
+            if place(&field.name).is_some() {
+                return Err(exists(&field.name));
+            }
+            if field.ty.holds(before.identity.oid) {
+                let text = format!(
+                    "composite type {} cannot be made a member of itself",
+                    before.identity.name
+                );
+                return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
+            }
+            for (table, _) in
+                type_users::users_of_type(changer, UserType::Composite(before)).await?
+            {
+                check_in_no_key(&table, before.identity.oid)?;
+            }
+            fields.push(field);
+        }
+        AlterTypeAction::RetypeField(spec) => {
+            let at = place(&spec.name).ok_or_else(|| missing(&spec.name))?;
+            let users = type_users::users_of_type(changer, UserType::Composite(before)).await?;
+            let columns = users.iter().flat_map(|(table, columns)| {
+                let columns = columns.iter().filter_map(|id| table.position(*id));
+                columns.map(move |at| (table, &table.columns[at]))
+            });
+            if let Some((table, column)) = columns.max_by_key(|(_, column)| column.id) {
+                let text = format!(
+                    "cannot alter type \"{}\" because column \"{}.{}\" uses it",
+                    before.identity.name, table.name, column.name
+                );
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+            }
+            check_no_definition_uses(changer, old).await?;
+            fields[at] = field(changer, spec).await?;
+        }
+        AlterTypeAction::RenameField { from, to } => {
+            let at = place(from).ok_or_else(|| missing(from))?;
+            if place(to).is_some() {
+                return Err(exists(to));
+            }
+            fields[at].name = Cow::Owned(to.clone());
+        }
+        AlterTypeAction::DropField { name, if_exists } => {
+            let Some(at) = place(name) else {
+                if !if_exists {
+                    return Err(missing(name));
+                }
+                let text = format!("{}, skipping", missing(name).message);
+                return Ok(vec![notice(text)]);
+            };
+            let users = type_users::users_of_type(changer, UserType::Composite(before)).await?;
+            if let Some((user, _)) = users.iter().find(|(_, columns)| !columns.is_empty()) {
+                let what =
+                    format!("dropping an attribute of a type that \"{}\" has values of", user.name);
+                return Err(SqlError::unsupported(what));
+            }
+            check_no_definition_uses(changer, old).await?;
+            fields.remove(at);
+        }
+        _ => {
+            let text = format!("\"{}\" is not an enum", before.identity.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+        }
+    }
+    let ty = CompositeType { fields: Cow::Owned(fields), ..before.clone() }.kept()?;
+    match action {
+        AlterTypeAction::RenameField { from, .. } => {
+            definition::convert_to(changer, UserType::Composite(ty), from).await?
+        }
+        AlterTypeAction::AddField(_) => {
+            definition::convert_to(changer, UserType::Composite(ty), "").await?
+        }
+        _ => {}
+    }
+    types::put_type(changer, old, UserType::Composite(ty)).await?;
+    Ok(Vec::new())
+}
+
+/// Fails with 0A000 if a stored expression constructs values of a type.
+async fn check_no_definition_uses(changer: &mut SchemaChanger<'_>, ty: &Table) -> SqlResult<()> {
+    if links::views(&mut changer.cx.open.txn, ty.place()).await?.is_empty() {
+        return Ok(());
+    }
+    Err(SqlError::unsupported("changing an attribute of a type that a stored expression uses"))
+}
+
+/// RENAME TO, of a type of any kind.
+pub(super) async fn rename_type(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    name: &str,
+) -> SqlResult<()> {
+    if changer.is_named(&old.schema, name).await? {
+        return Err(type_exists(name));
+    }
+    match old.user_type() {
+        Some(ty) => types::put_type(changer, old, ty.renamed(&old.schema, name)?).await,
+        None => Err(SqlError::internal("descriptor is not a type")),
+    }
+}

@@ -1,0 +1,295 @@
+//! CREATE DATABASE, DROP DATABASE and ALTER DATABASE.
+//!
+//! A new database is a single catalog row. DROP deletes that row once no session remains
+//! (`sql_schema::presence`), and the database's keys after the commit.
+
+use std::time::Duration;
+
+use sql_catalog::descriptor::database::{Database, DatabaseId, TEMPLATES};
+use sql_catalog::descriptor::roles::StoredSetting;
+use sql_exec::{OrSql, row};
+use sql_parse::{
+    AlterDatabase, AlterDatabaseAction, CreateDatabase, DatabaseOption, DropDatabase, RoleSpec,
+};
+use sql_schema::databases::{self, MAX_DATABASES};
+use sql_schema::presence::{is_deserted, is_deserted_now};
+use sql_statement::context::authority::denied;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{Datum, SqlType, TextFormat};
+
+use crate::changer::{Done, Run, SchemaChanger};
+use crate::errors::{notice, undefined_object};
+
+/// How long to wait for sessions to disconnect, as in PostgreSQL.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The wait with FORCE, which outlasts a dead node's presence record.
+const FORCED_PATIENCE: Duration = Duration::from_secs(30);
+/// Polling interval for remaining sessions.
+const LOOK: Duration = Duration::from_millis(50);
+
+impl Run for CreateDatabase {
+    const NAME: &str = "CREATE DATABASE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let mut new = Database::new(DatabaseId::FIRST, &self.name);
+        new.first_owner = changer.cx.current_role.role;
+        let mut notices = Vec::new();
+        for option in &self.options {
+            match (option.name.as_str(), option.value.as_deref()) {
+                ("owner", Some(name)) => {
+                    let spec = RoleSpec::Named(name.to_owned());
+                    new.first_owner = changer.role_of(&spec).await?;
+                    changer.check_may_become(new.first_owner, &spec).await?;
+                }
+                ("template", Some(name)) => check_template(changer, name).await?,
+                ("encoding", Some(name)) => check_encoding(name)?,
+                ("locale" | "lc_collate" | "icu_locale", Some(name)) if !orders_by_bytes(name) => {
+                    notices = vec![ignored_locale(name)];
+                }
+                ("tablespace", Some(name)) if name != "pg_default" => {
+                    return Err(undefined_object(format!("tablespace \"{name}\" does not exist")));
+                }
+                ("oid", Some(_)) => {
+                    return Err(SqlError::unsupported("a database with a given OID"));
+                }
+                (
+                    "owner" | "template" | "encoding" | "locale" | "lc_collate" | "lc_ctype"
+                    | "icu_locale" | "locale_provider" | "collation_version" | "tablespace"
+                    | "strategy" | "oid",
+                    _,
+                ) => {}
+                _ => apply(&mut new, option)?,
+            }
+        }
+        if !changer.has_option(|own| own.create_db).await? {
+            return Err(denied("permission denied to create database"));
+        }
+        check_no_database(changer, &self.name).await?;
+        // Count in a separate transaction, so concurrent creations do not conflict.
+        let mut beside = changer.cx.session.engine.db.begin(txn::db::TxnOptions::default());
+        if databases::all(&mut beside).await?.len() >= MAX_DATABASES {
+            let text = format!("a cluster has {} databases at most", MAX_DATABASES);
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+        }
+        new.id = DatabaseId(changer.cx.open.catalog.allocate(1).await?);
+        databases::put(&mut changer.cx.open.txn, &new)?;
+        confine_first_zone(changer).await?;
+        Ok((Self::NAME.into(), notices))
+    }
+
+    fn runs_alone(&self) -> Option<&'static str> {
+        Some(Self::NAME)
+    }
+}
+
+/// Applies an option that is valid in both CREATE and ALTER.
+fn apply(database: &mut Database, option: &DatabaseOption) -> SqlResult<()> {
+    let DatabaseOption { name, value, position } = option;
+    let truth = |otherwise: bool| match value {
+        None => Ok(otherwise),
+        Some(text) => match Datum::parse_text(SqlType::Bool, text, &TextFormat::UTC) {
+            Ok(value) => Ok(value == Datum::Bool(true)),
+            Err(_) => Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                format!("{name} requires a Boolean value"),
+            )),
+        },
+    };
+    match name.as_str() {
+        "allow_connections" => database.allows_connections = truth(true)?,
+        "is_template" => database.is_template = truth(false)?,
+        "connection_limit" if value.as_deref().is_none_or(|limit| limit == "-1") => {}
+        "connection_limit" => return Err(SqlError::unsupported("CONNECTION LIMIT")),
+        _ => {
+            let text = format!("option \"{name}\" not recognized");
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(*position));
+        }
+    }
+    Ok(())
+}
+
+fn check_encoding(name: &str) -> SqlResult<()> {
+    let letters = name.chars().filter(char::is_ascii_alphanumeric).collect::<String>();
+    match letters.to_ascii_lowercase().as_str() {
+        "utf8" | "unicode" | "6" => Ok(()),
+        _ => Err(SqlError::unsupported(format!("a database with the encoding \"{name}\""))),
+    }
+}
+
+fn orders_by_bytes(locale: &str) -> bool {
+    matches!(locale.split('.').next(), Some("C" | "POSIX"))
+}
+
+/// Warns that a locale is ignored. Nearly all dumps name one and must still restore.
+fn ignored_locale(name: &str) -> SqlError {
+    SqlError::new(SqlState::WARNING, format!("the database has the locale \"C\", not \"{name}\""))
+        .detail("Text is ordered by its bytes unless COLLATE says otherwise.")
+}
+
+impl Run for DropDatabase {
+    const NAME: &str = "DROP DATABASE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let Some(database) = changer.find_database(&self.name).await? else {
+            let error = databases::unknown(&self.name);
+            let skipped = notice(format!("{}, skipping", error.message));
+            return if self.if_exists {
+                Ok((Self::NAME.into(), vec![skipped]))
+            } else {
+                Err(error)
+            };
+        };
+        changer.check_owns_database(&database).await?;
+        if database.is_template {
+            return Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                "cannot drop a template database",
+            ));
+        }
+        if database.id == changer.cx.session.engine.database {
+            return Err(SqlError::new(
+                SqlState::OBJECT_IN_USE,
+                "cannot drop the currently open database",
+            ));
+        }
+        check_not_fixed(&database, "dropping")?;
+        wait_until_deserted(changer, &database, self.force).await?;
+        let table = changer.cx.roles().await?;
+        let roles = table.as_ref().and_then(|table| table.roles());
+        let is_its = |setting: &StoredSetting| setting.database == Some(database.id);
+        if roles.is_some_and(|roles| {
+            roles.elsewhere.contains_key(&database.id) || roles.settings.iter().any(is_its)
+        }) {
+            let forgotten = changer.change_roles(|roles| {
+                roles.settings.retain(|setting| !is_its(setting));
+                Ok(roles.elsewhere.remove(&database.id))
+            });
+            forgotten.await?;
+        }
+        changer.cx.open.catalog.drop_database(&mut changer.cx.open.txn, &database)?;
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+
+    fn runs_alone(&self) -> Option<&'static str> {
+        Some(Self::NAME)
+    }
+}
+
+fn check_not_fixed(database: &Database, doing: &str) -> SqlResult<()> {
+    match database.is_fixed() {
+        true => Err(SqlError::unsupported(format!("{doing} the database \"{}\"", database.name))),
+        false => Ok(()),
+    }
+}
+
+impl Run for AlterDatabase {
+    const NAME: &str = "ALTER DATABASE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let old = changer.database_named(&self.name).await?;
+        changer.check_owns_database(&old).await?;
+        let mut new = old.clone();
+        match &self.action {
+            AlterDatabaseAction::Rename(name) => {
+                if !changer.has_option(|own| own.create_db).await? {
+                    return Err(denied("permission denied to rename database"));
+                }
+                check_no_database(changer, name).await?;
+                if old.id == changer.cx.session.engine.database {
+                    let text = "current database cannot be renamed";
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+                }
+                check_not_fixed(&old, "renaming")?;
+                wait_until_deserted(changer, &old, false).await?;
+                databases::forget(&mut changer.cx.open.txn, &old.name)?;
+                new.name.clone_from(name);
+            }
+            AlterDatabaseAction::Owner(spec) => {
+                let role = changer.role_of(spec).await?;
+                changer.check_may_become(role, spec).await?;
+                if !changer.has_option(|own| own.create_db).await? {
+                    return Err(denied("permission denied to change owner of database"));
+                }
+                changer
+                    .change_rights_of(&old, |rights| {
+                        rights.give_to(role);
+                        Ok(())
+                    })
+                    .await?;
+            }
+            AlterDatabaseAction::Options(options) => {
+                options.iter().try_for_each(|option| apply(&mut new, option))?;
+                if !new.allows_connections && old.id == changer.cx.session.engine.database {
+                    let text = "cannot disallow connections for current database";
+                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+                }
+            }
+        }
+        if new != old {
+            check_not_fixed(&old, "changing")?;
+            databases::put(&mut changer.cx.open.txn, &new)?;
+        }
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}
+
+async fn check_no_database(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<()> {
+    if changer.find_database(name).await?.is_none() {
+        return Ok(());
+    }
+    Err(SqlError::new(SqlState::DUPLICATE_DATABASE, format!("database \"{name}\" already exists")))
+}
+
+async fn check_template(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<()> {
+    if TEMPLATES.iter().any(|(_, known)| *known == name) {
+        return Ok(());
+    }
+    if changer.find_database(name).await?.is_some() {
+        return Err(SqlError::unsupported("a TEMPLATE other than template0 and template1"));
+    }
+    let text = format!("template database \"{name}\" does not exist");
+    Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, text))
+}
+
+/// Waits until the database has no sessions (P1 of `sql_schema::presence`), or fails with 55006.
+async fn wait_until_deserted(
+    changer: &mut SchemaChanger<'_>,
+    database: &Database,
+    force: bool,
+) -> SqlResult<()> {
+    let clock = &changer.cx.session.engine.env.clock;
+    let give_up = clock.monotonic() + if force { FORCED_PATIENCE } else { PATIENCE };
+    while !is_deserted_now(&changer.cx.session.engine.db, database.id, force).await? {
+        if clock.monotonic() >= give_up {
+            let text = format!("database \"{}\" is being accessed by other users", database.name);
+            let detail = "There are other sessions using the database.";
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, text).detail(detail));
+        }
+        clock.sleep(LOOK).await;
+    }
+    changer.cx.open.txn.catch_up().await.or_sql()?;
+    if is_deserted(&mut changer.cx.open.txn, database.id, false).await.or_sql()? {
+        return Ok(());
+    }
+    let text = "could not serialize access due to a session that has begun in the database";
+    Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text))
+}
+
+/// Trims the first database's zone to its own span. A zone set when it was the only database
+/// extends to the end of the keyspace.
+async fn confine_first_zone(changer: &mut SchemaChanger<'_>) -> SqlResult<()> {
+    let span = row::prefix_span(&row::database_prefix(DatabaseId::FIRST));
+    let rules = changer
+        .cx
+        .open
+        .txn
+        .zone_configs(span.start.clone()..sql_exec::store::after(&span.start))
+        .await;
+    let too_wide = |(known, _): &(std::ops::Range<bytes::Bytes>, _)| {
+        known.start == span.start && known.end > span.end
+    };
+    match rules.or_sql()?.into_iter().find(too_wide) {
+        Some((_, rule)) => changer.cx.open.txn.set_zone_config(span, Some(rule)).await.or_sql(),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,287 @@
+//! Domains.
+
+use std::borrow::Cow;
+
+use sql_exec::sink::Notice;
+use sql_parse::{AlterDomain, AlterDomainAction, CreateDomain};
+use sql_planner::bind::{self, Environment};
+use sql_statement::context::{quote, quoted};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{DomainCheck, DomainType, Identity, SqlType, UserType};
+
+use super::{composite, types};
+use crate::access::owner;
+use crate::changer::{Done, Run, SchemaChanger};
+use crate::columns::{column_name, is_pseudo};
+use crate::errors::{about, notice, undefined_object, undefined_type};
+use crate::names::MAX_NAME;
+use crate::{definition, type_users};
+
+impl Run for CreateDomain {
+    const NAME: &str = "CREATE DOMAIN";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        create_domain(changer, self).await?;
+        Ok(("CREATE DOMAIN".into(), Vec::new()))
+    }
+}
+
+impl Run for AlterDomain {
+    const NAME: &str = "ALTER DOMAIN";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        Ok(("ALTER DOMAIN".into(), alter_domain(changer, self).await?))
+    }
+}
+
+/// Generates an unused check name.
+fn free_name(domain: &str, checks: &[DomainCheck]) -> String {
+    let suffixes = (0..).map(|number| match number {
+        0 => "_check".to_owned(),
+        number => format!("_check{number}"),
+    });
+    let mut names = suffixes.map(|suffix| {
+        let mut end = domain.len().min(MAX_NAME - suffix.len());
+        while !domain.is_char_boundary(end) {
+            end -= 1;
+        }
+        format!("{}{suffix}", &domain[..end])
+    });
+    let is_free = |name: &String| !checks.iter().any(|check| check.name == *name);
+    // There are always more names than conditions.
+    names.find(is_free).unwrap_or_default()
+}
+
+fn exists(domain: &DomainType, name: &str) -> SqlError {
+    let text =
+        format!("constraint \"{name}\" for domain \"{}\" already exists", domain.identity.name);
+    SqlError::new(SqlState::DUPLICATE_OBJECT, text)
+}
+
+fn missing(domain: &DomainType, name: &str) -> SqlError {
+    undefined_object(format!(
+        "constraint \"{name}\" of domain \"{}\" does not exist",
+        domain.identity.name
+    ))
+}
+
+async fn create_domain(changer: &mut SchemaChanger<'_>, create: &CreateDomain) -> SqlResult<()> {
+    let value = changer.typed(&create.value).await?;
+    if is_pseudo(value.ty) {
+        let text = format!("\"{}\" is not a valid base type for a domain", value.ty.name());
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
+    }
+    let default = domain_default(changer, value.default.as_deref(), value.ty).await?;
+    let count = create.checks.len() as u32;
+    let mut checks = create.checks.clone();
+    for (_, expr) in &mut checks {
+        *expr = definition::expression(changer, expr, bind::Usage::Domain(value.ty.underlying()))
+            .await?;
+    }
+    let make = |oid: u32, schema: &str| {
+        let identity = Identity {
+            oid,
+            array_oid: oid + 1,
+            schema: Cow::Owned(schema.to_owned()),
+            name: Cow::Owned(create.name.name.clone()),
+        };
+        let mut ty = DomainType {
+            identity,
+            over: value.ty,
+            not_null: value.not_null,
+            default,
+            checks: Cow::Owned(Vec::new()),
+        };
+        for ((name, expr), oid) in checks.iter().zip(oid + 2..) {
+            add_check(&mut ty, oid, name.as_deref(), expr, true)?;
+        }
+        ty.kept().map(UserType::Domain)
+    };
+    types::create_made(changer, &create.name, count, make).await?;
+    // CREATE on the schema is enough; the lookup must not ask for USAGE.
+    let bound = changer.cx.current_role.bound.take();
+    let found = changer.find_type(&create.name).await;
+    changer.cx.current_role.bound = bound;
+    let found = found?;
+    match found.and_then(|found| found.user_type()) {
+        Some(ty) => check_domain(changer, ty).await,
+        None => Err(SqlError::internal("domain not found")),
+    }
+}
+
+/// Verifies that the domain's checks bind.
+async fn check_domain(changer: &mut SchemaChanger<'_>, ty: UserType) -> SqlResult<()> {
+    let name = format!("{}.{}", quote(ty.schema()), quote(ty.name()));
+    changer.cx.bind_only(&format!("select null::{name}")).await
+}
+
+/// Type-checks a default and returns its stored form.
+async fn domain_default(
+    changer: &mut SchemaChanger<'_>,
+    default: Option<&str>,
+    ty: SqlType,
+) -> SqlResult<Option<Cow<'static, str>>> {
+    let Some(default) = default else { return Ok(None) };
+    let default = definition::default(changer, default, ty).await?;
+    let expression = sql_parse::parse_expression(&default)?;
+    let bind =
+        |environment: &Environment<'_>| bind::bind_expression(&expression, None, ty, environment);
+    changer.cx.bind_with(&[], bind).await?;
+    Ok(Some(Cow::Owned(default)))
+}
+
+async fn alter_domain(
+    changer: &mut SchemaChanger<'_>,
+    alter: &AlterDomain,
+) -> SqlResult<Vec<Notice>> {
+    if matches!(alter.action, AlterDomainAction::Rename(_) | AlterDomainAction::SetSchema(_)) {
+        definition::upgrade_users(changer, &alter.name.name).await?;
+    }
+    let Some(found) = changer.find_type(&alter.name).await? else {
+        return Err(match changer.cx.find_table(&alter.name).await? {
+            Some(table) => {
+                let text = format!("{} is not a domain", table.name);
+                SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
+            }
+            None => undefined_type(&alter.name),
+        });
+    };
+    let Some(UserType::Domain(before)) = found.user_type() else {
+        let text = format!("\"{}\" is not a domain", alter.name.name);
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+    };
+    let old = changer.cx.begin_change(found.id).await?;
+    let mut ty = before.clone();
+    let place = |name: &str| before.checks.iter().position(|check| *check.name == *name);
+    // The check that existing values must satisfy.
+    let mut demanded: Option<DomainCheck> = None;
+    match &alter.action {
+        AlterDomainAction::Owner(to) => {
+            owner::give_to(changer, found.id, to).await?;
+            return Ok(Vec::new());
+        }
+        AlterDomainAction::Rename(name) => {
+            composite::rename_type(changer, &old, name).await?;
+            return Ok(Vec::new());
+        }
+        AlterDomainAction::SetSchema(schema) => {
+            changer.set_schema(&old, schema).await?;
+            return Ok(Vec::new());
+        }
+        AlterDomainAction::Default(default) => {
+            ty.default = domain_default(changer, default.as_deref(), ty.over).await?;
+        }
+        AlterDomainAction::NotNull(not_null) => ty.not_null = *not_null,
+        AlterDomainAction::Add(name, expr, validate) => {
+            let oid = changer.allocate(1).await?;
+            let expr =
+                &definition::expression(changer, expr, bind::Usage::Domain(ty.over.underlying()))
+                    .await?;
+            add_check(&mut ty, oid, name.as_deref(), expr, *validate)?;
+            demanded = ty.checks.last().filter(|check| check.validated).cloned();
+        }
+        AlterDomainAction::Drop { name, if_exists } => match place(name) {
+            Some(at) => {
+                ty.checks.to_mut().remove(at);
+            }
+            None if *if_exists => {
+                let text = format!("{}, skipping", missing(before, name).message);
+                return Ok(vec![notice(text)]);
+            }
+            None => return Err(missing(before, name)),
+        },
+        AlterDomainAction::RenameConstraint(from, to) => {
+            let at = place(from).ok_or_else(|| missing(before, from))?;
+            if place(to).is_some() {
+                return Err(exists(before, to));
+            }
+            ty.checks.to_mut()[at].name = Cow::Owned(to.clone());
+        }
+        AlterDomainAction::Validate(name) => {
+            let at = place(name).ok_or_else(|| missing(before, name))?;
+            ty.checks.to_mut()[at].validated = true;
+            demanded = Some(ty.checks[at].clone());
+        }
+    }
+    let wants_values = ty.not_null && !before.not_null;
+    let ty = UserType::Domain(ty.kept()?);
+    types::put_type(changer, &old, ty).await?;
+    check_domain(changer, ty).await?;
+    if wants_values || demanded.is_some() {
+        check_values(changer, ty, wants_values, demanded.as_ref()).await?;
+    }
+    Ok(Vec::new())
+}
+
+/// Fails with 23514 or 23502 if a stored value violates the domain. Dependents' schema locks must
+/// be closed.
+async fn check_values(
+    changer: &mut SchemaChanger<'_>,
+    ty: UserType,
+    not_null: bool,
+    check: Option<&DomainCheck>,
+) -> SqlResult<()> {
+    for (table, columns) in type_users::users_of_type(changer, ty).await? {
+        for id in columns.into_iter().filter(|_| table.view().is_none()) {
+            let Some(column) = table.position(id).map(|at| &table.columns[at]) else {
+                continue;
+            };
+            if !is_over(column.ty, ty.oid()) {
+                let text = format!(
+                    "cannot alter type \"{}\" because column \"{}.{}\" uses it",
+                    ty.name(),
+                    table.name,
+                    column.name
+                );
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+            }
+            let (target, name) = (quoted(&table), quote(&column.name));
+            let (condition, state, what) = match check {
+                _ if not_null => ("value is null", SqlState::NOT_NULL_VIOLATION, "null values"),
+                Some(check) => (
+                    &*format!("not ({})", check.expr),
+                    SqlState::CHECK_VIOLATION,
+                    "values that violate the new constraint",
+                ),
+                None => continue,
+            };
+            let text = format!(
+                "select 1 from (select {name} as value from {target}) t where {condition} limit 1"
+            );
+            if !changer.cx.query(&text).await?.is_empty() {
+                let name = column_name(&table, id);
+                let text = format!("column \"{name}\" of table \"{}\" contains {what}", table.name);
+                return Err(SqlError::new(state, text).about(about(&table, Some(name), None)));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether `ty` is the domain `oid` or is based on it.
+fn is_over(ty: SqlType, oid: u32) -> bool {
+    match ty {
+        _ if ty.oid() == oid => true,
+        SqlType::Domain(domain) => is_over(domain.over, oid),
+        _ => false,
+    }
+}
+
+fn add_check(
+    ty: &mut DomainType,
+    oid: u32,
+    name: Option<&str>,
+    expr: &str,
+    validated: bool,
+) -> SqlResult<()> {
+    let name = match name {
+        Some(name) if ty.checks.iter().any(|check| *check.name == *name) => {
+            return Err(exists(ty, name));
+        }
+        Some(name) => name.to_owned(),
+        None => free_name(&ty.identity.name, &ty.checks),
+    };
+    let (name, expr) = (Cow::Owned(name), Cow::Owned(expr.to_owned()));
+    ty.checks.to_mut().push(DomainCheck { oid, name, expr, validated });
+    Ok(())
+}

@@ -1,0 +1,176 @@
+//! CREATE and ALTER TYPE, of enums.
+
+use std::borrow::Cow;
+
+use sql_parse::{AlterType, AlterTypeAction, CreateType, Name, NewType};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{EnumType, Label, UserType, place_between, places};
+
+use super::{composite, range, types};
+use crate::access::owner;
+use crate::changer::{Done, Run, SchemaChanger};
+use crate::definition;
+use crate::errors::{notice, undefined_type};
+
+/// Longest label, in bytes.
+const LABEL_MAX: usize = 63;
+/// Maximum labels per enum. Every copy of the type holds them all.
+const LABELS_MAX: usize = 10_000;
+
+impl Run for CreateType {
+    const NAME: &str = "CREATE TYPE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        match &self.new {
+            NewType::Enum(labels) => create_enum(changer, &self.name, labels).await?,
+            NewType::Composite(fields) => {
+                composite::create_composite(changer, &self.name, fields).await?
+            }
+            NewType::Range(range) => range::create_range(changer, &self.name, range).await?,
+        }
+        Ok(("CREATE TYPE".into(), Vec::new()))
+    }
+}
+
+impl Run for AlterType {
+    const NAME: &str = "ALTER TYPE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        alter_type(changer, self).await
+    }
+}
+
+fn check_label(label: &str) -> SqlResult<()> {
+    if label.len() > LABEL_MAX {
+        let text = format!("invalid enum label \"{label}\"");
+        return Err(SqlError::new(SqlState::INVALID_NAME, text)
+            .detail(format!("Labels must be {LABEL_MAX} bytes or less.")));
+    }
+    Ok(())
+}
+
+async fn create_enum(
+    changer: &mut SchemaChanger<'_>,
+    name: &Name,
+    labels: &[String],
+) -> SqlResult<()> {
+    if labels.len() > LABELS_MAX {
+        let text = format!("an enum may have {LABELS_MAX} labels at most");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+    }
+    for (at, label) in labels.iter().enumerate() {
+        check_label(label)?;
+        if labels[..at].contains(label) {
+            let text =
+                "duplicate key value violates unique constraint \"pg_enum_typid_label_index\"";
+            return Err(SqlError::new(SqlState::UNIQUE_VIOLATION, text));
+        }
+    }
+    // Label OIDs follow those of the type and its array type.
+    let make = |oid: u32, schema: &str| {
+        let labels = labels.iter().zip(places(labels.len())).zip(oid + 2..);
+        let labels = labels.map(|((text, place), oid)| Label {
+            oid,
+            place: Cow::Owned(place),
+            text: Cow::Owned(text.clone()),
+        });
+        let ty = EnumType {
+            oid,
+            array_oid: oid + 1,
+            schema: Cow::Owned(schema.to_owned()),
+            name: Cow::Owned(name.name.clone()),
+            labels: labels.collect(),
+        };
+        ty.kept().map(UserType::Enum)
+    };
+    types::create_made(changer, name, labels.len() as u32, make).await
+}
+
+async fn alter_type(changer: &mut SchemaChanger<'_>, alter: &AlterType) -> SqlResult<Done> {
+    let done = |notices| Ok(("ALTER TYPE".to_owned(), notices));
+    let found = changer.find_type(&alter.name).await?;
+    let found = found.ok_or_else(|| undefined_type(&alter.name))?;
+    if let AlterTypeAction::Owner(to) = &alter.action {
+        owner::give_to(changer, found.id, to).await?;
+        return done(Vec::new());
+    }
+    changer.cx.check_owns(&found)?;
+    definition::upgrade_users(changer, &found.name).await?;
+    let old = changer.cx.begin_change(found.id).await?;
+    match &alter.action {
+        AlterTypeAction::Rename(name) => {
+            composite::rename_type(changer, &old, name).await?;
+            return done(Vec::new());
+        }
+        AlterTypeAction::SetSchema(schema) => {
+            changer.set_schema(&old, schema).await?;
+            return done(Vec::new());
+        }
+        _ => {}
+    }
+    if let Some(UserType::Composite(ty)) = old.user_type() {
+        return done(composite::alter_composite(changer, &old, ty, &alter.action).await?);
+    }
+    let before = match old.user_type() {
+        Some(UserType::Enum(ty)) => ty,
+        _ => {
+            let text = format!("\"{}\" is not an enum", alter.name.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+        }
+    };
+    let mut ty = before.clone();
+    let missing = |label: &str| {
+        let text = format!("\"{label}\" is not an existing enum label");
+        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
+    };
+    let place_of = |label: &str| before.labels.iter().position(|known| known.text == label);
+    match &alter.action {
+        AlterTypeAction::Add { label, if_not_exists, beside } => {
+            check_label(label)?;
+            if place_of(label).is_some() {
+                let text = format!("enum label \"{label}\" already exists");
+                if !if_not_exists {
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+                }
+                return done(vec![notice(format!("{text}, skipping"))]);
+            }
+            if before.labels.len() >= LABELS_MAX {
+                let text = format!("an enum may have {LABELS_MAX} labels at most");
+                return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+            }
+            let at = match beside {
+                None => before.labels.len(),
+                Some((behind, other)) => {
+                    place_of(other).ok_or_else(|| missing(other))? + usize::from(*behind)
+                }
+            };
+            let place = |at: usize| before.labels.get(at).map(|label| &*label.place);
+            let low = at.checked_sub(1).and_then(place).unwrap_or_default();
+            let label = Label {
+                oid: changer.allocate(1).await?,
+                place: Cow::Owned(place_between(low, place(at))),
+                text: Cow::Owned(label.clone()),
+            };
+            ty.labels.to_mut().insert(at, label);
+        }
+        AlterTypeAction::RenameValue { from, to } => {
+            check_label(to)?;
+            let at = place_of(from).ok_or_else(|| missing(from))?;
+            if place_of(to).is_some() {
+                let text = format!("enum label \"{to}\" already exists");
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+            }
+            ty.labels.to_mut()[at].text = Cow::Owned(to.clone());
+        }
+        _ => {
+            let text = format!("\"{}\" is not a composite type", alter.name.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+        }
+    }
+    let ty = UserType::Enum(ty.kept()?);
+    if let AlterTypeAction::RenameValue { from, .. } = &alter.action {
+        definition::convert_to(changer, ty, from).await?;
+    }
+    types::put_type(changer, &old, ty).await?;
+    done(Vec::new())
+}

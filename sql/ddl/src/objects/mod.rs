@@ -1,0 +1,16 @@
+//! Objects other than tables: databases, schemas, views, types, collations and routines.
+
+mod aggregate;
+mod collation;
+mod comment;
+mod composite;
+mod database;
+mod domain;
+mod drop_operator;
+mod enumeration;
+mod extension;
+mod range;
+mod routine;
+mod schema;
+pub(crate) mod types;
+mod view;

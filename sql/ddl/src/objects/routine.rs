@@ -1,0 +1,689 @@
+//! CREATE, ALTER and DROP of functions and procedures.
+//!
+//! A string body is stored as written and bound at run time. It is also bound at creation to report
+//! errors, unless `check_function_bodies` is off. SQL-standard bodies, types, defaults and result
+//! tables are bound permanently.
+
+use std::collections::BTreeMap;
+
+use sql_catalog::descriptor::definition::ObjectRef;
+use sql_catalog::descriptor::rights::Rights;
+use sql_catalog::descriptor::routine::{
+    BodyForm, Language, Parameter, ParameterMode, RoutineDescriptor, group_name,
+};
+use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
+use sql_catalog::function::{Callable, ParamType, Volatility};
+use sql_exec::sink::Notice;
+use sql_parse::procedural::Block;
+use sql_parse::{
+    AlterRoutine, AlterRoutineAction, CreateRoutine, DropRoutine, ParameterModeSpec, ParameterSpec,
+    Reset, RoutineBody, RoutineOptions, SetValue, SettingClause,
+};
+use sql_planner::bind::{self, Environment};
+use sql_statement::context::authority::denied;
+use sql_statement::context::nested::is_utility;
+use sql_statement::context::routines::{arguments_of, is_row, query_of, statements_of};
+use sql_statement::context::set_config::check_may_set;
+use sql_statement::plpgsql::validate;
+use sql_system::settings::Settings;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
+
+use crate::access::owner;
+use crate::changer::{Done, Run, SchemaChanger};
+use crate::errors::{no_schema, notice, undefined_object};
+use crate::lookup::word;
+use crate::object_address::{ObjectAddress, Part, shown};
+use crate::{bodies, definition};
+
+impl Run for CreateRoutine {
+    const NAME: &str = "CREATE FUNCTION";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        create_routine(changer, self).await?;
+        let tag = if self.is_procedure { "CREATE PROCEDURE" } else { Self::NAME };
+        Ok((tag.into(), Vec::new()))
+    }
+}
+
+impl Run for AlterRoutine {
+    const NAME: &str = "ALTER FUNCTION";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        alter_routine(changer, self).await?;
+        Ok((format!("ALTER {}", word(self.kind)), Vec::new()))
+    }
+}
+
+impl Run for DropRoutine {
+    const NAME: &str = "DROP FUNCTION";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let notices = drop_routines(changer, self).await?;
+        Ok((format!("DROP {}", word(self.kind)), notices))
+    }
+}
+
+/// Returns an invalid function definition error (42P13).
+pub(super) fn invalid(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, text)
+}
+
+fn mode(way: ParameterModeSpec) -> ParameterMode {
+    match way {
+        ParameterModeSpec::In => ParameterMode::In,
+        ParameterModeSpec::Out => ParameterMode::Out,
+        ParameterModeSpec::InOut => ParameterMode::InOut,
+        ParameterModeSpec::Variadic => ParameterMode::Variadic,
+        ParameterModeSpec::Table => ParameterMode::Table,
+    }
+}
+
+/// Fails with 42P13 for an invalid parameter list.
+fn check_parameters(parameters: &[Parameter]) -> SqlResult<()> {
+    let (mut has_default, mut is_closed) = (false, false);
+    for (at, parameter) in parameters.iter().enumerate() {
+        let is_input = parameter.mode.is_input();
+        let twice = |other: &Parameter| {
+            other.name == parameter.name
+                && (other.mode.is_input() && is_input
+                    || other.mode.is_output() && parameter.mode.is_output())
+        };
+        if !parameter.name.is_empty() && parameters[..at].iter().any(twice) {
+            let text = format!("parameter name \"{}\" used more than once", parameter.name);
+            return Err(invalid(text));
+        }
+        if !is_input {
+            if parameter.default.is_some() {
+                return Err(invalid("only input parameters can have default values"));
+            }
+            continue;
+        }
+        if is_closed {
+            return Err(invalid("VARIADIC parameter must be the last input parameter"));
+        }
+        if has_default && parameter.default.is_none() {
+            let text = "input parameters after one with a default value must also have defaults";
+            return Err(invalid(text));
+        }
+        has_default |= parameter.default.is_some();
+        if parameter.mode == ParameterMode::Variadic {
+            is_closed = true;
+            let is_array = match parameter.ty {
+                ParamType::Exact(ty) => ty.element().is_some(),
+                ty => matches!(ty, ParamType::AnyArray | ParamType::AnyCompatibleArray),
+            };
+            if !is_array {
+                return Err(invalid("VARIADIC parameter must be an array"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns a parameter's type, or a sample type if it is polymorphic.
+fn example(ty: ParamType) -> SqlType {
+    let of = |made: Option<SqlType>| made.unwrap_or(SqlType::Int4);
+    match ty {
+        ParamType::Exact(ty) => ty,
+        ParamType::AnyArray | ParamType::AnyCompatibleArray => of(SqlType::Int4.array()),
+        ParamType::AnyRange | ParamType::AnyCompatibleRange => SqlType::Int4Range,
+        ParamType::AnyMultirange | ParamType::AnyCompatibleMultirange => SqlType::Int4Multirange,
+        _ => SqlType::Int4,
+    }
+}
+
+/// Derives the result type from RETURNS and the output parameters.
+fn result_of(
+    create: &CreateRoutine,
+    said: Option<ParamType>,
+    parameters: &[Parameter],
+) -> SqlResult<ParamType> {
+    let outputs: Vec<&Parameter> =
+        parameters.iter().filter(|parameter| parameter.mode.is_output()).collect();
+    let of_outputs = match outputs.as_slice() {
+        [] => None,
+        [only] if !create.is_procedure => Some(only.ty),
+        _ => Some(ParamType::Exact(SqlType::Record)),
+    };
+    match (said, of_outputs) {
+        (Some(said), Some(wanted)) if said != wanted => {
+            let wanted = wanted.name();
+            Err(invalid(format!("function result type must be {wanted} because of OUT parameters")))
+        }
+        (Some(ty), _) | (None, Some(ty)) => Ok(ty),
+        (None, None) if create.is_procedure => Ok(ParamType::Exact(SqlType::Void)),
+        (None, None) => Err(invalid("function result type must be specified")),
+    }
+}
+
+/// Fails with 42P13 for an invalid trigger function or a parameter of type `trigger`.
+fn check_trigger(language: Language, parameters: &[Parameter], result: ParamType) -> SqlResult<()> {
+    let trigger = ParamType::Exact(SqlType::Trigger);
+    if parameters.iter().any(|parameter| parameter.ty == trigger) {
+        let language = if language == Language::Sql { "SQL" } else { "PL/pgSQL" };
+        return Err(invalid(format!("{language} functions cannot accept type trigger")));
+    }
+    match result == trigger {
+        true if language == Language::Sql => {
+            Err(invalid("SQL functions cannot return type trigger"))
+        }
+        true if !parameters.is_empty() => {
+            let text = "trigger functions cannot have declared arguments";
+            let hint = "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.";
+            Err(invalid(text).hint(hint))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Fails with 42P13 if no argument determines a polymorphic result.
+fn check_polymorphic(parameters: &[Parameter], result: ParamType) -> SqlResult<()> {
+    let outputs = parameters.iter().filter(|parameter| parameter.mode.is_output());
+    for ty in outputs.map(|output| output.ty).chain([result]) {
+        let inputs = parameters.iter().filter(|parameter| parameter.mode.is_input());
+        if let Some(names) = ty.lacks(inputs.map(|input| input.ty)) {
+            let ty = ty.name();
+            let detail =
+                format!("A result of type {ty} requires at least one input of type {names}.");
+            return Err(invalid("cannot determine result data type").detail(detail));
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn parameter(
+    changer: &mut SchemaChanger<'_>,
+    spec: &ParameterSpec,
+) -> SqlResult<Parameter> {
+    let ty = changer.parameter_type(&spec.ty).await?;
+    let default = match &spec.default {
+        None => None,
+        Some(text) => {
+            let expression = sql_parse::parse_expression(text)?;
+            let free = |environment: &Environment<'_>| bind::bind_free(&expression, environment);
+            let known = match ty {
+                ParamType::Exact(ty) => ty,
+                _ => changer.cx.bind_with(&[], free).await?.ty(),
+            };
+            let text = definition::default(changer, text, known).await?;
+            let expression = sql_parse::parse_expression(&text)?;
+            let bind = |environment: &Environment<'_>| {
+                bind::bind_expression(&expression, None, known, environment)
+            };
+            changer.cx.bind_with(&[], bind).await?;
+            Some(text)
+        }
+    };
+    Ok(Parameter { name: spec.name.clone(), mode: mode(spec.way), ty, default })
+}
+
+async fn create_routine(changer: &mut SchemaChanger<'_>, create: &CreateRoutine) -> SqlResult<()> {
+    let name = &create.name.name;
+    let schema = changer.target_schema(&create.name).await?;
+    let (form, text) = match &create.body {
+        None => return Err(invalid("no function body specified")),
+        Some(RoutineBody::Text(text)) => (BodyForm::Text, text),
+        Some(RoutineBody::Atomic(text)) => (BodyForm::Atomic, text),
+        Some(RoutineBody::Return(text)) => (BodyForm::Return, text),
+    };
+    let language = match create.language.as_deref() {
+        Some("sql") => Language::Sql,
+        Some("plpgsql") if form == BodyForm::Text => Language::Procedural,
+        Some("plpgsql") => {
+            return Err(invalid("inline SQL function body only valid for language SQL"));
+        }
+        None if form != BodyForm::Text => Language::Sql,
+        None => return Err(invalid("no language specified")),
+        Some(known @ ("c" | "internal")) => {
+            return Err(SqlError::unsupported(format!("LANGUAGE {known}")));
+        }
+        Some(other) => {
+            let text = format!("language \"{other}\" does not exist");
+            return Err(undefined_object(text));
+        }
+    };
+    let mut parameters = Vec::with_capacity(create.parameters.len());
+    for spec in &create.parameters {
+        parameters.push(parameter(changer, spec).await?);
+    }
+    check_parameters(&parameters)?;
+    if parameters.iter().any(|parameter| parameter.ty == ParamType::Any) {
+        return Err(invalid("SQL functions cannot have arguments of type \"any\""));
+    }
+    let (said, mut is_set) = match &create.returns {
+        Some((spec, is_set)) => (Some(changer.parameter_type(spec).await?), *is_set),
+        None => (None, false),
+    };
+    is_set |= parameters.iter().any(|column| column.mode == ParameterMode::Table);
+    let result = result_of(create, said, &parameters)?;
+    check_polymorphic(&parameters, result)?;
+    check_trigger(language, &parameters, result)?;
+    let mut routine = RoutineDescriptor {
+        oid: 0,
+        is_procedure: create.is_procedure,
+        parameters,
+        result,
+        is_set,
+        volatility: Volatility::Volatile,
+        strict: false,
+        options: Vec::new(),
+        settings: Vec::new(),
+        language,
+        form,
+        text: text.clone(),
+        is_bound: false,
+        writes: true,
+        aggregate: None,
+    };
+    set_options(changer, &mut routine, &create.options).await?;
+    // Names in the body resolve with the function's own search path.
+    let mut settings = changer.cx.session.settings.clone();
+    for (name, value) in routine.settings.iter().filter(|(name, _)| !Settings::is_role(name)) {
+        settings.set(name, Some(value), true)?;
+    }
+    check_body(&mut changer.with_settings(&settings), name, &mut routine).await?;
+    if form != BodyForm::Text {
+        definition::body(&mut changer.with_settings(&settings), name, &mut routine).await?;
+    }
+    add_routine(changer, &schema, name, create.replace, routine).await
+}
+
+/// Adds a function to the overloads of its name.
+pub(super) async fn add_routine(
+    changer: &mut SchemaChanger<'_>,
+    schema: &str,
+    name: &str,
+    replace: bool,
+    mut routine: RoutineDescriptor,
+) -> SqlResult<()> {
+    let group = changer.group(schema, name).await?;
+    let Some(found) = group else {
+        let id = changer.allocate(2).await?;
+        routine.oid = id + 1;
+        let kind = DescriptorKind::Routines(Vec::new());
+        let mut table = TableDescriptor::new(TableId(id), schema, &group_name(name), kind);
+        table.rights.parts = parts_of_new(changer, schema, routine.oid);
+        table.overloads_mut()?.push(routine);
+        return changer.cx.open.catalog.create(&mut changer.cx.open.txn, table);
+    };
+    let old = changer.cx.begin_change(found.id).await?;
+    let mut table = (*old).clone();
+    let inputs: Vec<ParamType> = routine.inputs().map(|input| input.ty).collect();
+    let same = |known: &&mut RoutineDescriptor| {
+        known.inputs().map(|input| input.ty).eq(inputs.iter().copied())
+    };
+    match table.routines_mut().iter_mut().find(same) {
+        None => {
+            routine.oid = changer.allocate(1).await?;
+            table.rights.parts.extend(parts_of_new(changer, schema, routine.oid));
+            table.overloads_mut()?.push(routine);
+        }
+        Some(_) if !replace => {
+            let text = format!("function \"{name}\" already exists with same argument types");
+            return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, text));
+        }
+        Some(known) => {
+            check_may_replace(name, known, &routine)?;
+            let rights = old.rights.of_routine(known.oid);
+            changer.cx.check_owner(&rights, &format!("function {name}"))?;
+            *known = RoutineDescriptor { oid: known.oid, ..routine };
+        }
+    }
+    changer.put_table(&old, table)
+}
+
+/// Returns a new function's privileges, unless they are the defaults.
+fn parts_of_new(changer: &SchemaChanger<'_>, schema: &str, oid: u32) -> BTreeMap<u32, Rights> {
+    let rights = changer.rights_of_new_routine(schema);
+    [(oid, rights)].into_iter().filter(|(_, own)| *own != Rights::default()).collect()
+}
+
+async fn set_options(
+    changer: &mut SchemaChanger<'_>,
+    routine: &mut RoutineDescriptor,
+    options: &RoutineOptions,
+) -> SqlResult<()> {
+    let has =
+        |word: &str| options.others.iter().any(|(known, value)| known == word && value.is_some());
+    let is_for_functions = options.volatility.is_some()
+        || options.strict.is_some()
+        || options.others.iter().any(|(word, _)| word != "SECURITY");
+    if routine.is_procedure && is_for_functions {
+        return Err(invalid("invalid attribute in procedure definition"));
+    }
+    if has("ROWS") && !routine.is_set {
+        let text = "ROWS is not applicable when function does not return a set";
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+    }
+    if has("LEAKPROOF") && changer.cx.current_role.bound.is_some() {
+        return Err(denied("only superuser can define a leakproof function"));
+    }
+    routine.volatility = match options.volatility {
+        None => routine.volatility,
+        Some("IMMUTABLE") => Volatility::Immutable,
+        Some("STABLE") => Volatility::Stable,
+        Some(_) => Volatility::Volatile,
+    };
+    routine.strict = options.strict.unwrap_or(routine.strict);
+    for (word, option) in &options.others {
+        routine.options.retain(|known| !known.starts_with(word));
+        routine.options.extend(option.clone());
+    }
+    if routine.language == Language::Procedural {
+        routine.writes = routine.volatility == Volatility::Volatile;
+    }
+    for clause in &options.settings {
+        let (name, value) = match clause {
+            SettingClause::Reset(Reset(None)) => {
+                routine.settings.clear();
+                continue;
+            }
+            SettingClause::Reset(Reset(Some(name))) => (name, None),
+            SettingClause::FromCurrent(name) => {
+                (name, Some(changer.cx.session.settings.get(name).unwrap_or_default()))
+            }
+            SettingClause::Set(set) => match &set.value {
+                SetValue::Default => (&set.name, None),
+                SetValue::Values(values) => (&set.name, Some(values.join(", "))),
+            },
+        };
+        check_may_set(&mut changer.cx, name).await?;
+        routine.settings.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
+        let Some(value) = value else { continue };
+        if Settings::is_of_transaction(name) {
+            return Err(SqlError::unsupported(format!("SET {name} on a function")));
+        }
+        routine
+            .settings
+            .push((name.clone(), changer.cx.session.settings.checked(name, Some(&value))?));
+    }
+    Ok(())
+}
+
+/// Binds a function body to report errors and determine whether it writes.
+async fn check_body(
+    changer: &mut SchemaChanger<'_>,
+    name: &str,
+    routine: &mut RoutineDescriptor,
+) -> SqlResult<()> {
+    let is_off = changer.cx.session.settings.get("check_function_bodies").as_deref() == Some("off");
+    if routine.language == Language::Procedural {
+        let text = &routine.text;
+        return if is_off { Block::read(text) } else { validate(text, Some(routine)) }.map(drop);
+    }
+    let statements = statements_of(routine)?;
+    if is_off {
+        return Ok(());
+    }
+    let is_exact = |input: &Parameter| matches!(input.ty, ParamType::Exact(_));
+    if !routine.inputs().all(is_exact) {
+        // Errors depend on the argument types. Use sample types only to detect writes.
+        let types: Vec<SqlType> = routine.inputs().map(|input| example(input.ty)).collect();
+        let before = changer.cx.arguments.replace(arguments_of(name, routine));
+        let mut writes = false;
+        for statement in statements.iter().filter(|statement| !is_utility(statement)) {
+            let query = query_of(statement)?;
+            let plain = |environment: &Environment<'_>| sql_planner::plan(query, environment);
+            writes |= changer.cx.bind_with(&types, plain).await.is_ok_and(|plan| plan.writes);
+        }
+        changer.cx.arguments = before;
+        routine.writes = writes;
+        return Ok(());
+    }
+    let types: Vec<SqlType> = routine.inputs().map(|input| example(input.ty)).collect();
+    let before = changer.cx.arguments.replace(arguments_of(name, routine));
+    let checked = check_statements(changer, routine, &statements, &types).await;
+    changer.cx.arguments = before;
+    routine.writes = checked.map_err(|error| SqlError { position: None, ..error })?;
+    Ok(())
+}
+
+async fn check_statements(
+    changer: &mut SchemaChanger<'_>,
+    routine: &RoutineDescriptor,
+    statements: &[sql_parse::Parsed],
+    types: &[SqlType],
+) -> SqlResult<bool> {
+    let result = match routine.result {
+        ParamType::Exact(ty) => ty,
+        _ => return Err(SqlError::internal("cannot resolve result type")),
+    };
+    let mismatch = |detail: String| {
+        let text = format!("return type mismatch in function declared to return {}", result.name());
+        invalid(text).detail(detail)
+    };
+    let mut writes = false;
+    for (at, statement) in statements.iter().enumerate() {
+        if is_utility(statement) && (at + 1 < statements.len() || result == SqlType::Void) {
+            continue;
+        }
+        let query = query_of(statement)?;
+        let plain = |environment: &Environment<'_>| sql_planner::plan(query, environment);
+        let plan = changer.cx.bind_with(types, plain).await?;
+        if plan.parameters.len() > types.len() {
+            let text = format!("there is no parameter ${}", types.len() + 1);
+            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, text));
+        }
+        writes |= plan.writes;
+        if at + 1 < statements.len() || result == SqlType::Void {
+            continue;
+        }
+        if plan.columns.is_empty() {
+            return Err(mismatch(NO_ROWS.to_owned()));
+        }
+        let fields: Vec<SqlType> = match result.underlying() {
+            _ if matches!(plan.columns.as_slice(), [only] if is_row(only.ty) && is_row(result)) => {
+                continue;
+            }
+            SqlType::Composite(ty) => ty.fields.iter().map(|field| field.ty).collect(),
+            SqlType::Record => {
+                let outputs = routine.outputs().filter_map(|output| match output.ty {
+                    ParamType::Exact(ty) => Some(ty),
+                    _ => None,
+                });
+                outputs.collect()
+            }
+            _ => vec![result],
+        };
+        if fields.is_empty() {
+            continue;
+        }
+        let wanted =
+            |environment: &Environment<'_>| sql_planner::plan_as(query, &fields, environment);
+        changer.cx.bind_with(types, wanted).await.map_err(|error| match error.state {
+            SqlState::INVALID_FUNCTION_DEFINITION => mismatch(error.message),
+            _ => error,
+        })?;
+    }
+    if statements.is_empty() && result != SqlType::Void {
+        return Err(mismatch(NO_ROWS.to_owned()));
+    }
+    Ok(writes)
+}
+
+async fn alter_routine(changer: &mut SchemaChanger<'_>, alter: &AlterRoutine) -> SqlResult<()> {
+    if matches!(alter.action, AlterRoutineAction::Rename(_) | AlterRoutineAction::SetSchema(_)) {
+        definition::upgrade_users(changer, &alter.name.name.name).await?;
+    }
+    let Some((group, oid)) = changer.find_routine(alter.kind, &alter.name).await? else {
+        return Err(changer.no_routine(alter.kind, &alter.name).await);
+    };
+    let old = changer.cx.begin_change(group.id).await?;
+    let mut table = (*old).clone();
+    let Some(at) = table.routines().iter().position(|routine| routine.oid == oid) else {
+        return Err(changer.no_routine(alter.kind, &alter.name).await);
+    };
+    let what = format!("function {}", old.routine_name());
+    changer.cx.check_owner(&old.rights.of_routine(oid), &what)?;
+    let (schema, name) = match &alter.action {
+        AlterRoutineAction::Owner(to) => {
+            let role = owner::new_owner(changer, &old.schema, to).await?;
+            table.rights.parts.entry(oid).or_default().give_to(role);
+            return changer.put_table(&old, table);
+        }
+        AlterRoutineAction::Options(options) => {
+            set_options(changer, &mut table.routines_mut()[at], options).await?;
+            return changer.put_table(&old, table);
+        }
+        AlterRoutineAction::Rename(name) => (old.schema.clone(), name.clone()),
+        AlterRoutineAction::SetSchema(schema) => {
+            let open = &mut *changer.cx.open;
+            if open.catalog.schema(&mut open.txn, schema).await?.is_none() {
+                return Err(no_schema(schema));
+            }
+            (schema.clone(), old.routine_name().to_owned())
+        }
+    };
+    if (schema.as_str(), name.as_str()) == (old.schema.as_str(), old.routine_name()) {
+        return Ok(());
+    }
+    changer.cx.check_may_create(&schema).await?;
+    // Move the function to the descriptor for its new name.
+    let mut routine = table.overloads_mut()?.remove(at);
+    bodies::rename_function(changer, &mut routine, old.routine_name(), &name).await?;
+    let rights = table.rights.parts.remove(&oid).map(|rights| (oid, rights));
+    let inputs: Vec<ParamType> = routine.inputs().map(|input| input.ty).collect();
+    let target = changer.group(&schema, &name).await?;
+    let id = match &target {
+        Some(target) => target.id.0,
+        None => changer.allocate(1).await?,
+    };
+    match target {
+        None => {
+            let kind = DescriptorKind::Routines(Vec::new());
+            let mut new = TableDescriptor::new(TableId(id), &schema, &group_name(&name), kind);
+            new.overloads_mut()?.push(routine);
+            new.rights.parts.extend(rights);
+            changer.cx.open.catalog.create(&mut changer.cx.open.txn, new)?;
+        }
+        Some(target) => {
+            let target = changer.cx.begin_change(target.id).await?;
+            let same = |known: &RoutineDescriptor| {
+                known.inputs().map(|input| input.ty).eq(inputs.iter().copied())
+            };
+            if target.routines().iter().any(same) {
+                let text = format!(
+                    "function {} already exists in schema \"{schema}\"",
+                    shown(&name, &routine).replace(',', ", ")
+                );
+                return Err(SqlError::new(SqlState::DUPLICATE_FUNCTION, text));
+            }
+            let mut new = (*target).clone();
+            new.overloads_mut()?.push(routine);
+            new.rights.parts.extend(rights);
+            new.routines_mut().sort_by_key(|routine| routine.oid);
+            changer.put_table(&target, new)?;
+        }
+    }
+    match table.routines().is_empty() {
+        true => changer.cx.open.catalog.drop_table(&mut changer.cx.open.txn, &old)?,
+        false => changer.put_table(&old, table)?,
+    }
+    let [from, to] =
+        [old.id, TableId(id)].map(|descriptor| ObjectRef { descriptor, routine: Some(oid) });
+    definition::follow_rename(changer, from, to, &name).await?;
+    follow_move(changer, Callable { group: old.id.0, oid }, id).await
+}
+
+/// Updates triggers and aggregates after their function moves to another descriptor.
+async fn follow_move(
+    changer: &mut SchemaChanger<'_>,
+    moved: Callable,
+    group: u32,
+) -> SqlResult<()> {
+    let followed = |table: &TableDescriptor| {
+        let mut table = table.clone();
+        let made = table.routines_mut().iter_mut().filter_map(|routine| routine.aggregate.as_mut());
+        let parts = made.flat_map(|made| [&mut made.step].into_iter().chain(&mut made.end));
+        let follow = |known: &mut Callable| {
+            if *known == moved {
+                known.group = group;
+            }
+        };
+        parts.for_each(follow);
+        table.triggers.iter_mut().map(|trigger| &mut trigger.function).for_each(follow);
+        table
+    };
+    let users = changer.cx.open.catalog.known().filter(|table| followed(table) != ***table);
+    for user in users.map(|user| user.id).collect::<Vec<_>>() {
+        let old = changer.cx.follow_change(user).await?;
+        changer.put_table(&old, followed(&old))?;
+    }
+    Ok(())
+}
+
+async fn drop_routines(
+    changer: &mut SchemaChanger<'_>,
+    drop: &DropRoutine,
+) -> SqlResult<Vec<Notice>> {
+    let (mut notices, mut doomed) = (Vec::new(), Vec::new());
+    for name in &drop.names {
+        let found = changer.find_routine(drop.kind, name).await;
+        let is_missing = |error: &SqlError| {
+            [SqlState::UNDEFINED_OBJECT, SqlState::INVALID_SCHEMA_NAME].contains(&error.state)
+        };
+        let lacks_type = drop.if_exists && found.as_ref().is_err_and(is_missing);
+        match if lacks_type { None } else { found? } {
+            Some((group, oid)) => {
+                let group = changer.cx.begin_change(group.id).await?;
+                doomed.push(ObjectAddress::Part(group, Part::Routine(oid)));
+            }
+            None if drop.if_exists => {
+                let text = changer.no_routine(drop.kind, name).await.message;
+                notices.push(notice(format!("{text}, skipping")));
+            }
+            None => return Err(changer.no_routine(drop.kind, name).await),
+        }
+    }
+    notices.extend(changer.drop_all(doomed, drop.cascade).await?);
+    Ok(notices)
+}
+
+const NO_ROWS: &str =
+    "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.";
+
+/// Fails with 42P13 if a replacement is incompatible with existing callers.
+fn check_may_replace(
+    name: &str,
+    old: &RoutineDescriptor,
+    new: &RoutineDescriptor,
+) -> SqlResult<()> {
+    let kind = |routine: &RoutineDescriptor| match routine.is_procedure {
+        true => "procedure",
+        false if routine.aggregate.is_some() => "aggregate function",
+        false => "function",
+    };
+    let word = if old.aggregate.is_some() { "AGGREGATE" } else { "FUNCTION" };
+    let hint = format!("Use DROP {word} {} first.", shown(name, old));
+    if kind(old) != kind(new) {
+        let what = kind(old);
+        let text = "cannot change routine kind";
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).detail(format!(
+            "\"{name}\" is {} {what}.",
+            if what.starts_with('a') { "an" } else { "a" }
+        )));
+    }
+    if (old.result, old.is_set) != (new.result, new.is_set) {
+        return Err(invalid("cannot change return type of existing function").hint(hint));
+    }
+    let columns = |routine: &RoutineDescriptor| -> Vec<(String, ParamType)> {
+        routine.outputs().map(|output| (output.name.clone(), output.ty)).collect()
+    };
+    if old.result == ParamType::Exact(SqlType::Record) && columns(old) != columns(new) {
+        return Err(invalid("cannot change return type of existing function")
+            .detail("Row type defined by OUT parameters is different.")
+            .hint(hint));
+    }
+    for (old, new) in old.inputs().zip(new.inputs()) {
+        if !old.name.is_empty() && old.name != new.name {
+            let text = format!("cannot change name of input parameter \"{}\"", old.name);
+            return Err(invalid(text).hint(hint));
+        }
+        if old.default.is_some() && new.default.is_none() {
+            let text = "cannot remove parameter defaults from existing function";
+            return Err(invalid(text).hint(hint));
+        }
+    }
+    Ok(())
+}

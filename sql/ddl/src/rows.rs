@@ -1,0 +1,366 @@
+//! Row work done within a schema change's own transaction. A dry run skips it (`transition`).
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::{
+    CheckDescriptor, ColumnDescriptor, Deferral, IndexDescriptor, TableDescriptor,
+};
+use sql_exec::{Execution, OrSql, Row, row, store};
+use sql_plan::{Expr, Node, Plan, node};
+use sql_planner::bind::{self, Environment};
+use sql_schema::level::Level;
+use sql_statement::context::{quote, quoted};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{Datum, SqlType};
+
+use crate::changer::{SchemaChanger, Table};
+use crate::columns::column_name;
+use crate::errors::{about, shown_key};
+
+/// Maximum rows indexed without a job.
+const FEW: usize = 100;
+/// The oid of `uuidv7`.
+const ROW_ID: u32 = 15_520;
+/// Entries read at a time.
+const BATCH: usize = 1_000;
+
+async fn clear(changer: &mut SchemaChanger<'_>, span: Range<Bytes>) -> SqlResult<()> {
+    let mut start = span.start;
+    let txn = &mut changer.cx.open.txn;
+    loop {
+        let rows = txn.scan(start, span.end.clone(), BATCH).await.or_sql()?;
+        let Some(last) = rows.last() else { return Ok(()) };
+        start = store::after(&last.key);
+        let is_end = rows.len() < BATCH;
+        for row in rows {
+            txn.delete(row.key).or_sql()?;
+        }
+        txn.make_room().await.or_sql()?;
+        if is_end {
+            return Ok(());
+        }
+    }
+}
+
+async fn clear_index(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+) -> SqlResult<()> {
+    clear(changer, row::index_span(table.place(), index.id)).await
+}
+
+/// Returns whether the table is large enough to justify a job.
+pub(crate) async fn has_many_rows(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+) -> SqlResult<bool> {
+    has_more_rows_than(changer, table, FEW).await
+}
+
+pub(crate) async fn has_more_rows_than(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    count: usize,
+) -> SqlResult<bool> {
+    let span = row::index_span(table.place(), table.primary_id());
+    Ok(changer.cx.open.txn.scan(span.start, span.end, count + 1).await.or_sql()?.len() > count)
+}
+
+/// Deletes every entry of every index.
+pub(crate) async fn clear_table(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+) -> SqlResult<()> {
+    if changer.cx.open.is_read_committed() && !changer.cx.open.alone && !table.is_temporary() {
+        // A concurrent write would fail the commit, which this level must avoid.
+        let open = &mut *changer.cx.open;
+        open.catalog
+            .begin_change_at(&mut open.txn, changer.cx.schema_locks, table.id, Level::Writes)
+            .await?;
+    }
+    clear(changer, row::table_span(table.place())).await
+}
+
+/// Reads a batch of rows and returns the resume key.
+async fn some_rows(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    from: Option<Bytes>,
+) -> SqlResult<(Vec<Row>, Option<Bytes>)> {
+    let span = row::index_span(table.place(), table.primary_id());
+    let entries =
+        changer.cx.open.txn.scan(from.unwrap_or(span.start), span.end, BATCH).await.or_sql()?;
+    let next = match entries.last() {
+        Some(last) if entries.len() == BATCH => Some(store::after(&last.key)),
+        _ => None,
+    };
+    let rows = entries.iter().map(|entry| row::decode_row(table, &entry.value));
+    Ok((rows.collect::<SqlResult<_>>()?, next))
+}
+
+/// Backfills a new index.
+pub(crate) async fn backfill(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+) -> SqlResult<()> {
+    if changer.dry_run(table.id).is_some() {
+        return Ok(());
+    }
+    let mut from = None;
+    loop {
+        let (rows, next) = some_rows(changer, table, from).await?;
+        add_entries(changer, table, index, &rows).await?;
+        match next {
+            Some(next) => from = Some(next),
+            None => break,
+        }
+    }
+    match index.deferral {
+        Deferral::Never => Ok(()),
+        Deferral::Allowed | Deferral::Initially => check_unique(changer, table, index).await,
+    }
+}
+
+/// Fails with 23505 on duplicates in an index whose entries do not enforce uniqueness.
+pub(crate) async fn check_unique(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+) -> SqlResult<()> {
+    if changer.dry_run(table.id).is_some() {
+        return Ok(());
+    }
+    let ids = || index.key.iter().map(|(id, _)| *id);
+    let names: Vec<_> = ids().map(|id| quote(column_name(table, id))).collect();
+    let is_set: Vec<_> = names.iter().map(|name| format!("{name} is not null")).collect();
+    let (names, is_set) = (names.join(", "), is_set.join(" and "));
+    let table_name = quoted(table);
+    let text = format!(
+        "select {names} from only {table_name} where {is_set} group by {names} having count(*) > 1 limit 1"
+    );
+    match changer.cx.query(&text).await?.pop() {
+        Some(values) => Err(duplicated_key(table, index, &values)),
+        None => Ok(()),
+    }
+}
+
+/// Writes entries to an index being built. An existing unique key is a duplicate from this
+/// build.
+async fn add_entries(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    rows: &[Row],
+) -> SqlResult<()> {
+    let txn = &mut changer.cx.open.txn;
+    let mut entries = Vec::new();
+    let mut exclusive = Vec::new();
+    let mut seen = BTreeSet::new();
+    for row in rows {
+        let entry = store::entry(table, index, row)?;
+        if entry.exclusive {
+            if !seen.insert(entry.key.clone()) {
+                return Err(duplicated(table, index, row));
+            }
+            exclusive.push((entry.key.clone(), row));
+        }
+        entries.push((entry.key, Some(entry.value)));
+    }
+    let keys: Vec<Bytes> = exclusive.iter().map(|(key, _)| key.clone()).collect();
+    let (there, _) = txn.get_many_newest_for_update(&keys).await.or_sql()?;
+    if let Some(at) = there.iter().position(Option::is_some) {
+        return Err(duplicated(table, index, exclusive[at].1));
+    }
+    for (key, value) in entries {
+        if let Some(value) = value {
+            txn.put(key, value).or_sql()?;
+        }
+    }
+    txn.make_room().await.or_sql()?;
+    Ok(())
+}
+
+/// Returns expressions that copy each column from the old row and generate any new hidden key.
+pub(crate) fn values_of_rows(old: &TableDescriptor, new: &TableDescriptor) -> SqlResult<Vec<Expr>> {
+    let uuid = sql_functions::registry().function(ROW_ID);
+    let uuid = uuid.ok_or_else(|| SqlError::internal("row ID function not found"))?;
+    let value = |column: &ColumnDescriptor| match old.position(column.id) {
+        Some(at) => Expr::Slot(at, old.columns[at].ty),
+        None => Expr::Call { function: uuid, args: Vec::new(), ty: SqlType::Uuid },
+    };
+    Ok(new.columns.iter().map(value).collect())
+}
+
+/// Rewrites every row using `values`, expressions over the old columns. Fails on a NOT NULL
+/// violation.
+///
+/// Old and new rows share a span, and their keys may collide. All old rows are therefore
+/// deleted first, and read from a snapshot that precedes the deletion.
+pub(crate) async fn rewrite(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    new: &TableDescriptor,
+    values: Vec<Expr>,
+) -> SqlResult<()> {
+    if changer.dry_run(old.id).is_some() {
+        return Ok(());
+    }
+    let begun = changer.cx.open.txn.savepoint().or_sql()?;
+    changer.cx.open.txn.pin();
+    let moved = move_rows(changer, old, new, values).await;
+    changer.cx.open.txn.unpin();
+    if let Err(error) = moved {
+        changer.cx.open.txn.rollback_to(begun).or_sql()?;
+        return Err(error);
+    }
+    changer.cx.open.txn.release(begun).or_sql()?;
+    Ok(())
+}
+
+async fn move_rows(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    new: &TableDescriptor,
+    values: Vec<Expr>,
+) -> SqlResult<()> {
+    for index in &old.indexes {
+        clear_index(changer, old, index).await?;
+    }
+    // Buffered writes would hide the old rows.
+    changer.cx.open.txn.write_through([]).await.or_sql()?;
+    let scan = Node::Scan(node::Scan {
+        table: old.clone(),
+        index: old.primary_id(),
+        spans: Vec::new(),
+        columns: old.columns.iter().map(|column| column.id).collect(),
+        filter: None,
+        lock: None,
+        limit: None,
+        looks: None,
+        reverse: false,
+    });
+    let plan = Plan::of(Node::Project(node::Project { input: Box::new(scan), exprs: values }));
+    let mut execution = Execution::new(&plan, &changer.cx.memory());
+    // A called function resets the statement's snapshot, so restore it for each batch.
+    let before = changer.cx.open.txn.suspend();
+    loop {
+        changer.cx.open.txn.resume(before);
+        let rows = changer.cx.fetch_rows(&plan, &mut execution, &[], BATCH).await?;
+        if rows.is_empty() {
+            return Ok(());
+        }
+        rows.iter().try_for_each(|row| check_not_null(new, row))?;
+        for index in &new.indexes {
+            add_entries(changer, new, index, &rows).await?;
+        }
+        changer.cx.open.txn.write_through([]).await.or_sql()?;
+    }
+}
+
+/// Fails with 55006 during an index backfill, which a rewrite of the rows would invalidate.
+pub(crate) fn check_none_is_built(table: &TableDescriptor) -> SqlResult<()> {
+    if table.building.is_empty() {
+        return Ok(());
+    }
+    let text = format!("an index of table \"{}\" is being built", table.name);
+    Err(SqlError::new(SqlState::OBJECT_IN_USE, text))
+}
+
+/// Fails with 23502 if an existing row violates NOT NULL.
+fn check_not_null(table: &TableDescriptor, row: &Row) -> SqlResult<()> {
+    for (column, value) in table.columns.iter().zip(row) {
+        if column.not_null && value.is_null() {
+            return Err(contains_null(table, &column.name));
+        }
+    }
+    Ok(())
+}
+
+/// Returns error 23502 for existing NULL values.
+pub(crate) fn contains_null(table: &TableDescriptor, column: &str) -> SqlError {
+    let text = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
+    SqlError::new(SqlState::NOT_NULL_VIOLATION, text).about(about(table, Some(column), None))
+}
+
+/// Returns error 23505 for existing duplicates.
+pub(crate) fn duplicated(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+) -> SqlError {
+    let positions = index.declared().iter().filter_map(|(id, _)| table.position(*id));
+    let values: Vec<Datum> = positions.map(|at| row[at].clone()).collect();
+    duplicated_key(table, index, &values)
+}
+
+fn duplicated_key(table: &TableDescriptor, index: &IndexDescriptor, values: &[Datum]) -> SqlError {
+    let text = format!("could not create unique index \"{}\"", index.name);
+    let key = shown_key(table, index.declared().iter().map(|(id, _)| *id), values);
+    let detail = format!("{key} is duplicated.");
+    SqlError::new(SqlState::UNIQUE_VIOLATION, text).detail(detail).about(about(
+        table,
+        None,
+        Some(&index.name),
+    ))
+}
+
+/// Returns error 23514 for an existing row that violates a check.
+pub(crate) fn violated(table: &Table, check: &str) -> SqlError {
+    let text = format!(
+        "check constraint \"{check}\" of relation \"{}\" is violated by some row",
+        table.name
+    );
+    SqlError::new(SqlState::CHECK_VIOLATION, text).about(about(table, None, Some(check)))
+}
+
+/// 23514 if a row does not satisfy a check.
+pub(crate) async fn check_rows(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    check: &CheckDescriptor,
+) -> SqlResult<()> {
+    if let Some(dry_run) = changer.dry_run(table.id) {
+        dry_run.checks.push(check.name.clone());
+        return Ok(());
+    }
+    let text = format!("select 1 from only {} where not ({}) limit 1", quoted(table), check.expr);
+    if changer.cx.query(&text).await?.is_empty() {
+        Ok(())
+    } else {
+        Err(violated(table, &check.name))
+    }
+}
+
+pub(crate) async fn check_no_nulls(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    name: &str,
+) -> SqlResult<()> {
+    if changer.dry_run(table.id).is_some() {
+        return Ok(());
+    }
+    let (target, column) = (quoted(table), quote(name));
+    // IS NULL would test each field of a composite value.
+    let text =
+        format!("select 1 from only {target} where {column} is not distinct from null limit 1");
+    if changer.cx.query(&text).await?.is_empty() { Ok(()) } else { Err(contains_null(table, name)) }
+}
+
+/// The expression of a generated column.
+pub(crate) async fn generated_value(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    text: &str,
+    column: &str,
+    ty: SqlType,
+) -> SqlResult<Expr> {
+    let expression = sql_parse::parse_expression(text)?;
+    let bind = |environment: &Environment<'_>| {
+        bind::bind_value(&expression, table, column, ty, environment)
+    };
+    changer.cx.bind_with(&[], bind).await
+}

@@ -1,0 +1,658 @@
+//! ALTER TABLE. Each action runs on the result of the previous one.
+
+use sql_catalog::descriptor::definition::Site;
+use sql_catalog::descriptor::family::KeySource;
+use sql_catalog::descriptor::{
+    CheckDescriptor, ColumnDescriptor, ColumnId, ObjectKind, TableDescriptor,
+};
+use sql_exec::row::encode_datum;
+use sql_exec::sink::Notice;
+use sql_parse::{AlterAction, AlterTable, ColumnSpec, ConstraintSpec};
+use sql_plan::{Node, node};
+use sql_schema::jobs::{NamedCheck, Task};
+use sql_statement::context::{quote, quoted};
+use sql_statement::dry_run::Origin;
+use sql_statement::sinks::Collected;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{Datum, SqlType};
+
+use super::create::{add_column, check_not_system_column};
+use super::foreign_key::{self, deferral_of};
+use super::generated::{self, check_no_identity, check_spec};
+use super::index::{self, change_options};
+use super::{
+    action_order, alter_constraint, column_type, index_marks, inherit, online, partition,
+    propagate, sequence, temporary, trigger,
+};
+use crate::access::owner;
+use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::columns::column;
+use crate::errors::{no_constraint, not_supported_for, notice};
+use crate::object_address::{ObjectAddress, Part};
+use crate::rows::{self, contains_null};
+use crate::{bodies, definition, type_users, zone};
+
+/// Largest default stored in the descriptor for existing rows. Larger ones are written to each row.
+const MAX_MISSING: usize = 8 << 10;
+
+impl Run for AlterTable {
+    const NAME: &str = "ALTER TABLE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        alter_table(changer, self).await
+    }
+}
+
+/// Returns PostgreSQL's name for an action.
+fn name_of(action: &AlterAction) -> &'static str {
+    match action {
+        AlterAction::AddConstraint(_) => "ADD CONSTRAINT",
+        AlterAction::AdoptIndex { .. } => "ADD CONSTRAINT ... USING INDEX",
+        AlterAction::AddColumn { .. } => "ADD COLUMN",
+        AlterAction::DropColumn { .. } => "DROP COLUMN",
+        AlterAction::DropConstraint { .. } => "DROP CONSTRAINT",
+        AlterAction::ValidateConstraint(_) => "VALIDATE CONSTRAINT",
+        AlterAction::RenameConstraint { .. } => "RENAME CONSTRAINT",
+        AlterAction::Rename(_) => "RENAME",
+        AlterAction::RenameColumn { .. } => "RENAME COLUMN",
+        AlterAction::SetDefault { .. } => "ALTER COLUMN ... SET DEFAULT",
+        AlterAction::SetNotNull { not_null: true, .. } => "ALTER COLUMN ... SET NOT NULL",
+        AlterAction::SetNotNull { not_null: false, .. } => "ALTER COLUMN ... DROP NOT NULL",
+        AlterAction::SetType { .. } => "ALTER COLUMN ... SET DATA TYPE",
+        AlterAction::DropExpression { .. } => "ALTER COLUMN ... DROP EXPRESSION",
+        AlterAction::AlterConstraint { .. } => "ALTER CONSTRAINT",
+        AlterAction::SetSchema(_) => "SET SCHEMA",
+        AlterAction::EnableTriggers { enabled: 'D', .. } => "DISABLE TRIGGER",
+        AlterAction::EnableTriggers { .. } => "ENABLE TRIGGER",
+        AlterAction::Attach { .. } | AlterAction::AttachIndex(_) => "ATTACH PARTITION",
+        AlterAction::Detach(_) => "DETACH PARTITION",
+        AlterAction::Inherit { is: true, .. } => "INHERIT",
+        AlterAction::Inherit { is: false, .. } => "NO INHERIT",
+        AlterAction::Owner(_) => "OWNER TO",
+        AlterAction::Nothing | AlterAction::Options { .. } => "SET",
+        AlterAction::Cluster(Some(_)) => "CLUSTER ON",
+        AlterAction::Cluster(None) => "SET WITHOUT CLUSTER",
+        AlterAction::ReplicaIdentity { .. } => "REPLICA IDENTITY",
+        AlterAction::SetLogged(true) => "SET LOGGED",
+        AlterAction::SetLogged(false) => "SET UNLOGGED",
+        AlterAction::AddIdentity { .. } => "ALTER COLUMN ... ADD IDENTITY",
+        AlterAction::AlterIdentity { .. } => "ALTER COLUMN ... SET",
+        AlterAction::DropIdentity { .. } => "ALTER COLUMN ... DROP IDENTITY",
+    }
+}
+
+/// Returns whether an action changes existing rows beyond appending a NULL column.
+fn writes_rows(action: &AlterAction) -> bool {
+    match action {
+        AlterAction::SetType { .. } => true,
+        AlterAction::AddColumn { column, .. } => {
+            let default = column.default.as_deref().map(str::trim);
+            default.is_some_and(|default| !default.eq_ignore_ascii_case("null"))
+                || !column.generated.is_empty()
+                || column.computed.is_some()
+        }
+        _ => false,
+    }
+}
+
+/// Returns the default of a domain or its nearest base domain that has one.
+fn default_of_domain(ty: SqlType) -> Option<&'static str> {
+    let SqlType::Domain(domain) = ty.uncollated() else { return None };
+    domain.default.as_deref().or_else(|| default_of_domain(domain.over))
+}
+
+impl SchemaChanger<'_> {
+    pub(super) async fn alter(
+        &mut self,
+        old: Table,
+        action: &AlterAction,
+        notices: &mut Vec<Notice>,
+    ) -> SqlResult<()> {
+        let mut table = (*old).clone();
+        match action {
+            AlterAction::AddConstraint(constraint) => {
+                alter_constraint::alter_add_constraint(self, &old, constraint).await
+            }
+            AlterAction::AdoptIndex { name, index, primary } => {
+                alter_constraint::adopt_index(self, &old, name.as_deref(), index, *primary, notices)
+                    .await
+            }
+            AlterAction::AddColumn { column, constraints, if_not_exists } => {
+                let exists = old.columns.iter().any(|known| known.name == column.name);
+                if exists && *if_not_exists {
+                    let text = format!(
+                        "column \"{}\" of relation \"{}\" already exists, skipping",
+                        column.name, old.name
+                    );
+                    notices.push(notice(text));
+                    return Ok(());
+                }
+                let column = self.typed(column).await?;
+                self.alter_add_column(&old, &column, constraints).await
+            }
+            AlterAction::AddIdentity { column, always, options } => {
+                generated::add_identity(self, &old, column, *always, options).await
+            }
+            AlterAction::AlterIdentity { column, changes } => {
+                generated::alter_identity(self, &old, column, changes).await
+            }
+            AlterAction::DropIdentity { column, if_exists } => {
+                generated::drop_identity(self, &old, column, *if_exists, notices).await
+            }
+            AlterAction::DropColumn { name, if_exists, cascade } => {
+                if *if_exists && column(&old, name).is_err() {
+                    let text = format!("column \"{name}\" does not exist, skipping");
+                    notices.push(notice(text));
+                    return Ok(());
+                }
+                let id = column(&old, name)?.id;
+                notices.extend(
+                    self.drop_all(vec![ObjectAddress::Part(old, Part::Column(id))], *cascade)
+                        .await?,
+                );
+                Ok(())
+            }
+            AlterAction::DropConstraint { name, if_exists, cascade } => {
+                match alter_constraint::constraint_named(&old, name) {
+                    Some(constraint) => {
+                        notices.extend(self.drop_all(vec![constraint], *cascade).await?);
+                    }
+                    None if *if_exists => {
+                        let text = no_constraint(&old, name).message;
+                        notices.push(notice(format!("{text}, skipping")));
+                    }
+                    None => return Err(no_constraint(&old, name)),
+                }
+                Ok(())
+            }
+            AlterAction::ValidateConstraint(name) => {
+                foreign_key::validate_constraint(self, &old, name).await
+            }
+            AlterAction::RenameConstraint { from, to } => {
+                alter_constraint::rename_constraint(self, &old, from, to).await
+            }
+            AlterAction::Rename(name) => {
+                self.cx.check_may_create(&old.schema).await?;
+                self.check_free(&old.schema, name).await?;
+                table.name = name.clone();
+                if column(&old, &old.name).is_err() {
+                    // A whole-row reference has the table's name.
+                    for (site, text) in old.definitions() {
+                        if matches!(
+                            site,
+                            Site::Check(_) | Site::Generated(_) | Site::PartitionKey(_)
+                        ) {
+                            table.set_definition(
+                                site,
+                                sql_parse::with_column_renamed(text, &old.name, name)?,
+                            )?;
+                        }
+                    }
+                }
+                self.put_table(&old, table)
+            }
+            AlterAction::RenameColumn { from, to } => rename_column(self, &old, from, to),
+            AlterAction::SetType { .. } => {
+                Box::pin(column_type::set_types(self, &old, &[action])).await
+            }
+            AlterAction::DropExpression { column: name, if_exists } => {
+                let id = column(&old, name)?.id;
+                let at = table.position(id).unwrap_or_default();
+                if table.columns[at].generated.take().is_none() {
+                    let text = format!(
+                        "column \"{name}\" of relation \"{}\" is not a stored generated column",
+                        old.name
+                    );
+                    if !if_exists {
+                        return Err(SqlError::new(
+                            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                            text,
+                        ));
+                    }
+                    notices.push(notice(format!("{text}, skipping")));
+                }
+                self.put_table(&old, table)
+            }
+            AlterAction::AlterConstraint { name, deferrable } => {
+                let key = table.foreign_keys.iter_mut().find(|key| key.name == *name);
+                match key {
+                    Some(key) => key.deferral = deferral_of(*deferrable),
+                    None if old.constraint_names().any(|known| known == name) => {
+                        let text = format!(
+                            "constraint \"{name}\" of relation \"{}\" is not a foreign key constraint",
+                            old.name
+                        );
+                        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+                    }
+                    None => return Err(no_constraint(&old, name)),
+                }
+                self.put_table(&old, table)
+            }
+            AlterAction::SetSchema(schema) => self.set_schema(&old, schema).await,
+            AlterAction::Attach { partition, bound } => {
+                partition::attach(self, &old, partition, bound).await
+            }
+            AlterAction::Detach(partition) => partition::detach(self, &old, partition).await,
+            AlterAction::Inherit { parent, is: true } => inherit::inherit(self, &old, parent).await,
+            AlterAction::Inherit { parent, is: false } => {
+                inherit::disinherit(self, &old, parent).await
+            }
+            AlterAction::AttachIndex(_) => {
+                let text = format!("\"{}\" is not an index", old.name);
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text))
+            }
+            AlterAction::Nothing => Ok(()),
+            AlterAction::Cluster(index) => {
+                table.clustered_index =
+                    index.as_deref().map(|name| index_marks::clustered(&old, name)).transpose()?;
+                self.put_table(&old, table)
+            }
+            AlterAction::ReplicaIdentity { kind, index } => {
+                table.replica_identity = Some(*kind);
+                table.replica_index =
+                    index.as_deref().map(|name| index_marks::replica(&old, name)).transpose()?;
+                self.put_table(&old, table)
+            }
+            AlterAction::Options { said, is_reset } => {
+                change_options(&mut table.options, said, *is_reset);
+                self.put_table(&old, table)
+            }
+            AlterAction::Owner(to) => owner::give_to(self, old.id, to).await,
+            AlterAction::EnableTriggers { triggers, enabled } => {
+                trigger::enable_triggers(self, &old, triggers, *enabled, true).await
+            }
+            AlterAction::SetLogged(logged) => temporary::set_logged(self, &old, *logged).await,
+            AlterAction::SetDefault { column: name, default } => {
+                let (id, ty) = column(&old, name).map(|column| (column.id, column.ty))?;
+                check_no_identity(&old, name, default.is_none())?;
+                if column(&old, name)?.generated.is_some() {
+                    let text = format!(
+                        "column \"{name}\" of relation \"{}\" is a generated column",
+                        old.name
+                    );
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+                }
+                let default = match default {
+                    Some(default) => Some(definition::default(self, default, ty).await?),
+                    None => None,
+                };
+                if let Some(at) = table.position(id) {
+                    table.columns[at].default = default;
+                }
+                self.put_table(&old, table.clone())?;
+                self.check_expressions(&table).await
+            }
+            AlterAction::SetNotNull { column: name, not_null } => {
+                set_not_null(self, &old, name, *not_null).await
+            }
+        }
+    }
+
+    /// Runs ADD COLUMN. Existing rows get the current default; a volatile one is written to each
+    /// row.
+    pub(super) async fn alter_add_column(
+        &mut self,
+        old: &Table,
+        spec: &ColumnSpec,
+        constraints: &[ConstraintSpec],
+    ) -> SqlResult<()> {
+        if old.columns.iter().any(|known| known.name == spec.name && !known.hidden) {
+            let text =
+                format!("column \"{}\" of relation \"{}\" already exists", spec.name, old.name);
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
+        }
+        let mut table = (**old).clone();
+        // Nullable until the rows have their values.
+        check_spec(&table, spec)?;
+        add_column(&mut table, &ColumnSpec { not_null: false, ..spec.clone() })?;
+        let id = ColumnId(old.next_column);
+        let prepared = self.dry_run(old.id).and_then(|notes| notes.prepared(id)).cloned();
+        match (&prepared, table.columns.last_mut()) {
+            // The sequence was created when the job started.
+            (Some(shadow), Some(column)) if !spec.generated.is_empty() => {
+                (column.default, column.identity) = (shadow.default.clone(), shadow.identity);
+            }
+            _ => generated::generate(self, &mut table, spec).await?,
+        }
+        generated::bind_columns(self, &mut table, old.columns.len()).await?;
+        column_type::check_generated(self, &table).await?;
+        let is_generated = !spec.generated.is_empty();
+        if let Some(column) = table.columns.last_mut() {
+            column.not_null = false;
+        }
+        self.put_table(old, table.clone())?;
+        self.check_expressions(&table).await?;
+        // A domain may have a default, or refuse NULL.
+        let is_domain = matches!(spec.ty.uncollated(), SqlType::Domain(_))
+            && rows::has_more_rows_than(self, old, 0).await?;
+        let constant = match () {
+            () if spec.computed.is_some() => None,
+            () if spec.default.is_some() || is_generated || is_domain => {
+                match constant_default(self, &table).await {
+                    // A default that violates its domain is an error only if a row receives it.
+                    Err(error) if !is_domain && error.state == SqlState::CHECK_VIOLATION => None,
+                    constant => constant?,
+                }
+            }
+            () => Some(Datum::Null),
+        };
+        // Keep the value against which the job validated the rows.
+        let constant =
+            constant.map(|now| prepared.and_then(|shadow| shadow.missing).unwrap_or(now));
+        let has_nulls = constant.as_ref().is_none_or(Datum::is_null);
+        let column = table.columns.last_mut().ok_or_else(|| SqlError::internal("no column"))?;
+        column.missing = constant.clone().filter(|value| !value.is_null());
+        let default = column
+            .default
+            .as_deref()
+            .or(default_of_domain(column.ty))
+            .filter(|_| column.generated.is_none());
+        let column = ColumnDescriptor { default: default.map(str::to_owned), ..column.clone() };
+        if let Some(dry_run) = self.dry_run(old.id) {
+            if spec.not_null && constant == Some(Datum::Null) {
+                // The table is known to have rows, so fail without a job.
+                return Err(contains_null(old, &spec.name));
+            }
+            let text = column.generated.as_deref().or(column.default.as_deref()).unwrap_or("NULL");
+            let origin = match constant {
+                Some(_) => Origin::Constant,
+                None => Origin::New(Box::new(spec.clone())),
+            };
+            dry_run.note(old, &column, text, origin)?;
+        } else if constant.is_none() {
+            fill_column(self, old, &spec.name).await?;
+        }
+        if column.missing.is_some() {
+            let old = self.cx.begin_change(old.id).await?;
+            self.put_table(&old, table)?;
+        }
+        // The column's constraints must apply atomically with it.
+        self.cx.open.alone = false;
+        if spec.not_null || is_generated {
+            let old = self.cx.begin_change(old.id).await?;
+            if has_nulls {
+                rows::check_no_nulls(self, &old, &spec.name).await?;
+            }
+            let mut table = (*old).clone();
+            if let Some(column) = table.columns.iter_mut().find(|known| known.name == spec.name) {
+                column.not_null = true;
+            }
+            self.put_table(&old, table)?;
+        }
+        for constraint in constraints {
+            let old = self.cx.begin_change(old.id).await?;
+            alter_constraint::alter_add_constraint(self, &old, constraint).await?;
+        }
+        Ok(())
+    }
+}
+
+/// ALTER TABLE.
+async fn alter_table(changer: &mut SchemaChanger<'_>, alter: &AlterTable) -> SqlResult<Done> {
+    let tag = || "ALTER TABLE".to_owned();
+    if alter.if_exists && changer.cx.find_table(&alter.name).await?.is_none() {
+        let text = format!("relation \"{}\" does not exist, skipping", alter.name.name);
+        return Ok((tag(), vec![notice(text)]));
+    }
+    let found = match changer.cx.find_table(&alter.name).await? {
+        Some(found) if found.object_kind() != ObjectKind::Table => {
+            let renamed = Box::pin(bodies::before_rename(changer, &found, &alter.actions)).await?;
+            let done = alter_other(changer, &found, alter).await?;
+            Box::pin(bodies::follow_rename(changer, renamed, &found, &alter.actions)).await?;
+            return Ok(done);
+        }
+        Some(_) => changer.cx.stored_table(&alter.name).await?,
+        None => match alter.actions.as_slice() {
+            [AlterAction::Rename(to)] => {
+                return index::rename_index(changer, &alter.name, to).await;
+            }
+            [AlterAction::AttachIndex(part)] => {
+                propagate::attach_index(changer, &alter.name, part).await?;
+                return Ok(("ALTER INDEX".into(), Vec::new()));
+            }
+            [AlterAction::Options { said, is_reset }] => {
+                index::set_index_options(changer, &alter.name, said, *is_reset).await?;
+                return Ok(("ALTER INDEX".into(), Vec::new()));
+            }
+            [AlterAction::Nothing | AlterAction::Owner(_)] => {
+                changer.index_or_primary(&alter.name, true).await?;
+                return Ok(("ALTER INDEX".into(), Vec::new()));
+            }
+            _ => changer.cx.stored_table(&alter.name).await?,
+        },
+    };
+    let old = changer.cx.begin_change(found.id).await?;
+    online::check_none_is_validated(changer, old.id).await?;
+    changer.cx.open.alone &= old.family.children.is_empty();
+    if let Some(notices) = Box::pin(changer.alter_by_transition(&old, alter)).await? {
+        return Ok((tag(), notices));
+    }
+    Ok((tag(), take_actions(changer, &old, alter).await?))
+}
+
+/// Runs the actions on a table whose schema lock is already held.
+pub(crate) async fn take_actions(
+    changer: &mut SchemaChanger<'_>,
+    found: &Table,
+    alter: &AlterTable,
+) -> SqlResult<Vec<Notice>> {
+    let mut notices = Vec::new();
+    // Multiple actions must apply atomically.
+    changer.cx.open.alone &= alter.actions.len() == 1;
+    let renamed = Box::pin(bodies::before_rename(changer, found, &alter.actions)).await?;
+    for step in action_order::steps(found, &alter.actions) {
+        let old = changer.cx.begin_change(found.id).await?;
+        for action in &step {
+            inherit::check_family(changer, &old, action, alter.only).await?;
+        }
+        let action = step[0];
+        if writes_rows(action) {
+            type_users::check_rows_unused(changer, &old).await?;
+        }
+        if let AlterAction::EnableTriggers { triggers, enabled } = action {
+            trigger::enable_triggers(changer, &old, triggers, *enabled, alter.only).await?;
+            continue;
+        }
+        if let AlterAction::SetType { .. } = action {
+            Box::pin(column_type::set_types(changer, &old, &step)).await?;
+            continue;
+        }
+        changer.alter(old.clone(), action, &mut notices).await?;
+        let is_own = matches!(
+            action,
+            AlterAction::Owner(_) | AlterAction::Cluster(_) | AlterAction::ReplicaIdentity { .. }
+        );
+        if !alter.only && !is_own && !old.family.children.is_empty() {
+            inherit::alter_below(changer, &old, action, &mut notices).await?;
+        }
+        if alter.only
+            && matches!(action, AlterAction::DropColumn { .. } | AlterAction::DropConstraint { .. })
+        {
+            // The children keep the column or check as their own.
+            for child in &old.family.children {
+                inherit::leave_parents(changer, child.table, &[]).await?;
+            }
+        }
+    }
+    if alter.actions.iter().any(|action| {
+        matches!(action, AlterAction::AddConstraint(_) | AlterAction::AddColumn { .. })
+    }) {
+        zone::apply_index_options(changer, found.id).await?;
+    }
+    type_users::renew_rows(changer, found).await?;
+    Box::pin(bodies::follow_rename(changer, renamed, found, &alter.actions)).await?;
+    Ok(notices)
+}
+
+/// Alters a relation other than a table.
+async fn alter_other(
+    changer: &mut SchemaChanger<'_>,
+    found: &Table,
+    alter: &AlterTable,
+) -> SqlResult<Done> {
+    let kind = found.object_kind();
+    for action in &alter.actions {
+        match action {
+            AlterAction::Options { said, is_reset } if kind == ObjectKind::View => {
+                changer.set_view_options(found.id, said, *is_reset).await?;
+            }
+            AlterAction::SetDefault { .. } if kind == ObjectKind::View => {
+                let old = changer.cx.begin_change(found.id).await?;
+                changer.alter(old, action, &mut Vec::new()).await?;
+            }
+            AlterAction::Nothing | AlterAction::Options { .. } if kind != ObjectKind::View => {}
+            AlterAction::Cluster(_) | AlterAction::ReplicaIdentity { .. }
+                if kind != ObjectKind::View && found.view().is_some() =>
+            {
+                let old = changer.cx.begin_change(found.id).await?;
+                changer.alter(old, action, &mut Vec::new()).await?;
+            }
+            AlterAction::Owner(to) => owner::give_to(changer, found.id, to).await?,
+            AlterAction::Rename(name) if kind == ObjectKind::Sequence => {
+                sequence::rename_sequence(changer, found.id, name).await?;
+            }
+            AlterAction::SetSchema(schema) => changer.set_schema(found, schema).await?,
+            AlterAction::EnableTriggers { triggers, enabled } if kind == ObjectKind::View => {
+                let old = changer.cx.begin_change(found.id).await?;
+                trigger::enable_triggers(changer, &old, triggers, *enabled, true).await?;
+            }
+            AlterAction::Rename(_) | AlterAction::RenameColumn { .. }
+                if kind != ObjectKind::Sequence =>
+            {
+                let old = changer.cx.begin_change(found.id).await?;
+                changer.alter(old, action, &mut Vec::new()).await?;
+            }
+            _ => {
+                let (action, name) = (name_of(action), &found.name);
+                let text =
+                    format!("ALTER action {action} cannot be performed on relation \"{name}\"");
+                return Err(not_supported_for(found, text));
+            }
+        }
+    }
+    Ok((
+        format!("ALTER {}", if kind == ObjectKind::Sequence { "TABLE" } else { kind.keyword() }),
+        Vec::new(),
+    ))
+}
+
+/// Runs SET NOT NULL or DROP NOT NULL.
+async fn set_not_null(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    name: &str,
+    not_null: bool,
+) -> SqlResult<()> {
+    let id = column(old, name)?.id;
+    if !not_null {
+        check_no_identity(old, name, false)?;
+        index_marks::check_may_be_null(old, id)?;
+    }
+    let in_key =
+        old.primary_key().is_some_and(|index| index.key.iter().any(|(column, _)| *column == id));
+    if !not_null && in_key {
+        let text = format!("column \"{name}\" is in a primary key");
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
+    }
+    if not_null && !column(old, name)?.not_null {
+        if online::needs_job(changer, old).await? {
+            return leave_not_null(changer, old, name).await;
+        }
+        rows::check_no_nulls(changer, old, name).await?;
+    }
+    let mut table = (**old).clone();
+    if let Some(at) = table.position(id) {
+        table.columns[at].not_null = not_null;
+    }
+    changer.put_table(old, table)
+}
+
+/// Runs SET NOT NULL on a large table. A check enforces it until a job has validated the rows.
+async fn leave_not_null(changer: &mut SchemaChanger<'_>, old: &Table, name: &str) -> SqlResult<()> {
+    let check = CheckDescriptor {
+        name: changer.free_name(old, &[name], "not_null", &[]).await?,
+        // IS NOT NULL would test each field of a composite value.
+        expr: format!("{} IS DISTINCT FROM NULL", quote(name)),
+        columns: vec![column(old, name)?.id],
+        validated: false,
+        inherited: false,
+        no_inherit: false,
+    };
+    let (expr, not_null) = (check.expr.clone(), Some(name.to_owned()));
+    let task = Task::Check(NamedCheck { name: check.name.clone(), expr, not_null });
+    online::create_job(changer, old, name, task, true).await?;
+    let mut table = (**old).clone();
+    table.checks.push(check);
+    changer.put_table(old, table)
+}
+
+/// Renames a column, including in stored expression texts.
+fn rename_column(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    from: &str,
+    to: &str,
+) -> SqlResult<()> {
+    let id = column(old, from)?.id;
+    if old.object_kind() != ObjectKind::View {
+        check_not_system_column(to)?;
+    }
+    if old.columns.iter().any(|known| known.name == *to) {
+        let text = format!("column \"{to}\" of relation \"{}\" already exists", old.name);
+        return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
+    }
+    let mut table = (**old).clone();
+    if let Some(at) = table.position(id) {
+        table.columns[at].name = to.to_owned();
+    }
+    let key = table.family.partitioning.iter_mut().flat_map(|by| &mut by.key);
+    let key = key.filter_map(|part| match &mut part.of {
+        KeySource::Expression(text) => Some(text),
+        KeySource::Column(_) => None,
+    });
+    let checks = table.checks.iter_mut().map(|check| &mut check.expr);
+    let conditions = table.triggers.iter_mut().filter_map(|trigger| trigger.condition.as_mut());
+    let computed = table.columns.iter_mut().filter_map(|column| column.generated.as_mut());
+    for text in key.chain(checks).chain(conditions).chain(computed) {
+        *text = sql_parse::with_column_renamed(text, from, to)?;
+    }
+    changer.put_table(old, table)
+}
+
+/// Writes a new column's default to each row, without firing triggers or evaluating checks.
+async fn fill_column(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    name: &str,
+) -> SqlResult<()> {
+    let (target, column) = (quoted(table), quote(name));
+    let text = format!("update only {target} set {column} = default");
+    let mut plan = changer.cx.bind_text(&text).await?;
+    plan.required_privileges.clear();
+    if let Node::Update(node::Update { rules, .. }) = &mut plan.root {
+        rules.fires.clear();
+        rules.shows = None;
+        rules.checks.clear();
+    }
+    changer.cx.run(&plan, &[], &mut Collected::default()).await?;
+    Ok(())
+}
+
+/// The default of the last column, if it is the same for all rows.
+async fn constant_default(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+) -> SqlResult<Option<Datum>> {
+    let plan =
+        changer.cx.bind_text(&format!("insert into {} default values", quoted(table))).await?;
+    let Node::Insert(node::Insert { input, .. }) = &plan.root else { return Ok(None) };
+    let Node::Values(node::Values { rows, types }) = &**input else { return Ok(None) };
+    let row = rows.first().and_then(|row| row.last());
+    let (Some(expr), Some(ty)) = (row, types.last()) else { return Ok(None) };
+    if expr.is_volatile() {
+        return Ok(None);
+    }
+    let value = changer.cx.value_of(expr.clone(), *ty).await?;
+    // It becomes part of the descriptor, which every transaction reads.
+    Ok(encode_datum(&value).is_ok_and(|bytes| bytes.len() <= MAX_MISSING).then_some(value))
+}

@@ -1,0 +1,472 @@
+//! ALTER COLUMN … TYPE and validation of generated columns.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::definition::{Site, guarded};
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, Deferral, TableDescriptor};
+use sql_catalog::function::{Body, Volatility};
+use sql_parse::{AlterAction, SequenceOption};
+use sql_plan::Expr;
+use sql_planner::bind::{self, Environment, Usage};
+use sql_schema::links;
+use sql_statement::context::quote;
+use sql_statement::dry_run::{Origin, Value};
+use sql_system::tables::operator_classes;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{Form, SqlType, TextStyle};
+
+use super::generated::{check_identity_type, sequence_in};
+use super::key::check_ordered;
+use super::{foreign_key, online, sequence};
+use crate::changer::{SchemaChanger, Table};
+use crate::columns::{column, column_name, columns_in, trigger_uses};
+use crate::object_address::shown;
+use crate::rows::{self, check_none_is_built};
+use crate::{bodies, definition};
+
+/// Returns whether every stored `from` value is a valid `to` value without conversion.
+fn are_kept(from: SqlType, to: SqlType) -> bool {
+    let (is_alike, from, to) = (from.orders_like(to), from.uncollated(), to.uncollated());
+    let is_text = |ty: SqlType| matches!(ty, SqlType::Text | SqlType::Varchar(_));
+    let length = |ty: SqlType| match ty {
+        SqlType::Varchar(length) => length,
+        _ => None,
+    };
+    let fits = match (length(from), length(to)) {
+        (_, None) => true,
+        (Some(from), Some(to)) => from <= to,
+        (None, Some(_)) => false,
+    };
+    is_alike && (from == to || is_text(from) && is_text(to) && fits)
+}
+
+/// Detects integer widening, which needs no rewrite: keys are identical and rows record the width.
+fn is_widening(from: SqlType, to: SqlType) -> bool {
+    use SqlType::{Int2, Int4, Int8};
+    matches!((from, to), (Int2, Int4 | Int8) | (Int4, Int8))
+}
+
+/// Returns whether a conversion from an integer either preserves the value or fails.
+fn stays_equal(from: SqlType, to: SqlType) -> bool {
+    let is_integer = |ty| matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8);
+    is_integer(from) && (is_integer(to) || matches!(to, SqlType::Numeric(None | Some((_, 0..)))))
+}
+
+/// Returns whether `value` is independent of the session, apart from time zone and text style.
+fn is_anybodys(value: &Expr) -> bool {
+    let is_moment = |ty: SqlType| {
+        matches!(
+            ty.form(),
+            Form::Date | Form::Time | Form::Timestamp | Form::TimestampTz | Form::Interval
+        )
+    };
+    !value.any(&mut |part| match part {
+        Expr::Call { function, args, ty } if function.volatility != Volatility::Immutable => {
+            let is_random = function.volatility == Volatility::Volatile && args.is_empty();
+            let is_of_time =
+                !args.is_empty() && args.iter().map(Expr::ty).chain([*ty]).any(is_moment);
+            !(part.is_immutable()
+                || matches!(function.body, Body::Scalar(_)) && (is_random || is_of_time))
+        }
+        // Names are looked up by the search path.
+        Expr::Cast { input, ty, .. } => input.ty().holds_names() || ty.holds_names(),
+        _ => false,
+    })
+}
+
+fn mismatch(text: String) -> SqlError {
+    SqlError::new(SqlState::DATATYPE_MISMATCH, text)
+}
+
+/// One type change.
+struct Conversion<'a> {
+    name: &'a str,
+    ty: SqlType,
+    /// The bound USING expression.
+    using: Option<String>,
+}
+
+/// Runs the type changes of a statement, once on a table and once on each of its descendants.
+pub(super) async fn set_types(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    actions: &[&AlterAction],
+) -> SqlResult<()> {
+    let mut conversions = Vec::new();
+    for action in actions {
+        let AlterAction::SetType { column: name, ty, named, collation, using } = action else {
+            continue;
+        };
+        let ty = match named {
+            Some(named) => changer.type_named(named).await?,
+            None => *ty,
+        };
+        let ty = changer.collated(ty, collation.as_ref()).await?;
+        let using = match using {
+            Some(using) => {
+                Some(definition::expression(changer, using, Usage::Generated(old, ty)).await?)
+            }
+            None => None,
+        };
+        conversions.push(Conversion { name, ty, using });
+    }
+    for id in [old.id].into_iter().chain(changer.tables_below(old.id).await?) {
+        let table = changer.cx.begin_change(id).await?;
+        convert_table(changer, &table, &conversions).await?;
+    }
+    for Conversion { name, ty, using } in &conversions {
+        let from = column(old, name)?.ty;
+        if using.is_some() || !are_kept(from, *ty) && !is_widening(from, *ty) {
+            foreign_key::check_keys_with(changer, old.id, name).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks a type change. Returns the new value over the old row, and its relation to the old.
+async fn converted_value(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    conversion: &Conversion<'_>,
+) -> SqlResult<(Expr, Origin)> {
+    let (name, ty, using) = (conversion.name, conversion.ty, conversion.using.as_deref());
+    let found = column(old, name)?;
+    let (id, from) = (found.id, found.ty);
+    if using.is_some() && found.generated.is_some() {
+        let text = "cannot specify USING when altering type of generated column";
+        return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, text)
+            .detail(format!("Column \"{name}\" is a generated column.")));
+    }
+    if found.identity.is_some() {
+        // The sequence's bounds follow the column's type.
+        check_identity_type(ty)?;
+        let sequence = sequence_in(found.default.as_deref())?;
+        sequence::change_sequence(changer, sequence, &[SequenceOption::As(ty)]).await?;
+    }
+    check_type_unviewed(changer, old, id).await?;
+    check_type_unused(changer, old, id).await?;
+    let expression = sql_parse::parse_expression(using.unwrap_or(&quote(name)))?;
+    let bind =
+        |environment: &Environment<'_>| bind::bind_value(&expression, old, name, ty, environment);
+    let value = changer.cx.bind_with(&[], bind).await.map_err(|error| match using {
+        _ if error.state != SqlState::DATATYPE_MISMATCH => error,
+        None => {
+            let target = ty.name();
+            mismatch(format!("column \"{name}\" cannot be cast automatically to type {target}"))
+                .hint(format!("You might need to specify \"USING {name}::{target}\"."))
+        }
+        Some(_) => mismatch(format!(
+            "result of USING clause for column \"{name}\" cannot be cast automatically to type {}",
+            ty.name()
+        ))
+        .hint("You might need to add an explicit cast."),
+    })?;
+    if old.maintained().any(|index| index.key.iter().any(|(key, _)| *key == id)) {
+        check_ordered(ty)?;
+    }
+    if using.is_none() && are_kept(from, ty) {
+        return Ok((value, Origin::Same));
+    }
+    let is_computed_with = is_computed_with(changer, old, id).await?;
+    // USING may just spell out the default conversion.
+    let is_plain = (is_widening(from, ty) || stays_equal(from, ty))
+        && value == rows::generated_value(changer, old, &quote(name), name, ty).await?;
+    let is_widened = is_plain && is_widening(from, ty) && !is_computed_with;
+    let origin = match (is_widened, is_plain) {
+        (true, _) => Origin::Same,
+        (false, true) => Origin::Equal,
+        (false, false) => Origin::Other,
+    };
+    Ok((value, origin))
+}
+
+/// Converts columns in one pass. Rows are rewritten only if a stored value changes.
+async fn convert_table(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    conversions: &[Conversion<'_>],
+) -> SqlResult<()> {
+    let mut table = (**old).clone();
+    let mut values = rows::values_of_rows(old, old)?;
+    let (mut rewritten, mut checked, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+    for conversion in conversions {
+        let (value, origin) = converted_value(changer, old, conversion).await?;
+        let (found, ty) = (column(old, conversion.name)?, conversion.ty);
+        let at = old.position(found.id).unwrap_or_default();
+        table.columns[at].ty = ty;
+        if !matches!(found.ty.uncollated(), SqlType::Domain(_)) {
+            // A bare NULL means no default, and must not become one under the new type.
+            table.columns[at].default.take_if(|default| default.as_str() == "NULL");
+        }
+        if !matches!(origin, Origin::Same) {
+            table.columns[at].missing = None;
+            rewritten.push(found.id);
+            checked.push(found.id);
+        } else if is_widening(found.ty, ty) {
+            table.layout.is_widened = true;
+            table.columns[at].missing = found.missing.clone().map(|value| ty.adopt(value));
+            checked.push(found.id);
+        }
+        check_default_fits(changer, &table.columns[at]).await?;
+        notes.extend(conversion_note(changer, old, conversion, &value, origin)?);
+        values[at] = value;
+    }
+    if let Some(dry_run) = changer.dry_run(old.id) {
+        dry_run.values.append(&mut notes);
+    }
+    keep_casts(changer, old, &mut table, conversions).await?;
+    if !rewritten.is_empty() {
+        check_none_is_built(old)?;
+        online::check_none_is_validated(changer, old.id).await?;
+        renew_expressions(changer, &mut table, &rewritten, &mut values).await?;
+        rows::rewrite(changer, old, &table, values).await?;
+    }
+    for index in &table.indexes {
+        for (at, class) in &index.classes {
+            let column = table.position(index.key[*at].0).unwrap_or_default();
+            operator_classes::is_default(class, table.columns[column].ty)?;
+        }
+    }
+    changer.put_table(old, table)?;
+    let now = changer.cx.begin_change(old.id).await?;
+    changer.check_expressions(&now).await?;
+    for check in now.checks.iter().filter(|check| check.validated) {
+        if check.columns.iter().any(|id| checked.contains(id)) {
+            rows::check_rows(changer, &now, check).await?;
+        }
+    }
+    for index in now.indexes.iter().filter(|index| index.deferral != Deferral::Never) {
+        if index.key.iter().any(|(id, _)| checked.contains(id)) {
+            rows::check_unique(changer, &now, index).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Makes checks and index expressions over converted columns keep the types of their constants
+/// and their implicit casts. Where those do not fit the new type, they are resolved again.
+async fn keep_casts(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    table: &mut TableDescriptor,
+    conversions: &[Conversion<'_>],
+) -> SqlResult<()> {
+    let new: Table = Arc::new(table.clone());
+    for (site, text) in old.definitions() {
+        let predicate = match site {
+            Site::Check(_) => None,
+            Site::Generated(at) if let Some(index) = old.index_computing(old.columns[at].id) => {
+                old.predicate(index).filter(|_| old.partial_index_of(old.columns[at].id).is_none())
+            }
+            _ => continue,
+        };
+        let text = predicate.unwrap_or(text);
+        if !conversions.iter().any(|one| sql_parse::mentions_column(text, one.name)) {
+            continue;
+        }
+        let with_casts = |environment: &Environment<'_>| {
+            let explicit = bind::explicit_expression(old, text, environment).ok()?;
+            let [kept, resolved] = [&explicit, text]
+                .map(|text| bind::explicit_expression(&new, text, environment).ok());
+            (Some(kept?) != resolved).then_some(explicit)
+        };
+        let explicit = changer.cx.bind_with(&[], |environment| Ok(with_casts(environment))).await?;
+        let explicit = explicit.as_deref().map(sql_parse::normalized_expression).transpose()?;
+        let text = definition::expression(
+            changer,
+            explicit.as_deref().unwrap_or(text),
+            Usage::Index(&new),
+        )
+        .await?;
+        table.set_definition(
+            site,
+            if predicate.is_some() { guarded(&text, "true") } else { text },
+        )?;
+    }
+    Ok(())
+}
+
+/// During a dry run, describes a conversion for the planned job.
+fn conversion_note(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    conversion: &Conversion<'_>,
+    value: &Expr,
+    origin: Origin,
+) -> SqlResult<Option<Value>> {
+    let Conversion { name, ty, using } = conversion;
+    let style = changer.cx.session.settings.present().style;
+    // Any number of extra digits gives the shortest text that is exact.
+    let is_usual =
+        TextStyle { float_digits: style.float_digits.min(1), ..style } == TextStyle::DEFAULT;
+    let Some(dry_run) = changer.dry_run(old.id) else { return Ok(None) };
+    dry_run.is_beyond_jobs |= !(value.is_immutable() || is_usual && is_anybodys(value));
+    let text = dry_run.over_shadow_columns(old, using.as_ref().unwrap_or(&quote(name)))?;
+    let column = ColumnDescriptor::new(column(old, name)?.id, *name, *ty);
+    Ok(Some(Value { column, text, origin }))
+}
+
+/// Fails with 42804 if a column's default cannot be assigned to its new type.
+async fn check_default_fits(
+    changer: &mut SchemaChanger<'_>,
+    column: &ColumnDescriptor,
+) -> SqlResult<()> {
+    let Some(default) = &column.default else { return Ok(()) };
+    let default = sql_parse::parse_expression(default)?;
+    let bind = |environment: &Environment<'_>| {
+        bind::bind_expression(&default, None, column.ty, environment)
+    };
+    let (name, ty) = (&column.name, column.ty.name());
+    changer.cx.bind_with(&[], bind).await.map(drop).map_err(|error| match error.state {
+        SqlState::DATATYPE_MISMATCH => mismatch(format!(
+            "default for column \"{name}\" cannot be cast automatically to type {ty}"
+        )),
+        _ => error,
+    })
+}
+
+/// Returns whether an index expression or predicate reads the column.
+async fn is_computed_with(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    id: ColumnId,
+) -> SqlResult<bool> {
+    for column in table.columns.iter().filter(|column| column.hidden) {
+        let Some(text) = &column.generated else { continue };
+        let value = rows::generated_value(changer, table, text, &column.name, column.ty).await?;
+        if columns_in(&value, table).contains(&id) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Fails with 0A000 if a view or a bound function body uses a column.
+async fn check_type_unviewed(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    id: ColumnId,
+) -> SqlResult<()> {
+    let name = column_name(table, id);
+    for body in bodies::using(changer, table.id).await? {
+        if body.columns.contains(&(table.id, id)) {
+            let function = shown(body.group.routine_name(), &body.routine);
+            let text = "cannot alter type of a column used by a function or procedure";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+                .detail(format!("function {function} depends on column \"{name}\"")));
+        }
+    }
+    for view in links::views(&mut changer.cx.open.txn, table.place()).await? {
+        let open = &mut *changer.cx.open;
+        let view = open.catalog.table_by_id(&mut open.txn, view).await?;
+        let mut names = view.iter().flat_map(|view| view.view()).flat_map(|view| &view.names);
+        if names.any(|name| name.table == table.id && name.used.contains(&id)) {
+            let view = view.as_ref().map_or("", |view| view.name.as_str());
+            let text = "cannot alter type of a column used by a view or rule";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+                .detail(format!("rule _RETURN on view {view} depends on column \"{name}\"")));
+        }
+    }
+    Ok(())
+}
+
+/// Fails with 0A000 if a generated column or trigger uses the column.
+async fn check_type_unused(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    id: ColumnId,
+) -> SqlResult<()> {
+    let refused = |text: &str, detail: String| {
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).detail(detail))
+    };
+    let name = column_name(table, id);
+    for column in table.columns.iter().filter(|column| !column.hidden) {
+        let Some(text) = &column.generated else { continue };
+        let value = rows::generated_value(changer, table, text, &column.name, column.ty).await?;
+        if columns_in(&value, table).contains(&id) {
+            let text = "cannot alter type of a column used by a generated column";
+            let computed = &column.name;
+            return refused(
+                text,
+                format!("Column \"{name}\" is used by generated column \"{computed}\"."),
+            );
+        }
+    }
+    for trigger in &table.triggers {
+        if trigger_uses(table, trigger, id)? {
+            let text = "cannot alter type of a column used in a trigger definition";
+            let (trigger, table) = (&trigger.name, &table.name);
+            return refused(
+                text,
+                format!("trigger {trigger} on table {table} depends on column \"{name}\""),
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Recomputes index expressions and predicates that read a converted column. `values` holds
+/// each column's expression over the old row.
+async fn renew_expressions(
+    changer: &mut SchemaChanger<'_>,
+    table: &mut TableDescriptor,
+    changed: &[ColumnId],
+    values: &mut [Expr],
+) -> SqlResult<()> {
+    let now: Table = Arc::new(table.clone());
+    for (at, column) in now.columns.iter().enumerate().filter(|(_, column)| column.hidden) {
+        let Some(text) = &now.generation(column) else { continue };
+        let bind = |environment: &Environment<'_>| {
+            bind::bind_any(&sql_parse::parse_expression(text)?, &now, environment)
+        };
+        let mut value = changer.cx.bind_with(&[], bind).await?;
+        if !columns_in(&value, &now).iter().any(|id| changed.contains(id)) {
+            continue;
+        }
+        if !value.is_immutable() {
+            let text = "functions in index expression must be marked IMMUTABLE";
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text));
+        }
+        if value.slots().iter().any(|slot| values[*slot].is_volatile()) {
+            let what = "a volatile conversion of a column used in an index expression";
+            return Err(SqlError::unsupported(what));
+        }
+        check_ordered(value.ty())?;
+        value.map_slots(&mut |slot, _| values[slot].clone());
+        table.columns[at].ty = value.ty();
+        values[at] = value;
+    }
+    Ok(())
+}
+
+/// Fails with 42P17 unless generated columns are immutable and read only plain columns.
+pub(super) async fn check_generated(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+) -> SqlResult<()> {
+    if table.columns.iter().all(|column| column.generated.is_none()) {
+        return Ok(());
+    }
+    let table = Arc::new(table.clone());
+    for column in &table.columns {
+        let Some(text) = &column.generated else { continue };
+        let expr = rows::generated_value(changer, &table, text, &column.name, column.ty).await?;
+        let wrong = |text: String| SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text);
+        let read = columns_in(&expr, &table);
+        let mut read = read.iter().filter_map(|id| table.position(*id));
+        // Index expressions are computed after all other columns.
+        if let Some(at) = read.find(|at| table.columns[*at].generated.is_some())
+            && !column.hidden
+        {
+            let name = &table.columns[at].name;
+            let text =
+                format!("cannot use generated column \"{name}\" in column generation expression");
+            let detail = "A generated column cannot reference another generated column.";
+            return Err(wrong(text).detail(detail));
+        }
+        if !expr.is_immutable() {
+            return Err(wrong("generation expression is not immutable".into()));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,211 @@
+//! Keys and checks in a descriptor, for both CREATE TABLE and ALTER TABLE.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::{
+    CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, FIRST_INDEX, IndexDescriptor, IndexId,
+    TableDescriptor,
+};
+use sql_parse::{ConstraintKind, ConstraintSpec};
+use sql_planner::bind::Usage;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
+
+use super::foreign_key::deferral_of;
+use super::key::{check_covers, key_columns};
+use crate::changer::{SchemaChanger, Table};
+use crate::columns::{column_name, columns_in};
+use crate::errors::{duplicate_constraint, taken};
+use crate::rows::{self, check_none_is_built};
+use crate::{columns, definition};
+
+/// Drops the primary key, rewriting the rows under a hidden key.
+pub(super) async fn drop_primary_key(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+) -> SqlResult<()> {
+    check_none_is_built(old)?;
+    let mut table = (**old).clone();
+    let hidden = hidden_primary(&mut table, changer.allocate(1).await?);
+    table.indexes[0] = IndexDescriptor { id: old.primary_id(), ..hidden };
+    let values = rows::values_of_rows(old, &table)?;
+    rows::rewrite(changer, old, &table, values).await?;
+    changer.put_table(old, table)
+}
+
+/// Fails with 42P07 if the constraint's name is taken.
+pub(super) async fn check_constraint_name(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    name: &str,
+) -> SqlResult<()> {
+    if changer.is_named(&old.schema, name).await? { Err(taken(name)) } else { Ok(()) }
+}
+
+/// The hidden key of a table without a declared one.
+const HIDDEN_KEY: &str = "rowid";
+
+/// The primary index: the declared one, or one over a hidden column.
+pub(super) async fn add_primary(
+    changer: &mut SchemaChanger<'_>,
+    table: &mut TableDescriptor,
+    constraints: &[ConstraintSpec],
+) -> SqlResult<()> {
+    let mut declared = constraints.iter().filter_map(|constraint| match &constraint.kind {
+        ConstraintKind::PrimaryKey(columns) => Some((constraint, columns)),
+        _ => None,
+    });
+    let primary = declared.next();
+    if declared.next().is_some() {
+        return Err(several_primary_keys(table));
+    }
+    table.next_index = FIRST_INDEX.0 + 1;
+    let oid = changer.allocate(1).await?;
+    let Some((constraint, columns)) = primary else {
+        let index = hidden_primary(table, oid);
+        table.indexes.push(index);
+        return Ok(());
+    };
+    let key = key_columns(table, columns.iter().map(|name| (name.as_str(), false)))?;
+    for (id, _) in &key {
+        if let Some(at) = table.position(*id) {
+            table.columns[at].not_null = true;
+        }
+    }
+    check_covers(table, &key, "PRIMARY KEY")?;
+    let name = match &constraint.name {
+        Some(name) => {
+            changer.check_free(&table.schema, name).await?;
+            name.clone()
+        }
+        None => changer.free_name(table, &[], "pkey", std::slice::from_ref(&table.name)).await?,
+    };
+    let mut index =
+        key_constraint(table, constraint, IndexDescriptor::new(FIRST_INDEX, oid, name, key))?;
+    if !index.unique {
+        // The storage key must be unique at all times.
+        let hidden = hidden_primary(table, changer.allocate(1).await?);
+        table.indexes.push(hidden);
+        index.id = IndexId(table.next_index);
+        table.next_index += 1;
+    }
+    table.indexes.push(index);
+    Ok(())
+}
+
+/// Adds UNIQUE or CHECK to a descriptor. The caller handles any existing rows.
+pub(super) async fn add_constraint(
+    changer: &mut SchemaChanger<'_>,
+    table: &mut TableDescriptor,
+    constraint: &ConstraintSpec,
+) -> SqlResult<()> {
+    let mut taken: Vec<_> = table.indexes.iter().map(|index| index.name.clone()).collect();
+    taken.extend(table.constraint_names().map(str::to_owned));
+    taken.push(table.name.clone());
+    if let Some(name) = &constraint.name
+        && !matches!(constraint.kind, ConstraintKind::PrimaryKey(_))
+        && taken.contains(name)
+    {
+        return Err(duplicate_constraint(table, name));
+    }
+    match &constraint.kind {
+        // These are added separately.
+        ConstraintKind::PrimaryKey(_) | ConstraintKind::ForeignKey(_) => {}
+        ConstraintKind::Unique(columns) => {
+            let key = key_columns(table, columns.iter().map(|name| (name.as_str(), false)))?;
+            check_covers(table, &key, "UNIQUE")?;
+            let name = match &constraint.name {
+                Some(name) => {
+                    changer.check_free(&table.schema, name).await?;
+                    name.clone()
+                }
+                None => {
+                    let columns: Vec<_> =
+                        columns.iter().chain(&constraint.include).map(String::as_str).collect();
+                    changer.free_name(table, &columns, "key", &taken).await?
+                }
+            };
+            let id = IndexId(table.next_index);
+            let index = IndexDescriptor::new(id, changer.allocate(1).await?, name, key);
+            table.next_index += 1;
+            if constraint.nulls_equal && constraint.deferrable.is_some() {
+                let text = "a DEFERRABLE constraint with NULLS NOT DISTINCT";
+                return Err(SqlError::unsupported(text));
+            }
+            table.indexes.push(key_constraint(table, constraint, index)?);
+        }
+        ConstraintKind::Check { expr, .. } => {
+            let scope = Arc::new(table.clone());
+            let expr = definition::expression(changer, expr, Usage::Check(&scope)).await?;
+            let condition = changer.cx.bind_condition(&expr, &scope).await?;
+            let mut columns = columns_in(&condition, table);
+            let mut ignored =
+                definition::named_columns(changer, &expr, Usage::Check(&scope)).await?;
+            ignored.retain(|id| !columns.contains(id));
+            columns.extend(ignored);
+            let name = match (&constraint.name, columns.as_slice()) {
+                (Some(name), _) => name.clone(),
+                (None, [column]) => {
+                    let column = column_name(table, *column).to_owned();
+                    changer.free_name(table, &[&column], "check", &taken).await?
+                }
+                (None, _) => changer.free_name(table, &[], "check", &taken).await?,
+            };
+            let validated = !constraint.not_valid;
+            table.checks.push(CheckDescriptor {
+                name,
+                expr,
+                columns,
+                validated,
+                inherited: false,
+                no_inherit: constraint.no_inherit,
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Configures an index for a PRIMARY KEY or UNIQUE constraint.
+pub(super) fn key_constraint(
+    table: &TableDescriptor,
+    constraint: &ConstraintSpec,
+    index: IndexDescriptor,
+) -> SqlResult<IndexDescriptor> {
+    let include = constraint.include.iter().map(|name| Ok(columns::column(table, name)?.id));
+    let deferral = deferral_of(constraint.deferrable);
+    Ok(IndexDescriptor {
+        unique: deferral == Deferral::Never,
+        constraint: true,
+        primary: matches!(constraint.kind, ConstraintKind::PrimaryKey(_)),
+        deferral,
+        nulls_equal: constraint.nulls_equal,
+        buckets: constraint.buckets,
+        include: include.collect::<SqlResult<_>>()?,
+        options: constraint.options.clone(),
+        ..index
+    })
+}
+
+/// Returns the error for multiple primary keys (42P16).
+pub(super) fn several_primary_keys(table: &TableDescriptor) -> SqlError {
+    let text = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
+    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text)
+}
+
+/// Adds the hidden key column and returns its index. Keys ascend, so rows scan in insertion order.
+pub(super) fn hidden_primary(table: &mut TableDescriptor, oid: u32) -> IndexDescriptor {
+    let mut name = HIDDEN_KEY.to_owned();
+    while table.columns.iter().any(|column| column.name == name) {
+        name.push_str("_hidden");
+    }
+    let id = ColumnId(table.next_column);
+    table.next_column += 1;
+    table.columns.push(ColumnDescriptor {
+        not_null: true,
+        default: Some("uuidv7()".into()),
+        hidden: true,
+        ..ColumnDescriptor::new(id, name, SqlType::Uuid)
+    });
+    let index = IndexDescriptor::new(FIRST_INDEX, oid, "", vec![(id, false)]);
+    IndexDescriptor { unique: true, ..index }
+}

@@ -1,0 +1,129 @@
+//! DROP TABLE and TRUNCATE.
+
+use sql_catalog::descriptor::ObjectKind;
+use sql_catalog::descriptor::rights::Privileges;
+use sql_catalog::descriptor::trigger::{Event, Timing};
+use sql_parse::{Drop, DropSequence, DropTable, Truncate};
+use sql_schema::links;
+use sql_statement::context::undefined;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use super::propagate::check_only;
+use super::{foreign_key, sequence};
+use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::errors::notice;
+use crate::object_address::ObjectAddress;
+use crate::rows;
+
+impl Run for DropTable {
+    const NAME: &str = "DROP TABLE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        drop_relations(changer, &self.0, ObjectKind::Table).await
+    }
+}
+
+impl Run for Truncate {
+    const NAME: &str = "TRUNCATE TABLE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        truncate(changer, self).await
+    }
+}
+
+/// Drops the named relations, which must be of `kind`.
+pub(crate) async fn drop_relations(
+    changer: &mut SchemaChanger<'_>,
+    drop: &Drop,
+    kind: ObjectKind,
+) -> SqlResult<Done> {
+    let mut notices = Vec::new();
+    let mut doomed = Vec::new();
+    let noun = kind.keyword().to_lowercase();
+    for name in &drop.names {
+        let found = changer.cx.find_table(name).await?;
+        match found.filter(|found| found.object_kind() == kind) {
+            Some(_) if kind == ObjectKind::Table => {
+                doomed.push(ObjectAddress::Relation(changer.cx.stored_table(name).await?));
+            }
+            Some(found) => doomed.push(ObjectAddress::Relation(found)),
+            None => {
+                changer.check_kind(name, kind).await?;
+                let text = format!("{noun} \"{}\" does not exist", name.name);
+                if !drop.if_exists {
+                    return Err(SqlError { message: text, ..undefined(name) });
+                }
+                notices.push(notice(format!("{text}, skipping")));
+            }
+        }
+    }
+    notices.extend(changer.drop_all(doomed, drop.cascade).await?);
+    Ok((format!("DROP {}", kind.keyword()), notices))
+}
+
+/// Runs TRUNCATE as a deletion of all rows. The descriptors do not change.
+async fn truncate(changer: &mut SchemaChanger<'_>, truncate: &Truncate) -> SqlResult<Done> {
+    let mut tables: Vec<Table> = Vec::new();
+    for (name, only) in &truncate.tables {
+        if changer.cx.find_table(name).await?.is_none() {
+            let checked = changer.check_kind(name, ObjectKind::Table).await;
+            checked.map_err(|error| SqlError { hint: None, ..error })?;
+        }
+        let table = changer.cx.stored_table(name).await?;
+        changer.cx.check_may(&table, Privileges::TRUNCATE, &[])?;
+        check_only(&table, *only)?;
+        let below = if *only { Vec::new() } else { changer.tables_below(table.id).await? };
+        let mut all = vec![table];
+        for id in below {
+            all.extend(changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, id).await?);
+        }
+        for table in all {
+            if !tables.iter().any(|known| known.id == table.id) {
+                tables.push(table);
+            }
+        }
+    }
+    let mut notices = Vec::new();
+    let referring = foreign_key::referring_tables(changer, &tables).await?;
+    if truncate.cascade {
+        let told = |table: &Table| notice(format!("truncate cascades to table \"{}\"", table.name));
+        notices.extend(referring.iter().map(told));
+        for table in &referring {
+            changer.cx.check_may(table, Privileges::TRUNCATE, &[])?;
+        }
+        tables.extend(referring);
+    } else if let Some(other) = referring.first() {
+        let refers = |table: &&Table| other.foreign_keys.iter().any(|key| key.target == table.id);
+        let table = tables.iter().find(refers).map_or("", |table| table.name.as_str());
+        let text = "cannot truncate a table referenced in a foreign key constraint";
+        let other = &other.name;
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+            .detail(format!("Table \"{other}\" references \"{table}\"."))
+            .hint(format!(
+                "Truncate table \"{other}\" at the same time, or use TRUNCATE ... CASCADE."
+            )));
+    }
+    for table in &tables {
+        changer.cx.fire_statement(table, Event::Truncate, Timing::Before).await?;
+    }
+    for table in &tables {
+        rows::clear_table(changer, table).await?;
+        if truncate.restart_identity {
+            for (_, sequence) in links::owned(&mut changer.cx.open.txn, table.place()).await? {
+                sequence::restart_sequence(changer, sequence).await?;
+            }
+        }
+    }
+    for table in &tables {
+        changer.cx.fire_statement(table, Event::Truncate, Timing::After).await?;
+    }
+    Ok(("TRUNCATE TABLE".into(), notices))
+}
+
+impl Run for DropSequence {
+    const NAME: &str = "DROP SEQUENCE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        drop_relations(changer, &self.0, ObjectKind::Sequence).await
+    }
+}

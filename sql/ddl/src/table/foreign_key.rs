@@ -1,0 +1,502 @@
+//! Creates, validates and drops foreign keys, updating both tables.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::foreign_key::{
+    ForeignKeyDescriptor, ReferenceDescriptor, ReferentialAction,
+};
+use sql_catalog::descriptor::rights::Privileges;
+use sql_catalog::descriptor::{
+    ColumnId, Deferral, ObjectKind, Persistence, TableDescriptor, TableId,
+};
+use sql_catalog::function::CastContext;
+use sql_parse::{ConstraintSpec, DeferrableInitial, ForeignKeySpec, Name};
+use sql_schema::jobs::Task;
+use sql_statement::context::{quote, quoted};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
+
+use super::key::MAX_KEY;
+use super::online::{self, of_check};
+use crate::changer::{SchemaChanger, Table};
+use crate::columns::{column, column_name};
+use crate::errors::{about, duplicate_constraint, no_constraint, shown_key};
+use crate::rows;
+
+/// Converts a DEFERRABLE clause.
+pub(super) fn deferral_of(said: Option<DeferrableInitial>) -> Deferral {
+    match said {
+        None => Deferral::Never,
+        Some(DeferrableInitial::Immediate) => Deferral::Allowed,
+        Some(DeferrableInitial::Deferred) => Deferral::Initially,
+    }
+}
+
+fn action_of(said: sql_parse::ReferentialAction) -> ReferentialAction {
+    match said {
+        sql_parse::ReferentialAction::NoAction => ReferentialAction::NoAction,
+        sql_parse::ReferentialAction::Restrict => ReferentialAction::Restrict,
+        sql_parse::ReferentialAction::Cascade => ReferentialAction::Cascade,
+        sql_parse::ReferentialAction::SetNull => ReferentialAction::SetNull,
+        sql_parse::ReferentialAction::SetDefault => ReferentialAction::SetDefault,
+    }
+}
+
+fn columns_named(table: &TableDescriptor, names: &[String]) -> SqlResult<Vec<ColumnId>> {
+    let column = |name: &String| {
+        let found = table.columns.iter().find(|column| column.name == *name && !column.hidden);
+        found.map(|column| column.id).ok_or_else(|| {
+            let text =
+                format!("column \"{name}\" referenced in foreign key constraint does not exist");
+            SqlError::new(SqlState::UNDEFINED_COLUMN, text)
+        })
+    };
+    if names.len() > MAX_KEY {
+        let text = format!("cannot have more than {MAX_KEY} keys in a foreign key");
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
+    }
+    names.iter().map(column).collect()
+}
+
+fn invalid(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_FOREIGN_KEY, text)
+}
+
+/// Returns the referenced columns and the OID of their unique index.
+fn referred(target: &TableDescriptor, names: &[String]) -> SqlResult<(Vec<ColumnId>, u32)> {
+    let name = &target.name;
+    let deferrable = |what: &str| {
+        let text = format!("cannot use a deferrable {what} for referenced table \"{name}\"");
+        SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+    };
+    if names.is_empty() {
+        let primary = target.primary_key().ok_or_else(|| {
+            let text = format!("there is no primary key for referenced table \"{name}\"");
+            SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+        })?;
+        if primary.deferral != Deferral::Never {
+            return Err(deferrable("primary key"));
+        }
+        return Ok((primary.key.iter().map(|(id, _)| *id).collect(), primary.oid));
+    }
+    let columns = columns_named(target, names)?;
+    let mut wanted = columns.clone();
+    wanted.sort_unstable();
+    if wanted.windows(2).any(|pair| pair[0] == pair[1]) {
+        return Err(invalid("foreign key referenced-columns list must not contain duplicates"));
+    }
+    let mut fitting = target.indexes.iter().filter(|index| {
+        let mut key: Vec<_> = index.key.iter().map(|(id, _)| *id).collect();
+        key.sort_unstable();
+        index.demands_unique() && key == wanted
+    });
+    let first = fitting.clone().next();
+    match fitting.find(|index| index.unique) {
+        Some(index) => Ok((columns, index.oid)),
+        None if first.is_some() => Err(deferrable("unique constraint")),
+        None => Err(invalid(format!(
+            "there is no unique constraint matching given keys for referenced table \"{name}\""
+        ))),
+    }
+}
+
+/// Fails with 42P16 if the two tables have incompatible persistence.
+fn check_persistence(table: &TableDescriptor, target: &TableDescriptor) -> SqlResult<()> {
+    let text = match (table.persistence, target.persistence) {
+        (Persistence::Temporary(_), Persistence::Temporary(_))
+        | (Persistence::Permanent, Persistence::Permanent)
+        | (Persistence::Unlogged, Persistence::Permanent | Persistence::Unlogged) => return Ok(()),
+        (Persistence::Temporary(_), _) => {
+            "constraints on temporary tables may reference only temporary tables"
+        }
+        (Persistence::Permanent, _) => {
+            "constraints on permanent tables may reference only permanent tables"
+        }
+        (Persistence::Unlogged, _) => {
+            "constraints on unlogged tables may reference only permanent or unlogged tables"
+        }
+    };
+    Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text))
+}
+
+/// Returns the type's cross-type operator family, or zero.
+fn family(ty: SqlType) -> u8 {
+    match ty {
+        SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => 1,
+        SqlType::Float4 | SqlType::Float8 => 2,
+        SqlType::Date | SqlType::Timestamp(_) | SqlType::TimestampTz(_) => 3,
+        _ => 0,
+    }
+}
+
+/// Returns whether the index operators of `to` can compare it with `from`.
+fn may_refer(from: SqlType, to: SqlType) -> bool {
+    let is_implicit = || {
+        let cast = sql_functions::registry().cast(from.base(), to.base());
+        cast.is_some_and(|cast| cast.context == CastContext::Implicit)
+    };
+    from.base() == to.base() || family(from) != 0 && family(from) == family(to) || is_implicit()
+}
+
+/// 42804 unless the columns of a foreign key can be compared with those that they refer to.
+fn check_types(
+    name: &str,
+    (table, columns): (&TableDescriptor, &[ColumnId]),
+    (target, target_columns): (&TableDescriptor, &[ColumnId]),
+) -> SqlResult<()> {
+    let type_of = |table: &TableDescriptor, id| {
+        table.position(id).map_or(SqlType::Unknown, |at| table.columns[at].ty)
+    };
+    for (from, to) in columns.iter().zip(target_columns) {
+        let (one, other) = (type_of(table, *from), type_of(target, *to));
+        let is_loose = |ty: SqlType| ty.text_order().is_some_and(|order| !order.is_deterministic);
+        if (is_loose(one) || is_loose(other)) && !one.orders_like(other) {
+            return Err(SqlError::unsupported(
+                "a foreign key between a nondeterministic collation and another",
+            ));
+        }
+        if !may_refer(one, other) {
+            let text = format!("foreign key constraint \"{name}\" cannot be implemented");
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).detail(format!(
+                "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
+                column_name(table, *from),
+                column_name(target, *to),
+                one.base().name(),
+                other.base().name()
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Adds a foreign key and validates existing rows, unless the table is new.
+pub(super) async fn add_foreign_key(
+    changer: &mut SchemaChanger<'_>,
+    table: TableId,
+    constraint: &ConstraintSpec,
+    spec: &ForeignKeySpec,
+    is_new: bool,
+) -> SqlResult<()> {
+    let name = Name { position: None, ..spec.target.clone() };
+    let found = changer.cx.find_table(&name).await?;
+    if let Some(found) = found.filter(|found| found.object_kind() != ObjectKind::Table) {
+        let text = format!("referenced relation \"{}\" is not a table", found.name);
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+    }
+    let target = changer.cx.stored_table(&name).await?.id;
+    let target = changer.cx.follow_change(target).await?;
+    let old = changer.cx.begin_change(table).await?;
+    check_persistence(&old, &target)?;
+    let columns = columns_named(&old, &spec.columns)?;
+    let (target_columns, target_index) = referred(&target, &spec.target_columns)?;
+    changer.cx.check_may(&target, Privileges::REFERENCES, &target_columns)?;
+    if columns.len() != target_columns.len() {
+        let text = "number of referencing and referenced columns for foreign key disagree";
+        return Err(invalid(text));
+    }
+    let name = match &constraint.name {
+        Some(name) if old.constraint_names().any(|known| known == name) => {
+            return Err(duplicate_constraint(&old, name));
+        }
+        Some(name) => name.clone(),
+        None => {
+            let columns: Vec<_> = spec.columns.iter().map(String::as_str).collect();
+            let taken: Vec<_> = old.constraint_names().map(str::to_owned).collect();
+            changer.free_name(&old, &columns, "fkey", &taken).await?
+        }
+    };
+    check_types(&name, (&old, &columns), (&target, &target_columns))?;
+    let mut set_columns = Vec::new();
+    for name in &spec.set_columns {
+        let Some(found) = columns_named(&old, std::slice::from_ref(name))?.pop() else {
+            continue;
+        };
+        if !columns.contains(&found) {
+            let text = format!(
+                "column \"{name}\" referenced in ON DELETE SET action must be part of foreign key"
+            );
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, text));
+        }
+        if !set_columns.contains(&found) {
+            set_columns.push(found);
+        }
+    }
+    let target_id = target.id;
+    let is_left =
+        !constraint.not_valid && !is_new && is_validated_by_a_job(changer, &old, &target).await?;
+    let key = ForeignKeyDescriptor {
+        oid: changer.allocate(1).await?,
+        name,
+        columns,
+        target: target.id,
+        target_columns,
+        target_index,
+        match_full: spec.match_full,
+        on_delete: action_of(spec.on_delete),
+        set_columns,
+        on_update: action_of(spec.on_update),
+        deferral: deferral_of(constraint.deferrable),
+        validated: !constraint.not_valid && !is_left,
+        parent: None,
+    };
+    let mut table = (*old).clone();
+    table.foreign_keys.push(key.clone());
+    changer.put_table(&old, table)?;
+    enter_reference(changer, old.id, &key).await?;
+    if is_left {
+        online::create_job(changer, &old, &key.name, Task::ForeignKey(key.oid), true).await?;
+    } else if key.validated && !is_new {
+        let table = changer.cx.follow_change(old.id).await?;
+        check_foreign_key(changer, &table, &key).await?;
+    }
+    // The referenced rows live in partitions, which also need the back-reference.
+    let is_partitioned = changer.cx.follow_change(target_id).await?.is_partitioned();
+    if !is_partitioned {
+        return Ok(());
+    }
+    // REFERENCES on a partitioned table covers its partitions.
+    let mut changer = changer.as_role(None);
+    changer.cx.current_role.bound = None;
+    Box::pin(changer.fit_write_rules_below(target_id)).await
+}
+
+/// Adds the back-reference to the referenced table.
+pub(crate) async fn enter_reference(
+    changer: &mut SchemaChanger<'_>,
+    table: TableId,
+    key: &ForeignKeyDescriptor,
+) -> SqlResult<()> {
+    let old = changer.cx.follow_change(key.target).await?;
+    let mut target = (*old).clone();
+    target.references.push(ReferenceDescriptor {
+        oid: key.oid,
+        table,
+        columns: key.target_columns.clone(),
+    });
+    changer.put_table(&old, target)
+}
+
+/// Returns whether to validate in a job. Excludes partitioned tables, whose per-partition keys
+/// would all have to track it.
+async fn is_validated_by_a_job(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    target: &Table,
+) -> SqlResult<bool> {
+    Ok(!table.is_partitioned()
+        && !target.is_partitioned()
+        && online::needs_job(changer, table).await?)
+}
+
+/// Fails with 23503 if a row references a missing key.
+pub(super) async fn check_foreign_key(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    key: &ForeignKeyDescriptor,
+) -> SqlResult<()> {
+    let target = changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, key.target).await?;
+    let target = target.ok_or_else(|| SqlError::internal("referenced table not found"))?;
+    check_types(&key.name, (table, &key.columns), (&target, &key.target_columns))?;
+    for side in [table.id, target.id] {
+        if let Some(dry_run) = changer.dry_run(side) {
+            dry_run.foreign_keys.push((table.id, key.oid));
+            dry_run.is_beyond_jobs |= table.is_partitioned() || target.is_partitioned();
+            return Ok(());
+        }
+    }
+    let of = |table: &TableDescriptor, alias: &str, ids: &[ColumnId]| -> Vec<String> {
+        let column = |id: &ColumnId| format!("{alias}.{}", quote(column_name(table, *id)));
+        ids.iter().map(column).collect()
+    };
+    let here = of(table, "f", &key.columns);
+    let there = of(&target, "p", &key.target_columns);
+    // Columns of different collations are equal where their bytes are (`check_types`).
+    let collate = |id: &ColumnId| match table.position(*id).map(|at| table.columns[at].ty) {
+        Some(ty) if ty.collation().is_some_and(|known| known.def.is_deterministic) => {
+            " collate \"C\""
+        }
+        _ => "",
+    };
+    let pairs = there.iter().zip(&here).zip(&key.columns);
+    let equal: Vec<_> = pairs.map(|((a, b), id)| format!("{a} = {b}{}", collate(id))).collect();
+    let is_set: Vec<_> = here.iter().map(|column| format!("{column} is not null")).collect();
+    let text = format!(
+        "select {} from only {} f left join {} p on {} where {} is null and ({}) limit 1",
+        here.join(", "),
+        quoted(table),
+        quoted(&target),
+        equal.join(" and "),
+        there.first().map_or("", String::as_str),
+        is_set.join(if key.match_full { " or " } else { " and " })
+    );
+    let Some(row) = changer.cx.query(&text).await?.pop() else { return Ok(()) };
+    let name = &key.name;
+    let text = format!(
+        "insert or update on table \"{}\" violates foreign key constraint \"{name}\"",
+        table.name
+    );
+    let detail = match row.iter().any(sql_values::types::Datum::is_null) {
+        true => "MATCH FULL does not allow mixing of null and nonnull key values.".to_owned(),
+        false => {
+            let key = shown_key(table, key.columns.iter().copied(), &row);
+            format!("{key} is not present in table \"{}\".", target.name)
+        }
+    };
+    let error = SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, text).detail(detail);
+    Err(error.about(about(table, None, Some(name))))
+}
+
+/// Revalidates the foreign keys on either side of a converted column, including in descendants
+/// (23503).
+pub(super) async fn check_keys_with(
+    changer: &mut SchemaChanger<'_>,
+    table: TableId,
+    name: &str,
+) -> SqlResult<()> {
+    for table in with_tables_below(changer, table).await? {
+        let Ok(id) = column(&table, name).map(|column| column.id) else { continue };
+        for key in table.foreign_keys.iter().filter(|key| key.columns.contains(&id)) {
+            check_again(changer, &table, key).await?;
+        }
+        for reference in table.references.iter().filter(|known| known.columns.contains(&id)) {
+            for user in with_tables_below(changer, reference.table).await? {
+                for key in user.foreign_keys.iter().filter(|key| key.target == table.id) {
+                    check_again(changer, &user, key).await?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn check_again(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    key: &ForeignKeyDescriptor,
+) -> SqlResult<()> {
+    match key.validated {
+        true => check_foreign_key(changer, table, key).await,
+        false => online::check_none_is_validated(changer, table.id).await,
+    }
+}
+
+async fn with_tables_below(
+    changer: &mut SchemaChanger<'_>,
+    table: TableId,
+) -> SqlResult<Vec<Table>> {
+    let below = changer.tables_below(table).await?;
+    let mut tables = Vec::new();
+    for id in [table].into_iter().chain(below) {
+        tables.extend(changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, id).await?);
+    }
+    Ok(tables)
+}
+
+/// Removes a foreign key from those of its tables that are not being dropped.
+pub(crate) async fn remove_foreign_key(
+    changer: &mut SchemaChanger<'_>,
+    table: TableId,
+    oid: u32,
+    goes: impl Fn(TableId) -> bool,
+) -> SqlResult<()> {
+    let found = changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, table).await?;
+    let key = found.and_then(|table| {
+        table.foreign_keys.iter().find(|key| key.oid == oid).map(|key| key.target)
+    });
+    let Some(target) = key else { return Ok(()) };
+    // Remove its copies and back-references from partitions.
+    for part in changer.tables_below(table).await?.into_iter().filter(|id| !goes(*id)) {
+        let old = changer.cx.follow_change(part).await?;
+        let mut part = (*old).clone();
+        part.foreign_keys.retain(|key| key.parent != Some(oid));
+        changer.put_table(&old, part)?;
+    }
+    for part in changer.tables_below(target).await?.into_iter().filter(|id| !goes(*id)) {
+        let old = changer.cx.follow_change(part).await?;
+        let mut part = (*old).clone();
+        part.references.retain(|reference| reference.oid != oid);
+        changer.put_table(&old, part)?;
+    }
+    if !goes(target) {
+        let old = changer.cx.follow_change(target).await?;
+        let mut target = (*old).clone();
+        target.references.retain(|reference| reference.oid != oid);
+        changer.put_table(&old, target)?;
+    }
+    if !goes(table) {
+        let old = changer.cx.follow_change(table).await?;
+        let mut table = (*old).clone();
+        table.foreign_keys.retain(|key| key.oid != oid);
+        changer.put_table(&old, table)?;
+    }
+    Ok(())
+}
+
+/// VALIDATE CONSTRAINT: of a foreign key or a check.
+pub(super) async fn validate_constraint(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    name: &str,
+) -> SqlResult<()> {
+    let mut table = (**old).clone();
+    if let Some(key) = table.foreign_keys.iter_mut().find(|key| key.name == name) {
+        if key.validated {
+            return Ok(());
+        }
+        let target =
+            changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, key.target).await?;
+        if let Some(target) = target
+            && is_validated_by_a_job(changer, old, &target).await?
+        {
+            return online::create_job(changer, old, name, Task::ForeignKey(key.oid), false).await;
+        }
+        key.validated = true;
+        let key = key.clone();
+        check_foreign_key(changer, old, &key).await?;
+        return changer.put_table(old, table);
+    }
+    if let Some(check) = table.checks.iter_mut().find(|check| check.name == name) {
+        if check.validated {
+            return Ok(());
+        }
+        if online::needs_job(changer, old).await? {
+            return online::create_job(changer, old, name, of_check(check), false).await;
+        }
+        check.validated = true;
+        let check = check.clone();
+        rows::check_rows(changer, old, &check).await?;
+        return changer.put_table(old, table);
+    }
+    if old.constraint_names().any(|known| known == name) {
+        let text = format!(
+            "constraint \"{name}\" of relation \"{}\" is not a foreign key or check constraint",
+            old.name
+        );
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+    }
+    Err(no_constraint(old, name))
+}
+
+/// Returns the tables that transitively reference `tables`, with their partitions, in discovery
+/// order.
+pub(super) async fn referring_tables(
+    changer: &mut SchemaChanger<'_>,
+    tables: &[Table],
+) -> SqlResult<Vec<Table>> {
+    let mut all: Vec<Table> = tables.to_vec();
+    let mut at = 0;
+    while let Some(table) = all.get(at).map(Arc::clone) {
+        let parts = table.family.children.iter().map(|child| child.table);
+        let parts = parts.filter(|_| at >= tables.len() && table.is_partitioned());
+        let referring = table.references.iter().map(|reference| reference.table);
+        for id in parts.chain(referring) {
+            if all.iter().any(|known| known.id == id) {
+                continue;
+            }
+            let open = &mut *changer.cx.open;
+            all.extend(open.catalog.table_by_id(&mut open.txn, id).await?);
+        }
+        at += 1;
+    }
+    Ok(all.split_off(tables.len()))
+}

@@ -1,0 +1,369 @@
+//! CREATE INDEX and DROP INDEX.
+
+use sql_catalog::descriptor::definition::guarded;
+use sql_catalog::descriptor::{
+    ColumnDescriptor, ColumnId, Deferral, IndexDescriptor, IndexId, ObjectKind, TableDescriptor,
+    TableId,
+};
+use sql_parse::{CreateIndex, Drop, DropIndex, Name};
+use sql_planner::bind::{self, Environment, Usage};
+use sql_schema::comments;
+use sql_schema::jobs::Task;
+use sql_statement::context::undefined;
+use sql_system::tables::operator_classes;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
+
+use super::key::{MAX_KEY, check_covers, check_ordered};
+use super::{column_type, constraint, online};
+use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::columns::{column, of_column};
+use crate::errors::{about, not_supported_for, notice, taken, undefined_object};
+use crate::object_address::{ObjectAddress, Part};
+use crate::{definition, rows, zone};
+
+/// Adds a hidden column with the values of an expression.
+fn hidden_column(table: &mut TableDescriptor, expr: &str, ty: SqlType) -> ColumnId {
+    let id = ColumnId(table.next_column);
+    table.next_column += 1;
+    table.columns.push(ColumnDescriptor {
+        hidden: true,
+        generated: Some(expr.to_owned()),
+        ..ColumnDescriptor::new(id, format!("expression {}", id.0), ty)
+    });
+    id
+}
+
+impl Run for CreateIndex {
+    const NAME: &str = "CREATE INDEX";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        // Index expressions run as the table's owner, and the settings they change are discarded.
+        let mut owner = None;
+        if let Some(table) = changer.cx.find_table(&self.table).await? {
+            changer.cx.check_owns(&table)?;
+            changer.cx.check_may_create(&table.schema).await?;
+            owner = changer.cx.owner_of(&table).await?;
+        }
+        let settings = changer.cx.open.assignments.so_far();
+        let done = create_index(&mut changer.as_role(owner.as_ref()), self).await;
+        changer.cx.open.assignments.replace(settings);
+        done
+    }
+
+    fn runs_alone(&self) -> Option<&'static str> {
+        self.concurrently.then_some("CREATE INDEX CONCURRENTLY")
+    }
+}
+
+impl Run for DropIndex {
+    const NAME: &str = "DROP INDEX";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        drop_indexes(changer, &self.0).await
+    }
+
+    fn runs_alone(&self) -> Option<&'static str> {
+        self.0.concurrently.then_some("DROP INDEX CONCURRENTLY")
+    }
+}
+
+/// CREATE INDEX.
+pub(super) async fn create_index(
+    changer: &mut SchemaChanger<'_>,
+    create: &CreateIndex,
+) -> SqlResult<Done> {
+    let tag = || "CREATE INDEX".to_owned();
+    let found = match changer.cx.find_table(&create.table).await? {
+        Some(found) if matches!(found.object_kind(), ObjectKind::Sequence | ObjectKind::View) => {
+            let text = format!("cannot create index on relation \"{}\"", found.name);
+            return Err(not_supported_for(&found, text));
+        }
+        Some(found) if found.object_kind() == ObjectKind::MaterializedView => found,
+        _ => changer.cx.stored_table(&create.table).await?,
+    };
+    if let Some(name) = &create.name
+        && changer.is_named(&found.schema, name).await?
+    {
+        if !create.if_not_exists {
+            return Err(taken(name));
+        }
+        let text = format!("relation \"{name}\" already exists, skipping");
+        return Ok((tag(), vec![SqlError::new(SqlState::DUPLICATE_TABLE, text)]));
+    }
+    let (old, key) = key_of_parts(changer, found.id, create).await?;
+    let mut table = (*old).clone();
+    let include = create.include.iter().map(|name| Ok(column(&old, name)?.id));
+    let include = include.collect::<SqlResult<Vec<_>>>()?;
+    let name = match &create.name {
+        Some(name) => name.clone(),
+        None => {
+            let parts = create.parts.iter().map(|part| part.name.as_str());
+            let parts: Vec<_> = parts.chain(create.include.iter().map(String::as_str)).collect();
+            changer.free_name(&table, &parts, "idx", &[]).await?
+        }
+    };
+    let mut classes = Vec::new();
+    for (at, (part, (id, _))) in create.parts.iter().zip(&key).enumerate() {
+        if let (Some(class), Some(column)) = (&part.class, table.position(*id))
+            && !operator_classes::is_default(class, table.columns[column].ty)?
+        {
+            classes.push((at, class.clone()));
+        }
+    }
+    let id = IndexId(table.next_index);
+    let index = IndexDescriptor::new(id, changer.allocate(1).await?, name, key);
+    let partial = create.predicate.is_some();
+    let (unique, nulls_equal) = (create.unique, create.unique && create.nulls_equal);
+    let index = IndexDescriptor {
+        unique,
+        nulls_equal,
+        partial,
+        include,
+        buckets: create.buckets,
+        is_hash: create.is_hash,
+        classes,
+        options: create.options.clone(),
+        other_nulls: (0..create.parts.len()).filter(|at| create.parts[*at].other_nulls).collect(),
+        ..index
+    };
+    table.next_index += 1;
+    if unique {
+        check_covers(&table, &index.key, "UNIQUE")?;
+    }
+    changer.cx.open.alone &= !old.is_partitioned();
+    add_index(changer, &old, table, index).await?;
+    zone::apply_index_options(changer, old.id).await?;
+    if old.is_partitioned() && !create.only {
+        changer.fit_below(old.id, &mut Vec::new()).await?;
+    }
+    Ok((tag(), Vec::new()))
+}
+
+/// Builds a new index's key. Expressions and the predicate become hidden generated columns,
+/// which existing rows receive now or during the backfill.
+async fn key_of_parts(
+    changer: &mut SchemaChanger<'_>,
+    table: TableId,
+    create: &CreateIndex,
+) -> SqlResult<(Table, Vec<(ColumnId, bool)>)> {
+    let old = changer.cx.begin_change(table).await?;
+    let mut table = (*old).clone();
+    let mut key: Vec<(ColumnId, bool)> = Vec::new();
+    for part in &create.parts {
+        let id = match &part.column {
+            Some(name) => {
+                let found = old.columns.iter().find(|c| c.name == *name && !c.hidden);
+                let found = found.ok_or_else(|| {
+                    let text = format!("column \"{name}\" does not exist");
+                    SqlError::new(SqlState::UNDEFINED_COLUMN, text)
+                })?;
+                check_ordered(found.ty)?;
+                found.id
+            }
+            None => {
+                let bind = |environment: &Environment<'_>| {
+                    let expression = sql_parse::parse_expression(&part.expr)?;
+                    bind::bind_any(&expression, &old, environment)
+                };
+                let unknown =
+                    || "could not determine which collation to use for index expression".to_owned();
+                let ty = of_column(changer.cx.bind_with(&[], bind).await?.ty(), unknown)?;
+                check_ordered(ty)?;
+                let expr = definition::expression(changer, &part.expr, Usage::Index(&old)).await?;
+                hidden_column(&mut table, &expr, ty)
+            }
+        };
+        key.push((id, part.descending));
+    }
+    let mut guard = None;
+    if let Some(predicate) = &create.predicate {
+        let bind = |environment: &Environment<'_>| {
+            let expression = sql_parse::parse_expression(predicate)?;
+            bind::bind_any(&expression, &old, environment)
+        };
+        let ty = changer.cx.bind_with(&[], bind).await?.ty();
+        if !matches!(ty, SqlType::Bool | SqlType::Unknown) {
+            let ty = ty.name();
+            let text = format!("argument of WHERE must be type boolean, not type {ty}");
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
+        }
+        let predicate = definition::expression(changer, predicate, Usage::Index(&old)).await?;
+        let text = guarded(guard.insert(predicate), "true");
+        key.push((hidden_column(&mut table, &text, SqlType::Bool), false));
+    }
+    if key.len() > MAX_KEY {
+        let text = format!("cannot use more than {MAX_KEY} columns in an index");
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
+    }
+    if table.columns.len() == old.columns.len() {
+        return Ok((old, key));
+    }
+    column_type::check_generated(changer, &table).await.map_err(|error| {
+        match error.message.as_str() {
+            "generation expression is not immutable" => SqlError {
+                message: "functions in index expression must be marked IMMUTABLE".into(),
+                ..error
+            },
+            _ => error,
+        }
+    })?;
+    if !online::needs_job(changer, &old).await? {
+        let mut values = rows::values_of_rows(&old, &table)?;
+        for (at, column) in table.columns.iter().enumerate().skip(old.columns.len()) {
+            let text = column.generated.as_deref().unwrap_or_default();
+            let text = guard.as_ref().map_or_else(|| text.to_owned(), |guard| guarded(guard, text));
+            values[at] =
+                rows::generated_value(changer, &old, &text, &column.name, column.ty).await?;
+        }
+        rows::rewrite(changer, &old, &table, values).await?;
+    }
+    changer.put_table(&old, table)?;
+    Ok((changer.cx.begin_change(old.id).await?, key))
+}
+
+/// Runs ALTER INDEX ... SET or RESET.
+pub(super) async fn set_index_options(
+    changer: &mut SchemaChanger<'_>,
+    name: &Name,
+    changes: &[(String, String)],
+    is_reset: bool,
+) -> SqlResult<()> {
+    let (table, index) = changer.index_or_primary(name, true).await?;
+    if changes.iter().any(|(name, _)| name == "bucket_count" || name == "zone" && is_reset) {
+        return Err(SqlError::unsupported("changing this index parameter"));
+    }
+    let old = changer.cx.begin_change(table.id).await?;
+    let mut table = (*old).clone();
+    for own in table.indexes.iter_mut().chain(&mut table.building).filter(|own| own.id == index.id)
+    {
+        change_options(&mut own.options, changes, is_reset);
+    }
+    changer.put_table(&old, table)?;
+    zone::apply_index_options(changer, old.id).await
+}
+
+/// ALTER INDEX … RENAME.
+pub(super) async fn rename_index(
+    changer: &mut SchemaChanger<'_>,
+    name: &Name,
+    to: &str,
+) -> SqlResult<Done> {
+    let found = changer.find_index(name).await?;
+    let (table, index) = found.ok_or_else(|| undefined(name))?;
+    let old = changer.cx.begin_change(table.id).await?;
+    changer.check_free(&old.schema, to).await?;
+    let mut table = (*old).clone();
+    let mut indexes = table.indexes.iter_mut().chain(&mut table.building);
+    if let Some(index) = indexes.find(|known| known.id == index.id) {
+        index.name = to.to_owned();
+    }
+    changer.put_table(&old, table)?;
+    Ok(("ALTER INDEX".into(), Vec::new()))
+}
+
+/// Adds an index to an existing table. Backfills immediately in a block or for a small table,
+/// and otherwise online after the commit.
+pub(super) async fn add_index(
+    changer: &mut SchemaChanger<'_>,
+    old: &TableDescriptor,
+    mut table: TableDescriptor,
+    index: IndexDescriptor,
+) -> SqlResult<()> {
+    // A deferrable constraint's uniqueness is checked once all entries exist.
+    let is_plain = index.deferral == Deferral::Never;
+    if is_plain && online::needs_job(changer, old).await? {
+        online::create_job(changer, old, &index.name, Task::Index(index.id.0), true).await?;
+        table.building.push(index);
+        return changer.put_table(old, table);
+    }
+    table.indexes.push(index.clone());
+    changer.put_table(old, table.clone())?;
+    rows::backfill(changer, &table, &index).await
+}
+
+/// DROP INDEX.
+async fn drop_indexes(changer: &mut SchemaChanger<'_>, drop: &Drop) -> SqlResult<Done> {
+    let mut notices = Vec::new();
+    for name in &drop.names {
+        let Some((found, index)) = changer.find_index(name).await? else {
+            changer.check_kind(name, ObjectKind::Index).await?;
+            let text = format!("index \"{}\" does not exist", name.name);
+            if !drop.if_exists {
+                return Err(undefined_object(text));
+            }
+            notices.push(notice(format!("{text}, skipping")));
+            continue;
+        };
+        let old = changer.cx.begin_change(found.id).await?;
+        let index = old.maintained().find(|known| known.id == index.id);
+        let index = index.ok_or_else(|| undefined_object(name.name.clone()))?;
+        if index.constraint || index.id == old.primary_id() {
+            let text = format!(
+                "cannot drop index {0} because constraint {0} on table {1} requires it",
+                index.name, old.name
+            );
+            let error = SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text);
+            let hint = format!("You can drop constraint {} on table {0} instead.", old.name);
+            return Err(error.hint(hint).about(about(&old, None, Some(&index.name))));
+        }
+        if let Some(whole) = index.parent {
+            let parents = changer.parents(&old).await?;
+            let mut all = parents.iter().flat_map(|parent| &parent.indexes);
+            let whole = all.find(|index| index.oid == whole).map_or("", |index| &index.name);
+            let text =
+                format!("cannot drop index {} because index {whole} requires it", index.name);
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text)
+                .hint(format!("You can drop index {whole} instead.")));
+        }
+        let index = ObjectAddress::Part(old.clone(), Part::Index(index.id));
+        notices.extend(changer.drop_all(vec![index], drop.cascade).await?);
+    }
+    Ok(("DROP INDEX".into(), notices))
+}
+
+/// Removes an index. Its entries are deleted after the commit.
+pub(crate) async fn remove_index(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    id: IndexId,
+) -> SqlResult<()> {
+    // Drop the partitions' child indexes too.
+    let oid = old.maintained().find(|index| index.id == id).map(|index| index.oid);
+    for child in old.family.children.iter().filter(|_| old.is_partitioned()) {
+        let below = changer.cx.begin_change(child.table).await?;
+        let part = below.indexes.iter().find(|part| part.parent == oid && oid.is_some());
+        if let Some(part) = part.map(|part| part.id) {
+            Box::pin(remove_index(changer, &below, part)).await?;
+        }
+    }
+    if let Some(oid) = oid {
+        comments::forget(&mut changer.cx.open.txn, changer.cx.session.engine.database, oid).await?;
+    }
+    if id == old.primary_id() {
+        return constraint::drop_primary_key(changer, old).await;
+    }
+    let open = &mut *changer.cx.open;
+    open.catalog.drop_index(&mut open.txn, old, id)?;
+    let mut table = (**old).clone();
+    table.indexes.retain(|index| index.id != id);
+    table.building.retain(|index| index.id != id);
+    let used: Vec<_> = table.maintained().flat_map(|index| &index.key).map(|(id, _)| *id).collect();
+    table
+        .columns
+        .retain(|column| !column.hidden || column.is_row_id() || used.contains(&column.id));
+    changer.put_table(old, table)
+}
+
+/// Applies SET or RESET to a list of storage parameters.
+pub(super) fn change_options(
+    options: &mut Vec<(String, String)>,
+    changes: &[(String, String)],
+    is_reset: bool,
+) {
+    options.retain(|(name, _)| changes.iter().all(|(changed, _)| changed != name));
+    // There are no TOAST tables to hold parameters.
+    options.extend(
+        changes.iter().filter(|(name, _)| !is_reset && !name.starts_with("toast.")).cloned(),
+    );
+}

@@ -1,0 +1,62 @@
+//! Validates the indexes that CLUSTER ON and REPLICA IDENTITY name.
+
+use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, TableDescriptor};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use crate::columns::column_name;
+
+fn named<'t>(table: &'t TableDescriptor, name: &str) -> SqlResult<&'t IndexDescriptor> {
+    table.maintained().find(|index| index.name == name).ok_or_else(|| {
+        let text = format!("index \"{name}\" for table \"{}\" does not exist", table.name);
+        SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+    })
+}
+
+/// Returns the OID of the index for CLUSTER ON.
+pub(super) fn clustered(table: &TableDescriptor, name: &str) -> SqlResult<u32> {
+    let index = named(table, name)?;
+    let kind = match () {
+        () if index.is_hash => "hash",
+        () if index.partial => "partial",
+        () if table.is_partitioned() => "partitioned",
+        () => return Ok(index.oid),
+    };
+    let text = format!("cannot cluster on {kind} index \"{name}\"");
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text))
+}
+
+/// Returns the OID of the index for REPLICA IDENTITY USING INDEX.
+pub(super) fn replica(table: &TableDescriptor, name: &str) -> SqlResult<u32> {
+    let index = named(table, name)?;
+    let key: Vec<_> = table.columns.iter().filter(|column| has_column(index, column.id)).collect();
+    let (state, kind) = match () {
+        () if !index.demands_unique() => (SqlState::WRONG_OBJECT_TYPE, "non-unique"),
+        () if index.deferral != Deferral::Never => {
+            (SqlState::FEATURE_NOT_SUPPORTED, "non-immediate")
+        }
+        () if index.partial => (SqlState::FEATURE_NOT_SUPPORTED, "partial"),
+        () if key.iter().any(|column| column.hidden) => {
+            (SqlState::FEATURE_NOT_SUPPORTED, "expression")
+        }
+        () if key.iter().any(|column| !column.not_null) => {
+            (SqlState::WRONG_OBJECT_TYPE, "nullable")
+        }
+        () => return Ok(index.oid),
+    };
+    Err(SqlError::new(state, format!("cannot use {kind} index \"{name}\" as replica identity")))
+}
+
+/// Refuses DROP NOT NULL for a column of the replica identity, because a dump would not restore.
+pub(super) fn check_may_be_null(table: &TableDescriptor, column: ColumnId) -> SqlResult<()> {
+    let index = table.maintained().find(|index| table.replica_index == Some(index.oid));
+    if index.is_some_and(|index| has_column(index, column)) {
+        let name = column_name(table, column);
+        let text = format!("column \"{name}\" is in index used as replica identity");
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
+    }
+    Ok(())
+}
+
+fn has_column(index: &IndexDescriptor, column: ColumnId) -> bool {
+    index.key.iter().any(|(id, _)| *id == column)
+}

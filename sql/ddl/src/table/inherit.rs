@@ -1,0 +1,664 @@
+//! Table inheritance and the propagation of changes to descendants.
+//!
+//! - H1. A table has all its parents' columns and checks under the same names, except NO INHERIT
+//!   checks. Purely inherited ones are dropped with the parent's.
+//! - H2. A column change therefore applies to all descendants or fails. A child cannot alter
+//!   inherited definitions.
+
+use sql_catalog::descriptor::family::Child;
+use sql_catalog::descriptor::{
+    ColumnDescriptor, ColumnId, DescriptorKind, TableDescriptor, TableId,
+};
+use sql_exec::sink::Notice;
+use sql_parse::{AlterAction, ColumnSpec, ConstraintKind, ConstraintSpec, CreateTable, Name};
+use sql_planner::bind::Usage;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
+
+use super::key;
+use crate::changer::{SchemaChanger, Table};
+use crate::columns::column;
+use crate::definition;
+use crate::errors::{notice, wrong_type};
+use crate::level;
+
+/// A new table's definition, merged with its parents'.
+pub(super) struct Inherited {
+    pub(super) parents: Vec<Table>,
+    pub(super) columns: Vec<ColumnSpec>,
+    pub(super) constraints: Vec<ConstraintSpec>,
+    /// Columns that are inherited and not declared locally.
+    pub(super) only: Vec<String>,
+    /// Checks that are inherited and not declared locally.
+    pub(super) checks: Vec<String>,
+    pub(super) notices: Vec<Notice>,
+}
+
+impl Inherited {
+    /// Merges a partition's definition with its parent's. Declares the primary key now, because it
+    /// determines the row layout.
+    pub(super) fn below(self, parent: &Table, columns: Vec<ColumnSpec>) -> Inherited {
+        let only = columns.iter().map(|column| column.name.clone()).collect();
+        let mut constraints: Vec<ConstraintSpec> = checks_of(parent).collect();
+        let checks = constraints.iter().filter_map(|check| check.name.clone()).collect();
+        let is_key = |own: &ConstraintSpec| matches!(own.kind, ConstraintKind::PrimaryKey(_));
+        let has_key = self.constraints.iter().any(is_key);
+        let primary = parent.primary_key().filter(|_| !has_key);
+        constraints.extend(primary.map(|index| super::like::key_of(parent, index)));
+        constraints.extend(self.constraints);
+        Inherited { columns, constraints, only, checks, ..self }
+    }
+}
+
+fn invalid(text: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text)
+}
+
+fn mismatch(text: String) -> SqlError {
+    SqlError::new(SqlState::DATATYPE_MISMATCH, text)
+}
+
+/// Returns the circular inheritance error (42P07).
+pub(super) fn circular(parent: &str, child: &str) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed")
+        .detail(format!("\"{parent}\" is already a child of \"{child}\"."))
+}
+
+fn twice(name: &str) -> SqlError {
+    let text = format!("relation \"{name}\" would be inherited from more than once");
+    SqlError::new(SqlState::DUPLICATE_TABLE, text)
+}
+
+fn visible(table: &TableDescriptor) -> impl Iterator<Item = &ColumnDescriptor> {
+    table.columns.iter().filter(|column| !column.hidden)
+}
+
+/// Returns a column's definition for a child. Identity is not inherited.
+fn spec_of(column: &ColumnDescriptor) -> ColumnSpec {
+    ColumnSpec {
+        name: column.name.clone(),
+        position: None,
+        ty: column.ty,
+        named: None,
+        collation: None,
+        not_null: column.not_null,
+        null: false,
+        default: column.default.clone().filter(|_| column.identity.is_none()),
+        generated: Vec::new(),
+        computed: column.generated.clone(),
+    }
+}
+
+/// Returns the columns that children inherit.
+pub(super) fn columns_of(table: &TableDescriptor) -> Vec<ColumnSpec> {
+    visible(table).map(spec_of).collect()
+}
+
+/// Returns the checks that children inherit.
+pub(super) fn checks_of(table: &TableDescriptor) -> impl Iterator<Item = ConstraintSpec> + '_ {
+    table.checks.iter().filter(|check| !check.no_inherit).map(|check| ConstraintSpec {
+        name: Some(check.name.clone()),
+        kind: ConstraintKind::Check { column: None, expr: check.expr.clone() },
+        deferrable: None,
+        not_valid: !check.validated,
+        nulls_equal: false,
+        buckets: 0,
+        include: Vec::new(),
+        options: Vec::new(),
+        no_inherit: false,
+    })
+}
+
+/// Fails with 42804 unless `child` has the columns and checks of `parent` (H1).
+pub(super) fn check_fits(parent: &TableDescriptor, child: &TableDescriptor) -> SqlResult<()> {
+    if let Some(trigger) =
+        child.triggers.iter().find(|trigger| trigger.is_row && trigger.has_tables())
+    {
+        let what = if parent.is_partitioned() { "a partition" } else { "an inheritance child" };
+        let (name, table) = (&trigger.name, &child.name);
+        let text = format!("trigger \"{name}\" prevents table \"{table}\" from becoming {what}");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+            .detail("ROW triggers with transition tables are not supported on child tables."));
+    }
+    for above in visible(parent) {
+        let own = visible(child).find(|own| own.name == above.name);
+        let name = &above.name;
+        let own =
+            own.ok_or_else(|| mismatch(format!("child table is missing column \"{name}\"")))?;
+        if own.ty != above.ty {
+            let text =
+                format!("child table \"{}\" has different type for column \"{name}\"", child.name);
+            return Err(mismatch(text));
+        }
+        if above.not_null && !own.not_null {
+            let text = format!("column \"{name}\" in child table must be marked NOT NULL");
+            return Err(mismatch(text));
+        }
+        // A generated column may inherit from a plain one, but not the reverse.
+        if above.generated.is_some() && own.generated.is_none() {
+            let text = format!("column \"{name}\" in child table must be a generated column");
+            return Err(mismatch(text));
+        }
+    }
+    for check in parent.checks.iter().filter(|check| !check.no_inherit) {
+        let Some(own) = child.checks.iter().find(|own| own.name == check.name) else {
+            return Err(mismatch(format!("child table is missing constraint \"{}\"", check.name)));
+        };
+        if own.expr != check.expr {
+            return Err(mismatch(format!(
+                "child table \"{}\" has different definition for check constraint \"{}\"",
+                child.name, check.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn expr_of(constraint: &ConstraintSpec) -> Option<&str> {
+    match &constraint.kind {
+        ConstraintKind::Check { expr, .. } => Some(expr),
+        _ => None,
+    }
+}
+
+/// The columns and constraints of a new table with those of the tables that it inherits from.
+pub(super) async fn with_parents(
+    changer: &mut SchemaChanger<'_>,
+    create: &CreateTable,
+    own: Vec<ColumnSpec>,
+    constraints: Vec<ConstraintSpec>,
+) -> SqlResult<Inherited> {
+    let mut all = Inherited {
+        parents: Vec::new(),
+        columns: Vec::new(),
+        constraints: Vec::new(),
+        only: Vec::new(),
+        checks: Vec::new(),
+        notices: Vec::new(),
+    };
+    if create.inherits.is_empty() {
+        return Ok(Inherited { columns: own, constraints, ..all });
+    }
+    if create.partition_by.is_some() {
+        let text = "cannot create partitioned table as inheritance child";
+        return Err(invalid(text.into()));
+    }
+    // Columns whose parents have conflicting defaults.
+    let mut torn: Vec<String> = Vec::new();
+    for name in &create.inherits {
+        let parent = changer.cx.stored_table(name).await?;
+        let parent = changer.cx.begin_change(parent.id).await?;
+        check_may_inherit(&parent, create.persistence.is_temporary())?;
+        if all.parents.iter().any(|known| known.id == parent.id) {
+            return Err(twice(&parent.name));
+        }
+        for column in columns_of(&parent) {
+            let name = column.name.clone();
+            let Some(known) = all.columns.iter_mut().find(|known| known.name == name) else {
+                all.columns.push(column);
+                continue;
+            };
+            let text = format!("merging multiple inherited definitions of column \"{name}\"");
+            all.notices.push(notice(text));
+            if known.ty != column.ty {
+                let text = format!("inherited column \"{name}\" has a type conflict");
+                return Err(mismatch(text).detail(versus(known.ty, column.ty)));
+            }
+            known.not_null |= column.not_null;
+            if known.default.is_some()
+                && column.default.is_some()
+                && known.default != column.default
+            {
+                torn.push(name);
+            }
+            known.default = known.default.take().or(column.default);
+        }
+        for check in checks_of(&parent) {
+            match all.constraints.iter().find(|known| known.name == check.name) {
+                None => all.constraints.push(check),
+                Some(known) if expr_of(known) == expr_of(&check) => {}
+                Some(_) => {
+                    let name = check.name.unwrap_or_default();
+                    let text = format!(
+                        "check constraint name \"{name}\" appears multiple times but with different expressions"
+                    );
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+                }
+            }
+        }
+        all.parents.push(parent);
+    }
+    all.only = all.columns.iter().map(|column| column.name.clone()).collect();
+    all.checks = all.constraints.iter().filter_map(|check| check.name.clone()).collect();
+    for own in own {
+        let own = changer.typed(&own).await?;
+        let name = own.name.clone();
+        let Some(known) = all.columns.iter_mut().find(|known| known.name == name) else {
+            all.columns.push(own);
+            continue;
+        };
+        all.notices.push(notice(format!("merging column \"{name}\" with inherited definition")));
+        if known.ty != own.ty {
+            let text = format!("column \"{name}\" has a type conflict");
+            return Err(mismatch(text).detail(versus(known.ty, own.ty)));
+        }
+        if own.default.is_some() {
+            torn.retain(|torn| *torn != name);
+        }
+        all.only.retain(|only| *only != name);
+        *known = ColumnSpec {
+            not_null: own.not_null || known.not_null,
+            default: own.default.or(known.default.take()),
+            computed: own.computed.or(known.computed.take()),
+            generated: own.generated,
+            ..known.clone()
+        };
+    }
+    if let Some(name) = torn.first() {
+        let text = format!("column \"{name}\" inherits conflicting default values");
+        return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, text)
+            .hint("To resolve the conflict, specify a default explicitly."));
+    }
+    for own in constraints {
+        let known = all.constraints.iter().find(|known| {
+            known.name.is_some() && known.name == own.name && expr_of(known).is_some()
+        });
+        let name = own.name.clone().unwrap_or_default();
+        let kept = match (known.and_then(expr_of), expr_of(&own)) {
+            (Some(_), Some(text)) => {
+                let columns = all.columns.iter().zip(1..).map(|(column, id)| {
+                    ColumnDescriptor::new(ColumnId(id), &column.name, column.ty)
+                });
+                let scope =
+                    TableDescriptor::new(TableId(0), "", &create.name.name, DescriptorKind::Table);
+                let scope = Table::new(scope.with_columns(columns.collect()));
+                definition::expression(changer, text, Usage::Check(&scope)).await?
+            }
+            _ => {
+                all.constraints.push(own);
+                continue;
+            }
+        };
+        if known.and_then(expr_of) != Some(&kept) {
+            let text = format!("constraint \"{name}\" conflicts with inherited constraint");
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+        }
+        all.checks.retain(|known| *known != name);
+        let text = format!("merging constraint \"{name}\" with inherited definition");
+        all.notices.push(notice(text));
+    }
+    Ok(all)
+}
+
+/// Links a parent and an already compatible child.
+pub(super) async fn enter_child(
+    changer: &mut SchemaChanger<'_>,
+    parent: TableId,
+    child: TableId,
+) -> SqlResult<()> {
+    let old = changer.cx.begin_change(parent).await?;
+    let mut table = (*old).clone();
+    table.family.children.push(Child { table: child, bound: None });
+    changer.put_table(&old, table)?;
+    let old = changer.cx.begin_change(child).await?;
+    let mut table = (*old).clone();
+    if !table.family.parents.contains(&parent) {
+        table.family.parents.push(parent);
+    }
+    changer.put_table(&old, table)
+}
+
+/// Runs ALTER TABLE INHERIT.
+pub(super) async fn inherit(
+    changer: &mut SchemaChanger<'_>,
+    child: &Table,
+    name: &Name,
+) -> SqlResult<()> {
+    check_may_change(child)?;
+    let parent = changer.cx.stored_table(name).await?;
+    let parent = changer.cx.begin_change(parent.id).await?;
+    check_may_inherit(&parent, child.is_temporary())?;
+    if child.family.parents.contains(&parent.id) {
+        return Err(twice(&parent.name));
+    }
+    if parent.id == child.id || changer.tables_below(child.id).await?.contains(&parent.id) {
+        return Err(circular(&parent.name, &child.name));
+    }
+    check_fits(&parent, child)?;
+    enter_child(changer, parent.id, child.id).await
+}
+
+/// Runs NO INHERIT. Inherited columns and checks become local.
+pub(super) async fn disinherit(
+    changer: &mut SchemaChanger<'_>,
+    child: &Table,
+    name: &Name,
+) -> SqlResult<()> {
+    check_may_change(child)?;
+    let parent = changer.cx.stored_table(name).await?;
+    if !child.family.parents.contains(&parent.id) {
+        let text =
+            format!("relation \"{}\" is not a parent of relation \"{}\"", parent.name, child.name);
+        return Err(SqlError::new(SqlState::UNDEFINED_TABLE, text));
+    }
+    let old = changer.cx.begin_change(parent.id).await?;
+    let mut table = (*old).clone();
+    table.family.children.retain(|other| other.table != child.id);
+    changer.put_table(&old, table)?;
+    leave_parents(changer, child.id, &[parent.id]).await
+}
+
+/// Removes `gone` from a table's parents.
+pub(crate) async fn leave_parents(
+    changer: &mut SchemaChanger<'_>,
+    child: TableId,
+    gone: &[TableId],
+) -> SqlResult<()> {
+    let old = changer.cx.begin_change(child).await?;
+    let mut table = (*old).clone();
+    table.family.parents.retain(|parent| !gone.contains(parent));
+    let left = changer.parents(&table).await?;
+    for column in table.columns.iter_mut().filter(|column| column.inherited) {
+        column.inherited = left.iter().any(|parent| parent.counterpart(column).is_some());
+    }
+    for check in table.checks.iter_mut().filter(|check| check.inherited) {
+        let is_there = |parent: &Table| {
+            parent.checks.iter().any(|above| above.name == check.name && !above.no_inherit)
+        };
+        check.inherited = left.iter().any(is_there);
+    }
+    changer.put_table(&old, table)
+}
+
+/// Fails with 42P16 if an action alters an inherited definition or must include children (H2).
+pub(super) async fn check_family(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    action: &AlterAction,
+    only: bool,
+) -> SqlResult<()> {
+    let family = &table.family;
+    let is_only = only && !family.children.is_empty();
+    let key = key::columns_of_key(changer, table).await?;
+    let in_key = |name: &str| column(table, name).is_ok_and(|column| key.contains(&column.id));
+    let parents = changer.parents(table).await?;
+    let is_inherited =
+        |name: &str| parents.iter().any(|p| visible(p).any(|column| column.name == name));
+    let refused = match action {
+        AlterAction::AddColumn { .. } if family.is_partition => {
+            return Err(wrong_type("cannot add column to a partition"));
+        }
+        AlterAction::AddColumn { .. } if is_only => {
+            "column must be added to child tables too".to_owned()
+        }
+        AlterAction::DropColumn { name, .. } if is_inherited(name) => {
+            format!("cannot drop inherited column \"{name}\"")
+        }
+        AlterAction::DropColumn { name, .. } if in_key(name) => format!(
+            "cannot drop column \"{name}\" because it is part of the partition key of relation \"{}\"",
+            table.name
+        ),
+        AlterAction::DropColumn { .. } if is_only && table.is_partitioned() => {
+            let text = "cannot drop column from only the partitioned table when partitions exist";
+            return Err(invalid(text.into()).hint("Do not specify the ONLY keyword."));
+        }
+        AlterAction::RenameColumn { from, .. } if is_inherited(from) => {
+            format!("cannot rename inherited column \"{from}\"")
+        }
+        AlterAction::RenameColumn { from, .. } if is_only => {
+            format!("inherited column \"{from}\" must be renamed in child tables too")
+        }
+        AlterAction::SetType { column, .. } if is_inherited(column) => {
+            format!("cannot alter inherited column \"{column}\"")
+        }
+        AlterAction::SetType { column, .. } if in_key(column) => format!(
+            "cannot alter column \"{column}\" because it is part of the partition key of relation \"{}\"",
+            table.name
+        ),
+        AlterAction::SetType { column, .. } if is_only => {
+            format!("type of inherited column \"{column}\" must be changed in child tables too")
+        }
+        AlterAction::SetType { column: name, .. }
+        | AlterAction::RenameColumn { from: name, .. } => {
+            if !is_inherited_from_outside(changer, table, name).await? {
+                return Ok(());
+            }
+            let verb =
+                if matches!(action, AlterAction::SetType { .. }) { "alter" } else { "rename" };
+            format!("cannot {verb} inherited column \"{name}\"")
+        }
+        AlterAction::AddConstraint(ConstraintSpec {
+            kind: ConstraintKind::Check { .. },
+            no_inherit: false,
+            ..
+        }) if is_only => "constraint must be added to child tables too".to_owned(),
+        AlterAction::RenameConstraint { from, .. }
+            if is_only && checks_of(table).any(|check| check.name.as_ref() == Some(from)) =>
+        {
+            format!("inherited constraint \"{from}\" must be renamed in child tables too")
+        }
+        AlterAction::SetNotNull { column: name, not_null: false } if family.is_partition => {
+            let is_demanded = |parent: &Table| {
+                visible(parent).any(|column| column.name == *name && column.not_null)
+            };
+            if !parents.iter().any(is_demanded) {
+                return Ok(());
+            }
+            format!("column \"{name}\" is marked NOT NULL in parent table")
+        }
+        AlterAction::DropConstraint { name, .. } => {
+            let has = |parent: &Table| {
+                parent.checks.iter().any(|check| check.name == *name && !check.no_inherit)
+            };
+            let is_part = table.indexes.iter().any(|i| i.name == *name && i.parent.is_some())
+                || table.foreign_keys.iter().any(|k| k.name == *name && k.parent.is_some());
+            let is_check = table.checks.iter().any(|check| check.name == *name);
+            if !(is_part || is_check && parents.iter().any(has)) {
+                return Ok(());
+            }
+            format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)
+        }
+        AlterAction::RenameConstraint { from, .. }
+            if parents.iter().any(|p| p.checks.iter().any(|check| check.name == *from)) =>
+        {
+            format!("cannot rename inherited constraint \"{from}\"")
+        }
+        _ => return Ok(()),
+    };
+    Err(invalid(refused))
+}
+
+/// True if a descendant also inherits a column from a table that is not below `table`.
+async fn is_inherited_from_outside(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    name: &str,
+) -> SqlResult<bool> {
+    let below = changer.tables_below(table.id).await?;
+    for id in &below {
+        let child = changer.cx.begin_change(*id).await?;
+        let is_outside = |parent: &&Table| parent.id != table.id && !below.contains(&parent.id);
+        if changer
+            .parents(&child)
+            .await?
+            .iter()
+            .filter(is_outside)
+            .any(|parent| column(parent, name).is_ok())
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Propagates an action to all descendants. `old` is the table before the action.
+pub(super) async fn alter_below(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    action: &AlterAction,
+    notices: &mut Vec<Notice>,
+) -> SqlResult<()> {
+    for child in &old.family.children {
+        let Some(changed) = change_below(changer, old, child.table, action, notices).await? else {
+            continue;
+        };
+        Box::pin(alter_below(changer, &changed, action, notices)).await?;
+    }
+    // The descendants have their inherited columns by now.
+    match action {
+        AlterAction::AddConstraint(ConstraintSpec {
+            kind: ConstraintKind::Check { .. }, ..
+        }) => changer.fit_checks_below(old.id, notices).await,
+        AlterAction::AddColumn { .. }
+        | AlterAction::AddConstraint(_)
+        | AlterAction::AdoptIndex { .. } => match level::adds_foreign_key(action) {
+            true => changer.fit_write_rules_below(old.id).await,
+            false => changer.fit_below(old.id, notices).await,
+        },
+        _ => Ok(()),
+    }
+}
+
+/// Applies an action to a direct child. Returns its old descriptor if it changed.
+async fn change_below(
+    changer: &mut SchemaChanger<'_>,
+    above: &Table,
+    child: TableId,
+    action: &AlterAction,
+    notices: &mut Vec<Notice>,
+) -> SqlResult<Option<Table>> {
+    let old = changer.cx.begin_change(child).await?;
+    match action {
+        AlterAction::AddColumn { column, .. } => {
+            let now = changer.cx.begin_change(above.id).await?;
+            let Some(added) = visible(&now).find(|known| known.name == column.name) else {
+                return Ok(None);
+            };
+            if let Some(own) = visible(&old).find(|own| own.name == added.name) {
+                if own.ty != added.ty {
+                    let text = format!(
+                        "child table \"{}\" has different type for column \"{}\"",
+                        old.name, own.name
+                    );
+                    return Err(mismatch(text));
+                }
+                let text = format!(
+                    "merging definition of column \"{}\" for child \"{}\"",
+                    own.name, old.name
+                );
+                notices.push(notice(text));
+                return Ok(None);
+            }
+            let spec = spec_of(added);
+            changer.alter_add_column(&old, &spec, &[]).await?;
+            let now = changer.cx.begin_change(child).await?;
+            let mut table = (*now).clone();
+            if let Some(own) = table.columns.iter_mut().find(|own| own.name == spec.name) {
+                own.inherited = true;
+            }
+            changer.put_table(&now, table)?;
+        }
+        AlterAction::DropColumn { name, cascade, .. } => {
+            let Ok(own) = column(&old, name) else { return Ok(None) };
+            let parents = changer.parents(&old).await?;
+            let others = parents.iter().filter(|parent| parent.id != above.id);
+            let is_kept = !own.inherited
+                || others.flat_map(|other| visible(other)).any(|other| other.name == *name);
+            if is_kept {
+                return Ok(None);
+            }
+            let (name, cascade) = (name.clone(), *cascade);
+            let drop = AlterAction::DropColumn { name, if_exists: true, cascade };
+            changer.alter(old.clone(), &drop, notices).await?;
+        }
+        AlterAction::DropConstraint { name, .. } => {
+            let was_check =
+                above.checks.iter().any(|check| check.name == *name && !check.no_inherit);
+            let own = old.checks.iter().find(|check| check.name == *name);
+            if !was_check || !own.is_some_and(|own| own.inherited) {
+                return Ok(None);
+            }
+            let parents = changer.parents(&old).await?;
+            if parents
+                .iter()
+                .flat_map(|parent| &parent.checks)
+                .any(|check| check.name == *name && !check.no_inherit)
+            {
+                return Ok(None);
+            }
+            changer.alter(old.clone(), action, notices).await?;
+        }
+        AlterAction::AddConstraint(ConstraintSpec {
+            kind: ConstraintKind::PrimaryKey(columns),
+            ..
+        }) => {
+            for column in columns {
+                let action = AlterAction::SetNotNull { column: column.clone(), not_null: true };
+                let now = changer.cx.begin_change(child).await?;
+                changer.alter(now, &action, notices).await?;
+            }
+        }
+        // A table with several parents is reached once through each.
+        AlterAction::RenameColumn { from, .. } if column(&old, from).is_err() => {
+            return Ok(None);
+        }
+        AlterAction::DropExpression { column: name, .. }
+            if column(&old, name)?.generated.is_none() =>
+        {
+            return Ok(None);
+        }
+        AlterAction::RenameConstraint { from, .. } => {
+            let was_check =
+                above.checks.iter().any(|check| check.name == *from && !check.no_inherit);
+            if !was_check || !old.checks.iter().any(|check| check.name == *from) {
+                return Ok(None);
+            }
+            changer.alter(old.clone(), action, notices).await?;
+        }
+        AlterAction::ValidateConstraint(name) | AlterAction::AlterConstraint { name, .. } => {
+            if !old.constraint_names().any(|known| known == name) {
+                return Ok(None);
+            }
+            changer.alter(old.clone(), action, notices).await?;
+        }
+        AlterAction::RenameColumn { .. }
+        | AlterAction::SetDefault { .. }
+        | AlterAction::SetNotNull { .. }
+        | AlterAction::DropExpression { .. } => {
+            changer.alter(old.clone(), action, notices).await?;
+        }
+        _ => return Ok(None),
+    }
+    Ok(Some(old))
+}
+
+fn versus(one: SqlType, other: SqlType) -> String {
+    format!("{} versus {}", one.name(), other.name())
+}
+
+fn check_may_inherit(parent: &TableDescriptor, is_temporary: bool) -> SqlResult<()> {
+    let name = &parent.name;
+    let text = match () {
+        () if parent.is_partitioned() => {
+            format!("cannot inherit from partitioned table \"{name}\"")
+        }
+        () if parent.family.is_partition => format!("cannot inherit from partition \"{name}\""),
+        () if parent.is_temporary() && !is_temporary => {
+            format!("cannot inherit from temporary relation \"{name}\"")
+        }
+        () => return Ok(()),
+    };
+    Err(wrong_type(text))
+}
+
+fn check_may_change(child: &TableDescriptor) -> SqlResult<()> {
+    match () {
+        () if child.is_partitioned() => {
+            Err(wrong_type("cannot change inheritance of partitioned table"))
+        }
+        () if child.family.is_partition => {
+            Err(wrong_type("cannot change inheritance of a partition"))
+        }
+        () => Ok(()),
+    }
+}

@@ -1,0 +1,103 @@
+//! Validation of index, constraint and partition keys.
+
+use sql_catalog::descriptor::family::KeySource;
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
+use sql_planner::bind::{self, Environment};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
+
+use crate::changer::{SchemaChanger, Table};
+use crate::columns::{column_name, columns_in};
+use crate::errors::undefined_object;
+
+/// Maximum key columns per index.
+pub(super) const MAX_KEY: usize = 32;
+
+/// Fails with 42704 for an unordered type, which cannot be indexed.
+pub(super) fn check_ordered(ty: SqlType) -> SqlResult<()> {
+    if ty.is_ordered() {
+        return Ok(());
+    }
+    let ty = ty.name();
+    let text = format!("data type {ty} has no default operator class for access method \"btree\"");
+    Err(undefined_object(text).hint(
+        "You must specify an operator class for the index or define a default operator class for the data type.",
+    ))
+}
+
+/// Resolves key column names to IDs.
+pub(super) fn key_columns<'n>(
+    table: &TableDescriptor,
+    columns: impl Iterator<Item = (&'n str, bool)>,
+) -> SqlResult<Vec<(ColumnId, bool)>> {
+    let mut key: Vec<(ColumnId, bool)> = Vec::new();
+    for (name, descending) in columns {
+        let visible = |column: &&ColumnDescriptor| column.name == name && !column.hidden;
+        let column = table.columns.iter().find(visible).ok_or_else(|| {
+            let text = format!("column \"{name}\" named in key does not exist");
+            SqlError::new(SqlState::UNDEFINED_COLUMN, text)
+        })?;
+        check_ordered(column.ty)?;
+        if key.iter().any(|(id, _)| *id == column.id) {
+            let text = format!("column \"{name}\" appears twice in a key");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
+        }
+        key.push((column.id, descending));
+    }
+    if key.len() > MAX_KEY {
+        let text = format!("cannot use more than {MAX_KEY} columns in an index");
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
+    }
+    Ok(key)
+}
+
+/// Fails with 0A000 unless a unique key covers the partition key, as indexes are per partition.
+pub(super) fn check_covers(
+    table: &TableDescriptor,
+    key: &[(ColumnId, bool)],
+    what: &str,
+) -> SqlResult<()> {
+    for part in table.family.partitioning.iter().flat_map(|by| &by.key) {
+        let unsupported = |text: &str| SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text);
+        match &part.of {
+            KeySource::Expression(_) => {
+                let text = format!("unsupported {what} constraint with partition key definition");
+                return Err(unsupported(&text).detail(format!(
+                    "{what} constraints cannot be used when partition keys include expressions."
+                )));
+            }
+            KeySource::Column(id) if key.iter().any(|(column, _)| column == id) => {}
+            KeySource::Column(id) => {
+                let text =
+                    "unique constraint on partitioned table must include all partitioning columns";
+                return Err(unsupported(text).detail(format!(
+                    "{what} constraint on table \"{}\" lacks column \"{}\" which is part of the partition key.",
+                    table.name,
+                    column_name(table, *id)
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the columns that the partition key uses, including in expressions.
+pub(super) async fn columns_of_key(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+) -> SqlResult<Vec<ColumnId>> {
+    let mut found = Vec::new();
+    for part in table.family.partitioning.iter().flat_map(|by| &by.key) {
+        match &part.of {
+            KeySource::Column(id) => found.push(*id),
+            KeySource::Expression(text) => {
+                let expression = sql_parse::parse_expression(text)?;
+                let bind = |environment: &Environment<'_>| {
+                    bind::bind_partition_key(&expression, table, environment)
+                };
+                found.extend(columns_in(&changer.cx.bind_with(&[], bind).await?, table));
+            }
+        }
+    }
+    Ok(found)
+}

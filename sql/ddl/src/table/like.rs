@@ -1,0 +1,254 @@
+//! CREATE TABLE (LIKE …).
+
+use sql_catalog::descriptor::family::Family;
+use sql_catalog::descriptor::rights::Privileges;
+use sql_catalog::descriptor::sequence::{SequenceDescriptor, relations_in};
+use sql_catalog::descriptor::{
+    ColumnDescriptor, Deferral, Identity, IndexDescriptor, TableDescriptor, TableId,
+};
+use sql_catalog::system::{KEY_COMMENT, check_oid};
+use sql_parse::{
+    ColumnSpec, ConstraintKind, ConstraintSpec, CreateTable, Ddl, DeferrableInitial, Generated,
+    Like, LikePart, SequenceOption, Statement,
+};
+use sql_schema::comments::{self, Place};
+use sql_statement::context::authority::denied_for;
+use sql_statement::context::undefined;
+use sql_values::error::{SqlError, SqlResult};
+
+use super::counterpart::is_like;
+use super::index;
+use crate::changer::{SchemaChanger, Table};
+use crate::columns::column_name;
+
+/// A source relation and its LIKE clause.
+pub(super) type LikeSource<'l> = (Table, &'l Like);
+
+fn options_of(sequence: &SequenceDescriptor) -> Vec<SequenceOption> {
+    vec![
+        SequenceOption::As(sequence.ty),
+        SequenceOption::Increment(sequence.increment),
+        SequenceOption::Min(Some(sequence.min)),
+        SequenceOption::Max(Some(sequence.max)),
+        SequenceOption::Start(sequence.start),
+        SequenceOption::Cache(sequence.cache),
+        SequenceOption::Cycle(sequence.cycle),
+    ]
+}
+
+fn constraint(name: Option<&str>, kind: ConstraintKind) -> ConstraintSpec {
+    let name = name.map(str::to_owned);
+    ConstraintSpec {
+        name,
+        kind,
+        deferrable: None,
+        not_valid: false,
+        nulls_equal: false,
+        buckets: 0,
+        include: Vec::new(),
+        options: Vec::new(),
+        no_inherit: false,
+    }
+}
+
+/// Copies a key constraint without its name.
+pub(super) fn key_of(table: &TableDescriptor, index: &IndexDescriptor) -> ConstraintSpec {
+    let columns = index.key.iter().map(|(id, _)| column_name(table, *id).to_owned()).collect();
+    let kind = match index.primary {
+        true => ConstraintKind::PrimaryKey(columns),
+        false => ConstraintKind::Unique(columns),
+    };
+    let deferrable = match index.deferral {
+        Deferral::Never => None,
+        Deferral::Allowed => Some(DeferrableInitial::Immediate),
+        Deferral::Initially => Some(DeferrableInitial::Deferred),
+    };
+    let nulls_equal = index.nulls_equal;
+    ConstraintSpec {
+        deferrable,
+        nulls_equal,
+        buckets: index.buckets,
+        include: index.include.iter().map(|id| column_name(table, *id).to_owned()).collect(),
+        options: index.options.clone(),
+        ..constraint(None, kind)
+    }
+}
+
+/// Returns a new table's columns and constraints with LIKE clauses expanded in place.
+pub(super) async fn with_likes<'l>(
+    changer: &mut SchemaChanger<'_>,
+    create: &'l CreateTable,
+) -> SqlResult<(Vec<ColumnSpec>, Vec<ConstraintSpec>, Vec<LikeSource<'l>>)> {
+    let (mut columns, mut models) = (Vec::new(), Vec::new());
+    let mut constraints = create.constraints.clone();
+    let mut likes = create.likes.iter().peekable();
+    for at in 0..=create.columns.len() {
+        while let Some(like) = likes.next_if(|like| like.at == at) {
+            let source = changer.cx.find_table(&like.source).await?;
+            let source = source.ok_or_else(|| undefined(&like.source))?;
+            // Privileges on columns are not enough.
+            if let Some(bound) = &changer.cx.current_role.bound
+                && source.id.0 >= sql_statement::context::FIRST_USER_ID
+                && source.is_relation()
+                && !bound.privileges(&source.rights.own, source.securable()).has(Privileges::SELECT)
+            {
+                return Err(denied_for(&source));
+            }
+            for column in source.columns.iter().filter(|column| !column.hidden) {
+                columns.push(column_like(changer, column, like).await?);
+            }
+            if like.including.contains(&LikePart::Constraints) {
+                let checks = source.checks.iter().map(|check| {
+                    let (column, expr) = (None, check.expr.clone());
+                    ConstraintSpec {
+                        no_inherit: check.no_inherit,
+                        ..constraint(Some(&check.name), ConstraintKind::Check { column, expr })
+                    }
+                });
+                constraints.extend(checks);
+            }
+            if like.including.contains(&LikePart::Indexes) {
+                let keys = source.indexes.iter().filter(|index| index.constraint);
+                constraints.extend(keys.map(|index| key_of(&source, index)));
+            }
+            models.push((source, like));
+        }
+        columns.extend(create.columns.get(at).cloned());
+    }
+    Ok((columns, constraints, models))
+}
+
+async fn column_like(
+    changer: &mut SchemaChanger<'_>,
+    column: &ColumnDescriptor,
+    like: &Like,
+) -> SqlResult<ColumnSpec> {
+    let including = |part| like.including.contains(&part);
+    let (mut default, mut generated) = (None, Vec::new());
+    match column.identity {
+        Some(identity) if including(LikePart::Identity) => {
+            let sequence = column.default.as_deref().map(relations_in).unwrap_or_default();
+            let sequence = sequence.first().map_or(0, |id| *id);
+            let open = &mut *changer.cx.open;
+            let table = open.catalog.table_by_id(&mut open.txn, TableId(sequence)).await?;
+            let sequence = table.as_ref().and_then(|table| table.sequence());
+            let options = options_of(
+                sequence.ok_or_else(|| SqlError::internal("an identity without a sequence"))?,
+            );
+            let always = identity == Identity::Always;
+            generated.push(Generated::Identity { always, options });
+        }
+        None if including(LikePart::Defaults) => default.clone_from(&column.default),
+        _ => {}
+    }
+    let computed = column.generated.clone().filter(|_| including(LikePart::Generated));
+    Ok(ColumnSpec {
+        name: column.name.clone(),
+        position: None,
+        ty: column.ty,
+        named: None,
+        collation: None,
+        not_null: column.not_null,
+        null: false,
+        default,
+        generated,
+        computed,
+    })
+}
+
+/// Copies indexes and comments from the LIKE sources to the new table.
+pub(super) async fn follow_models(
+    changer: &mut SchemaChanger<'_>,
+    id: TableId,
+    models: &[LikeSource<'_>],
+) -> SqlResult<()> {
+    for (source, like) in models {
+        if like.including.contains(&LikePart::Indexes) {
+            let plain = |index: &&IndexDescriptor| !index.constraint && !index.name.is_empty();
+            for index in source.indexes.iter().filter(plain) {
+                index_like(changer, id, source, index).await?;
+            }
+        }
+        if like.including.contains(&LikePart::Comments) {
+            comment_like(changer, id, source, like).await?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn index_like(
+    changer: &mut SchemaChanger<'_>,
+    id: TableId,
+    source: &TableDescriptor,
+    index: &IndexDescriptor,
+) -> SqlResult<()> {
+    let open = &mut *changer.cx.open;
+    let table = open.catalog.table_by_id(&mut open.txn, id).await?;
+    let table = table.ok_or_else(|| SqlError::internal("new table not found"))?;
+    // Recreate the index from its SQL definition, under a generated name.
+    let (schema, name) = (table.schema.clone(), table.name.clone());
+    let there = TableDescriptor { schema, name, family: Family::default(), ..source.clone() };
+    let nameless = IndexDescriptor { name: "i".into(), ..index.clone() };
+    let text =
+        sql_functions::index_definition(&there, &nameless, None, &|text| Ok(text.to_owned()))?;
+    let text = text.replacen("INDEX i ON", "INDEX ON", 1);
+    match sql_parse::parse(&text)?.pop().map(|parsed| parsed.statement) {
+        Some(Statement::Ddl(Ddl::CreateIndex(create))) => {
+            index::create_index(changer, &create).await.map(|_| ())
+        }
+        _ => Err(SqlError::internal("expected CREATE INDEX")),
+    }
+}
+
+async fn comment_like(
+    changer: &mut SchemaChanger<'_>,
+    id: TableId,
+    source: &TableDescriptor,
+    like: &Like,
+) -> SqlResult<()> {
+    let open = &mut *changer.cx.open;
+    open.catalog.browse(&mut open.txn).await?;
+    let table = open.catalog.table_by_id(&mut open.txn, id).await?;
+    let table = table.ok_or_else(|| SqlError::internal("new table not found"))?;
+    for (from, to) in copied_places(source, &table, like) {
+        if let Some(comment) = open.catalog.comment(from).cloned() {
+            comments::put(&mut open.txn, open.catalog.database(), to, Some(comment))?;
+        }
+    }
+    open.catalog.forget_comments();
+    Ok(())
+}
+
+/// Pairs the comment place of each copied column, check and index with that of its copy.
+fn copied_places(
+    source: &TableDescriptor,
+    table: &TableDescriptor,
+    like: &Like,
+) -> Vec<(Place, Place)> {
+    let mut places = Vec::new();
+    for column in source.columns.iter().filter(|column| !column.hidden) {
+        if let Some(copy) = table.columns.iter().find(|copy| copy.name == column.name) {
+            places.push(((source.id.0, column.id.0), (table.id.0, copy.id.0)));
+        }
+    }
+    if like.including.contains(&LikePart::Constraints) {
+        for (at, check) in source.checks.iter().enumerate() {
+            if let Some(copy) = table.checks.iter().position(|copy| copy.name == check.name) {
+                // A check's comment is read under `KEY_COMMENT` but stored under zero.
+                places.push(((check_oid(source, at), KEY_COMMENT), (check_oid(table, copy), 0)));
+            }
+        }
+    }
+    if like.including.contains(&LikePart::Indexes) {
+        let mut copies: Vec<&IndexDescriptor> = table.maintained().collect();
+        for index in &source.indexes {
+            let found = copies.iter().position(|copy| {
+                copy.constraint == index.constraint && is_like(source, index, table, copy)
+            });
+            if let Some(at) = found {
+                places.push(((index.oid, 0), (copies.remove(at).oid, 0)));
+            }
+        }
+    }
+    places
+}

@@ -1,0 +1,24 @@
+//! Tables and their parts: columns, constraints, indexes, partitions, sequences and triggers.
+
+mod action_order;
+mod alter_constraint;
+pub(crate) mod alter_table;
+mod column_type;
+mod constraint;
+mod counterpart;
+pub(crate) mod create;
+pub(crate) mod drop;
+pub(crate) mod foreign_key;
+pub(crate) mod generated;
+pub(crate) mod index;
+mod index_marks;
+pub(crate) mod inherit;
+mod key;
+mod like;
+pub(crate) mod online;
+mod partition;
+pub(crate) mod propagate;
+mod sequence;
+mod split_at;
+pub(crate) mod temporary;
+pub(crate) mod trigger;

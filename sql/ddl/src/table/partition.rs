@@ -1,0 +1,505 @@
+//! Partition keys, bounds, ATTACH and DETACH.
+//!
+//! A partition is a table with its own key span. Its parent's descriptor records its bound
+//! (`sql_catalog::descriptor::family`). The parent's indexes and foreign keys are created on every
+//! partition (`sql_ddl::table::propagate`).
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::family::{
+    Bound, BoundValue, Child, KeyPart, KeySource, Partitioning, Strategy,
+};
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::partition;
+use sql_parse::{
+    ColumnSpec, CreateTable, Name, PartitionBound, PartitionBy, PartitionEdge, PartitionKeyPart,
+    PartitionOf,
+};
+use sql_planner::bind::{self, Environment};
+use sql_statement::context::quoted;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
+
+use super::key::{MAX_KEY, check_ordered};
+use super::{online, propagate, trigger};
+use crate::changer::{SchemaChanger, Table};
+use crate::columns::{column_name, columns_in};
+use crate::definition;
+use crate::errors::{about, undefined_object, wrong_type};
+use crate::rows;
+
+fn invalid(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text)
+}
+
+fn invalid_object(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
+}
+
+/// Fails with 42P17 if a bound conflicts with another partition.
+fn check_apart(
+    table: &TableDescriptor,
+    names: &[(TableId, String)],
+    name: &str,
+    bound: &Bound,
+) -> SqlResult<()> {
+    let Some(by) = &table.family.partitioning else { return Ok(()) };
+    let called = |id: TableId| {
+        names.iter().find(|(known, _)| *known == id).map_or("", |(_, name)| name.as_str())
+    };
+    if *bound == Bound::Default {
+        return match table.family.default_partition() {
+            Some(other) => {
+                let other = called(other);
+                Err(invalid_object(format!(
+                    "partition \"{name}\" conflicts with existing default partition \"{other}\""
+                )))
+            }
+            None => Ok(()),
+        };
+    }
+    if let Bound::Hash { modulus, .. } = bound {
+        let others = table.family.children.iter().filter_map(|child| match child.bound {
+            Some(Bound::Hash { modulus, .. }) => Some((modulus, child.table)),
+            _ => None,
+        });
+        let below = others.clone().filter(|(other, _)| other <= modulus).max_by_key(|o| o.0);
+        let above = others.filter(|(other, _)| other > modulus).min_by_key(|o| o.0);
+        let text = "every hash partition modulus must be a factor of the next larger modulus";
+        let wrong = |detail: String| Err(invalid_object(text).detail(detail));
+        if let Some((other, id)) = below.filter(|(other, _)| modulus % other != 0) {
+            return wrong(format!(
+                "The new modulus {modulus} is not divisible by {other}, the modulus of existing partition \"{}\".",
+                called(id)
+            ));
+        }
+        if let Some((other, id)) = above.filter(|(other, _)| other % modulus != 0) {
+            return wrong(format!(
+                "The new modulus {modulus} is not a factor of {other}, the modulus of existing partition \"{}\".",
+                called(id)
+            ));
+        }
+    }
+    let mut children = table.family.children.iter();
+    let overlaps = |child: &&Child| child.bound.as_ref().is_some_and(|b| by.overlap(b, bound));
+    match children.find(overlaps) {
+        Some(other) => Err(invalid_object(format!(
+            "partition \"{name}\" would overlap partition \"{}\"",
+            called(other.table)
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Binds a PARTITION BY clause.
+pub(super) async fn partitioning_of(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    by: &PartitionBy,
+) -> SqlResult<Partitioning> {
+    let strategy = match by.strategy.as_str() {
+        "range" => Strategy::Range,
+        "list" => Strategy::List,
+        "hash" => Strategy::Hash,
+        other => {
+            let text = format!("unrecognized partitioning strategy \"{other}\"");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+        }
+    };
+    if strategy == Strategy::List && by.parts.len() > 1 {
+        let text = "cannot use \"list\" partition strategy with more than one column";
+        return Err(invalid_object(text));
+    }
+    if by.parts.len() > MAX_KEY {
+        let text = format!("cannot partition using more than {MAX_KEY} columns");
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
+    }
+    let whole = Arc::new(table.clone());
+    let mut key = Vec::with_capacity(by.parts.len());
+    for part in &by.parts {
+        let part = key_part(changer, &whole, part).await?;
+        if part.ty.text_order().is_some() {
+            return Err(SqlError::unsupported("a partition key with a collation of ICU's"));
+        }
+        if strategy != Strategy::Hash {
+            check_ordered(part.ty)?;
+        } else if !part.ty.is_hashed() {
+            let ty = part.ty.name();
+            let text =
+                format!("data type {ty} has no default operator class for access method \"hash\"");
+            return Err(undefined_object(text).hint("You must specify a hash operator class or define a default hash operator class for the data type."));
+        }
+        key.push(part);
+    }
+    Ok(Partitioning { strategy, key })
+}
+
+async fn key_part(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    part: &PartitionKeyPart,
+) -> SqlResult<KeyPart> {
+    let at = |error: SqlError| error.at_if(part.position);
+    let generated = |name: &str| {
+        invalid_object("cannot use generated column in partition key")
+            .detail(format!("Column \"{name}\" is a generated column."))
+    };
+    if let Some(name) = &part.column {
+        let found = table.columns.iter().find(|column| column.name == *name && !column.hidden);
+        let found = found.ok_or_else(|| {
+            let text = format!("column \"{name}\" named in partition key does not exist");
+            at(SqlError::new(SqlState::UNDEFINED_COLUMN, text))
+        })?;
+        if found.generated.is_some() {
+            return Err(at(generated(name)));
+        }
+        return Ok(KeyPart { of: KeySource::Column(found.id), ty: found.ty });
+    }
+    let expression = sql_parse::parse_expression(&part.expr)?;
+    let bind =
+        |environment: &Environment<'_>| bind::bind_partition_key(&expression, table, environment);
+    let expr = changer.cx.bind_with(&[], bind).await?;
+    if !expr.is_immutable() {
+        return Err(invalid_object(
+            "functions in partition key expression must be marked IMMUTABLE",
+        ));
+    }
+    let read = columns_in(&expr, table);
+    if read.is_empty() {
+        return Err(invalid_object("cannot use constant expression as partition key"));
+    }
+    for at in read.iter().filter_map(|id| table.position(*id)) {
+        if table.columns[at].generated.is_some() {
+            return Err(generated(&table.columns[at].name));
+        }
+    }
+    let of = KeySource::Expression(
+        definition::expression(changer, &part.expr, bind::Usage::Index(table)).await?,
+    );
+    Ok(KeyPart { of, ty: expr.ty() })
+}
+
+/// The value of a constant in a bound.
+async fn bound_value(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    part: usize,
+    text: &str,
+) -> SqlResult<Datum> {
+    let Some(by) = &table.family.partitioning else {
+        return Err(SqlError::internal("missing partition key"));
+    };
+    let part = &by.key[part];
+    let expression = sql_parse::parse_expression(text)?;
+    let bind = |environment: &Environment<'_>| {
+        bind::bind_expression(&expression, None, part.ty, environment)
+    };
+    let expr = changer.cx.bind_with(&[], bind).await.map_err(|error| match error.state {
+        SqlState::DATATYPE_MISMATCH => {
+            let name = match &part.of {
+                KeySource::Column(id) => column_name(table, *id).to_owned(),
+                KeySource::Expression(text) => text.clone(),
+            };
+            let ty = part.ty.base().name();
+            let text = format!("specified value cannot be cast to type {ty} for column \"{name}\"");
+            SqlError::new(SqlState::DATATYPE_MISMATCH, text)
+        }
+        SqlState::FEATURE_NOT_SUPPORTED if error.message.contains("DEFAULT") => SqlError {
+            message: error
+                .message
+                .replace("DEFAULT expressions", "partition bound")
+                .replace("DEFAULT expression", "partition bound expression"),
+            ..error
+        },
+        _ => error,
+    })?;
+    changer.cx.value_of(expr, part.ty).await
+}
+
+async fn edges(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    edges: &[PartitionEdge],
+    word: &str,
+) -> SqlResult<Vec<BoundValue>> {
+    let parts = table.family.partitioning.as_ref().map_or(0, |by| by.key.len());
+    if edges.len() != parts {
+        let text = format!("{word} must specify exactly one value per partitioning column");
+        return Err(invalid(text));
+    }
+    let mut found: Vec<BoundValue> = Vec::with_capacity(edges.len());
+    for (at, edge) in edges.iter().enumerate() {
+        let edge = match edge {
+            PartitionEdge::Least => BoundValue::Least,
+            PartitionEdge::Greatest => BoundValue::Greatest,
+            PartitionEdge::Value(text) => match bound_value(changer, table, at, text).await? {
+                Datum::Null => {
+                    return Err(invalid_object("cannot specify NULL in range bound"));
+                }
+                value => BoundValue::Value(value),
+            },
+        };
+        let infinite = match found.last() {
+            Some(BoundValue::Least) if edge != BoundValue::Least => "MINVALUE",
+            Some(BoundValue::Greatest) if edge != BoundValue::Greatest => "MAXVALUE",
+            _ => {
+                found.push(edge);
+                continue;
+            }
+        };
+        let text = format!("every bound following {infinite} must also be {infinite}");
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
+    }
+    Ok(found)
+}
+
+/// Evaluates a partition's bound and checks it for overlap.
+pub(super) async fn bound_for(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    name: &str,
+    said: &PartitionBound,
+) -> SqlResult<Bound> {
+    let by = table.family.partitioning.as_ref();
+    let by = by.ok_or_else(|| wrong_type(format!("\"{}\" is not partitioned", table.name)))?;
+    let (fits, kind) = match by.strategy {
+        Strategy::Range => (matches!(said, PartitionBound::Range(..)), "a range"),
+        Strategy::List => (matches!(said, PartitionBound::List(_)), "a list"),
+        Strategy::Hash => (matches!(said, PartitionBound::Hash { .. }), "a hash"),
+    };
+    if matches!(said, PartitionBound::Default) {
+        if by.strategy == Strategy::Hash {
+            let text = "a hash-partitioned table may not have a default partition";
+            return Err(invalid(text));
+        }
+    } else if !fits {
+        return Err(invalid(format!("invalid bound specification for {kind} partition")));
+    }
+    let bound = match said {
+        PartitionBound::Default => Bound::Default,
+        PartitionBound::List(texts) => {
+            let mut values: Vec<Datum> = Vec::new();
+            for text in texts {
+                let value = bound_value(changer, table, 0, text).await?;
+                if !values.contains(&value) {
+                    values.push(value);
+                }
+            }
+            Bound::List(values)
+        }
+        PartitionBound::Range(from, to) => {
+            let from = edges(changer, table, from, "FROM").await?;
+            let to = edges(changer, table, to, "TO").await?;
+            if by.compare_edges(&from, &to).is_ge() {
+                let shown = |edges: &[BoundValue]| {
+                    let edges = edges.iter().zip(&by.key).map(|(edge, part)| match edge {
+                        BoundValue::Least => "MINVALUE".to_owned(),
+                        BoundValue::Greatest => "MAXVALUE".to_owned(),
+                        BoundValue::Value(value) => partition::constant(value, part.ty),
+                    });
+                    edges.collect::<Vec<_>>().join(", ")
+                };
+                let text = format!("empty range bound specified for partition \"{name}\"");
+                return Err(invalid_object(text).detail(format!(
+                    "Specified lower bound ({}) is greater than or equal to upper bound ({}).",
+                    shown(&from),
+                    shown(&to)
+                )));
+            }
+            Bound::Range(from, to)
+        }
+        PartitionBound::Hash { modulus, remainder } => {
+            let text = "modulus for hash partition must be an integer value greater than zero";
+            let modulus = u32::try_from(*modulus).ok().filter(|modulus| *modulus > 0);
+            let modulus = modulus.ok_or_else(|| invalid(text))?;
+            let text = "remainder for hash partition must be an integer value greater than or equal to zero";
+            let remainder = u32::try_from(*remainder).map_err(|_| invalid(text))?;
+            if remainder >= modulus {
+                let text = "remainder for hash partition must be less than modulus";
+                return Err(invalid(text));
+            }
+            Bound::Hash { modulus, remainder }
+        }
+    };
+    let mut names = Vec::new();
+    for child in &table.family.children {
+        let found =
+            changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, child.table).await?;
+        names.extend(found.map(|found| (found.id, found.name.clone())));
+    }
+    check_apart(table, &names, name, &bound)?;
+    Ok(bound)
+}
+
+/// Merges the parent's columns with a new partition's column options.
+pub(super) async fn columns_of_partition(
+    changer: &mut SchemaChanger<'_>,
+    create: &CreateTable,
+    of: &PartitionOf,
+) -> SqlResult<(Table, Vec<ColumnSpec>)> {
+    let parent = changer.cx.stored_table(&of.parent).await?;
+    let parent = changer.cx.begin_change(parent.id).await?;
+    if !parent.is_partitioned() {
+        return Err(invalid_object(format!("\"{}\" is not partitioned", parent.name)));
+    }
+    let mut columns: Vec<ColumnSpec> = super::inherit::columns_of(&parent);
+    for own in &create.columns {
+        let found = columns.iter_mut().find(|column| column.name == own.name);
+        let column = found.ok_or_else(|| {
+            let text = format!("column \"{}\" does not exist", own.name);
+            SqlError::new(SqlState::UNDEFINED_COLUMN, text)
+        })?;
+        column.not_null |= own.not_null;
+        if own.default.is_some() {
+            column.default.clone_from(&own.default);
+        }
+    }
+    Ok((parent, columns))
+}
+
+/// Registers an existing table as a partition and gives it the parent's definitions.
+pub(super) async fn enter_partition(
+    changer: &mut SchemaChanger<'_>,
+    parent: TableId,
+    child: TableId,
+    bound: Bound,
+) -> SqlResult<()> {
+    let old = changer.cx.begin_change(parent).await?;
+    // The default partition must hold no row within the new bound.
+    if let Some(default) = old.family.default_partition()
+        && let Some(condition) = partition::condition(&old, &bound)
+    {
+        let default =
+            changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, default).await?;
+        let default = default.ok_or_else(|| SqlError::internal("partition not found"))?;
+        let text = format!("select 1 from {} where {condition} limit 1", quoted(&default));
+        if !changer.cx.query(&text).await?.is_empty() {
+            let text = format!(
+                "updated partition constraint for default partition \"{}\" would be violated by some row",
+                default.name
+            );
+            let about = about(&default, None, None);
+            return Err(SqlError::new(SqlState::CHECK_VIOLATION, text).about(about));
+        }
+    }
+    let mut table = (*old).clone();
+    table.family.children.push(Child { table: child, bound: Some(bound) });
+    if let Some(by) = table.family.partitioning.clone() {
+        table.family.children.sort_by(|a, b| match (&a.bound, &b.bound) {
+            (Some(a), Some(b)) => by.order(a, b),
+            _ => std::cmp::Ordering::Equal,
+        });
+    }
+    changer.put_table(&old, table)?;
+    let old = changer.cx.begin_change(child).await?;
+    let mut table = (*old).clone();
+    table.family.parents = vec![parent];
+    table.family.is_partition = true;
+    changer.put_table(&old, table)?;
+    changer.fit_below(parent, &mut Vec::new()).await
+}
+
+/// ATTACH PARTITION.
+pub(super) async fn attach(
+    changer: &mut SchemaChanger<'_>,
+    parent: &Table,
+    name: &Name,
+    said: &PartitionBound,
+) -> SqlResult<()> {
+    if !parent.is_partitioned() {
+        let text = format!(
+            "ALTER action ATTACH PARTITION cannot be performed on relation \"{}\"",
+            parent.name
+        );
+        return Err(wrong_type(text).detail("This operation is not supported for tables."));
+    }
+    let child = changer.cx.stored_table(name).await?;
+    let child = changer.cx.begin_change(child.id).await?;
+    rows::check_none_is_built(&child)?;
+    online::check_none_is_validated(changer, child.id).await?;
+    let name = &child.name;
+    if child.family.is_partition {
+        return Err(wrong_type(format!("\"{name}\" is already a partition")));
+    }
+    if !child.family.parents.is_empty() {
+        return Err(wrong_type("cannot attach inheritance child as partition"));
+    }
+    if !child.family.children.is_empty() && !child.is_partitioned() {
+        return Err(wrong_type("cannot attach inheritance parent as partition"));
+    }
+    let below = changer.tables_below(child.id).await?;
+    if child.id == parent.id || below.contains(&parent.id) {
+        return Err(super::inherit::circular(&parent.name, name));
+    }
+    if child.is_temporary() != parent.is_temporary() {
+        let kind = |table: &TableDescriptor| {
+            if table.is_temporary() { "temporary" } else { "permanent" }
+        };
+        return Err(wrong_type(format!(
+            "cannot attach a {} relation as partition of {} relation \"{}\"",
+            kind(&child),
+            kind(parent),
+            parent.name
+        )));
+    }
+    for column in child.columns.iter().filter(|column| !column.hidden) {
+        if parent.counterpart(column).is_none() {
+            let text = format!(
+                "table \"{name}\" contains column \"{}\" not found in parent \"{}\"",
+                column.name, parent.name
+            );
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text)
+                .detail("The new partition may contain only the columns present in parent."));
+        }
+    }
+    super::inherit::check_fits(parent, &child)?;
+    let bound = bound_for(changer, parent, name, said).await?;
+    if let Some(condition) = partition::condition(parent, &bound) {
+        let text = format!("select 1 from {} where not ({condition}) limit 1", quoted(&child));
+        if !changer.cx.query(&text).await?.is_empty() {
+            let text =
+                format!("partition constraint of relation \"{name}\" is violated by some row");
+            return Err(
+                SqlError::new(SqlState::CHECK_VIOLATION, text).about(about(&child, None, None))
+            );
+        }
+    }
+    let mut table = (*child).clone();
+    table.columns.iter_mut().filter(|column| !column.hidden).for_each(|c| c.inherited = true);
+    for check in &mut table.checks {
+        check.inherited = parent.checks.iter().any(|above| above.name == check.name);
+    }
+    changer.put_table(&child, table)?;
+    enter_partition(changer, parent.id, child.id, bound).await
+}
+
+/// Runs DETACH PARTITION, which leaves a standalone table.
+pub(super) async fn detach(
+    changer: &mut SchemaChanger<'_>,
+    parent: &Table,
+    name: &Name,
+) -> SqlResult<()> {
+    let child = changer.cx.stored_table(name).await?;
+    if parent.family.bound_of(child.id).is_none() {
+        let text = format!(
+            "relation \"{}\" is not a partition of relation \"{}\"",
+            child.name, parent.name
+        );
+        return Err(SqlError::new(SqlState::UNDEFINED_TABLE, text));
+    }
+    propagate::check_not_referred(changer, &child).await?;
+    let old = changer.cx.begin_change(parent.id).await?;
+    let mut table = (*old).clone();
+    table.family.children.retain(|other| other.table != child.id);
+    changer.put_table(&old, table)?;
+    let old = changer.cx.begin_change(child.id).await?;
+    let mut table = (*old).clone();
+    table.family.parents.clear();
+    table.family.is_partition = false;
+    table.columns.iter_mut().for_each(|column| column.inherited = false);
+    table.checks.iter_mut().for_each(|check| check.inherited = false);
+    table.indexes.iter_mut().for_each(|index| index.parent = None);
+    changer.put_table(&old, table)?;
+    trigger::part_triggers(changer, child.id).await?;
+    propagate::part_keys(changer, child.id).await
+}

@@ -1,0 +1,372 @@
+//! Propagates checks to descendants, and indexes, foreign keys and triggers to partitions.
+//!
+//! - A1. A partition's copy names its `parent` and can be dropped only with it.
+//! - A2. A foreign key from a partitioned table has one back-reference, and referencing rows are
+//!   found through the parent. A key to a partitioned table has one in every partition, where the
+//!   rows live.
+
+use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableId};
+use sql_exec::sink::Notice;
+use sql_parse::{ConstraintKind, Name};
+use sql_statement::context::{quote, quoted};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use super::counterpart::{is_like, there};
+use super::like::{self, key_of};
+use super::{alter_constraint, foreign_key, inherit, trigger};
+use crate::changer::{SchemaChanger, Table};
+use crate::columns::column_name;
+use crate::errors::{
+    about, check_conflict, duplicate_constraint, notice, shown_key, undefined_object, wrong_type,
+};
+
+impl SchemaChanger<'_> {
+    /// Adds missing inherited definitions to all descendants.
+    pub(super) async fn fit_below(
+        &mut self,
+        id: TableId,
+        notices: &mut Vec<Notice>,
+    ) -> SqlResult<()> {
+        // The descendants must change atomically.
+        self.cx.open.alone = false;
+        let above = self.cx.begin_change(id).await?;
+        for child in &above.family.children {
+            Box::pin(fit_checks(self, &above, child.table, notices)).await?;
+            if above.is_partitioned() {
+                Box::pin(fit_indexes(self, &above, child.table)).await?;
+                fit_foreign_keys(self, &above, child.table).await?;
+                trigger::fit_triggers(self, &above, child.table).await?;
+            }
+            Box::pin(self.fit_below(child.table, notices)).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives partitions only the foreign keys and triggers of the table above. An index that was
+    /// created with ONLY stays incomplete: a restore adds and attaches its parts itself.
+    pub(super) async fn fit_write_rules_below(&mut self, id: TableId) -> SqlResult<()> {
+        self.cx.open.alone = false;
+        let above = self.cx.begin_change(id).await?;
+        if !above.is_partitioned() {
+            return Ok(());
+        }
+        for child in &above.family.children {
+            fit_foreign_keys(self, &above, child.table).await?;
+            trigger::fit_triggers(self, &above, child.table).await?;
+            Box::pin(self.fit_write_rules_below(child.table)).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives descendants only the checks of the table above, and likewise leaves indexes alone.
+    pub(super) async fn fit_checks_below(
+        &mut self,
+        id: TableId,
+        notices: &mut Vec<Notice>,
+    ) -> SqlResult<()> {
+        self.cx.open.alone = false;
+        let above = self.cx.begin_change(id).await?;
+        for child in &above.family.children {
+            Box::pin(fit_checks(self, &above, child.table, notices)).await?;
+            Box::pin(self.fit_checks_below(child.table, notices)).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn fit_checks(
+    changer: &mut SchemaChanger<'_>,
+    above: &Table,
+    id: TableId,
+    notices: &mut Vec<Notice>,
+) -> SqlResult<()> {
+    for check in inherit::checks_of(above) {
+        let below = changer.cx.begin_change(id).await?;
+        let (Some(name), ConstraintKind::Check { expr, .. }) = (&check.name, &check.kind) else {
+            continue;
+        };
+        match below.checks.iter().find(|own| own.name == *name) {
+            Some(own) if own.expr == *expr => {
+                if own.no_inherit {
+                    return Err(check_conflict(&below, name, "non-inherited"));
+                }
+                if !own.validated && !own.inherited && !check.not_valid {
+                    return Err(check_conflict(&below, name, "NOT VALID"));
+                }
+                if !own.inherited && !below.family.is_partition {
+                    let text = format!("merging constraint \"{name}\" with inherited definition");
+                    notices.push(notice(text));
+                }
+            }
+            Some(_) => return Err(duplicate_constraint(&below, name)),
+            None => {
+                alter_constraint::alter_add_constraint(changer, &below, &check).await?;
+                let now = changer.cx.begin_change(id).await?;
+                let mut table = (*now).clone();
+                if let Some(own) = table.checks.iter_mut().find(|own| own.name == *name) {
+                    own.inherited = true;
+                }
+                changer.put_table(&now, table)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Gives a partition its parent's indexes, adopting matching ones.
+async fn fit_indexes(changer: &mut SchemaChanger<'_>, above: &Table, id: TableId) -> SqlResult<()> {
+    for whole in above.indexes.iter().filter(|index| !index.name.is_empty()) {
+        let below = changer.cx.begin_change(id).await?;
+        if below.indexes.iter().any(|part| part.parent == Some(whole.oid)) {
+            continue;
+        }
+        let fits = |table: &Table| {
+            let free = table.indexes.iter().filter(|part| part.parent.is_none());
+            let mut fitting = free.filter(|part| is_like(above, whole, table, part));
+            fitting.next().map(|part| part.id)
+        };
+        if fits(&below).is_none() {
+            match whole.constraint {
+                true => {
+                    alter_constraint::alter_add_constraint(changer, &below, &key_of(above, whole))
+                        .await?
+                }
+                false => like::index_like(changer, id, above, whole).await?,
+            }
+        }
+        let now = changer.cx.begin_change(id).await?;
+        let part = fits(&now).ok_or_else(|| SqlError::internal("no matching index"))?;
+        let mut table = (*now).clone();
+        if let Some(index) = table.indexes.iter_mut().find(|index| index.id == part) {
+            index.parent = Some(whole.oid);
+        }
+        changer.put_table(&now, table)?;
+    }
+    Ok(())
+}
+
+async fn fit_foreign_keys(
+    changer: &mut SchemaChanger<'_>,
+    above: &Table,
+    id: TableId,
+) -> SqlResult<()> {
+    let gone = || SqlError::internal("a partition without a column");
+    for whole in &above.foreign_keys {
+        let below = changer.cx.begin_change(id).await?;
+        let root = whole.parent.unwrap_or(whole.oid);
+        if below.foreign_keys.iter().any(|part| part.parent == Some(root))
+            || adopt_foreign_key(changer, above, whole, &below).await?
+        {
+            continue;
+        }
+        let taken: Vec<_> = below.constraint_names().map(str::to_owned).collect();
+        let name = match taken.contains(&whole.name) {
+            false => whole.name.clone(),
+            true => {
+                let names = whole.columns.iter().map(|id| column_name(above, *id));
+                let names: Vec<&str> = names.collect();
+                changer.free_name(&below, &names, "fkey", &taken).await?
+            }
+        };
+        let part = ForeignKeyDescriptor {
+            oid: changer.allocate(1).await?,
+            name,
+            columns: there(above, &whole.columns, &below).ok_or_else(gone)?,
+            set_columns: there(above, &whole.set_columns, &below).ok_or_else(gone)?,
+            parent: Some(root),
+            ..whole.clone()
+        };
+        let mut table = (*below).clone();
+        table.foreign_keys.push(part.clone());
+        changer.put_table(&below, table)?;
+        if part.validated {
+            let now = changer.cx.begin_change(id).await?;
+            foreign_key::check_foreign_key(changer, &now, &part).await?;
+        }
+    }
+    let below = changer.cx.begin_change(id).await?;
+    let mut table = (*below).clone();
+    for reference in &above.references {
+        if !table.references.iter().any(|known| known.oid == reference.oid) {
+            let columns = there(above, &reference.columns, &below).ok_or_else(gone)?;
+            table.references.push(ReferenceDescriptor { columns, ..reference.clone() });
+        }
+    }
+    if table.references.len() > below.references.len() {
+        changer.put_table(&below, table)?;
+    }
+    Ok(())
+}
+
+/// Attaches a partition's equivalent foreign key to the parent's key.
+async fn adopt_foreign_key(
+    changer: &mut SchemaChanger<'_>,
+    above: &Table,
+    whole: &ForeignKeyDescriptor,
+    below: &Table,
+) -> SqlResult<bool> {
+    let columns = there(above, &whole.columns, below);
+    let set_columns = there(above, &whole.set_columns, below);
+    let says = |key: &ForeignKeyDescriptor| {
+        let ForeignKeyDescriptor { target, ref target_columns, match_full, .. } = *key;
+        (target, target_columns.clone(), match_full, key.on_delete, key.on_update, key.deferral)
+    };
+    let is_same = |own: &&ForeignKeyDescriptor| {
+        own.parent.is_none()
+            && own.validated == whole.validated
+            && columns.as_ref() == Some(&own.columns)
+            && set_columns.as_ref() == Some(&own.set_columns)
+            && says(own) == says(whole)
+    };
+    let Some(own) = below.foreign_keys.iter().find(is_same) else { return Ok(false) };
+    let (own, root) = (own.oid, whole.parent.unwrap_or(whole.oid));
+    let parts = changer.tables_below(below.id).await?;
+    for id in [below.id].into_iter().chain(parts) {
+        let old = changer.cx.begin_change(id).await?;
+        let mut table = (*old).clone();
+        for key in &mut table.foreign_keys {
+            if key.oid == own || key.parent == Some(own) {
+                key.parent = Some(root);
+            }
+        }
+        changer.put_table(&old, table)?;
+    }
+    // Referenced tables record only the parent's key.
+    let targets = changer.tables_below(whole.target).await?;
+    for id in [whole.target].into_iter().chain(targets) {
+        let old = changer.cx.begin_change(id).await?;
+        let mut table = (*old).clone();
+        table.references.retain(|reference| reference.oid != own);
+        changer.put_table(&old, table)?;
+    }
+    Ok(true)
+}
+
+/// Makes a detached partition's foreign keys independent.
+pub(super) async fn part_keys(changer: &mut SchemaChanger<'_>, id: TableId) -> SqlResult<()> {
+    let old = changer.cx.begin_change(id).await?;
+    let mut table = (*old).clone();
+    let mut own = Vec::new();
+    for key in &mut table.foreign_keys {
+        if let Some(root) = key.parent.take() {
+            own.push((root, key.clone()));
+        }
+    }
+    // References to the former parent no longer apply.
+    let mut refers = Vec::new();
+    for reference in &table.references {
+        let from =
+            changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, reference.table).await?;
+        let keys = from.iter().flat_map(|from| &from.foreign_keys);
+        let is_own = keys.clone().any(|key| key.oid == reference.oid && key.target == id);
+        refers.extend(is_own.then_some(reference.oid));
+    }
+    table.references.retain(|reference| refers.contains(&reference.oid));
+    changer.put_table(&old, table)?;
+    let below = changer.tables_below(id).await?;
+    for (root, key) in own {
+        for part in &below {
+            let old = changer.cx.begin_change(*part).await?;
+            let mut table = (*old).clone();
+            for known in &mut table.foreign_keys {
+                if known.parent == Some(root) {
+                    known.parent = Some(key.oid);
+                }
+            }
+            changer.put_table(&old, table)?;
+        }
+        let old = changer.cx.follow_change(key.target).await?;
+        let mut target = (*old).clone();
+        let (oid, columns) = (key.oid, key.target_columns.clone());
+        target.references.push(ReferenceDescriptor { oid, table: id, columns });
+        changer.put_table(&old, target)?;
+        changer.fit_write_rules_below(key.target).await?;
+    }
+    Ok(())
+}
+
+/// Fails with 23503 if a departing partition's rows are referenced through its parent.
+pub(crate) async fn check_not_referred(
+    changer: &mut SchemaChanger<'_>,
+    part: &Table,
+) -> SqlResult<()> {
+    for reference in &part.references {
+        let from =
+            changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, reference.table).await?;
+        let Some(from) = from else { continue };
+        let key = from.foreign_keys.iter().find(|key| key.oid == reference.oid);
+        let Some(key) = key.filter(|key| key.target != part.id) else { continue };
+        let equal = key.columns.iter().zip(&reference.columns).map(|(from_id, to)| {
+            let (one, other) = (column_name(&from, *from_id), column_name(part, *to));
+            format!("f.{} = p.{}", quote(one), quote(other))
+        });
+        let equal = equal.collect::<Vec<_>>().join(" and ");
+        let shown = reference.columns.iter().map(|id| quote(column_name(part, *id)));
+        let shown = shown.map(|name| format!("p.{name}")).collect::<Vec<_>>().join(", ");
+        let text = format!(
+            "select {shown} from {} f join {} p on {equal} limit 1",
+            quoted(&from),
+            quoted(part)
+        );
+        if let Some(row) = changer.cx.query(&text).await?.pop() {
+            let (name, fkey) = (&part.name, &key.name);
+            let text =
+                format!("removing partition \"{name}\" violates foreign key constraint \"{fkey}\"");
+            let shown = shown_key(part, reference.columns.iter().copied(), &row);
+            return Err(SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, text)
+                .detail(format!("{shown} is still referenced from table \"{}\".", from.name))
+                .about(about(&from, None, Some(fkey))));
+        }
+    }
+    Ok(())
+}
+
+/// ALTER INDEX … ATTACH PARTITION.
+pub(super) async fn attach_index(
+    changer: &mut SchemaChanger<'_>,
+    whole: &Name,
+    part: &Name,
+) -> SqlResult<()> {
+    let missing = |name: &Name| undefined_object(format!("index \"{}\" does not exist", name.name));
+    let (above, whole_index) = changer.find_index(whole).await?.ok_or_else(|| missing(whole))?;
+    let (below, index) = changer.find_index(part).await?.ok_or_else(|| missing(part))?;
+    let cannot = format!(
+        "cannot attach index \"{}\" as a partition of index \"{}\"",
+        index.name, whole_index.name
+    );
+    if above.family.bound_of(below.id).is_none() {
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, cannot).detail(format!(
+            "Index \"{}\" is not an index on any partition of table \"{}\".",
+            index.name, above.name
+        )));
+    }
+    let has = |known: &&IndexDescriptor| known.parent == Some(whole_index.oid);
+    if let Some(known) = below.indexes.iter().find(has) {
+        if known.id == index.id {
+            return Ok(());
+        }
+        let text = format!("Another index is already attached for partition \"{}\".", below.name);
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, cannot).detail(text));
+    }
+    if !is_like(&above, &whole_index, &below, &index) {
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, cannot)
+            .detail("The index definitions do not match."));
+    }
+    let old = changer.cx.begin_change(below.id).await?;
+    let mut table = (*old).clone();
+    if let Some(part) = table.indexes.iter_mut().find(|known| known.id == index.id) {
+        part.parent = Some(whole_index.oid);
+    }
+    changer.put_table(&old, table)
+}
+
+/// Fails with 42809 for TRUNCATE ONLY on a partitioned table.
+pub(super) fn check_only(table: &TableDescriptor, only: bool) -> SqlResult<()> {
+    if only && table.is_partitioned() {
+        return Err(wrong_type("cannot truncate only a partitioned table").hint(
+            "Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly.",
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,351 @@
+//! CREATE, ALTER and DROP SEQUENCE; and the sequences that columns have.
+
+use sql_catalog::descriptor::sequence::{
+    SequenceDescriptor, SequenceOwner, SequenceState, bounds_of, columns,
+};
+use sql_catalog::descriptor::{DescriptorKind, OnCommit, Persistence, TableDescriptor, TableId};
+use sql_catalog::system;
+use sql_exec::OrSql;
+use sql_parse::{
+    AlterSequence, AlterSequenceAction, CreateSequence, Name, OwnedBy, SequenceOption,
+};
+use sql_schema::sequence::{self, Stored, not_a_sequence};
+use sql_statement::context::undefined;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
+
+use super::temporary;
+use crate::access::owner;
+use crate::bodies;
+use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::errors::{notice, taken};
+
+impl Run for CreateSequence {
+    const NAME: &str = "CREATE SEQUENCE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        create_sequence(changer, self).await
+    }
+}
+
+impl Run for AlterSequence {
+    const NAME: &str = "ALTER SEQUENCE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        alter_sequence(changer, self).await
+    }
+}
+
+async fn create_sequence(
+    changer: &mut SchemaChanger<'_>,
+    create: &CreateSequence,
+) -> SqlResult<Done> {
+    let tag = || "CREATE SEQUENCE".to_owned();
+    let (schema, persistence) = changer.place_of(&create.name, create.persistence).await?;
+    let name = &create.name.name;
+    if changer.is_named(&schema, name).await? {
+        if !create.if_not_exists {
+            return Err(taken(name));
+        }
+        let text = format!("relation \"{name}\" already exists, skipping");
+        return Ok((tag(), vec![SqlError::new(SqlState::DUPLICATE_TABLE, text)]));
+    }
+    let (mut sequence, state) = described(&create.options, None, SqlType::Int8)?;
+    sequence.owner = owner_in(changer, &create.options, &schema).await?.flatten();
+    make_sequence(changer, (&schema, name), persistence, sequence, state).await?;
+    Ok((tag(), Vec::new()))
+}
+
+/// Writes a new sequence.
+pub(super) async fn make_sequence(
+    changer: &mut SchemaChanger<'_>,
+    (schema, name): (&str, &str),
+    persistence: Persistence,
+    sequence: SequenceDescriptor,
+    state: SequenceState,
+) -> SqlResult<TableId> {
+    let id = TableId(changer.allocate(1).await?);
+    let kind = DescriptorKind::Sequence(sequence);
+    let mut table = TableDescriptor::new(id, schema, name, kind).with_columns(columns());
+    table.persistence = match persistence {
+        _ if system::is_temporary_schema(schema) => Persistence::Temporary(OnCommit::PreserveRows),
+        persistence => persistence,
+    };
+    changer.cx.open.catalog.create(&mut changer.cx.open.txn, table)?;
+    sequence::put(&mut changer.cx.open.txn, changer.cx.session.engine.database.place(id), state)
+        .or_sql()?;
+    Ok(id)
+}
+
+/// Resolves OWNED BY: `None` if absent, `Some(None)` for NONE.
+async fn owner_in(
+    changer: &mut SchemaChanger<'_>,
+    options: &[SequenceOption],
+    schema: &str,
+) -> SqlResult<Option<Option<SequenceOwner>>> {
+    let said = options.iter().find_map(|option| match option {
+        SequenceOption::Owned(owned) => Some(owned),
+        _ => None,
+    });
+    let (name, column) = match said {
+        None => return Ok(None),
+        Some(OwnedBy::None) => return Ok(Some(None)),
+        Some(OwnedBy::Unclear) => {
+            let error = SqlError::new(SqlState::SYNTAX_ERROR, "invalid OWNED BY option");
+            return Err(error.hint("Specify OWNED BY table.column or OWNED BY NONE."));
+        }
+        Some(OwnedBy::Column { table, column }) => (table, column),
+    };
+    let Some(table) = changer.cx.find_table(name).await? else {
+        return Err(SqlError { position: None, ..undefined(name) });
+    };
+    if !table.is_stored() {
+        let text = format!("sequence cannot be owned by relation \"{}\"", table.name);
+        let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, text);
+        return Err(match table.sequence() {
+            Some(_) => error.detail("This operation is not supported for sequences."),
+            None => error,
+        });
+    }
+    if changer.cx.check_owns(&table).is_err() {
+        let text = "sequence must have same owner as table it is linked to";
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
+    }
+    if table.schema != schema {
+        let text = "sequence must be in same schema as table it is linked to";
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
+    }
+    let column = crate::columns::column(&table, column)?.id;
+    Ok(Some(Some(SequenceOwner { table: table.id, column, identity: false })))
+}
+
+/// Looks up a sequence by name.
+async fn sequence_named(changer: &mut SchemaChanger<'_>, name: &Name) -> SqlResult<Option<Table>> {
+    match changer.cx.find_table(name).await? {
+        Some(table) if table.sequence().is_some() => Ok(Some(table)),
+        Some(table) => Err(not_a_sequence(&table)),
+        None => match changer.cx.find_object(name).await? {
+            Some(_) => {
+                let text = format!("\"{}\" is not a sequence", name.name);
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text))
+            }
+            None => Ok(None),
+        },
+    }
+}
+
+async fn alter_sequence(changer: &mut SchemaChanger<'_>, alter: &AlterSequence) -> SqlResult<Done> {
+    let tag = || "ALTER SEQUENCE".to_owned();
+    let Some(found) = sequence_named(changer, &alter.name).await? else {
+        if alter.if_exists {
+            let name = &alter.name.name;
+            let text = format!("relation \"{name}\" does not exist, skipping");
+            return Ok((tag(), vec![notice(text)]));
+        }
+        return Err(undefined(&alter.name));
+    };
+    match &alter.action {
+        AlterSequenceAction::Options(options) => {
+            change_sequence(changer, found.id, options).await?;
+        }
+        AlterSequenceAction::Rename(name) => {
+            let actions = [sql_parse::AlterAction::Rename(name.clone())];
+            let renamed = bodies::before_rename(changer, &found, &actions).await?;
+            rename_sequence(changer, found.id, name).await?;
+            bodies::follow_rename(changer, renamed, &found, &actions).await?;
+        }
+        AlterSequenceAction::SetSchema(schema) => {
+            if let Some(SequenceOwner { table, .. }) =
+                found.sequence().and_then(|sequence| sequence.owner)
+            {
+                let open = &mut *changer.cx.open;
+                let table = open.catalog.table_by_id(&mut open.txn, table).await?;
+                let table = table.map_or(String::new(), |table| table.name.clone());
+                let text = "cannot move an owned sequence into another schema";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).detail(format!(
+                    "Sequence \"{}\" is linked to table \"{table}\".",
+                    found.name
+                )));
+            }
+            changer.set_schema(&found, schema).await?;
+        }
+        AlterSequenceAction::SetLogged(logged) => {
+            let old = changer.cx.begin_change(found.id).await?;
+            temporary::set_logged(changer, &old, *logged).await?;
+        }
+        AlterSequenceAction::Owner(to) => owner::give_to(changer, found.id, to).await?,
+    }
+    Ok((tag(), Vec::new()))
+}
+
+/// RENAME TO.
+pub(super) async fn rename_sequence(
+    changer: &mut SchemaChanger<'_>,
+    id: TableId,
+    name: &str,
+) -> SqlResult<()> {
+    let old = changer.cx.begin_change(id).await?;
+    changer.check_free(&old.schema, name).await?;
+    let table = TableDescriptor { name: name.to_owned(), ..(*old).clone() };
+    changer.put_table(&old, table)
+}
+
+/// Acquires a sequence's schema lock and locks its state.
+async fn begin_change_of_sequence(
+    changer: &mut SchemaChanger<'_>,
+    id: TableId,
+) -> SqlResult<(Table, Stored)> {
+    let old = changer.cx.begin_change(id).await?;
+    let stored =
+        sequence::lock(&mut changer.cx.open.txn, changer.cx.session.engine.database.place(id))
+            .await
+            .or_sql()??;
+    let stored = stored.ok_or_else(|| SqlError::internal("sequence not found"))?;
+    Ok((old, stored))
+}
+
+/// Alters a sequence's definition and, with RESTART, its state.
+pub(super) async fn change_sequence(
+    changer: &mut SchemaChanger<'_>,
+    id: TableId,
+    options: &[SequenceOption],
+) -> SqlResult<()> {
+    let (old, stored) = begin_change_of_sequence(changer, id).await?;
+    let Some(before) = old.sequence().copied() else { return Err(not_a_sequence(&old)) };
+    let state = stored.state.unwrap_or_else(|| before.beginning());
+    let (mut sequence, next) = described(options, Some((before, state)), before.ty)?;
+    if let Some(owner) = owner_in(changer, options, &old.schema).await? {
+        if let Some(SequenceOwner { table, identity: true, .. }) = before.owner {
+            let table =
+                changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, table).await?;
+            let text = "cannot change ownership of identity sequence";
+            let linked = table.map_or(String::new(), |table| table.name.clone());
+            let detail = format!("Sequence \"{}\" is linked to table \"{linked}\".", old.name);
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).detail(detail));
+        }
+        sequence.owner = owner;
+    }
+    if next != state {
+        sequence::put(&mut changer.cx.open.txn, changer.cx.session.engine.database.place(id), next)
+            .or_sql()?;
+    }
+    let table = TableDescriptor { kind: DescriptorKind::Sequence(sequence), ..(*old).clone() };
+    changer.put_table(&old, table)
+}
+
+/// Runs TRUNCATE … RESTART IDENTITY. The new descriptor version invalidates cached values.
+pub(super) async fn restart_sequence(
+    changer: &mut SchemaChanger<'_>,
+    id: TableId,
+) -> SqlResult<()> {
+    change_sequence(changer, id, &[SequenceOption::Restart(None)]).await
+}
+
+fn invalid(text: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
+}
+
+/// Applies options to a new or existing sequence. Returns its definition and state.
+pub(super) fn described(
+    options: &[SequenceOption],
+    old: Option<(SequenceDescriptor, SequenceState)>,
+    ty: SqlType,
+) -> SqlResult<(SequenceDescriptor, SequenceState)> {
+    let before = old.map(|(sequence, _)| sequence);
+    let (mut reset_min, mut reset_max) = (old.is_none(), old.is_none());
+    // Bounds at the old type's limits move to the new type's, in either direction.
+    let (mut type_min, mut type_max) = (false, false);
+    let mut sequence = before.unwrap_or(SequenceDescriptor {
+        ty,
+        start: 0,
+        increment: 1,
+        min: 0,
+        max: 0,
+        cache: 1,
+        cycle: false,
+        owner: None,
+    });
+    for option in options {
+        match option {
+            SequenceOption::As(ty) => {
+                let bounds = bounds_of(sequence.ty);
+                if before.is_some() && *ty != sequence.ty {
+                    type_min = bounds.is_some_and(|(min, _)| sequence.min == min);
+                    type_max = bounds.is_some_and(|(_, max)| sequence.max == max);
+                }
+                sequence.ty = *ty;
+            }
+            SequenceOption::Increment(0) => {
+                return Err(invalid("INCREMENT must not be zero".into()));
+            }
+            SequenceOption::Increment(increment) => sequence.increment = *increment,
+            SequenceOption::Cycle(cycle) => sequence.cycle = *cycle,
+            SequenceOption::Max(max) => reset_max |= max.is_none(),
+            SequenceOption::Min(min) => reset_min |= min.is_none(),
+            _ => {}
+        }
+    }
+    let Some((least, greatest)) = bounds_of(sequence.ty) else {
+        return Err(invalid("sequence type must be smallint, integer, or bigint".into()));
+    };
+    let ascends = sequence.increment > 0;
+    if reset_max || type_max {
+        sequence.max = if ascends || type_max { greatest } else { -1 };
+    }
+    if reset_min || type_min {
+        sequence.min = if ascends && !type_min { 1 } else { least };
+    }
+    for option in options {
+        match option {
+            SequenceOption::Max(Some(max)) => sequence.max = *max,
+            SequenceOption::Min(Some(min)) => sequence.min = *min,
+            _ => {}
+        }
+    }
+    let SequenceDescriptor { min, max, .. } = sequence;
+    for (word, bound) in [("MAXVALUE", max), ("MINVALUE", min)] {
+        if !(least..=greatest).contains(&bound) {
+            let ty = sequence.ty.name();
+            let text = format!("{word} ({bound}) is out of range for sequence data type {ty}");
+            return Err(invalid(text));
+        }
+    }
+    if min >= max {
+        return Err(invalid(format!("MINVALUE ({min}) must be less than MAXVALUE ({max})")));
+    }
+    if before.is_none() {
+        sequence.start = if ascends { min } else { max };
+    }
+    let within = |word: &str, value: i64| match value {
+        value if value < min => {
+            Err(invalid(format!("{word} value ({value}) cannot be less than MINVALUE ({min})")))
+        }
+        value if value > max => {
+            Err(invalid(format!("{word} value ({value}) cannot be greater than MAXVALUE ({max})")))
+        }
+        _ => Ok(()),
+    };
+    if let Some(SequenceOption::Start(start)) =
+        options.iter().find(|option| matches!(option, SequenceOption::Start(_)))
+    {
+        sequence.start = *start;
+    }
+    within("START", sequence.start)?;
+    let mut state = old.map_or(sequence.beginning(), |(_, state)| state);
+    for option in options {
+        match option {
+            SequenceOption::Restart(value) => {
+                let last_value = value.unwrap_or(sequence.start);
+                let stamp = state.stamp + 1;
+                state = SequenceState { last_value, is_called: false, stamp };
+            }
+            SequenceOption::Cache(cache) => sequence.cache = *cache,
+            _ => {}
+        }
+    }
+    within("RESTART", state.last_value)?;
+    match sequence.cache {
+        1.. => Ok((sequence, state)),
+        cache => Err(invalid(format!("CACHE ({cache}) must be greater than zero"))),
+    }
+}

@@ -1,0 +1,247 @@
+//! ALTER ... CONFIGURE ZONE. A zone configuration takes effect at commit and changes no descriptor.
+//! Rebalancing follows asynchronously.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::system::ZONE_LABEL;
+use sql_exec::{OrSql, row};
+use sql_parse::{ConfigureZone, Name, ZoneTarget, ZoneValue};
+use sql_schema::comments::{self, Comment, PG_CLASS, PG_DATABASE};
+use sql_schema::zone::{PARAMETERS, invalid};
+use sql_statement::context::{quote, quoted};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::TxnError;
+use txn::zone_config::{MAX_ZONE_CONFIGS, ResolvedZoneConfig, ZoneConfig};
+
+use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::errors::notice;
+
+/// A key span that can have its own zone configuration.
+pub struct Zone {
+    /// The zone's name in ALTER syntax.
+    pub name: String,
+    /// The keys.
+    pub span: Range<Bytes>,
+    /// Start keys of the enclosing zones, widest first.
+    around: Vec<Bytes>,
+    /// The OIDs of the object's catalog and of the object.
+    object: Option<(u32, u32)>,
+    /// The zone's table, if any.
+    pub table: Option<Table>,
+}
+
+impl Run for ConfigureZone {
+    const NAME: &str = "ALTER ... CONFIGURE ZONE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        changer.cx.check_superuser("configure zones")?;
+        let zone = resolve(changer, &self.of).await?;
+        let old = config_at(changer, &zone.span.start).await?;
+        let mut rule = old.clone().filter(|_| !self.replaces).unwrap_or_default();
+        for (name, value) in self.parameters.iter().flatten() {
+            let known = PARAMETERS.iter().find(|known| known.name == name);
+            let known = known.ok_or_else(|| {
+                let names: Vec<&str> = PARAMETERS.iter().map(|known| known.name).collect();
+                invalid(format!("unrecognized zone configuration parameter \"{name}\""))
+                    .hint(format!("There are {}.", names.join(", ")))
+            })?;
+            let value = match value {
+                ZoneValue::Is(text) => Some(text.as_str()),
+                ZoneValue::OfParent => None,
+            };
+            (known.set)(&mut rule, value)?;
+        }
+        let terms = inherited_config(changer, &zone).await?.with(&rule);
+        check_voters(&terms)?;
+        let demanded: u32 = terms.constraints.iter().map(|demand| demand.replicas).sum();
+        if demanded as usize > terms.replicas {
+            let text = format!(
+                "constraints ask for {demanded} replicas, and num_replicas is {}",
+                terms.replicas
+            );
+            return Err(invalid(text));
+        }
+        let rule = (rule != ZoneConfig::default()).then_some(rule);
+        if let Some(object) = zone.object {
+            publish(changer, object, rule.as_ref())?;
+        }
+        if rule != old {
+            let set = changer.cx.open.txn.set_zone_config(zone.span.clone(), rule).await;
+            set.map_err(|error| match error {
+                TxnError::TooLarge => {
+                    let text = format!("more than {MAX_ZONE_CONFIGS} zone configurations");
+                    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
+                }
+                error => sql_exec::from_txn(error),
+            })?;
+        }
+        let unmet = unmet(changer, &terms).await;
+        let told = unmet.map(|unmet| notice(format!("cannot be had for now: {unmet}")));
+        Ok(("CONFIGURE ZONE".into(), told.into_iter().collect()))
+    }
+}
+
+/// Stores a rule as text beside the object's comments, where the system tables find it for dumps.
+fn publish(
+    changer: &mut SchemaChanger<'_>,
+    (class, oid): (u32, u32),
+    rule: Option<&ZoneConfig>,
+) -> SqlResult<()> {
+    let label = rule.map(|rule| {
+        let set = PARAMETERS
+            .iter()
+            .filter_map(|one| Some(format!("{} = {}", one.name, (one.show)(rule)?)));
+        Comment { class, text: set.collect::<Vec<_>>().join(", ") }
+    });
+    let database =
+        if class == PG_DATABASE { comments::SHARED } else { changer.cx.session.engine.database };
+    changer.cx.open.catalog.forget_comments();
+    comments::put(&mut changer.cx.open.txn, database, (oid, ZONE_LABEL), label)
+}
+
+/// Publishes the rules of a table, its indexes and its database that an earlier release stored.
+pub(crate) async fn publish_existing(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+) -> SqlResult<()> {
+    let mut spans = vec![
+        ((PG_DATABASE, table.database.0), Bytes::from(row::database_prefix(table.database))),
+        ((PG_CLASS, table.id.0), row::table_span(table.place()).start),
+    ];
+    spans.extend(
+        table
+            .indexes
+            .iter()
+            .map(|index| ((PG_CLASS, index.oid), row::index_span(table.place(), index.id).start)),
+    );
+    for (object, start) in spans {
+        if let Some(rule) = config_at(changer, &start).await? {
+            publish(changer, object, Some(&rule))?;
+        }
+    }
+    Ok(())
+}
+
+/// Turns the `zone` storage parameter of a table's indexes into their zone configurations.
+pub(crate) async fn apply_index_options(
+    changer: &mut SchemaChanger<'_>,
+    id: TableId,
+) -> SqlResult<()> {
+    let old = changer.cx.begin_change(id).await?;
+    let (mut table, mut labels) = ((*old).clone(), Vec::new());
+    for index in table.indexes.iter_mut().chain(&mut table.building) {
+        for (_, label) in index.options.extract_if(.., |(name, _)| name == "zone") {
+            let name = Name {
+                database: None,
+                schema: Some(old.schema.clone()),
+                name: index.name.clone(),
+                position: None,
+            };
+            labels.push(ConfigureZone::from_label(ZoneTarget::Index(name), &label)?);
+        }
+    }
+    if labels.is_empty() {
+        return Ok(());
+    }
+    if let Some(dry_run) = changer.dry_run(id) {
+        // A job would build the index in another key span.
+        dry_run.is_beyond_jobs = true;
+    }
+    changer.put_table(&old, table)?;
+    for label in labels {
+        Box::pin(label.run(changer)).await?;
+    }
+    Ok(())
+}
+
+/// Fails with 22023 if the voter count is even or exceeds the replica count.
+fn check_voters(terms: &ResolvedZoneConfig) -> SqlResult<()> {
+    let (what, voters) = match terms.voters {
+        Some(voters) if voters > terms.replicas => {
+            let text = format!("num_voters is {voters}, and num_replicas {}", terms.replicas);
+            return Err(invalid(text));
+        }
+        Some(voters) => ("num_voters", voters),
+        None => ("num_replicas", terms.replicas),
+    };
+    match voters % 2 {
+        1 => Ok(()),
+        _ => Err(invalid(format!("{what} must be odd: a range needs a majority of its voters"))),
+    }
+}
+
+/// Resolves a statement's target zone.
+pub async fn resolve(changer: &mut SchemaChanger<'_>, of: &ZoneTarget) -> SqlResult<Zone> {
+    let (all, data) =
+        (Bytes::new(), Bytes::from(row::database_prefix(changer.cx.session.engine.database)));
+    let end = Bytes::from_static(&[0xff]);
+    Ok(match of {
+        ZoneTarget::All => Zone {
+            name: "RANGE default".into(),
+            span: all..end,
+            around: Vec::new(),
+            object: None,
+            table: None,
+        },
+        ZoneTarget::Database(name) => Zone {
+            name: format!("DATABASE {}", quote(name)),
+            span: row::prefix_span(&row::database_prefix(changer.database_named(name).await?.id)),
+            around: vec![all],
+            object: Some((PG_DATABASE, changer.database_named(name).await?.id.0)),
+            table: None,
+        },
+        ZoneTarget::Table(name) => {
+            let table = changer.cx.stored_table(name).await?;
+            Zone {
+                name: format!("TABLE {}", quoted(&table)),
+                span: row::table_span(table.place()),
+                around: vec![all, data],
+                object: Some((PG_CLASS, table.id.0)),
+                table: Some(table),
+            }
+        }
+        ZoneTarget::Index(name) => {
+            let (table, index) = changer.index_or_primary(name, true).await?;
+            Zone {
+                name: format!("INDEX {}.{}", quote(&table.schema), quote(&index.name)),
+                span: row::index_span(table.place(), index.id),
+                around: vec![all, data, row::table_span(table.place()).start],
+                object: Some((PG_CLASS, index.oid)),
+                table: Some(table),
+            }
+        }
+    })
+}
+
+/// Reads the configuration of the zone that begins at `start`.
+pub async fn config_at(
+    changer: &mut SchemaChanger<'_>,
+    start: &Bytes,
+) -> SqlResult<Option<ZoneConfig>> {
+    changer.cx.open.txn.zone_config(start).await.or_sql()
+}
+
+/// Returns the configuration inherited from enclosing zones.
+pub async fn inherited_config(
+    changer: &mut SchemaChanger<'_>,
+    zone: &Zone,
+) -> SqlResult<ResolvedZoneConfig> {
+    let mut terms = (*changer.cx.session.engine.db.default_zone_config()).clone();
+    for start in &zone.around {
+        if let Some(rule) = config_at(changer, start).await? {
+            terms = terms.with(&rule);
+        }
+    }
+    Ok(terms)
+}
+
+/// Describes the requirements that the known nodes cannot satisfy.
+pub async fn unmet(changer: &SchemaChanger<'_>, terms: &ResolvedZoneConfig) -> Option<String> {
+    let nodes = changer.cx.session.engine.db.nodes().await.ok()?;
+    let places: Vec<_> =
+        nodes.iter().filter(|node| node.stays()).map(|node| node.place()).collect();
+    let unmet = terms.unmet(&places);
+    (!places.is_empty() && !unmet.is_empty()).then(|| unmet.join(", "))
+}

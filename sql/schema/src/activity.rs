@@ -1,0 +1,183 @@
+//! Tracks this node's sessions for `pg_stat_activity`.
+//!
+//! Each session updates its own entry, independently of other sessions. Readers visit all entries.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
+
+pub use sql_catalog::function::Addresses;
+
+/// Bytes that are kept of a statement's text: PostgreSQL's `track_activity_query_size`.
+const QUERY_BYTES: usize = 1_024;
+
+/// A session's state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ActivityState {
+    /// Running a statement.
+    Statement,
+    /// Waiting for the client.
+    #[default]
+    Nothing,
+    /// Idle in a transaction block.
+    Block,
+    /// Idle in a failed transaction block.
+    FailedBlock,
+}
+
+impl ActivityState {
+    /// Returns PostgreSQL's name for the state.
+    pub fn name(self) -> &'static str {
+        match self {
+            ActivityState::Statement => "active",
+            ActivityState::Nothing => "idle",
+            ActivityState::Block => "idle in transaction",
+            ActivityState::FailedBlock => "idle in transaction (aborted)",
+        }
+    }
+}
+
+/// A session's connection, as other sessions reach it.
+pub trait Remote: Send + Sync {
+    /// Cancels the running statement.
+    fn cancel(&self);
+    /// Terminates the connection and its statement.
+    fn end(&self);
+    /// Returns the endpoints of a network connection.
+    fn addresses(&self) -> Option<Addresses>;
+}
+
+/// A session, as others see it. Times are microseconds since 2000.
+#[derive(Clone)]
+pub struct Activity {
+    /// The login role.
+    pub role: u32,
+    /// The database's ID and name.
+    pub database: (DatabaseId, Arc<str>),
+    /// The client's `application_name`.
+    pub application: Arc<str>,
+    /// When the session connected, in microseconds since 2000.
+    pub connected: i64,
+    /// The session's state.
+    pub doing: ActivityState,
+    /// Time of the last state change.
+    pub since: i64,
+    /// When its transaction began, if it has one.
+    pub transaction: Option<i64>,
+    /// When its last statement began, if it has had one.
+    pub statement: Option<i64>,
+    /// The beginning of that statement's text.
+    pub query: String,
+    /// `None` if the session has no connection and so cannot be signalled.
+    pub connection: Option<Arc<dyn Remote>>,
+}
+
+/// A node's sessions, by connection ID.
+#[derive(Default)]
+pub struct Activities(Mutex<BTreeMap<i32, Arc<Mutex<Activity>>>>);
+
+/// A session's entry, removed on drop.
+pub struct ActivityEntry {
+    all: Arc<Activities>,
+    number: i32,
+    own: Arc<Mutex<Activity>>,
+}
+
+fn open<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Activity {
+    /// Returns the endpoints of a network connection.
+    pub fn addresses(&self) -> Option<Addresses> {
+        self.connection.as_ref()?.addresses()
+    }
+}
+
+impl Activities {
+    /// Registers a new session.
+    pub fn enter(
+        self: &Arc<Self>,
+        number: i32,
+        database: (DatabaseId, Arc<str>),
+        now: i64,
+    ) -> ActivityEntry {
+        let own = Arc::new(Mutex::new(Activity {
+            role: BOOTSTRAP_ROLE,
+            database,
+            application: "".into(),
+            connected: now,
+            doing: ActivityState::Nothing,
+            since: now,
+            transaction: None,
+            statement: None,
+            query: String::new(),
+            connection: None,
+        }));
+        open(&self.0).insert(number, own.clone());
+        ActivityEntry { all: self.clone(), number, own }
+    }
+
+    /// Looks up a local session by connection ID.
+    pub fn find(&self, number: i32) -> Option<Activity> {
+        let own = open(&self.0).get(&number)?.clone();
+        Some(open(&own).clone())
+    }
+
+    /// Terminates all local sessions in `database`.
+    pub(crate) fn end_all_in(&self, database: DatabaseId) {
+        let there = self.all().into_iter().filter(|(_, of_it)| of_it.database.0 == database);
+        there.filter_map(|(_, of_it)| of_it.connection).for_each(|connection| connection.end());
+    }
+
+    /// Returns a snapshot of all sessions.
+    pub fn all(&self) -> Vec<(i32, Activity)> {
+        let all = open(&self.0).clone();
+        all.into_iter().map(|(number, own)| (number, open(&own).clone())).collect()
+    }
+}
+
+impl ActivityEntry {
+    /// Records the session's login role.
+    pub fn set_role(&self, role: u32) {
+        open(&self.own).role = role;
+    }
+
+    /// Records the handle that cancels or terminates the session.
+    pub fn set_connection(&self, connection: Arc<dyn Remote>) {
+        open(&self.own).connection = Some(connection);
+    }
+
+    /// Records the start of a statement.
+    pub fn begin(&self, now: i64, text: &str, application: &Arc<str>) {
+        let mut own = open(&self.own);
+        own.query.clear();
+        own.query.push_str(&text[..text.floor_char_boundary(QUERY_BYTES)]);
+        if !Arc::ptr_eq(&own.application, application) {
+            own.application = application.clone();
+        }
+        (own.doing, own.since, own.statement) = (ActivityState::Statement, now, Some(now));
+        own.transaction.get_or_insert(now);
+    }
+
+    /// Marks the session idle after it has responded.
+    pub fn rest(&self, now: i64, doing: ActivityState) {
+        let mut own = open(&self.own);
+        (own.doing, own.since) = (doing, now);
+        if doing == ActivityState::Nothing {
+            own.transaction = None;
+        }
+    }
+}
+
+impl Drop for ActivityEntry {
+    fn drop(&mut self) {
+        let mut all = open(&self.all.0);
+        // The connection ID may have been reused.
+        if all.get(&self.number).is_some_and(|own| Arc::ptr_eq(own, &self.own)) {
+            all.remove(&self.number);
+        }
+    }
+}

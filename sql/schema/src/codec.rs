@@ -1,0 +1,736 @@
+//! How descriptors are stored: a version byte, then protobuf. Tags are never reused.
+
+mod family;
+mod index;
+mod layout;
+mod rights;
+mod routine;
+mod trigger;
+mod types;
+mod view;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use prost::Message;
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::foreign_key::{
+    ForeignKeyDescriptor, ReferenceDescriptor, ReferentialAction,
+};
+use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceOwner, SequenceState};
+use sql_catalog::descriptor::{
+    CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, DescriptorKind, Identity,
+    IndexDescriptor, Object, ObjectKind, OnCommit, Persistence, TableDescriptor, TableId,
+};
+use sql_exec::row::{decode_datum, encode_datum};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{Datum, UserType};
+use txn::db::TxnError;
+
+use family::{Relatives, decode_family, encode_family};
+use index::{Index, StorageOption, decode_index, decode_options, encode_index, encode_options};
+use layout::{StoredLayout, decode_layout, encode_layout};
+use rights::{
+    OwnedTable, StoredRoles, decode_roles, decode_table_rights, encode_roles, encode_table_rights,
+};
+use routine::{Routine, decode_routine, encode_routine};
+use trigger::{Trigger, decode_trigger, encode_trigger};
+use types::{
+    Collation, Enumeration, StoredUserType, Type, collation_of, decode_collation,
+    decode_column_type, decode_enum, decode_made, decode_type, encode_collation, encode_enum,
+    encode_type, enum_of, made_of, with_collation,
+};
+use view::{View, decode_view, encode_view};
+
+const VERSION: u8 = 1;
+/// The version of every descriptor written. Its definitions are bound SQL, which earlier builds
+/// cannot read. Versions 1 to 16 use the same message with fewer fields.
+const VERSION_17: u8 = 17;
+
+#[derive(Clone, PartialEq, Message)]
+struct Table {
+    #[prost(uint32, tag = "1")]
+    id: u32,
+    #[prost(uint64, tag = "2")]
+    version: u64,
+    #[prost(string, tag = "3")]
+    schema: String,
+    #[prost(string, tag = "4")]
+    name: String,
+    #[prost(message, repeated, tag = "5")]
+    columns: Vec<Column>,
+    #[prost(message, repeated, tag = "6")]
+    indexes: Vec<Index>,
+    #[prost(message, repeated, tag = "7")]
+    checks: Vec<Check>,
+    #[prost(uint32, tag = "8")]
+    next_column: u32,
+    #[prost(uint32, tag = "9")]
+    next_index: u32,
+    /// Since version 2.
+    #[prost(message, repeated, tag = "10")]
+    building: Vec<Index>,
+    /// Since version 3: it is a sequence.
+    #[prost(message, optional, tag = "11")]
+    sequence: Option<Sequence>,
+    /// Since version 4.
+    #[prost(message, repeated, tag = "12")]
+    foreign_keys: Vec<ForeignKey>,
+    /// Since version 4: foreign keys that refer to it.
+    #[prost(message, repeated, tag = "13")]
+    references: Vec<Reference>,
+    /// Since version 4: the query of a view.
+    #[prost(message, optional, tag = "14")]
+    view: Option<View>,
+    /// Since version 5: it is an enum.
+    #[prost(message, optional, tag = "30")]
+    enumeration: Option<Enumeration>,
+    /// Index into [`PERSISTENCES`].
+    #[prost(uint32, tag = "40")]
+    persistence: u32,
+    /// Since version 6: a user-defined type other than an enum.
+    #[prost(message, optional, tag = "31")]
+    made: Option<StoredUserType>,
+    /// Since version 8.
+    #[prost(message, optional, tag = "50")]
+    family: Option<Relatives>,
+    /// Since version 9: all overloads of a function name.
+    #[prost(message, repeated, tag = "60")]
+    routines: Vec<Routine>,
+    /// Since version 10.
+    #[prost(message, repeated, tag = "70")]
+    triggers: Vec<Trigger>,
+    #[prost(uint32, repeated, tag = "120")]
+    disabled_foreign_keys: Vec<u32>,
+    /// Since version 11.
+    #[prost(message, optional, tag = "80")]
+    rights: Option<OwnedTable>,
+    /// Since version 11.
+    #[prost(message, optional, tag = "81")]
+    roles: Option<StoredRoles>,
+    /// `None` means the first database. Single-database builds never read other databases' keys.
+    #[prost(uint32, optional, tag = "90")]
+    database: Option<u32>,
+    /// Since version 13: it is a collation.
+    #[prost(message, optional, tag = "91")]
+    collation: Option<Collation>,
+    /// Since version 15.
+    #[prost(message, optional, tag = "100")]
+    layout: Option<StoredLayout>,
+    /// Since version 17: its definitions are bound.
+    #[prost(bool, tag = "101")]
+    is_bound: bool,
+    /// Since version 17.
+    #[prost(message, repeated, tag = "102")]
+    options: Vec<StorageOption>,
+    /// Since version 17.
+    #[prost(uint32, optional, tag = "110")]
+    clustered_index: Option<u32>,
+    /// Since version 17.
+    #[prost(uint32, optional, tag = "111")]
+    replica_identity: Option<u32>,
+    /// Since version 17.
+    #[prost(uint32, optional, tag = "112")]
+    replica_index: Option<u32>,
+}
+
+/// A stored foreign key.
+#[derive(Clone, PartialEq, Message)]
+struct ForeignKey {
+    #[prost(uint32, tag = "1")]
+    oid: u32,
+    #[prost(string, tag = "2")]
+    name: String,
+    #[prost(uint32, repeated, tag = "3")]
+    columns: Vec<u32>,
+    #[prost(uint32, tag = "4")]
+    target: u32,
+    #[prost(uint32, repeated, tag = "5")]
+    target_columns: Vec<u32>,
+    #[prost(uint32, tag = "6")]
+    target_index: u32,
+    #[prost(bool, tag = "7")]
+    match_full: bool,
+    /// Index into [`ACTIONS`].
+    #[prost(uint32, tag = "8")]
+    on_delete: u32,
+    #[prost(uint32, tag = "9")]
+    on_update: u32,
+    /// Index into [`DEFERRALS`].
+    #[prost(uint32, tag = "10")]
+    deferral: u32,
+    #[prost(bool, tag = "11")]
+    not_valid: bool,
+    /// Since version 8.
+    #[prost(uint32, optional, tag = "20")]
+    parent: Option<u32>,
+    /// Since version 9.
+    #[prost(uint32, repeated, tag = "21")]
+    set_columns: Vec<u32>,
+}
+
+/// An incoming foreign key.
+#[derive(Clone, PartialEq, Message)]
+struct Reference {
+    #[prost(uint32, tag = "1")]
+    oid: u32,
+    #[prost(uint32, tag = "2")]
+    table: u32,
+    #[prost(uint32, repeated, tag = "3")]
+    columns: Vec<u32>,
+}
+
+/// Referential actions, by stored code.
+const ACTIONS: [ReferentialAction; 5] = [
+    ReferentialAction::NoAction,
+    ReferentialAction::Restrict,
+    ReferentialAction::Cascade,
+    ReferentialAction::SetNull,
+    ReferentialAction::SetDefault,
+];
+/// Deferral modes, by stored code.
+const DEFERRALS: [Deferral; 3] = [Deferral::Never, Deferral::Allowed, Deferral::Initially];
+/// Persistence modes, by stored code.
+const PERSISTENCES: [Persistence; 5] = [
+    Persistence::Permanent,
+    Persistence::Unlogged,
+    Persistence::Temporary(OnCommit::PreserveRows),
+    Persistence::Temporary(OnCommit::DeleteRows),
+    Persistence::Temporary(OnCommit::Drop),
+];
+
+/// Returns the stored code of `one`: its index in `all`.
+fn number_of<T: PartialEq>(all: &[T], one: &T) -> u32 {
+    all.iter().position(|known| known == one).unwrap_or_default() as u32
+}
+
+/// Returns the value for a stored code.
+fn numbered<T: Copy>(all: &[T], number: u32) -> SqlResult<T> {
+    let known = usize::try_from(number).ok().and_then(|number| all.get(number));
+    known.copied().ok_or_else(|| corrupted("an unknown option code"))
+}
+
+/// A stored sequence definition.
+#[derive(Clone, Copy, PartialEq, Message)]
+struct Sequence {
+    #[prost(message, optional, tag = "1")]
+    ty: Option<Type>,
+    #[prost(sint64, tag = "2")]
+    start: i64,
+    #[prost(sint64, tag = "3")]
+    increment: i64,
+    #[prost(sint64, tag = "4")]
+    min: i64,
+    #[prost(sint64, tag = "5")]
+    max: i64,
+    #[prost(sint64, tag = "6")]
+    cache: i64,
+    #[prost(bool, tag = "7")]
+    cycle: bool,
+    #[prost(message, optional, tag = "8")]
+    owner: Option<Owner>,
+}
+
+/// The column that owns a sequence.
+#[derive(Clone, Copy, PartialEq, Message)]
+struct Owner {
+    #[prost(uint32, tag = "1")]
+    table: u32,
+    #[prost(uint32, tag = "2")]
+    column: u32,
+    #[prost(bool, tag = "3")]
+    identity: bool,
+}
+
+/// A stored sequence state.
+#[derive(Clone, Copy, PartialEq, Message)]
+struct StoredSequenceState {
+    #[prost(sint64, tag = "1")]
+    last_value: i64,
+    #[prost(bool, tag = "2")]
+    is_called: bool,
+    /// Changes on every update.
+    #[prost(uint64, tag = "3")]
+    stamp: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Column {
+    #[prost(uint32, tag = "1")]
+    id: u32,
+    #[prost(string, tag = "2")]
+    name: String,
+    #[prost(message, optional, tag = "3")]
+    ty: Option<Type>,
+    #[prost(bool, tag = "4")]
+    not_null: bool,
+    #[prost(string, optional, tag = "5")]
+    default: Option<String>,
+    #[prost(bool, tag = "6")]
+    hidden: bool,
+    /// Since version 2. A datum as in rows.
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    missing: Option<Bytes>,
+    /// Since version 3: an identity column, [`ALWAYS`] or [`BY_DEFAULT`].
+    #[prost(uint32, tag = "8")]
+    identity: u32,
+    /// Since version 4.
+    #[prost(string, optional, tag = "9")]
+    generated: Option<String>,
+    /// Since version 5: the column's enum type or enum element type.
+    #[prost(message, optional, tag = "20")]
+    enumeration: Option<Enumeration>,
+    /// Since version 6: any other user-defined type or element type.
+    #[prost(message, optional, tag = "21")]
+    made: Option<StoredUserType>,
+    /// Since version 8.
+    #[prost(bool, tag = "30")]
+    inherited: bool,
+    /// Since version 13.
+    #[prost(message, optional, tag = "40")]
+    collation: Option<Collation>,
+}
+
+const ALWAYS: u32 = 1;
+const BY_DEFAULT: u32 = 2;
+
+#[derive(Clone, PartialEq, Message)]
+struct Check {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, tag = "2")]
+    expr: String,
+    #[prost(uint32, repeated, tag = "3")]
+    columns: Vec<u32>,
+    #[prost(bool, tag = "4")]
+    not_valid: bool,
+    /// Since version 8.
+    #[prost(bool, tag = "10")]
+    inherited: bool,
+    /// Since version 8.
+    #[prost(bool, tag = "11")]
+    no_inherit: bool,
+}
+
+/// The object that a name resolves to.
+#[derive(Clone, Copy, PartialEq, Message)]
+struct NameRecord {
+    /// The object's OID.
+    #[prost(uint32, tag = "1")]
+    oid: u32,
+    /// The table: itself, or the index's.
+    #[prost(uint32, tag = "2")]
+    table: u32,
+    /// [`TABLE_OR_INDEX`], [`SEQUENCE`] or another kind, possibly unknown to this build.
+    #[prost(uint32, tag = "3")]
+    kind: u32,
+}
+
+/// The table itself if it has the same oid, or else an index of it.
+const TABLE_OR_INDEX: u32 = 0;
+const SEQUENCE: u32 = 1;
+const VIEW: u32 = 2;
+const SCHEMA: u32 = 4;
+const MATERIALIZED_VIEW: u32 = 5;
+const TYPE: u32 = 3;
+const ROUTINES: u32 = 6;
+const COLLATION: u32 = 7;
+
+/// The counter of ids.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct NextId {
+    #[prost(uint32, tag = "1")]
+    pub(crate) id: u32,
+}
+
+/// A schema change's heartbeat. The change must commit before `until`.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Heartbeat {
+    /// The schema change's ID.
+    #[prost(fixed64, tag = "1")]
+    pub(crate) owner: u64,
+    /// Raw timestamp.
+    #[prost(fixed64, tag = "2")]
+    pub(crate) until: u64,
+}
+
+/// Locks a table against writers that hold no schema lease.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Fence {
+    /// The owner of the corresponding schema lock.
+    #[prost(fixed64, tag = "1")]
+    pub(crate) owner: u64,
+}
+
+/// A dependency between the two objects named in the key.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Link {}
+
+/// A comment on an object.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct CommentRecord {
+    /// The oid of the catalog that the object is in.
+    #[prost(uint32, tag = "1")]
+    pub(crate) class: u32,
+    #[prost(string, tag = "2")]
+    pub(crate) text: String,
+}
+
+/// Keys that must be deleted.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct PendingDrop {
+    /// Raw timestamp of the deleting task's last heartbeat.
+    #[prost(fixed64, tag = "1")]
+    pub(crate) since: u64,
+}
+
+fn corrupted(what: &str) -> SqlError {
+    SqlError::new(SqlState::DATA_CORRUPTED, format!("the catalog holds {what}"))
+}
+
+/// Encodes a version byte followed by the message.
+pub fn encode(message: &impl Message) -> Bytes {
+    encode_as(VERSION, message)
+}
+
+fn encode_as(version: u8, message: &impl Message) -> Bytes {
+    let mut bytes = BytesMut::with_capacity(1 + message.encoded_len());
+    bytes.put_u8(version);
+    bytes.put_slice(&message.encode_to_vec());
+    bytes.freeze()
+}
+
+/// Checks the version byte and decodes the message.
+pub fn decode<M: Message + Default>(bytes: &[u8]) -> SqlResult<M> {
+    decode_up_to(VERSION, bytes)
+}
+
+fn decode_up_to<M: Message + Default>(newest: u8, bytes: &[u8]) -> SqlResult<M> {
+    match bytes.split_first() {
+        Some((version, rest)) if (VERSION..=newest).contains(version) => {
+            M::decode(rest).map_err(|_| corrupted("an unreadable record"))
+        }
+        _ => Err(corrupted("a record of an unknown version")),
+    }
+}
+
+/// Returns whether `bytes` decodes as a descriptor, name record or sequence state.
+pub fn is_readable(bytes: &[u8]) -> bool {
+    decode_table(bytes).is_ok() | decode_object(bytes).is_ok() | decode_state(bytes).is_ok()
+}
+
+/// Encodes a descriptor.
+pub(crate) fn encode_table(table: &TableDescriptor) -> Bytes {
+    let columns = table.columns.iter().map(|column| Column {
+        id: column.id.0.into(),
+        name: column.name.clone(),
+        ty: Some(encode_type(column.ty)),
+        not_null: column.not_null,
+        default: column.default.clone(),
+        hidden: column.hidden,
+        missing: column.missing.as_ref().map(encode_missing),
+        identity: match column.identity {
+            None => 0,
+            Some(Identity::Always) => ALWAYS,
+            Some(Identity::ByDefault) => BY_DEFAULT,
+        },
+        generated: column.generated.clone(),
+        enumeration: enum_of(column.ty).map(encode_enum),
+        made: made_of(column.ty),
+        collation: collation_of(column.ty),
+        inherited: column.inherited,
+    });
+    let checks = table.checks.iter().map(|check| Check {
+        name: check.name.clone(),
+        expr: check.expr.clone(),
+        columns: numbers(&check.columns),
+        not_valid: !check.validated,
+        inherited: check.inherited,
+        no_inherit: check.no_inherit,
+    });
+    let made = table.user_type().and_then(|ty| made_of(ty.ty()));
+    let family = encode_family(&table.family);
+    let rights = encode_table_rights(&table.rights);
+    let roles = table.roles().map(encode_roles);
+    let layout = encode_layout(&table.layout);
+    let table = Table {
+        id: table.id.0,
+        version: table.version,
+        schema: table.schema.clone(),
+        name: table.name.clone(),
+        columns: columns.collect(),
+        indexes: table.indexes.iter().map(encode_index).collect(),
+        checks: checks.collect(),
+        next_column: table.next_column.into(),
+        next_index: table.next_index,
+        building: table.building.iter().map(encode_index).collect(),
+        is_bound: !table.is_unbound,
+        options: encode_options(&table.options),
+        clustered_index: table.clustered_index,
+        replica_identity: table.replica_identity.map(u32::from),
+        replica_index: table.replica_index,
+        sequence: table.sequence().map(encode_sequence),
+        foreign_keys: table.foreign_keys.iter().map(encode_foreign_key).collect(),
+        references: table.references.iter().map(encode_reference).collect(),
+        view: table.view().map(|view| encode_view(view, table.is_stored())),
+        enumeration: table.user_type().and_then(|ty| enum_of(ty.ty())).map(encode_enum),
+        persistence: number_of(&PERSISTENCES, &table.persistence),
+        made,
+        family,
+        layout,
+        routines: table.routines().iter().map(encode_routine).collect(),
+        triggers: table.triggers.iter().map(encode_trigger).collect(),
+        disabled_foreign_keys: table.disabled_foreign_keys.clone(),
+        rights,
+        roles,
+        collation: table.collation().map(encode_collation),
+        database: Some(table.database).filter(|id| *id != DatabaseId::FIRST).map(|id| id.0),
+    };
+    encode_as(VERSION_17, &table)
+}
+
+/// Encodes a name record.
+pub(crate) fn encode_object(object: Object) -> Bytes {
+    let kind = match object.kind {
+        ObjectKind::Table | ObjectKind::Index => TABLE_OR_INDEX,
+        ObjectKind::Sequence => SEQUENCE,
+        ObjectKind::View => VIEW,
+        ObjectKind::Schema => SCHEMA,
+        ObjectKind::MaterializedView => MATERIALIZED_VIEW,
+        ObjectKind::Type => TYPE,
+        ObjectKind::Routines => ROUTINES,
+        ObjectKind::Collation => COLLATION,
+    };
+    encode(&NameRecord { oid: object.oid, table: object.table.0, kind })
+}
+
+/// See [`encode_object`].
+pub(crate) fn decode_object(bytes: &[u8]) -> SqlResult<Object> {
+    let NameRecord { oid, table, kind } = decode(bytes)?;
+    let kind = match kind {
+        TABLE_OR_INDEX if oid == table => ObjectKind::Table,
+        TABLE_OR_INDEX => ObjectKind::Index,
+        SEQUENCE => ObjectKind::Sequence,
+        VIEW => ObjectKind::View,
+        SCHEMA => ObjectKind::Schema,
+        MATERIALIZED_VIEW => ObjectKind::MaterializedView,
+        TYPE => ObjectKind::Type,
+        ROUTINES => ObjectKind::Routines,
+        COLLATION => ObjectKind::Collation,
+        _ => return Err(corrupted("an unknown object kind")),
+    };
+    Ok(Object { kind, oid, table: TableId(table) })
+}
+
+fn encode_sequence(sequence: &SequenceDescriptor) -> Sequence {
+    let owner = sequence.owner.map(|owner| Owner {
+        table: owner.table.0,
+        column: owner.column.0.into(),
+        identity: owner.identity,
+    });
+    Sequence {
+        ty: Some(encode_type(sequence.ty)),
+        start: sequence.start,
+        increment: sequence.increment,
+        min: sequence.min,
+        max: sequence.max,
+        cache: sequence.cache,
+        cycle: sequence.cycle,
+        owner,
+    }
+}
+
+fn decode_sequence(sequence: Sequence) -> SqlResult<SequenceDescriptor> {
+    if sequence.increment == 0 || sequence.min >= sequence.max {
+        return Err(corrupted("a sequence without values"));
+    }
+    let owner = sequence.owner.map(|owner| {
+        let column = column_id(owner.column)?;
+        Ok(SequenceOwner { table: TableId(owner.table), column, identity: owner.identity })
+    });
+    Ok(SequenceDescriptor {
+        ty: decode_type(sequence.ty.unwrap_or_default())?,
+        start: sequence.start,
+        increment: sequence.increment,
+        min: sequence.min,
+        max: sequence.max,
+        cache: sequence.cache,
+        cycle: sequence.cycle,
+        owner: owner.transpose()?,
+    })
+}
+
+/// Encodes a sequence state.
+pub(crate) fn encode_state(state: SequenceState) -> Bytes {
+    let SequenceState { last_value, is_called, stamp } = state;
+    encode(&StoredSequenceState { last_value, is_called, stamp })
+}
+
+/// See [`encode_state`].
+pub(crate) fn decode_state(bytes: &[u8]) -> SqlResult<SequenceState> {
+    let StoredSequenceState { last_value, is_called, stamp } = decode(bytes)?;
+    Ok(SequenceState { last_value, is_called, stamp })
+}
+
+fn encode_missing(value: &Datum) -> Bytes {
+    encode_datum(value).expect("checked when the column was added")
+}
+
+fn numbers(columns: &[ColumnId]) -> Vec<u32> {
+    columns.iter().map(|column| column.0.into()).collect()
+}
+
+fn column_ids(numbers: &[u32]) -> SqlResult<Vec<ColumnId>> {
+    numbers.iter().map(|number| column_id(*number)).collect()
+}
+
+fn encode_foreign_key(key: &ForeignKeyDescriptor) -> ForeignKey {
+    ForeignKey {
+        oid: key.oid,
+        name: key.name.clone(),
+        columns: numbers(&key.columns),
+        target: key.target.0,
+        target_columns: numbers(&key.target_columns),
+        target_index: key.target_index,
+        match_full: key.match_full,
+        on_delete: number_of(&ACTIONS, &key.on_delete),
+        on_update: number_of(&ACTIONS, &key.on_update),
+        deferral: number_of(&DEFERRALS, &key.deferral),
+        not_valid: !key.validated,
+        parent: key.parent,
+        set_columns: numbers(&key.set_columns),
+    }
+}
+
+fn decode_foreign_key(key: ForeignKey) -> SqlResult<ForeignKeyDescriptor> {
+    Ok(ForeignKeyDescriptor {
+        oid: key.oid,
+        name: key.name,
+        columns: column_ids(&key.columns)?,
+        target: TableId(key.target),
+        target_columns: column_ids(&key.target_columns)?,
+        target_index: key.target_index,
+        match_full: key.match_full,
+        on_delete: numbered(&ACTIONS, key.on_delete)?,
+        on_update: numbered(&ACTIONS, key.on_update)?,
+        deferral: numbered(&DEFERRALS, key.deferral)?,
+        validated: !key.not_valid,
+        parent: key.parent,
+        set_columns: column_ids(&key.set_columns)?,
+    })
+}
+
+fn encode_reference(reference: &ReferenceDescriptor) -> Reference {
+    let columns = numbers(&reference.columns);
+    Reference { oid: reference.oid, table: reference.table.0, columns }
+}
+
+fn decode_reference(reference: &Reference) -> SqlResult<ReferenceDescriptor> {
+    let columns = column_ids(&reference.columns)?;
+    Ok(ReferenceDescriptor { oid: reference.oid, table: TableId(reference.table), columns })
+}
+
+fn column_id(id: u32) -> SqlResult<ColumnId> {
+    u16::try_from(id).map(ColumnId).map_err(|_| corrupted("a column number out of range"))
+}
+
+/// See [`encode_table`].
+pub fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
+    let table: Table = decode_up_to(VERSION_17, bytes)?;
+    let columns = table.columns.into_iter().map(|column| {
+        let ty = column.ty.unwrap_or_default();
+        let ty = with_collation(
+            decode_column_type(ty, column.enumeration, column.made)?,
+            column.collation,
+        )?;
+        Ok(ColumnDescriptor {
+            id: column_id(column.id)?,
+            name: column.name,
+            ty,
+            not_null: column.not_null,
+            default: column.default,
+            hidden: column.hidden,
+            missing: column.missing.map(|b| Ok(ty.adopt(decode_datum(&b)?))).transpose()?,
+            identity: match column.identity {
+                0 => None,
+                ALWAYS => Some(Identity::Always),
+                BY_DEFAULT => Some(Identity::ByDefault),
+                _ => return Err(corrupted("an unknown identity kind")),
+            },
+            generated: column.generated,
+            inherited: column.inherited,
+        })
+    });
+    let decoded = |indexes: Vec<Index>| -> SqlResult<Vec<IndexDescriptor>> {
+        indexes.into_iter().map(decode_index).collect()
+    };
+    let checks = table.checks.into_iter().map(|check| {
+        Ok(CheckDescriptor {
+            columns: column_ids(&check.columns)?,
+            validated: !check.not_valid,
+            inherited: check.inherited,
+            no_inherit: check.no_inherit,
+            name: check.name,
+            expr: check.expr,
+        })
+    });
+    let made = match (table.made, table.enumeration) {
+        (Some(made), _) => Some(decode_made(made)?),
+        (None, Some(ty)) => Some(UserType::Enum(decode_enum(ty)?)),
+        (None, None) => None,
+    };
+    let collation = table.collation.map(decode_collation).transpose()?;
+    Ok(TableDescriptor {
+        id: TableId(table.id),
+        version: table.version,
+        database: table.database.map_or(DatabaseId::FIRST, DatabaseId),
+        schema: table.schema,
+        name: table.name,
+        kind: if let Some(collation) = collation {
+            DescriptorKind::Collation(collation)
+        } else if let Some(sequence) = table.sequence {
+            DescriptorKind::Sequence(decode_sequence(sequence)?)
+        } else if let Some(ty) = made {
+            DescriptorKind::Type(ty)
+        } else if let Some(view) = table.view {
+            match view.materialized {
+                true => DescriptorKind::MaterializedView(decode_view(view)?),
+                false => DescriptorKind::View(decode_view(view)?),
+            }
+        } else if let Some(roles) = table.roles {
+            DescriptorKind::Roles(Box::new(decode_roles(roles)?))
+        } else if !table.routines.is_empty() {
+            // A routine descriptor is dropped with its last overload.
+            let routines = table.routines.into_iter().map(decode_routine);
+            DescriptorKind::Routines(routines.collect::<SqlResult<_>>()?)
+        } else {
+            DescriptorKind::Table
+        },
+        family: decode_family(table.family)?,
+        layout: decode_layout(table.layout)?,
+        triggers: table.triggers.into_iter().map(decode_trigger).collect::<SqlResult<_>>()?,
+        disabled_foreign_keys: table.disabled_foreign_keys,
+        persistence: numbered(&PERSISTENCES, table.persistence)?,
+        rights: decode_table_rights(table.rights),
+        columns: columns.collect::<SqlResult<_>>()?,
+        indexes: decoded(table.indexes)?,
+        building: decoded(table.building)?,
+        checks: checks.collect::<SqlResult<_>>()?,
+        foreign_keys: table
+            .foreign_keys
+            .into_iter()
+            .map(decode_foreign_key)
+            .collect::<SqlResult<_>>()?,
+        references: table.references.iter().map(decode_reference).collect::<SqlResult<_>>()?,
+        next_column: column_id(table.next_column)?.0,
+        is_unbound: !table.is_bound,
+        options: decode_options(table.options),
+        clustered_index: table.clustered_index,
+        replica_identity: table.replica_identity.and_then(char::from_u32),
+        replica_index: table.replica_index,
+        next_index: table.next_index,
+    })
+}
+
+/// Converts a decoding error to a transaction error.
+pub(crate) fn invalid(error: SqlError) -> TxnError {
+    TxnError::Invalid(error.message)
+}

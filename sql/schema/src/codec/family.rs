@@ -1,0 +1,186 @@
+//! The stored form of inheritance and partitioning.
+
+use bytes::Bytes;
+use prost::Message;
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::family::{
+    Bound, BoundValue, Child, Family, KeyPart, KeySource, Partitioning, Strategy,
+};
+use sql_exec::row::{decode_datum, encode_datum};
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, SqlType};
+
+use super::types::{AnyType, decode_any, encode_any};
+use super::{column_id, corrupted, number_of, numbered};
+
+/// A table's parents, children and partition key.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Relatives {
+    #[prost(uint32, repeated, tag = "1")]
+    parents: Vec<u32>,
+    #[prost(bool, tag = "2")]
+    is_partition: bool,
+    #[prost(message, repeated, tag = "3")]
+    children: Vec<StoredChild>,
+    /// Index into [`STRATEGIES`].
+    #[prost(uint32, tag = "4")]
+    strategy: u32,
+    /// Non-empty for a partitioned table.
+    #[prost(message, repeated, tag = "5")]
+    key: Vec<Part>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct StoredChild {
+    #[prost(uint32, tag = "1")]
+    table: u32,
+    /// Set for partitions.
+    #[prost(message, optional, tag = "2")]
+    bound: Option<StoredBound>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Part {
+    /// `None` for an expression.
+    #[prost(uint32, optional, tag = "1")]
+    column: Option<u32>,
+    #[prost(string, tag = "2")]
+    expression: String,
+    #[prost(message, optional, tag = "3")]
+    ty: Option<AnyType>,
+}
+
+/// A partition bound. All fields are empty for the default partition.
+#[derive(Clone, PartialEq, Message)]
+struct StoredBound {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    values: Vec<Bytes>,
+    #[prost(message, repeated, tag = "2")]
+    from: Vec<End>,
+    #[prost(message, repeated, tag = "3")]
+    to: Vec<End>,
+    /// Zero unless hash-partitioned.
+    #[prost(uint32, tag = "4")]
+    modulus: u32,
+    #[prost(uint32, tag = "5")]
+    remainder: u32,
+}
+
+/// One column of a range bound: a row-encoded datum, or infinity.
+#[derive(Clone, PartialEq, Message)]
+struct End {
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    value: Option<Bytes>,
+    #[prost(bool, tag = "2")]
+    is_greatest: bool,
+}
+
+const STRATEGIES: [Strategy; 3] = [Strategy::Range, Strategy::List, Strategy::Hash];
+
+fn put(value: &Datum) -> Bytes {
+    encode_datum(value).expect("checked when the partition was made")
+}
+
+fn encode_end(edge: &BoundValue) -> End {
+    match edge {
+        BoundValue::Least => End { value: None, is_greatest: false },
+        BoundValue::Greatest => End { value: None, is_greatest: true },
+        BoundValue::Value(value) => End { value: Some(put(value)), is_greatest: false },
+    }
+}
+
+fn encode_bound(bound: &Bound) -> StoredBound {
+    match bound {
+        Bound::Default => StoredBound::default(),
+        Bound::List(values) => {
+            StoredBound { values: values.iter().map(put).collect(), ..StoredBound::default() }
+        }
+        Bound::Range(from, to) => StoredBound {
+            from: from.iter().map(encode_end).collect(),
+            to: to.iter().map(encode_end).collect(),
+            ..StoredBound::default()
+        },
+        Bound::Hash { modulus, remainder } => {
+            StoredBound { modulus: *modulus, remainder: *remainder, ..StoredBound::default() }
+        }
+    }
+}
+
+/// Encodes `family`, or returns `None` for a standalone table.
+pub(super) fn encode_family(family: &Family) -> Option<Relatives> {
+    if *family == Family::default() {
+        return None;
+    }
+    let partitioning = family.partitioning.as_ref();
+    let part = |part: &KeyPart| {
+        let (column, expression) = match &part.of {
+            KeySource::Column(id) => (Some(id.0.into()), String::new()),
+            KeySource::Expression(text) => (None, text.clone()),
+        };
+        Part { column, expression, ty: Some(encode_any(part.ty)) }
+    };
+    let below = |child: &Child| StoredChild {
+        table: child.table.0,
+        bound: child.bound.as_ref().map(encode_bound),
+    };
+    Some(Relatives {
+        parents: family.parents.iter().map(|id| id.0).collect(),
+        is_partition: family.is_partition,
+        children: family.children.iter().map(below).collect(),
+        strategy: partitioning.map_or(0, |by| number_of(&STRATEGIES, &by.strategy)),
+        key: partitioning.iter().flat_map(|by| &by.key).map(part).collect(),
+    })
+}
+
+fn decode_bound(bound: &StoredBound, types: &[SqlType]) -> SqlResult<Bound> {
+    let value = |(bytes, ty): (&Bytes, &SqlType)| Ok(ty.adopt(decode_datum(bytes)?));
+    let end = |(end, ty): (&End, &SqlType)| {
+        Ok(match (&end.value, end.is_greatest) {
+            (Some(bytes), _) => BoundValue::Value(value((bytes, ty))?),
+            (None, true) => BoundValue::Greatest,
+            (None, false) => BoundValue::Least,
+        })
+    };
+    let ends =
+        |ends: &[End]| ends.iter().zip(types).map(end).collect::<SqlResult<Vec<BoundValue>>>();
+    if !bound.values.is_empty() {
+        let first = types.first().copied().unwrap_or(SqlType::Unknown);
+        let values = bound.values.iter().map(|bytes| value((bytes, &first)));
+        return Ok(Bound::List(values.collect::<SqlResult<_>>()?));
+    }
+    if !bound.from.is_empty() {
+        if bound.from.len() != types.len() || bound.to.len() != types.len() {
+            return Err(corrupted("a partition bound that mismatches its key"));
+        }
+        return Ok(Bound::Range(ends(&bound.from)?, ends(&bound.to)?));
+    }
+    Ok(match bound.modulus {
+        0 => Bound::Default,
+        modulus => Bound::Hash { modulus, remainder: bound.remainder },
+    })
+}
+
+/// See [`encode_family`].
+pub(super) fn decode_family(family: Option<Relatives>) -> SqlResult<Family> {
+    let Some(family) = family else { return Ok(Family::default()) };
+    let part = |part: Part| {
+        let of = match part.column {
+            Some(column) => KeySource::Column(column_id(column)?),
+            None => KeySource::Expression(part.expression),
+        };
+        Ok(KeyPart { of, ty: decode_any(part.ty.unwrap_or_default())? })
+    };
+    let key = family.key.into_iter().map(part).collect::<SqlResult<Vec<_>>>()?;
+    let types: Vec<SqlType> = key.iter().map(|part| part.ty).collect();
+    let child = |below: StoredChild| {
+        let bound = below.bound.map(|bound| decode_bound(&bound, &types)).transpose()?;
+        Ok(Child { table: TableId(below.table), bound })
+    };
+    let strategy = numbered(&STRATEGIES, family.strategy)?;
+    Ok(Family {
+        parents: family.parents.into_iter().map(TableId).collect(),
+        is_partition: family.is_partition,
+        children: family.children.into_iter().map(child).collect::<SqlResult<_>>()?,
+        partitioning: (!key.is_empty()).then_some(Partitioning { strategy, key }),
+    })
+}

@@ -1,0 +1,107 @@
+//! Comments on objects, keyed by OID and column.
+
+use std::collections::BTreeMap;
+
+use sql_catalog::descriptor::database::{DatabaseId, TEMPLATES};
+use sql_catalog::system::KEY_COMMENT;
+use sql_exec::OrSql;
+use sql_values::error::SqlResult;
+use txn::db::Txn;
+
+use crate::{MAX_TABLES, codec, keys};
+
+/// Maximum number of comments per scan.
+const MAX_COMMENTS: usize = 10 * MAX_TABLES;
+/// The catalog of relations.
+pub const PG_CLASS: u32 = 1_259;
+/// The catalog of constraints.
+pub const PG_CONSTRAINT: u32 = 2_606;
+/// The catalog of databases. Comments on databases are visible in every database.
+pub const PG_DATABASE: u32 = 1_262;
+/// The otherwise empty template database that stores shared comments.
+pub const SHARED: DatabaseId = TEMPLATES[0].0;
+
+/// A comment's target: an OID and a column number, or zero.
+pub type Place = (u32, u16);
+
+/// A comment, with the oid of the catalog that its object is in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Comment {
+    /// The catalog's oid (`pg_class`, `pg_constraint`, `pg_namespace`).
+    pub class: u32,
+    /// The comment text.
+    pub text: String,
+}
+
+/// Sets or removes a comment.
+pub fn put(
+    txn: &mut Txn,
+    database: DatabaseId,
+    place: Place,
+    comment: Option<Comment>,
+) -> SqlResult<()> {
+    let key = keys::comment(database, place.0, place.1);
+    match comment {
+        Some(Comment { class, text }) => {
+            txn.put(key, codec::encode(&codec::CommentRecord { class, text })).or_sql()
+        }
+        None => txn.delete(key).or_sql(),
+    }
+}
+
+/// Moves a key constraint's comment away from its index's place, where earlier releases stored it.
+pub async fn separate_key(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<()> {
+    let shared = [keys::comment(database, oid, 0)];
+    let stored = txn.get_many(&shared).await.or_sql()?;
+    let Some(Some(value)) = stored.first() else { return Ok(()) };
+    let codec::CommentRecord { class, text } = codec::decode::<codec::CommentRecord>(value)?;
+    if class == PG_CONSTRAINT {
+        put(txn, database, (oid, 0), None)?;
+        put(txn, database, (oid, KEY_COMMENT), Some(Comment { class, text }))?;
+    }
+    Ok(())
+}
+
+/// Deletes the comments on an object and its columns.
+pub async fn forget(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<()> {
+    let (start, end) = keys::comments_on(database, oid);
+    for row in txn.scan(start, end, MAX_COMMENTS).await.or_sql()? {
+        txn.delete(row.key).or_sql()?;
+    }
+    Ok(())
+}
+
+/// Deletes the comment of the first OID and gives each OID the comment of its successor.
+pub async fn shift(txn: &mut Txn, database: DatabaseId, oids: &[u32]) -> SqlResult<()> {
+    let keys: Vec<_> = oids.iter().map(|oid| keys::comment(database, *oid, 0)).collect();
+    let stored = txn.get_many(&keys).await.or_sql()?;
+    for (at, key) in keys.into_iter().enumerate() {
+        match stored.get(at + 1).cloned().flatten() {
+            Some(next) => txn.put(key, next).or_sql()?,
+            None if stored[at].is_some() => txn.delete(key).or_sql()?,
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+/// All comments of a database, and those on databases. The commit does not depend on them.
+/// The comment of every kind of constraint is returned under [`KEY_COMMENT`].
+pub(crate) async fn read_all(
+    txn: &mut Txn,
+    database: DatabaseId,
+) -> SqlResult<BTreeMap<Place, Comment>> {
+    let mut rows = Vec::new();
+    for span in [SHARED, database].map(keys::comments) {
+        rows.extend(txn.peek_span(span, MAX_COMMENTS).await.or_sql()?.to_vec());
+    }
+    let comments = rows.iter().filter_map(|row| {
+        let place = keys::commented_in(&row.key)?;
+        let comment = codec::decode::<codec::CommentRecord>(&row.value);
+        Some(comment.map(|comment| {
+            let column = if comment.class == PG_CONSTRAINT { KEY_COMMENT } else { place.1 };
+            ((place.0, column), Comment { class: comment.class, text: comment.text })
+        }))
+    });
+    comments.collect()
+}

@@ -1,0 +1,236 @@
+//! Deadlock detection for waits for schema locks and for leases.
+//!
+//! A transaction that has waited for a moment and holds something stores a record of what it holds
+//! and what it waits for. Each waiter reads all records and looks for a cycle through its own. All
+//! members of a cycle choose the same victim, which acts when two checks in a row agree.
+//!
+//! A cycle can also pass through a row lock. The transaction that waits for the row finds the
+//! records that wait for it and reports them to the lock table's detector, which breaks the cycle.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use sql_catalog::descriptor::TableId;
+use txn::db::{LockWaitObserver, TxnError, TxnMeta, TxnOptions};
+
+use crate::codec::{self, invalid};
+use crate::keys;
+use crate::lease::Leases;
+use crate::level::Level;
+
+/// Delay before the first check. Most waits end sooner, when idle nodes release their leases.
+const FIRST_CHECK: Duration = Duration::from_millis(400);
+/// Delay between checks.
+const NEXT_CHECK: Duration = Duration::from_secs(1);
+/// Delay before a victim checks again, in which records of finished waits disappear.
+const CONFIRMATION: Duration = Duration::from_millis(200);
+/// How long a record counts if it is not renewed.
+const LIFETIME: Duration = Duration::from_secs(4);
+/// The most records that one check reads.
+const MAX_WAITERS: usize = 10_000;
+
+/// The leases and schema locks of a transaction.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Holdings {
+    /// The widest level of lease, by table id.
+    #[prost(btree_map = "uint32, int32", tag = "1")]
+    pub(crate) leases: BTreeMap<u32, i32>,
+    #[prost(uint32, repeated, tag = "2")]
+    pub(crate) schema_locks: Vec<u32>,
+}
+
+impl Holdings {
+    /// Whether a change of the table at this level must wait for one of the leases.
+    pub(crate) fn block(&self, table: TableId, change: Level) -> bool {
+        self.leases.get(&table.0).is_some_and(|held| *held >= change as i32)
+    }
+}
+
+/// The record of a wait.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Waiter {
+    #[prost(message, required, tag = "1")]
+    pub(crate) txn: TxnMeta,
+    #[prost(message, required, tag = "2")]
+    pub(crate) holdings: Holdings,
+    /// The table that it waits for.
+    #[prost(uint32, tag = "3")]
+    pub(crate) table: u32,
+    /// If set, it owns the table's schema lock and waits for the leases that this level affects.
+    /// Otherwise it waits for the schema lock's owner.
+    #[prost(enumeration = "Level", optional, tag = "4")]
+    pub(crate) drains: Option<i32>,
+    /// It can release the schema lock and queue again without failing.
+    #[prost(bool, tag = "5")]
+    pub(crate) can_requeue: bool,
+    /// The server can restart its transaction without the client noticing.
+    #[prost(bool, tag = "6")]
+    pub(crate) can_restart: bool,
+    /// Raw timestamp at which the record expires.
+    #[prost(fixed64, tag = "7")]
+    pub(crate) until: u64,
+}
+
+impl Waiter {
+    fn waits_for(&self, other: &Waiter) -> bool {
+        match self.drains {
+            _ if self.txn.id == other.txn.id => false,
+            Some(_) => other.holdings.block(TableId(self.table), self.drains()),
+            None => {
+                self.is_queued_behind(other) || other.holdings.schema_locks.contains(&self.table)
+            }
+        }
+    }
+
+    fn is_queued_behind(&self, other: &Waiter) -> bool {
+        self.drains.is_none() && other.drains.is_some() && self.table == other.table
+    }
+}
+
+/// What the victim of a deadlock must do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// Release its schema lock, so that the transaction queued there goes first.
+    Requeue,
+    /// Fail with 40P01.
+    Abort,
+}
+
+/// The positions of the waiters that can be reached from `start` along one or more edges.
+fn reachable(
+    all: &[Waiter],
+    start: &Waiter,
+    has_edge: impl Fn(&Waiter, &Waiter) -> bool,
+) -> BTreeSet<usize> {
+    let (mut found, mut next) = (BTreeSet::new(), vec![start]);
+    while let Some(from) = next.pop() {
+        for (at, to) in all.iter().enumerate() {
+            if has_edge(from, to) && found.insert(at) {
+                next.push(to);
+            }
+        }
+    }
+    found
+}
+
+/// The verdict on `own`, if it is part of a cycle and the cheapest member to interrupt.
+fn verdict(all: &[Waiter], own: &Waiter) -> Option<Verdict> {
+    let ahead = reachable(all, own, Waiter::waits_for);
+    let behind = reachable(all, own, |from, to| to.waits_for(from));
+    let cycle = || ahead.intersection(&behind).map(|at| &all[*at]);
+    let requeues =
+        |waiter: &Waiter| waiter.can_requeue && cycle().any(|other| other.is_queued_behind(waiter));
+    let victim = cycle().max_by_key(|waiter| {
+        (requeues(waiter), waiter.can_restart, waiter.txn.min_ts, &waiter.txn.id)
+    })?;
+    let verdict = if requeues(victim) { Verdict::Requeue } else { Verdict::Abort };
+    (victim.txn.id == own.txn.id).then_some(verdict)
+}
+
+fn with_timeout(leases: &Leases) -> TxnOptions {
+    let deadline = Some(leases.env().clock.monotonic() + LIFETIME);
+    TxnOptions { deadline, ..TxnOptions::default() }
+}
+
+/// Reads the current records, and deletes those that have expired.
+async fn waiters(leases: &Leases) -> Result<Vec<Waiter>, TxnError> {
+    let mut txn = leases.db().begin(with_timeout(leases));
+    let mut all = Vec::new();
+    for row in txn.peek_span(keys::waiters(), MAX_WAITERS).await?.to_vec() {
+        let waiter: Waiter = codec::decode(&row.value).map_err(invalid)?;
+        match waiter.until > txn.read_ts().raw() {
+            true => all.push(waiter),
+            false => txn.delete(row.key)?,
+        }
+    }
+    txn.commit().await.map(|_| all)
+}
+
+/// Checks one wait for deadlocks. Dropping it deletes the wait's record.
+pub(crate) struct Detector {
+    leases: Arc<Leases>,
+    waiter: Waiter,
+    /// Set once the record may have been written.
+    id: Option<u64>,
+    next_check: Duration,
+    is_suspect: bool,
+}
+
+impl Detector {
+    pub(crate) fn new(leases: &Arc<Leases>, waiter: Waiter) -> Self {
+        let next_check = leases.env().clock.monotonic() + FIRST_CHECK;
+        Detector { leases: leases.clone(), waiter, id: None, next_check, is_suspect: false }
+    }
+
+    /// Runs a check if one is due. A check that fails is repeated later.
+    pub(crate) async fn poll(&mut self) -> Option<Verdict> {
+        let Waiter { txn, holdings, drains, .. } = &self.waiter;
+        let holds_nothing =
+            txn.anchor.is_empty() && drains.is_none() && *holdings == Holdings::default();
+        if holds_nothing || self.leases.env().clock.monotonic() < self.next_check {
+            return None;
+        }
+        let verdict = Box::pin(self.check()).await.ok().flatten();
+        let delay = if verdict.is_some() { CONFIRMATION } else { NEXT_CHECK };
+        self.next_check = self.leases.env().clock.monotonic() + delay;
+        let was_suspect = std::mem::replace(&mut self.is_suspect, verdict.is_some());
+        verdict.filter(|_| was_suspect)
+    }
+
+    async fn check(&mut self) -> Result<Option<Verdict>, TxnError> {
+        let env = self.leases.env();
+        let id = *self.id.get_or_insert_with(|| env.rng.next_u64());
+        self.waiter.until = env.clock.now().saturating_add(LIFETIME).raw();
+        let mut txn = self.leases.db().begin(with_timeout(&self.leases));
+        txn.put(keys::waiter(id), codec::encode(&self.waiter))?;
+        txn.commit().await?;
+        Ok(verdict(&waiters(&self.leases).await?, &self.waiter))
+    }
+}
+
+impl Drop for Detector {
+    fn drop(&mut self) {
+        let Some(id) = self.id else { return };
+        let mut txn = self.leases.db().begin(with_timeout(&self.leases));
+        let delete = async move {
+            if txn.delete(keys::waiter(id)).is_ok() {
+                // If this fails, the record expires.
+                let _ = txn.commit().await;
+            }
+        };
+        self.leases.env().tasks.spawn("schema wait", Box::pin(delete));
+    }
+}
+
+/// The holdings of a running transaction, shared with the observer of its row lock waits.
+pub(crate) struct Holder {
+    leases: Arc<Leases>,
+    holdings: Mutex<Holdings>,
+}
+
+impl Holder {
+    pub(crate) fn new(leases: Arc<Leases>) -> Arc<Self> {
+        Arc::new(Holder { leases, holdings: Mutex::default() })
+    }
+
+    pub(crate) fn holdings(&self) -> MutexGuard<'_, Holdings> {
+        self.holdings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl LockWaitObserver for Holder {
+    fn is_waiting(&self, txn: &TxnMeta) {
+        let own =
+            Waiter { txn: txn.clone(), holdings: self.holdings().clone(), ..Waiter::default() };
+        let leases = self.leases.clone();
+        let report = async move {
+            // If this fails, the next call tries again.
+            let all = waiters(&leases).await.unwrap_or_default();
+            for at in reachable(&all, &own, |from, to| to.waits_for(from)) {
+                leases.db().report_wait(&all[at].txn, &own.txn);
+            }
+        };
+        self.leases.env().tasks.spawn("schema wait", Box::pin(report));
+    }
+}

@@ -1,0 +1,80 @@
+//! Allocates IDs for tables, indexes, types and schemas.
+//!
+//! One key holds the cluster-wide counter. Each node reserves blocks in separate transactions.
+//!
+//! - I1. IDs are never reused. Unused IDs, including the rest of a stopped node's block, are lost.
+//! - I2. Most schema changes, and retries in particular, do not touch the counter.
+
+use std::ops::Range;
+use std::sync::{Mutex, PoisonError};
+
+use sql_exec::OrSql;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{Db, TxnError, TxnOptions};
+
+use crate::codec::{self, NextId, invalid};
+use crate::keys;
+
+/// The first id of a user's object, as in PostgreSQL.
+const FIRST_ID: u32 = 16_384;
+/// IDs per block, enough for all but the largest schema changes.
+const BLOCK: u32 = 100;
+
+/// The unused part of a node's last block.
+#[derive(Debug, Default)]
+pub(crate) struct Ids(Mutex<Range<u32>>);
+
+impl Ids {
+    /// Allocates `count` consecutive IDs and returns the first. Fails with 54000 on exhaustion.
+    pub(crate) async fn allocate(&self, db: &Db, count: u32) -> SqlResult<u32> {
+        if let Some(first) = self.take(0..0, count) {
+            return Ok(first);
+        }
+        let allocated = db.run(TxnOptions::default(), move |txn| {
+            Box::pin(async move {
+                let next = match txn.get_for_update(keys::next_id()).await? {
+                    Some(bytes) => codec::decode::<NextId>(&bytes).map_err(invalid)?.id,
+                    None => FIRST_ID,
+                };
+                let end = next.checked_add(count.max(BLOCK)).or_else(|| next.checked_add(count));
+                let Some(id) = end else { return Ok::<_, TxnError>(None) };
+                txn.put(keys::next_id(), codec::encode(&NextId { id }))?;
+                Ok(Some(next..id))
+            })
+        });
+        let exhausted = || SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "no more object ids");
+        let block = allocated.await.or_sql()?.ok_or_else(exhausted)?;
+        self.take(block, count).ok_or_else(exhausted)
+    }
+
+    /// Adds `block` and takes `count` consecutive IDs, if available.
+    fn take(&self, block: Range<u32>, count: u32) -> Option<u32> {
+        // Poisoning is harmless: every update leaves the state consistent.
+        let mut left = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if left.end == block.start {
+            left.end = block.end;
+        } else if !block.is_empty() {
+            // Another node or a concurrent session reserved the IDs in between.
+            *left = block;
+        }
+        let next = left.start.checked_add(count).filter(|next| *next <= left.end)?;
+        Some(std::mem::replace(&mut left.start, next))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_follow_each_other_over_blocks_that_do() {
+        let ids = Ids::default();
+        assert_eq!(ids.take(0..0, 1), None);
+        assert_eq!(ids.take(100..110, 8), Some(100));
+        assert_eq!(ids.take(0..0, 3), None);
+        assert_eq!(ids.take(110..120, 3), Some(108));
+        assert_eq!(ids.take(200..210, 1), Some(200));
+        assert_eq!(ids.take(0..0, 9), Some(201));
+        assert_eq!(ids.take(0..0, 1), None);
+    }
+}

@@ -1,0 +1,451 @@
+//! Job records: the work on a table's rows that remains after a schema change commits.
+//!
+//! ```text
+//!  paused ◀─ PAUSE ─▶ running ─▶ succeeded
+//!     │      RESUME      │ an error, CANCEL
+//!     └─── CANCEL ──▶ reverting ─▶ failed, canceled
+//! ```
+//!
+//! - J1. A job is created atomically with the table version that needs it, and finished atomically
+//!   with the version that no longer does.
+//! - J2. A job's row names at most one *runner*. Every transaction in which a runner writes locks
+//!   the row and checks that name. This fences a replaced or paused runner regardless of its clock.
+//! - J3. Progress commits atomically with the work it records.
+//! - J4. The runner's separate heartbeat only determines when another node may adopt the job.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
+use sql_catalog::descriptor::roles::BOOTSTRAP_NAME;
+use sql_exec::OrSql;
+use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
+use sql_values::types::{cut_bytes, kept};
+use txn::Timestamp;
+use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
+
+use crate::codec::{self, Heartbeat, invalid};
+use crate::keys;
+use crate::lease::Leases;
+use crate::schema_lock::{ALIVE, heartbeat};
+
+/// Maximum number of active jobs scanned. Each was started by a statement that waited for it.
+const MAX_ACTIVE: usize = 10_000;
+/// Number of finished jobs retained.
+const MAX_ENDED: usize = 1_000;
+/// Maximum stored bytes per error field.
+const MAX_TEXT: usize = 4_096;
+
+/// A job's status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub enum Status {
+    /// In progress, or waiting for a runner.
+    Running = 0,
+    /// Stopped until RESUME JOB.
+    Paused = 1,
+    /// The job is undoing its committed schema change.
+    Reverting = 2,
+    /// Completed.
+    Succeeded = 3,
+    /// Reverted after an error.
+    Failed = 4,
+    /// Reverted on request.
+    Canceled = 5,
+}
+
+impl Status {
+    /// Returns CockroachDB's name for the status.
+    pub fn name(self) -> &'static str {
+        match self {
+            Status::Running => "running",
+            Status::Paused => "paused",
+            Status::Reverting => "reverting",
+            Status::Succeeded => "succeeded",
+            Status::Failed => "failed",
+            Status::Canceled => "canceled",
+        }
+    }
+}
+
+/// A job's work.
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub enum Task {
+    /// Backfills the index with this ID.
+    #[prost(uint32, tag = "20")]
+    Index(u32),
+    /// Validates a check constraint.
+    #[prost(message, tag = "21")]
+    Check(NamedCheck),
+    /// Validates the foreign key with this OID.
+    #[prost(uint32, tag = "22")]
+    ForeignKey(u32),
+    /// A column backfill from a build without transitions. The adopting runner reverts it.
+    #[prost(uint32, tag = "23")]
+    Column(u32),
+    /// Migrates the rows to the table's new schema.
+    #[prost(message, tag = "24")]
+    Transition(Alteration),
+}
+
+/// The remaining phases of an ALTER TABLE, in order.
+#[derive(Clone, PartialEq, Message)]
+pub struct Alteration {
+    /// Backfill the rows.
+    #[prost(bool, tag = "1")]
+    pub writes: bool,
+    /// Validate the rows.
+    #[prost(bool, tag = "2")]
+    pub validates: bool,
+    /// Run this statement.
+    #[prost(string, tag = "3")]
+    pub text: String,
+}
+
+/// Identifies a check by name and expression, since checks have no OID and names can be reused.
+#[derive(Clone, PartialEq, Message)]
+pub struct NamedCheck {
+    /// The constraint's name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its condition.
+    #[prost(string, tag = "2")]
+    pub expr: String,
+    /// The column whose NOT NULL constraint replaces this check after validation.
+    #[prost(string, optional, tag = "3")]
+    pub not_null: Option<String>,
+}
+
+/// A job. Times are microseconds since 2000.
+#[derive(Clone, PartialEq, Message)]
+pub struct Job {
+    /// The job's ID.
+    #[prost(uint32, tag = "1")]
+    pub id: u32,
+    /// The ID of the table's database.
+    #[prost(uint32, tag = "2")]
+    pub database: u32,
+    /// The table's ID.
+    #[prost(uint32, tag = "3")]
+    pub table: u32,
+    /// `None` for a task unknown to this build, which leaves it to other nodes.
+    #[prost(oneof = "Task", tags = "20, 21, 22, 23, 24")]
+    pub task: Option<Task>,
+    /// The job added the constraint and drops it on failure.
+    #[prost(bool, tag = "4")]
+    pub adds: bool,
+    /// Human-readable description.
+    #[prost(string, tag = "5")]
+    pub description: String,
+    /// The role, role name and search path used to evaluate expressions.
+    #[prost(uint32, tag = "6")]
+    pub role: u32,
+    /// The user name for the runner's session.
+    #[prost(string, tag = "7")]
+    pub user: String,
+    /// The statement's `search_path`.
+    #[prost(string, optional, tag = "8")]
+    pub search_path: Option<String>,
+    /// The time zone of its statement.
+    #[prost(string, optional, tag = "15")]
+    pub time_zone: Option<String>,
+    /// Its `DateStyle` and `IntervalStyle`.
+    #[prost(string, optional, tag = "16")]
+    pub date_style: Option<String>,
+    /// The statement's `IntervalStyle`.
+    #[prost(string, optional, tag = "17")]
+    pub interval_style: Option<String>,
+    /// The job's [`Status`].
+    #[prost(enumeration = "Status", tag = "9")]
+    pub status: i32,
+    /// Random ID of the only runner allowed to write (J2).
+    #[prost(fixed64, optional, tag = "10")]
+    pub runner: Option<u64>,
+    /// The latest checkpoint.
+    #[prost(message, required, tag = "11")]
+    pub progress: Progress,
+    /// When the job was created, in microseconds since 2000.
+    #[prost(sint64, tag = "12")]
+    pub created: i64,
+    /// When the record last changed, in microseconds since 2000.
+    #[prost(sint64, tag = "13")]
+    pub modified: i64,
+    /// The error that caused the job to revert.
+    #[prost(message, optional, tag = "14")]
+    pub error: Option<Failure>,
+}
+
+/// A job's checkpoint, committed with its work (J3).
+#[derive(Clone, PartialEq, Message)]
+pub struct Progress {
+    /// Start key of the next batch; `None` for the start of the table.
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub next: Option<Bytes>,
+    /// The number of rows processed.
+    #[prost(uint64, tag = "2")]
+    pub rows: u64,
+    /// No row is left.
+    #[prost(bool, tag = "3")]
+    pub is_through: bool,
+    /// Raw read timestamp, for a job that scans a fixed snapshot.
+    #[prost(fixed64, optional, tag = "4")]
+    pub as_of: Option<u64>,
+}
+
+/// The stored form of a job's error.
+#[derive(Clone, PartialEq, Message)]
+pub struct Failure {
+    #[prost(string, tag = "1")]
+    state: String,
+    #[prost(string, tag = "2")]
+    message: String,
+    #[prost(string, optional, tag = "3")]
+    detail: Option<String>,
+    #[prost(string, optional, tag = "4")]
+    hint: Option<String>,
+    #[prost(string, optional, tag = "5")]
+    schema: Option<String>,
+    #[prost(string, optional, tag = "6")]
+    table: Option<String>,
+    #[prost(string, optional, tag = "7")]
+    constraint: Option<String>,
+    #[prost(string, optional, tag = "8")]
+    column: Option<String>,
+}
+
+/// A job's lookup key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JobKey {
+    table: TableId,
+    id: u32,
+}
+
+impl Job {
+    /// Returns the key of the job's record.
+    pub fn key(&self) -> JobKey {
+        JobKey { table: TableId(self.table), id: self.id }
+    }
+
+    /// Returns the job's table.
+    pub fn place(&self) -> QualifiedTableId {
+        DatabaseId(self.database).place(TableId(self.table))
+    }
+
+    /// Returns whether the next batch writes rather than only validates.
+    pub fn writes(&self) -> bool {
+        matches!(
+            self.task,
+            Some(
+                Task::Index(_)
+                    | Task::Column(_)
+                    | Task::Transition(Alteration { writes: true, .. })
+            )
+        )
+    }
+
+    /// Records progress. After a backfill, restarts at the first row if validation follows.
+    pub fn advance(&mut self, progress: Progress) {
+        self.progress = match &mut self.task {
+            Some(Task::Transition(left))
+                if progress.is_through && left.writes && left.validates =>
+            {
+                left.writes = false;
+                Progress::default()
+            }
+            _ => progress,
+        };
+    }
+
+    /// Returns whether the job has reached a final status.
+    pub fn has_ended(&self) -> bool {
+        matches!(self.status(), Status::Succeeded | Status::Failed | Status::Canceled)
+    }
+
+    /// Returns the error that failed the job.
+    pub fn error(&self) -> Option<SqlError> {
+        let Failure { state, message, detail, hint, schema, table, constraint, column } =
+            self.error.clone()?;
+        let state = kept(format!("the state {state}"), state);
+        let state = state.map_or(SqlState::INTERNAL_ERROR, |state| SqlState(state));
+        let object = ErrorObject { schema, table, constraint, column, ..ErrorObject::default() };
+        let object = (object != ErrorObject::default()).then(|| Box::new(object));
+        Some(SqlError { detail, hint, object, ..SqlError::new(state, message) })
+    }
+
+    /// Marks the job as reverting because of `error`.
+    pub fn fail(&mut self, error: &SqlError) {
+        let cut = |text: &String| cut_bytes(text, MAX_TEXT).to_owned();
+        let ErrorObject { schema, table, constraint, column, .. } =
+            error.object.as_deref().cloned().unwrap_or_default();
+        self.set_status(Status::Reverting);
+        self.error = Some(Failure {
+            state: error.state.0.to_owned(),
+            message: cut(&error.message),
+            detail: error.detail.as_ref().map(cut),
+            hint: error.hint.as_ref().map(cut),
+            schema,
+            table,
+            constraint,
+            column,
+        });
+    }
+
+    /// Marks the job as reverting at the user's request.
+    pub fn cancel(&mut self) {
+        self.fail(&SqlError::new(SqlState::QUERY_CANCELED, "job canceled by user"));
+    }
+
+    /// Sets the final status after a revert.
+    pub fn reverted(&mut self) {
+        let is_canceled =
+            self.error.as_ref().is_some_and(|error| error.state == SqlState::QUERY_CANCELED.0);
+        self.set_status(if is_canceled { Status::Canceled } else { Status::Failed });
+    }
+}
+
+fn decode(bytes: &[u8]) -> Result<Job, TxnError> {
+    codec::decode(bytes).map_err(invalid)
+}
+
+/// Stores a job as active or finished (J1). Deletes its heartbeat if it has no runner.
+pub fn put(txn: &mut Txn, job: &Job) -> Result<(), TxnError> {
+    let active = keys::job(TableId(job.table), job.id);
+    if job.has_ended() || job.runner.is_none() {
+        txn.delete(keys::runner(job.id))?;
+    }
+    if !job.has_ended() {
+        return txn.put(active, codec::encode(job));
+    }
+    txn.delete(active)?;
+    txn.put(keys::ended_job(job.id), codec::encode(job))
+}
+
+/// Reads and locks an active job.
+pub async fn lock(txn: &mut Txn, key: JobKey) -> Result<Option<Job>, TxnError> {
+    txn.get_for_update(keys::job(key.table, key.id)).await?.map(|bytes| decode(&bytes)).transpose()
+}
+
+/// Reads the current state of an active or finished job.
+pub async fn read(db: &Db, key: JobKey) -> Result<Option<Job>, TxnError> {
+    read_in(&mut db.begin(TxnOptions::default()), key).await
+}
+
+/// Reads an active or finished job in `txn`.
+pub async fn read_in(txn: &mut Txn, key: JobKey) -> Result<Option<Job>, TxnError> {
+    let both = [keys::job(key.table, key.id), keys::ended_job(key.id)];
+    let found = txn.get_many(&both).await?;
+    found.into_iter().flatten().next().map(|bytes| decode(&bytes)).transpose()
+}
+
+async fn scan(
+    txn: &mut Txn,
+    (start, end): (Bytes, Bytes),
+    limit: usize,
+) -> Result<Vec<Job>, TxnError> {
+    txn.scan(start, end, limit).await?.iter().map(|row| decode(&row.value)).collect()
+}
+
+/// Returns a table's active jobs.
+pub async fn of_table(txn: &mut Txn, table: TableId) -> SqlResult<Vec<Job>> {
+    scan(txn, keys::jobs(Some(table)), MAX_ACTIVE).await.or_sql()
+}
+
+/// Returns active jobs, then finished ones, each newest first.
+pub async fn all(db: &Db) -> SqlResult<Vec<Job>> {
+    let mut txn = db.begin(TxnOptions::default());
+    let mut all = scan(&mut txn, keys::jobs(None), MAX_ACTIVE).await.or_sql()?;
+    all.extend(scan(&mut txn, keys::ended_jobs(), 2 * MAX_ENDED).await.or_sql()?);
+    all.sort_by_key(|job| (job.has_ended(), std::cmp::Reverse((job.created, job.id))));
+    Ok(all)
+}
+
+/// Deletes the oldest finished jobs beyond the retention limit.
+pub async fn forget_oldest(db: &Db) -> Result<(), TxnError> {
+    let mut ended =
+        scan(&mut db.begin(TxnOptions::default()), keys::ended_jobs(), 2 * MAX_ENDED).await?;
+    ended.sort_by_key(|job| std::cmp::Reverse(job.modified));
+    let mut txn = db.begin(TxnOptions::default());
+    ended.iter().skip(MAX_ENDED).try_for_each(|job| txn.delete(keys::ended_job(job.id)))?;
+    txn.commit().await.map(|_| ())
+}
+
+/// Returns whether this build can run the job and it has no live runner (J4).
+async fn is_orphan(txn: &mut Txn, job: &Job) -> Result<bool, TxnError> {
+    let is_due = [Status::Running, Status::Reverting].iter().any(|due| job.status == *due as i32);
+    if !is_due || job.task.is_none() {
+        return Ok(false);
+    }
+    let Some(bytes) = txn.get(keys::runner(job.id)).await? else { return Ok(true) };
+    let heartbeat: Heartbeat = codec::decode(&bytes).map_err(invalid)?;
+    Ok(Timestamp::from_raw(heartbeat.until) <= txn.read_ts())
+}
+
+/// The jobs that wait for a runner.
+pub async fn orphans(db: &Db) -> Result<Vec<JobKey>, TxnError> {
+    let mut txn = db.begin(TxnOptions::default());
+    let mut orphans = Vec::new();
+    for job in scan(&mut txn, keys::jobs(None), MAX_ACTIVE).await? {
+        if is_orphan(&mut txn, &job).await? {
+            orphans.push(job.key());
+        }
+    }
+    Ok(orphans)
+}
+
+/// Becomes a job's runner, if it waits for one.
+pub async fn adopt(leases: &Leases, key: JobKey, runner: u64) -> Result<Option<Job>, TxnError> {
+    let heartbeat =
+        Heartbeat { owner: runner, until: leases.env().clock.now().saturating_add(ALIVE).raw() };
+    let adopted = leases.db().run(TxnOptions::default(), move |txn| {
+        Box::pin(async move {
+            let Some(bytes) = txn.get(keys::job(key.table, key.id)).await? else { return Ok(None) };
+            let mut job = decode(&bytes)?;
+            // An earlier attempt may have committed without an acknowledgement.
+            if job.runner != Some(runner) && !is_orphan(txn, &job).await? {
+                return Ok::<_, TxnError>(None);
+            }
+            job.runner = Some(runner);
+            put(txn, &job)?;
+            txn.put(keys::runner(job.id), codec::encode(&heartbeat))?;
+            Ok(Some(job))
+        })
+    });
+    adopted.await
+}
+
+/// Renews a runner's heartbeat until it expires or another runner takes over.
+pub async fn live(leases: &Arc<Leases>, key: JobKey, runner: u64) {
+    let deadline = CommitDeadline::new(leases.env().clock.now().saturating_add(ALIVE));
+    let life = Arc::new(());
+    heartbeat(leases.clone(), keys::runner(key.id), runner, deadline, Arc::downgrade(&life)).await;
+}
+
+/// Creates jobs for index builds abandoned by nodes without job support.
+pub async fn inherit_builds(leases: &Leases, now: i64) -> SqlResult<()> {
+    let mut txn = leases.db().begin(TxnOptions::default());
+    let (start, end) = keys::builds();
+    for row in txn.scan(start, end, MAX_ACTIVE).await.or_sql()? {
+        let heartbeat: Heartbeat = codec::decode(&row.value)?;
+        let is_over = Timestamp::from_raw(heartbeat.until) <= txn.read_ts();
+        let Some((table, index)) = keys::build_in(&row.key).filter(|_| is_over) else { continue };
+        let mut job = Job {
+            id: leases.ids().allocate(leases.db(), 1).await?,
+            database: DatabaseId::FIRST.0,
+            table: table.0,
+            task: Some(Task::Index(index.0)),
+            description: "CREATE INDEX".to_owned(),
+            role: BOOTSTRAP_ROLE,
+            user: BOOTSTRAP_NAME.to_owned(),
+            created: now,
+            modified: now,
+            ..Job::default()
+        };
+        // The client expects an unfinished build to leave nothing behind.
+        job.cancel();
+        put(&mut txn, &job).or_sql()?;
+        txn.delete(row.key).or_sql()?;
+    }
+    txn.commit().await.map(|_| ()).or_sql()
+}

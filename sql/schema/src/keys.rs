@@ -1,0 +1,429 @@
+//! Catalog keys, which live in the system range (first byte `02`).
+//!
+//! | After `02` | Value |
+//! |---|---|
+//! | `d` + table id | descriptor |
+//! | `n` + schema + `00` + name | named object of any kind; a schema's own schema part is empty |
+//! | `i` | next ID |
+//! | `g` + table id | schema lock of a running schema change |
+//! | `h` + table id | heartbeat of that change |
+//! | `m` + table id | fence against unleased writers |
+//! | `j` + table id + job id | active job |
+//! | `r` + job id | heartbeat of its runner |
+//! | `k` + job id | finished job |
+//! | `b` + table id + index number | index build heartbeat of a node without job support |
+//! | `x` + key prefix | pending deletion of a dropped object's keys |
+//! | `s` + table id | sequence state |
+//! | `o` + table id + column + sequence id | a column owns a sequence |
+//! | `u` + sequence id + table id + column | a column default uses a sequence |
+//! | `z` + milliseconds + 16 bytes + number | a transaction's notifications (`sql_statement::notify`) |
+//! | `a` + kind + 8 bytes | none; advisory locks lock this key |
+//! | `c` + oid + column | comment on an object or column |
+//! | `v` + table id + view id | a view reads a table or view |
+//! | `t` + schema oid | heartbeat of a temporary schema's session |
+//! | `l` + table id + holder | schema lease; the holder is random per node incarnation |
+//! | `y` + a random number | a transaction waits for a schema lock or a lease (`deadlock`) |
+//! | `f` + name | database |
+//! | `p` + database id + holder | a node has sessions in a database |
+//! | `e` + database id + kind + … | `d`, `n`, `s`, `o`, `u`, `v`, `c` outside the first database |
+//!
+//! IDs are big-endian, so scans return them in order.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::roles::ROLES;
+use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
+use sql_catalog::function::AdvisoryKey;
+
+const SYSTEM: u8 = 0x02;
+/// Sorts last, so notifications can have their own range.
+const NOTES: u8 = b'z';
+
+fn key(kind: u8, rest: &[&[u8]]) -> Bytes {
+    let mut key = BytesMut::with_capacity(2 + rest.iter().map(|part| part.len()).sum::<usize>());
+    key.put_u8(SYSTEM);
+    key.put_u8(kind);
+    for part in rest {
+        key.put_slice(part);
+    }
+    key.freeze()
+}
+
+/// Builds a per-database key.
+fn own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> Bytes {
+    if database == DatabaseId::FIRST {
+        return key(kind, rest);
+    }
+    key(b'e', &[&database.0.to_be_bytes(), &[kind], &rest.concat()])
+}
+
+/// Returns the span of per-database keys with this prefix.
+fn all_own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> (Bytes, Bytes) {
+    let span = sql_exec::row::prefix_span(&own(database, kind, rest));
+    (span.start, span.end)
+}
+
+/// Returns the part of a catalog key after its kind.
+fn rest_of(key: &[u8]) -> Option<&[u8]> {
+    key.get(if key.get(1) == Some(&b'e') { 7 } else { 2 }..)
+}
+
+/// Returns the catalog prefix of a database other than the first.
+pub(crate) fn catalog_of(database: DatabaseId) -> Bytes {
+    key(b'e', &[&database.0.to_be_bytes()])
+}
+
+/// Returns the database suffix of a cluster-wide key, empty for the first database.
+fn mark(database: DatabaseId) -> Vec<u8> {
+    if database == DatabaseId::FIRST { Vec::new() } else { database.0.to_be_bytes().to_vec() }
+}
+
+fn marked(mark: &[u8]) -> Option<DatabaseId> {
+    match mark {
+        [] => Some(DatabaseId::FIRST),
+        mark => Some(DatabaseId(u32::from_be_bytes(mark.try_into().ok()?))),
+    }
+}
+
+/// Returns a database's key.
+pub(crate) fn database(name: &str) -> Bytes {
+    key(b'f', &[name.as_bytes()])
+}
+
+/// Returns the span of all databases.
+pub(crate) fn databases() -> (Bytes, Bytes) {
+    (key(b'f', &[]), key(b'g', &[]))
+}
+
+/// Returns the key that records a node's sessions in a database.
+pub(crate) fn presence(database: DatabaseId, holder: u64) -> Bytes {
+    key(b'p', &[&database.0.to_be_bytes(), &holder.to_be_bytes()])
+}
+
+/// Returns the span of a database's presence records.
+pub(crate) fn presences(database: DatabaseId) -> (Bytes, Bytes) {
+    of_table(b'p', TableId(database.0))
+}
+
+/// Returns an advisory lock's key.
+pub fn advisory(database: DatabaseId, lock: AdvisoryKey) -> Bytes {
+    match lock {
+        AdvisoryKey::One(number) => key(b'a', &[&[1], &number.to_be_bytes(), &mark(database)]),
+        AdvisoryKey::Table(id) => key(b'a', &[&[3], &id.to_be_bytes()]),
+        AdvisoryKey::TableUpkeep(id) => key(b'a', &[&[4], &id.to_be_bytes()]),
+        AdvisoryKey::Snapshot(ts) => key(b'a', &[&[5], &ts.to_be_bytes(), &mark(database)]),
+        AdvisoryKey::Two(one, other) => {
+            key(b'a', &[&[2], &one.to_be_bytes(), &other.to_be_bytes(), &mark(database)])
+        }
+    }
+}
+
+/// Returns the key of the fence that LOCK TABLE writes (B7 of `schema_lock`).
+pub(crate) fn fence(id: TableId) -> Bytes {
+    key(b'm', &[&id.0.to_be_bytes()])
+}
+
+/// The keys of all advisory locks.
+pub fn all_advisory() -> (Bytes, Bytes) {
+    (key(b'a', &[]), key(b'b', &[]))
+}
+
+/// The advisory lock of a key.
+pub fn advisory_of(key: &[u8]) -> Option<(DatabaseId, AdvisoryKey)> {
+    let (kind, rest) = key.get(2..)?.split_first()?;
+    let (number, mark) = rest.split_first_chunk()?;
+    let (number, database) = (i64::from_be_bytes(*number), marked(mark)?);
+    match kind {
+        1 => Some((database, AdvisoryKey::One(number))),
+        2 => Some((database, AdvisoryKey::Two((number >> 32) as i32, number as i32))),
+        _ => None,
+    }
+}
+
+/// Returns the key of one part of a transaction's notifications. `millis` is the Unix time at which
+/// its commit began.
+pub fn notes(millis: u64, txn: [u64; 2], part: u32) -> Bytes {
+    let [one, other] = txn.map(u64::to_be_bytes);
+    key(NOTES, &[&millis.to_be_bytes(), &one, &other, &part.to_be_bytes()])
+}
+
+/// Returns the span of notifications from `millis` on.
+pub fn notes_since(millis: u64) -> (Bytes, Bytes) {
+    (key(NOTES, &[&millis.to_be_bytes()]), all_notes().1)
+}
+
+/// Returns the span of all notifications. It ends the system range, so it can be split off.
+pub fn all_notes() -> (Bytes, Bytes) {
+    (key(NOTES, &[]), Bytes::from_static(&[SYSTEM + 1]))
+}
+
+/// Returns a descriptor's key.
+pub(crate) fn descriptor(database: DatabaseId, id: TableId) -> Bytes {
+    // All databases share the roles.
+    own(if id == ROLES { DatabaseId::FIRST } else { database }, b'd', &[&id.0.to_be_bytes()])
+}
+
+/// Returns the span of all descriptors.
+pub(crate) fn descriptors(database: DatabaseId) -> (Bytes, Bytes) {
+    all_own(database, b'd', &[])
+}
+
+/// Returns a name's key. Names, like all text, contain no zero byte.
+pub(crate) fn name(database: DatabaseId, schema: &str, name: &str) -> Bytes {
+    own(database, b'n', &[schema.as_bytes(), &[0], name.as_bytes()])
+}
+
+/// Returns a schema's key.
+pub(crate) fn schema(database: DatabaseId, schema: &str) -> Bytes {
+    name(database, "", schema)
+}
+
+/// Returns the span of user-defined schemas.
+pub(crate) fn schemas(database: DatabaseId) -> (Bytes, Bytes) {
+    all_own(database, b'n', &[&[0]])
+}
+
+/// Returns the span of a schema's names.
+pub(crate) fn names_in(database: DatabaseId, schema: &str) -> (Bytes, Bytes) {
+    all_own(database, b'n', &[schema.as_bytes(), &[0]])
+}
+
+/// Returns a temporary schema's heartbeat key.
+pub(crate) fn temporary(database: DatabaseId, schema: u32) -> Bytes {
+    key(b't', &[&schema.to_be_bytes(), &mark(database)])
+}
+
+/// Decodes the database and schema from that heartbeat key.
+pub(crate) fn temporary_in(key: &[u8]) -> Option<(DatabaseId, u32)> {
+    let (schema, mark) = key.get(2..)?.split_first_chunk()?;
+    Some((marked(mark)?, u32::from_be_bytes(*schema)))
+}
+
+/// Returns the span of temporary schema heartbeats.
+pub(crate) fn all_temporary() -> (Bytes, Bytes) {
+    (key(b't', &[]), key(b'u', &[]))
+}
+
+/// Decodes the name from a schema key.
+pub(crate) fn schema_in(key: &[u8]) -> Option<String> {
+    std::str::from_utf8(rest_of(key)?.get(1..)?).ok().map(str::to_owned)
+}
+
+/// The counter of ids.
+pub(crate) fn next_id() -> Bytes {
+    key(b'i', &[])
+}
+
+/// A table's schema lock.
+pub(crate) fn schema_lock(id: TableId) -> Bytes {
+    key(b'g', &[&id.0.to_be_bytes()])
+}
+
+/// The record of a wait for a schema lock or a lease.
+pub(crate) fn waiter(id: u64) -> Bytes {
+    key(b'y', &[&id.to_be_bytes()])
+}
+
+/// All records of such waits.
+pub(crate) fn waiters() -> (Bytes, Bytes) {
+    (key(b'y', &[]), key(b'z', &[]))
+}
+
+/// A key that is never written. Reading it binds a transaction to its snapshot and cannot conflict.
+pub fn never_written() -> Bytes {
+    fence(TableId(0))
+}
+
+/// All schema locks.
+pub(crate) fn schema_locks() -> (Bytes, Bytes) {
+    (key(b'g', &[]), key(b'h', &[]))
+}
+
+/// Returns the span of schema lock heartbeats.
+pub(crate) fn heartbeats() -> (Bytes, Bytes) {
+    (key(b'h', &[]), key(b'i', &[]))
+}
+
+/// Decodes the table ID from a schema lock or heartbeat key.
+pub(crate) fn table_of(key: &[u8]) -> Option<TableId> {
+    let id = rest_of(key)?.try_into().ok()?;
+    Some(TableId(u32::from_be_bytes(id)))
+}
+
+/// Returns a schema lock's heartbeat key.
+pub(crate) fn heartbeat(id: TableId) -> Bytes {
+    key(b'h', &[&id.0.to_be_bytes()])
+}
+
+/// Returns an active job's key.
+pub(crate) fn job(table: TableId, id: u32) -> Bytes {
+    key(b'j', &[&table.0.to_be_bytes(), &id.to_be_bytes()])
+}
+
+/// Returns the span of active jobs for one table or all.
+pub(crate) fn jobs(table: Option<TableId>) -> (Bytes, Bytes) {
+    table.map_or_else(|| (key(b'j', &[]), key(b'k', &[])), |table| of_table(b'j', table))
+}
+
+/// Returns a finished job's key.
+pub(crate) fn ended_job(id: u32) -> Bytes {
+    key(b'k', &[&id.to_be_bytes()])
+}
+
+/// Returns the span of finished jobs.
+pub(crate) fn ended_jobs() -> (Bytes, Bytes) {
+    (key(b'k', &[]), key(b'l', &[]))
+}
+
+/// Returns a job runner's heartbeat key.
+pub(crate) fn runner(job: u32) -> Bytes {
+    key(b'r', &[&job.to_be_bytes()])
+}
+
+/// Returns the span of legacy index build heartbeats.
+pub(crate) fn builds() -> (Bytes, Bytes) {
+    (key(b'b', &[]), key(b'c', &[]))
+}
+
+/// Decodes the table and index from a `build` key.
+pub(crate) fn build_in(key: &[u8]) -> Option<(TableId, IndexId)> {
+    let (table, index) = key.get(2..)?.split_first_chunk()?;
+    Some((TableId(u32::from_be_bytes(*table)), IndexId(u32::from_be_bytes(index.try_into().ok()?))))
+}
+
+/// Returns the heartbeat key of a legacy index build, which has no job.
+pub(crate) fn build(id: TableId, index: IndexId) -> Bytes {
+    key(b'b', &[&id.0.to_be_bytes(), &index.0.to_be_bytes()])
+}
+
+/// Returns a sequence's state key.
+pub(crate) fn state(database: DatabaseId, id: TableId) -> Bytes {
+    own(database, b's', &[&id.0.to_be_bytes()])
+}
+
+/// Returns the span of sequence states.
+pub(crate) fn states(database: DatabaseId) -> (Bytes, Bytes) {
+    all_own(database, b's', &[])
+}
+
+/// Returns the key that links a column to a sequence it owns.
+pub(crate) fn owned(
+    database: DatabaseId,
+    table: TableId,
+    column: ColumnId,
+    sequence: TableId,
+) -> Bytes {
+    own(
+        database,
+        b'o',
+        &[&table.0.to_be_bytes(), &column.0.to_be_bytes(), &sequence.0.to_be_bytes()],
+    )
+}
+
+/// Returns the span of a table's `owned` keys.
+pub(crate) fn all_owned(database: DatabaseId, table: TableId) -> (Bytes, Bytes) {
+    all_own(database, b'o', &[&table.0.to_be_bytes()])
+}
+
+/// Decodes the column and sequence from an `owned` key.
+pub(crate) fn owned_in(key: &[u8]) -> Option<(ColumnId, TableId)> {
+    let column = rest_of(key)?.get(4..6)?.try_into().ok()?;
+    let sequence = rest_of(key)?.get(6..)?.try_into().ok()?;
+    Some((ColumnId(u16::from_be_bytes(column)), TableId(u32::from_be_bytes(sequence))))
+}
+
+/// Returns the key that links a sequence to a default that uses it.
+pub(crate) fn used(
+    database: DatabaseId,
+    sequence: TableId,
+    table: TableId,
+    column: ColumnId,
+) -> Bytes {
+    own(
+        database,
+        b'u',
+        &[&sequence.0.to_be_bytes(), &table.0.to_be_bytes(), &column.0.to_be_bytes()],
+    )
+}
+
+/// Returns the span of a sequence's `used` keys.
+pub(crate) fn all_used(database: DatabaseId, sequence: TableId) -> (Bytes, Bytes) {
+    all_own(database, b'u', &[&sequence.0.to_be_bytes()])
+}
+
+/// Decodes the table and column from a `used` key.
+pub(crate) fn used_in(key: &[u8]) -> Option<(TableId, ColumnId)> {
+    let table = rest_of(key)?.get(4..8)?.try_into().ok()?;
+    let column = rest_of(key)?.get(8..)?.try_into().ok()?;
+    Some((TableId(u32::from_be_bytes(table)), ColumnId(u16::from_be_bytes(column))))
+}
+
+/// Returns a comment's key.
+pub(crate) fn comment(database: DatabaseId, oid: u32, column: u16) -> Bytes {
+    own(database, b'c', &[&oid.to_be_bytes(), &column.to_be_bytes()])
+}
+
+/// Returns the span of comments on an object and its columns.
+pub(crate) fn comments_on(database: DatabaseId, oid: u32) -> (Bytes, Bytes) {
+    all_own(database, b'c', &[&oid.to_be_bytes()])
+}
+
+/// Returns the span of all comments.
+pub(crate) fn comments(database: DatabaseId) -> (Bytes, Bytes) {
+    all_own(database, b'c', &[])
+}
+
+/// Decodes the OID and column from a comment key.
+pub(crate) fn commented_in(key: &[u8]) -> Option<(u32, u16)> {
+    let oid = rest_of(key)?.get(..4)?.try_into().ok()?;
+    let column = rest_of(key)?.get(4..)?.try_into().ok()?;
+    Some((u32::from_be_bytes(oid), u16::from_be_bytes(column)))
+}
+
+/// Returns the key that links a table to a dependent view.
+pub(crate) fn viewed(database: DatabaseId, table: TableId, view: TableId) -> Bytes {
+    own(database, b'v', &[&table.0.to_be_bytes(), &view.0.to_be_bytes()])
+}
+
+/// All views that read a table.
+pub(crate) fn all_viewed(database: DatabaseId, table: TableId) -> (Bytes, Bytes) {
+    all_own(database, b'v', &[&table.0.to_be_bytes()])
+}
+
+/// Decodes the view from a `viewed` key.
+pub(crate) fn viewed_in(key: &[u8]) -> Option<TableId> {
+    let view = rest_of(key)?.get(4..)?.try_into().ok()?;
+    Some(TableId(u32::from_be_bytes(view)))
+}
+
+/// Returns the key of a pending deletion.
+pub(crate) fn pending_drops(prefix: &[u8]) -> Bytes {
+    key(b'x', &[prefix])
+}
+
+/// Returns the span of pending deletions.
+pub(crate) fn all_pending_drops() -> (Bytes, Bytes) {
+    (key(b'x', &[]), key(b'y', &[]))
+}
+
+/// Decodes the prefix to delete.
+pub(crate) fn prefix_of_pending_drop(key: &Bytes) -> Bytes {
+    key.slice(2.min(key.len())..)
+}
+
+/// A node's lease on a table.
+pub(crate) fn lease(id: TableId, holder: u64) -> Bytes {
+    key(b'l', &[&id.0.to_be_bytes(), &holder.to_be_bytes()])
+}
+
+/// All leases on a table.
+pub(crate) fn leases(id: TableId) -> (Bytes, Bytes) {
+    of_table(b'l', id)
+}
+
+/// All keys of a kind that begin with an id.
+fn of_table(kind: u8, id: TableId) -> (Bytes, Bytes) {
+    let end = id.0.checked_add(1);
+    let end = end.map_or_else(|| key(kind + 1, &[]), |next| key(kind, &[&next.to_be_bytes()]));
+    (key(kind, &[&id.0.to_be_bytes()]), end)
+}

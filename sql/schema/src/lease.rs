@@ -1,0 +1,398 @@
+//! Schema leases let a node use a descriptor without reading it in every transaction.
+//!
+//! A lease guarantees that no commit in `[start, end)` uses another version of the table. The node
+//! writes it as a catalog row, in a transaction that also reads the descriptor and finds the
+//! table's schema lock free.
+//!
+//! A schema change revokes leases by taking the schema lock, which each node polls several times a
+//! second (`Leases::keep`). The node then admits no new users of the lease and deletes its row when
+//! the last one finishes. The change proceeds when no row remains.
+//!
+//! Leases and changes have a level (`level`). The invariants hold per level, with its epoch as the
+//! version; a change ignores unaffected leases.
+//!
+//! - L1. A transaction uses a leased descriptor only if it reads at or after `start` (or its
+//!   snapshot is compatible, U2 of `store::acquire`) and its commit deadline is at most `end`. Read
+//!   timestamps only advance, so `start` is checked once.
+//! - L2. Renewal keeps the version. A new version needs a new lease.
+//! - L3. A change takes the schema lock and then shuts it in a transaction that finds no unexpired
+//!   lease, which also stops renewals. The change's own transaction reads that write, so it reads
+//!   and commits after every lease on the old version ends. This relies on timestamp order alone,
+//!   not on comparing clocks.
+//! - L4. A schema lock stays held until the change's heartbeat expires, which is also its commit
+//!   deadline (`schema_lock`). A crashed change delays others but cannot commit unexpectedly.
+//! - L5. A transaction without a lease waits for any running change (`store`) and reads the
+//!   descriptor itself, protected by serializability. Acquisition may therefore fail: a lease only
+//!   saves a read and makes changes wait instead of conflict.
+//! - L6. A node releases a lease early only when it is unused and out of the cache. A row rewritten
+//!   in the meantime is kept.
+//! - L7. A lease in use is renewed, so a change waits for it as for a lock.
+//! - L8. A transaction that needs a lease and cannot keep waiting for the schema lock gets a
+//!   private lease, unless the schema lock is shut.
+//! - L9. A lease starts no earlier than the descriptor's read timestamp, regardless of the local
+//!   clock. Below the change that created a version, its new index is empty.
+//! - L10. A released lease ends when its row is deleted, which must not precede any commit that
+//!   relied on it. The local clock does not ensure this: a commit may have been pushed ahead of it,
+//!   and the change's scan would then miss that commit's rows.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::roles::ROLES;
+use txn::db::{Db, TxnError, TxnOptions};
+use txn::{Env, Timestamp};
+
+use crate::codec::{self, invalid};
+use crate::descriptor_cache::DescriptorCache;
+use crate::ids::Ids;
+use crate::keys;
+use crate::lease_state::{Held, Lease, LeaseRecord, Taken, epoch_of};
+use crate::level::Level;
+use crate::schema_lock_state::{HeldLock, closed_by, held_schema_locks};
+
+/// Lease duration, which bounds a change's wait for a dead or partitioned node.
+const DURATION: Duration = Duration::from_secs(10);
+/// A lease in use is renewed when less is left.
+const RENEW_BELOW: Duration = Duration::from_secs(5);
+/// Longest that a transaction waits for a lease before it does without.
+const ACQUIRE: Duration = Duration::from_secs(1);
+/// Schema lock polling interval, roughly how long a change waits for an idle node.
+const LOOK: Duration = Duration::from_millis(150);
+/// Interval between sweeps for state abandoned by dead nodes.
+const SWEEP: Duration = Duration::from_secs(5);
+/// Timeout for polling schema locks, which must not delay renewals.
+const LOOK_TIMEOUT: Duration = Duration::from_millis(900);
+
+/// A lease that may be taken behind a schema lock that is held but not shut.
+#[derive(Clone, Copy)]
+struct Claim {
+    level: Level,
+    /// The epoch that a renewal must find.
+    epoch: Option<u64>,
+}
+
+#[derive(Default)]
+struct State {
+    held: Held,
+    /// Tables for which a lease is being taken or renewed in the background.
+    busy: BTreeSet<TableId>,
+    /// The `keep` task is running.
+    is_kept: bool,
+    /// Prefixes being deleted (`pending_drops`).
+    clearing: BTreeSet<Bytes>,
+    /// The latest timestamp at which a local transaction relied on a lease (L10).
+    relied_until: Timestamp,
+}
+
+/// Cleanup that a node with leases runs every [`SWEEP`].
+pub type Sweep = fn(&Arc<Leases>) -> BoxFuture<'_, ()>;
+
+/// A node's leases. One for all its sessions.
+pub struct Leases {
+    db: Db,
+    env: Env,
+    /// Identifies this incarnation's lease rows. It is random because a restarted node cannot
+    /// account for its predecessor's in-flight commits.
+    holder: u64,
+    ids: Ids,
+    sweep: Sweep,
+    state: Mutex<State>,
+    /// Cache of decoded descriptors.
+    pub(crate) decoded: DescriptorCache,
+}
+
+impl Leases {
+    /// Creates an empty lease set.
+    pub fn new(db: Db, env: Env, sweep: Sweep) -> Arc<Self> {
+        let holder = env.rng.next_u64();
+        let (state, decoded) = (Mutex::default(), DescriptorCache::default());
+        Arc::new(Leases { db, env, holder, ids: Ids::default(), sweep, state, decoded })
+    }
+
+    pub(crate) fn db(&self) -> &Db {
+        &self.db
+    }
+
+    /// Returns the node's ID allocator.
+    pub(crate) fn ids(&self) -> &Ids {
+        &self.ids
+    }
+
+    pub(crate) fn env(&self) -> &Env {
+        &self.env
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        // Poisoning is harmless: every update leaves the state consistent.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The table of this name, if a cached lease shows that it had the name at `read_ts`.
+    pub(crate) fn id_of(
+        &self,
+        database: DatabaseId,
+        schema: &str,
+        name: &str,
+        read_ts: Timestamp,
+    ) -> Option<TableId> {
+        let held = &self.state().held;
+        let id = held.names.get(&(database, schema.to_owned(), name.to_owned()))?;
+        let Taken { table, start, end, .. } = held.cached.get(id)?;
+        let has_name = table.schema == schema && table.name == name;
+        (has_name && (*start..*end).contains(&read_ts)).then_some(*id)
+    }
+
+    /// Begins to use the cached lease on a table, if there is one at this level.
+    pub(crate) fn by_id(self: &Arc<Self>, table: QualifiedTableId, level: Level) -> Option<Lease> {
+        let lease = {
+            let held = &self.state().held;
+            let cached =
+                held.cached.get(&table.id).filter(|cached| cached.shared >= Some(level))?;
+            if cached.table.database != table.database && table.id != ROLES {
+                return None;
+            }
+            held.begin_use(cached, level)?
+        };
+        let now = self.env.clock.now();
+        if now.saturating_add(RENEW_BELOW) >= lease.end {
+            self.want(table);
+        }
+        // Require a quarter of the renewal window, or missed deadlines would cost more than the
+        // lease saves.
+        (now.saturating_add(RENEW_BELOW / 4) < lease.end).then_some(lease)
+    }
+
+    /// Returns the commit deadline for this version, renewing a nearly expired lease. A lapse is
+    /// harmless: versions only increase, so one that is current twice was current in between.
+    pub(crate) async fn extended(self: &Arc<Self>, lease: &Lease) -> Option<Timestamp> {
+        let end = self.end_of(lease);
+        let enough = self.env.clock.now().saturating_add(RENEW_BELOW / 4);
+        if end.is_some_and(|end| end > enough) {
+            return end;
+        }
+        let (_, level, epoch) = epoch_of(&lease.table, lease.level);
+        let claim = Claim { level, epoch: Some(epoch) };
+        // If renewal fails, the commit keeps its original deadline.
+        Box::pin(self.take_or_renew(lease.table.place(), Some(claim))).await;
+        self.end_of(lease)
+    }
+
+    /// The latest end of a lease on this version.
+    fn end_of(&self, lease: &Lease) -> Option<Timestamp> {
+        self.state().held.uses.get(&epoch_of(&lease.table, lease.level)).map(|uses| uses.end)
+    }
+
+    /// Takes or renews a lease in the background, unless that is under way.
+    pub(crate) fn want(self: &Arc<Self>, table: QualifiedTableId) {
+        self.in_background(table, None);
+    }
+
+    /// Requests a lease and waits briefly for it.
+    pub(crate) async fn acquire(self: &Arc<Self>, table: QualifiedTableId) {
+        self.want(table);
+        let give_up = self.env.clock.monotonic() + ACQUIRE;
+        while self.state().busy.contains(&table.id) && self.env.clock.monotonic() < give_up {
+            self.env.clock.sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    /// Acquires a private lease despite a held schema lock (L8).
+    pub(crate) async fn jump_queue(
+        self: &Arc<Self>,
+        table: QualifiedTableId,
+        level: Level,
+    ) -> Option<Lease> {
+        let taken = self.take(table, Some(Claim { level, epoch: None })).await.ok()??;
+        self.install(&taken, level)
+    }
+
+    fn in_background(self: &Arc<Self>, table: QualifiedTableId, claim: Option<Claim>) {
+        if !self.state().busy.insert(table.id) {
+            return;
+        }
+        let leases = self.clone();
+        let task = async move {
+            leases.take_or_renew(table, claim).await;
+            leases.state().busy.remove(&table.id);
+        };
+        self.env.tasks.spawn("schema lease", Box::pin(task));
+    }
+
+    async fn take_or_renew(self: &Arc<Self>, table: QualifiedTableId, claim: Option<Claim>) {
+        match self.take(table, claim).await {
+            Ok(Some(taken)) => drop(self.install(&taken, taken.level)),
+            Ok(None) if claim.is_none() => self.state().held.withdraw(table.id, Level::Structure),
+            // Failure is harmless: a lease only saves a read.
+            Ok(None) | Err(_) => {}
+        }
+    }
+
+    /// Reads the schema lock and the descriptor, and writes the widest lease that the schema lock
+    /// allows, in one transaction.
+    async fn take(
+        &self,
+        QualifiedTableId { database, id }: QualifiedTableId,
+        claim: Option<Claim>,
+    ) -> Result<Option<Taken>, TxnError> {
+        let end = self.env.clock.now().saturating_add(DURATION);
+        let own = keys::lease(id, self.holder);
+        let found = self.db.run(TxnOptions::default(), move |txn| {
+            let own = own.clone();
+            Box::pin(async move {
+                let schema_lock = closed_by(txn, id).await?;
+                let shared = schema_lock
+                    .map_or(Some(Level::Privileges), |schema_lock| schema_lock.level.unaffected());
+                let level = shared.max(claim.map(|claim| claim.level));
+                let is_allowed = |level: &Level| {
+                    schema_lock.is_none_or(|schema_lock| !schema_lock.is_shut_for(*level))
+                };
+                let Some(level) = level.filter(is_allowed) else { return Ok::<_, TxnError>(None) };
+                let Some(bytes) = txn.get(keys::descriptor(database, id)).await? else {
+                    return Ok(None);
+                };
+                let table = codec::decode_table(&bytes).map_err(invalid)?;
+                if let Some(Claim { level, epoch: Some(epoch) }) = claim
+                    && level.epoch(table.version) != epoch
+                {
+                    return Ok(None);
+                }
+                // A concurrent attempt on this node may have written a later expiration. Keep it.
+                let written = match txn.get(own.clone()).await? {
+                    Some(bytes) => codec::decode::<LeaseRecord>(&bytes).map_err(invalid)?,
+                    None => LeaseRecord::default(),
+                };
+                let record = LeaseRecord { version: table.version, ..written }
+                    .with_ends(|at, old| if at <= level { old.max(end) } else { old });
+                txn.put(own, codec::encode(&record))?;
+                Ok(Some((table, level, shared, txn.read_ts())))
+            })
+        });
+        let Some((table, level, shared, read_at)) = found.await? else { return Ok(None) };
+        // The version is current from its read timestamp until `end` (L9).
+        let start = self.env.clock.reach(read_at).await;
+        Ok(Some(Taken { table: Arc::new(table), level, start, end, shared }))
+    }
+
+    fn install(self: &Arc<Self>, taken: &Taken, level: Level) -> Option<Lease> {
+        let (lease, begin) = {
+            let mut state = self.state();
+            state.held.install(taken.clone());
+            (state.held.begin_use(taken, level), !std::mem::replace(&mut state.is_kept, true))
+        };
+        if begin {
+            self.env.tasks.spawn("schema lease keeper", Box::pin(self.clone().keep()));
+        }
+        lease
+    }
+
+    /// Releases revoked leases and renews those in use (L7), until none remain.
+    async fn keep(self: Arc<Self>) {
+        let mut swept = self.env.clock.monotonic();
+        loop {
+            self.env.clock.pace(LOOK).await;
+            let now = self.env.clock.now();
+            {
+                let mut state = self.state();
+                state.held.forget(now);
+                if state.held.uses.is_empty() {
+                    state.is_kept = false;
+                    return;
+                }
+            }
+            // On failure, retry at the next poll. At worst the change waits for expiration.
+            for (id, schema_lock) in self.closed().await.unwrap_or_default() {
+                self.give_back(id, schema_lock.level).await;
+            }
+            let ending = self.state().held.in_use_and_ending(now, now.saturating_add(RENEW_BELOW));
+            for (table, level, epoch) in ending {
+                self.in_background(table, Some(Claim { level, epoch: Some(epoch) }));
+            }
+            let time = self.env.clock.monotonic();
+            if time.saturating_sub(swept) >= SWEEP {
+                swept = time;
+                (self.sweep)(&self).await;
+            }
+        }
+    }
+
+    /// Claims the deletion of `prefix`. Returns false if it is already running on this node.
+    pub(crate) fn begin_clearing(&self, prefix: &Bytes) -> bool {
+        self.state().clearing.insert(prefix.clone())
+    }
+
+    pub(crate) fn end_clearing(&self, prefix: &Bytes) {
+        self.state().clearing.remove(prefix);
+    }
+
+    /// Tables whose schema lock is held.
+    async fn closed(&self) -> Result<Vec<(TableId, HeldLock)>, TxnError> {
+        let deadline = Some(self.env.clock.monotonic() + LOOK_TIMEOUT);
+        let mut txn = self.db.begin(TxnOptions { deadline, ..TxnOptions::default() });
+        held_schema_locks(&mut txn).await
+    }
+
+    /// Stops sharing the leases that block a change at this level, and releases the unused ones
+    /// (L6).
+    pub(crate) async fn give_back(&self, id: TableId, change: Level) {
+        let now = self.env.clock.now();
+        let unused = {
+            let held = &mut self.state().held;
+            held.withdraw(id, change);
+            Level::ALL.map(|level| held.unused(id, level, now).filter(|_| level >= change))
+        };
+        if unused.iter().all(Option::is_none) {
+            return;
+        }
+        let (own, relied_until) = (keys::lease(id, self.holder), self.relied_until());
+        let removed = self.db.run(TxnOptions::default(), move |txn| {
+            let own = own.clone();
+            Box::pin(async move {
+                let Some(bytes) = txn.get(own.clone()).await? else { return Ok::<_, TxnError>(()) };
+                let row: LeaseRecord = codec::decode(&bytes).map_err(invalid)?;
+                let left = row.with_ends(|level, end| match Some(end) <= unused[level as usize] {
+                    true => Timestamp::ZERO,
+                    false => end,
+                });
+                match left.blocks_until(Level::Structure) == Timestamp::ZERO {
+                    true => txn.delete(own)?,
+                    false => txn.put(own, codec::encode(&left))?,
+                }
+                txn.commit_after(relied_until);
+                Ok(())
+            })
+        });
+        if removed.await.is_ok() {
+            for (level, end) in Level::ALL.into_iter().zip(unused) {
+                let Some(end) = end else { continue };
+                self.state().held.forget_unused(id, level, end);
+            }
+        }
+    }
+
+    /// Records that a transaction relied on its leases at `at`, usually its commit timestamp. Call
+    /// this before dropping the leases.
+    pub(crate) fn relied_on_at(&self, at: Timestamp) {
+        let mut state = self.state();
+        state.relied_until = state.relied_until.max(at);
+    }
+
+    /// Returns the earliest timestamp at which a lease or presence row may be deleted (L10).
+    pub(crate) fn relied_until(&self) -> Timestamp {
+        self.state().relied_until
+    }
+
+    /// Records that an ambiguous commit may still apply until `lease` expires.
+    pub(crate) fn doubt(&self, lease: &Lease) {
+        let mut state = self.state();
+        let uses = state.held.uses.entry(epoch_of(&lease.table, lease.level)).or_default();
+        uses.in_doubt = uses.in_doubt.max(lease.end);
+    }
+}

@@ -1,0 +1,191 @@
+//! A node's schema leases and the transactions that use them. See `lease` for the invariants.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use txn::Timestamp;
+
+use crate::level::Level;
+
+/// With this many cached leases, the expired ones are removed before another is added.
+pub(crate) const MAX_KEPT: usize = 1_000;
+
+/// The stored form of a node's lease on a table: a raw timestamp per level, zero once released.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct LeaseRecord {
+    #[prost(uint64, tag = "1")]
+    pub(crate) version: u64,
+    #[prost(fixed64, tag = "2")]
+    pub(crate) end: u64,
+    /// If absent, `end` applies to this level too.
+    #[prost(fixed64, optional, tag = "130")]
+    pub(crate) writes_end: Option<u64>,
+    #[prost(fixed64, optional, tag = "131")]
+    pub(crate) privileges_end: Option<u64>,
+}
+
+impl LeaseRecord {
+    pub(crate) fn end_at(&self, level: Level) -> Timestamp {
+        Timestamp::from_raw(match level {
+            Level::Structure => self.end,
+            Level::Writes => self.writes_end.unwrap_or(self.end),
+            Level::Privileges => self.privileges_end.unwrap_or(self.end),
+        })
+    }
+
+    /// Until when the lease blocks a change at this level.
+    pub(crate) fn blocks_until(&self, change: Level) -> Timestamp {
+        change.affected().map(|level| self.end_at(level)).max().unwrap_or_default()
+    }
+
+    /// The record with `change` applied to the end of each level.
+    pub(crate) fn with_ends(self, change: impl Fn(Level, Timestamp) -> Timestamp) -> LeaseRecord {
+        let [end, writes, privileges] =
+            Level::ALL.map(|level| change(level, self.end_at(level)).raw());
+        LeaseRecord { end, writes_end: Some(writes), privileges_end: Some(privileges), ..self }
+    }
+}
+
+/// A transaction's use of a lease. The node keeps the lease while a clone of this exists.
+#[derive(Clone)]
+pub(crate) struct Lease {
+    pub(crate) table: Arc<TableDescriptor>,
+    pub(crate) level: Level,
+    pub(crate) start: Timestamp,
+    pub(crate) end: Timestamp,
+    _user: Arc<()>,
+}
+
+/// A lease that has been written to the catalog.
+#[derive(Clone)]
+pub(crate) struct Taken {
+    pub(crate) table: Arc<TableDescriptor>,
+    pub(crate) level: Level,
+    pub(crate) start: Timestamp,
+    pub(crate) end: Timestamp,
+    /// The widest level at which further transactions may begin to use it.
+    pub(crate) shared: Option<Level>,
+}
+
+/// The use of all leases that the node has had on one epoch of a table.
+#[derive(Default)]
+pub(crate) struct Uses {
+    database: DatabaseId,
+    /// One reference here, and one in each [`Lease`].
+    users: Arc<()>,
+    /// The latest end.
+    pub(crate) end: Timestamp,
+    /// Until when a commit with an unknown outcome may still arrive.
+    pub(crate) in_doubt: Timestamp,
+}
+
+impl Uses {
+    /// Whether a commit that relies on one of the leases can still happen.
+    fn may_commit(&self, now: Timestamp) -> bool {
+        now < self.in_doubt || (now < self.end && self.are_in_use())
+    }
+
+    fn are_in_use(&self) -> bool {
+        Arc::strong_count(&self.users) > 1
+    }
+
+    /// Whether the entry must be kept. A transaction that outlived its lease may still extend it.
+    fn matter(&self, now: Timestamp) -> bool {
+        now < self.end.max(self.in_doubt) || self.are_in_use()
+    }
+}
+
+/// The key of [`Uses`]: table, level and epoch.
+pub(crate) fn epoch_of(table: &TableDescriptor, level: Level) -> (TableId, Level, u64) {
+    (table.id, level, level.epoch(table.version))
+}
+
+/// The leases of a node.
+#[derive(Default)]
+pub(crate) struct Held {
+    /// The leases that transactions may begin to use.
+    pub(crate) cached: BTreeMap<TableId, Taken>,
+    pub(crate) names: BTreeMap<(DatabaseId, String, String), TableId>,
+    pub(crate) uses: BTreeMap<(TableId, Level, u64), Uses>,
+}
+
+impl Held {
+    /// Records a lease, and caches it if it may be shared.
+    pub(crate) fn install(&mut self, mut taken: Taken) {
+        if self.cached.len() >= MAX_KEPT {
+            // Its start is about now.
+            self.forget(taken.start);
+        }
+        for level in Level::ALL.into_iter().filter(|level| *level <= taken.level) {
+            let uses = self.uses.entry(epoch_of(&taken.table, level)).or_default();
+            (uses.database, uses.end) = (taken.table.database, uses.end.max(taken.end));
+        }
+        match self.cached.get(&taken.table.id) {
+            _ if taken.shared.is_none() => return,
+            Some(old) if old.table.version > taken.table.version => return,
+            Some(old) if old.table.version == taken.table.version => {
+                (taken.table, taken.start) = (old.table.clone(), old.start);
+                if taken.shared <= old.shared {
+                    taken.end = taken.end.max(old.end);
+                }
+            }
+            _ => {}
+        }
+        let TableDescriptor { id, database, schema, name, .. } = &*taken.table;
+        self.names.insert((*database, schema.clone(), name.clone()), *id);
+        self.cached.insert(*id, taken);
+    }
+
+    /// Begins to use an installed lease at a level.
+    pub(crate) fn begin_use(&self, taken: &Taken, level: Level) -> Option<Lease> {
+        let Taken { table, start, end, .. } = taken.clone();
+        let users = &self.uses.get(&epoch_of(&table, level))?.users;
+        Some(Lease { table, level, start, end, _user: users.clone() })
+    }
+
+    /// Removes the leases that have ended.
+    pub(crate) fn forget(&mut self, now: Timestamp) {
+        self.cached.retain(|_, lease| now < lease.end);
+        self.names.retain(|_, named| self.cached.contains_key(named));
+        self.uses.retain(|_, uses| uses.matter(now));
+    }
+
+    /// The latest end of the table's leases at a level, if no commit can rely on one any more.
+    pub(crate) fn unused(&self, id: TableId, level: Level, now: Timestamp) -> Option<Timestamp> {
+        let all = || self.uses.range((id, level, 0)..=(id, level, u64::MAX)).map(|(_, uses)| uses);
+        let is_used = all().any(|uses| uses.may_commit(now));
+        all().map(|uses| uses.end).max().filter(|_| !is_used)
+    }
+
+    /// Removes the unused leases at a level that have been released up to `end`.
+    pub(crate) fn forget_unused(&mut self, id: TableId, level: Level, end: Timestamp) {
+        self.uses.retain(|(table, at, _), uses| {
+            (*table, *at) != (id, level) || uses.end > end || uses.are_in_use()
+        });
+    }
+
+    /// The epochs whose lease is in use and ends between `now` and `soon`, widest level first. A
+    /// lease that has lapsed is left for its transaction to extend.
+    pub(crate) fn in_use_and_ending(
+        &self,
+        now: Timestamp,
+        soon: Timestamp,
+    ) -> Vec<(QualifiedTableId, Level, u64)> {
+        let all = self.uses.iter().rev();
+        all.filter(|(_, uses)| now < uses.end && uses.end <= soon && uses.are_in_use())
+            .map(|(&(id, level, epoch), uses)| (uses.database.place(id), level, epoch))
+            .collect()
+    }
+
+    /// Stops handing out the leases on a table that a change at this level waits for.
+    pub(crate) fn withdraw(&mut self, id: TableId, change: Level) {
+        let Some(cached) = self.cached.get_mut(&id) else { return };
+        cached.shared = cached.shared.min(change.unaffected());
+        if cached.shared.is_none() {
+            self.cached.remove(&id);
+            self.names.retain(|_, named| *named != id);
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Schema storage: the stored catalog, schema leases, schema locks and job records.
+//!
+//! Versioned descriptors live in the system range (`keys`). Nodes lease one version of a table at a
+//! time (`lease`), and a transaction must commit before the leases it used expire. A schema change
+//! takes the table's schema lock (`schema_lock`), which blocks new leases, and waits for existing
+//! leases to drain. A transaction sees its own changes immediately.
+//!
+//! # Example: an online index build
+//!
+//! Nodes A and B lease version 1 of a large table `t` (version numbers are simplified). A
+//! transaction on B is updating `t` when a client of A runs `CREATE INDEX ON t (x)` outside a
+//! transaction block.
+//!
+//! 1. A takes the schema lock: it writes a schema lock row and a heartbeat, which it keeps
+//!    renewing. It also releases its own idle lease.
+//! 2. B sees the schema lock at its next poll and makes new transactions on `t` wait. It keeps
+//!    renewing its lease for the open transaction, and deletes the lease row after that commits.
+//! 3. A finds no unexpired lease and *shuts* the schema lock, which also forbids renewals. Its
+//!    change is now ordered after every commit that used a lease on version 1.
+//! 4. In one transaction, A writes version 2 with the index in `building`, creates a job (`jobs`)
+//!    and releases the schema lock. Both nodes lease version 2. Writers now maintain the index, but
+//!    queries do not use it.
+//! 5. The job backfills the index while both nodes read and write `t` (`sql_ddl::jobs::backfill`).
+//!    Each batch locks its rows and commits their index entries together with a checkpoint. Every
+//!    row is therefore indexed by the job or by its writer.
+//! 6. The job drains the leases on version 2 as in steps 1 to 3. It then commits version 3, which
+//!    makes the index readable, and marks itself as succeeded. `CREATE INDEX` returns.
+//!
+//! Transactions wait for the schema lock only during the two version changes. If B crashes in step
+//! 2, A waits for B's lease to expire. If A crashes before step 4, its heartbeat expires, which
+//! opens the schema lock and prevents its commit. If A crashes later and the cluster keeps its
+//! quorum, B adopts the job and resumes from the checkpoint. If the backfill fails permanently,
+//! version 3 drops the index instead, and `pending_drops` deletes its entries.
+//!
+//! The modules are listed in reading order.
+
+pub mod activity;
+pub mod codec;
+pub mod keys;
+#[cfg(test)]
+mod testing;
+pub mod zone;
+
+pub mod comments;
+pub mod databases;
+mod descriptor_cache;
+mod ids;
+pub mod level;
+pub mod links;
+pub mod sequence;
+
+mod lease_state;
+mod schema_lock_state;
+
+pub mod lease;
+
+mod deadlock;
+mod pending_drops;
+pub mod presence;
+
+mod schema_lock;
+
+pub mod jobs;
+pub mod store;
+
+pub mod temporary;
+pub mod view;
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use lease::Leases;
+
+pub use codec::{decode_table, is_readable};
+
+/// Maximum number of relations and types, because `pg_catalog` reads the whole catalog. This allows
+/// ten thousand tables with a sequence or two each.
+const MAX_TABLES: usize = 50_000;
+
+/// Cleans up after interrupted schema changes and dead sessions.
+pub fn sweep(leases: &Arc<Leases>) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        // The next sweep retries on failure.
+        let _ = pending_drops::sweep(leases).await;
+        let _ = temporary::sweep(leases).await;
+    })
+}

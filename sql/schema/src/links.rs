@@ -1,0 +1,93 @@
+//! Dependency links: columns that own sequences, defaults that use them, and views that read
+//! tables. They are written with the descriptors, so DROP need not scan the catalog.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::database::QualifiedTableId;
+use sql_catalog::descriptor::definition::{Site, references};
+use sql_catalog::descriptor::routine::RoutineDescriptor;
+use sql_catalog::descriptor::sequence::relations_in;
+use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
+use sql_catalog::system::table_of_row_type;
+use sql_exec::OrSql;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::Txn;
+
+use crate::{MAX_TABLES, codec, keys};
+
+/// Returns the link keys implied by a descriptor.
+fn links_of(table: &TableDescriptor) -> BTreeSet<Bytes> {
+    let owner = table.sequence().and_then(|sequence| sequence.owner);
+    let owned = owner.map(|owner| keys::owned(table.database, owner.table, owner.column, table.id));
+    let used = table.columns.iter().flat_map(|column| {
+        let relations = column.default.as_deref().map(relations_in).unwrap_or_default();
+        relations.into_iter().map(|id| keys::used(table.database, TableId(id), table.id, column.id))
+    });
+    let names = table.view().into_iter().flat_map(|view| &view.names);
+    let mentioned = table.definitions().into_iter().flat_map(|(site, text)| {
+        let types = references(text).into_iter().filter(|object| object.routine.is_none());
+        // The relations in a default have links of their own.
+        let relations =
+            if matches!(site, Site::Default(_)) { Vec::new() } else { relations_in(text) };
+        types.map(|object| object.descriptor).chain(relations.into_iter().map(TableId))
+    });
+    let viewed = names.map(|name| name.table).chain(mentioned);
+    let viewed = viewed.map(|id| keys::viewed(table.database, id, table.id));
+    // A view's column types follow from its query.
+    let own = table.columns.iter().filter(|_| table.view().is_none()).map(|column| column.ty);
+    let types = table.routines().iter().flat_map(RoutineDescriptor::types).chain(own);
+    let named = types.filter_map(|ty| {
+        let (named, _) = table_of_row_type(ty.element().unwrap_or(ty).oid())?;
+        Some(keys::viewed(table.database, TableId(named), table.id))
+    });
+    owned.into_iter().chain(used).chain(viewed).chain(named).collect()
+}
+
+/// Updates the links when `new` replaces `old`.
+pub(crate) fn write(
+    txn: &mut Txn,
+    old: Option<&TableDescriptor>,
+    new: Option<&TableDescriptor>,
+) -> SqlResult<()> {
+    let links = |table: Option<&TableDescriptor>| table.map(links_of).unwrap_or_default();
+    let (gone, here) = (links(old), links(new));
+    for link in gone.difference(&here) {
+        txn.delete(link.clone()).or_sql()?;
+    }
+    for link in here.difference(&gone) {
+        txn.put(link.clone(), codec::encode(&codec::Link {})).or_sql()?;
+    }
+    Ok(())
+}
+
+async fn scan(txn: &mut Txn, (start, end): (Bytes, Bytes)) -> SqlResult<Vec<Bytes>> {
+    let rows = txn.scan(start, end, MAX_TABLES + 1).await.or_sql()?;
+    if rows.len() > MAX_TABLES {
+        let text = format!("object has more than {MAX_TABLES} dependents");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+    }
+    Ok(rows.into_iter().map(|row| row.key).collect())
+}
+
+/// Returns the sequences that a table's columns own, in column order.
+pub async fn owned(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<Vec<(ColumnId, TableId)>> {
+    let links = scan(txn, keys::all_owned(table.database, table.id)).await?;
+    Ok(links.iter().filter_map(|link| keys::owned_in(link)).collect())
+}
+
+/// The columns whose defaults name a sequence.
+pub async fn users(
+    txn: &mut Txn,
+    sequence: QualifiedTableId,
+) -> SqlResult<Vec<(TableId, ColumnId)>> {
+    let links = scan(txn, keys::all_used(sequence.database, sequence.id)).await?;
+    Ok(links.iter().filter_map(|link| keys::used_in(link)).collect())
+}
+
+/// Returns a relation's dependents: views that read it, functions and tables that use its row type,
+/// and tables whose definitions name it.
+pub async fn views(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<Vec<TableId>> {
+    let links = scan(txn, keys::all_viewed(table.database, table.id)).await?;
+    Ok(links.iter().filter_map(|link| keys::viewed_in(link)).collect())
+}

@@ -1,0 +1,556 @@
+//! Schema locks: per-table locks with which schema changes drain leases (L3 and L4 of `lease`).
+//!
+//! A held schema lock is two rows. The schema lock row names its owner, a schema change, and the
+//! heartbeat row (`Heartbeat`) holds the owner's expiration. The change reads and deletes the
+//! schema lock row in its own transaction. Separate transactions renew the heartbeat, which is the
+//! change's commit deadline. A schema lock is first *held* (draining), then *shut* (drained):
+//!
+//! | State | New transaction | Transaction that holds a lease |
+//! |---|---|---|
+//! | open | acquires a lease or reads the descriptor | renews it |
+//! | closed | waits | renews it; the change waits |
+//! | shut | waits | none remain |
+//!
+//! - B1. A schema lock is held at a timestamp if its owner's heartbeat is unexpired at that
+//!   timestamp. Otherwise it is open.
+//! - B2. Only the owner renews a heartbeat, and only before it expires, so the schema lock never
+//!   lapses between heartbeats.
+//! - B3. Taking a schema lock writes both rows, so an expired owner can neither renew nor commit.
+//! - B4. The change commits before its latest acknowledged heartbeat expires.
+//! - B5. A schema lock written by an older build without heartbeats is shut until the time in its
+//!   row. Such builds treat a newer schema lock as held while the row exists. This permits rolling
+//!   upgrades.
+//! - B6. A transaction waits for one owner only, so back-to-back changes cannot starve it. The wait
+//!   is bounded ([`STANDOFF`]) if the owner may be waiting for it, directly or indirectly.
+//! - B7. A change excludes unleased writers by writing the descriptor. LOCK TABLE writes a *fence*
+//!   instead, which unleased writers include in their read set. They commit below the fence or
+//!   abort, and the lock's owner reads above it. A fence is valid while its owner holds the schema
+//!   lock, and is deleted with the schema lock.
+//! - B8. A schema lock affects only the leases that its level does (`level`). Its owner can raise
+//!   it to `Structure`, which rewrites the row. The owner's transaction therefore does not lock the
+//!   row of a weaker schema lock; the commit deadline (B4) alone proves ownership.
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::TableId;
+use sql_exec::{OrSql, from_txn};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
+use txn::{Mutant, Timestamp};
+
+use crate::codec::{self, Fence, Heartbeat, invalid};
+use crate::deadlock::{Detector, Verdict, Waiter};
+use crate::keys;
+use crate::lease::Leases;
+use crate::lease_state::{Lease, LeaseRecord};
+use crate::level::Level;
+use crate::schema_lock_state::{HeldLock, SchemaLock, closed_by, held_schema_locks};
+
+/// Heartbeat lifetime, which bounds how long a crashed change blocks others.
+pub(crate) const ALIVE: Duration = Duration::from_secs(10);
+/// Heartbeat interval.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+/// Retry delay after a failed heartbeat.
+const HEARTBEAT_RETRY: Duration = Duration::from_millis(500);
+/// Timeout for one heartbeat.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(4);
+/// Initial and maximum delay when polling a schema lock or leases.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+const LAST_PAUSE: Duration = Duration::from_millis(50);
+/// How long a transaction that may block others waits while the schema lock's owner is also
+/// waiting.
+const STANDOFF: Duration = Duration::from_secs(1);
+/// How long the victim of a deadlock goes without its schema locks, so that the other waiters go
+/// first.
+pub(crate) const GIVE_WAY: Duration = Duration::from_millis(250);
+/// Maximum lease rows scanned per table. Each node incarnation has one.
+const MAX_LEASES: usize = 10_000;
+
+/// Options for waiting for a schema lock.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct WaitOptions {
+    /// `lock_timeout`.
+    pub(crate) limit: Option<Duration>,
+    /// Tables that the transaction uses, or changes: others may wait for it.
+    pub(crate) holds: Vec<TableId>,
+    /// The transaction, as the deadlock detector sees it.
+    pub(crate) waiter: Waiter,
+    /// The transaction cannot go on without a lease, so it waits for a shut schema lock even in a
+    /// standoff.
+    pub(crate) needs_lease: bool,
+}
+
+/// How a wait for a schema lock has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WaitOutcome {
+    /// The schema lock was free.
+    Open,
+    /// The change has ended, or there was a standoff.
+    Waited,
+    /// The change waits for the caller, which must not queue behind it.
+    Awaited,
+}
+
+/// A wait for a schema lock.
+struct Wait<'l> {
+    leases: &'l Arc<Leases>,
+    patience: WaitOptions,
+    detector: Detector,
+    since: Duration,
+    pause: Duration,
+    /// Start of a possible mutual wait.
+    idle_since: Option<Duration>,
+}
+
+impl<'l> Wait<'l> {
+    fn new(leases: &'l Arc<Leases>, table: TableId, mut patience: WaitOptions) -> Self {
+        let since = leases.env().clock.monotonic();
+        patience.waiter.table = table.0;
+        let detector = Detector::new(leases, patience.waiter.clone());
+        Wait { leases, patience, detector, since, pause: FIRST_PAUSE, idle_since: None }
+    }
+
+    /// Begins to wait for the leases that a level affects or, without one, for the schema lock.
+    fn begin(&mut self, drains: Option<Level>) {
+        self.patience.waiter.drains = drains.map(i32::from);
+        self.detector = Detector::new(self.leases, self.patience.waiter.clone());
+        self.pause = FIRST_PAUSE;
+    }
+
+    /// Backs off, or fails with 55P03 or 40P01. Returns false if the caller must release its schema
+    /// lock.
+    async fn pause(&mut self) -> SqlResult<bool> {
+        match self.detector.poll().await {
+            Some(Verdict::Requeue) => return Ok(false),
+            Some(Verdict::Abort) => {
+                let detail = format!(
+                    "The transaction waits for relation {}, whose holder in turn waits for it.",
+                    self.patience.waiter.table
+                );
+                return Err(from_txn(TxnError::Deadlock { detail }));
+            }
+            None => {}
+        }
+        let clock = &self.leases.env().clock;
+        let mut pause = self.pause;
+        if let Some(limit) = self.patience.limit {
+            let left = (self.since + limit).saturating_sub(clock.monotonic());
+            if left.is_zero() {
+                let text = "canceling statement due to lock timeout";
+                let detail =
+                    format!("Another transaction holds relation {}.", self.patience.waiter.table);
+                return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, text).detail(detail));
+            }
+            pause = pause.min(left);
+        }
+        clock.sleep(pause).await;
+        self.pause = (self.pause * 2).min(LAST_PAUSE);
+        Ok(true)
+    }
+
+    /// Returns true once the owner, or a change that this transaction blocks, has been waiting for
+    /// [`STANDOFF`].
+    fn is_standoff(&mut self, schema_lock: HeldLock, level: Level) -> bool {
+        let now = self.leases.env().clock.monotonic();
+        if self.patience.holds.is_empty()
+            || schema_lock.is_shut_for(level) && (self.patience.needs_lease || !schema_lock.wanted)
+        {
+            self.idle_since = None;
+            return false;
+        }
+        now.saturating_sub(*self.idle_since.get_or_insert(now)) >= STANDOFF
+    }
+}
+
+/// Waits for the current change (B6) if it affects leases at `level`. Cancellation-safe.
+pub(crate) async fn pass(
+    leases: &Arc<Leases>,
+    table: TableId,
+    level: Level,
+    patience: WaitOptions,
+) -> SqlResult<WaitOutcome> {
+    let found = look(leases, table, &patience).await.or_sql()?;
+    let Some(mut schema_lock) = found.filter(|schema_lock| schema_lock.level <= level) else {
+        return Ok(WaitOutcome::Open);
+    };
+    let mut wait = Wait::new(leases, table, patience);
+    loop {
+        if !schema_lock.is_shut_for(level)
+            && wait.patience.waiter.holdings.block(table, schema_lock.level)
+        {
+            return Ok(WaitOutcome::Awaited);
+        }
+        if wait.is_standoff(schema_lock, level) {
+            return Ok(WaitOutcome::Waited);
+        }
+        wait.pause().await?;
+        match look(leases, table, &wait.patience).await.or_sql()? {
+            Some(found) if found.owner == schema_lock.owner => schema_lock = found,
+            _ => return Ok(WaitOutcome::Waited),
+        }
+    }
+}
+
+async fn look(
+    leases: &Leases,
+    table: TableId,
+    patience: &WaitOptions,
+) -> Result<Option<HeldLock>, TxnError> {
+    let (limit, holds) = (patience.limit, Arc::<[TableId]>::from(&patience.holds[..]));
+    let looked = leases.db().run(TxnOptions::default(), move |txn| {
+        let holds = holds.clone();
+        Box::pin(async move {
+            // A change that is being committed has an intent on its schema lock row.
+            txn.set_lock_timeout(limit);
+            let found = closed_by(txn, table).await?;
+            with_wanted(txn, found, &holds).await
+        })
+    });
+    looked.await
+}
+
+async fn with_wanted(
+    txn: &mut Txn,
+    mut found: Option<HeldLock>,
+    holds: &[TableId],
+) -> Result<Option<HeldLock>, TxnError> {
+    if let Some(schema_lock) = &mut found
+        && !holds.is_empty()
+    {
+        let closed = held_schema_locks(txn).await?;
+        schema_lock.wanted =
+            closed.iter().any(|(id, schema_lock)| !schema_lock.shut && holds.contains(id));
+    }
+    Ok(found)
+}
+
+/// A schema lock held by a schema change. Dropping it releases the schema lock in the background if
+/// necessary.
+pub(crate) struct SchemaLockGuard {
+    leases: Arc<Leases>,
+    table: TableId,
+    owner: u64,
+    /// The level at which it is shut.
+    level: Level,
+    deadline: CommitDeadline,
+    /// A fence may have been written.
+    is_fenced: bool,
+    /// Heartbeats continue until this is dropped.
+    life: Arc<()>,
+}
+
+impl SchemaLockGuard {
+    /// Takes the schema lock, drains the affected leases and shuts it. Drops the caller's own
+    /// leases once no other change can go first. Cancellation leaves the schema lock free.
+    pub(crate) async fn close(
+        leases: &Arc<Leases>,
+        table: TableId,
+        level: Level,
+        patience: WaitOptions,
+        mut own: Vec<Lease>,
+    ) -> SqlResult<SchemaLockGuard> {
+        let (clock, tasks) = (&leases.env().clock, &leases.env().tasks);
+        let mut wait = Wait::new(leases, table, patience);
+        loop {
+            let schema_lock = SchemaLockGuard {
+                leases: leases.clone(),
+                table,
+                owner: leases.env().rng.next_u64(),
+                level,
+                deadline: CommitDeadline::new(Timestamp::ZERO),
+                is_fenced: false,
+                life: Arc::default(),
+            };
+            while !schema_lock.seize(wait.patience.limit).await.or_sql()? {
+                wait.pause().await?;
+            }
+            let (deadline, life) =
+                (schema_lock.deadline.clone(), Arc::downgrade(&schema_lock.life));
+            let heartbeats = heartbeat(
+                leases.clone(),
+                keys::heartbeat(table),
+                schema_lock.owner,
+                deadline,
+                life,
+            );
+            tasks.spawn("schema gate", Box::pin(heartbeats));
+            own.clear();
+            wait.patience.waiter.holdings.leases.remove(&table.0);
+            if schema_lock.drain(level, &mut wait).await? {
+                return Ok(schema_lock);
+            }
+            drop(schema_lock);
+            wait.begin(None);
+            clock.sleep(GIVE_WAY).await;
+        }
+    }
+
+    /// Takes the schema lock and writes the first heartbeat. Returns false if another change holds
+    /// it.
+    async fn seize(&self, lock_timeout: Option<Duration>) -> Result<bool, TxnError> {
+        let SchemaLockGuard { table, owner, level, .. } = *self;
+        let until = self.leases.env().clock.now().saturating_add(ALIVE);
+        let seized = self.leases.db().run(TxnOptions::default(), move |txn| {
+            Box::pin(async move {
+                txn.set_lock_timeout(lock_timeout);
+                // An earlier attempt may have committed without an acknowledgement.
+                if closed_by(txn, table).await?.is_some_and(|found| found.owner != owner) {
+                    return Ok::<_, TxnError>(false);
+                }
+                txn.put(keys::schema_lock(table), codec::encode(&row(owner, level, true)))?;
+                txn.put(
+                    keys::heartbeat(table),
+                    codec::encode(&Heartbeat { owner, until: until.raw() }),
+                )?;
+                Ok(true)
+            })
+        });
+        let is_seized = seized.await?;
+        if is_seized {
+            self.deadline.extend(until);
+        }
+        Ok(is_seized)
+    }
+
+    /// Drains the affected leases and shuts the schema lock. Returns false if the schema lock must
+    /// be released to break a deadlock.
+    async fn drain(&self, level: Level, wait: &mut Wait<'_>) -> SqlResult<bool> {
+        wait.begin(Some(level));
+        loop {
+            self.leases.give_back(self.table, level).await;
+            let is_shut = shut(&self.leases, self.table, self.owner, level).await.or_sql()?;
+            if is_shut.ok_or_else(lost)?
+                || self.leases.env().mutation(Mutant::SchemaChangeDoesNotWait)
+            {
+                return Ok(true);
+            }
+            if !wait.pause().await? {
+                return Ok(false);
+            }
+        }
+    }
+
+    /// Shuts the schema lock for a change at this level, unless it already is (B8).
+    pub(crate) async fn raise(&mut self, level: Level, mut patience: WaitOptions) -> SqlResult<()> {
+        if self.level <= level {
+            return Ok(());
+        }
+        patience.waiter.can_requeue = false;
+        self.drain(level, &mut Wait::new(&self.leases, self.table, patience)).await?;
+        self.level = level;
+        Ok(())
+    }
+
+    /// The level at which the schema lock is shut.
+    pub(crate) fn level(&self) -> Level {
+        self.level
+    }
+
+    /// Returns false if the heartbeat expired. The change may then take the schema lock again.
+    pub(crate) fn is_alive(&self) -> bool {
+        self.leases.env().clock.now() < self.deadline.get()
+    }
+
+    /// Reads the schema lock in the change's transaction, ordering its later reads after every
+    /// lease. Call [`open_with`] just before the commit: an earlier intent could block all readers
+    /// of schema locks for the rest of the change.
+    pub(crate) async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
+        let key = keys::schema_lock(self.table);
+        let bytes = match self.level {
+            Level::Structure => txn.get_for_update(key).await,
+            Level::Writes | Level::Privileges => txn.peek(key).await,
+        };
+        let schema_lock: SchemaLock = codec::decode(&bytes.or_sql()?.ok_or_else(lost)?)?;
+        if schema_lock.owner != self.owner {
+            return Err(lost());
+        }
+        txn.commit_before(self.deadline.clone());
+        Ok(())
+    }
+
+    /// Writes the fence against unleased writers (B7) and waits for the local clock to pass it.
+    pub(crate) async fn fence(&mut self) -> Result<(), TxnError> {
+        self.is_fenced = true;
+        let (table, owner) = (self.table, self.owner);
+        let fenced = self.leases.db().run_dated(TxnOptions::default(), move |txn| {
+            Box::pin(async move {
+                // Reading the schema lock orders the fence after it, as validity requires. An owner
+                // that lost the schema lock cannot commit.
+                if closed_by(txn, table)
+                    .await?
+                    .is_some_and(|schema_lock| schema_lock.owner == owner)
+                {
+                    txn.put(keys::fence(table), codec::encode(&Fence { owner }))?;
+                }
+                Ok::<_, TxnError>(())
+            })
+        });
+        let ((), at) = fenced.await?;
+        self.leases.env().clock.reach(at).await;
+        Ok(())
+    }
+}
+
+/// Reads the table's fence, valid or not.
+async fn fence_of(txn: &mut Txn, table: TableId) -> Result<Option<Fence>, TxnError> {
+    let bytes = txn.get(keys::fence(table)).await?;
+    bytes.map(|bytes| codec::decode(&bytes)).transpose().map_err(invalid)
+}
+
+/// Returns whether the table has a valid fence at the read timestamp (B7).
+pub(crate) async fn is_fenced(txn: &mut Txn, table: TableId) -> Result<bool, TxnError> {
+    let Some(fence) = fence_of(txn, table).await? else { return Ok(false) };
+    Ok(closed_by(txn, table).await?.is_some_and(|schema_lock| schema_lock.owner == fence.owner))
+}
+
+/// Releases the schema lock atomically with the change, which must commit next.
+pub(crate) fn open_with(txn: &mut Txn, table: TableId) -> SqlResult<()> {
+    txn.delete(keys::schema_lock(table)).or_sql()
+}
+
+impl Drop for SchemaLockGuard {
+    fn drop(&mut self) {
+        let (leases, table, owner) = (self.leases.clone(), self.table, self.owner);
+        let is_fenced = self.is_fenced;
+        let task = async move {
+            // Failure is harmless: the schema lock lapses when its heartbeat expires.
+            let opened = open(&leases, table, owner, is_fenced).await;
+            if let Err(error) = opened {
+                tracing::debug!(%error, table = table.0, "failed to open schema gate");
+            }
+        };
+        self.leases.env().tasks.spawn("schema gate", Box::pin(task));
+    }
+}
+
+fn lost() -> SqlError {
+    SqlError::new(
+        SqlState::SERIALIZATION_FAILURE,
+        "could not change the table: the schema change's heartbeat expired",
+    )
+}
+
+fn row(owner: u64, level: Level, renewable: bool) -> SchemaLock {
+    SchemaLock { until: u64::MAX, owner, renewable, level: level.into(), shut_for_writes: false }
+}
+
+/// Shuts the schema lock at `level` if no affected lease remains (L3), or leaves it held at that
+/// level. Deletes expired leases. Returns whether it is shut, or `None` if `owner` lost it.
+async fn shut(
+    leases: &Leases,
+    table: TableId,
+    owner: u64,
+    level: Level,
+) -> Result<Option<bool>, TxnError> {
+    let shut = leases.db().run_dated(TxnOptions::default(), move |txn| {
+        Box::pin(async move {
+            let found = closed_by(txn, table).await?.filter(|found| found.owner == owner);
+            let Some(schema_lock) = found else { return Ok::<_, TxnError>(None) };
+            let (start, end) = keys::leases(table);
+            let rows = txn.scan(start, end, MAX_LEASES).await?;
+            let mut is_last = rows.len() < MAX_LEASES;
+            for row in rows {
+                let lease: LeaseRecord = codec::decode(&row.value).map_err(invalid)?;
+                is_last &= lease.blocks_until(level) < txn.read_ts();
+                if lease.blocks_until(Level::Structure) < txn.read_ts() {
+                    txn.delete(row.key)?;
+                }
+            }
+            if is_last || schema_lock.level != level {
+                let shut_for_writes = schema_lock.is_shut_for(Level::Writes);
+                let next = SchemaLock { shut_for_writes, ..row(owner, level, !is_last) };
+                txn.put(keys::schema_lock(table), codec::encode(&next))?;
+            }
+            Ok(Some(is_last))
+        })
+    });
+    let (is_shut, at) = shut.await?;
+    // The change next reads at the local time, which must not precede the leases' end.
+    leases.env().clock.reach(at).await;
+    Ok(is_shut)
+}
+
+/// Sends heartbeats and extends `deadline` until `life` is dropped or the heartbeat expires.
+pub(crate) async fn heartbeat(
+    leases: Arc<Leases>,
+    key: Bytes,
+    owner: u64,
+    deadline: CommitDeadline,
+    life: Weak<()>,
+) {
+    let clock = leases.env().clock.clone();
+    let mut pause = HEARTBEAT_INTERVAL;
+    while clock.now() < deadline.get() {
+        clock.sleep(pause).await;
+        if life.strong_count() == 0 {
+            return;
+        }
+        let until = clock.now().saturating_add(ALIVE);
+        match renew(&leases, &key, Heartbeat { owner, until: until.raw() }).await {
+            Ok(true) => {
+                deadline.extend(until);
+                pause = HEARTBEAT_INTERVAL;
+            }
+            Ok(false) => return,
+            Err(_) => pause = HEARTBEAT_RETRY,
+        }
+    }
+}
+
+/// Renews a heartbeat. Returns false if it has expired or has another owner (B2).
+pub(crate) async fn renew(leases: &Leases, key: &Bytes, next: Heartbeat) -> Result<bool, TxnError> {
+    let deadline = Some(leases.env().clock.monotonic() + HEARTBEAT_TIMEOUT);
+    let key = key.clone();
+    let renewed = leases.db().run(TxnOptions { deadline, ..TxnOptions::default() }, move |txn| {
+        let key = key.clone();
+        Box::pin(async move {
+            let Some(last) = txn.get(key.clone()).await? else { return Ok(false) };
+            let last: Heartbeat = codec::decode(&last).map_err(invalid)?;
+            if last.owner != next.owner {
+                return Ok::<_, TxnError>(false);
+            }
+            txn.commit_before(CommitDeadline::new(Timestamp::from_raw(last.until)));
+            txn.put(key, codec::encode(&next))?;
+            Ok(true)
+        })
+    });
+    match renewed.await {
+        Err(TxnError::DeadlineExceeded) => Ok(false),
+        renewed => renewed,
+    }
+}
+
+/// Releases the schema lock if this owner holds it.
+async fn open(
+    leases: &Leases,
+    table: TableId,
+    owner: u64,
+    is_fenced: bool,
+) -> Result<(), TxnError> {
+    let opened = leases.db().run(TxnOptions::default(), move |txn| {
+        Box::pin(async move {
+            if let Some(bytes) = txn.get(keys::schema_lock(table)).await? {
+                let schema_lock: SchemaLock = codec::decode(&bytes).map_err(invalid)?;
+                if schema_lock.owner == owner {
+                    txn.delete(keys::schema_lock(table))?;
+                }
+            }
+            if is_fenced && fence_of(txn, table).await? == Some(Fence { owner }) {
+                txn.delete(keys::fence(table))?;
+            }
+            if let Some(bytes) = txn.get(keys::heartbeat(table)).await? {
+                let heartbeat: Heartbeat = codec::decode(&bytes).map_err(invalid)?;
+                if heartbeat.owner == owner {
+                    txn.delete(keys::heartbeat(table))?;
+                }
+            }
+            Ok::<_, TxnError>(())
+        })
+    });
+    opened.await
+}

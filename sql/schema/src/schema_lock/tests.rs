@@ -1,0 +1,256 @@
+//! Tests schema locks under slow and crashed schema changes.
+
+use std::time::Duration;
+
+use sql_catalog::descriptor::database::DatabaseId;
+use txn::db::TxnOptions;
+
+use super::*;
+use crate::store::{SchemaLocks, TxnCatalog};
+use crate::testing::World;
+
+/// Returns wait options with a lock timeout.
+fn impatient() -> WaitOptions {
+    WaitOptions { limit: Some(Duration::from_secs(1)), ..WaitOptions::default() }
+}
+
+/// Simulates a crash by stopping the heartbeats.
+fn die(schema_lock: &mut SchemaLockGuard) {
+    schema_lock.life = Arc::default();
+}
+
+/// A slow change on a live node blocks new leases and other changes throughout.
+#[tokio::test(start_paused = true)]
+async fn a_long_change_keeps_its_lock() {
+    let world = World::new().await;
+    let schema_lock = world.close(&world.here).await;
+    let (changed, refused) = futures::join!(world.change(&schema_lock, ALIVE * 5), async {
+        world.sleep(ALIVE * 2).await;
+        world.there.want(world.table.place());
+        world.sleep(Duration::from_secs(1)).await;
+        assert!(!world.has_lease(&world.there));
+        world.try_close(&world.there, impatient()).await.err()
+    });
+    changed.unwrap();
+    assert_eq!(refused.unwrap().state, SqlState::LOCK_NOT_AVAILABLE);
+    world.lease(&world.there).await;
+}
+
+/// Once a crashed change's heartbeat expires, others proceed and it can never commit.
+#[tokio::test(start_paused = true)]
+async fn a_dead_change_keeps_others_out_for_a_while_and_never_commits() {
+    let world = World::new().await;
+    let mut dead = world.close(&world.here).await;
+    let mut txn = world.db.begin(TxnOptions::default());
+    txn.put(keys::name(DatabaseId::FIRST, "public", "mark"), Bytes::from_static(b"1")).unwrap();
+    die(&mut dead);
+    dead.enter(&mut txn).await.unwrap();
+    // Its intent on the schema lock row eventually expires.
+    let begin = world.time();
+    let (schema_lock, refused) = futures::join!(world.close(&world.there), async {
+        world.sleep(ALIVE + HEARTBEAT_INTERVAL).await;
+        open_with(&mut txn, world.id()).unwrap();
+        txn.commit().await
+    });
+    let taken = world.time() - begin;
+    assert!(
+        taken >= ALIVE - HEARTBEAT_INTERVAL && taken <= ALIVE + HEARTBEAT_INTERVAL * 2,
+        "{taken:?}"
+    );
+    refused.unwrap_err();
+    assert!(!dead.is_alive() && schema_lock.is_alive());
+    world.change(&dead, Duration::ZERO).await.unwrap_err();
+    drop(dead);
+    world.sleep(Duration::from_millis(10)).await;
+    world.change(&schema_lock, Duration::ZERO).await.unwrap();
+}
+
+/// This holds even without a competing change, because nodes may have acquired leases.
+#[tokio::test(start_paused = true)]
+async fn a_change_that_was_not_heard_of_does_not_commit() {
+    let world = World::new().await;
+    let mut dead = world.close(&world.here).await;
+    die(&mut dead);
+    let (late, ()) = futures::join!(world.change(&dead, ALIVE * 2), async {
+        world.sleep(ALIVE + HEARTBEAT_INTERVAL).await;
+        world.lease(&world.there).await;
+    });
+    late.unwrap_err();
+    // A late heartbeat cannot revive it.
+    let heartbeat = Heartbeat { owner: dead.owner, until: u64::MAX };
+    assert_eq!(renew(&world.here, &keys::heartbeat(world.id()), heartbeat).await, Ok(false));
+}
+
+/// B5: schema locks are compatible in both directions with builds that lack heartbeats.
+#[tokio::test(start_paused = true)]
+async fn locks_of_builds_without_heartbeats_are_kept() {
+    let world = World::new().await;
+    let mut txn = world.db.begin(TxnOptions::default());
+    let until = txn.read_ts().saturating_add(Duration::from_secs(300));
+    let schema_lock = SchemaLock { until: until.raw(), owner: 7, ..SchemaLock::default() };
+    txn.put(keys::schema_lock(world.id()), codec::encode(&schema_lock)).unwrap();
+    txn.commit().await.unwrap();
+    world.there.want(world.table.place());
+    world.sleep(Duration::from_secs(1)).await;
+    assert!(!world.has_lease(&world.there));
+    let refused = world.try_close(&world.here, impatient()).await.err();
+    assert_eq!(refused.unwrap().state, SqlState::LOCK_NOT_AVAILABLE);
+    world.sleep(Duration::from_secs(298)).await;
+    let ours = world.close(&world.here).await;
+    let mut txn = world.db.begin(TxnOptions::default());
+    let found: SchemaLock =
+        codec::decode(&txn.get(keys::schema_lock(world.id())).await.unwrap().unwrap()).unwrap();
+    assert_eq!((found.until, found.owner), (u64::MAX, ours.owner));
+    drop(txn);
+    world.change(&ours, Duration::ZERO).await.unwrap();
+}
+
+/// A change waits indefinitely for a lease in use on any node, and admits no new users.
+#[tokio::test(start_paused = true)]
+async fn a_change_waits_for_who_uses_a_lease() {
+    let world = World::new().await;
+    let used = world.used_here().await;
+    let free = world.time() + Duration::from_secs(100);
+    let (schema_lock, ()) = futures::join!(world.close(&world.there), async {
+        world.sleep(Duration::from_secs(50)).await;
+        assert!(!world.has_lease(&world.here));
+        assert!(world.here.extended(&used).await > Some(world.here.env().clock.now()));
+        world.sleep(Duration::from_secs(50)).await;
+        drop(used);
+    });
+    assert!(world.time() >= free && world.time() < free + Duration::from_secs(1));
+    world.change(&schema_lock, Duration::ZERO).await.unwrap();
+}
+
+/// Nodes release idle leases on request.
+#[tokio::test(start_paused = true)]
+async fn leases_that_nobody_uses_are_given_back_at_once() {
+    let world = World::new().await;
+    world.lease(&world.here).await;
+    world.lease(&world.there).await;
+    let begin = world.time();
+    let schema_lock = world.close(&world.here).await;
+    assert!(world.time() - begin < Duration::from_secs(1), "{:?}", world.time() - begin);
+    // A shut schema lock refuses even a queue-jumping lease.
+    assert!(world.there.jump_queue(world.table.place(), Level::Structure).await.is_none());
+    world.change(&schema_lock, Duration::ZERO).await.unwrap();
+}
+
+/// `lock_timeout` ends the wait for leases, and leaves the schema lock free.
+#[tokio::test(start_paused = true)]
+async fn a_change_waits_no_longer_than_its_lock_timeout() {
+    let world = World::new().await;
+    let used = world.used_here().await;
+    let refused = world.try_close(&world.there, impatient()).await.err().unwrap();
+    assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
+    world.sleep(Duration::from_millis(10)).await;
+    assert_eq!(look(&world.here, world.id(), &impatient()).await, Ok(None));
+    drop(used);
+}
+
+/// A possibly mutual wait between a transaction and a schema lock's owner is bounded.
+#[tokio::test(start_paused = true)]
+async fn a_standoff_ends() {
+    let world = World::new().await;
+    let used = world.used_here().await;
+    let holds = || WaitOptions { holds: vec![TableId(7)], ..WaitOptions::default() };
+    let (_schema_lock, ()) = futures::join!(world.close(&world.there), async {
+        world.sleep(Duration::from_millis(500)).await;
+        let begin = world.time();
+        assert_eq!(
+            pass(&world.here, world.id(), Level::Structure, holds()).await,
+            Ok(WaitOutcome::Waited)
+        );
+        let waited = world.time() - begin;
+        assert!(waited >= STANDOFF && waited < STANDOFF * 2, "{waited:?}");
+        // A change that queues here is in no cycle, however long it waits.
+        let patient = WaitOptions { limit: Some(Duration::from_secs(30)), ..holds() };
+        let refused = world.try_close(&world.here, patient).await.err().unwrap();
+        assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
+        // A transaction that holds nothing waits until the change ends.
+        assert_eq!(
+            pass(&world.here, world.id(), Level::Structure, impatient()).await.unwrap_err().state.0,
+            "55P03"
+        );
+        drop(used);
+    });
+}
+
+/// Schema locks outlive a failed attempt. If the retry waited for its own schema lock, it would
+/// hang while its heartbeats blocked all other transactions.
+#[tokio::test(start_paused = true)]
+async fn a_change_that_is_run_again_does_not_wait_for_itself() {
+    let world = World::new().await;
+    let mut schema_locks = SchemaLocks::default();
+    let begin = world.time();
+    for attempt in 1..=3 {
+        let mut txn = world.db.begin(TxnOptions::default());
+        let mut catalog = TxnCatalog::new(world.here.clone(), DatabaseId::FIRST);
+        catalog.set_schema_locks(&schema_locks);
+        let found = catalog.table(&mut txn, &world.table.schema, &world.table.name);
+        let clock = &world.here.env().clock;
+        let table = clock.timeout(ALIVE, found).await.expect("it waits").unwrap().unwrap();
+        let old = catalog.begin_change(&mut txn, &mut schema_locks, table.id).await.unwrap();
+        let mut new = (*old).clone();
+        new.name = format!("t{attempt}");
+        catalog.update(&mut txn, &old, new).unwrap();
+        if attempt == 3 {
+            txn.commit().await.unwrap();
+        } else {
+            txn.rollback();
+        }
+    }
+    assert!(world.time() - begin < ALIVE);
+    schema_locks.clear();
+    world.sleep(Duration::from_millis(50)).await;
+    // Other nodes immediately see the last attempt's result.
+    let mut txn = world.db.begin(TxnOptions::default());
+    let mut catalog = TxnCatalog::new(world.there.clone(), DatabaseId::FIRST);
+    let table = catalog.table(&mut txn, &world.table.schema, "t3").await.unwrap().unwrap();
+    assert_eq!(table.version, Level::Structure.next_version(world.table.version));
+}
+
+/// B7: a dead owner's fence is invalid, even while the next owner holds the schema lock.
+#[tokio::test(start_paused = true)]
+async fn a_fence_counts_while_its_owner_has_the_lock() {
+    let world = World::new().await;
+    let counts = async || is_fenced(&mut world.db.begin(TxnOptions::default()), world.id()).await;
+    let mut dead = world.close(&world.here).await;
+    dead.fence().await.unwrap();
+    assert_eq!(counts().await, Ok(true));
+    die(&mut dead);
+    let mut next = world.close(&world.there).await;
+    assert_eq!(counts().await, Ok(false));
+    next.fence().await.unwrap();
+    drop(dead);
+    world.sleep(Duration::from_millis(10)).await;
+    assert_eq!(counts().await, Ok(true), "each removes only its own");
+    drop(next);
+    world.sleep(Duration::from_millis(10)).await;
+    assert_eq!(fence_of(&mut world.db.begin(TxnOptions::default()), world.id()).await, Ok(None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fence_of_an_unknown_version_is_not_taken_for_none() {
+    let world = World::new().await;
+    let mut txn = world.db.begin(TxnOptions::default());
+    txn.put(keys::fence(world.id()), Bytes::from_static(&[0xff])).unwrap();
+    is_fenced(&mut txn, world.id()).await.unwrap_err();
+}
+
+/// B8: writers stay out while the owner of a schema lock that is shut for them waits for readers.
+#[tokio::test(start_paused = true)]
+async fn raising_a_lock_keeps_it_shut_for_writers() {
+    let world = World::new().await;
+    let reader = world.used_here().await;
+    let closing =
+        SchemaLockGuard::close(&world.there, world.id(), Level::Writes, impatient(), Vec::new());
+    let mut schema_lock = closing.await.unwrap();
+    assert!(world.has_lease(&world.here), "new readers are admitted");
+    let refused = schema_lock.raise(Level::Structure, impatient()).await.unwrap_err();
+    assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
+    assert!(world.here.jump_queue(world.table.place(), Level::Writes).await.is_none());
+    drop(reader);
+    schema_lock.raise(Level::Structure, impatient()).await.unwrap();
+    world.change(&schema_lock, Duration::ZERO).await.unwrap();
+}

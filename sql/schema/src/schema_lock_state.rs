@@ -1,0 +1,108 @@
+//! Derives schema lock states at a read timestamp from schema lock and heartbeat rows, for leases
+//! and waiters.
+
+use sql_catalog::descriptor::TableId;
+use txn::Timestamp;
+use txn::db::{Txn, TxnError};
+
+use crate::codec::{self, Heartbeat, invalid};
+use crate::keys;
+use crate::level::Level;
+
+/// Maximum number of schema locks scanned, including abandoned ones.
+const MAX_SCHEMA_LOCKS: usize = 10_000;
+
+/// A schema lock: no node takes an affected lease on the table while the change that holds it
+/// lives.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct SchemaLock {
+    /// Raw timestamp until which builds without heartbeats treat the schema lock as held.
+    #[prost(fixed64, tag = "1")]
+    pub(crate) until: u64,
+    /// Which change closed it.
+    #[prost(fixed64, tag = "2")]
+    pub(crate) owner: u64,
+    /// Leases that are in use may still be renewed.
+    #[prost(bool, tag = "3")]
+    pub(crate) renewable: bool,
+    /// The level of the change.
+    #[prost(enumeration = "Level", tag = "130")]
+    pub(crate) level: i32,
+    /// The owner shut the schema lock for writers before it moved on to this level.
+    #[prost(bool, tag = "131")]
+    pub(crate) shut_for_writes: bool,
+}
+
+/// The state of a held schema lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct HeldLock {
+    pub(crate) owner: u64,
+    /// Expiration, unless the owner renews it.
+    pub(crate) until: Timestamp,
+    /// No lease is renewed any more.
+    pub(crate) shut: bool,
+    /// A change is waiting for a table that the caller holds.
+    pub(crate) wanted: bool,
+    pub(crate) level: Level,
+    shut_for_writes: bool,
+}
+
+impl HeldLock {
+    /// Whether a lease at this level can neither be taken nor renewed.
+    pub(crate) fn is_shut_for(&self, level: Level) -> bool {
+        self.shut && level >= self.level || self.shut_for_writes && level >= Level::Writes
+    }
+}
+
+/// The table's schema lock, if it is held at the transaction's time (B1 of `schema_lock`).
+pub(crate) async fn closed_by(txn: &mut Txn, table: TableId) -> Result<Option<HeldLock>, TxnError> {
+    let Some(schema_lock) = txn.get(keys::schema_lock(table)).await? else { return Ok(None) };
+    let heartbeat = txn.get(keys::heartbeat(table)).await?;
+    read(&schema_lock, heartbeat.as_deref(), txn.read_ts())
+}
+
+fn read(
+    schema_lock: &[u8],
+    heartbeat: Option<&[u8]>,
+    now: Timestamp,
+) -> Result<Option<HeldLock>, TxnError> {
+    let schema_lock: SchemaLock = codec::decode(schema_lock).map_err(invalid)?;
+    let heartbeat = heartbeat.map(codec::decode::<Heartbeat>).transpose().map_err(invalid)?;
+    // Without an owner's heartbeat, use the schema lock's own expiration (B5 of `schema_lock`).
+    let heartbeat = heartbeat.filter(|heartbeat| heartbeat.owner == schema_lock.owner);
+    let until =
+        Timestamp::from_raw(heartbeat.map_or(schema_lock.until, |heartbeat| heartbeat.until));
+    let closed = HeldLock {
+        owner: schema_lock.owner,
+        until,
+        shut: !schema_lock.renewable,
+        wanted: false,
+        level: schema_lock.level(),
+        shut_for_writes: schema_lock.shut_for_writes,
+    };
+    Ok((until > now).then_some(closed))
+}
+
+/// Tables whose schema locks are held at the transaction's time.
+pub(crate) async fn held_schema_locks(txn: &mut Txn) -> Result<Vec<(TableId, HeldLock)>, TxnError> {
+    let (start, end) = keys::schema_locks();
+    let schema_locks = txn.scan(start, end, MAX_SCHEMA_LOCKS).await?;
+    let (start, end) = keys::heartbeats();
+    let heartbeats = match schema_locks.is_empty() {
+        true => Vec::new(),
+        false => txn.scan(start, end, MAX_SCHEMA_LOCKS).await?,
+    };
+    let mut closed = Vec::new();
+    for schema_lock in schema_locks {
+        let Some(table) = keys::table_of(&schema_lock.key) else { continue };
+        let key = keys::heartbeat(table);
+        let heartbeat = heartbeats
+            .iter()
+            .find(|heartbeat| heartbeat.key == key)
+            .map(|heartbeat| &heartbeat.value[..]);
+        closed.extend(
+            read(&schema_lock.value, heartbeat, txn.read_ts())?.map(|found| (table, found)),
+        );
+    }
+    Ok(closed)
+}

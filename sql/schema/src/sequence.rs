@@ -1,0 +1,74 @@
+//! Reads and writes stored sequence state in the caller's transaction.
+
+use bytes::Bytes;
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::sequence::SequenceState;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_exec::OrSql;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{Txn, TxnError};
+
+use crate::{MAX_TABLES, codec, keys};
+
+/// A descriptor and, if it is a sequence, its state.
+pub struct Stored {
+    /// The sequence's descriptor.
+    pub table: TableDescriptor,
+    /// Its stored state, if any.
+    pub state: Option<SequenceState>,
+}
+
+/// Reads and locks a sequence. Returns `None` for an unknown ID.
+pub async fn lock(
+    txn: &mut Txn,
+    QualifiedTableId { database, id }: QualifiedTableId,
+) -> Result<SqlResult<Option<Stored>>, TxnError> {
+    let found = txn
+        .get_many_for_update(&[keys::state(database, id), keys::descriptor(database, id)])
+        .await?;
+    Ok(decode(&found))
+}
+
+/// Reads a sequence.
+pub async fn read(
+    txn: &mut Txn,
+    QualifiedTableId { database, id }: QualifiedTableId,
+) -> Result<SqlResult<Option<Stored>>, TxnError> {
+    let found = txn.get_many(&[keys::state(database, id), keys::descriptor(database, id)]).await?;
+    Ok(decode(&found))
+}
+
+fn decode(found: &[Option<Bytes>]) -> SqlResult<Option<Stored>> {
+    let [state, Some(table)] = found else { return Ok(None) };
+    let state = state.as_ref().map(|bytes| codec::decode_state(bytes)).transpose()?;
+    Ok(Some(Stored { table: codec::decode_table(table)?, state }))
+}
+
+/// Reads the state of every sequence.
+pub async fn read_all(
+    txn: &mut Txn,
+    database: DatabaseId,
+) -> SqlResult<Vec<(TableId, SequenceState)>> {
+    let (start, end) = keys::states(database);
+    let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
+    let states = rows.iter().filter_map(|row| {
+        let id = keys::table_of(&row.key)?;
+        Some(codec::decode_state(&row.value).map(|state| (id, state)))
+    });
+    states.collect()
+}
+
+/// Writes a sequence's state.
+pub fn put(
+    txn: &mut Txn,
+    QualifiedTableId { database, id }: QualifiedTableId,
+    state: SequenceState,
+) -> Result<(), TxnError> {
+    txn.put(keys::state(database, id), codec::encode_state(state))
+}
+
+/// Returns error 42809 for a relation that is not a sequence.
+pub fn not_a_sequence(table: &TableDescriptor) -> SqlError {
+    let text = format!("\"{}\" is not a sequence", table.name);
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
+}

@@ -1,0 +1,922 @@
+//! Transactional access to the catalog.
+//!
+//! - C1. Every descriptor that a statement uses is either leased, which sets a commit deadline, or
+//!   read by the transaction itself.
+//! - C2. A transaction takes a table's schema lock before changing it, unless it created the table.
+//! - C3. Descriptor, names and schema lock change in the same transaction as the rows they
+//!   describe.
+//! - C4. A statement neither starts nor completes with a read timestamp past a lease's end, where
+//!   rows may belong to another table version. HAZARD: rows streamed before the timestamp advanced
+//!   are followed by 40001.
+
+mod acquire;
+mod browse;
+mod by_key;
+mod dependents;
+mod locks;
+
+use std::collections::BTreeSet;
+use std::collections::btree_map::{BTreeMap, Entry};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::database::{Database, DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights, Securable};
+use sql_catalog::descriptor::roles::{ROLES, Roles};
+use sql_catalog::descriptor::{IndexId, Object, ObjectKind, TableDescriptor, TableId};
+use sql_catalog::system;
+use sql_exec::{OrSql, row};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
+use txn::{Mutant, Timestamp};
+
+use crate::comments::{self, Comment, Place};
+use crate::deadlock::Holder;
+use crate::lease::Leases;
+use crate::lease_state::Lease;
+use crate::level::Level;
+use crate::presence::Presence;
+use crate::schema_lock::{self, SchemaLockGuard};
+use crate::{MAX_TABLES, codec, databases, keys, links, pending_drops};
+use acquire::decoded;
+use browse::Loaded;
+use dependents::Searches;
+
+/// The OID stored for a built-in schema that was dropped.
+const DROPPED: u32 = 0;
+
+/// A name that is looked up: schema and table.
+pub type QualifiedName = (String, String);
+
+/// A lookup that the loaded catalog could not answer.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Missing {
+    /// A table by schema and name.
+    Name(QualifiedName),
+    /// The descriptor that has this name, or an index with this name.
+    Owner(QualifiedName),
+    /// A table by id.
+    Id(TableId),
+    /// Every table.
+    Whole,
+}
+
+#[derive(Clone)]
+struct Used {
+    table: Arc<TableDescriptor>,
+    /// The lease at level `Structure`.
+    lease: Option<Lease>,
+    /// The lease at level `Writes`.
+    write_lease: Option<Lease>,
+    /// No such lease was available; see `unleased_writes`.
+    writes_unleased: bool,
+    /// The version at the snapshot when the table was leased, if it existed there.
+    snapshot_version: Option<u64>,
+    /// Otherwise the last read timestamp at which it was found absent.
+    absent_at: Option<Timestamp>,
+    /// It was loaded with the whole catalog, and nothing keeps it from changing.
+    is_browsed: bool,
+    /// The current statement has not yet looked for newer privileges.
+    is_stale: bool,
+    /// The transaction may have accessed rows with it, rather than only looked it up.
+    is_in_use: bool,
+    /// The transaction found no fence on the table, and its commit depends on that.
+    is_unfenced: bool,
+}
+
+impl Used {
+    /// A descriptor that the transaction has read or written itself.
+    fn of(table: Arc<TableDescriptor>) -> Used {
+        Used {
+            table,
+            lease: None,
+            write_lease: None,
+            writes_unleased: false,
+            snapshot_version: None,
+            absent_at: None,
+            is_browsed: false,
+            is_stale: false,
+            is_in_use: false,
+            is_unfenced: false,
+        }
+    }
+
+    fn leases(&self) -> impl Iterator<Item = &Lease> {
+        self.lease.iter().chain(&self.write_lease)
+    }
+
+    fn lacks_write_protection(&self) -> bool {
+        self.lease.is_some() && self.write_lease.is_none() && !self.writes_unleased
+    }
+}
+
+/// What the catalog needs to know about the running statement.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Statement {
+    /// The statement is DDL.
+    pub changes_schema: bool,
+    /// It is the first of its transaction.
+    pub is_first: bool,
+    /// Its transaction is READ ONLY.
+    pub is_read_only: bool,
+}
+
+/// A session's schema locks, held across retries until the transaction ends.
+#[derive(Default)]
+pub struct SchemaLocks(BTreeMap<TableId, SchemaLockGuard>);
+
+impl SchemaLocks {
+    /// How long the victim of a deadlock waits before it takes its schema locks again.
+    pub const GIVE_WAY: Duration = schema_lock::GIVE_WAY;
+
+    /// Releases all schema locks.
+    pub fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    /// Returns the tables whose schema lock heartbeat is unexpired.
+    fn alive(&self) -> BTreeSet<TableId> {
+        self.0.iter().filter(|(_, schema_lock)| schema_lock.is_alive()).map(|(id, _)| *id).collect()
+    }
+}
+
+/// The catalog state of one transaction attempt.
+pub struct TxnCatalog {
+    leases: Arc<Leases>,
+    database: DatabaseId,
+    /// `None` in the first database.
+    presence: Option<Arc<Presence>>,
+    /// All databases, if they have been read.
+    databases: Option<Vec<Database>>,
+    used: BTreeMap<TableId, Used>,
+    names: BTreeMap<QualifiedName, TableId>,
+    /// Changed or created here: never leased.
+    changing: BTreeSet<TableId>,
+    /// Tables whose schema locks are released at commit, with the level at which each is shut.
+    entered: BTreeMap<TableId, Level>,
+    /// Tables whose fences are deleted at commit.
+    fenced: BTreeSet<TableId>,
+    created: BTreeSet<TableId>,
+    /// Tables whose schema locks this session holds from an earlier attempt and must not wait for.
+    locked: BTreeSet<TableId>,
+    loaded: Loaded,
+    /// The names and IDs that were browsed one by one, whether or not they exist.
+    browsed_keys: BTreeSet<Missing>,
+    searches: Searches,
+    statement: Statement,
+    /// The level at which the running statement changes descriptors.
+    change_level: Level,
+    holder: Arc<Holder>,
+    /// Descriptors that writes have obeyed and that no lease protects. The commit checks them.
+    unleased_writes: BTreeMap<TableId, Arc<TableDescriptor>>,
+    /// The transaction may have intents on the keys of names.
+    has_written_names: bool,
+    /// User-defined schemas and their OIDs, if loaded.
+    schemas: Option<BTreeMap<String, u32>>,
+    /// The session's temporary schema, which may be younger than the transaction.
+    temporary: Option<(Arc<str>, u32)>,
+    /// Comments, if loaded.
+    comments: Option<BTreeMap<Place, Comment>>,
+    /// The transaction reads a historical snapshot, which is immutable and needs no lease.
+    is_past: bool,
+    committing: bool,
+    /// How long to wait for the change of a table.
+    lock_timeout: Option<Duration>,
+    /// Key prefixes to delete after the commit.
+    pending_drops: Vec<Bytes>,
+    /// The owner of new objects, and the roles descriptor with their default privileges.
+    maker: (u32, Option<Arc<TableDescriptor>>),
+}
+
+impl TxnCatalog {
+    /// Creates an empty catalog state for `database`.
+    pub(crate) fn new(leases: Arc<Leases>, database: DatabaseId) -> Self {
+        TxnCatalog {
+            holder: Holder::new(leases.clone()),
+            leases,
+            database,
+            presence: None,
+            databases: None,
+            used: BTreeMap::new(),
+            names: BTreeMap::new(),
+            changing: BTreeSet::new(),
+            entered: BTreeMap::new(),
+            fenced: BTreeSet::new(),
+            created: BTreeSet::new(),
+            locked: BTreeSet::new(),
+            loaded: Loaded::Partly,
+            browsed_keys: BTreeSet::new(),
+            statement: Statement::default(),
+            change_level: Level::Structure,
+            unleased_writes: BTreeMap::new(),
+            searches: Searches::default(),
+            has_written_names: false,
+            schemas: None,
+            temporary: None,
+            comments: None,
+            is_past: false,
+            committing: false,
+            lock_timeout: None,
+            pending_drops: Vec::new(),
+            maker: (BOOTSTRAP_ROLE, None),
+        }
+    }
+
+    /// Creates a session's catalog state. No `presence` means the first database.
+    pub fn of_session(leases: Arc<Leases>, presence: Option<Arc<Presence>>) -> Self {
+        let database = presence.as_ref().map_or(DatabaseId::FIRST, |known| known.database.id);
+        let mut catalog = TxnCatalog::new(leases, database);
+        catalog.presence = presence;
+        catalog
+    }
+
+    /// Returns the database ID.
+    pub fn database(&self) -> DatabaseId {
+        self.database
+    }
+
+    fn place(&self, id: TableId) -> QualifiedTableId {
+        self.database.place(id)
+    }
+
+    /// Copies the state for nested statements.
+    pub fn fork(&self) -> TxnCatalog {
+        TxnCatalog {
+            leases: self.leases.clone(),
+            database: self.database,
+            presence: self.presence.clone(),
+            databases: None,
+            used: self.used.clone(),
+            names: self.names.clone(),
+            changing: self.changing.clone(),
+            entered: BTreeMap::new(),
+            fenced: BTreeSet::new(),
+            created: self.created.clone(),
+            locked: self.locked.clone(),
+            loaded: self.loaded,
+            browsed_keys: BTreeSet::new(),
+            statement: self.statement,
+            change_level: Level::Structure,
+            holder: self.holder.clone(),
+            unleased_writes: BTreeMap::new(),
+            searches: Searches::default(),
+            has_written_names: self.has_written_names,
+            schemas: self.schemas.clone(),
+            temporary: self.temporary.clone(),
+            comments: None,
+            is_past: self.is_past,
+            committing: false,
+            lock_timeout: self.lock_timeout,
+            pending_drops: Vec::new(),
+            maker: self.maker.clone(),
+        }
+    }
+
+    /// Merges a fork back, so that the commit depends on its descriptors too (C1).
+    pub fn join(&mut self, mut other: TxnCatalog) {
+        for (id, used) in std::mem::take(&mut other.used) {
+            let protection =
+                |used: &Used| (used.leases().count(), !used.is_browsed, used.is_in_use);
+            if self.used.get(&id).is_none_or(|own| protection(own) < protection(&used)) {
+                self.used.insert(id, used);
+            }
+        }
+        for (id, table) in std::mem::take(&mut other.unleased_writes) {
+            self.unleased_writes.entry(id).or_insert(table);
+        }
+        for (name, id) in std::mem::take(&mut other.names) {
+            self.names.entry(name).or_insert(id);
+        }
+    }
+
+    /// Switches to historical reads. The transaction must not have read yet.
+    pub fn look_back(&mut self) {
+        self.is_past = true;
+        self.give_back();
+        self.forget_read();
+    }
+
+    /// A statement begins, which must see current privileges.
+    pub fn begin_statement(&mut self) {
+        for used in self.used.values_mut() {
+            (used.is_stale, used.is_in_use) = (true, true);
+        }
+    }
+
+    /// Describes the running statement.
+    pub fn know_statement(&mut self, statement: Statement) {
+        (self.statement, self.change_level) = (statement, Level::Structure);
+    }
+
+    /// Declares that the running statement changes descriptors only at this level.
+    pub fn set_change_level(&mut self, level: Level) {
+        self.change_level = level;
+    }
+
+    /// Limits subsequent waits for schema changes.
+    pub fn set_lock_timeout(&mut self, limit: Option<Duration>) {
+        self.lock_timeout = limit;
+    }
+
+    /// Records the schema locks that the session holds.
+    pub fn set_schema_locks(&mut self, schema_locks: &SchemaLocks) {
+        let alive = schema_locks.alive();
+        if alive != self.locked {
+            self.holder.holdings().schema_locks = alive.iter().map(|id| id.0).collect();
+            self.locked = alive;
+        }
+    }
+
+    /// Records the session's temporary schema.
+    pub fn know_temporary(&mut self, schema: Option<(Arc<str>, u32)>) {
+        self.temporary = schema;
+    }
+
+    /// The table that an index of this name belongs to.
+    pub async fn table_of_index(
+        &mut self,
+        txn: &mut Txn,
+        schema: &str,
+        name: &str,
+    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        match self.object(txn, schema, name).await? {
+            Some(Object { kind: ObjectKind::Index, table, .. }) => {
+                self.table_by_id(txn, table).await
+            }
+            _ => Ok(None),
+        }
+    }
+
+    fn enter(&mut self, mut used: Used) {
+        if let Some(presence) = &self.presence {
+            used.table = presence.seen(used.table);
+        }
+        let TableDescriptor { id, schema, name, .. } = &*used.table;
+        self.names.insert((schema.clone(), name.clone()), *id);
+        self.used.insert(*id, used);
+    }
+
+    fn forget(&mut self, id: TableId) {
+        self.used.remove(&id);
+        self.names.retain(|_, named| *named != id);
+    }
+
+    /// The oid of a schema, if it exists.
+    pub async fn schema(&mut self, txn: &mut Txn, name: &str) -> SqlResult<Option<u32>> {
+        let always = system::schema_oid(name);
+        if always.is_some() && name != system::PUBLIC {
+            return Ok(always);
+        }
+        if let Some((own, oid)) = &self.temporary
+            && **own == *name
+        {
+            return Ok(Some(*oid));
+        }
+        let made = Box::pin(self.object(txn, "", name)).await?.map(|object| object.oid);
+        if let (Some(schemas), Some(oid)) = (&mut self.schemas, made) {
+            schemas.insert(name.to_owned(), oid);
+        }
+        Ok(made.or(always).filter(|oid| *oid != DROPPED))
+    }
+
+    /// Returns false if `public` is known to be dropped.
+    pub(crate) fn has_public(&self) -> bool {
+        self.schemas.as_ref().and_then(|all| all.get(system::PUBLIC)) != Some(&DROPPED)
+    }
+
+    /// The relations of a schema.
+    pub async fn relations(
+        &mut self,
+        txn: &mut Txn,
+        schema: &str,
+    ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+        let mut found = Vec::new();
+        for id in relations(txn, self.database, schema).await? {
+            // Read rather than leased: the caller is about to change them.
+            if self.used.get(&id).is_none_or(|used| used.is_browsed)
+                && let Some(table) = decoded(txn.get(keys::descriptor(self.database, id)).await)?
+            {
+                self.enter(Used::of(table));
+            }
+            found.extend(self.table_by_id(txn, id).await?);
+        }
+        Ok(found)
+    }
+
+    /// Returns the loaded user-defined schemas.
+    pub(crate) fn known_schemas(&self) -> impl Iterator<Item = (&str, u32)> {
+        let is_new = |(own, _): &&(Arc<str>, u32)| {
+            self.schemas.as_ref().is_none_or(|known| !known.contains_key(&**own))
+        };
+        let own = self.temporary.iter().filter(is_new).map(|(name, oid)| (&**name, *oid));
+        let made = self.schemas.iter().flatten().filter(|(_, oid)| **oid != DROPPED);
+        made.map(|(name, oid)| (name.as_str(), *oid)).chain(own)
+    }
+
+    /// Creates a schema.
+    pub fn create_schema(&mut self, txn: &mut Txn, name: &str, oid: u32) -> SqlResult<()> {
+        match name {
+            system::PUBLIC => self.forget_schema(txn, name),
+            _ => self.put_schema(txn, name, oid),
+        }
+    }
+
+    fn put_schema(&mut self, txn: &mut Txn, name: &str, oid: u32) -> SqlResult<()> {
+        let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };
+        self.has_written_names = true;
+        txn.put(keys::schema(self.database, name), codec::encode_object(object)).or_sql()?;
+        if let Some(schemas) = &mut self.schemas {
+            schemas.insert(name.to_owned(), oid);
+        }
+        Ok(())
+    }
+
+    /// Drops an empty schema.
+    pub fn drop_schema(&mut self, txn: &mut Txn, name: &str) -> SqlResult<()> {
+        match name {
+            system::PUBLIC => self.put_schema(txn, name, DROPPED),
+            _ => self.forget_schema(txn, name),
+        }
+    }
+
+    fn forget_schema(&mut self, txn: &mut Txn, name: &str) -> SqlResult<()> {
+        self.has_written_names = true;
+        txn.delete(keys::schema(self.database, name)).or_sql()?;
+        if let Some(schemas) = &mut self.schemas {
+            schemas.remove(name);
+        }
+        Ok(())
+    }
+
+    /// All databases, if they have been read.
+    pub(crate) fn known_databases(&self) -> Option<&[Database]> {
+        self.databases.as_deref()
+    }
+
+    /// Drops a database and schedules its keys for deletion. It has no sessions (`presence`), so no
+    /// schema lock is needed.
+    pub fn drop_database(&mut self, txn: &mut Txn, database: &Database) -> SqlResult<()> {
+        databases::forget(txn, &database.name)?;
+        comments::put(txn, comments::SHARED, (database.id.0, 0), None)?;
+        self.leave(txn, keys::catalog_of(database.id).to_vec())?;
+        self.leave(txn, row::database_prefix(database.id))
+    }
+
+    /// Returns the loaded comments.
+    pub(crate) fn known_comments(&self) -> impl Iterator<Item = (Place, &Comment)> {
+        self.comments.iter().flatten().map(|(place, comment)| (*place, comment))
+    }
+
+    /// Returns the comment on an object or column.
+    pub fn comment(&self, place: Place) -> Option<&Comment> {
+        self.comments.as_ref()?.get(&place)
+    }
+
+    /// Invalidates the loaded comments.
+    pub fn forget_comments(&mut self) {
+        self.comments = None;
+    }
+
+    /// Returns all loaded descriptors.
+    pub fn known(&self) -> impl Iterator<Item = &Arc<TableDescriptor>> {
+        self.used.values().map(|used| &used.table)
+    }
+
+    /// The table with this id, if the transaction knows it.
+    pub fn known_by_id(&self, id: TableId) -> Option<&Arc<TableDescriptor>> {
+        self.used.get(&id).map(|used| &used.table)
+    }
+
+    /// True iff the transaction has changed a table, or is about to.
+    pub fn is_changing(&self) -> bool {
+        !self.changing.is_empty()
+    }
+
+    /// True iff the transaction has changed this table, or is about to.
+    pub fn is_changed(&self, id: TableId) -> bool {
+        self.changing.contains(&id)
+    }
+
+    /// The tables that the transaction has changed, or is about to.
+    pub fn changed(&self) -> impl Iterator<Item = TableId> + '_ {
+        self.changing.iter().copied()
+    }
+
+    /// True iff all descriptors have been loaded. Tables may have been committed since.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.loaded != Loaded::Partly
+    }
+
+    /// Returns whether a schema change must acquire this descriptor before using it. A query
+    /// acquires its tables after binding instead, so a `regclass` alone waits for no change.
+    pub(crate) fn must_acquire(&self, id: TableId) -> bool {
+        self.statement.changes_schema && self.used.get(&id).is_some_and(|used| used.is_browsed)
+    }
+
+    /// Acquires a table's schema lock before a change (C2). Fails if the descriptor changed since
+    /// it was loaded.
+    pub async fn begin_change(
+        &mut self,
+        txn: &mut Txn,
+        schema_locks: &mut SchemaLocks,
+        id: TableId,
+    ) -> SqlResult<Arc<TableDescriptor>> {
+        let level = if id == ROLES { Level::Privileges } else { self.change_level };
+        Box::pin(self.begin_change_at(txn, schema_locks, id, level)).await
+    }
+
+    /// Like `begin_change`, at the given level.
+    pub async fn begin_change_at(
+        &mut self,
+        txn: &mut Txn,
+        schema_locks: &mut SchemaLocks,
+        id: TableId,
+        level: Level,
+    ) -> SqlResult<Arc<TableDescriptor>> {
+        let gone = || SqlError::new(SqlState::UNDEFINED_TABLE, "the table does not exist any more");
+        if self.created.contains(&id) || self.entered.get(&id).is_some_and(|shut| *shut <= level) {
+            return self.table_by_id(txn, id).await?.ok_or_else(gone);
+        }
+        // A schema lock from an earlier attempt may have expired.
+        schema_locks.0.retain(|_, schema_lock| schema_lock.is_alive());
+        self.set_schema_locks(schema_locks);
+        let mut patience = self.patience(txn);
+        let before = self.used.get(&id).filter(|used| !used.is_browsed).map(|used| {
+            (used.table.clone(), if used.is_stale { Level::Structure } else { Level::Privileges })
+        });
+        let own = self.surrender_leases(id);
+        self.used.remove(&id);
+        patience.waiter.can_requeue = own.is_empty();
+        if own.is_empty() {
+            patience.waiter.holdings.leases.remove(&id.0);
+        }
+        let schema_lock = match schema_locks.0.entry(id) {
+            Entry::Occupied(schema_lock) => {
+                let schema_lock = schema_lock.into_mut();
+                schema_lock.raise(level, patience).await?;
+                schema_lock
+            }
+            Entry::Vacant(place) => {
+                place.insert(SchemaLockGuard::close(&self.leases, id, level, patience, own).await?)
+            }
+        };
+        txn.observe_lock_waits(self.holder.clone());
+        txn.catch_up().await.or_sql()?;
+        schema_lock.enter(txn).await?;
+        self.entered.insert(id, schema_lock.level());
+        self.changing.insert(id);
+        self.set_schema_locks(schema_locks);
+        let table = self.table_by_id(txn, id).await?.ok_or_else(gone)?;
+        self.searches.note_change(&table);
+        self.unleased_writes.retain(|of, then| *of != id || !Level::Writes.agrees(then, &table));
+        if before.is_some_and(|(before, known)| !known.agrees(&before, &table)) {
+            return Err(concurrent_change());
+        }
+        Ok(table)
+    }
+
+    /// Gives up the transaction's leases on a table. If it may have written under them, the commit
+    /// checks the descriptor instead, and the leases are returned for the caller to drop.
+    fn surrender_leases(&mut self, id: TableId) -> Vec<Lease> {
+        self.holder.holdings().leases.remove(&id.0);
+        let Some(used) = self.used.get_mut(&id) else { return Vec::new() };
+        let (lease, write_lease) = (used.lease.take(), used.write_lease.take());
+        // Objects that the transaction has created may name any role.
+        let needed = if id == ROLES { &lease } else { &write_lease };
+        let Some(needed) = needed.as_ref().filter(|_| used.is_in_use) else { return Vec::new() };
+        self.unleased_writes.entry(id).or_insert_with(|| needed.table.clone());
+        lease.into_iter().chain(write_lease).collect()
+    }
+
+    /// Allocates IDs outside the transaction, so changes to different tables do not contend. Unused
+    /// IDs are lost.
+    pub async fn allocate(&self, count: u32) -> SqlResult<u32> {
+        self.leases.ids().allocate(self.leases.db(), count).await
+    }
+
+    /// Sets the owner of new objects.
+    pub fn make_for(&mut self, role: u32, roles: Option<Arc<TableDescriptor>>) {
+        self.maker = (role, roles);
+    }
+
+    /// Returns the owner and default privileges of a new object.
+    pub fn rights_of_new(&self, schema: &str, kind: Securable) -> Rights {
+        let (owner, roles) = &self.maker;
+        let roles = roles.as_ref().and_then(|table| table.roles());
+        let grants = roles.and_then(|roles| roles.defaults_of(*owner, schema, kind));
+        Rights { owner: *owner, grants }
+    }
+
+    /// Writes a new table, owned by the creating role.
+    pub fn create(&mut self, txn: &mut Txn, mut table: TableDescriptor) -> SqlResult<()> {
+        if !table.is_routine_group() && table.id != ROLES {
+            table.rights.own = self.rights_of_new(&table.schema, table.securable());
+            if !table.is_relation() {
+                table.rights.own.grants = None;
+            }
+        }
+        if table.id == ROLES {
+            // Its absence was read outside the transaction, and another may create it too.
+            txn.rely_on(&keys::descriptor(self.database, ROLES));
+        }
+        self.created.insert(table.id);
+        self.changing.insert(table.id);
+        self.write(txn, None, table)
+    }
+
+    /// Writes a table's next version and updates its name records.
+    pub fn update(
+        &mut self,
+        txn: &mut Txn,
+        old: &TableDescriptor,
+        mut table: TableDescriptor,
+    ) -> SqlResult<()> {
+        let level = self.entered.get(&old.id).copied().unwrap_or(Level::Structure);
+        if !level.permits(old, &table) {
+            return Err(SqlError::internal(format!("a change exceeds its level {level:?}")));
+        }
+        table.version = level.next_version(old.version);
+        self.write(txn, Some(old), table)
+    }
+
+    fn write(
+        &mut self,
+        txn: &mut Txn,
+        old: Option<&TableDescriptor>,
+        mut table: TableDescriptor,
+    ) -> SqlResult<()> {
+        if table.id != ROLES {
+            table.database = self.database;
+        }
+        self.check_outlives_nothing(&table)?;
+        self.has_written_names = true;
+        let (gone, here) = (old.map(names_of).unwrap_or_default(), names_of(&table));
+        for (name, object) in &gone {
+            if here.get(name) != Some(object) {
+                txn.delete(keys::name(self.database, &name.0, &name.1)).or_sql()?;
+            }
+        }
+        for (name, object) in here {
+            if gone.get(&name) != Some(&object) {
+                txn.put(keys::name(self.database, &name.0, &name.1), codec::encode_object(object))
+                    .or_sql()?;
+            }
+        }
+        links::write(txn, old, Some(&table))?;
+        txn.put(keys::descriptor(self.database, table.id), codec::encode_table(&table)).or_sql()?;
+        self.names.retain(|_, id| *id != table.id);
+        self.enter(Used::of(Arc::new(table)));
+        Ok(())
+    }
+
+    /// Schedules a dropped index's entries for deletion after the commit.
+    pub fn drop_index(
+        &mut self,
+        txn: &mut Txn,
+        table: &TableDescriptor,
+        index: IndexId,
+    ) -> SqlResult<()> {
+        if table.building.iter().any(|building| building.id == index) {
+            txn.delete(keys::build(table.id, index)).or_sql()?;
+        }
+        self.leave(txn, row::index_prefix(table.place(), index))
+    }
+
+    fn leave(&mut self, txn: &mut Txn, prefix: Vec<u8>) -> SqlResult<()> {
+        pending_drops::leave(&self.leases, txn, &prefix).or_sql()?;
+        self.pending_drops.push(prefix.into());
+        Ok(())
+    }
+
+    /// Removes a table from the catalog and schedules its rows for deletion after the commit.
+    pub fn drop_table(&mut self, txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
+        if self.entered.get(&table.id).is_some_and(|level| *level != Level::Structure) {
+            return Err(SqlError::internal("a table is dropped without waiting for its readers"));
+        }
+        self.has_written_names = true;
+        for name in names_of(table).keys() {
+            txn.delete(keys::name(self.database, &name.0, &name.1)).or_sql()?;
+        }
+        for index in &table.building {
+            txn.delete(keys::build(table.id, index.id)).or_sql()?;
+        }
+        links::write(txn, Some(table), None)?;
+        txn.delete(keys::descriptor(self.database, table.id)).or_sql()?;
+        match table.sequence() {
+            Some(_) => txn.delete(keys::state(self.database, table.id)).or_sql()?,
+            None if !table.is_relation() => {}
+            None => self.leave(txn, row::table_prefix(table.place()))?,
+        }
+        self.forget(table.id);
+        Ok(())
+    }
+
+    /// Invalidates unleased state after a savepoint rollback or a snapshot change. Keeps leases and
+    /// schema locks.
+    pub fn forget_read(&mut self) {
+        self.loaded = Loaded::Partly;
+        self.browsed_keys.clear();
+        (self.schemas, self.comments, self.databases) = (None, None, None);
+        self.used.retain(|_, used| used.lease.is_some());
+        self.used.values_mut().for_each(|used| used.is_stale = true);
+        let used = &self.used;
+        self.names.retain(|_, id| used.contains_key(id));
+    }
+
+    /// Fails with 40001 if a table in use was changed concurrently. The transaction could not
+    /// commit anyway; this explains errors that it meets earlier in reads outside its snapshot.
+    pub async fn check_current(&self) -> SqlResult<()> {
+        let used = self
+            .used
+            .iter()
+            .filter(|(id, used)| **id != ROLES && !used.is_browsed && !self.changing.contains(id));
+        let (keys, tables): (Vec<_>, Vec<_>) =
+            used.map(|(id, used)| (keys::descriptor(self.database, *id), &used.table)).unzip();
+        let mut beside = self.leases.db().begin(TxnOptions::default());
+        for (table, now) in tables.into_iter().zip(beside.get_many(&keys).await.or_sql()?) {
+            let now = now.map(|bytes| codec::decode_table(&bytes)).transpose()?;
+            if now.is_none_or(|now| !Level::Structure.agrees(&now, table)) {
+                let text =
+                    format!("could not serialize access: \"{}\" has been changed", table.name);
+                return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether `read_ts` precedes the known end of every lease.
+    pub fn covers(&self, read_ts: Timestamp) -> bool {
+        self.used.values().all(|used| {
+            used.absent_at.is_none_or(|at| at == read_ts)
+                && used.lease.as_ref().is_none_or(|lease| read_ts < lease.end)
+        })
+    }
+
+    /// Extends all leases past `read_ts` (C4). Fails with 40001 if a table may have changed.
+    pub async fn cover(&mut self, read_ts: Timestamp) -> SqlResult<()> {
+        for Used { table, lease, absent_at, .. } in self.used.values_mut() {
+            if absent_at.is_some_and(|at| at != read_ts) {
+                // The snapshot has advanced, possibly to an earlier structure of the table.
+                let options = TxnOptions { as_of: Some(read_ts), ..TxnOptions::default() };
+                let key = keys::descriptor(self.database, table.id);
+                *absent_at = match decoded(self.leases.db().begin(options).get(key).await)? {
+                    None => Some(read_ts),
+                    Some(seen) if Level::Structure.agrees(&seen, table) => None,
+                    Some(_) => return Err(concurrent_change()),
+                };
+            }
+            let Some(lease) = lease.as_mut().filter(|lease| lease.end <= read_ts) else { continue };
+            lease.end = lease.end.max(self.leases.extended(lease).await.unwrap_or_default());
+            if lease.end <= read_ts && !self.leases.env().mutation(Mutant::CommitPastSchemaLease) {
+                return Err(sql_exec::from_txn(TxnError::DeadlineExceeded));
+            }
+        }
+        Ok(())
+    }
+
+    /// Releases the leases after a final rollback, unblocking schema changes.
+    pub fn give_back(&mut self) {
+        self.holder.holdings().leases.clear();
+        self.used.clear();
+        self.names.clear();
+    }
+
+    /// Sets the commit deadline from the current end of each lease, including renewals.
+    pub async fn bind_commit(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        if let Some(presence) = &self.presence {
+            presence.bind(txn, self.leases.env().clock.now())?;
+        }
+        if self.is_changing() {
+            Box::pin(self.validate_searches(txn)).await?;
+        }
+        for (id, then) in std::mem::take(&mut self.unleased_writes) {
+            let key = keys::descriptor(self.database, id);
+            let now = decoded(Box::pin(txn.get(key.clone())).await)?;
+            if now.is_none_or(|now| !Level::Writes.agrees(&then, &now)) {
+                return Err(concurrent_change());
+            }
+            txn.rely_on(&key);
+        }
+        for table in std::mem::take(&mut self.entered).into_keys() {
+            schema_lock::open_with(txn, table)?;
+        }
+        for table in std::mem::take(&mut self.fenced) {
+            txn.delete(keys::fence(table)).or_sql()?;
+        }
+        for used in self.used.values_mut() {
+            for lease in used.lease.iter_mut().chain(&mut used.write_lease) {
+                if let Some(end) = self.leases.extended(lease).await {
+                    lease.end = lease.end.max(end);
+                }
+                if !self.leases.env().mutation(Mutant::CommitPastSchemaLease) {
+                    txn.commit_before(CommitDeadline::new(lease.end));
+                }
+            }
+        }
+        self.committing = true;
+        Ok(())
+    }
+
+    /// Records the commit's outcome: its timestamp, or `None` if it failed.
+    pub fn commit_settled(&mut self, committed: Option<Timestamp>) {
+        self.committing = false;
+        let pending_drops = std::mem::take(&mut self.pending_drops);
+        let Some(at) = committed else { return };
+        self.leases.relied_on_at(at);
+        for prefix in pending_drops {
+            pending_drops::clear(&self.leases, prefix);
+        }
+    }
+}
+
+impl Drop for TxnCatalog {
+    fn drop(&mut self) {
+        if !self.committing {
+            return;
+        }
+        for lease in self.used.values().flat_map(Used::leases) {
+            self.leases.doubt(lease);
+        }
+    }
+}
+
+/// 40001 for a table that another transaction has changed.
+pub fn concurrent_change() -> SqlError {
+    let text = "could not serialize access due to a concurrent schema change";
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, text)
+        .hint("The transaction might succeed if retried.")
+}
+
+/// Returns the name records of a table and its indexes. An implicit primary key has none.
+fn names_of(table: &TableDescriptor) -> BTreeMap<QualifiedName, Object> {
+    let named = |kind, name: &str, oid| {
+        ((table.schema.clone(), name.to_owned()), Object { kind, oid, table: table.id })
+    };
+    // A transition's indexes are named when it completes.
+    let building = table.building.iter().filter(|_| table.layout.transition.is_none());
+    let indexes = table.indexes.iter().chain(building).filter(|index| !index.name.is_empty());
+    let indexes = indexes.map(|index| named(ObjectKind::Index, &index.name, index.oid));
+    indexes.chain([named(table.object_kind(), &table.name, table.id.0)]).collect()
+}
+
+async fn find_name(
+    txn: &mut Txn,
+    database: DatabaseId,
+    schema: &str,
+    name: &str,
+) -> SqlResult<Option<Object>> {
+    match txn.get(keys::name(database, schema, name)).await.or_sql()? {
+        Some(bytes) => codec::decode_object(&bytes).map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Reads the committed roles, or `None` if only the bootstrap role exists.
+pub async fn roles_now(db: &Db) -> SqlResult<Option<Roles>> {
+    let mut txn = db.begin(TxnOptions::default());
+    match txn.get(keys::descriptor(DatabaseId::FIRST, ROLES)).await.or_sql()? {
+        Some(bytes) => Ok(codec::decode_table(&bytes)?.roles().cloned()),
+        None => Ok(None),
+    }
+}
+
+/// Returns whether a committed schema has this name.
+pub async fn schema_exists(db: &Db, database: DatabaseId, name: &str) -> SqlResult<bool> {
+    if system::exists(name) && name != system::PUBLIC {
+        return Ok(true);
+    }
+    let mut txn = db.begin(TxnOptions::default());
+    Ok(match find_name(&mut txn, database, "", name).await? {
+        Some(made) => made.oid != DROPPED,
+        None => name == system::PUBLIC,
+    })
+}
+
+/// The descriptors of a database, as they are stored.
+pub async fn descriptors_of(
+    txn: &mut Txn,
+    database: DatabaseId,
+) -> SqlResult<Vec<TableDescriptor>> {
+    let (start, end) = keys::descriptors(database);
+    let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
+    rows.iter().map(|row| codec::decode_table(&row.value)).collect()
+}
+
+/// Lists a schema's relations from its name records.
+pub(crate) async fn relations(
+    txn: &mut Txn,
+    database: DatabaseId,
+    schema: &str,
+) -> SqlResult<Vec<TableId>> {
+    let (start, end) = keys::names_in(database, schema);
+    let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
+    let mut found = Vec::new();
+    for row in rows {
+        let object = codec::decode_object(&row.value)?;
+        if object.kind.has_descriptor() {
+            found.push(object.table);
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,449 @@
+//! How a transaction obtains the descriptor of a table that it reads or writes.
+//!
+//! - U1. A transaction holds a `Structure` lease on each table that it uses, and a `Writes` lease
+//!   on each table of a writing statement. Without a lease, it reads the descriptor.
+//! - U2. A lease that starts after the snapshot is used only if the table had the same structure at
+//!   the snapshot, or did not exist and so has no rows there. Writes that obey newer rules than the
+//!   snapshot's commit after the lease's start.
+//! - U3. Each statement checks the privileges committed when it first uses the table. They come
+//!   from the node's cache or, during a change, from a read outside the transaction.
+//! - U4. Only a schema change holds a lease on the roles, so that DROP ROLE waits for it.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::roles::ROLES;
+use sql_catalog::descriptor::{Object, TableDescriptor, TableId};
+use sql_exec::OrSql;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{Isolation, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
+
+use super::{TxnCatalog, Used, concurrent_change, find_name};
+use crate::deadlock::Waiter;
+use crate::lease_state::Lease;
+use crate::level::Level;
+use crate::schema_lock::{self, WaitOptions, WaitOutcome};
+use crate::schema_lock_state::closed_by;
+use crate::{codec, keys};
+
+/// Maximum lookups of a name whose table changes concurrently.
+const MAX_NAMESAKES: usize = 10;
+/// How often a transaction at READ COMMITTED asks for a lease.
+const LEASE_ATTEMPTS: u32 = 5;
+
+type Found = SqlResult<Option<Arc<TableDescriptor>>>;
+
+/// Decodes the result of reading a descriptor's key.
+pub(super) fn decoded(read: Result<Option<bytes::Bytes>, TxnError>) -> Found {
+    read.or_sql()?.map(|bytes| codec::decode_table(&bytes).map(Arc::new)).transpose()
+}
+
+impl TxnCatalog {
+    /// The table of this name, leased or read.
+    pub async fn table(&mut self, txn: &mut Txn, schema: &str, name: &str) -> Found {
+        let mut known = self.names.get(&(schema.to_owned(), name.to_owned())).copied();
+        if known.is_none() && !self.is_past {
+            known = self.leases.id_of(self.database, schema, name, txn.read_ts());
+        }
+        for attempt in 0..MAX_NAMESAKES {
+            let id = match known.take() {
+                Some(id) => id,
+                None => match Box::pin(self.resolve(txn, schema, name, attempt > 1)).await? {
+                    Some(object) if object.kind.has_descriptor() => object.table,
+                    _ => return Ok(None),
+                },
+            };
+            let table = self.table_by_id(txn, id).await?;
+            // The awaited change may have dropped the table or reassigned its name.
+            if table.as_ref().is_some_and(|table| table.schema == schema && table.name == name) {
+                return Ok(table);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Resolves a name in the snapshot, or else in the current catalog. A transaction that can
+    /// advance its snapshot skips it, unless that approach `has_failed`.
+    async fn resolve(
+        &self,
+        txn: &mut Txn,
+        schema: &str,
+        name: &str,
+        has_failed: bool,
+    ) -> SqlResult<Option<Object>> {
+        if self.statement.changes_schema {
+            return self.object(txn, schema, name).await;
+        }
+        if has_failed || !self.may_begin_later(txn) {
+            let found = self.peek_name(txn, schema, name).await?;
+            if found.is_some() || self.is_past {
+                return Ok(found);
+            }
+        }
+        self.committed_name(schema, name).await
+    }
+
+    /// The object with this name, for a schema change. The commit depends on the answer, so the
+    /// transaction first moves to the present if the name has changed since its snapshot.
+    pub async fn object(
+        &self,
+        txn: &mut Txn,
+        schema: &str,
+        name: &str,
+    ) -> SqlResult<Option<Object>> {
+        if self.has_old_snapshot(txn) {
+            let seen = self.peek_name(txn, schema, name).await?;
+            let is_own = seen.is_some_and(|object| self.changing.contains(&object.table));
+            if !is_own && seen != self.committed_name(schema, name).await? {
+                txn.try_catch_up().await.or_sql()?;
+            }
+        }
+        find_name(txn, self.database, schema, name).await
+    }
+
+    /// Returns whether a new object's name is taken. READ COMMITTED locks a free name, so that a
+    /// second creator waits instead of failing at commit.
+    pub async fn is_taken(&self, txn: &mut Txn, schema: &str, name: &str) -> SqlResult<bool> {
+        if txn.isolation() == Isolation::ReadCommitted
+            && self.peek_name(txn, schema, name).await?.is_none()
+        {
+            txn.get_for_update(keys::name(self.database, schema, name)).await.or_sql()?;
+        }
+        Ok(self.object(txn, schema, name).await?.is_some())
+    }
+
+    async fn peek_name(
+        &self,
+        txn: &mut Txn,
+        schema: &str,
+        name: &str,
+    ) -> SqlResult<Option<Object>> {
+        let bytes = txn.peek(keys::name(self.database, schema, name)).await.or_sql()?;
+        bytes.map(|bytes| codec::decode_object(&bytes)).transpose()
+    }
+
+    /// The object that has the name now, unless this transaction changes that object.
+    ///
+    /// The read is outside the transaction. After the transaction has written names, it skips
+    /// intents, or it could wait for the transaction itself.
+    async fn committed_name(&self, schema: &str, name: &str) -> SqlResult<Option<Object>> {
+        let mut beside = self.leases.db().begin(TxnOptions::default());
+        if !self.has_written_names {
+            beside.set_lock_timeout(self.lock_timeout);
+            return find_name(&mut beside, self.database, schema, name).await;
+        }
+        let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
+        let key = [keys::name(self.database, schema, name)];
+        let bytes = beside.look_at_many(&key, skip).await.or_sql()?.pop().flatten();
+        let found = bytes.map(|bytes| codec::decode_object(&bytes)).transpose()?;
+        Ok(found.filter(|object| !self.changing.contains(&object.table)))
+    }
+
+    /// The table with this id, leased or read.
+    pub async fn table_by_id(&mut self, txn: &mut Txn, id: TableId) -> Found {
+        if id == ROLES && !self.is_exclusive(id) {
+            return self.current_roles(txn).await;
+        }
+        if self.used.get(&id).is_none_or(|used| used.is_browsed) {
+            match self.cached_lease(id, Level::Structure) {
+                Some(lease) if lease.start <= txn.read_ts() => {
+                    let version = lease.table.version;
+                    self.adopt(txn, lease, Some(version));
+                }
+                _ => Box::pin(self.fetch(txn, id)).await?,
+            }
+        }
+        if self.statement.changes_schema {
+            Box::pin(self.prepare_writes(txn, id)).await?;
+        }
+        self.refresh_privileges(txn, id).await?;
+        Ok(self.known_by_id(id).cloned())
+    }
+
+    /// As [`TxnCatalog::table_by_id`], for a statement that writes.
+    pub async fn table_for_writes(&mut self, txn: &mut Txn, id: TableId) -> Found {
+        self.table_by_id(txn, id).await?;
+        self.prepare_writes(txn, id).await?;
+        Ok(self.known_by_id(id).cloned())
+    }
+
+    /// The table that defines a constraint which a write must obey. The written table may be newer
+    /// than the snapshot, so the commit depends on the result even if it lacks the constraint.
+    pub async fn table_of_constraint(&mut self, txn: &mut Txn, id: TableId) -> Found {
+        let table = self.table_for_writes(txn, id).await?;
+        if self.used.get(&id).is_none_or(|used| used.lease.is_none()) {
+            txn.rely_on(&keys::descriptor(self.database, id));
+        }
+        Ok(table)
+    }
+
+    /// Whether no other transaction can change the descriptor that this one reads.
+    fn is_exclusive(&self, id: TableId) -> bool {
+        self.is_past || self.changing.contains(&id) || self.locked.contains(&id)
+    }
+
+    fn cached_lease(&self, id: TableId, level: Level) -> Option<Lease> {
+        if self.is_exclusive(id) { None } else { self.leases.by_id(self.place(id), level) }
+    }
+
+    /// Whether the snapshot may be older than the current statement.
+    fn has_old_snapshot(&self, txn: &Txn) -> bool {
+        !self.statement.is_first && !self.is_past && txn.isolation() != Isolation::ReadCommitted
+    }
+
+    /// Whether the snapshot can move to the present unnoticed, and the committed catalog is the one
+    /// that the transaction sees.
+    fn may_begin_later(&self, txn: &Txn) -> bool {
+        let is_free = !txn.has_read() || txn.isolation() == Isolation::ReadCommitted;
+        is_free && self.changing.is_empty() && self.locked.is_empty() && !self.is_past
+    }
+
+    /// Acquires a table on which the node has no lease that covers the snapshot.
+    async fn fetch(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
+        if !self.is_exclusive(id) && self.fetch_with_lease(txn, id).await? {
+            return Ok(());
+        }
+        match decoded(txn.get(keys::descriptor(self.database, id)).await)? {
+            Some(table) => self.enter(Used { is_stale: true, ..Used::of(table) }),
+            None => self.forget(id),
+        }
+        Ok(())
+    }
+
+    /// Waits for a change that is under way and tries to lease the table (U2).
+    async fn fetch_with_lease(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<bool> {
+        let key = keys::descriptor(self.database, id);
+        let is_free = self.may_begin_later(txn);
+        // Skip the lease: no change can invalidate a read-only snapshot, and a dump would have to
+        // renew one lease per table.
+        let keeps_snapshot = self.statement.is_read_only && !is_free;
+        if keeps_snapshot && txn.peek(key.clone()).await.or_sql()?.is_some() {
+            schema_lock::pass(&self.leases, id, Level::Structure, self.patience(txn)).await?;
+            self.leases.want(self.place(id));
+            return Ok(false);
+        }
+        let (lease, has_waited) = self.wait_for_lease(txn, id, Level::Structure).await?;
+        if is_free || has_waited && !keeps_snapshot {
+            txn.try_catch_up().await.or_sql()?;
+        }
+        let Some(lease) = lease else { return Ok(false) };
+        let mut seen = Some(lease.table.clone());
+        if txn.read_ts() < lease.start {
+            let earlier = decoded(txn.peek(key).await)?;
+            let is_usable = match &earlier {
+                Some(table) => Level::Structure.agrees(table, &lease.table),
+                // A cached plan may lead here although the name means another table in the
+                // snapshot.
+                None => {
+                    self.peek_name(txn, &lease.table.schema, &lease.table.name).await?.is_none()
+                }
+            };
+            if is_usable {
+                seen = earlier;
+            } else if keeps_snapshot
+                || !txn.try_catch_up().await.or_sql()?
+                || txn.read_ts() < lease.start
+            {
+                return Ok(false);
+            }
+        }
+        self.adopt(txn, lease, seen.map(|table| table.version));
+        Ok(true)
+    }
+
+    /// Enters a table under its `Structure` lease, with its version at the snapshot if it existed.
+    fn adopt(&mut self, txn: &mut Txn, lease: Lease, snapshot_version: Option<u64>) {
+        self.note_held(txn, &lease);
+        let absent_at = snapshot_version.is_none().then(|| txn.read_ts());
+        let used = Used::of(lease.table.clone());
+        self.enter(Used {
+            lease: Some(lease),
+            snapshot_version,
+            absent_at,
+            is_stale: true,
+            ..used
+        });
+    }
+
+    fn note_held(&self, txn: &mut Txn, lease: &Lease) {
+        self.holder.holdings().leases.insert(lease.table.id.0, lease.level.into());
+        txn.observe_lock_waits(self.holder.clone());
+    }
+
+    pub(super) fn patience(&self, txn: &Txn) -> WaitOptions {
+        let used = self.used.iter().filter(|(id, used)| **id != ROLES && !used.is_browsed);
+        let holds = used.map(|(id, _)| id).chain(&self.changing).copied().collect();
+        let waiter = Waiter {
+            txn: txn.meta().clone(),
+            holdings: self.holder.holdings().clone(),
+            can_restart: self.statement.is_first,
+            ..Waiter::default()
+        };
+        WaitOptions { limit: self.lock_timeout, holds, waiter, needs_lease: false }
+    }
+
+    /// Takes a lease, and says whether it had to wait for a change. Without a lease the next change
+    /// can abort the transaction, so READ COMMITTED tries harder (L8 of `sql_schema::lease`).
+    async fn wait_for_lease(
+        &self,
+        txn: &mut Txn,
+        id: TableId,
+        level: Level,
+    ) -> SqlResult<(Option<Lease>, bool)> {
+        let mut insists = txn.isolation() == Isolation::ReadCommitted;
+        let (mut lease, mut has_waited) = (self.cached_lease(id, level), false);
+        for _ in 0..if insists { LEASE_ATTEMPTS } else { 1 } {
+            if lease.is_some() {
+                break;
+            }
+            let patience = WaitOptions { needs_lease: insists, ..self.patience(txn) };
+            match schema_lock::pass(&self.leases, id, level, patience).await? {
+                WaitOutcome::Open => {}
+                WaitOutcome::Waited => has_waited = true,
+                WaitOutcome::Awaited => {
+                    insists = true;
+                    break;
+                }
+            }
+            self.leases.acquire(self.place(id)).await;
+            lease = self.cached_lease(id, level);
+        }
+        if lease.is_none() && insists {
+            lease = self.leases.jump_queue(self.place(id), level).await;
+        }
+        Ok((lease, has_waited))
+    }
+
+    /// Keeps the foreign keys and triggers of a leased table unchanged until the commit (U1).
+    async fn prepare_writes(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
+        if !self.used.get(&id).is_some_and(Used::lacks_write_protection) {
+            return Ok(());
+        }
+        let mut lease = self.cached_lease(id, Level::Writes);
+        if lease.is_none() {
+            lease = Box::pin(self.wait_for_lease(txn, id, Level::Writes)).await?.0;
+            if self.may_begin_later(txn) {
+                Box::pin(txn.try_catch_up()).await.or_sql()?;
+            }
+        }
+        lease.iter().for_each(|lease| self.note_held(txn, lease));
+        let Some(used) = self.used.get_mut(&id) else { return Ok(()) };
+        let Some(lease) = lease else {
+            used.writes_unleased = true;
+            self.unleased_writes.entry(id).or_insert_with(|| used.table.clone());
+            return Ok(());
+        };
+        if !Level::Structure.agrees(&used.table, &lease.table) {
+            return Err(concurrent_change());
+        }
+        let epoch = |version| Level::Writes.epoch(version);
+        if used.snapshot_version.map(epoch) != Some(epoch(lease.table.version)) {
+            txn.commit_after(lease.start);
+        }
+        if used.table.version < lease.table.version {
+            used.table = lease.table.clone();
+        }
+        used.write_lease = Some(lease);
+        Ok(())
+    }
+
+    /// Brings the privileges of a table up to date, once per statement (U3).
+    async fn refresh_privileges(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
+        let Some(used) = self.used.get(&id).filter(|used| used.is_stale) else { return Ok(()) };
+        let is_leased = used.lease.is_some();
+        let mut current = None;
+        if is_leased || self.has_old_snapshot(txn) && !self.is_exclusive(id) {
+            current = self.committed_descriptor(id).await?;
+        }
+        let Some(used) = self.used.get_mut(&id) else { return Ok(()) };
+        used.is_stale = false;
+        match current.filter(|current| current.version != used.table.version) {
+            Some(current) if is_leased && Level::Structure.agrees(&used.table, &current) => {
+                used.table = current;
+            }
+            Some(current) => Arc::make_mut(&mut used.table).rights.clone_from(&current.rights),
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// The latest committed version of a descriptor that this transaction has not changed.
+    pub async fn committed_descriptor(&self, id: TableId) -> Found {
+        match self.leases.by_id(self.place(id), Level::Privileges) {
+            Some(lease) => Ok(Some(lease.table)),
+            None => Box::pin(self.read_committed_descriptor(id)).await,
+        }
+    }
+
+    async fn read_committed_descriptor(&self, id: TableId) -> Found {
+        let mut beside = self.leases.db().begin(TxnOptions::default());
+        beside.set_lock_timeout(self.lock_timeout);
+        let table = decoded(beside.peek(keys::descriptor(self.database, id)).await)?;
+        if table.is_some() && closed_by(&mut beside, id).await == Ok(None) {
+            self.leases.want(self.place(id));
+        }
+        Ok(table)
+    }
+
+    /// Returns the roles descriptor, or `None` if only the bootstrap role exists.
+    pub async fn roles(&mut self, txn: &mut Txn) -> Found {
+        self.table_by_id(txn, ROLES).await
+    }
+
+    /// The committed roles (U3, U4).
+    async fn current_roles(&mut self, txn: &mut Txn) -> Found {
+        let used = self.used.get(&ROLES);
+        if let Some(used) = used.filter(|used| !used.is_stale && !used.is_browsed) {
+            return Ok(Some(used.table.clone()));
+        }
+        let mut lease = used.and_then(|used| used.lease.clone());
+        let is_in_use = lease.is_some();
+        let Some(mut table) = self.committed_descriptor(ROLES).await? else { return Ok(None) };
+        if self.statement.changes_schema && lease.is_none() {
+            lease = Box::pin(self.wait_for_lease(txn, ROLES, Level::Structure)).await?.0;
+            table = self.committed_descriptor(ROLES).await?.unwrap_or(table);
+            match &lease {
+                Some(lease) => self.note_held(txn, lease),
+                None => drop(self.unleased_writes.insert(ROLES, table.clone())),
+            }
+        }
+        self.enter(Used { lease, is_in_use, ..Used::of(table) });
+        Ok(self.known_by_id(ROLES).cloned())
+    }
+
+    /// Makes the commit depend on the unleased table versions that a statement writes with, at
+    /// every isolation level (C1 of `sql_schema::store`). Fails with 40001 if LOCK TABLE has fenced
+    /// one (B7 of `schema_lock`).
+    pub async fn rely_on(&mut self, txn: &mut Txn, tables: &[(TableId, u64)]) -> SqlResult<()> {
+        for &(id, version) in tables.iter().filter(|(id, _)| *id != ROLES) {
+            if self
+                .used
+                .get(&id)
+                .is_some_and(|used| used.is_browsed || used.lacks_write_protection())
+            {
+                let table = Box::pin(self.table_for_writes(txn, id)).await?;
+                let epoch = |version| Level::Writes.epoch(version);
+                if table.is_none_or(|table| epoch(table.version) != epoch(version)) {
+                    return Err(concurrent_change());
+                }
+            }
+            let Some(used) = self.used.get_mut(&id) else { continue };
+            used.is_in_use = true;
+            if used.lease.is_some() || self.changing.contains(&id) {
+                continue;
+            }
+            txn.rely_on(&keys::descriptor(self.database, id));
+            // No other fence is valid while this session holds the schema lock.
+            if self.locked.contains(&id) {
+                continue;
+            }
+            if !used.is_unfenced && Box::pin(schema_lock::is_fenced(txn, id)).await.or_sql()? {
+                let text =
+                    format!("could not serialize access: \"{}\" has been locked", used.table.name);
+                return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
+            }
+            used.is_unfenced = true;
+            txn.rely_on(&keys::fence(id));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,121 @@
+//! Reading the whole catalog, for queries and for schema changes.
+//!
+//! A query of `pg_catalog` *browses*: it sees the catalog of the transaction's snapshot, but the
+//! commit does not depend on what it saw, as in PostgreSQL. A browsed descriptor is acquired like
+//! any other before a statement reads or writes its table (C1 of `sql_schema::store`).
+
+use std::sync::Arc;
+
+use sql_catalog::CatalogPreload;
+use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_exec::OrSql;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{Isolation, Txn};
+
+use super::TxnCatalog;
+use crate::{MAX_TABLES, codec, comments, databases, keys};
+
+/// How much of the catalog a transaction has loaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Loaded {
+    /// Only the descriptors that it asked for.
+    Partly,
+    /// All descriptors, outside the read set.
+    Browsed,
+    /// All descriptors, and the commit depends on them.
+    Read,
+}
+
+impl TxnCatalog {
+    /// Browses as much as a statement may ask for.
+    pub async fn load(&mut self, txn: &mut Txn, what: CatalogPreload) -> SqlResult<()> {
+        if what == CatalogPreload::Databases && self.databases.is_none() {
+            self.databases = Some(databases::browse(txn).await?);
+        }
+        match what {
+            CatalogPreload::Nothing => Ok(()),
+            CatalogPreload::Schemas => self.load_schemas(txn).await,
+            CatalogPreload::Objects | CatalogPreload::Databases => self.browse(txn).await,
+        }
+    }
+
+    /// Browses the list of schemas.
+    pub(super) async fn load_schemas(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        if self.schemas.is_some() {
+            return Ok(());
+        }
+        let rows = txn.peek_span(keys::schemas(self.database), MAX_TABLES).await.or_sql()?;
+        let schemas = rows.iter().filter_map(|(key, value)| {
+            let name = keys::schema_in(key)?;
+            Some(codec::decode_object(value).map(|object| (name, object.oid)))
+        });
+        self.schemas = Some(schemas.collect::<SqlResult<_>>()?);
+        if txn.isolation() != Isolation::ReadCommitted {
+            txn.rely_on(&keys::never_written());
+        }
+        Ok(())
+    }
+
+    /// Loads all descriptors, schemas and comments. The commit does not depend on them.
+    pub async fn browse(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        self.load_as(txn, Loaded::Browsed).await
+    }
+
+    /// Loads the same for a schema change that must find every object of a role. The
+    /// transaction then conflicts with any other change of a descriptor in the database.
+    pub async fn load_whole(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        self.load_as(txn, Loaded::Read).await
+    }
+
+    async fn load_as(&mut self, txn: &mut Txn, how: Loaded) -> SqlResult<()> {
+        if self.loaded != how && self.loaded != Loaded::Read {
+            Box::pin(self.load_descriptors(txn, how)).await?;
+        }
+        if self.comments.is_none() {
+            self.comments = Some(Box::pin(comments::read_all(txn, self.database)).await?);
+        }
+        Ok(())
+    }
+
+    async fn load_descriptors(&mut self, txn: &mut Txn, how: Loaded) -> SqlResult<()> {
+        let tables = self.peek_descriptors(txn).await?;
+        if how == Loaded::Read {
+            txn.track_read(keys::descriptors(self.database));
+        }
+        self.used.retain(|_, used| !used.is_browsed);
+        self.names.retain(|_, id| self.used.contains_key(id));
+        for table in tables {
+            self.enter_read(table, how == Loaded::Browsed);
+        }
+        if self.database != DatabaseId::FIRST {
+            // The roles are stored among the first database's descriptors.
+            self.roles(txn).await?;
+        }
+        self.loaded = how;
+        Ok(())
+    }
+
+    /// Reads all descriptors and schemas at one timestamp: the read timestamp on return.
+    pub(super) async fn peek_descriptors(
+        &mut self,
+        txn: &mut Txn,
+    ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+        // The timestamp advances only within the uncertainty interval, so this loop ends.
+        let rows = loop {
+            let read_ts = txn.read_ts();
+            self.schemas = None;
+            self.load_schemas(txn).await?;
+            let span = keys::descriptors(self.database);
+            let rows = txn.peek_span(span, MAX_TABLES + 1).await.or_sql()?;
+            if txn.read_ts() == read_ts {
+                break rows.to_vec();
+            }
+        };
+        if rows.len() > MAX_TABLES {
+            let text = format!("the catalog has more than {MAX_TABLES} tables");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+        }
+        self.presence.as_ref().map_or(&self.leases.decoded, |known| &known.decoded).tables(&rows)
+    }
+}

@@ -1,0 +1,119 @@
+//! Searching the catalog for the dependents of a type, function or collation.
+//!
+//! No links lead to these dependents, so a schema change looks at all descriptors. It browses them,
+//! and its commit fails only if a descriptor that depends on a changed object has itself been
+//! created or changed since. Unrelated changes conflict only while that commit is under way.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sql_catalog::descriptor::definition::references;
+use sql_catalog::descriptor::routine::RoutineDescriptor;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::system::is_temporary_schema;
+use sql_exec::OrSql;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::UserType;
+use txn::db::Txn;
+
+use super::browse::Loaded;
+use super::{TxnCatalog, concurrent_change};
+use crate::keys;
+use crate::level::Level;
+
+/// Whether `user` mentions `object` as a type, a collation or a function.
+fn depends_on(user: &TableDescriptor, object: &TableDescriptor) -> bool {
+    let columns = user.columns.iter().map(|column| column.ty);
+    let signatures = user.routines().iter().flat_map(RoutineDescriptor::types);
+    let mut types = columns.chain(signatures).chain(user.user_type().map(UserType::ty));
+    let oid = object.user_type().map(UserType::oid);
+    let oid = oid.or(object.collation().map(|collation| collation.def.oid));
+    let aggregates = user.routines().iter().filter_map(|routine| routine.aggregate.as_ref());
+    let steps = aggregates.flat_map(|aggregate| aggregate.end.into_iter().chain([aggregate.step]));
+    let mut called = user.triggers.iter().map(|trigger| trigger.function).chain(steps);
+    let mut named = user.definitions().into_iter().flat_map(|(_, text)| references(text));
+    user.id != object.id
+        && (oid.is_some_and(|oid| types.any(|ty| ty.holds(oid)))
+            || called.any(|function| function.group == object.id.0)
+            || named.any(|reference| reference.descriptor == object.id))
+}
+
+/// What a transaction needs to validate its searches.
+#[derive(Default)]
+pub(super) struct Searches {
+    /// The descriptors as the first search saw them.
+    seen: Option<BTreeMap<TableId, Arc<TableDescriptor>>>,
+    /// The committed versions of the descriptors that the transaction changes, and whether each was
+    /// taken over after the first search.
+    changed: BTreeMap<TableId, (Arc<TableDescriptor>, bool)>,
+}
+
+impl Searches {
+    /// The transaction has shut the schema lock of a descriptor.
+    pub(super) fn note_change(&mut self, table: &Arc<TableDescriptor>) {
+        self.changed.entry(table.id).or_insert_with(|| (table.clone(), self.seen.is_some()));
+    }
+
+    /// Whether a committed descriptor invalidates the searches.
+    fn conflict_with(&self, current: &TableDescriptor) -> bool {
+        let seen = self.seen.as_ref().and_then(|seen| seen.get(&current.id));
+        let concerns = |user: &TableDescriptor| {
+            user.is_unbound || self.changed.values().any(|(object, _)| depends_on(user, object))
+        };
+        match seen {
+            Some(seen) if Level::Writes.agrees(seen, current) => false,
+            seen => concerns(current) || seen.is_some_and(|seen| concerns(seen)),
+        }
+    }
+}
+
+impl TxnCatalog {
+    /// Loads all descriptors to search for a changed object's dependents.
+    pub async fn search_dependents(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        if self.searches.seen.is_none() && self.loaded == Loaded::Browsed {
+            // An earlier query may have browsed an older snapshot.
+            self.loaded = Loaded::Partly;
+            self.browsed_keys.clear();
+        }
+        self.browse(txn).await?;
+        if self.searches.seen.is_none() {
+            self.searches.seen =
+                Some(self.known().map(|table| (table.id, table.clone())).collect());
+        }
+        Ok(())
+    }
+
+    /// Before the commit: fails with 40001 if a search would now have another result.
+    pub(super) async fn validate_searches(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        if self.searches.seen.is_none() {
+            return Ok(());
+        }
+        txn.try_catch_up().await.or_sql()?;
+        let all = self.peek_descriptors(txn).await?;
+        let relied = txn.rely(true);
+        txn.track_read(keys::descriptors(self.database));
+        txn.rely(relied);
+        let others = all.iter().filter(|table| !self.changing.contains(&table.id));
+        let taken_over = self.searches.changed.values().filter(|(_, is_later)| *is_later);
+        let mut committed = others.chain(taken_over.map(|(table, _)| table));
+        match committed.any(|table| self.searches.conflict_with(table)) {
+            true => Err(concurrent_change()),
+            false => Ok(()),
+        }
+    }
+
+    /// Refuses a permanent object that would dangle when the session's temporary schema is removed.
+    pub(super) fn check_outlives_nothing(&self, user: &TableDescriptor) -> SqlResult<()> {
+        if self.temporary.is_none() || is_temporary_schema(&user.schema) {
+            return Ok(());
+        }
+        let mut temporary =
+            self.known().filter(|known| is_temporary_schema(&known.schema) && !known.is_relation());
+        match temporary.any(|object| depends_on(user, object)) {
+            true => Err(SqlError::unsupported(
+                "a permanent object that depends on a temporary function or type",
+            )),
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,515 @@
+//! A statement's immutable view of the loaded catalog, for the binder and functions.
+//!
+//! Binding is synchronous, so the view records lookup misses. The session loads them and binds
+//! again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::definition::{ObjectRef, map_references};
+use sql_catalog::descriptor::roles::{ROLES, Roles};
+use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
+use sql_catalog::descriptor::view::ViewDescriptor;
+use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId, collation_name};
+use sql_catalog::{CatalogView, system};
+use sql_functions as func;
+use sql_parse::{CurrentNames, Name};
+use sql_planner::bind::Environment;
+use sql_values::error::SqlResult;
+use sql_values::identifier::quoted_identifier;
+use sql_values::types::{SqlType, TextStyle, UserType};
+
+use crate::comments::Comment;
+use crate::store::{Missing, TxnCatalog};
+
+/// The session context for catalog lookups.
+#[derive(Clone, Debug)]
+pub struct Identity<'a> {
+    /// The user.
+    pub user: &'a str,
+    /// The user before SET ROLE.
+    pub session_user: &'a str,
+    /// The bootstrap role's name.
+    pub bootstrap: &'a str,
+    /// The database.
+    pub database: &'a str,
+    /// Schemas of unqualified names.
+    pub search_path: &'a [String],
+    /// The session's temporary schema.
+    pub temporary: Option<&'a str>,
+    /// How the session reads and writes values.
+    pub style: TextStyle,
+    /// The session's time zone.
+    pub time_zone: &'a str,
+}
+
+/// Tables by schema and name.
+type ByName<'a> = BTreeMap<(&'a str, &'a str), &'a Arc<TableDescriptor>>;
+
+/// A borrowed view of the catalog for one statement.
+pub struct StatementCatalog<'a> {
+    catalog: &'a TxnCatalog,
+    identity: Identity<'a>,
+    /// Built lazily, since a bound statement rarely looks up names.
+    by_name: OnceLock<ByName<'a>>,
+    /// Tables by the names of their indexes, made on first use.
+    by_index: OnceLock<ByName<'a>>,
+    /// Descriptors by the OIDs of their indexes and constraints, made on first use.
+    by_part: OnceLock<BTreeMap<u32, &'a Arc<TableDescriptor>>>,
+    /// Known not to exist.
+    absent: &'a BTreeSet<Missing>,
+    missing: Mutex<BTreeSet<Missing>>,
+    /// A name was found in another schema than the first.
+    is_shadowable: AtomicBool,
+}
+
+impl<'a> StatementCatalog<'a> {
+    /// Creates a view of `catalog`. The entries of `absent` are known not to exist.
+    pub fn new(
+        catalog: &'a TxnCatalog,
+        identity: Identity<'a>,
+        absent: &'a BTreeSet<Missing>,
+    ) -> Self {
+        let (by_name, missing) = (OnceLock::new(), Mutex::default());
+        let is_shadowable = AtomicBool::new(false);
+        StatementCatalog {
+            catalog,
+            identity,
+            by_name,
+            by_index: OnceLock::new(),
+            by_part: OnceLock::new(),
+            absent,
+            missing,
+            is_shadowable,
+        }
+    }
+
+    /// Takes the recorded lookup misses.
+    pub fn take_missing(&self) -> BTreeSet<Missing> {
+        std::mem::take(&mut *self.missing.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns whether a new object earlier in the search path could shadow a resolved name.
+    /// Descriptor versions would not reveal that.
+    pub fn is_shadowable(&self) -> bool {
+        self.is_shadowable.load(Ordering::Relaxed)
+    }
+
+    fn by_name(&self) -> &ByName<'a> {
+        self.by_name.get_or_init(|| {
+            let tables = self.catalog.known();
+            tables.map(|table| ((table.schema.as_str(), table.name.as_str()), table)).collect()
+        })
+    }
+
+    /// Returns the binding environment for deparsing.
+    fn for_printing(&self) -> Environment<'_> {
+        Environment {
+            catalog: self,
+            functions: func::registry(),
+            parameters: &[],
+            arguments: None,
+            keeps_calls: true,
+        }
+    }
+
+    fn miss(&self, what: Missing) {
+        let is_loaded =
+            matches!(what, Missing::Whole | Missing::Owner(_)) && self.catalog.is_whole();
+        if !is_loaded && !self.absent.contains(&what) {
+            self.missing.lock().unwrap_or_else(PoisonError::into_inner).insert(what);
+        }
+    }
+
+    /// The search path without the schemas that the role may not use. A plan that depends on a
+    /// skipped schema is not shared with other roles.
+    fn usable_path(&self) -> impl Iterator<Item = &String> {
+        self.identity.search_path.iter().filter(|schema| {
+            let may_use = system::is_virtual_schema(schema) || self.may_use_schema(schema);
+            self.is_shadowable.fetch_or(!may_use, Ordering::Relaxed);
+            may_use
+        })
+    }
+
+    /// Looks up a name in `schema`, or else along the search path.
+    fn find(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+        is_wanted: impl Fn(&TableDescriptor) -> bool,
+    ) -> Option<Arc<TableDescriptor>> {
+        let found = |schema: &str| self.in_schema(schema, name).filter(|found| is_wanted(found));
+        match schema {
+            Some(schema) => found(schema),
+            None => self.usable_path().find_map(|schema| found(schema)),
+        }
+    }
+
+    fn in_schema(&self, schema: &str, name: &str) -> Option<Arc<TableDescriptor>> {
+        if let Some(object) = ObjectRef::parse(schema) {
+            return self.referenced(object);
+        }
+        if system::is_virtual_schema(schema) {
+            return system::table(schema, name);
+        }
+        let schema = match self.identity.temporary {
+            Some(own) if schema == sql_parse::TEMPORARY_SCHEMA => own,
+            _ => schema,
+        };
+        let found = self.by_name().get(&(schema, name)).map(|table| Arc::clone(table));
+        if found.as_ref().is_none_or(|table| self.catalog.must_acquire(table.id)) {
+            self.miss(Missing::Name((schema.to_owned(), name.to_owned())));
+        }
+        found
+    }
+}
+
+impl StatementCatalog<'_> {
+    /// Returns the current names of a table in a view's query, or `None` if it was dropped.
+    fn called(&self, view: &ViewDescriptor, name: &Name) -> Option<CurrentNames> {
+        let known = view.named(name.schema.as_deref(), &name.name)?;
+        let table = self.table_by_id(known.table).ok()??;
+        let visible = table.columns.iter().filter(|column| !column.hidden);
+        // A column added after the view was created must not take part in a NATURAL JOIN.
+        let may_join_by_name =
+            view.query.split_whitespace().any(|word| word.eq_ignore_ascii_case("natural"));
+        let columns = visible.map(|column| {
+            let before = known.columns.iter().find(|(id, _)| *id == column.id);
+            let before = match before {
+                Some((_, name)) => name.clone(),
+                None if may_join_by_name => format!("added_{}_{}", table.id.0, column.id.0),
+                None => column.name.clone(),
+            };
+            (before, &column.name)
+        });
+        let is_renamed = columns.clone().any(|(before, now)| before != *now);
+        let columns = columns.filter(|_| is_renamed).map(|(before, _)| quoted_identifier(&before));
+        Some(CurrentNames {
+            alias: (table.name != name.name).then(|| quoted_identifier(&name.name)),
+            name: self.relation_called(&table),
+            columns: columns.collect(),
+        })
+    }
+
+    /// Returns a relation's name, schema-qualified if necessary.
+    fn relation_called(&self, table: &TableDescriptor) -> String {
+        let own = quoted_identifier(&table.name);
+        match self.table(None, &table.name) {
+            Ok(Some(found)) if found.id == table.id => own,
+            _ => format!("{}.{own}", quoted_identifier(&table.schema)),
+        }
+    }
+
+    /// Resolves a reference in bound SQL. A function's descriptor is narrowed to that overload.
+    fn referenced(&self, object: ObjectRef) -> Option<Arc<TableDescriptor>> {
+        let mut found = self.table_by_id(object.descriptor).ok()??;
+        if found.routines().iter().any(|routine| Some(routine.oid) != object.routine) {
+            Arc::make_mut(&mut found)
+                .overloads_mut()
+                .ok()?
+                .retain(|routine| Some(routine.oid) == object.routine);
+        }
+        Some(found)
+    }
+
+    /// Returns an object's name, with its schema unless the bare name finds it.
+    fn object_called(&self, object: ObjectRef) -> Option<String> {
+        let found = self.referenced(object)?;
+        let (name, first) = match found.kind {
+            DescriptorKind::Routines(_) => {
+                let name = found.routine_name();
+                let inputs = |routine: &RoutineDescriptor| {
+                    routine.inputs().map(|input| input.ty).collect::<Vec<_>>()
+                };
+                let own = inputs(found.routines().first()?);
+                let mut groups = self.routines(None, name).ok()?.into_iter();
+                let first =
+                    groups.find(|group| group.routines().iter().any(|other| inputs(other) == own));
+                let built_in = func::registry().functions(name);
+                (name, first.filter(|_| built_in.iter().all(|function| function.args != own)))
+            }
+            DescriptorKind::Collation(collation) => {
+                let name = collation.def.name.as_str();
+                (name, self.collation(None, name).ok()?.and_then(|(_, first)| first))
+            }
+            DescriptorKind::Type(ty) => {
+                let first = self.type_descriptor(None, ty.name()).ok()?;
+                (found.name.as_str(), first.filter(|_| SqlType::from_name(ty.name()).is_none()))
+            }
+            _ => return Some(self.relation_called(&found)),
+        };
+        Some(match first.is_some_and(|first| first.id == found.id) {
+            true => quoted_identifier(name),
+            false => [&found.schema, name].map(quoted_identifier).join("."),
+        })
+    }
+
+    /// Wraps a query whose output names are not those of the view, as after RENAME COLUMN.
+    fn with_view_columns(&self, view: &TableDescriptor, shown: String) -> String {
+        let query = shown.trim_end_matches(';');
+        let names = view.columns.iter().filter(|column| !column.hidden).map(|column| &column.name);
+        let described = sql_parse::parse_query(query)
+            .and_then(|query| sql_planner::describe(&query, &self.for_printing()));
+        match described {
+            Ok(described)
+                if described.columns.iter().map(|column| &column.name).ne(names.clone()) =>
+            {
+                let names: Vec<_> = names.map(|name| quoted_identifier(name)).collect();
+                let outputs: Vec<_> = names.iter().map(|name| format!("q.{name}")).collect();
+                format!(
+                    " SELECT {}\n   FROM ({query}\n) q({});",
+                    outputs.join(",\n    "),
+                    names.join(", ")
+                )
+            }
+            _ => shown,
+        }
+    }
+}
+
+impl CatalogView for StatementCatalog<'_> {
+    fn version(&self) -> u64 {
+        // Plans record their descriptor versions (`Plan::tables`); no other change affects them.
+        0
+    }
+
+    fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        let relation =
+            |schema: &str| self.in_schema(schema, name).filter(|found| found.is_relation());
+        Ok(match schema {
+            Some(schema) => relation(schema),
+            None => {
+                let mut skipped = false;
+                self.usable_path().find_map(|schema| {
+                    let found = relation(schema);
+                    match found {
+                        // A new object in an earlier schema could shadow it.
+                        Some(_) if skipped => self.is_shadowable.store(true, Ordering::Relaxed),
+                        Some(_) => {}
+                        // The plan cache key covers the session's temporary objects.
+                        None if system::is_temporary_schema(schema) => {}
+                        None => skipped |= !system::is_virtual_schema(schema),
+                    }
+                    found
+                })
+            }
+        })
+    }
+
+    fn type_descriptor(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        Ok(self.find(schema, name, TableDescriptor::is_type))
+    }
+
+    fn collation_descriptor(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        Ok(self.find(schema, &collation_name(name), |found| found.collation().is_some()))
+    }
+
+    fn routines(&self, schema: Option<&str>, name: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+        let name = group_name(name);
+        if let Some(schema) = schema {
+            return Ok(self.in_schema(schema, &name).into_iter().collect());
+        }
+        let path = self.usable_path();
+        let mut found = Vec::new();
+        // As in PostgreSQL, a temporary function is found only by its qualified name.
+        let path = path.filter(|schema| !system::is_temporary_schema(schema));
+        for schema in path.filter(|schema| !system::is_virtual_schema(schema)) {
+            match self.in_schema(schema, &name) {
+                Some(group) => found.push(group),
+                // A function created here later could change the resolution.
+                None => self.is_shadowable.store(true, Ordering::Relaxed),
+            }
+        }
+        Ok(found)
+    }
+
+    fn table_by_id(&self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        if let Some(table) = system::table_by_id(id) {
+            return Ok(Some(table));
+        }
+        let found = self.catalog.known_by_id(id).cloned();
+        if found.is_none() || self.catalog.must_acquire(id) {
+            self.miss(Missing::Id(id));
+        }
+        Ok(found)
+    }
+
+    fn tables(&self, schema: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+        if system::is_virtual_schema(schema) {
+            return Ok(system::tables(schema));
+        }
+        self.miss(Missing::Whole);
+        let tables = self.by_name().values().filter(|table| table.schema == schema);
+        Ok(tables.map(|table| Arc::clone(table)).collect())
+    }
+
+    fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        if system::is_virtual_schema(schema) {
+            return Ok(system::table(schema, name));
+        }
+        let by_index = self.by_index.get_or_init(|| {
+            let mut all = BTreeMap::new();
+            for table in self.catalog.known() {
+                for index in &table.indexes {
+                    all.insert((table.schema.as_str(), index.name.as_str()), table);
+                }
+            }
+            all
+        });
+        let key = (schema, name);
+        let found = self.by_name().get(&key).or(by_index.get(&key)).map(|table| Arc::clone(table));
+        if found.is_none() {
+            self.miss(Missing::Owner((schema.to_owned(), name.to_owned())));
+        }
+        Ok(found)
+    }
+
+    fn owner_of_oid(&self, oid: u32) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        let by_part = self.by_part.get_or_init(|| {
+            let mut all = BTreeMap::new();
+            for table in self.catalog.known() {
+                for oid in system::part_oids(table) {
+                    all.insert(oid, table);
+                }
+            }
+            all
+        });
+        let found = by_part.get(&oid).map(|table| Arc::clone(table));
+        // No stored key leads from such an OID to its descriptor.
+        if found.is_none() && oid >= sql_exec::row::FIRST_USER_TABLE.0 {
+            self.miss(Missing::Whole);
+        }
+        Ok(found)
+    }
+
+    fn comment(&self, oid: u32, column: u16) -> Option<String> {
+        self.catalog.comment((oid, column)).map(|comment| comment.text.clone())
+    }
+
+    fn comments(&self) -> Vec<(u32, u32, u16, String)> {
+        let all = self.catalog.known_comments();
+        let row = |((oid, column), comment): ((u32, u16), &Comment)| {
+            let column = if column == system::KEY_COMMENT { 0 } else { column };
+            (comment.class, oid, column, comment.text.clone())
+        };
+        all.map(row).collect()
+    }
+
+    fn schemas(&self) -> Vec<(String, u32)> {
+        let made = self.catalog.known_schemas();
+        let is_there =
+            |(name, _): &(&str, u32)| *name != system::PUBLIC || self.catalog.has_public();
+        let all = system::SCHEMAS.iter().copied().filter(is_there).chain(made);
+        all.map(|(name, oid)| (name.to_owned(), oid)).collect()
+    }
+
+    fn search_path(&self) -> Vec<String> {
+        let exists = |schema: &&String| {
+            system::exists(schema) && (*schema != system::PUBLIC || self.catalog.has_public())
+                || self.catalog.known_schemas().any(|(known, _)| known == schema.as_str())
+        };
+        self.usable_path().filter(exists).cloned().collect()
+    }
+
+    fn database(&self) -> &str {
+        self.identity.database
+    }
+
+    fn database_id(&self) -> DatabaseId {
+        self.catalog.database()
+    }
+
+    fn databases(&self) -> Vec<Database> {
+        let own = Database::new(self.database_id(), self.database());
+        let Some(all) = self.catalog.known_databases() else { return vec![own] };
+        // Use the session's name for the current database.
+        let others = all.iter().filter(|known| known.id == own.id || known.name != own.name);
+        let named = |known: &Database| match known.id == own.id {
+            true => Database { name: own.name.clone(), ..known.clone() },
+            false => known.clone(),
+        };
+        others.map(named).collect()
+    }
+
+    fn style(&self) -> TextStyle {
+        self.identity.style
+    }
+
+    fn user(&self) -> &str {
+        self.identity.user
+    }
+
+    fn session_user(&self) -> &str {
+        self.identity.session_user
+    }
+
+    fn roles(&self) -> Option<&Roles> {
+        self.catalog.known_by_id(ROLES)?.roles()
+    }
+
+    fn bootstrap_name(&self) -> &str {
+        self.identity.bootstrap
+    }
+
+    fn display_query(&self, view: &TableDescriptor, pretty: bool) -> SqlResult<Option<String>> {
+        let Some(definition) = view.view() else { return Ok(None) };
+        let binds = |text: &str| {
+            sql_parse::parse_query(text.trim_end_matches(';'))
+                .is_ok_and(|query| sql_planner::describe(&query, &self.for_printing()).is_ok())
+        };
+        let printed = sql_planner::deparse_view(view, pretty, &self.for_printing());
+        let printed = printed.ok().map(|printed| self.with_names(&printed));
+        if printed.as_deref().is_some_and(binds) {
+            return Ok(printed);
+        }
+        // A dump must restore, so a query that the printer cannot reproduce is shown as written.
+        let table = &mut |name: &Name| self.called(definition, name);
+        let shown = self.with_names(&sql_parse::display_query(&definition.query, table)?);
+        Ok(Some(match printed {
+            Some(printed) if !binds(&shown) => printed,
+            _ => self.with_view_columns(view, shown),
+        }))
+    }
+
+    fn time_zone(&self) -> &str {
+        self.identity.time_zone
+    }
+
+    fn with_names(&self, text: &str) -> String {
+        let text = map_references(text, |object, _| self.object_called(object));
+        sql_planner::bind::with_object_names(&text, &self.for_printing())
+    }
+
+    fn shown_expression(&self, text: &str) -> SqlResult<String> {
+        let no_columns = TableDescriptor::new(TableId(0), "", "", DescriptorKind::Table);
+        Ok(self.printed(&no_columns, text, false).unwrap_or_else(|| self.with_names(text)))
+    }
+
+    fn printed(&self, table: &TableDescriptor, text: &str, pretty: bool) -> Option<String> {
+        let shown = sql_planner::deparse_expression(table, text, pretty, &self.for_printing());
+        Some(self.with_names(&shown.ok()?))
+    }
+
+    fn type_named(&self, text: &str) -> SqlResult<SqlType> {
+        match sql_parse::parse_type_or_name(text)? {
+            (ty, None) => Ok(ty),
+            (_, Some(named)) => {
+                let name = &named.name;
+                let found = self.type_descriptor(name.schema.as_deref(), &name.name)?;
+                let ty = found.and_then(|found| found.user_type()).map(UserType::ty);
+                let ty = ty.and_then(|ty| if named.is_array { ty.array() } else { Some(ty) });
+                ty.ok_or_else(|| named.undefined())
+            }
+        }
+    }
+}

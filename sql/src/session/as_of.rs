@@ -1,0 +1,224 @@
+//! Historical reads with AS OF SYSTEM TIME.
+//!
+//! - A1. A transaction reads data and catalog at one timestamp. A statement that names a different
+//!   one than its block fails. Outside a block, it is its own transaction, even in a
+//!   multi-statement query or pipeline.
+//! - A2. The transaction is read-only.
+
+use std::sync::Arc;
+
+use sql_parse::{AsOf, Control, Parsed, Statement};
+use sql_statement::context::transaction::{HistoricalRead, OpenTxn, State};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{Datum, Interval, SqlType, TextFormat};
+use txn::Timestamp;
+
+use super::Session;
+
+/// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
+const EPOCH_MS: i64 = 946_684_800_000;
+/// Bounded-staleness functions, which give the oldest acceptable timestamp.
+const BOUNDED: [&str; 2] = ["with_max_staleness", "with_min_timestamp"];
+
+/// Opens a historical transaction if the statement has AS OF SYSTEM TIME.
+pub(super) async fn find_time(session: &mut Session, parsed: &Parsed) -> SqlResult<()> {
+    let as_of = match &parsed.statement {
+        // The clause takes effect at EXECUTE.
+        Statement::Control(Control::Prepare(_)) => None,
+        Statement::Execute { name, .. } => {
+            let prepared = session.statements.get(name).and_then(|known| known.parsed.as_ref());
+            prepared.and_then(|parsed| parsed.as_of.clone())
+        }
+        _ => parsed.as_of.clone(),
+    };
+    let is_new = |open: &OpenTxn| !open.explicit && open.statements == 0;
+    let Some(as_of) = as_of else {
+        // Discard a historical transaction opened only to prepare another statement.
+        if matches!(&session.state, State::Open(open) if is_new(open) && open.past().is_some()) {
+            session.state = State::Idle;
+        }
+        return Ok(());
+    };
+    match &parsed.statement {
+        // These statements handle the clause themselves.
+        Statement::Control(Control::Begin(_) | Control::SetTransaction(_)) => return Ok(()),
+        Statement::Control(_) | Statement::Ddl(_) => {
+            return Err(SqlError::unsupported("AS OF SYSTEM TIME in this statement"));
+        }
+        _ => {}
+    }
+    match &session.state {
+        State::Open(open) if open.past().is_some_and(|past| past.as_of == as_of) => Ok(()),
+        State::Open(open) if !is_new(open) => {
+            let expected = open.past().map(|past| past.ts);
+            let time = Box::pin(time_of(session, &as_of)).await?;
+            if expected == Some(time) { Ok(()) } else { Err(inconsistent()) }
+        }
+        State::Failed(_) => Ok(()),
+        State::Open(_) | State::Idle => {
+            session.state = State::Idle;
+            session.ensure_open();
+            Box::pin(look_back(session, &as_of)).await
+        }
+    }
+}
+
+/// Sets the historical timestamp of a transaction that has run no statement yet.
+pub(super) async fn look_back(session: &mut Session, as_of: &Arc<AsOf>) -> SqlResult<()> {
+    session.ensure_open();
+    if matches!(&session.state, State::Open(open) if open.statements > 0 || open.past().is_some()) {
+        return Err(inconsistent());
+    }
+    let ts = time_of(session, as_of).await?;
+    match &mut session.state {
+        State::Open(open) => open.look_back(HistoricalRead { as_of: as_of.clone(), ts }),
+        _ => Err(SqlError::internal("no open transaction")),
+    }
+}
+
+/// Returns whether the transaction is historical and ends with its only statement (A1).
+pub(super) fn is_single_statement(session: &Session) -> bool {
+    matches!(&session.state, State::Open(open) if !open.explicit && open.past().is_some())
+}
+
+/// Evaluates the clause to a timestamp.
+async fn time_of(session: &mut Session, as_of: &AsOf) -> SqlResult<Timestamp> {
+    let format = session.text_format();
+    let said = |text: &str| {
+        let text = format!("AS OF SYSTEM TIME: {text}");
+        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text).at_if(as_of.position)
+    };
+    let had_read = matches!(&session.state, State::Open(open) if open.txn.has_read());
+    let text = format!("SELECT {}", as_of.text);
+    if let Ok(plan) = session.statement_context()?.bind_text(&text).await {
+        if !plan.parameters.is_empty() {
+            return Err(
+                SqlError::unsupported("a parameter in AS OF SYSTEM TIME").at_if(as_of.position)
+            );
+        }
+        // The expression runs without privilege checks.
+        if !plan.required_privileges.is_empty() {
+            session.statement_context()?.check_needs(&plan).await?;
+        }
+    }
+    let rows = session.statement_context()?.query(&text).await;
+    let mut rows = rows.map_err(|error| SqlError { position: as_of.position, ..error })?;
+    let has_read = matches!(&session.state, State::Open(open) if open.txn.has_read());
+    if has_read != had_read || rows.len() != 1 {
+        return Err(said("only constant expressions are allowed"));
+    }
+    let value = rows.pop().and_then(|mut row| row.pop()).unwrap_or(Datum::Null);
+    let now = session.engine.env.clock.now();
+    let ts = match understood(value, &format) {
+        Some(AsOfValue::Exactly(ts)) => ts,
+        Some(AsOfValue::Micros(micros)) => timestamp(micros),
+        Some(AsOfValue::Away(interval)) => {
+            timestamp(format.zone.add_interval(session.statement_time, interval)?)
+        }
+        None => return Err(said("value is neither timestamp, decimal, nor interval")),
+    };
+    let name = as_of.text.trim_start().to_ascii_lowercase();
+    if BOUNDED.iter().any(|function| name.starts_with(function)) {
+        // Use the local closed timestamp unless it is too old.
+        let here = session.engine.db.closed_here().unwrap_or(now);
+        return Ok(ts.max(here).min(now));
+    }
+    if ts > now {
+        return Err(said("cannot specify timestamp in the future"));
+    }
+    Ok(ts)
+}
+
+/// A parsed AS OF SYSTEM TIME value.
+enum AsOfValue {
+    Exactly(Timestamp),
+    /// Microseconds since 2000.
+    Micros(i64),
+    /// An offset from the statement's start.
+    Away(Interval),
+}
+
+fn understood(value: Datum, format: &TextFormat) -> Option<AsOfValue> {
+    match value {
+        Datum::TimestampTz(micros) => Some(AsOfValue::Micros(micros)),
+        Datum::Timestamp(micros) => {
+            // Interpret it in the session's time zone.
+            let text = Datum::Timestamp(micros).to_text(SqlType::Timestamp(None), format);
+            match Datum::parse_text(SqlType::TimestampTz(None), &text, format).ok()? {
+                Datum::TimestampTz(micros) => Some(AsOfValue::Micros(micros)),
+                _ => None,
+            }
+        }
+        Datum::Interval { months, days, micros } => {
+            Some(AsOfValue::Away(Interval { months, days, micros }))
+        }
+        Datum::Int2(nanos) => decimal(&nanos.to_string()).map(AsOfValue::Exactly),
+        Datum::Int4(nanos) => decimal(&nanos.to_string()).map(AsOfValue::Exactly),
+        Datum::Int8(nanos) => decimal(&nanos.to_string()).map(AsOfValue::Exactly),
+        Datum::Numeric(nanos) => decimal(&nanos.to_string()).map(AsOfValue::Exactly),
+        Datum::Text(text) => {
+            if let Some(ts) = decimal(text.trim()) {
+                return Some(AsOfValue::Exactly(ts));
+            }
+            let parsed = |ty| Datum::parse_text(ty, &text, format).ok();
+            match parsed(SqlType::TimestampTz(None)).or_else(|| parsed(SqlType::Interval(None)))? {
+                Datum::Text(_) => None,
+                value => understood(value, format),
+            }
+        }
+        _ => None,
+    }
+}
+
+/// Parses Unix nanoseconds, with the hybrid clock's counter as ten fractional digits.
+fn decimal(text: &str) -> Option<Timestamp> {
+    let (nanos, counter) = text.split_once('.').unwrap_or((text, ""));
+    let nanos: u64 = nanos.parse().ok()?;
+    if counter.len() > 10 || !counter.bytes().all(|digit| digit.is_ascii_digit()) {
+        return None;
+    }
+    let counter: u64 = format!("{counter:0<10}").parse().ok()?;
+    if !nanos.is_multiple_of(1_000_000) {
+        return Some(within(nanos / 1_000_000));
+    }
+    let ms = Timestamp::from_wall_ms(nanos / 1_000_000);
+    Some(Timestamp::from_raw(ms.raw().saturating_add(counter)).min(within(nanos / 1_000_000)))
+}
+
+/// Returns a millisecond's last timestamp, so a read within it sees all earlier acknowledged
+/// writes.
+fn within(unix_ms: u64) -> Timestamp {
+    Timestamp::from_wall_ms(unix_ms.saturating_add(1)).prev().unwrap_or_default()
+}
+
+fn timestamp(micros: i64) -> Timestamp {
+    let ms = micros.div_euclid(1_000).saturating_add(EPOCH_MS);
+    let ms = u64::try_from(ms).unwrap_or(0);
+    if micros.rem_euclid(1_000) == 0 { Timestamp::from_wall_ms(ms) } else { within(ms) }
+}
+
+fn inconsistent() -> SqlError {
+    let text = "inconsistent AS OF SYSTEM TIME timestamp: the transaction reads as of another time";
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+        .hint("try SET TRANSACTION AS OF SYSTEM TIME")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn decimals_are_the_hybrid_clocks() {
+        let ms = 1_800_000_000_123;
+        let exact = |text: &str| decimal(text).map(|ts| (ts.wall_ms(), ts.counter()));
+        assert_eq!(exact("1800000000123000000"), Some((ms, 0)));
+        assert_eq!(exact("1800000000123000000.0000000007"), Some((ms, 7)));
+        assert_eq!(decimal("1800000000123000001"), Some(within(ms)));
+        assert_eq!(
+            (exact("-1"), exact("1.00000000001"), exact("1e3"), exact("")),
+            (None, None, None, None)
+        );
+        assert_eq!(timestamp((ms as i64 - EPOCH_MS) * 1_000).wall_ms(), ms);
+        assert!(timestamp((ms as i64 - EPOCH_MS) * 1_000 + 1) == within(ms));
+    }
+}

@@ -1,0 +1,67 @@
+//! Gives the client access to cursors that PL/pgSQL has opened.
+//!
+//! The rows stay with the transaction, where later function calls can fetch them too. Each cursor
+//! has an empty portal of the same name, which serves Describe, CLOSE and `pg_cursors`.
+
+use std::sync::Arc;
+
+use sql_parse::FetchDirection;
+use sql_statement::context::transaction::State;
+use sql_statement::sinks::give;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use crate::session::portal::{Portal, Prepared};
+use crate::session::row_buffer::Scroll;
+use crate::session::{ResultSink, Session};
+
+/// Reconciles the portals with the transaction's cursors after a statement.
+pub(crate) fn publish_cursors(session: &mut Session) -> SqlResult<()> {
+    let State::Open(open) = &session.state else { return Ok(()) };
+    let state = open.call_state.clone();
+    let cursors = &mut state.lock().cursors;
+    for (name, old) in std::mem::take(&mut cursors.published) {
+        let is_same =
+            cursors.open.get(&name).is_some_and(|new| Arc::ptr_eq(&new.result, &old.result));
+        let was_closed_by_client = session.portals.remove(&name).is_none();
+        if was_closed_by_client && is_same {
+            cursors.open.remove(&name);
+        }
+    }
+    for (name, cursor) in &cursors.open {
+        if session.portals.contains_key(name) {
+            let text = format!("cursor \"{name}\" already in use");
+            return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, text));
+        }
+        let result = &cursor.result;
+        let mut prepared = Prepared::new(None, Vec::new(), Some(result.plan.columns.clone()));
+        (prepared.written, prepared.since) = (Some(result.text.clone()), session.statement_time);
+        let mut portal = Portal::new(Arc::new(prepared), Vec::new());
+        portal.scroll = if result.scrolls { Scroll::Always } else { Scroll::Never };
+        session.portals.insert(name.clone(), Box::new(portal));
+        cursors.published.insert(name.clone(), cursor.clone());
+    }
+    Ok(())
+}
+
+/// Runs FETCH or MOVE and returns the row count, or none if no function opened the cursor.
+pub(super) async fn fetch_procedural(
+    session: &mut Session,
+    name: &str,
+    direction: FetchDirection,
+    only_move: bool,
+    sink: &mut dyn ResultSink,
+) -> SqlResult<Option<usize>> {
+    let State::Open(open) = &mut session.state else { return Ok(None) };
+    let (fetched, result) = match open.call_state.lock().cursors.open.get_mut(name) {
+        Some(cursor) => (cursor.fetch(direction)?, cursor.result.clone()),
+        None => return Ok(None),
+    };
+    if !only_move {
+        sink.columns(&result.plan.columns)?;
+        for at in &fetched {
+            give(sink, &result.plan.columns, &result.rows[*at])?;
+            sink.ready().await?;
+        }
+    }
+    Ok(Some(fetched.len()))
+}

@@ -1,0 +1,78 @@
+//! A portal's row buffer, for backward scrolling and read-ahead.
+
+use std::collections::VecDeque;
+
+use sql_exec::Row;
+use sql_values::memory::{self, row_bytes};
+
+/// Maximum bytes buffered by all of a session's portals.
+pub(super) const KEPT_BYTES_MAX: usize = memory::DEFAULT_STATEMENT_BYTES;
+/// Scroll-back bytes for a cursor declared with neither SCROLL nor NO SCROLL.
+const UNASKED_BYTES_MAX: usize = 1 << 20;
+
+/// Whether a portal can go back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scroll {
+    /// NO SCROLL, and portals that were not declared.
+    Never,
+    /// Unspecified: scrolls back within a small buffer.
+    Limited,
+    /// SCROLL: to all rows.
+    Always,
+}
+
+/// Consecutive rows of a result.
+#[derive(Default)]
+pub(super) struct RowBuffer {
+    rows: VecDeque<Row>,
+    /// Number of discarded preceding rows.
+    before: u64,
+    bytes: usize,
+}
+
+impl RowBuffer {
+    /// Returns a row by its one-based number.
+    pub(super) fn get(&self, number: u64) -> Option<&Row> {
+        let index = number.checked_sub(self.before + 1)?;
+        self.rows.get(usize::try_from(index).ok()?)
+    }
+
+    pub(super) fn push(&mut self, row: Row) {
+        self.bytes += row_bytes(&row);
+        self.rows.push_back(row);
+    }
+
+    /// Returns the number of discarded rows.
+    pub(super) fn before(&self) -> u64 {
+        self.before
+    }
+
+    /// The number of the last row that was read.
+    pub(super) fn last(&self) -> u64 {
+        self.before + self.rows.len() as u64
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn is_more_than(&self, count: usize) -> bool {
+        self.rows.len() > count
+    }
+
+    /// Discards rows that a portal at row `at` no longer needs.
+    pub(super) fn forget(&mut self, scroll: Scroll, at: u64) {
+        let is_superfluous = |kept: &RowBuffer| match scroll {
+            Scroll::Never => kept.before < at,
+            // The current row may be fetched again.
+            Scroll::Limited => kept.before + 1 < at && kept.bytes > UNASKED_BYTES_MAX,
+            Scroll::Always => false,
+        };
+        while is_superfluous(self)
+            && let Some(row) = self.rows.pop_front()
+        {
+            self.bytes -= row_bytes(&row);
+            self.before += 1;
+        }
+    }
+}

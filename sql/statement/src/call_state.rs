@@ -1,0 +1,94 @@
+//! State that all function calls of a transaction share, including the call stack that errors and
+//! notices report as their context.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use sql_values::error::SqlError;
+
+use crate::cursors::Cursors;
+
+/// Clones share the state.
+#[derive(Clone, Default)]
+pub struct CallState(Arc<Mutex<Shared>>);
+
+#[derive(Default)]
+pub struct Shared {
+    /// The innermost entry is last.
+    stack: Vec<Location>,
+    pub cursors: Cursors,
+    /// By role name, whether a schema of that name exists.
+    pub(crate) user_schemas: BTreeMap<String, bool>,
+}
+
+/// One line of an error context.
+pub(crate) enum Location {
+    /// A PL/pgSQL function's signature, the line, and the kind of statement there.
+    Procedural(Arc<str>, u32, &'static str),
+    /// A SQL function's name and the number of its running statement.
+    Sql(&'static str, usize),
+    /// The SQL statement that a PL/pgSQL function is running.
+    Statement(String),
+}
+
+/// An entry of the call stack, removed when dropped.
+pub(crate) struct Frame(CallState, usize);
+
+impl CallState {
+    pub fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn push(&self, location: Location) -> Frame {
+        let stack = &mut self.lock().stack;
+        stack.push(location);
+        Frame(self.clone(), stack.len() - 1)
+    }
+
+    /// Formats the call stack as PostgreSQL does.
+    pub(crate) fn context(&self) -> String {
+        let line = |location: &Location| match location {
+            Location::Procedural(name, 0, _) => format!("PL/pgSQL function {name}"),
+            Location::Procedural(name, line, what) => {
+                let at = if what.starts_with("during") { "" } else { "at " };
+                format!("PL/pgSQL function {name} line {line} {at}{what}")
+            }
+            Location::Sql(name, number) => format!("SQL function \"{name}\" statement {number}"),
+            Location::Statement(text) => format!("SQL statement \"{}\"", text.trim_end()),
+        };
+        self.lock().stack.iter().rev().map(line).collect::<Vec<_>>().join("\n")
+    }
+}
+
+impl Frame {
+    /// Moves the frame and returns its previous location.
+    pub(crate) fn move_to(&self, location: Location) -> Location {
+        match self.0.lock().stack.get_mut(self.1) {
+            Some(place) => std::mem::replace(place, location),
+            None => location,
+        }
+    }
+
+    /// Adds the call stack to an error, unless an inner frame has done so.
+    pub(crate) fn locate(&self, error: SqlError) -> SqlError {
+        let stack = self.0.context();
+        let has_stack = |known: &str| {
+            known.lines().any(|line| {
+                line.starts_with("PL/pgSQL function ") || line.starts_with("SQL function ")
+            })
+        };
+        let context = match error.object.as_ref().and_then(|object| object.context.as_deref()) {
+            Some(known) if has_stack(known) => return error,
+            Some(known) => format!("{known}\n{stack}"),
+            None => stack,
+        };
+        // A position in the function's text would be misread as one in the client's.
+        SqlError { position: None, ..error }.context(context)
+    }
+}
+
+impl Drop for Frame {
+    fn drop(&mut self) {
+        self.0.lock().stack.truncate(self.1);
+    }
+}

@@ -1,0 +1,301 @@
+//! PostgreSQL's advisory lock functions, built on cluster-wide [`txn::db::SessionLocks`].
+//!
+//! ```text
+//!  pg_advisory_lock ─▶ session and transaction counts ─▶ one cluster lock per key and mode
+//!  statement ends   ─▶ locks with no count are released before the client is answered
+//! ```
+//!
+//! - A1. A session holds a cluster lock while its count is nonzero. Reentrancy is tracked locally.
+//! - A2. A statement retry (T3 of `sql_statement::context::transaction`) undoes its count changes.
+//!   Locks are therefore released only at statement end, and kept across attempts. As in
+//!   PostgreSQL, an error does not undo session-level locking.
+//! - A3. Transaction-level locks end with the transaction or a rollback to an earlier savepoint.
+//! - A4. A session with locks commits before they can expire ([`txn::db::SessionLocks::lasts`]). If
+//!   it loses them it is terminated, because its client still believes it holds them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::function::{AdvisoryKey, AdvisoryRequest};
+use sql_exec::{AdvisoryLocks, OrSql};
+use sql_schema::keys;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
+use txn::db::{Db, LockStrength, Released, RowLock, SessionLocks, Txn, TxnError, WaitPolicy};
+
+/// Maximum wait at statement end for releases to take effect.
+const RELEASE: Duration = Duration::from_secs(1);
+/// Locks that a session may have.
+const MAX_LOCKS: usize = 10_000;
+
+/// A key and a shared flag. A session may hold both modes.
+type Name = (AdvisoryKey, bool);
+
+/// A lock's reference counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Counts {
+    /// How often the session has taken it.
+    session: u32,
+    /// Savepoint depth at which the transaction acquired it, if it did.
+    txn: Option<usize>,
+}
+
+/// A session's advisory locks.
+pub struct SessionAdvisory(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// Advisory locks are per database.
+    database: DatabaseId,
+    /// None: the session has no lock.
+    cluster: Option<Arc<SessionLocks>>,
+    /// Held cluster locks, with their IDs and counts.
+    held: BTreeMap<Name, (u32, Counts)>,
+    /// Previous counts, for retrying the current statement (A2).
+    undo: Vec<(Name, Counts)>,
+    /// The statement changed a session-level lock, which rollback does not undo.
+    is_changed: bool,
+    notices: Vec<SqlError>,
+    /// The statement was a deadlock victim. A retry would keep its locks and deadlock again.
+    is_victim: bool,
+}
+
+impl State {
+    fn count(&mut self, name: Name, change: impl FnOnce(&mut Counts)) {
+        if let Some((_, counts)) = self.held.get_mut(&name) {
+            let before = *counts;
+            self.undo.push((name, before));
+            change(counts);
+            self.is_changed |= counts.session != before.session;
+        }
+    }
+
+    /// Releases unreferenced locks.
+    fn give_back(&mut self) -> Vec<Released> {
+        self.undo.clear();
+        let free: Vec<_> = self.held.extract_if(.., |_, (_, c)| *c == Counts::default()).collect();
+        let Some(cluster) = &self.cluster else { return Vec::new() };
+        if self.held.is_empty() {
+            let ended = self.cluster.take().and_then(|cluster| cluster.end());
+            return ended.into_iter().collect();
+        }
+        let unlock = |((key, _), (number, _)): (Name, (u32, Counts))| {
+            cluster.unlock(number, &keys::advisory(self.database, key))
+        };
+        free.into_iter().map(unlock).collect()
+    }
+}
+
+impl SessionAdvisory {
+    /// Creates an empty lock set.
+    pub fn new(database: DatabaseId) -> Self {
+        SessionAdvisory(Mutex::new(State { database, ..State::default() }))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        // Nothing panics while it is held.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Undoes the statement's changes before a retry.
+    pub fn undo(&self) {
+        let mut state = self.state();
+        state.notices.clear();
+        state.is_changed = false;
+        while let Some((name, counts)) = state.undo.pop() {
+            if let Some((_, present)) = state.held.get_mut(&name) {
+                *present = counts;
+            }
+        }
+    }
+
+    /// Starts releasing unreferenced locks when a statement succeeds or fails.
+    pub fn settle(&self) {
+        drop(self.state().give_back());
+    }
+
+    /// Like [`SessionAdvisory::settle`], but waits for the releases.
+    pub async fn settled(&self, clock: &txn::Clock) {
+        let released = {
+            let mut state = self.state();
+            if state.cluster.is_none() {
+                return;
+            }
+            state.give_back()
+        };
+        // A timeout needs no handling.
+        let _ = clock.timeout(RELEASE, futures::future::join_all(released)).await;
+    }
+
+    /// Queues a function's notice.
+    pub(crate) fn say(&self, notice: SqlError) {
+        self.state().notices.push(notice);
+    }
+
+    /// Returns and clears whether the last statement changed a session-level lock.
+    pub fn has_changed_session(&self) -> bool {
+        std::mem::take(&mut self.state().is_changed)
+    }
+
+    /// Takes the queued notices.
+    pub fn notices(&self) -> Vec<SqlError> {
+        std::mem::take(&mut self.state().notices)
+    }
+
+    /// Returns and clears whether the statement was a deadlock victim, which must not be retried.
+    pub fn was_victim(&self) -> bool {
+        std::mem::take(&mut self.state().is_victim)
+    }
+
+    /// Drops the transaction-level locks taken since `savepoint`, or all given `None`.
+    pub fn roll_back(&self, savepoint: Option<usize>) {
+        for (_, counts) in self.state().held.values_mut() {
+            counts.txn = counts.txn.filter(|depth| savepoint.is_some_and(|at| *depth <= at));
+        }
+    }
+
+    /// Moves the locks of released savepoints to the enclosing level.
+    pub fn release(&self, savepoint: usize) {
+        for (_, counts) in self.state().held.values_mut() {
+            counts.txn = counts.txn.map(|depth| depth.min(savepoint));
+        }
+    }
+
+    /// Gives back the session's locks (not the transaction's) at the end of the statement.
+    pub fn unlock_all(&self) {
+        let mut state = self.state();
+        let names: Vec<Name> = state.held.keys().copied().collect();
+        names.into_iter().for_each(|name| state.count(name, |counts| counts.session = 0));
+    }
+
+    /// Associates `txn` with the session's locks and, if it `commits`, sets its deadline (A4).
+    pub fn bind(&self, txn: &mut Txn, commits: bool) {
+        let state = self.state();
+        txn.belongs_to(state.cluster.as_ref().map(|cluster| cluster.owner()));
+        if let Some(lasts) = state.cluster.as_ref().filter(|_| commits).and_then(|c| c.lasts()) {
+            txn.commit_before(lasts);
+        }
+    }
+
+    /// Returns a termination error if the session lost its locks.
+    pub fn lost(&self) -> Option<SqlError> {
+        let state = self.state();
+        state.cluster.as_ref().filter(|cluster| cluster.is_lost())?;
+        let text = "terminating connection because its advisory locks were lost";
+        let detail = "The locks expired while the node was partitioned from the cluster.";
+        Some(SqlError::new(SqlState::ADMIN_SHUTDOWN, text).detail(detail))
+    }
+
+    /// Releases all locks at session end.
+    pub fn close(&self) {
+        *self.state() = State::default();
+    }
+}
+
+/// A statement's access to advisory locks.
+pub(crate) struct StatementAdvisory<'a> {
+    pub(crate) db: &'a Db,
+    pub(crate) session: &'a SessionAdvisory,
+    /// The number of the session's connection.
+    pub(crate) connection: i32,
+    pub(crate) lock_timeout: Option<Duration>,
+    /// The savepoint depth.
+    pub(crate) depth: usize,
+}
+
+impl StatementAdvisory<'_> {
+    fn cluster(&self) -> Arc<SessionLocks> {
+        let mut state = self.session.state();
+        let new = || Arc::new(self.db.session_locks(self.connection));
+        state.cluster.get_or_insert_with(new).clone()
+    }
+
+    /// Acquires a lock. Returns false if it is unavailable.
+    async fn lock(
+        &self,
+        txn: &mut Txn,
+        (key, shared): Name,
+        of_transaction: bool,
+        wait: bool,
+    ) -> SqlResult<bool> {
+        let name = (key, shared);
+        if !self.session.state().held.contains_key(&name) {
+            if self.session.state().held.len() >= MAX_LOCKS {
+                let text = format!("a session has {MAX_LOCKS} advisory locks at most");
+                return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+            }
+            let lock = RowLock {
+                strength: if shared { LockStrength::Share } else { LockStrength::Update },
+                policy: if wait { WaitPolicy::Block } else { WaitPolicy::Error },
+            };
+            let cluster = self.cluster();
+            let place = keys::advisory(self.session.state().database, key);
+            let locked = cluster.lock(&place, lock, self.lock_timeout, Some(txn.meta())).await;
+            let number = match locked {
+                Ok(number) => number,
+                Err(TxnError::Locked) => return Ok(false),
+                Err(_) if cluster.is_lost() => {
+                    let lost = self.session.lost();
+                    return Err(lost.unwrap_or_else(|| SqlError::internal("lost by nobody")));
+                }
+                Err(error) => {
+                    self.session.state().is_victim = matches!(error, TxnError::Deadlock { .. });
+                    return Err(error).or_sql();
+                }
+            };
+            self.session.state().held.insert(name, (number, Counts::default()));
+            txn.belongs_to(Some(cluster.owner()));
+            // Advance the snapshot to see the previous holder's writes.
+            txn.try_catch_up().await.or_sql()?;
+        }
+        let depth = self.depth;
+        self.session.state().count(name, |counts| match of_transaction {
+            true => counts.txn = Some(counts.txn.unwrap_or(depth)),
+            false => counts.session = counts.session.saturating_add(1),
+        });
+        Ok(true)
+    }
+
+    fn unlock(&self, name: Name) -> bool {
+        let mut state = self.session.state();
+        if state.held.get(&name).is_some_and(|(_, counts)| counts.session > 0) {
+            state.count(name, |counts| counts.session -= 1);
+            return true;
+        }
+        let mode = if name.1 { "ShareLock" } else { "ExclusiveLock" };
+        let text = format!("you don't own a lock of type {mode}");
+        state.notices.push(SqlError::new(SqlState::WARNING, text));
+        false
+    }
+}
+
+impl AdvisoryLocks for StatementAdvisory<'_> {
+    fn ask<'f>(
+        &'f self,
+        txn: &'f mut Txn,
+        request: AdvisoryRequest,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
+        Box::pin(async move {
+            // `void` is an empty text.
+            Ok(match request {
+                AdvisoryRequest::Lock { key, shared, of_transaction, wait } => {
+                    let is_had = self.lock(txn, (key, shared), of_transaction, wait).await?;
+                    if wait { Datum::text("") } else { Datum::Bool(is_had) }
+                }
+                AdvisoryRequest::Unlock { key, shared } => Datum::Bool(self.unlock((key, shared))),
+                AdvisoryRequest::ExportSnapshot => {
+                    let (key, identifier) = crate::snapshot::export(txn, self.depth).await?;
+                    self.lock(txn, (key, true), true, true).await?;
+                    Datum::text(identifier)
+                }
+                AdvisoryRequest::UnlockAll => {
+                    self.session.unlock_all();
+                    Datum::text("")
+                }
+            })
+        })
+    }
+}

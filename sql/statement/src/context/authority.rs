@@ -1,0 +1,507 @@
+//! Role resolution and privilege checks.
+//!
+//! - W1. A plan lists its required privileges ([`RequiredPrivilege`]). Each execution checks them
+//!   against current grants.
+//! - W2. The current role follows from the login role, SET SESSION AUTHORIZATION and SET ROLE. Each
+//!   statement checks the permission again, so a setting alone grants nothing.
+//! - W3. If only the bootstrap role is involved, nothing is read or checked.
+//! - W4. A historical read is checked against current roles and privileges. Only its former owner
+//!   may use an object that has since been dropped.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Privileges, Rights, Securable};
+use sql_catalog::descriptor::roles::{
+    Authority, BOOTSTRAP_NAME, ROLES, Roles, name_of_role, role_of_name,
+};
+use sql_catalog::descriptor::{ColumnId, DescriptorKind, ObjectKind, TableDescriptor};
+use sql_catalog::system;
+use sql_plan::{Plan, RequiredPrivilege};
+use sql_schema::store::roles_now;
+use sql_system::settings::ParsedSettings;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use super::{FIRST_USER_ID, StatementContext};
+use crate::engine::SqlEngine;
+
+/// The login identity.
+pub struct LoginIdentity {
+    name: String,
+    role: u32,
+}
+
+/// A role that may connect ([`login`]).
+#[derive(Clone, Copy, Debug)]
+pub struct Login {
+    role: u32,
+    /// The role bypasses privilege checks.
+    pub is_superuser: bool,
+}
+
+impl Login {
+    /// Fails with 42501 if the client's startup options include a setting for superusers.
+    pub fn check_startup(&self, options: &[(String, String)]) -> SqlResult<()> {
+        let name = sql_system::settings::REPLICATION_ROLE;
+        if !self.is_superuser && options.iter().any(|(option, _)| option.eq_ignore_ascii_case(name))
+        {
+            return Err(denied(format!("permission denied to set parameter \"{name}\"")));
+        }
+        Ok(())
+    }
+
+    /// Creates a login for background work on behalf of `role`.
+    pub fn on_behalf_of(role: u32) -> Login {
+        Login { role, is_superuser: false }
+    }
+}
+
+/// The role that a SECURITY DEFINER function runs as.
+pub struct Definer {
+    /// The role's OID.
+    pub role: u32,
+    pub(crate) name: String,
+}
+
+/// A statement's login identity and optional definer.
+#[derive(Clone, Copy)]
+pub struct SessionIdentity<'a> {
+    /// The role that logged in.
+    pub connected: &'a LoginIdentity,
+    /// The role that overrides it, as in a SECURITY DEFINER function.
+    pub definer: Option<&'a Definer>,
+}
+
+/// The role that a statement is run as.
+#[derive(Clone)]
+pub struct CurrentRole {
+    /// The role's OID.
+    pub role: u32,
+    /// The role's privileges; `None` for a superuser.
+    pub bound: Option<Arc<Authority>>,
+}
+
+impl LoginIdentity {
+    /// Creates the bootstrap role's identity under `name`.
+    pub fn first(name: &str) -> Self {
+        LoginIdentity { name: name.to_owned(), role: BOOTSTRAP_ROLE }
+    }
+
+    /// Sets the login role.
+    pub fn set_role(&mut self, login: Login) {
+        self.role = login.role;
+    }
+
+    /// Returns the login role's OID.
+    pub fn role(&self) -> u32 {
+        self.role
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns this session's name for the bootstrap role.
+    pub fn bootstrap_name(&self) -> &str {
+        if self.role == BOOTSTRAP_ROLE { &self.name } else { BOOTSTRAP_NAME }
+    }
+}
+
+/// Resolves a connection's role and database. Fails, in order, with 28000 if the role cannot log
+/// in, errors from [`SqlEngine::of_database`], or 42501 without CONNECT.
+pub async fn login(
+    engine: &Arc<SqlEngine>,
+    name: &str,
+    database: &str,
+) -> SqlResult<(Login, Arc<SqlEngine>)> {
+    let refused = |text| Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, text));
+    let roles = roles_now(&engine.db).await?.unwrap_or_default();
+    let Some(role) = roles.named(name) else {
+        return refused(format!("role \"{name}\" does not exist"));
+    };
+    if !role.options.login {
+        return refused(format!("role \"{name}\" is not permitted to log in"));
+    }
+    let (role, engine) = (role.oid, engine.of_database(database).await?);
+    let roles = match &engine.presence {
+        Some(presence) => roles.seen_from(&presence.database),
+        None => roles,
+    };
+    let authority = roles.authority(role);
+    if !authority.privileges(&roles.database, Securable::Database).has(Privileges::CONNECT) {
+        let text = format!("permission denied for database \"{database}\"");
+        return Err(denied(text).detail("User does not have CONNECT privilege."));
+    }
+    Ok((Login { role, is_superuser: authority.is_superuser }, engine))
+}
+
+impl SessionIdentity<'_> {
+    /// Returns `current_user`.
+    pub fn name<'n>(&'n self, present: &'n ParsedSettings) -> &'n str {
+        match (self.definer, &present.role, &present.session_role) {
+            (Some(definer), ..) => &definer.name,
+            (_, Some(role), _) | (_, None, Some(role)) => role,
+            (_, None, None) => self.connected.name(),
+        }
+    }
+
+    /// Returns `session_user`.
+    pub fn session_name<'n>(&'n self, present: &'n ParsedSettings) -> &'n str {
+        present.session_role.as_deref().unwrap_or(self.connected.name())
+    }
+
+    /// Returns whether only the bootstrap role is involved (W3).
+    pub(crate) fn is_first(&self, present: &ParsedSettings) -> bool {
+        self.connected.role == BOOTSTRAP_ROLE
+            && self.definer.is_none()
+            && present.role.is_none()
+            && present.session_role.is_none()
+    }
+}
+
+/// Returns an insufficient privilege error (42501).
+pub fn denied(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text)
+}
+
+/// Returns PostgreSQL's 42501 error for a relation.
+pub fn denied_for(table: &TableDescriptor) -> SqlError {
+    denied(format!("permission denied for {} {}", noun(table), name_in_errors(table)))
+}
+
+/// Returns the object kind for privilege errors.
+pub fn noun(table: &TableDescriptor) -> &'static str {
+    match table.object_kind() {
+        ObjectKind::Sequence => "sequence",
+        ObjectKind::View => "view",
+        ObjectKind::Table if system::is_view(table) => "view",
+        ObjectKind::MaterializedView => "materialized view",
+        ObjectKind::Type => "type",
+        ObjectKind::Routines => "function",
+        ObjectKind::Collation => "collation",
+        ObjectKind::Table | ObjectKind::Index | ObjectKind::Schema => "table",
+    }
+}
+
+/// Returns an object's name as error messages show it.
+pub fn name_in_errors(table: &TableDescriptor) -> &str {
+    match table.kind {
+        DescriptorKind::Routines(_) => table.routine_name(),
+        DescriptorKind::Collation(collation) => &collation.def.name,
+        _ => &table.name,
+    }
+}
+
+impl StatementContext<'_> {
+    /// The descriptor that has the roles, if there is one.
+    pub async fn roles(&mut self) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        if self.open.past().is_none() {
+            return self.open.catalog.roles(&mut self.open.txn).await;
+        }
+        let roles = self.open.catalog.committed_descriptor(ROLES).await?;
+        Ok(match &self.session.engine.presence {
+            Some(presence) => roles.map(|roles| presence.seen(roles)),
+            None => roles,
+        })
+    }
+
+    /// True if the current role may use the schemas of all the objects that a cached plan names.
+    /// Otherwise the names may resolve differently for this role.
+    pub async fn resolves_alike(&mut self, plan: &Plan) -> SqlResult<bool> {
+        if self.session.identity.is_first(self.session.settings.present()) {
+            return Ok(true);
+        }
+        let Some(bound) = Box::pin(self.current_role()).await?.bound else { return Ok(true) };
+        for need in &plan.required_privileges {
+            let table = self.open.catalog.known_by_id(need.table).cloned();
+            if let (true, Some(table)) = (need.is_named, table)
+                && !Box::pin(self.has_on_schema(&table.schema, Privileges::USAGE, &bound)).await?
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Checks a new definition: USAGE on the schemas that it names and, if the DDL statement
+    /// evaluates it, EXECUTE on its functions.
+    pub async fn check_definition(
+        &mut self,
+        needs: &[RequiredPrivilege],
+        is_evaluated: bool,
+    ) -> SqlResult<()> {
+        let Some(bound) = self.current_role.bound.clone() else { return Ok(()) };
+        for mut need in needs.iter().cloned() {
+            if !is_evaluated {
+                need.rights.clear();
+            }
+            self.check_need(&need, &bound).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the schemas in which DDL looks up a name. A schema without USAGE is skipped on the
+    /// search path, and is an error in a qualified name.
+    pub async fn schemas_for(&mut self, name: &sql_parse::Name) -> SqlResult<Vec<String>> {
+        let schemas = self.session.settings.present().schemas_of(name);
+        let Some(bound) = self.current_role.bound.clone() else { return Ok(schemas) };
+        let mut usable = Vec::new();
+        for schema in schemas {
+            if Box::pin(self.has_on_schema(&schema, Privileges::USAGE, &bound)).await?
+                || self.open.catalog.schema(&mut self.open.txn, &schema).await?.is_none()
+            {
+                usable.push(schema);
+            } else if name.schema.is_some() {
+                return Err(denied(format!("permission denied for schema {schema}")));
+            }
+        }
+        Ok(usable)
+    }
+
+    /// Resolves a role name, or fails with 42704.
+    pub fn role_named(&self, roles: &Roles, name: &str) -> SqlResult<u32> {
+        let bootstrap = self.session.identity.connected.bootstrap_name();
+        role_of_name(Some(roles), bootstrap, name).ok_or_else(|| {
+            let text = format!("role \"{name}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+        })
+    }
+
+    /// The name of a role.
+    pub fn name_of_role(&self, roles: &Roles, oid: u32) -> String {
+        let bootstrap = self.session.identity.connected.bootstrap_name();
+        let name = name_of_role(Some(roles), bootstrap, oid);
+        name.unwrap_or_else(|| format!("unknown (OID={oid})"))
+    }
+
+    /// Resolves and authorizes the current role (W2).
+    pub async fn current_role(&mut self) -> SqlResult<CurrentRole> {
+        let connected = self.session.identity.connected.role;
+        let present = self.session.settings.present();
+        if self.session.identity.is_first(present) {
+            return Ok(CurrentRole { role: BOOTSTRAP_ROLE, bound: None });
+        }
+        let table = self.roles().await?;
+        let none = Roles::default();
+        let roles = table.as_ref().and_then(|table| table.roles()).unwrap_or(&none);
+        let named = |cx: &Self, name: &str| {
+            let found = cx.role_named(roles, name);
+            found.map_err(|error| SqlError { state: SqlState::INVALID_PARAMETER_VALUE, ..error })
+        };
+        let session = match &present.session_role {
+            None => connected,
+            Some(name) => {
+                let session = named(self, name)?;
+                if session != connected && !roles.authority(connected).is_superuser {
+                    return Err(denied("permission denied to set session authorization"));
+                }
+                session
+            }
+        };
+        let current = match &present.role {
+            None => session,
+            Some(name) => {
+                let current = named(self, name)?;
+                if !roles.authority(session).may_become(current) {
+                    return Err(denied(format!("permission denied to set role \"{name}\"")));
+                }
+                current
+            }
+        };
+        let role = self.session.identity.definer.map_or(current, |definer| definer.role);
+        let authority = roles.authority(role);
+        let bound = (!authority.is_superuser).then(|| Arc::new(authority));
+        Ok(CurrentRole { role, bound })
+    }
+
+    /// Returns a role's privileges, or `None` for a superuser.
+    async fn bounds_of(&mut self, role: u32) -> SqlResult<Option<Arc<Authority>>> {
+        if role == BOOTSTRAP_ROLE {
+            return Ok(None);
+        }
+        let table = self.roles().await?;
+        let roles = table.as_ref().and_then(|table| table.roles());
+        let authority = roles.map(|roles| roles.authority(role));
+        Ok(authority.filter(|authority| !authority.is_superuser).map(Arc::new))
+    }
+
+    /// Checks a plan's required privileges (W1), failing with 42501. Returns the privileges for its
+    /// functions.
+    pub async fn check_needs(&mut self, plan: &Plan) -> SqlResult<Option<Arc<Authority>>> {
+        let is_first = self.session.identity.is_first(self.session.settings.present());
+        if is_first && plan.required_privileges.iter().all(|need| need.view.is_none()) {
+            return Ok(None);
+        }
+        let bound = self.current_role().await?.bound;
+        for need in &plan.required_privileges {
+            let is_read = |view| {
+                plan.required_privileges.iter().any(|other| {
+                    other.table == view
+                        && other.rights.iter().any(|(one, _)| *one == Privileges::SELECT)
+                })
+            };
+            if !need.if_reads.is_none_or(is_read) {
+                continue;
+            }
+            let authority = match need.view {
+                None => bound.clone(),
+                Some(view) => {
+                    let view = self.open.catalog.table_by_id(&mut self.open.txn, view).await?;
+                    let owner = view.map_or(BOOTSTRAP_ROLE, |view| view.rights.own.owner);
+                    self.bounds_of(owner).await?
+                }
+            };
+            if let Some(authority) = authority {
+                self.check_need(need, &authority).await?;
+            }
+        }
+        Ok(bound)
+    }
+
+    async fn check_need(
+        &mut self,
+        need: &RequiredPrivilege,
+        authority: &Authority,
+    ) -> SqlResult<()> {
+        if need.table.0 < FIRST_USER_ID {
+            // System tables are public, except those that could hold passwords.
+            let table = system::table_by_id(need.table);
+            let is_secret = |table: &&Arc<TableDescriptor>| system::is_secret(table);
+            return match table.as_ref().filter(is_secret) {
+                Some(table) if !need.rights.is_empty() => Err(denied_for(table)),
+                _ => Ok(()),
+            };
+        }
+        let found = self.open.catalog.table_by_id(&mut self.open.txn, need.table).await?;
+        let Some(mut table) = found else { return Ok(()) };
+        if self.open.past().is_some() {
+            let current = self.open.catalog.committed_descriptor(need.table).await?;
+            let rights = need
+                .routine
+                .map_or_else(|| table.rights.own.clone(), |oid| table.rights.of_routine(oid));
+            table = match current
+                .filter(|now| need.routine.is_none_or(|oid| now.routine(oid).is_some()))
+            {
+                Some(current) => current,
+                None if authority.owns(&rights) => return Ok(()),
+                None => return Err(denied_for(&table)),
+            };
+        }
+        if need.is_named {
+            self.check_schema(&table.schema, Privileges::USAGE, authority).await?;
+        }
+        for (wanted, columns) in &need.rights {
+            let may = match need.routine {
+                Some(oid) => {
+                    let rights = table.rights.of_routine(oid);
+                    authority.privileges(&rights, Securable::Routine).has(*wanted)
+                }
+                None => authority.may_with_columns(&table, *wanted, columns),
+            };
+            if !may {
+                return Err(denied_for(&table));
+            }
+        }
+        Ok(())
+    }
+
+    /// 42501 unless a role has a privilege on a schema.
+    async fn check_schema(
+        &mut self,
+        name: &str,
+        wanted: Privileges,
+        authority: &Authority,
+    ) -> SqlResult<()> {
+        match self.has_on_schema(name, wanted, authority).await? {
+            true => Ok(()),
+            false => Err(denied(format!("permission denied for schema {name}"))),
+        }
+    }
+
+    async fn has_on_schema(
+        &mut self,
+        name: &str,
+        wanted: Privileges,
+        authority: &Authority,
+    ) -> SqlResult<bool> {
+        if system::is_temporary_schema(name) {
+            return Ok(true);
+        }
+        let table = self.roles().await?;
+        let roles = table.as_ref().and_then(|table| table.roles());
+        let rights = roles.map_or_else(|| Roles::default().schema(name), |r| r.schema(name));
+        Ok(authority.privileges(&rights, Securable::Schema).has(wanted))
+    }
+
+    /// Fails with 42501 unless the current role has CREATE on `schema`.
+    pub async fn check_may_create(&mut self, schema: &str) -> SqlResult<()> {
+        match self.current_role.bound.clone() {
+            Some(bound) => self.check_schema(schema, Privileges::CREATE, &bound).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Fails with 42501 unless the current role owns the object described by `what`.
+    pub fn check_owner(&self, rights: &Rights, what: &str) -> SqlResult<()> {
+        match &self.current_role.bound {
+            Some(bound) if !bound.owns(rights) => Err(denied(format!("must be owner of {what}"))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails with 42501 unless the current role owns `table`. DROP separately accepts the schema's
+    /// owner.
+    pub fn check_owns(&self, table: &TableDescriptor) -> SqlResult<()> {
+        if table.id == ROLES || table.is_routine_group() {
+            return Ok(());
+        }
+        self.check_owner(&table.rights.own, &format!("{} {}", noun(table), name_in_errors(table)))
+    }
+
+    /// Fails with 42501 unless the current role has a privilege on a relation.
+    pub fn check_may(
+        &self,
+        table: &TableDescriptor,
+        wanted: Privileges,
+        columns: &[ColumnId],
+    ) -> SqlResult<()> {
+        let Some(bound) = &self.current_role.bound else { return Ok(()) };
+        let columns = columns.iter().copied().collect();
+        match bound.may_with_columns(table, wanted, &columns) {
+            true => Ok(()),
+            false => Err(denied_for(table)),
+        }
+    }
+
+    /// Fails with 42501 unless the current role is a superuser.
+    pub fn check_superuser(&self, to: &str) -> SqlResult<()> {
+        match &self.current_role.bound {
+            Some(_) => Err(denied(format!("must be superuser to {to}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Borrows the context to run statements as `role`, or as the current role if none is given.
+    pub fn as_role<'w>(&'w mut self, role: Option<&'w Definer>) -> StatementContext<'w> {
+        let mut cx = self.with_settings(self.session.settings);
+        cx.session.identity.definer = role.or(cx.session.identity.definer);
+        cx
+    }
+
+    /// Returns the owner of a table, or none if the session is the bootstrap role and owns it.
+    pub async fn owner_of(&mut self, table: &TableDescriptor) -> SqlResult<Option<Definer>> {
+        match table.rights.own.owner {
+            BOOTSTRAP_ROLE if self.session.identity.is_first(self.session.settings.present()) => {
+                Ok(None)
+            }
+            owner => self.definer(owner).await.map(Some),
+        }
+    }
+
+    /// Returns the identity for statements that run with the privileges of `role`.
+    pub async fn definer(&mut self, role: u32) -> SqlResult<Definer> {
+        let table = self.roles().await?;
+        let none = Roles::default();
+        let roles = table.as_ref().and_then(|table| table.roles()).unwrap_or(&none);
+        Ok(Definer { role, name: self.name_of_role(roles, role) })
+    }
+}

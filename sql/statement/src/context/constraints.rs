@@ -1,0 +1,761 @@
+//! Enforces foreign keys and deferrable unique constraints.
+//!
+//! Writes record the constrained keys that they add or remove (`sql_exec::changes`). At statement
+//! end, internal queries check them in the same transaction. Writes by referential actions such as
+//! CASCADE join the end of the queue, until it is empty. Deferred checks wait for the commit or SET
+//! CONSTRAINTS.
+//!
+//! - R1. A check tests the current rows, not the recorded change, so a stale record is harmless.
+//! - R2. Checks are reads of the transaction, so deleting a key and concurrently referencing it
+//!   cannot both serialize. The FOR KEY SHARE lock only turns that conflict into a wait. Below
+//!   SERIALIZABLE, the lock protects the key, and unlocked reads are validated at commit
+//!   (`Txn::rely`).
+//! - R3. Only checks are deferred. Referential actions and RESTRICT run at statement end.
+//! - R4. Locks can be lost and clocks can differ. At READ COMMITTED, a removed key is therefore
+//!   written as an intent, and referencing rows are read at a later timestamp
+//!   (V5 of `coordinator::isolation`). If that is impossible, the commit validates that none
+//!   remain, even after an action.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
+use sql_catalog::descriptor::trigger::Event;
+use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, TableDescriptor, TableId};
+use sql_exec::changes::{AffectedConstraint, ChangeLog, ConstraintChanges, Side};
+use sql_exec::row::{encode_key_datum, index_prefix};
+use sql_exec::{OrSql, Row};
+use sql_parse::Name;
+use sql_plan::{Node, node};
+use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
+use sql_values::types::{Datum, SqlType, TextFormat};
+use txn::Mutant;
+use txn::db::Isolation;
+
+use super::triggers::PendingTriggers;
+use super::{RunMode, StatementContext, quote, quoted};
+use crate::sinks::Collected;
+
+/// Maximum keys per check query.
+const BATCH_ROWS: usize = 1_000;
+/// A check of more deferrable keys than this locks none, so bulk loads do not exhaust locks.
+const MAX_LOCKED_KEYS: usize = 100;
+
+/// A transaction's pending checks and their timing.
+#[derive(Clone, Default)]
+pub struct Constraints {
+    now: VecDeque<Arc<ConstraintChanges>>,
+    later: Vec<Arc<ConstraintChanges>>,
+    /// The mode from SET CONSTRAINTS ALL; true means deferred.
+    all: Option<bool>,
+    /// Later per-constraint overrides, by OID.
+    each: BTreeMap<u32, bool>,
+    /// In a function: the caller has deferred checks, which the function cannot run.
+    pub(crate) caller_has_deferred: bool,
+    /// Triggers that are still to fire.
+    pub(crate) triggers: PendingTriggers,
+}
+
+impl Constraints {
+    /// Queues a statement's recorded changes.
+    pub(crate) fn take(&mut self, log: ChangeLog) {
+        let (noted, calls) = log.into_parts();
+        self.now.extend(noted.map(Arc::new));
+        self.triggers.take(calls);
+    }
+
+    /// Returns the table and event pairs that the current statement has started.
+    pub(crate) fn begun(&self) -> &BTreeSet<(TableId, Event)> {
+        self.triggers.begun()
+    }
+
+    /// Creates the state for nested statements, which inherit SET CONSTRAINTS.
+    pub(crate) fn fork(&self) -> Constraints {
+        let caller_has_deferred = self.caller_has_deferred || self.are_waiting();
+        Constraints {
+            all: self.all,
+            each: self.each.clone(),
+            caller_has_deferred,
+            ..Constraints::default()
+        }
+    }
+
+    /// Merges the deferred work of nested statements.
+    pub(crate) fn join(&mut self, other: Constraints) {
+        (self.all, self.each) = (other.all, other.each);
+        self.later.extend(other.later);
+        self.triggers.join(other.triggers);
+    }
+
+    pub(crate) fn is_deferred(&self, oid: u32, deferral: Deferral) -> bool {
+        let said = self.each.get(&oid).copied().or(self.all);
+        match deferral {
+            Deferral::Never => false,
+            Deferral::Allowed => said.unwrap_or(false),
+            Deferral::Initially => said.unwrap_or(true),
+        }
+    }
+
+    /// Applies SET CONSTRAINTS and requeues deferred work.
+    pub(crate) fn set(&mut self, which: Option<&[u32]>, deferred: bool) {
+        match which {
+            None => {
+                self.all = Some(deferred);
+                self.each.clear();
+            }
+            Some(oids) => self.each.extend(oids.iter().map(|oid| (*oid, deferred))),
+        }
+        self.now.extend(self.later.drain(..));
+        self.triggers.wake();
+    }
+
+    /// Returns whether any work is deferred to the commit.
+    pub fn are_waiting(&self) -> bool {
+        !self.later.is_empty() || self.triggers.are_later()
+    }
+}
+
+/// Columns of a table.
+struct Columns {
+    table: Arc<TableDescriptor>,
+    ids: Vec<ColumnId>,
+}
+
+impl Columns {
+    fn all(&self) -> impl Iterator<Item = (&str, SqlType)> {
+        let found = self.ids.iter().filter_map(|id| self.table.position(*id));
+        found.map(|at| (self.table.columns[at].name.as_str(), self.table.columns[at].ty.base()))
+    }
+
+    fn names(&self) -> String {
+        let found = self.ids.iter().filter_map(|id| self.table.position(*id));
+        found
+            .map(|at| self.table.display_name(&self.table.columns[at]))
+            .collect::<Vec<_>>()
+            .join(", ")
+    }
+
+    fn types(&self) -> Vec<SqlType> {
+        self.all().map(|(_, ty)| ty).collect()
+    }
+
+    /// Formats `"a" = $1 and "b" = $2`, numbering from `first`.
+    fn equal(&self, first: usize) -> String {
+        let equal =
+            |(number, (name, _)): (usize, (&str, _))| format!("{} = ${number}", quote(name));
+        (first..).zip(self.all()).map(equal).collect::<Vec<_>>().join(" and ")
+    }
+
+    /// Formats `"a" = any($1)`. With several columns, this matches a superset of the keys.
+    fn among(&self) -> String {
+        let among =
+            |(number, (name, _)): (usize, (&str, _))| format!("{} = any(${number})", quote(name));
+        (1..).zip(self.all()).map(among).collect::<Vec<_>>().join(" and ")
+    }
+
+    /// `"a" = …, "b" = …`, with a value for each.
+    fn set(&self, value: impl Fn(usize) -> String) -> String {
+        let set = |(at, (name, _)): (usize, (&str, _))| format!("{} = {}", quote(name), value(at));
+        self.all().enumerate().map(set).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// Formats a table reference that includes partitions but not inheritance children.
+fn own(table: &TableDescriptor) -> String {
+    if table.is_partitioned() { quoted(table) } else { format!("only {}", quoted(table)) }
+}
+
+/// A foreign key with the columns on both sides.
+struct Link {
+    key: ForeignKeyDescriptor,
+    referring: Columns,
+    referred: Columns,
+}
+
+type Key = [Datum];
+
+/// Encodes a key so that equal keys have equal bytes.
+fn encoded(key: &Key, types: &[SqlType]) -> SqlResult<Vec<u8>> {
+    let mut bytes = Vec::new();
+    for (value, ty) in key.iter().zip(types) {
+        encode_key_datum(&mut bytes, *ty, value, false)?;
+    }
+    Ok(bytes)
+}
+
+/// The keys column by column, as arrays; none if a type has no arrays.
+fn arrays(types: &[SqlType], keys: &[&Key]) -> Option<(Vec<SqlType>, Vec<Datum>)> {
+    let column = |(at, ty): (usize, &SqlType)| {
+        let values = keys.iter().map(|key| key.get(at).cloned().unwrap_or(Datum::Null));
+        Some((ty.array_of()?, Datum::Array(values.collect())))
+    };
+    types.iter().enumerate().map(column).collect()
+}
+
+impl StatementContext<'_> {
+    /// Runs pending immediate constraint checks, then triggers.
+    pub async fn settle(&mut self) -> SqlResult<()> {
+        match self.settle_noted().await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(Box::pin(self.redact(error)).await),
+        }
+    }
+
+    async fn settle_noted(&mut self) -> SqlResult<()> {
+        self.look_at_constraints().await?;
+        while let Some(fired) = self.open.constraints.triggers.next() {
+            if let Err(error) = self.fire_noted(fired).await {
+                self.open.constraints.triggers.forget();
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs pending immediate constraint checks.
+    pub(crate) async fn look_at_constraints(&mut self) -> SqlResult<()> {
+        while let Some(noted) = self.open.constraints.now.pop_front() {
+            if let Err(error) = Box::pin(self.look_at(noted)).await {
+                self.open.constraints.now.clear();
+                self.open.constraints.triggers.forget();
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs all deferred checks and triggers.
+    pub async fn settle_all(&mut self) -> SqlResult<()> {
+        if self.session.engine.env.mutation(Mutant::DeferredForgotten) {
+            return Ok(());
+        }
+        // A deferred trigger may defer further checks.
+        loop {
+            self.open.constraints.set(None, false);
+            self.settle().await?;
+            if !self.open.constraints.are_waiting() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Runs SET CONSTRAINTS (`None` means ALL) and any checks that become immediate.
+    pub async fn set_constraints(
+        &mut self,
+        names: Option<&[Name]>,
+        deferred: bool,
+    ) -> SqlResult<()> {
+        let mut oids = Vec::new();
+        for name in names.unwrap_or_default() {
+            self.find_constraints(name, &mut oids).await?;
+        }
+        self.open.constraints.set(names.is_some().then_some(&oids), deferred);
+        self.settle().await
+    }
+
+    /// The constraints of a name, in the first schema that has one.
+    async fn find_constraints(&mut self, name: &Name, found: &mut Vec<u32>) -> SqlResult<()> {
+        self.open.catalog.browse(&mut self.open.txn).await?;
+        let schemas = self.session.settings.present().schemas_of(name);
+        for schema in schemas {
+            let tables = self.open.catalog.known().filter(|table| table.schema == schema);
+            let all = tables.flat_map(|table| {
+                let indexes = table.maintained().filter(|index| index.constraint);
+                let indexes = indexes.map(|index| (&index.name, index.oid, index.deferral));
+                let keys = table.foreign_keys.iter();
+                let triggers = table.triggers.iter();
+                let triggers = triggers
+                    .filter_map(|trigger| Some((&trigger.name, trigger.oid, trigger.constraint?)));
+                let keys = keys.map(|key| (&key.name, key.oid, key.deferral));
+                indexes.chain(keys).chain(triggers)
+            });
+            let named: Vec<_> = all.filter(|(known, ..)| **known == name.name).collect();
+            if named.is_empty() {
+                continue;
+            }
+            if named.iter().any(|(_, _, deferral)| *deferral == Deferral::Never) {
+                let text = format!("constraint \"{}\" is not deferrable", name.name);
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+            }
+            found.extend(named.iter().map(|(_, oid, _)| *oid));
+            add_partition_constraints(self.open.catalog.known(), found);
+            return Ok(());
+        }
+        let text = format!("constraint \"{}\" does not exist", name.name);
+        Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text))
+    }
+
+    async fn look_at(&mut self, noted: Arc<ConstraintChanges>) -> SqlResult<()> {
+        let AffectedConstraint { side, oid, table } = noted.concern;
+        // A dropped table needs no check.
+        let Some(table) = self.open.catalog.table_of_constraint(&mut self.open.txn, table).await?
+        else {
+            return Ok(());
+        };
+        if side == Side::Unique {
+            let Some(index) = table.maintained().find(|index| index.oid == oid) else {
+                return Ok(());
+            };
+            if self.open.constraints.is_deferred(oid, index.deferral) {
+                self.open.constraints.later.push(noted);
+                return Ok(());
+            }
+            let keys: Vec<&Key> = noted.changes.iter().filter_map(|c| c.new.as_deref()).collect();
+            return self.forbid_twice(&table, index, &keys).await;
+        }
+        let Some(key) = table.foreign_keys.iter().find(|key| key.oid == oid).cloned() else {
+            return Ok(());
+        };
+        let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
+        let target = target.ok_or_else(|| SqlError::internal("referenced table not found"))?;
+        let link = Link {
+            referring: Columns { table, ids: key.columns.clone() },
+            referred: Columns { table: target, ids: key.target_columns.clone() },
+            key,
+        };
+        let is_deferred = self.open.constraints.is_deferred(oid, link.key.deferral);
+        if side == Side::Referring {
+            if is_deferred {
+                self.open.constraints.later.push(noted);
+                return Ok(());
+            }
+            let keys: Vec<&Key> = noted.changes.iter().filter_map(|c| c.new.as_deref()).collect();
+            return self.require_referred(&link, &keys, true).await;
+        }
+        for (action, is_deleted) in [(link.key.on_delete, true), (link.key.on_update, false)] {
+            let Some(part) = noted.only(|change| change.new.is_none() == is_deleted) else {
+                continue;
+            };
+            if action == ReferentialAction::NoAction && is_deferred {
+                self.open.constraints.later.push(Arc::new(part));
+                continue;
+            }
+            let is_safe = self.shut_out_referring().await?;
+            self.act(&link, action, is_deleted, &part).await?;
+            if !is_safe && matches!(action, ReferentialAction::Cascade | ReferentialAction::SetNull)
+            {
+                let gone: Vec<&Key> =
+                    part.changes.iter().filter_map(|c| c.old.as_deref()).collect();
+                self.forbid_referring(&link, &gone, false).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if no row unseen by later reads can commit a reference to a removed key (R4).
+    async fn shut_out_referring(&mut self) -> SqlResult<bool> {
+        let txn = &mut self.open.txn;
+        match txn.isolation() {
+            Isolation::Serializable => Ok(true),
+            Isolation::Snapshot => Ok(false),
+            Isolation::ReadCommitted => {
+                txn.write_through([]).await.or_sql()?;
+                txn.try_catch_up().await.or_sql()
+            }
+        }
+    }
+
+    /// Runs the referential action for removed keys.
+    async fn act(
+        &mut self,
+        link: &Link,
+        action: ReferentialAction,
+        is_deleted: bool,
+        noted: &ConstraintChanges,
+    ) -> SqlResult<()> {
+        let changes = &noted.changes;
+        let gone: Vec<&Key> = changes.iter().filter_map(|change| change.old.as_deref()).collect();
+        let table = own(&link.referring.table);
+        let nothing = |value: &str| {
+            let some = &link.key.set_columns;
+            let set = match is_deleted && !some.is_empty() {
+                true => {
+                    let table = link.referring.table.clone();
+                    Columns { table, ids: some.clone() }.set(|_| value.to_owned())
+                }
+                false => link.referring.set(|_| value.to_owned()),
+            };
+            format!("update {table} set {set}")
+        };
+        match action {
+            ReferentialAction::NoAction => self.forbid_referring(link, &gone, false).await,
+            ReferentialAction::Restrict => self.forbid_referring(link, &gone, true).await,
+            ReferentialAction::SetNull => self.change(link, &nothing("null"), &gone).await,
+            ReferentialAction::SetDefault => {
+                self.change(link, &nothing("default"), &gone).await?;
+                // The default may equal the removed key.
+                self.forbid_referring(link, &gone, false).await
+            }
+            ReferentialAction::Cascade => {
+                if changes.iter().all(|change| change.new.is_none()) {
+                    return self.change(link, &format!("delete from {table}"), &gone).await;
+                }
+                let new: Vec<&Key> =
+                    changes.iter().filter_map(|change| change.new.as_deref()).collect();
+                self.follow(link, &gone, &new).await
+            }
+        }
+    }
+
+    /// Runs ON UPDATE CASCADE. If a new key equals another old key, uses one statement so that no
+    /// row is updated twice.
+    async fn follow(&mut self, link: &Link, old: &[&Key], new: &[&Key]) -> SqlResult<()> {
+        let (table, types) = (own(&link.referring.table), link.referred.types());
+        let width = types.len();
+        let left: BTreeSet<Vec<u8>> =
+            old.iter().map(|key| encoded(key, &types)).collect::<SqlResult<_>>()?;
+        let mut meets = false;
+        for key in new {
+            meets |= left.contains(&encoded(key, &types)?);
+        }
+        // Unnesting an array of composites would expand their fields.
+        let is_plain = |ty: &SqlType| !matches!(ty.underlying(), SqlType::Composite(_));
+        if meets
+            && types.iter().all(is_plain)
+            && let Some((new_types, new_values)) = arrays(&types, new)
+            && let Some((old_types, old_values)) = arrays(&types, old)
+        {
+            let numbered = |letter: &str, count: usize| {
+                (1..=count).map(|at| format!("{letter}{at}")).collect::<Vec<_>>().join(", ")
+            };
+            let set = link.referring.set(|at| format!("k.n{}", at + 1));
+            let equal =
+                |(at, (name, _)): (usize, (&str, _))| format!("c.{} = k.o{}", quote(name), at + 1);
+            let equal: Vec<String> = link.referring.all().enumerate().map(equal).collect();
+            let text = format!(
+                "update {table} as c set {set} from unnest({}) as k({}, {}) where {}",
+                numbered("$", 2 * width),
+                numbered("n", width),
+                numbered("o", width),
+                equal.join(" and ")
+            );
+            let types = [new_types, old_types].concat();
+            let values = [new_values, old_values].concat();
+            return self.ask_held(&text, &types, &values).await.map(drop);
+        }
+        let set = link.referring.set(|at| format!("${}", at + 1));
+        let text = format!("update {table} set {set} where {}", link.referring.equal(width + 1));
+        let types = [types.as_slice(), &types].concat();
+        // Keep the order: for types without arrays, a new key may equal another old key.
+        for (new, old) in new.iter().zip(old) {
+            self.ask_held(&text, &types, &[*new, *old].concat()).await?;
+        }
+        Ok(())
+    }
+
+    /// Changes or deletes the rows that refer to keys.
+    async fn change(&mut self, link: &Link, what: &str, gone: &[&Key]) -> SqlResult<()> {
+        let types = link.referred.types();
+        for keys in gone.chunks(BATCH_ROWS) {
+            if keys.len() > 1
+                && types.len() == 1
+                && let Some((types, values)) = arrays(&types, keys)
+            {
+                let text = format!("{what} where {}", link.referring.among());
+                self.ask_held(&text, &types, &values).await?;
+                continue;
+            }
+            let text = format!("{what} where {}", link.referring.equal(1));
+            for key in keys {
+                self.ask_held(&text, &types, key).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails with 23503 if a removed key is referenced. A reinserted key fails only if
+    /// `at_any_rate`.
+    async fn forbid_referring(
+        &mut self,
+        link: &Link,
+        gone: &[&Key],
+        at_any_rate: bool,
+    ) -> SqlResult<()> {
+        let types = link.referred.types();
+        let referring = own(&link.referring.table);
+        for keys in gone.chunks(BATCH_ROWS) {
+            if keys.len() > 1
+                && let Some((types, values)) = arrays(&types, keys)
+            {
+                let among = link.referring.among();
+                let text = format!("select 1 from {referring} where {among} limit 1");
+                if self.ask_held(&text, &types, &values).await?.is_empty() {
+                    continue;
+                }
+            }
+            for key in keys {
+                if !self.has(&link.referring, &types, key, true).await?
+                    || !at_any_rate && self.has(&link.referred, &types, key, false).await?
+                {
+                    continue;
+                }
+                let (child, parent) = (&link.referring.table.name, &link.referred.table.name);
+                let text = format!(
+                    "update or delete on table \"{parent}\" violates foreign key constraint \"{}\" on table \"{child}\"",
+                    link.key.name
+                );
+                let shown = self.shown(&link.referred, key);
+                let detail = format!("{shown} is still referenced from table \"{child}\".");
+                return Err(violation(link, text, detail));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails with 23503 if a row references a missing key. Locks the referenced keys if `holds`.
+    pub async fn check_referring(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+        key: &ForeignKeyDescriptor,
+        rows: &[Vec<Datum>],
+        holds: bool,
+    ) -> SqlResult<()> {
+        let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
+        let target = target.ok_or_else(|| SqlError::internal("referenced table not found"))?;
+        let places: Vec<usize> = key.columns.iter().filter_map(|id| table.position(*id)).collect();
+        let keys: Vec<Vec<Datum>> =
+            rows.iter().map(|row| places.iter().map(|at| row[*at].clone()).collect()).collect();
+        let refers = |values: &&Key| match key.match_full {
+            true => !values.iter().all(Datum::is_null),
+            false => !values.iter().any(Datum::is_null),
+        };
+        let keys: Vec<&Key> = keys.iter().map(Vec::as_slice).filter(refers).collect();
+        let link = Link {
+            referring: Columns { table: table.clone(), ids: key.columns.clone() },
+            referred: Columns { table: target, ids: key.target_columns.clone() },
+            key: key.clone(),
+        };
+        self.require_referred(&link, &keys, holds).await
+    }
+
+    /// Fails with 23503 if a referenced key is missing. Locks the existing ones if `holds`.
+    async fn require_referred(&mut self, link: &Link, keys: &[&Key], holds: bool) -> SqlResult<()> {
+        let types = link.referring.types();
+        let mut seen = BTreeSet::new();
+        let mut distinct = Vec::new();
+        for key in keys {
+            if key.iter().any(Datum::is_null) {
+                let detail = "MATCH FULL does not allow mixing of null and nonnull key values.";
+                if self.has(&link.referring, &types, key, false).await? {
+                    return Err(violation(link, refused(link), detail.to_owned()));
+                }
+                continue;
+            }
+            if seen.insert(encoded(key, &types)?) {
+                distinct.push(*key);
+            }
+        }
+        let referred = own(&link.referred.table);
+        let lock = match !holds || self.session.engine.env.mutation(Mutant::ReferredKeyUnlocked) {
+            true => "",
+            false => " for key share",
+        };
+        let one = format!("select 1 from {referred} where {}{lock}", link.referred.equal(1));
+        for keys in distinct.chunks(BATCH_ROWS) {
+            if keys.len() > 1
+                && types.len() == 1
+                && let Some((types, values)) = arrays(&types, keys)
+            {
+                let among = link.referred.among();
+                let text = format!("select 1 from {referred} where {among}{lock}");
+                if self.look(&text, &types, &values).await?.len() == keys.len() {
+                    continue;
+                }
+            }
+            for key in keys {
+                if !self.look(&one, &types, key).await?.is_empty()
+                    || !self.has(&link.referring, &types, key, false).await?
+                {
+                    continue;
+                }
+                let shown = self.shown(&link.referring, key);
+                let parent = &link.referred.table.name;
+                let detail = format!("{shown} is not present in table \"{parent}\".");
+                return Err(violation(link, refused(link), detail));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails with 23505 for a duplicate key.
+    async fn forbid_twice(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+        index: &IndexDescriptor,
+        keys: &[&Key],
+    ) -> SqlResult<()> {
+        let ids = index.key.iter().map(|(id, _)| *id).collect();
+        let columns = Columns { table: table.clone(), ids };
+        let types = columns.types();
+        if keys.len() <= MAX_LOCKED_KEYS {
+            // The index has no single entry to lock for a key, so this locks their common prefix.
+            // A second writer then waits, instead of failing the first at its commit.
+            let prefix = index_prefix(table.place(), index.id);
+            let name = |key: &&Key| Ok([prefix.clone(), encoded(key, &types)?].concat().into());
+            let names = keys.iter().map(name).collect::<SqlResult<Vec<bytes::Bytes>>>()?;
+            self.open.txn.get_many_for_update(&names).await.or_sql()?;
+        }
+        let table = own(table);
+        for keys in keys.chunks(BATCH_ROWS) {
+            if keys.len() > 1
+                && let Some((types, values)) = arrays(&types, keys)
+            {
+                let names: Vec<_> = columns.all().map(|(name, _)| quote(name)).collect();
+                let text = format!(
+                    "select 1 from {table} where {} group by {} having count(*) > 1 limit 1",
+                    columns.among(),
+                    names.join(", ")
+                );
+                if self.ask_with(&text, &types, &values, false).await?.is_empty() {
+                    continue;
+                }
+            }
+            let text = format!("select 1 from {table} where {} limit 2", columns.equal(1));
+            for key in keys {
+                if self.ask_with(&text, &types, key, false).await?.len() > 1 {
+                    let name = &index.name;
+                    let text = format!("duplicate key value violates unique constraint \"{name}\"");
+                    let detail = format!("{} already exists.", self.shown(&columns, key));
+                    return Err(SqlError::new(SqlState::UNIQUE_VIOLATION, text)
+                        .detail(detail)
+                        .about(object(&columns.table, name)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a row has these values, treating NULLs as equal. See
+    /// [`StatementContext::ask_with`].
+    async fn has(
+        &mut self,
+        columns: &Columns,
+        types: &[SqlType],
+        key: &Key,
+        is_held: bool,
+    ) -> SqlResult<bool> {
+        let table = own(&columns.table);
+        if !key.iter().any(Datum::is_null) {
+            let text = format!("select 1 from {table} where {} limit 1", columns.equal(1));
+            return Ok(!self.ask_with(&text, types, key, is_held).await?.is_empty());
+        }
+        let mut parts = Vec::new();
+        let (mut given, mut values) = (Vec::new(), Vec::new());
+        for (((name, _), ty), value) in columns.all().zip(types).zip(key) {
+            if value.is_null() {
+                parts.push(format!("{} is null", quote(name)));
+                continue;
+            }
+            given.push(*ty);
+            values.push(value.clone());
+            parts.push(format!("{} = ${}", quote(name), given.len()));
+        }
+        let text = format!("select 1 from {table} where {} limit 1", parts.join(" and "));
+        Ok(!self.ask_with(&text, &given, &values, is_held).await?.is_empty())
+    }
+
+    /// `Key (a, b)=(1, 2)`.
+    fn shown(&self, columns: &Columns, key: &Key) -> String {
+        let present = self.session.settings.present();
+        let format = TextFormat::new(&present.time_zone, self.session.statement_time)
+            .with_style(present.style);
+        let shown = columns.types().into_iter().zip(key).map(|(ty, value)| match value {
+            Datum::Null => "null".to_owned(),
+            value => value.to_text(ty, &format),
+        });
+        format!("Key ({})=({})", columns.names(), shown.collect::<Vec<_>>().join(", "))
+    }
+
+    /// Runs a query about keys that the transaction has locked or written as intents. A conflicting
+    /// writer either waits or came first (R4). At READ COMMITTED the query sees all such writers,
+    /// so the commit does not validate it; otherwise two transactions could not both write a table
+    /// that lacks a suitable index. Other levels validate it at commit (R2).
+    async fn ask_held(
+        &mut self,
+        text: &str,
+        types: &[SqlType],
+        values: &[Datum],
+    ) -> SqlResult<Vec<Row>> {
+        self.ask_with(text, types, values, true).await
+    }
+
+    /// Runs a check query. Unless `is_held`, the commit validates its reads at every isolation
+    /// level.
+    async fn ask_with(
+        &mut self,
+        text: &str,
+        types: &[SqlType],
+        values: &[Datum],
+        is_held: bool,
+    ) -> SqlResult<Vec<Row>> {
+        // Others may have committed while the statement waited for its locks.
+        let sees_all =
+            self.open.is_read_committed() && self.open.txn.try_catch_up().await.or_sql()?;
+        let relied = self.open.txn.rely(!(sees_all && is_held));
+        let rows = self.look(text, types, values).await;
+        self.open.txn.rely(relied);
+        rows
+    }
+
+    /// Runs a query whose rows are protected by locks. Its writes are queued for later checks.
+    async fn look(
+        &mut self,
+        text: &str,
+        types: &[SqlType],
+        values: &[Datum],
+    ) -> SqlResult<Vec<Row>> {
+        let query = super::own_query(text)?;
+        let plan = self.plan(&query, text, types).await?;
+        let mut rows = Collected::default();
+        // A referential action runs BEFORE triggers and defaults as the table's owner.
+        let owner = match &plan.root {
+            Node::Update(node::Update { table, .. }) | Node::Delete(node::Delete { table, .. }) => {
+                Box::pin(self.owner_of(table)).await?
+            }
+            _ => None,
+        };
+        let mut cx = self.as_role(owner.as_ref());
+        cx.execute_noting(values, &plan, RunMode::Run(&mut rows), true).await?;
+        Ok(rows.0)
+    }
+}
+
+/// Adds the constraints that partitions, at any depth, derive from those in `oids`.
+fn add_partition_constraints<'t>(
+    tables: impl Iterator<Item = &'t Arc<TableDescriptor>>,
+    oids: &mut Vec<u32>,
+) {
+    let mut children: BTreeMap<Option<u32>, Vec<u32>> = BTreeMap::new();
+    for table in tables {
+        let indexes = table.maintained().map(|index| (index.parent, index.oid));
+        let keys = table.foreign_keys.iter().map(|key| (key.parent, key.oid));
+        let triggers = table.triggers.iter().map(|trigger| (trigger.parent, trigger.oid));
+        for (parent, oid) in indexes.chain(keys).chain(triggers) {
+            children.entry(parent).or_default().push(oid);
+        }
+    }
+    let mut at = 0;
+    while let Some(parent) = oids.get(at).copied() {
+        oids.extend(children.remove(&Some(parent)).unwrap_or_default());
+        at += 1;
+    }
+}
+
+fn refused(link: &Link) -> String {
+    let (table, name) = (&link.referring.table.name, &link.key.name);
+    format!("insert or update on table \"{table}\" violates foreign key constraint \"{name}\"")
+}
+
+fn violation(link: &Link, text: String, detail: String) -> SqlError {
+    let object = object(&link.referring.table, &link.key.name);
+    SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, text).detail(detail).about(object)
+}
+
+fn object(table: &TableDescriptor, constraint: &str) -> ErrorObject {
+    ErrorObject {
+        schema: Some(table.schema.clone()),
+        table: Some(table.name.clone()),
+        constraint: Some(constraint.to_owned()),
+        ..ErrorObject::default()
+    }
+}

@@ -1,0 +1,181 @@
+//! Loads the descriptors that binding or running a statement turns out to need.
+//!
+//! Neither the binder nor a catalog function can wait for a read. Both see a `StatementCatalog`,
+//! which records the requests that it could not answer. The work is repeated until there are none.
+
+use std::collections::BTreeSet;
+
+use sql_catalog::function::Body;
+use sql_catalog::{CatalogPreload, system};
+use sql_exec::{ExecContext, Execution};
+use sql_plan::{Expr, Node, Plan};
+use sql_planner::bind::Environment;
+use sql_schema::store::{Missing, concurrent_change};
+use sql_values::error::SqlResult;
+use sql_values::stack::grow_stack;
+use sql_values::types::{Datum, SqlType};
+use txn::db::Txn;
+
+use super::transaction::OpenTxn;
+use super::{RunMode, StatementContext};
+use crate::sinks::append_names;
+
+/// Limit on rounds of binding that request nothing new, which concurrent renames can cause.
+const MAX_REPEATED_ROUNDS: usize = 16;
+/// A query that needs more dry runs than this reads the whole catalog.
+const MAX_DRY_RUNS: usize = 6;
+/// A query with more rows than this reads the whole catalog.
+const MAX_DRY_RUN_ROWS: usize = 2_000;
+/// System tables that look descriptors up by key, given a suitable equality.
+const KEYED: &str = "pg_class pg_type pg_attribute pg_attrdef pg_index pg_constraint pg_trigger \
+    pg_inherits pg_tables pg_indexes pg_enum tables columns views";
+/// System tables that need no descriptors, and have the same rows when they are read twice.
+const INDEPENDENT: &str = "pg_namespace pg_am pg_roles pg_description pg_settings pg_tablespace";
+
+fn is_among(names: &str, name: &str) -> bool {
+    names.split(' ').any(|known| known == name)
+}
+
+/// Binds, and also returns whether a name is shadowable. With `browses`, descriptors are browsed
+/// where possible instead of acquired, so that a `regclass` literal waits for no schema change.
+pub(crate) async fn bind<T>(
+    cx: &mut StatementContext<'_>,
+    parameters: &[SqlType],
+    browses: bool,
+    bind: impl Fn(&Environment<'_>) -> SqlResult<T>,
+) -> SqlResult<(T, bool)> {
+    if !cx.session.identity.is_first(cx.session.settings.present()) {
+        // Name resolution skips the schemas that the role may not use.
+        cx.roles().await?;
+    }
+    let (mut absent, mut fetched) = (BTreeSet::new(), BTreeSet::<Missing>::new());
+    let mut repeated = 0;
+    while repeated < MAX_REPEATED_ROUNDS {
+        let missing = {
+            let view = cx.view(&absent);
+            let bound = bind(&Environment {
+                catalog: &view,
+                functions: sql_functions::registry(),
+                parameters,
+                arguments: cx.arguments.as_deref(),
+                keeps_calls: false,
+            });
+            let missing = view.take_missing();
+            if missing.is_empty() {
+                return bound.map(|bound| (bound, view.is_shadowable()));
+            }
+            missing
+        };
+        let OpenTxn { txn, catalog, .. } = &mut *cx.open;
+        if browses && catalog.prefers_keys() && Box::pin(catalog.browse_keys(txn, &missing)).await?
+        {
+            continue;
+        }
+        repeated += usize::from(missing.is_subset(&fetched));
+        for what in missing {
+            cx.session.interrupt.spend(1)?;
+            let exists = match &what {
+                Missing::Name((schema, name)) => catalog.table(txn, schema, name).await?.is_some(),
+                Missing::Id(id) => catalog.table_by_id(txn, *id).await?.is_some(),
+                Missing::Owner(_) => {
+                    Box::pin(catalog.browse_keys(txn, &BTreeSet::from([what.clone()]))).await?
+                }
+                Missing::Whole => catalog.browse(txn).await.map(|()| true)?,
+            };
+            if exists {
+                fetched.insert(what)
+            } else {
+                absent.insert(what)
+            };
+        }
+    }
+    Err(concurrent_change())
+}
+
+/// True if running the plan has no effect, reads no stored rows, and may need few descriptors.
+pub(crate) fn allows_dry_run(plan: &Plan) -> bool {
+    let is_known = |name: &str| is_among(KEYED, name) || is_among(INDEPENDENT, name);
+    plan.looks_up <= CatalogPreload::Objects
+        && !plan.writes
+        && plan
+            .tables
+            .iter()
+            .all(|(id, _)| system::table_by_id(*id).is_some_and(|table| is_known(&table.name)))
+        && plan.ctes.iter().chain([&plan.root]).all(|node| !node.is_volatile() && is_keyed(node))
+}
+
+fn is_keyed(node: &Node) -> bool {
+    let mut keyed = match node {
+        Node::Scan(_) => false,
+        Node::VirtualScan(scan) => {
+            is_among(INDEPENDENT, &scan.table.name) || !scan.equalities().is_empty()
+        }
+        _ => true,
+    };
+    let mut asks = |part: &Expr| matches!(part, Expr::Call { function, .. } if matches!(function.body, Body::Request(_) | Body::UserFunction(_)));
+    node.exprs(&mut |expr| keyed = keyed && !expr.any(&mut asks));
+    node.inputs(&mut |input, _| keyed = keyed && grow_stack(|| is_keyed(input)));
+    keyed
+}
+
+/// Loads all that the plan will ask of the catalog when it runs with these parameters.
+pub(crate) async fn load(
+    cx: &mut StatementContext<'_>,
+    plan: &Plan,
+    params: &[Datum],
+) -> SqlResult<()> {
+    let by_key = plan.looks_up == CatalogPreload::Objects
+        && cx.open.catalog.prefers_keys()
+        && allows_dry_run(plan);
+    if by_key && load_by_key(cx, plan, params).await? {
+        return Ok(());
+    }
+    cx.open.catalog.load(&mut cx.open.txn, plan.looks_up).await
+}
+
+/// Returns false if the plan needs the whole catalog after all.
+async fn load_by_key(
+    cx: &mut StatementContext<'_>,
+    plan: &Plan,
+    params: &[Datum],
+) -> SqlResult<bool> {
+    let read_ts = cx.open.txn.read_ts();
+    cx.open.catalog.browse_context(&mut cx.open.txn).await?;
+    for _ in 0..MAX_DRY_RUNS {
+        let mut missing = BTreeSet::new();
+        Box::pin(cx.execute_noting(params, plan, RunMode::Dry(&mut missing), false)).await?;
+        // A search of the whole catalog may be only the fallback for a descriptor not yet loaded.
+        if !cx.open.catalog.browse_keys(&mut cx.open.txn, &missing).await? {
+            return Ok(!missing.contains(&Missing::Whole) && cx.open.txn.read_ts() == read_ts);
+        }
+    }
+    Ok(false)
+}
+
+/// Runs a plan and discards its rows. Returns false if it gave up before the end.
+pub(crate) async fn dry_run(
+    plan: &Plan,
+    txn: &mut Txn,
+    context: &ExecContext<'_>,
+) -> SqlResult<bool> {
+    match discard_rows(plan, txn, context).await {
+        // Cancellation.
+        Err(error) if error.state.0.starts_with("57") => Err(error),
+        // A missing descriptor may be the cause. If not, the real run reports the error.
+        result => Ok(result.unwrap_or(false)),
+    }
+}
+
+async fn discard_rows(plan: &Plan, txn: &mut Txn, context: &ExecContext<'_>) -> SqlResult<bool> {
+    let mut execution = Execution::new(plan, context.eval.memory);
+    let mut count = 0;
+    while count < MAX_DRY_RUN_ROWS {
+        let mut rows = execution.next_chunk(plan, txn, context, MAX_DRY_RUN_ROWS).await?;
+        if rows.is_empty() {
+            return Ok(true);
+        }
+        count += rows.len();
+        rows.iter_mut().try_for_each(|row| append_names(row, &plan.columns, &context.eval))?;
+    }
+    Ok(false)
+}

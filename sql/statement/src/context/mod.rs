@@ -1,0 +1,964 @@
+//! The statement context: plans and runs queries in the session's transaction. Sessions and schema
+//! changes build on it.
+//!
+//! - P1. A plan runs only in a transaction that sees the table versions it was built for.
+
+pub mod advisory;
+pub mod authority;
+mod constraints;
+mod descriptors;
+pub mod nested;
+mod redact;
+pub mod routines;
+pub mod sequences;
+pub mod set_config;
+mod table_locks;
+pub mod transaction;
+mod triggers;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Privileges};
+use sql_catalog::descriptor::roles::Authority;
+use sql_catalog::descriptor::{Object, ObjectKind, TableDescriptor, TableId};
+use sql_catalog::function::{Addresses, EvalContext, Generator, SessionState};
+use sql_catalog::{CatalogPreload, system};
+use sql_exec as exec;
+use sql_exec::changes::ChangeLog;
+use sql_exec::sink::ResultSink;
+use sql_exec::{ExecContext, Execution, OrSql, Row};
+use sql_functions as func;
+use sql_parse as parse;
+use sql_parse::{Name, Query, Statement};
+use sql_plan::{Expr, Node, Plan, RequiredPrivilege, node};
+use sql_planner::bind::{self, Arguments, Environment};
+use sql_schema::keys;
+use sql_schema::store::{Missing, SchemaLocks, concurrent_change};
+use sql_schema::temporary::TemporarySchema;
+use sql_schema::view::{Identity, StatementCatalog};
+use sql_system::settings::{Assignments, Modes, ParsedSettings, Settings};
+use sql_system::tables::SystemTables;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::interrupt::Interrupt;
+use sql_values::memory::Pool;
+use sql_values::stack::grow_stack;
+use sql_values::types::{Datum, SqlType};
+use txn::Mutant;
+use txn::db::Txn;
+
+use crate::engine::{PlanKey, Shape, SqlEngine};
+use crate::notify::{Listening, NotifyActions};
+use crate::sinks::{Collected, Named, append_names};
+use advisory::{SessionAdvisory, StatementAdvisory};
+use authority::{CurrentRole, SessionIdentity, denied};
+use routines::{Depth, StatementRoutines};
+use sequences::{SessionSequences, StatementSequences, all_states};
+use transaction::{OpenTxn, Outer};
+
+/// Lower IDs belong to system objects.
+pub const FIRST_USER_ID: u32 = 16_384;
+
+/// How to run a plan.
+enum RunMode<'j> {
+    /// To completion, sending rows to a sink.
+    Run(&'j mut dyn ResultSink),
+    /// For at most this many further rows.
+    Fetch(&'j mut Execution, usize),
+    /// Once for each list of parameters.
+    Each(&'j [Row]),
+    /// Without output, to collect the descriptors that it needs and that are not loaded.
+    Dry(&'j mut BTreeSet<Missing>),
+}
+
+/// The result of running a plan.
+enum RunResult {
+    Count(u64),
+    Rows(Vec<Row>),
+    /// The parameter list at this index failed.
+    Failed(usize, SqlError),
+}
+
+/// The session as functions see it. Their changes reach the session at statement end.
+struct SessionView<'a> {
+    session: SessionContext<'a>,
+    /// The transaction's modes.
+    modes: Modes,
+    assignments: &'a Assignments,
+    /// The current role's privileges; `None` for a superuser.
+    bound: Option<Arc<Authority>>,
+    trigger_depth: i32,
+    notes: Mutex<&'a mut NotifyActions>,
+}
+
+impl SessionState for SessionView<'_> {
+    fn setting(&self, name: &str) -> Option<String> {
+        let of_transaction = || self.session.settings.of_transaction(name, self.modes);
+        of_transaction()
+            .or_else(|| self.assignments.shown(name))
+            .or_else(|| self.session.settings.get(name))
+    }
+
+    fn say(&self, channel: &str, payload: &str) -> SqlResult<()> {
+        let mut notes = self.notes.lock().unwrap_or_else(PoisonError::into_inner);
+        notes.say(&self.session.engine.memory, channel.to_owned(), payload.to_owned())
+    }
+
+    fn channels(&self) -> Vec<String> {
+        self.session.listening.channels().iter().cloned().collect()
+    }
+
+    fn unheard(&self) -> f64 {
+        self.session.engine.hub.fullness()
+    }
+
+    fn blockers(&self, connection: i32) -> Vec<i32> {
+        self.session.engine.db.blockers(connection).into_iter().collect()
+    }
+
+    fn addresses(&self) -> Option<Addresses> {
+        self.session.engine.activities.find(self.session.connection_id)?.addresses()
+    }
+
+    fn statement(&self) -> Option<String> {
+        Some(self.session.engine.activities.find(self.session.connection_id)?.query)
+    }
+
+    fn trigger_depth(&self) -> i32 {
+        self.trigger_depth
+    }
+
+    fn node_started(&self) -> Option<i64> {
+        Some(self.session.engine.started)
+    }
+
+    fn generator(&self) -> Option<&Generator> {
+        Some(self.session.generator)
+    }
+
+    fn signal(&self, connection: i32, ends: bool) -> SqlResult<bool> {
+        let Some(other) = self.session.engine.activities.find(connection) else { return Ok(false) };
+        if self.bound.as_ref().is_some_and(|bound| !bound.has_role(other.role)) {
+            return Err(denied(match (other.role == BOOTSTRAP_ROLE, ends) {
+                (true, true) => "must be a superuser to terminate superuser process",
+                (true, false) => "must be a superuser to cancel superuser query",
+                (false, true) => {
+                    "must be a member of the role whose process is being terminated or member of pg_signal_backend"
+                }
+                (false, false) => {
+                    "must be a member of the role whose query is being canceled or member of pg_signal_backend"
+                }
+            }));
+        }
+        let Some(connection) = &other.connection else { return Ok(false) };
+        match ends {
+            true => connection.end(),
+            false => connection.cancel(),
+        }
+        Ok(true)
+    }
+}
+
+/// The session state that a statement and all its nested statements borrow.
+#[derive(Clone, Copy)]
+pub struct SessionContext<'a> {
+    /// The node's engine, scoped to the session's database.
+    pub engine: &'a Arc<SqlEngine>,
+    /// The settings in effect.
+    pub settings: &'a Settings,
+    /// The login role, and the definer of the running function.
+    pub identity: SessionIdentity<'a>,
+    /// The database's name.
+    pub database: &'a str,
+    /// The connection ID, or zero for an internal session.
+    pub connection_id: i32,
+    /// When the statement began, in microseconds since 2000.
+    pub statement_time: i64,
+    /// Signals cancellation and timeouts.
+    pub interrupt: &'a Interrupt,
+    /// The session's sequence state.
+    pub sequences: &'a SessionSequences,
+    /// The state of `random()`.
+    pub generator: &'a Generator,
+    /// The session's advisory locks and pending notices.
+    pub advisory: &'a SessionAdvisory,
+    /// The session's channel subscriptions.
+    pub listening: &'a Listening,
+    /// The session's temporary schema, if any.
+    pub temporary: Option<&'a TemporarySchema>,
+}
+
+/// A statement's execution context.
+pub struct StatementContext<'a> {
+    /// The session that runs the statement.
+    pub session: SessionContext<'a>,
+    /// The open transaction.
+    pub open: &'a mut OpenTxn,
+    /// The schema locks that the session holds.
+    pub schema_locks: &'a mut SchemaLocks,
+    /// The current role, set during schema changes.
+    pub current_role: CurrentRole,
+    /// Parameter names, for statements in a function.
+    pub arguments: Option<Arc<Arguments>>,
+    /// The enclosing function calls.
+    pub(crate) calls: Depth,
+}
+
+impl<'a> StatementContext<'a> {
+    /// Creates the context of a top-level statement.
+    pub fn new(
+        session: SessionContext<'a>,
+        open: &'a mut OpenTxn,
+        schema_locks: &'a mut SchemaLocks,
+    ) -> Self {
+        let current_role = CurrentRole { role: BOOTSTRAP_ROLE, bound: None };
+        StatementContext {
+            session,
+            open,
+            schema_locks,
+            current_role,
+            arguments: None,
+            calls: Depth::default(),
+        }
+    }
+
+    /// Creates a statement's memory pool.
+    pub fn memory(&self) -> Pool {
+        self.session.engine.memory.statement(self.session.settings.present().work_mem)
+    }
+
+    /// Borrows the context with other settings.
+    pub fn with_settings<'w>(&'w mut self, settings: &'w Settings) -> StatementContext<'w> {
+        StatementContext {
+            session: SessionContext { settings, ..self.session },
+            open: &mut *self.open,
+            schema_locks: &mut *self.schema_locks,
+            current_role: self.current_role.clone(),
+            arguments: None,
+            calls: self.calls,
+        }
+    }
+
+    fn identity(&self) -> Identity<'_> {
+        identity(&self.session.identity, self.session.database, self.session.settings.present())
+    }
+
+    fn view<'v>(&'v self, absent: &'v BTreeSet<Missing>) -> StatementCatalog<'v> {
+        StatementCatalog::new(&self.open.catalog, self.identity(), absent)
+    }
+
+    /// The plan of a query, from the cache if its tables are still the same.
+    pub async fn plan(
+        &mut self,
+        query: &Query,
+        text: &str,
+        parameters: &[SqlType],
+    ) -> SqlResult<Arc<Plan>> {
+        self.plan_shaped(query, text, parameters, Shape::Plain).await.map(|(plan, _)| plan)
+    }
+
+    /// Returns the plan and whether table versions alone decide its reuse: it is cacheable and
+    /// needs no other catalog data.
+    pub async fn plan_shaped(
+        &mut self,
+        query: &Query,
+        text: &str,
+        parameters: &[SqlType],
+        shape: Shape,
+    ) -> SqlResult<(Arc<Plan>, bool)> {
+        let present = self.session.settings.present();
+        let shape = match (shape, present.without) {
+            (Shape::Plain, Some(what)) => Shape::Without(what),
+            (shape, _) => shape,
+        };
+        let key = PlanKey {
+            database: self.session.engine.database,
+            text: text.to_owned(),
+            search_path: present.search_path.clone(),
+            shadows: present.shadows,
+            dates: present.style.order,
+            shape: shape.clone(),
+            parameters: parameters.to_vec(),
+            arguments: self.arguments.clone(),
+        };
+        let names_objects = has_names(text);
+        if let Some(plan) = self.session.engine.cached(&key)
+            && !plan
+                .parameters
+                .iter()
+                .zip(parameters)
+                .any(|(old, new)| old.is_other_version_of(*new))
+            && self.is_current(&plan).await?
+            && self.resolves_alike(&plan).await?
+        {
+            let shows_names = self.load_names(&plan, names_objects).await?;
+            return Ok((plan, !shows_names));
+        }
+        if names_objects {
+            let OpenTxn { txn, catalog, .. } = &mut *self.open;
+            let what = if catalog.prefers_keys() {
+                CatalogPreload::Schemas
+            } else {
+                CatalogPreload::Objects
+            };
+            Box::pin(catalog.load(txn, what)).await?;
+        }
+        let (mut plan, is_shadowable) =
+            self.bind_shadowable(query, parameters, &shape, names_objects).await?;
+        let shows_names = self.load_names(&plan, names_objects).await?;
+        if shows_names {
+            plan.looks_up = plan.looks_up.max(CatalogPreload::Objects);
+        }
+        let plan = Arc::new(plan);
+        // An uncommitted version may be rolled back and its number reused.
+        let may_keep = !self.open.catalog.is_changing() && !is_shadowable;
+        if may_keep {
+            self.session.engine.keep(key, plan.clone());
+        }
+        Ok((plan, may_keep && !shows_names))
+    }
+
+    /// Loads the catalog if `text` mentions an OID alias type, and returns whether it does.
+    async fn load_named(&mut self, text: &str) -> SqlResult<bool> {
+        let has_names = has_names(text);
+        if has_names {
+            self.open.catalog.browse(&mut self.open.txn).await?;
+        }
+        Ok(has_names)
+    }
+
+    /// Loads the catalog if the plan may display OIDs as names, and returns whether it may.
+    async fn load_names(&mut self, plan: &Plan, in_text: bool) -> SqlResult<bool> {
+        let mut shows = in_text || plan.columns.iter().any(|column| column.ty.holds_names());
+        for (id, _) in plan.tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_ID) {
+            let table = self.open.catalog.table_by_id(&mut self.open.txn, *id).await?;
+            let view = table.as_ref().and_then(|table| table.view());
+            shows |= view.is_some_and(|view| has_names(&view.query));
+            let mut columns = table.iter().flat_map(|table| &table.columns);
+            shows |= columns.any(|column| column.ty.holds_names());
+        }
+        // A dry run finds out what to load when the parameters are known.
+        if shows && !descriptors::allows_dry_run(plan) {
+            self.open.catalog.browse(&mut self.open.txn).await?;
+        }
+        Ok(shows)
+    }
+
+    /// Acquires the tables of a plan, and says whether they are as the plan assumes (P1).
+    pub async fn is_current(&mut self, plan: &Plan) -> SqlResult<bool> {
+        for (id, version) in &plan.tables {
+            if id.0 < FIRST_USER_ID {
+                continue;
+            }
+            let OpenTxn { txn, catalog, .. } = &mut *self.open;
+            let table = match plan.writes {
+                true => catalog.table_for_writes(txn, *id).await?,
+                false => catalog.table_by_id(txn, *id).await?,
+            };
+            let is_same = |table: &TableDescriptor| {
+                table.version == *version
+                    || self.session.engine.env.mutation(Mutant::PlanOfOldSchema)
+            };
+            if !table.as_deref().is_some_and(is_same) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Binds a query.
+    async fn bind(&mut self, query: &Query, parameters: &[SqlType]) -> SqlResult<Plan> {
+        self.bind_shadowable(query, parameters, &Shape::Plain, false).await.map(|(plan, _)| plan)
+    }
+
+    /// Binds a query and returns whether a new object could shadow one of its names.
+    async fn bind_shadowable(
+        &mut self,
+        query: &Query,
+        parameters: &[SqlType],
+        shape: &Shape,
+        browses: bool,
+    ) -> SqlResult<(Plan, bool)> {
+        let plan = |environment: &Environment<'_>| match shape {
+            Shape::Plain => sql_planner::plan(query, environment),
+            Shape::Without(what) => sql_planner::plan_without(query, *what, environment),
+            Shape::WithKeys => sql_planner::plan_with_keys(query, environment),
+            Shape::As(types) => sql_planner::plan_as(query, types, environment),
+            Shape::Value(ty) => sql_planner::plan_value(query, *ty, environment),
+        };
+        let mut attempts = 0;
+        loop {
+            // The binder may have seen descriptors that were only browsed. Each round acquires one.
+            let bound = descriptors::bind(self, parameters, browses, &plan).await?;
+            if self.is_current(&bound.0).await? {
+                return Ok(bound);
+            }
+            attempts += 1;
+            if attempts > bound.0.tables.len() {
+                return Err(concurrent_change());
+            }
+        }
+    }
+
+    /// Binds a condition over the columns of a table, whose descriptor need not be written.
+    pub async fn bind_condition(
+        &mut self,
+        text: &str,
+        table: &Arc<TableDescriptor>,
+    ) -> SqlResult<Expr> {
+        let expression = parse::parse_expression(text)?;
+        let bind = |environment: &Environment<'_>| {
+            bind::bind_expression(&expression, Some(table), SqlType::Bool, environment)
+        };
+        self.bind_with(&[], bind).await
+    }
+
+    /// Runs a binding closure, loading the descriptors that it needs.
+    pub async fn bind_with<T>(
+        &mut self,
+        parameters: &[SqlType],
+        bind: impl Fn(&Environment<'_>) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        descriptors::bind(self, parameters, false, bind).await.map(|(bound, _)| bound)
+    }
+
+    /// Runs a plan and checks its constraints. COPY checks them in a separate call.
+    async fn execute(
+        &mut self,
+        params: &[Datum],
+        plan: &Plan,
+        mode: RunMode<'_>,
+    ) -> SqlResult<RunResult> {
+        let is_all = !matches!(mode, RunMode::Each(_));
+        if plan.looks_up > CatalogPreload::Nothing {
+            Box::pin(descriptors::load(self, plan, params)).await?;
+        }
+        self.check_leases().await?;
+        let mut done = match self.execute_noting(params, plan, mode, false).await {
+            Err(error) => Err(Box::pin(self.redact(error)).await),
+            done => done,
+        };
+        if plan.writes && is_all && done.is_ok() {
+            done = self.settle().await.and(done);
+        }
+        // Errors of these classes do not depend on row contents.
+        if !done.as_ref().is_err_and(|error| error.state.0.starts_with(['4', '5'])) {
+            self.check_leases().await?;
+        }
+        done
+    }
+
+    /// Fails with 40001 if the schema leases cannot cover the read timestamp
+    /// (C4 of `sql_schema::store`).
+    async fn check_leases(&mut self) -> SqlResult<()> {
+        let (catalog, read_ts) = (&mut self.open.catalog, self.open.txn.read_ts());
+        match catalog.covers(read_ts) {
+            true => Ok(()),
+            false => Box::pin(catalog.cover(read_ts)).await,
+        }
+    }
+
+    /// Runs a plan and queues its constraint checks. Internal plans (`is_ours`) skip privilege
+    /// checks, since referencing a table does not require SELECT.
+    async fn execute_noting(
+        &mut self,
+        params: &[Datum],
+        plan: &Plan,
+        mode: RunMode<'_>,
+        is_ours: bool,
+    ) -> SqlResult<RunResult> {
+        let bound = match &mode {
+            _ if is_ours => self.current_role().await?.bound,
+            // Privileges were checked when the execution began.
+            RunMode::Fetch(execution, _) if execution.is_begun() => {
+                self.current_role().await?.bound
+            }
+            _ => self.check_needs(plan).await?,
+        };
+        self.check_writable(plan, verb(plan))?;
+        self.open.show_unwritten(plan)?;
+        let engine = self.session.engine;
+        let settings = self.session.settings;
+        let present = settings.present();
+        let told = AtomicI64::new(i64::MIN);
+        let clock = || later(&told, engine.now());
+        let random = || engine.env.rng.next_u64();
+        let modes = self.open.modes();
+        let open = &mut *self.open;
+        let states = match plan.tables.iter().any(|(id, _)| *id == system::SEQUENCES) {
+            true => Box::pin(all_states(&engine.db, &open.catalog, &mut open.txn)).await?,
+            false => BTreeMap::new(),
+        };
+        let reads_locks = plan.tables.iter().any(|(id, _)| *id == system::LOCKS);
+        let locks = match reads_locks {
+            true => engine.db.locks(keys::all_advisory()).await.or_sql()?,
+            false => Vec::new(),
+        };
+        if self.session.temporary.is_some() {
+            open.note_used(plan.tables.iter().map(|(id, _)| *id));
+        }
+        if plan.writes {
+            open.catalog.rely_on(&mut open.txn, &plan.tables).await?;
+            open.note_temporary(plan.tables.iter().map(|(id, _)| *id));
+        }
+        let tables = SystemTables {
+            settings,
+            states,
+            locks,
+            session: open.shown.clone(),
+            activities: &engine.activities,
+            bound: bound.clone(),
+        };
+        let rights = bound.clone();
+        let sequences = StatementSequences::new(
+            &engine.db,
+            &open.catalog,
+            self.session.sequences,
+            open.read_only,
+            present.lock_timeout,
+            bound.map(|bound| (bound, inserted(plan))),
+        );
+        let locks = StatementAdvisory {
+            db: &engine.db,
+            session: self.session.advisory,
+            connection: self.session.connection_id,
+            lock_timeout: open.patience(present.lock_timeout),
+            depth: open.depth(),
+        };
+        let (past, depth) = (open.past().cloned(), open.depth());
+        let outer = Outer {
+            catalog: &open.catalog,
+            constraints: &open.constraints,
+            call_state: &open.call_state,
+            assignments: &open.assignments,
+            past,
+            modes,
+            started: open.started,
+            depth,
+            shown: open.shown.clone(),
+        };
+        let routines = StatementRoutines {
+            session: self.session,
+            outer,
+            calls: self.calls,
+            tables: &plan.tables,
+            inner: Mutex::default(),
+            has_changed_settings: false.into(),
+        };
+        let memory = match &mode {
+            RunMode::Fetch(execution, _) => execution.memory().clone(),
+            _ => engine.memory.statement(present.work_mem),
+        };
+        // The change log may outlive the statement, so it has its own memory pool.
+        let changes = ChangeLog::new(&engine.memory.statement(usize::MAX));
+        let changes = changes.after(open.constraints.begun()).for_replica(settings.is_replica());
+        let absent = BTreeSet::new();
+        let identity = identity(&self.session.identity, self.session.database, present);
+        let view = StatementCatalog::new(&open.catalog, identity, &absent);
+        let session = SessionView {
+            session: self.session,
+            modes,
+            assignments: &open.assignments,
+            bound: rights,
+            trigger_depth: self.calls.triggers,
+            notes: Mutex::new(&mut open.notes),
+        };
+        let context = ExecContext {
+            eval: EvalContext {
+                statement_time: self.session.statement_time,
+                transaction_time: open.started,
+                clock: &clock,
+                random: &random,
+                time_zone: &present.time_zone,
+                style: present.style,
+                catalog: &view,
+                functions: sql_functions::registry(),
+                session: &session,
+                backend_pid: self.session.connection_id,
+                interrupt: self.session.interrupt,
+                memory: &memory,
+            },
+            params,
+            virtual_tables: &tables,
+            sequences: &sequences,
+            locks: &locks,
+            routines: &routines,
+            changes: &changes,
+            // The client cannot resend COPY rows.
+            may_repeat: open.alone && open.restarts == 0 && !matches!(mode, RunMode::Each(_)),
+        };
+        let txn = &mut open.txn;
+        let done = run_as(mode, plan, txn, &context, &view).await;
+        sequences.give_back().await;
+        if let Some(inner) = routines.end(&mut open.txn) {
+            open.join(*inner, &engine.memory)?;
+        }
+        if plan.writes && done.is_ok() {
+            open.constraints.take(changes);
+        }
+        done
+    }
+
+    fn check_writable(&self, plan: &Plan, what: &str) -> SqlResult<()> {
+        // Read-only transactions may write temporary tables.
+        let is_temporary = match &plan.root {
+            Node::Insert(node::Insert { table, .. })
+            | Node::Update(node::Update { table, .. })
+            | Node::Delete(node::Delete { table, .. }) => table.is_temporary(),
+            _ => false,
+        };
+        let is_own = is_temporary && plan.ctes.is_empty();
+        // Writes by functions are checked when they run.
+        let writes = plan.writes && plan.ctes.iter().chain([&plan.root]).any(writes_itself);
+        if writes && !is_own { self.check_not_read_only(what) } else { Ok(()) }
+    }
+
+    /// 25006 in a read-only transaction.
+    pub fn check_not_read_only(&self, what: &str) -> SqlResult<()> {
+        if !self.open.read_only {
+            return Ok(());
+        }
+        let text = format!("cannot execute {what} in a read-only transaction");
+        Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, text))
+    }
+
+    /// Runs a plan to its end. Returns how many rows were written or given.
+    pub async fn run(
+        &mut self,
+        plan: &Plan,
+        params: &[Datum],
+        sink: &mut dyn ResultSink,
+    ) -> SqlResult<u64> {
+        match self.execute(params, plan, RunMode::Run(sink)).await? {
+            RunResult::Count(count) => Ok(count),
+            RunResult::Rows(_) | RunResult::Failed(..) => {
+                Err(SqlError::internal("expected a row count"))
+            }
+        }
+    }
+
+    /// Checks a COPY batch's constraints early, unless later rows could affect the result.
+    pub async fn settle_batch(&mut self, plan: &Plan) -> SqlResult<()> {
+        let Node::Insert(node::Insert { table, .. }) = &plan.root else { return Ok(()) };
+        if table.foreign_keys.iter().any(|key| key.target == table.id) {
+            return Ok(());
+        }
+        self.look_at_constraints().await
+    }
+
+    /// Runs a single-row INSERT for each parameter list, as one statement. Errors carry the list's
+    /// index.
+    pub async fn run_each(
+        &mut self,
+        plan: &Plan,
+        params: &[Row],
+    ) -> Result<u64, (usize, SqlError)> {
+        match self.execute(&[], plan, RunMode::Each(params)).await.map_err(|error| (0, error))? {
+            RunResult::Count(count) => Ok(count),
+            RunResult::Failed(number, error) => Err((number, Box::pin(self.redact(error)).await)),
+            RunResult::Rows(_) => Err((0, SqlError::internal("expected a count, got rows"))),
+        }
+    }
+
+    /// Fetches up to `max` rows, with object names appended. An empty result marks the end.
+    pub async fn fetch_rows(
+        &mut self,
+        plan: &Plan,
+        execution: &mut Execution,
+        params: &[Datum],
+        max: usize,
+    ) -> SqlResult<Vec<Row>> {
+        match self.execute(params, plan, RunMode::Fetch(execution, max)).await? {
+            RunResult::Rows(rows) => Ok(rows),
+            RunResult::Count(_) | RunResult::Failed(..) => Err(SqlError::internal("expected rows")),
+        }
+    }
+
+    /// Runs an internal query and returns its rows.
+    pub async fn query(&mut self, text: &str) -> SqlResult<Vec<Row>> {
+        // One-off queries are not cached.
+        let plan = self.own_plan(text).await?;
+        let mut rows = Collected::default();
+        self.run(&plan, &[], &mut rows).await?;
+        Ok(rows.0)
+    }
+
+    /// Plans an internal query without privilege requirements.
+    async fn own_plan(&mut self, text: &str) -> SqlResult<Arc<Plan>> {
+        let mut plan = self.bind(&own_query(text)?, &[]).await?;
+        plan.required_privileges.clear();
+        Ok(Arc::new(plan))
+    }
+
+    /// Fills a new table from a user's query and returns the row count. Checks privileges on the
+    /// sources only, since the table's may already have been assigned to other roles.
+    pub async fn run_filling(&mut self, table: TableId, text: &str) -> SqlResult<u64> {
+        self.load_named(text).await?;
+        let mut plan = self.bind(&own_query(text)?, &[]).await?;
+        self.load_names(&plan, false).await?;
+        plan.required_privileges.retain(|need| need.table != table);
+        // The query reads at the transaction's isolation level, like any other.
+        let relied = self.open.txn.rely(false);
+        let filled = self.run(&Arc::new(plan), &[], &mut Collected::default()).await;
+        self.open.txn.rely(relied);
+        filled
+    }
+
+    /// Binds an internal query only to report errors.
+    pub async fn bind_only(&mut self, text: &str) -> SqlResult<()> {
+        self.bind_text(text).await.map(|_| ())
+    }
+
+    /// Binds an internal query.
+    pub async fn bind_text(&mut self, text: &str) -> SqlResult<Plan> {
+        // Positions in generated SQL mean nothing to the user.
+        let bound = self.bind(&own_query(text)?, &[]).await;
+        bound.map_err(|error| SqlError { position: None, ..error })
+    }
+
+    /// The value of an expression that reads no row.
+    pub async fn value_of(&mut self, expr: Expr, ty: SqlType) -> SqlResult<Datum> {
+        let mut row = self.row_of(vec![expr], vec![ty]).await?;
+        row.pop().ok_or_else(|| SqlError::internal("an expression without a value"))
+    }
+
+    async fn row_of(&mut self, exprs: Vec<Expr>, types: Vec<SqlType>) -> SqlResult<Row> {
+        if types.iter().any(|ty| ty.holds_names()) {
+            self.open.catalog.browse(&mut self.open.txn).await?;
+        }
+        let plan = Plan::of(Node::Values(node::Values { rows: vec![exprs], types }));
+        let mut rows = Collected::default();
+        self.run(&Arc::new(plan), &[], &mut rows).await?;
+        rows.0.pop().ok_or_else(|| SqlError::internal("expressions without values"))
+    }
+
+    /// The values of EXECUTE's arguments.
+    pub async fn values_of(
+        &mut self,
+        arguments: &[parse::Expression],
+        types: &[SqlType],
+    ) -> SqlResult<Vec<Datum>> {
+        if arguments.is_empty() {
+            return Ok(Vec::new());
+        }
+        let absent = BTreeSet::new();
+        let view = self.view(&absent);
+        let environment = Environment {
+            catalog: &view,
+            functions: func::registry(),
+            parameters: &[],
+            arguments: None,
+            keeps_calls: false,
+        };
+        let exprs = bind::bind_arguments(arguments, types, &environment)?;
+        self.row_of(exprs, types.to_vec()).await
+    }
+
+    /// Resolves a name to a user or system relation.
+    pub async fn find_table(&mut self, name: &Name) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        name.within(self.session.database)?;
+        let schemas = self.schemas_for(name).await?;
+        for schema in schemas {
+            if system::is_virtual_schema(&schema) {
+                if let Some(table) = system::table(&schema, &name.name) {
+                    return Ok(Some(table));
+                }
+            } else {
+                let OpenTxn { txn, catalog, .. } = &mut *self.open;
+                let found = catalog.table(txn, &schema, &name.name).await?;
+                if let Some(table) = found.filter(|found| found.is_relation()) {
+                    return Ok(Some(table));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Resolves a name to a non-system object.
+    pub async fn find_object(&mut self, name: &Name) -> SqlResult<Option<Object>> {
+        let schemas = self.schemas_for(name).await?;
+        for schema in schemas.iter().filter(|schema| !system::is_virtual_schema(schema)) {
+            let OpenTxn { txn, catalog, .. } = &mut *self.open;
+            if let Some(object) = catalog.object(txn, schema, &name.name).await? {
+                return Ok(Some(object));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Resolves a stored table. Fails with 42P01 if missing, 42809 for other kinds or 42501 for a
+    /// system table.
+    pub async fn stored_table(&mut self, name: &Name) -> SqlResult<Arc<TableDescriptor>> {
+        let Some(table) = self.find_table(name).await? else {
+            return Err(match self.find_object(name).await? {
+                Some(Object { kind, .. }) if kind != ObjectKind::Table => {
+                    let text = format!("\"{}\" is {}", name.name, kind.noun());
+                    SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
+                }
+                _ => undefined(name),
+            });
+        };
+        if table.object_kind() != ObjectKind::Table {
+            let text = format!("\"{}\" is not a table", table.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+        }
+        if table.id.0 < FIRST_USER_ID {
+            let text = format!("permission denied: \"{}\" is a system catalog", table.name);
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
+        }
+        Ok(table)
+    }
+
+    /// Acquires a table's schema lock for a change and checks ownership.
+    pub async fn begin_change(&mut self, id: TableId) -> SqlResult<Arc<TableDescriptor>> {
+        let table = self.follow_change(id).await?;
+        self.check_owns(&table)?;
+        Ok(table)
+    }
+
+    /// Acquires the schema lock for a dependent change, without checking ownership.
+    pub async fn follow_change(&mut self, id: TableId) -> SqlResult<Arc<TableDescriptor>> {
+        if self.open.constraints.triggers.are_of(id) {
+            let table = self.open.catalog.known_by_id(id);
+            let name = table.map_or("", |table| table.name.as_str());
+            let text =
+                format!("cannot ALTER TABLE \"{name}\" because it has pending trigger events");
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, text));
+        }
+        self.open.note_used([id].into_iter());
+        let OpenTxn { txn, catalog, .. } = &mut *self.open;
+        catalog.begin_change(txn, self.schema_locks, id).await
+    }
+}
+
+/// Builds the session context for catalog lookups.
+fn identity<'a>(
+    who: &'a SessionIdentity<'a>,
+    database: &'a str,
+    present: &'a ParsedSettings,
+) -> Identity<'a> {
+    Identity {
+        user: who.name(present),
+        session_user: who.session_name(present),
+        bootstrap: who.connected.bootstrap_name(),
+        database,
+        search_path: &present.search_path,
+        temporary: present.temporary.as_deref(),
+        time_zone: &present.time_zone,
+        style: present.style,
+    }
+}
+
+/// Parses an internal query.
+fn own_query(text: &str) -> SqlResult<Query> {
+    match parse::parse(text)?.pop() {
+        Some(parse::Parsed { statement: Statement::Query(query), .. }) => Ok(*query),
+        _ => Err(SqlError::internal("one query was expected")),
+    }
+}
+
+/// Returns a table's quoted, qualified name.
+pub fn quoted(table: &TableDescriptor) -> String {
+    format!("{}.{}", quote(&table.schema), quote(&table.name))
+}
+
+/// Quotes an identifier.
+pub fn quote(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+/// Runs a plan in one of the modes.
+async fn run_as(
+    mode: RunMode<'_>,
+    plan: &Plan,
+    txn: &mut Txn,
+    context: &ExecContext<'_>,
+    view: &StatementCatalog<'_>,
+) -> SqlResult<RunResult> {
+    match mode {
+        RunMode::Dry(missing) => {
+            let is_complete = Box::pin(descriptors::dry_run(plan, txn, context)).await?;
+            *missing = view.take_missing();
+            missing.extend((!is_complete).then_some(Missing::Whole));
+            Ok(RunResult::Count(0))
+        }
+        RunMode::Run(sink) if plan.columns.iter().any(|column| column.ty.holds_names()) => {
+            let mut named = Named { sink, plan, eval: &context.eval };
+            Ok(RunResult::Count(exec::run(plan, txn, context, &mut named).await?))
+        }
+        RunMode::Run(sink) => Ok(RunResult::Count(exec::run(plan, txn, context, sink).await?)),
+        RunMode::Fetch(execution, max) => {
+            let mut rows = execution.next_chunk(plan, txn, context, max).await?;
+            for row in &mut rows {
+                append_names(row, &plan.columns, &context.eval)?;
+            }
+            Ok(RunResult::Rows(rows))
+        }
+        RunMode::Each(params) => {
+            Ok(match Box::pin(exec::run_each(plan, txn, context, params)).await {
+                Ok(count) => RunResult::Count(count),
+                Err((number, error)) => RunResult::Failed(number, error),
+            })
+        }
+    }
+}
+
+/// Returns the undefined table error (42P01).
+pub fn undefined(name: &Name) -> SqlError {
+    let qualified = match &name.schema {
+        Some(schema) => format!("{schema}.{}", name.name),
+        None => name.name.clone(),
+    };
+    let text = format!("relation \"{qualified}\" does not exist");
+    let error = SqlError::new(SqlState::UNDEFINED_TABLE, text);
+    match name.position {
+        Some(position) => error.at(position),
+        None => error,
+    }
+}
+
+/// Returns a strictly increasing time in microseconds, so that row IDs ascend.
+fn later(told: &AtomicI64, now: i64) -> i64 {
+    let next = |before: i64| now.max(before.saturating_add(1));
+    let before =
+        told.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |before| Some(next(before)));
+    before.map_or(now, next)
+}
+
+/// The tables whose identity columns the statement may assign.
+fn inserted(plan: &Plan) -> BTreeSet<TableId> {
+    let inserts = |need: &&RequiredPrivilege| {
+        need.rights.iter().any(|(one, _)| [Privileges::INSERT, Privileges::UPDATE].contains(one))
+    };
+    plan.required_privileges.iter().filter(inserts).map(|need| need.table).collect()
+}
+
+/// Returns whether a plan writes, ignoring function calls.
+fn writes_itself(node: &Node) -> bool {
+    grow_stack(|| {
+        let mut writes =
+            matches!(node, Node::Insert(_) | Node::Update(_) | Node::Delete(_) | Node::Merge(_));
+        node.inputs(&mut |input, _| writes = writes || writes_itself(input));
+        writes
+    })
+}
+
+/// Returns the command name for errors.
+fn verb(plan: &Plan) -> &'static str {
+    match &plan.root {
+        Node::Insert(_) => "INSERT",
+        Node::Update(_) => "UPDATE",
+        Node::Delete(_) => "DELETE",
+        Node::Merge(_) => "MERGE",
+        _ => "SELECT",
+    }
+}
+
+/// Returns whether `text` mentions an OID alias type, whose values may be displayed as names.
+fn has_names(text: &str) -> bool {
+    let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    let mut words =
+        words.filter(|word| word.get(..3).is_some_and(|three| three.eq_ignore_ascii_case("reg")));
+    words.any(|word| SqlType::from_name(&word.to_ascii_lowercase()).is_some_and(SqlType::is_named))
+}

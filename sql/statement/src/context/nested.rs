@@ -1,0 +1,259 @@
+//! Runs one statement of a function, under the rules of the function's volatility.
+//!
+//! | function | may write | sees its caller's writes | snapshot at READ COMMITTED |
+//! |---|---|---|---|
+//! | VOLATILE, DO | yes | all so far | a new one for each statement |
+//! | STABLE, IMMUTABLE | no | none of the calling statement's | the calling statement's |
+
+use std::sync::Arc;
+
+use sql_catalog::function::SettingChange;
+use sql_exec::{Execution, OrSql, Row};
+use sql_parse::{Control, Parsed, Query, Reset, SetValue, Show, Statement};
+use sql_plan::{Node, Plan, node};
+use sql_planner::bind;
+use sql_system::settings::Settings;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::Reservation;
+use sql_values::types::{Datum, SqlType};
+
+use super::{StatementContext, set_config};
+use crate::engine::Shape;
+
+/// Rows that are fetched at a time.
+const BATCH_ROWS: usize = 1_000;
+
+/// The rows of a statement that the function needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    /// None, but the statement runs to its end.
+    Count,
+    /// At most this many. A query stops there.
+    First(usize),
+    All,
+}
+
+/// The result of a statement.
+pub(crate) struct Outcome {
+    /// None for a utility statement.
+    pub(crate) plan: Option<Arc<Plan>>,
+    pub(crate) columns: Vec<(String, SqlType)>,
+    /// A row may have more values than there are columns: keys and object names follow them.
+    pub(crate) rows: Vec<Row>,
+    /// Rows written or returned.
+    pub(crate) count: u64,
+    pub(crate) held: Reservation,
+}
+
+/// The 0A000 for a statement that functions cannot run.
+pub(crate) fn refusal(statement: &Parsed) -> SqlError {
+    let mut words = statement.text.split_whitespace().map(str::to_uppercase);
+    let mut name = words.next().unwrap_or_default();
+    if matches!(name.as_str(), "CREATE" | "ALTER" | "DROP" | "SET" | "RESET") {
+        name = format!("{name} {}", words.next().unwrap_or_default());
+    }
+    SqlError::unsupported(format!("{name} in a function"))
+}
+
+/// True for the statements other than queries that functions can run.
+pub fn is_utility(statement: &Parsed) -> bool {
+    matches!(
+        statement.statement,
+        Statement::Control(
+            Control::Set(_)
+                | Control::Reset(Reset(Some(_)))
+                | Control::Show(_)
+                | Control::Notify(_)
+                | Control::SetConstraints(_)
+        )
+    )
+}
+
+fn check_volatile(cx: &StatementContext<'_>, command: &str) -> SqlResult<()> {
+    if !cx.calls.is_read_only {
+        return Ok(());
+    }
+    let text = format!("{command} is not allowed in a non-volatile function");
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text))
+}
+
+/// Plans and runs a statement with the settings now in effect.
+pub(crate) async fn run(
+    cx: &mut StatementContext<'_>,
+    statement: &Parsed,
+    shape: Shape,
+    (types, params): (&[SqlType], &[Datum]),
+    wanted: Wanted,
+) -> SqlResult<Outcome> {
+    let Statement::Query(query) = &statement.statement else {
+        return Box::pin(run_utility(cx, statement)).await;
+    };
+    if statement.as_of.is_some() {
+        return Err(SqlError::unsupported("AS OF SYSTEM TIME in a function"));
+    }
+    let settings = set_config::current(cx).await?;
+    let mut planner = set_config::using(cx, settings.as_deref());
+    let plan = planner.plan_shaped(query, &statement.text, types, shape).await?.0;
+    run_plan(cx, settings.as_deref(), query, plan, params, wanted).await
+}
+
+/// Runs a planned query. `settings` is the result of [`set_config::current`].
+pub(crate) async fn run_plan(
+    cx: &mut StatementContext<'_>,
+    settings: Option<&Settings>,
+    query: &Query,
+    plan: Arc<Plan>,
+    params: &[Datum],
+    wanted: Wanted,
+) -> SqlResult<Outcome> {
+    let has = |condition: fn(&Node) -> bool| {
+        plan.ctes.iter().chain([&plan.root]).any(|node| node.contains(&condition))
+    };
+    if cx.calls.is_read_only {
+        if has(Node::is_modification) {
+            check_volatile(cx, super::verb(&plan))?;
+        }
+        if let Some(lock) = bind::first_lock(query) {
+            check_volatile(cx, &format!("SELECT {lock}"))?;
+        }
+    }
+    let positioned = with_position(cx, query, &plan, params)?;
+    let params = positioned.as_deref().unwrap_or(params);
+    if plan.parameters.len() > params.len() {
+        let text = format!("there is no parameter ${}", params.len() + 1);
+        return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, text));
+    }
+    let outer_timeout = cx.session.settings.present().lock_timeout;
+    let timeout = settings.map_or(outer_timeout, |settings| settings.present().lock_timeout);
+    let mut cx = set_config::using(cx, settings);
+    let needs_snapshot = cx.open.is_read_committed()
+        && !cx.calls.is_read_only
+        && !cx.calls.keeps_snapshot
+        && !plan.tables.is_empty();
+    let outer_reads = match needs_snapshot {
+        true => Some(Box::pin(cx.open.txn.begin_nested_statement()).await.or_sql()?),
+        false => None,
+    };
+    if timeout != outer_timeout {
+        cx.open.txn.set_lock_timeout(cx.open.patience(timeout));
+    }
+    let outcome = collect(&mut cx, plan, params, wanted).await;
+    if timeout != outer_timeout {
+        cx.open.txn.set_lock_timeout(cx.open.patience(outer_timeout));
+    }
+    if let Some(reads) = outer_reads {
+        cx.open.txn.end_nested_statement(reads);
+    }
+    outcome
+}
+
+async fn collect(
+    cx: &mut StatementContext<'_>,
+    plan: Arc<Plan>,
+    params: &[Datum],
+    wanted: Wanted,
+) -> SqlResult<Outcome> {
+    let mut execution = Execution::new(&plan, &cx.memory());
+    let (mut held, mut rows) = (cx.memory().reserve(), Vec::new());
+    let mut most = usize::MAX;
+    if let Wanted::First(count) = wanted {
+        execution.stop_after(count);
+        most = count;
+    }
+    while !execution.is_done() && rows.len() < most {
+        if let Some(pin) = cx.calls.pin {
+            cx.open.txn.resume(pin);
+        }
+        let portion = BATCH_ROWS.min(most - rows.len());
+        let fetched = cx.fetch_rows(&plan, &mut execution, params, portion).await?;
+        if wanted != Wanted::Count {
+            fetched.iter().try_for_each(|row| held.grow_row(row))?;
+            rows.extend(fetched);
+        }
+    }
+    let columns = plan.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
+    Ok(Outcome { plan: Some(plan), columns, rows, count: execution.affected(), held })
+}
+
+/// For WHERE CURRENT OF, returns the parameters followed by the key of the cursor's row.
+fn with_position(
+    cx: &StatementContext<'_>,
+    query: &Query,
+    plan: &Plan,
+    params: &[Datum],
+) -> SqlResult<Option<Vec<Datum>>> {
+    let Some(positioned) = query.source_map.current_of() else { return Ok(None) };
+    let (Node::Update(node::Update { table, .. }) | Node::Delete(node::Delete { table, .. })) =
+        &plan.root
+    else {
+        return Err(SqlError::unsupported("WHERE CURRENT OF in a WITH query"));
+    };
+    let variable = cx
+        .arguments
+        .as_ref()
+        .and_then(|arguments| arguments.names.iter().rposition(|name| *name == positioned.cursor));
+    let name = match variable.and_then(|at| params.get(at)) {
+        Some(Datum::Text(name)) => name.to_string(),
+        _ => positioned.cursor.clone(),
+    };
+    let mut state = cx.open.call_state.lock();
+    Ok(Some([params, state.cursors.get(&name)?.key(&name, table)?].concat()))
+}
+
+async fn run_utility(cx: &mut StatementContext<'_>, statement: &Parsed) -> SqlResult<Outcome> {
+    let Statement::Control(control) = &statement.statement else { return Err(refusal(statement)) };
+    let (mut columns, mut rows) = (Vec::new(), Vec::new());
+    match control {
+        Control::Set(set) => {
+            check_volatile(cx, "SET")?;
+            let value = match &set.value {
+                SetValue::Default => None,
+                SetValue::Values(values) => Some(values.join(", ")),
+            };
+            set_config::assign(
+                cx,
+                SettingChange { name: set.name.clone(), value, local: set.local },
+            )
+            .await?;
+        }
+        Control::Reset(Reset(Some(name))) => {
+            check_volatile(cx, "RESET")?;
+            set_config::assign(cx, SettingChange { name: name.clone(), value: None, local: false })
+                .await?;
+        }
+        Control::Show(Show(name)) if name != "all" => {
+            let value = cx.session.settings.of_transaction(name, cx.open.modes());
+            let value = value
+                .or_else(|| cx.open.assignments.shown(name))
+                .or_else(|| cx.session.settings.get(name));
+            let value = value.ok_or_else(|| {
+                let text = format!("unrecognized configuration parameter \"{name}\"");
+                SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+            })?;
+            columns.push((Settings::name_of(name), SqlType::Text));
+            rows.push(vec![Datum::text(value)]);
+        }
+        Control::Notify(notify) => {
+            check_volatile(cx, "NOTIFY")?;
+            cx.open.notes.say(
+                &cx.session.engine.memory,
+                notify.channel.clone(),
+                notify.payload.clone(),
+            )?;
+        }
+        Control::SetConstraints(set) => {
+            check_volatile(cx, "SET CONSTRAINTS")?;
+            if !set.deferred && cx.open.constraints.caller_has_deferred {
+                let what =
+                    "SET CONSTRAINTS IMMEDIATE in a function whose caller has deferred checks";
+                return Err(SqlError::unsupported(what));
+            }
+            let settings = set_config::current(cx).await?;
+            set_config::using(cx, settings.as_deref())
+                .set_constraints(set.names.as_deref(), set.deferred)
+                .await?;
+        }
+        _ => return Err(refusal(statement)),
+    }
+    Ok(Outcome { plan: None, columns, count: rows.len() as u64, rows, held: cx.memory().reserve() })
+}

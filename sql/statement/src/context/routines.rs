@@ -1,0 +1,490 @@
+//! Runs user-defined functions within their calling statement.
+//!
+//! - F1. A function borrows the caller's transaction, which is returned even on cancellation
+//!   (S1 of `session`). Its volatility determines its snapshot (`nested`). The calling statement
+//!   does not see its writes.
+//! - F2. Each nested statement is planned, run and constraint-checked before the next.
+//! - F3. Catalog dependencies and deferred work pass to the transaction when the caller ends.
+//! - F4. Call depth is limited (54001).
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures::future::BoxFuture;
+use sql_catalog::descriptor::routine::{Language, RoutineDescriptor};
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::function::{
+    Body, EvalContext, ParamType, SettingChange, UserFunctionCall, Volatility,
+};
+use sql_catalog::system;
+use sql_exec::changes::TriggerCall;
+use sql_exec::{BufferedWrites, OrSql, Routines};
+use sql_parse::{Parsed, Statement};
+use sql_plan::{Expr, Plan};
+use sql_planner::bind::{self, Arguments, Environment};
+use sql_schema::store::SchemaLocks;
+use sql_schema::view::StatementCatalog;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::stack::GrowStack;
+use sql_values::types::{Datum, Names, Record, SqlType};
+use txn::db::{Savepoint, Suspended, Txn};
+
+use super::authority::Definer;
+use super::nested::{self, Wanted};
+use super::set_config::{self, Clauses};
+use super::transaction::{OpenTxn, Outer};
+use super::{SessionContext, StatementContext};
+use crate::call_state::Location;
+use crate::engine::Shape;
+
+/// Maximum call depth.
+const MAX_CALLS: usize = 100;
+/// At READ COMMITTED, this many calls of one statement take new snapshots. Each new snapshot
+/// revalidates the statement's reads, which would be quadratic for one call per row.
+const MAX_CALLS_WITH_SNAPSHOTS: usize = 100;
+
+/// The statements of a function.
+pub fn statements_of(routine: &RoutineDescriptor) -> SqlResult<Vec<Parsed>> {
+    // Positions in the body do not apply to the caller's text.
+    bind::statements_of(routine).map_err(|error| SqlError { position: None, ..error })
+}
+
+/// The query of a statement; 0A000 if it is something else.
+pub fn query_of(statement: &Parsed) -> SqlResult<&sql_parse::Query> {
+    match &statement.statement {
+        Statement::Query(query) => Ok(query),
+        _ => Err(nested::refusal(statement)),
+    }
+}
+
+/// The names by which its statements may use a function's arguments.
+pub fn arguments_of(name: &str, routine: &RoutineDescriptor) -> Arc<Arguments> {
+    let names = routine.inputs().map(|input| input.name.clone()).collect();
+    Arc::new(Arguments { function: name.to_owned(), names, ..Arguments::default() })
+}
+
+/// Returns whether the result column types are known regardless of the arguments.
+pub(crate) fn has_types(columns: &[SqlType]) -> bool {
+    !columns.is_empty() && !columns.contains(&SqlType::Unknown)
+}
+
+/// Returns whether `ty` is a composite or record type.
+pub fn is_row(ty: SqlType) -> bool {
+    matches!(ty.underlying(), SqlType::Composite(_) | SqlType::Record)
+}
+
+/// The number of nested calls, and the rules for the statements of the innermost one.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Depth {
+    all: usize,
+    /// The number of nested trigger calls.
+    pub(crate) triggers: i32,
+    /// The function is STABLE or IMMUTABLE.
+    pub(crate) is_read_only: bool,
+    /// For such a function, the transaction's writes that the calling statement sees.
+    pub(crate) pin: Option<Suspended>,
+    /// See [`MAX_CALLS_WITH_SNAPSHOTS`].
+    pub(crate) keeps_snapshot: bool,
+}
+
+impl Depth {
+    /// Records that this is call number `number` of its statement.
+    pub(crate) fn count_call(&mut self, number: usize) {
+        self.keeps_snapshot |= number > MAX_CALLS_WITH_SNAPSHOTS;
+    }
+
+    /// Adds a call level, or fails with 54001 at the limit.
+    pub(crate) fn deeper(self, is_trigger: bool) -> SqlResult<Depth> {
+        if self.all < MAX_CALLS {
+            return Ok(Depth {
+                all: self.all + 1,
+                triggers: self.triggers + i32::from(is_trigger),
+                is_read_only: false,
+                pin: None,
+                keeps_snapshot: self.keeps_snapshot,
+            });
+        }
+        let text = "stack depth limit exceeded";
+        Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, text)
+            .detail(format!("A function was called within {MAX_CALLS} others.")))
+    }
+}
+
+/// The context for a statement's function calls.
+pub(crate) struct StatementRoutines<'a> {
+    pub(crate) session: SessionContext<'a>,
+    pub(crate) outer: Outer<'a>,
+    /// The enclosing function calls.
+    pub(crate) calls: Depth,
+    /// The statement's tables and their versions.
+    pub(crate) tables: &'a [(TableId, u64)],
+    pub(crate) inner: Mutex<Progress>,
+    pub(crate) has_changed_settings: AtomicBool,
+}
+
+/// The state that a statement keeps between its calls.
+#[derive(Default)]
+pub(crate) struct Progress {
+    open: Option<Box<OpenTxn>>,
+    /// Taken before the first call. It preserves the row versions that the statement still reads.
+    savepoint: Option<Savepoint>,
+    calls: usize,
+}
+
+/// The target of a call.
+enum CallTarget<'c> {
+    Written(UserFunctionCall),
+    /// A trigger function, which returns a row or nothing.
+    Trigger(TriggerCall<'c>),
+    Setting(SettingChange),
+}
+
+/// A borrowed transaction, returned on drop (F1).
+struct BorrowedTxn<'t> {
+    txn: &'t mut Txn,
+    open: &'t mut OpenTxn,
+    suspended: Suspended,
+}
+
+impl<'t> BorrowedTxn<'t> {
+    fn new(txn: &'t mut Txn, open: &'t mut OpenTxn) -> Self {
+        let suspended = txn.suspend();
+        std::mem::swap(txn, &mut open.txn);
+        BorrowedTxn { txn, open, suspended }
+    }
+}
+
+impl Drop for BorrowedTxn<'_> {
+    fn drop(&mut self) {
+        std::mem::swap(self.txn, &mut self.open.txn);
+        self.txn.resume(self.suspended);
+    }
+}
+
+impl StatementRoutines<'_> {
+    /// Returns the transaction state accumulated by the calls, if any ran.
+    pub(crate) fn end(self, txn: &mut Txn) -> Option<Box<OpenTxn>> {
+        let progress = self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
+        if let Some(savepoint) = progress.savepoint {
+            txn.unpin();
+            // The statement may already have released an earlier savepoint, and this one with it.
+            drop(txn.release(savepoint));
+        }
+        progress.open
+    }
+
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn run(
+        &self,
+        txn: &mut Txn,
+        called: CallTarget<'_>,
+        mut unwritten: Option<&mut BufferedWrites>,
+    ) -> SqlResult<Vec<Datum>> {
+        let mut calls = self.calls.deeper(matches!(called, CallTarget::Trigger(..)))?;
+        let mut inner = {
+            let mut progress = self.progress();
+            if progress.savepoint.is_none() {
+                progress.savepoint = Some(txn.savepoint().or_sql()?);
+            }
+            progress.calls += 1;
+            calls.count_call(progress.calls);
+            progress
+                .open
+                .take()
+                .unwrap_or_else(|| OpenTxn::within(self.session.engine, &self.outer))
+        };
+        let mut schema_locks = SchemaLocks::default();
+        if let Some(unwritten) = unwritten.as_deref_mut() {
+            unwritten.know_reads(self.tables.iter().map(|(id, _)| *id));
+            inner.unwritten = Some(std::mem::take(unwritten));
+        }
+        let latest_setting = self.outer.assignments.latest();
+        let values = {
+            let lent = BorrowedTxn::new(txn, &mut inner);
+            calls.pin = Some(lent.suspended);
+            let mut cx = StatementContext {
+                calls,
+                ..StatementContext::new(self.session, lent.open, &mut schema_locks)
+            };
+            match called {
+                CallTarget::Written(call) => cx.run_written(call).await,
+                CallTarget::Setting(change) => {
+                    set_config::assign(&mut cx, change).await.map(|value| vec![Datum::text(value)])
+                }
+                CallTarget::Trigger(firing) => {
+                    cx.run_trigger(&firing).await.map(|value| vec![value])
+                }
+            }
+        };
+        if let (Some(place), Some(unwritten)) = (unwritten, inner.unwritten.take()) {
+            *place = unwritten;
+        }
+        let values = values?;
+        self.progress().open = Some(inner);
+        if self.outer.assignments.latest() != latest_setting {
+            self.has_changed_settings.store(true, Ordering::Relaxed);
+        }
+        Ok(values)
+    }
+}
+
+impl Routines for StatementRoutines<'_> {
+    fn call<'f>(
+        &'f self,
+        txn: &'f mut Txn,
+        call: UserFunctionCall,
+        unwritten: Option<&'f mut BufferedWrites>,
+    ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
+        Box::pin(GrowStack::new(self.run(txn, CallTarget::Written(call), unwritten)))
+    }
+
+    fn set_config<'f>(
+        &'f self,
+        txn: &'f mut Txn,
+        change: SettingChange,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
+        Box::pin(async move {
+            Ok(self.run(txn, CallTarget::Setting(change), None).await?.pop().unwrap_or(Datum::Null))
+        })
+    }
+
+    fn has_changed_settings(&self) -> bool {
+        self.has_changed_settings.load(Ordering::Relaxed)
+    }
+
+    fn with_current_settings(&self, eval: EvalContext<'_>, run: &mut dyn FnMut(EvalContext<'_>)) {
+        let Ok(Some(settings)) = self.outer.assignments.current() else { return run(eval) };
+        let (present, absent) = (settings.present(), BTreeSet::new());
+        let identity = super::identity(&self.session.identity, self.session.database, present);
+        let catalog = &StatementCatalog::new(self.outer.catalog, identity, &absent);
+        run(EvalContext { time_zone: &present.time_zone, style: present.style, catalog, ..eval });
+    }
+
+    fn fire<'f>(
+        &'f self,
+        txn: &'f mut Txn,
+        firing: TriggerCall<'f>,
+        unwritten: &'f mut BufferedWrites,
+    ) -> BoxFuture<'f, SqlResult<Option<Vec<Datum>>>> {
+        Box::pin(GrowStack::new(async move {
+            let given = self.run(txn, CallTarget::Trigger(firing), Some(unwritten)).await?.pop();
+            Ok(match given {
+                Some(Datum::Record(values)) => Some(values.to_vec()),
+                _ => None,
+            })
+        }))
+    }
+}
+
+impl StatementContext<'_> {
+    /// Runs a user-defined function and returns its results.
+    async fn run_written(mut self, call: UserFunctionCall) -> SqlResult<Vec<Datum>> {
+        let Body::UserFunction(written) = call.function.body else {
+            return Err(SqlError::internal("a function without statements"));
+        };
+        let group = TableId(written.group);
+        let group = self.open.catalog.table_by_id(&mut self.open.txn, group).await?;
+        if call.function.result == ParamType::Exact(SqlType::Trigger) {
+            let text = "trigger functions can only be called as triggers";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        }
+        let found =
+            group.as_ref().and_then(|group| Some((group, group.routine(call.function.oid)?)));
+        let (group, routine) = found.ok_or_else(|| {
+            let text = format!("function {} does not exist any more", call.function.name);
+            SqlError::new(SqlState::UNDEFINED_FUNCTION, text)
+        })?;
+        let definer = self.enter_routine(group, routine).await?;
+        let mut cx = self.as_role(definer.as_ref());
+        cx.arguments = Some(arguments_of(call.function.name, routine));
+        let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
+        cx.run_routine(routine, &call).await
+    }
+
+    /// Applies a function's volatility, and returns its owner if it is SECURITY DEFINER.
+    pub(crate) async fn enter_routine(
+        &mut self,
+        group: &TableDescriptor,
+        routine: &RoutineDescriptor,
+    ) -> SqlResult<Option<Definer>> {
+        self.calls.is_read_only = routine.volatility != Volatility::Volatile;
+        self.calls.pin = self.calls.pin.filter(|_| self.calls.is_read_only);
+        match routine.options.iter().any(|option| option == "SECURITY DEFINER") {
+            true => self.definer(group.rights.of_routine(routine.oid).owner).await.map(Some),
+            false => Ok(None),
+        }
+    }
+
+    async fn run_routine(
+        &mut self,
+        routine: &RoutineDescriptor,
+        call: &UserFunctionCall,
+    ) -> SqlResult<Vec<Datum>> {
+        match routine.language {
+            Language::Sql => self.run_statements(routine, call).await,
+            Language::Procedural => Box::pin(self.run_procedural(routine, call)).await,
+        }
+    }
+
+    async fn run_statements(
+        &mut self,
+        routine: &RoutineDescriptor,
+        call: &UserFunctionCall,
+    ) -> SqlResult<Vec<Datum>> {
+        let statements = statements_of(routine)?;
+        let gives_nothing = routine.result == ParamType::Exact(SqlType::Void);
+        let (last, before) = match statements.split_last() {
+            Some((last, before)) if !gives_nothing => (Some(last), before),
+            _ => (None, statements.as_slice()),
+        };
+        let name = call.function.name;
+        let frame = self.open.call_state.push(Location::Sql(name, 1));
+        for (statement, next) in before.iter().zip(2..) {
+            let done = nested::run(
+                self,
+                statement,
+                Shape::Plain,
+                (&call.types, &call.args),
+                Wanted::Count,
+            )
+            .await;
+            done.map_err(|error| frame.locate(error))?;
+            frame.move_to(Location::Sql(name, next));
+        }
+        let Some(last) = last else { return Ok(vec![Datum::Null]) };
+        let wanted = if routine.is_set { Wanted::All } else { Wanted::First(1) };
+        self.run_last(last, call, wanted).await.map_err(|error| frame.locate(error))
+    }
+
+    /// Runs the statement whose rows are the result of a SQL function.
+    async fn run_last(
+        &mut self,
+        last: &Parsed,
+        call: &UserFunctionCall,
+        wanted: Wanted,
+    ) -> SqlResult<Vec<Datum>> {
+        let settings = set_config::current(self).await?;
+        let settings = settings.as_deref();
+        let (plan, names) = set_config::using(self, settings).plan_of_result(last, call).await?;
+        let outcome =
+            nested::run_plan(self, settings, query_of(last)?, plan, &call.args, wanted).await?;
+        // Unwrap a record if the caller expects a single scalar column.
+        let is_wanted_whole = matches!(call.result.as_slice(), [ty] if !is_row(*ty));
+        let mut values = Vec::new();
+        for mut row in outcome.rows {
+            row.truncate(outcome.columns.len());
+            values.push(match &names {
+                Some(names) if !is_wanted_whole => {
+                    Datum::Record(Arc::new(Record::named(row, Some(names.clone()))))
+                }
+                _ if row.is_empty() => Datum::Null,
+                _ => match row.swap_remove(0) {
+                    Datum::Record(fields) if is_wanted_whole => {
+                        fields.first().cloned().unwrap_or(Datum::Null)
+                    }
+                    value => value,
+                },
+            });
+        }
+        Ok(values)
+    }
+
+    /// Returns the type of a call's result. A table's row type has the table's current columns.
+    pub(crate) async fn result_type(&mut self, call: &UserFunctionCall) -> SqlResult<SqlType> {
+        let result = match (call.function.result, call.result.as_slice()) {
+            (ParamType::Exact(ty), _) => ty,
+            (_, [ty]) => *ty,
+            _ => SqlType::Record,
+        };
+        if let SqlType::Composite(row) = result
+            && let Some((id, _)) = system::table_of_row_type(row.identity.oid)
+            && id >= super::FIRST_USER_ID
+            && let Some(table) =
+                self.open.catalog.table_by_id(&mut self.open.txn, TableId(id)).await?
+        {
+            return system::type_of_rows(&table);
+        }
+        Ok(result)
+    }
+
+    /// Plans the last statement. Also returns field names if its columns form the result row.
+    async fn plan_of_result(
+        &mut self,
+        statement: &Parsed,
+        call: &UserFunctionCall,
+    ) -> SqlResult<(Arc<Plan>, Option<Names>)> {
+        let query = query_of(statement)?;
+        let function = call.function;
+        let result = self.result_type(call).await?;
+        let fields: Option<Vec<SqlType>> = match result.underlying() {
+            SqlType::Composite(ty) => Some(ty.fields.iter().map(|field| field.ty).collect()),
+            SqlType::Record if has_types(function.columns) => Some(function.columns.to_vec()),
+            SqlType::Record if !matches!(call.result.as_slice(), [ty] if is_row(*ty)) => {
+                Some(call.result.clone())
+            }
+            SqlType::Record => None,
+            ty => {
+                let plan =
+                    self.plan_shaped(query, &statement.text, &call.types, Shape::As(vec![ty]));
+                return Ok((plan.await?.0, None));
+            }
+        };
+        let plan = self.plan(query, &statement.text, &call.types).await?;
+        let is_whole = matches!(plan.columns.as_slice(), [only] if is_row(only.ty));
+        if is_whole {
+            return Ok((plan, None));
+        }
+        let declared: Option<Names> = match (result.underlying(), function.body) {
+            (SqlType::Composite(ty), _) => {
+                Some(ty.fields.iter().map(|field| Arc::from(&*field.name)).collect())
+            }
+            (_, Body::UserFunction(written)) if !function.columns.is_empty() => {
+                Some(written.columns.iter().map(|name| Arc::from(name.as_str())).collect())
+            }
+            _ => None,
+        };
+        let own = || plan.columns.iter().map(|column| Arc::from(column.name.as_str())).collect();
+        let names = declared.unwrap_or_else(own);
+        match fields {
+            Some(types) => {
+                let shape = Shape::As(types);
+                let plan = self.plan_shaped(query, &statement.text, &call.types, shape).await?.0;
+                Ok((plan, Some(names)))
+            }
+            None => Ok((plan, Some(names))),
+        }
+    }
+
+    /// Casts a value.
+    pub(crate) async fn cast(
+        &mut self,
+        value: Datum,
+        from: SqlType,
+        to: SqlType,
+    ) -> SqlResult<Datum> {
+        if from == to || value.is_null() && !matches!(to, SqlType::Domain(_)) {
+            return Ok(value);
+        }
+        if let (Datum::Record(values), SqlType::Record, SqlType::Composite(row)) =
+            (&value, from, to)
+            && values.len() == row.fields.len()
+        {
+            let mut fields = values.to_vec();
+            for (value, field) in fields.iter_mut().zip(row.fields.iter()) {
+                *value = Box::pin(self.cast(value.clone(), value.natural_type(), field.ty)).await?;
+            }
+            return Ok(row.row(fields));
+        }
+        let bind = |environment: &Environment<'_>| {
+            bind::bind_cast(Expr::Const(value.clone(), from), to, environment)
+        };
+        let settings = self.open.assignments.current()?;
+        let mut cx = set_config::using(self, settings.as_deref());
+        let cast = cx.bind_with(&[], bind).await?;
+        cx.value_of(cast, to).await
+    }
+}

@@ -1,0 +1,521 @@
+//! Sequence functions. Values are reserved in blocks, in separate transactions.
+//!
+//! ```text
+//!  nextval ─▶ statement's block ─▶ session's CACHE ─▶ one-phase transaction: lock, read, write
+//!  statement ends ─▶ unused values are returned if the sequence is unchanged
+//! ```
+//!
+//! - N1. No value is issued twice. A block is used only after its reservation commits. After an
+//!   ambiguous commit, it is abandoned and another is reserved.
+//! - N2. A statement reserves blocks of 1, 1, 2, 4, … values ([`MAX_BLOCK`]) to avoid a commit per
+//!   row. It returns unused values at its end, leaving no gap, but only if the sequence's stamp is
+//!   unchanged.
+//! - N3. As in PostgreSQL, a session reserves CACHE values at once and keeps them until the
+//!   sequence is altered.
+//! - N4. A transaction that created, altered or restarted a sequence reserves values itself. A
+//!   separate one would block on it and must not see the change.
+//!
+//! HAZARD: deadlock detection does not see the wait for the reserving transaction. That transaction
+//! must therefore lock and wait for nothing but its sequence.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::rights::{Privileges, Securable};
+use sql_catalog::descriptor::roles::Authority;
+use sql_catalog::descriptor::sequence::{Block, SequenceState};
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::function::SequenceRequest;
+use sql_exec::{OrSql, Sequences, from_txn};
+use sql_schema::sequence::{self, Stored, not_a_sequence};
+use sql_schema::store::TxnCatalog;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
+use txn::Mutant;
+use txn::db::{Db, Txn, TxnError, TxnOptions};
+
+/// Maximum block size.
+const MAX_BLOCK: u64 = 1_024;
+/// Sequences that a session remembers.
+const MAX_KNOWN: usize = 10_000;
+/// Maximum retries after an ambiguous reservation.
+const MAX_TRIES: usize = 5;
+
+/// A session's state for the sequences it has used.
+#[derive(Default)]
+pub struct SessionSequences(Mutex<SequenceCache>);
+
+#[derive(Default)]
+struct SequenceCache {
+    sequences: BTreeMap<TableId, Used>,
+    /// The most recently used sequence, for `lastval`.
+    latest: Option<TableId>,
+}
+
+#[derive(Default)]
+struct Used {
+    last: Option<i64>,
+    cached: Option<Cached>,
+}
+
+/// A session's unused CACHE values (N3).
+struct Cached {
+    block: Block,
+    /// The descriptor version at reservation.
+    version: u64,
+}
+
+impl SessionSequences {
+    fn known(&self) -> MutexGuard<'_, SequenceCache> {
+        // Nothing panics while it is held.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Forgets everything (DISCARD SEQUENCES).
+    pub fn discard(&self) {
+        *self.known() = SequenceCache::default();
+    }
+
+    fn took(&self, id: TableId, value: i64, cached: Option<Cached>) -> SqlResult<()> {
+        let mut known = self.known();
+        known.entry(id)?.last = Some(value);
+        if let Some(cached) = cached {
+            known.entry(id)?.cached = Some(cached);
+        }
+        known.latest = Some(id);
+        Ok(())
+    }
+}
+
+impl SequenceCache {
+    fn entry(&mut self, id: TableId) -> SqlResult<&mut Used> {
+        if self.sequences.len() >= MAX_KNOWN && !self.sequences.contains_key(&id) {
+            let text = format!("a session uses {MAX_KNOWN} sequences at most");
+            let error = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text);
+            return Err(error.hint("DISCARD SEQUENCES forgets them."));
+        }
+        Ok(self.sequences.entry(id).or_default())
+    }
+}
+
+/// A statement's reserved block (N2).
+struct Taken {
+    rest: Block,
+    /// The last value issued.
+    last: i64,
+    /// The sequence state after the reservation.
+    state: SequenceState,
+    /// The next block's size.
+    size: u64,
+}
+
+/// The sequences of a statement.
+pub(crate) struct StatementSequences<'a> {
+    pub(crate) db: &'a Db,
+    pub(crate) catalog: &'a TxnCatalog,
+    pub(crate) session: &'a SessionSequences,
+    pub(crate) read_only: bool,
+    pub(crate) lock_timeout: Option<Duration>,
+    /// Privilege context; `None` for a superuser.
+    bound: Option<Bound>,
+    taken: Mutex<BTreeMap<TableId, Taken>>,
+}
+
+/// The current role's privileges and the tables that the statement inserts into.
+type Bound = (Arc<Authority>, BTreeSet<TableId>);
+
+/// A transactional operation on a sequence.
+type Step<T> = for<'t> fn(&'t mut Txn, Request) -> BoxFuture<'t, Result<SqlResult<T>, TxnError>>;
+
+/// The arguments of a `Step`.
+#[derive(Clone, Copy)]
+struct Request {
+    database: DatabaseId,
+    id: TableId,
+    /// Number of values to reserve, unless CACHE applies.
+    size: u64,
+    /// The value to set.
+    value: i64,
+    is_called: bool,
+    /// Set the value only if the stamp still matches.
+    stamp: Option<u64>,
+    lock_timeout: Option<Duration>,
+}
+
+fn missing(id: TableId) -> SqlError {
+    SqlError::new(SqlState::INTERNAL_ERROR, format!("could not open relation with OID {}", id.0))
+}
+
+/// Unwraps a stored sequence, failing if it is missing or another kind.
+fn found(stored: Option<Stored>, id: TableId) -> SqlResult<(TableDescriptor, SequenceState)> {
+    let Stored { table, state } = stored.ok_or_else(|| missing(id))?;
+    let sequence = table.sequence().ok_or_else(|| not_a_sequence(&table))?;
+    let state = state.unwrap_or_else(|| sequence.beginning());
+    Ok((table, state))
+}
+
+/// A reserved block, the new state and, for session-cached values, the descriptor version.
+type ReservedBlock = (Block, SequenceState, Option<u64>);
+
+fn take(
+    txn: &mut Txn,
+    request: Request,
+) -> BoxFuture<'_, Result<SqlResult<ReservedBlock>, TxnError>> {
+    Box::pin(async move {
+        txn.set_lock_timeout(request.lock_timeout);
+        let stored = sequence::lock(txn, request.database.place(request.id)).await?;
+        let taken =
+            stored.and_then(|stored| found(stored, request.id)).and_then(|(table, state)| {
+                let Some(sequence) = table.sequence() else { return Err(not_a_sequence(&table)) };
+                let cached = (sequence.cache > 1).then_some(table.version);
+                let size =
+                    if cached.is_some() { sequence.cache.unsigned_abs() } else { request.size };
+                let (block, state) = sequence.take(&table.name, state, size)?;
+                Ok((block, state, cached))
+            });
+        if let Ok((_, state, _)) = &taken {
+            sequence::put(txn, request.database.place(request.id), *state)?;
+        }
+        Ok(taken)
+    })
+}
+
+fn set(txn: &mut Txn, request: Request) -> BoxFuture<'_, Result<SqlResult<()>, TxnError>> {
+    Box::pin(async move {
+        let is_blind = txn.mutation(Mutant::SequenceSetBack);
+        txn.set_lock_timeout(request.lock_timeout);
+        let stored = sequence::lock(txn, request.database.place(request.id)).await?;
+        let state =
+            stored.and_then(|stored| found(stored, request.id)).and_then(|(table, state)| {
+                let Some(sequence) = table.sequence() else { return Err(not_a_sequence(&table)) };
+                if !is_blind && request.stamp.is_some_and(|stamp| stamp != state.stamp) {
+                    return Ok(None);
+                }
+                sequence.set(&table.name, state, request.value, request.is_called).map(Some)
+            });
+        match state {
+            Ok(state) => {
+                if let Some(state) = state {
+                    sequence::put(txn, request.database.place(request.id), state)?;
+                }
+                Ok(Ok(()))
+            }
+            Err(error) => Ok(Err(error)),
+        }
+    })
+}
+
+impl<'a> StatementSequences<'a> {
+    pub(crate) fn new(
+        db: &'a Db,
+        catalog: &'a TxnCatalog,
+        session: &'a SessionSequences,
+        read_only: bool,
+        lock_timeout: Option<Duration>,
+        bound: Option<Bound>,
+    ) -> Self {
+        StatementSequences {
+            db,
+            catalog,
+            session,
+            read_only,
+            lock_timeout,
+            bound,
+            taken: Mutex::default(),
+        }
+    }
+
+    fn taken(&self) -> MutexGuard<'_, BTreeMap<TableId, Taken>> {
+        // Nothing panics while it is held.
+        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn request(&self, id: TableId) -> Request {
+        let lock_timeout = self.lock_timeout;
+        Request {
+            database: self.catalog.database(),
+            id,
+            size: 1,
+            value: 0,
+            is_called: true,
+            stamp: None,
+            lock_timeout,
+        }
+    }
+
+    fn check_may_write(&self, id: TableId, what: &str) -> SqlResult<()> {
+        // Read-only transactions may advance temporary sequences.
+        let is_own = || self.catalog.known_by_id(id).is_some_and(|table| table.is_temporary());
+        if !self.read_only || is_own() {
+            return Ok(());
+        }
+        let text = format!("cannot execute {what}() in a read-only transaction");
+        Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, text))
+    }
+
+    /// Fails with 42501 unless the current role may perform the request.
+    async fn check_may(&self, txn: &mut Txn, request: &SequenceRequest) -> SqlResult<()> {
+        let Some((authority, inserted)) = &self.bound else { return Ok(()) };
+        let (id, wanted) = match request {
+            SequenceRequest::Next(id) => {
+                (Some(TableId(*id)), [Privileges::USAGE, Privileges::UPDATE])
+            }
+            SequenceRequest::Set { id, .. } => (Some(TableId(*id)), [Privileges::UPDATE; 2]),
+            SequenceRequest::Current(id) | SequenceRequest::Last(id) => {
+                (Some(TableId(*id)), [Privileges::USAGE, Privileges::SELECT])
+            }
+            SequenceRequest::Latest => {
+                (self.session.known().latest, [Privileges::USAGE, Privileges::SELECT])
+            }
+        };
+        let Some(id) = id else { return Ok(()) };
+        let table = match self.catalog.known_by_id(id) {
+            Some(table) => table.clone(),
+            None => Arc::new(self.read(txn, id).await?.0),
+        };
+        // The table's privileges cover its identity sequences.
+        let owner = table.sequence().and_then(|sequence| sequence.owner);
+        let is_part = matches!(request, SequenceRequest::Next(_))
+            && owner.is_some_and(|owner| owner.identity && inserted.contains(&owner.table));
+        let known = authority.privileges(&table.rights.own, Securable::Sequence);
+        match is_part || wanted.into_iter().any(|one| known.has(one)) {
+            true => Ok(()),
+            false => Err(super::authority::denied_for(&table)),
+        }
+    }
+
+    /// 42809 for the oid of an index or of a system table, of which no descriptor is stored.
+    fn check_no_other(&self, id: TableId) -> SqlResult<()> {
+        if let Some(table) = sql_catalog::system::table_by_id(id) {
+            return Err(not_a_sequence(&table));
+        }
+        let indexes = self.catalog.known().flat_map(|table| &table.indexes);
+        match indexes.into_iter().find(|index| index.oid == id.0) {
+            Some(index) => {
+                let text = format!("\"{}\" is not a sequence", index.name);
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Runs a step in a separate transaction, or in `txn` if that changed the sequence (N4).
+    async fn step<T: Send + 'static>(
+        &self,
+        txn: &mut Txn,
+        request: Request,
+        step: Step<T>,
+    ) -> SqlResult<T> {
+        if self.catalog.is_changed(request.id) {
+            return step(txn, request).await.or_sql()?;
+        }
+        let mut tries = 0;
+        loop {
+            let options = TxnOptions::default();
+            let done = self.db.run(options, move |txn| step(txn, request)).await;
+            match done {
+                // Only the abandoned block is ambiguous, not the statement's outcome (N1).
+                Err(TxnError::Ambiguous) if tries < MAX_TRIES => tries += 1,
+                Err(TxnError::Ambiguous) => return Err(from_txn(TxnError::Unavailable)),
+                done => {
+                    let done = done.or_sql()?;
+                    if let Err(error) = &done {
+                        self.check_no_other(request.id)?;
+                        // The sequence may have been dropped with the column whose default uses it.
+                        if *error == missing(request.id) {
+                            Box::pin(self.catalog.check_current()).await?;
+                        }
+                    }
+                    return done;
+                }
+            }
+        }
+    }
+
+    /// Reads a sequence's latest descriptor and state.
+    async fn read(
+        &self,
+        txn: &mut Txn,
+        id: TableId,
+    ) -> SqlResult<(TableDescriptor, SequenceState)> {
+        let place = self.catalog.database().place(id);
+        let stored = if self.catalog.is_changed(id) {
+            sequence::read(txn, place).await
+        } else {
+            sequence::read(&mut self.db.begin(TxnOptions::default()), place).await
+        };
+        found(stored.or_sql()??, id).or_else(|error| self.check_no_other(id).and(Err(error)))
+    }
+
+    /// The version of a sequence's descriptor.
+    async fn version(&self, txn: &mut Txn, id: TableId) -> SqlResult<u64> {
+        match self.catalog.known_by_id(id) {
+            Some(table) => Ok(table.version),
+            None => Ok(self.read(txn, id).await?.0.version),
+        }
+    }
+
+    async fn next(&self, txn: &mut Txn, id: TableId) -> SqlResult<i64> {
+        self.check_may_write(id, "nextval")?;
+        let mut request = self.request(id);
+        if let Some(taken) = self.taken().get_mut(&id) {
+            if let Some(value) = taken.rest.next() {
+                taken.last = value;
+                self.session.took(id, value, None)?;
+                return Ok(value);
+            }
+            request.size = taken.size;
+        }
+        if let Some(value) = self.of_cache(txn, id).await? {
+            return Ok(value);
+        }
+        let is_own = self.catalog.is_changed(id);
+        let (mut block, state, cached) = self.step(txn, request, take).await?;
+        let value = block.next().ok_or_else(|| SqlError::internal("a block without values"))?;
+        let cached = cached.map(|version| Cached { block, version });
+        // Values cached from an uncommitted change would outlive its rollback.
+        if cached.is_none() && !is_own {
+            let mut all = self.taken();
+            let size = all.get(&id).map_or(1, |before| (before.size * 2).min(MAX_BLOCK));
+            all.insert(id, Taken { rest: block, last: value, state, size });
+        }
+        self.session.took(id, value, cached.filter(|_| !is_own))?;
+        Ok(value)
+    }
+
+    /// Takes a value from the session's cache.
+    async fn of_cache(&self, txn: &mut Txn, id: TableId) -> SqlResult<Option<i64>> {
+        let has_some = |known: &SequenceCache| {
+            let used = known.sequences.get(&id);
+            used.is_some_and(|used| used.cached.as_ref().is_some_and(|c| !c.block.is_empty()))
+        };
+        if !has_some(&self.session.known()) {
+            return Ok(None);
+        }
+        let version = self.version(txn, id).await?;
+        let mut known = self.session.known();
+        let used = known.entry(id)?;
+        let cached = used.cached.as_mut().filter(|cached| cached.version == version);
+        let value = cached.and_then(|cached| cached.block.next());
+        match value {
+            Some(value) => {
+                used.last = Some(value);
+                known.latest = Some(id);
+            }
+            None => used.cached = None,
+        }
+        Ok(value)
+    }
+
+    async fn set(&self, txn: &mut Txn, request: Request) -> SqlResult<i64> {
+        self.check_may_write(request.id, "setval")?;
+        self.taken().remove(&request.id);
+        self.step(txn, request, set).await?;
+        let mut known = self.session.known();
+        let used = known.entry(request.id)?;
+        used.cached = None;
+        if request.is_called {
+            used.last = Some(request.value);
+        }
+        Ok(request.value)
+    }
+
+    async fn current(&self, txn: &mut Txn, id: TableId) -> SqlResult<i64> {
+        let last = self.session.known().sequences.get(&id).and_then(|used| used.last);
+        let is_known = self.catalog.known_by_id(id).is_some_and(|table| table.sequence().is_some());
+        if let Some(last) = last.filter(|_| is_known) {
+            return Ok(last);
+        }
+        let (table, _) = self.read(txn, id).await?;
+        last.ok_or_else(|| {
+            let name = table.name;
+            let text = format!("currval of sequence \"{name}\" is not yet defined in this session");
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+        })
+    }
+
+    async fn latest(&self, txn: &mut Txn) -> SqlResult<i64> {
+        let undefined = || {
+            let text = "lastval is not yet defined in this session";
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+        };
+        let latest = self.session.known().latest.ok_or_else(undefined)?;
+        // It may have been dropped.
+        self.current(txn, latest).await.map_err(|error| match error.state {
+            SqlState::INTERNAL_ERROR => undefined(),
+            _ => error,
+        })
+    }
+
+    /// Returns unused values at statement end (N2). A failure leaves a gap.
+    pub(crate) async fn give_back(&self) {
+        let taken = std::mem::take(&mut *self.taken());
+        for (id, Taken { rest, last, state, .. }) in taken {
+            if rest.is_empty() {
+                continue;
+            }
+            let stamp = Some(state.stamp);
+            let request = Request { value: last, stamp, ..self.request(id) };
+            let options = TxnOptions::default();
+            let _ = Box::pin(self.db.run(options, move |txn| set(txn, request))).await;
+        }
+    }
+}
+
+impl Sequences for StatementSequences<'_> {
+    fn ask<'f>(
+        &'f self,
+        txn: &'f mut Txn,
+        request: SequenceRequest,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
+        Box::pin(async move {
+            self.check_may(txn, &request).await?;
+            let value = match request {
+                SequenceRequest::Next(id) => self.next(txn, TableId(id)).await?,
+                SequenceRequest::Current(id) => self.current(txn, TableId(id)).await?,
+                SequenceRequest::Latest => self.latest(txn).await?,
+                SequenceRequest::Set { id, value, is_called } => {
+                    let request = Request { value, is_called, ..self.request(TableId(id)) };
+                    self.set(txn, request).await?
+                }
+                SequenceRequest::Last(id) => {
+                    let (_, state) = self.read(txn, TableId(id)).await?;
+                    return Ok(match state.is_called {
+                        true => Datum::Int8(state.last_value),
+                        false => Datum::Null,
+                    });
+                }
+            };
+            Ok(Datum::Int8(value))
+        })
+    }
+
+    fn state<'f>(
+        &'f self,
+        txn: &'f mut Txn,
+        id: TableId,
+    ) -> BoxFuture<'f, SqlResult<SequenceState>> {
+        Box::pin(async move { self.read(txn, id).await.map(|(_, state)| state) })
+    }
+}
+
+/// Returns all sequence states, including this transaction's changes.
+pub(crate) async fn all_states(
+    db: &Db,
+    catalog: &TxnCatalog,
+    txn: &mut Txn,
+) -> SqlResult<BTreeMap<TableId, SequenceState>> {
+    let mut other = db.begin(TxnOptions::default());
+    let mut states: BTreeMap<_, _> =
+        sequence::read_all(&mut other, catalog.database()).await?.into_iter().collect();
+    for id in catalog.changed() {
+        match sequence::read(txn, catalog.database().place(id)).await.or_sql()?? {
+            Some(Stored { state: Some(state), .. }) => drop(states.insert(id, state)),
+            _ => drop(states.remove(&id)),
+        }
+    }
+    Ok(states)
+}

@@ -1,0 +1,194 @@
+//! LOCK TABLE. Ordinary statements hold schema leases instead of table locks, so a lock has two
+//! parts.
+//!
+//! | Mode | Against other locks | Against statements |
+//! |---|---|---|
+//! | ACCESS SHARE | | uses the table, like a query |
+//! | ROW SHARE, ROW EXCLUSIVE | shared advisory lock | the same |
+//! | SHARE UPDATE EXCLUSIVE | that lock, plus a second, exclusive one | the same |
+//! | SHARE and stronger | the first lock, exclusively | takes the table's schema lock |
+//!
+//! - K1. No mode is weaker than in PostgreSQL. SHARE and above all act as ACCESS EXCLUSIVE.
+//! - K2. A transaction waiting for a table's advisory lock holds no lease on it that could block
+//!   the owner. Mutual lock waits thus appear in the deadlock detector's graph.
+//! - K3. Schema lock and lease waits are not in that graph. A mixed cycle includes a transaction
+//!   that waits while holding a strong lock, or waits for a table lock while holding something
+//!   else. Such waits time out after [`PATIENCE`].
+//! - K4. Privileges are checked before any other transaction is blocked.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use sql_catalog::descriptor::rights::{Privileges, Securable};
+use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
+use sql_catalog::function::{AdvisoryKey, AdvisoryRequest};
+use sql_catalog::system;
+use sql_exec::AdvisoryLocks;
+use sql_parse::{LockTable, Name, TableLockMode};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
+
+use super::advisory::StatementAdvisory;
+use super::authority::denied_for;
+use super::transaction::OpenTxn;
+use super::{StatementContext, undefined};
+
+/// Timeout for waits that could form an undetected cycle (K3).
+const PATIENCE: Duration = Duration::from_secs(30);
+/// How long NOWAIT waits for a schema lock, so that idle nodes can release their leases.
+const MOMENT: Duration = Duration::from_secs(1);
+
+impl OpenTxn {
+    /// Returns `lock_timeout`, capped while a strong table lock is held (K3).
+    pub fn patience(&self, lock_timeout: Option<Duration>) -> Option<Duration> {
+        lock_timeout.into_iter().chain(self.has_locked_table.then_some(PATIENCE)).min()
+    }
+}
+
+/// Returns the privileges of which any one permits this lock mode.
+fn privileges_for(mode: TableLockMode) -> Privileges {
+    let changes = Privileges::UPDATE.and(Privileges::DELETE).and(Privileges::TRUNCATE);
+    match mode {
+        TableLockMode::AccessShare => Privileges::SELECT,
+        TableLockMode::RowExclusive => changes.and(Privileges::INSERT),
+        _ => changes,
+    }
+}
+
+fn not_available(table: &TableDescriptor) -> SqlError {
+    let text = format!("could not obtain lock on relation \"{}\"", table.name);
+    SqlError::new(SqlState::LOCK_NOT_AVAILABLE, text)
+}
+
+impl StatementContext<'_> {
+    /// LOCK TABLE.
+    pub async fn lock_tables(&mut self, lock: &LockTable) -> SqlResult<()> {
+        if self.open.past().is_some() {
+            // A historical snapshot needs no lock.
+            for (name, _) in &lock.tables {
+                self.find_table(name).await?.ok_or_else(|| undefined(name))?;
+            }
+            return Ok(());
+        }
+        self.current_role = self.current_role().await?;
+        let mut seen = BTreeSet::new();
+        for (name, only) in &lock.tables {
+            let Some(named) = self.find_lockable(name, lock.mode).await? else { continue };
+            let mut left = vec![named];
+            while let Some(id) = left.pop() {
+                let OpenTxn { txn, catalog, .. } = &mut *self.open;
+                let Some(table) = catalog.read_current(txn, id).await? else { continue };
+                if id == named {
+                    self.check_may_lock(&table, lock.mode)?;
+                }
+                if !matches!(table.object_kind(), ObjectKind::Table | ObjectKind::View) {
+                    continue;
+                }
+                if seen.insert(id) {
+                    self.lock_table(&table, lock).await.map_err(|error| match error.state {
+                        SqlState::LOCK_NOT_AVAILABLE if lock.nowait => not_available(&table),
+                        _ => error,
+                    })?;
+                }
+                // Use the descriptor read under the lock.
+                let table = self.open.catalog.known_by_id(id).ok_or_else(|| undefined(name))?;
+                let children = table
+                    .family
+                    .children
+                    .iter()
+                    .map(|child| child.table)
+                    .filter(|_| !only || id != named);
+                let behind =
+                    table.view().into_iter().flat_map(|view| &view.names).map(|name| name.table);
+                left.extend(children.chain(behind).rev().filter(|id| !seen.contains(id)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Resolves a table or view. Returns `None` for a system table, which is never written.
+    async fn find_lockable(
+        &mut self,
+        name: &Name,
+        mode: TableLockMode,
+    ) -> SqlResult<Option<TableId>> {
+        name.within(self.session.database)?;
+        for schema in self.schemas_for(name).await? {
+            if system::is_virtual_schema(&schema) {
+                match system::table(&schema, &name.name) {
+                    Some(_) if mode == TableLockMode::AccessShare => return Ok(None),
+                    Some(_) => return Err(SqlError::unsupported("a lock on a system table")),
+                    None => continue,
+                }
+            }
+            let OpenTxn { txn, catalog, .. } = &mut *self.open;
+            let Some(object) = catalog.resolve_current(txn, &schema, &name.name).await? else {
+                continue;
+            };
+            let kinds = match object.kind {
+                ObjectKind::Table | ObjectKind::View => return Ok(Some(object.table)),
+                ObjectKind::Index => "indexes",
+                ObjectKind::Sequence => "sequences",
+                ObjectKind::MaterializedView => "materialized views",
+                _ => continue,
+            };
+            let error = SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("cannot lock relation \"{}\"", name.name),
+            );
+            return Err(error.detail(format!("This operation is not supported for {kinds}.")));
+        }
+        Err(undefined(name))
+    }
+
+    fn check_may_lock(&self, table: &TableDescriptor, mode: TableLockMode) -> SqlResult<()> {
+        let has = self
+            .current_role
+            .bound
+            .as_ref()
+            .map(|bound| bound.privileges(&table.rights.own, Securable::Table));
+        match has {
+            Some(has) if has.among(privileges_for(mode)).is_empty() => Err(denied_for(table)),
+            _ => Ok(()),
+        }
+    }
+
+    async fn lock_table(&mut self, table: &TableDescriptor, lock: &LockTable) -> SqlResult<()> {
+        let (id, open) = (table.id, &mut *self.open);
+        let is_strong = lock.mode >= TableLockMode::Share;
+        let has_something = open.catalog.known().next().is_some() || open.txn.has_read();
+        let patience = open.patience(self.session.settings.present().lock_timeout);
+        let locks = StatementAdvisory {
+            db: &self.session.engine.db,
+            session: self.session.advisory,
+            connection: self.session.connection_id,
+            lock_timeout: patience.into_iter().chain(has_something.then_some(PATIENCE)).min(),
+            depth: open.depth(),
+        };
+        let wanted = [
+            (lock.mode > TableLockMode::AccessShare)
+                .then_some((AdvisoryKey::Table(id.0), !is_strong)),
+            (lock.mode == TableLockMode::ShareUpdateExclusive)
+                .then_some((AdvisoryKey::TableUpkeep(id.0), false)),
+        ];
+        for (key, shared) in wanted.into_iter().flatten() {
+            let request = |wait| AdvisoryRequest::Lock { key, shared, of_transaction: true, wait };
+            if locks.ask(&mut open.txn, request(false)).await? == Datum::Bool(true) {
+                continue;
+            }
+            if lock.nowait {
+                return Err(not_available(table));
+            }
+            open.catalog.do_without_lease(&mut open.txn, id);
+            locks.ask(&mut open.txn, request(true)).await?;
+        }
+        open.catalog.set_lock_timeout(if lock.nowait { Some(MOMENT) } else { patience });
+        if is_strong {
+            open.catalog.keep_others_from(&mut open.txn, self.schema_locks, id).await?;
+            open.has_locked_table = true;
+        } else {
+            open.catalog.table_by_id(&mut open.txn, id).await?;
+        }
+        Ok(())
+    }
+}

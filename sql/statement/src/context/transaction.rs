@@ -1,0 +1,496 @@
+//! A session's transaction.
+//!
+//! - T1. A session has at most one transaction. Every statement runs in it, or in its batch's
+//!   implicit transaction.
+//! - T2. A failed block accepts only statements that end it or roll back to a savepoint.
+//! - T3. A transaction restarts only before the client has seen any result: in its first statement,
+//!   while the sink can discard its output.
+//! - T4. An ambiguous outcome is reported as such and ends the transaction.
+//! - T5. At READ COMMITTED, each statement takes a new snapshot. If its reads change, it restarts
+//!   within the transaction and keeps its locks. Earlier statements' reads are not validated.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use sql_catalog::descriptor::{OnCommit, Persistence, TableId};
+use sql_exec::{BufferedWrites, OrSql};
+use sql_parse::{AsOf, IsolationLevel};
+use sql_plan::Plan;
+use sql_schema::jobs::JobKey;
+use sql_schema::store::TxnCatalog;
+use sql_system::settings::{Assignment, Assignments, Modes, Saved};
+use sql_system::tables::SessionObjects;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::Memory;
+use txn::db::{Isolation, Savepoint, Txn, TxnError, TxnOptions};
+use txn::{Mutant, Timestamp};
+
+use super::constraints::Constraints;
+use crate::call_state::CallState;
+use crate::dry_run::DryRun;
+use crate::engine::SqlEngine;
+use crate::notify::NotifyActions;
+
+/// Maps an isolation level. As in PostgreSQL, READ UNCOMMITTED acts as READ COMMITTED.
+fn of_txn(level: IsolationLevel) -> Isolation {
+    match level {
+        IsolationLevel::Serializable => Isolation::Serializable,
+        IsolationLevel::RepeatableRead => Isolation::Snapshot,
+        IsolationLevel::ReadCommitted | IsolationLevel::ReadUncommitted => Isolation::ReadCommitted,
+    }
+}
+
+/// Savepoints that a transaction may have at a time.
+const MAX_SAVEPOINTS: usize = 1_000;
+/// Bytes of settings that a transaction's savepoints keep.
+const MAX_SAVED_BYTES: usize = 16 << 20;
+
+/// A session's transaction state.
+#[derive(Default)]
+pub enum State {
+    /// No transaction.
+    #[default]
+    Idle,
+    /// An active transaction.
+    Open(Box<OpenTxn>),
+    /// A failed block. The transaction is kept for its savepoints unless it was aborted.
+    Failed(Option<Box<OpenTxn>>),
+}
+
+/// A historical read timestamp.
+#[derive(Clone)]
+pub struct HistoricalRead {
+    /// The AS OF SYSTEM TIME clause.
+    pub as_of: Arc<AsOf>,
+    /// The evaluated timestamp.
+    pub ts: Timestamp,
+}
+
+/// After this many restarts any transaction takes a stable snapshot. This covers repeated texts and
+/// pipelines, for which the session does not know whether the failed attempt only read.
+const STABLE_AFTER_RESTARTS: u32 = 3;
+
+/// A savepoint and the SQL state to restore with it.
+struct Mark {
+    name: String,
+    savepoint: Savepoint,
+    constraints: Constraints,
+    read_only: bool,
+    /// The number of queued notification actions.
+    notes: usize,
+    assignments: Vec<Assignment>,
+    cursors: u64,
+    /// Shared with the savepoint before, if nothing has been set since.
+    settings: Arc<Saved>,
+    /// Bytes of the settings that it and those before it keep.
+    settings_size: usize,
+}
+
+/// An open transaction.
+pub struct OpenTxn {
+    /// The key-value transaction.
+    pub txn: Txn,
+    /// The transaction's descriptors and schema leases.
+    pub catalog: TxnCatalog,
+    /// Opened by BEGIN.
+    pub explicit: bool,
+    /// The transaction is READ ONLY.
+    pub read_only: bool,
+    pub(crate) isolation: IsolationLevel,
+    /// The transaction is DEFERRABLE.
+    pub deferrable: bool,
+    /// When it began, in microseconds since 2000.
+    pub started: i64,
+    /// The number of restarts.
+    pub(crate) restarts: u32,
+    /// Statements that have run in it.
+    pub statements: usize,
+    /// Settings that `set_config` asked for.
+    pub assignments: Assignments,
+    /// The call stack and cursors of functions.
+    pub call_state: CallState,
+    /// The running statement is the whole implicit transaction.
+    pub alone: bool,
+    /// That statement's text if it is a schema change, which a job may rerun.
+    pub change: Option<String>,
+    /// Set during an ALTER TABLE dry run.
+    pub dry_run: Option<Box<DryRun>>,
+    /// Jobs to run after the commit, and whether the client waits for each.
+    pub jobs: Vec<(JobKey, bool)>,
+    /// Pending constraint checks.
+    pub constraints: Constraints,
+    /// The caller's savepoint depth, when lent to a function (`sql_statement::context::routines`).
+    below: usize,
+    /// Prepared statements and cursors, if the current statement lists them.
+    pub shown: Option<Arc<SessionObjects>>,
+    /// Temporary tables with a pending ON COMMIT action.
+    pub temporary: BTreeSet<TableId>,
+    /// The transaction created or used a temporary object.
+    pub uses_temporary: bool,
+    /// The transaction holds an exclusive table lock (`sql_statement::context::table_locks`).
+    pub(crate) has_locked_table: bool,
+    /// Its first statement was the victim of a deadlock.
+    pub is_deadlock_victim: bool,
+    /// Pending NOTIFY, LISTEN and UNLISTEN actions.
+    pub notes: NotifyActions,
+    /// In a trigger function, the calling statement's buffered writes.
+    pub(crate) unwritten: Option<BufferedWrites>,
+    savepoints: Vec<Mark>,
+    /// At READ COMMITTED, the savepoint and notification count at statement start.
+    mark: Option<(Savepoint, usize)>,
+    past: Option<HistoricalRead>,
+    ending: bool,
+    committing: bool,
+}
+
+/// The calling statement's state that nested statements inherit.
+pub(crate) struct Outer<'a> {
+    pub(crate) catalog: &'a TxnCatalog,
+    pub(crate) constraints: &'a Constraints,
+    pub(crate) assignments: &'a Assignments,
+    pub(crate) call_state: &'a CallState,
+    pub(crate) past: Option<HistoricalRead>,
+    pub(crate) modes: Modes,
+    pub(crate) started: i64,
+    pub(crate) depth: usize,
+    pub(crate) shown: Option<Arc<SessionObjects>>,
+}
+
+impl OpenTxn {
+    /// Begins a transaction. `time` is its `now()`, in microseconds since 2000.
+    pub fn begin(engine: &Arc<SqlEngine>, explicit: bool, modes: Modes, time: i64) -> Box<OpenTxn> {
+        Self::begin_again(engine, explicit, modes, time, 0)
+    }
+
+    /// Begins a transaction whose priority grows with `restarts`.
+    pub fn begin_again(
+        engine: &Arc<SqlEngine>,
+        explicit: bool,
+        modes: Modes,
+        time: i64,
+        restarts: u32,
+    ) -> Box<OpenTxn> {
+        let Modes { read_only, isolation, deferrable } = modes;
+        let options = TxnOptions {
+            priority: restarts,
+            isolation: of_txn(isolation),
+            ..TxnOptions::default()
+        };
+        let mut txn = engine.db.begin(options);
+        if restarts >= STABLE_AFTER_RESTARTS {
+            txn.require_stable_snapshot();
+        }
+        Box::new(OpenTxn {
+            txn,
+            catalog: TxnCatalog::of_session(engine.leases.clone(), engine.presence.clone()),
+            explicit,
+            read_only,
+            isolation,
+            deferrable,
+            started: time,
+            restarts,
+            statements: 0,
+            assignments: Assignments::default(),
+            call_state: CallState::default(),
+            alone: false,
+            change: None,
+            dry_run: None,
+            jobs: Vec::new(),
+            constraints: Constraints::default(),
+            below: 0,
+            shown: None,
+            temporary: BTreeSet::new(),
+            uses_temporary: false,
+            has_locked_table: false,
+            is_deadlock_victim: false,
+            notes: NotifyActions::default(),
+            unwritten: None,
+            savepoints: Vec::new(),
+            mark: None,
+            past: None,
+            ending: false,
+            committing: false,
+        })
+    }
+
+    /// Restarts the transaction with a higher priority (T3).
+    pub fn restarted(&self, engine: &Arc<SqlEngine>, attempt: u32) -> Box<OpenTxn> {
+        let (modes, time) = (self.modes(), self.started);
+        let mut open = Self::begin_again(engine, self.explicit, modes, time, attempt);
+        if self.txn.has_only_read() {
+            open.txn.require_stable_snapshot();
+        }
+        if let Some(past) = self.past.clone() {
+            // This cannot fail on a new transaction.
+            let _ = open.look_back(past);
+        }
+        open
+    }
+
+    /// Creates the state for nested statements, which borrow the caller's transaction.
+    pub(crate) fn within(engine: &Arc<SqlEngine>, outer: &Outer<'_>) -> Box<OpenTxn> {
+        let mut open = Self::begin(engine, true, outer.modes, outer.started);
+        open.catalog = outer.catalog.fork();
+        open.constraints = outer.constraints.fork();
+        open.assignments = outer.assignments.clone();
+        open.call_state = outer.call_state.clone();
+        open.past = outer.past.clone();
+        (open.below, open.statements) = (outer.depth, 1);
+        open.shown = outer.shown.clone();
+        open
+    }
+
+    /// Flushes the calling statement's buffered writes if they could interact with the nested
+    /// `plan`.
+    pub(crate) fn show_unwritten(&mut self, plan: &Plan) -> SqlResult<()> {
+        let Some(unwritten) = &mut self.unwritten else { return Ok(()) };
+        // Further calls may read any table.
+        let calls = |id: TableId| {
+            let table = self.catalog.known_by_id(id);
+            table.is_some_and(|table| table.is_routine_group() || !table.triggers.is_empty())
+        };
+        let database = self.catalog.database();
+        let concerns =
+            |id: TableId| unwritten.concerns(database.place(id), plan.writes) || calls(id);
+        if plan.tables.iter().any(|(id, _)| concerns(*id)) {
+            unwritten.give(&mut self.txn)?;
+        }
+        Ok(())
+    }
+
+    /// Merges the state of nested statements.
+    pub(crate) fn join(&mut self, inner: OpenTxn, memory: &Memory) -> SqlResult<()> {
+        self.catalog.join(inner.catalog);
+        self.constraints.join(inner.constraints);
+        self.temporary.extend(inner.temporary);
+        self.uses_temporary |= inner.uses_temporary;
+        self.notes.join(memory, &inner.notes)
+    }
+
+    /// Records whether any accessed table is temporary.
+    pub(crate) fn note_used(&mut self, mut tables: impl Iterator<Item = TableId>) {
+        let is_temporary = |id| self.catalog.known_by_id(id).is_some_and(|t| t.is_temporary());
+        self.uses_temporary = self.uses_temporary || tables.any(is_temporary);
+    }
+
+    /// Records written tables that have an ON COMMIT action.
+    pub fn note_temporary(&mut self, tables: impl Iterator<Item = TableId>) {
+        let ends = |id: &TableId| {
+            let table = self.catalog.known_by_id(*id);
+            table.is_some_and(|table| {
+                matches!(
+                    table.persistence,
+                    Persistence::Temporary(OnCommit::DeleteRows | OnCommit::Drop)
+                )
+            })
+        };
+        self.temporary.extend(tables.filter(ends));
+    }
+
+    /// Switches a new transaction, including its catalog, to read-only historical reads.
+    pub fn look_back(&mut self, past: HistoricalRead) -> SqlResult<()> {
+        self.txn.look_back(past.ts).or_sql()?;
+        self.catalog.look_back();
+        (self.read_only, self.past) = (true, Some(past));
+        Ok(())
+    }
+
+    /// Sets the access mode. READ WRITE fails with 42601 for historical reads.
+    pub fn set_read_only(&mut self, read_only: bool) -> SqlResult<()> {
+        if !read_only && self.past.is_some() {
+            let text = "AS OF SYSTEM TIME specified with READ WRITE mode";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+        }
+        self.read_only = read_only;
+        Ok(())
+    }
+
+    /// Returns the historical timestamp, if any.
+    pub fn past(&self) -> Option<&HistoricalRead> {
+        self.past.as_ref()
+    }
+
+    /// Returns the transaction modes.
+    pub fn modes(&self) -> Modes {
+        Modes { read_only: self.read_only, isolation: self.isolation, deferrable: self.deferrable }
+    }
+
+    /// Changes the isolation level. Fails with 25001 after the first statement.
+    pub fn set_isolation(&mut self, isolation: IsolationLevel) -> SqlResult<()> {
+        if self.isolation != isolation && self.statements > 0 {
+            let text = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text));
+        }
+        self.isolation = isolation;
+        self.txn.set_isolation(of_txn(isolation));
+        Ok(())
+    }
+
+    /// Returns whether each statement takes a new snapshot.
+    pub fn is_read_committed(&self) -> bool {
+        self.past.is_none() && of_txn(self.isolation) == Isolation::ReadCommitted
+    }
+
+    /// Takes a new statement snapshot at READ COMMITTED (T5).
+    pub async fn begin_statement(&mut self) -> SqlResult<()> {
+        if !self.is_read_committed() {
+            return Ok(());
+        }
+        self.end_statement();
+        self.txn.begin_statement().await.or_sql()?;
+        self.catalog.forget_read();
+        // A multi-statement transaction needs locks that survive a leaseholder change.
+        self.txn.replicate_locks(true);
+        self.mark = Some((self.txn.savepoint().or_sql()?, self.notes.len()));
+        Ok(())
+    }
+
+    /// Records whether the running statement is the whole transaction.
+    pub fn note_whole(&mut self, alone: bool) {
+        self.alone = alone;
+        // A single statement can simply retry if its commit finds a lock lost.
+        self.txn.replicate_locks(self.is_read_committed() && !alone);
+    }
+
+    /// Ends a successful statement.
+    pub fn end_statement(&mut self) {
+        self.txn.set_restartable(false);
+        if let Some((mark, _)) = self.mark.take() {
+            // A transaction that has ended has no savepoints.
+            drop(self.txn.release(mark));
+        }
+    }
+
+    /// True iff the statement that has failed can run again within the transaction.
+    pub fn can_repeat_statement(&self) -> bool {
+        self.mark.is_some() && self.txn.can_repeat_statement()
+    }
+
+    /// Rolls back to the statement's start, keeping its locks.
+    pub async fn repeat_statement(&mut self) -> SqlResult<()> {
+        let Some((mark, notes)) = self.mark else { return Ok(()) };
+        self.catalog.forget_read();
+        self.assignments.replace(Vec::new());
+        self.call_state.lock().cursors.rewind();
+        self.jobs.clear();
+        self.notes.truncate(notes);
+        self.restarts = self.restarts.saturating_add(1);
+        self.txn.repeat_statement(mark).await.or_sql()
+    }
+
+    /// Marks the start of pre-commit work, which may still fail.
+    pub fn begin_end(&mut self) {
+        self.ending = true;
+    }
+
+    /// Commits and returns the timestamp. The transaction ends even on failure.
+    pub async fn commit(&mut self) -> SqlResult<Timestamp> {
+        self.ending = true;
+        self.catalog.bind_commit(&mut self.txn).await?;
+        self.committing = true;
+        let mut result = self.txn.commit().await;
+        if result == Err(TxnError::Ambiguous) && self.txn.mutation(Mutant::UnknownSaidRetry) {
+            result = Err(TxnError::Retry { reason: "the outcome is unknown".into() });
+        }
+        self.committing = false;
+        if result != Err(TxnError::Ambiguous) {
+            self.catalog.commit_settled(result.as_ref().ok().copied());
+        }
+        result.or_sql()
+    }
+
+    /// Returns whether a commit was requested, which ends the transaction regardless of outcome.
+    pub fn is_ending(&self) -> bool {
+        self.ending
+    }
+
+    /// Returns whether a commit is in flight.
+    pub fn is_committing(&self) -> bool {
+        self.committing
+    }
+
+    /// Creates a savepoint, shadowing any older one of the same name.
+    pub fn savepoint(&mut self, name: &str, saved: Saved) -> SqlResult<()> {
+        let (settings, settings_size) = match self.savepoints.last() {
+            Some(last) if *last.settings == saved => (last.settings.clone(), last.settings_size),
+            last => {
+                let size = saved.size() + last.map_or(0, |last| last.settings_size);
+                (Arc::new(saved), size)
+            }
+        };
+        if self.savepoints.len() >= MAX_SAVEPOINTS || settings_size > MAX_SAVED_BYTES {
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many savepoints"));
+        }
+        if let Some(unwritten) = &mut self.unwritten {
+            // Flush earlier writes, so that a rollback to this savepoint keeps them.
+            unwritten.give(&mut self.txn)?;
+        }
+        self.savepoints.push(Mark {
+            name: name.to_owned(),
+            savepoint: self.txn.savepoint().or_sql()?,
+            constraints: self.constraints.clone(),
+            read_only: self.read_only,
+            notes: self.notes.len(),
+            assignments: self.assignments.so_far(),
+            cursors: self.call_state.lock().cursors.mark(),
+            settings,
+            settings_size,
+        });
+        Ok(())
+    }
+
+    fn position(&self, name: &str) -> SqlResult<usize> {
+        self.savepoints.iter().rposition(|mark| mark.name == name).ok_or_else(|| {
+            let text = format!("savepoint \"{name}\" does not exist");
+            SqlError::new(SqlState::INVALID_SAVEPOINT_SPECIFICATION, text)
+        })
+    }
+
+    /// How many savepoints there are.
+    pub fn depth(&self) -> usize {
+        self.below + self.savepoints.len()
+    }
+
+    /// Releases a savepoint and returns its index.
+    pub fn release(&mut self, name: &str) -> SqlResult<usize> {
+        let at = self.position(name)?;
+        self.txn.release(self.savepoints[at].savepoint).or_sql()?;
+        self.read_only = self.savepoints[at].read_only;
+        self.savepoints.truncate(at);
+        Ok(at)
+    }
+
+    /// Rolls back to a savepoint, keeping it and releasing later locks. Returns its index.
+    pub async fn rollback_to(&mut self, name: &str) -> SqlResult<usize> {
+        let at = self.position(name)?;
+        self.txn.rollback_to(self.savepoints[at].savepoint).or_sql()?;
+        self.savepoints.truncate(at + 1);
+        self.catalog.forget_read();
+        self.constraints = self.savepoints[at].constraints.clone();
+        self.read_only = self.savepoints[at].read_only;
+        self.notes.truncate(self.savepoints[at].notes);
+        self.assignments.replace(self.savepoints[at].assignments.clone());
+        self.call_state.lock().cursors.close_since(self.savepoints[at].cursors);
+        self.txn.released().await;
+        Ok(at)
+    }
+
+    /// The session's settings as they were at the last savepoint.
+    pub fn saved_settings(&self) -> Option<&Saved> {
+        self.savepoints.last().map(|mark| &*mark.settings)
+    }
+
+    /// After an error, rolls back to the last savepoint at once, so that others need not wait for
+    /// the client, as in PostgreSQL. Without a savepoint, rolls back fully and returns true.
+    pub fn give_back(&mut self) -> bool {
+        match self.savepoints.last() {
+            // This fails only if the transaction was aborted, which released everything.
+            Some(last) => drop(self.txn.rollback_to(last.savepoint)),
+            None => {
+                self.txn.rollback();
+                self.catalog.give_back();
+            }
+        }
+        self.savepoints.is_empty()
+    }
+}

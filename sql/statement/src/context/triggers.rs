@@ -1,0 +1,225 @@
+//! Trigger invocation and the AFTER trigger queue.
+//!
+//! The executor calls BEFORE and INSTEAD OF triggers as it processes rows (`sql_exec::write`),
+//! through `sql_statement::context::routines`. It queues AFTER triggers, which fire in order after
+//! the statement's writes and constraint checks. Referential actions are part of the statement, and
+//! their triggers join the end of the queue.
+//!
+//! - T1. Each statement in a function drains its own queue. Only deferred triggers remain.
+//! - T2. A statement trigger fires once per table and event, however many internal statements ran.
+//!   It fires after all rows and sees them all.
+//! - T3. A trigger dropped in the meantime does not fire.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use sql_catalog::descriptor::trigger::{Event, Timing};
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_exec::changes::{QueuedTrigger, TransitionTables, TriggerCall, TriggerQueue};
+use sql_planner::bind::{self, Environment};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::Reservation;
+use sql_values::stack::GrowStack;
+use sql_values::types::{Datum, SqlType};
+
+use super::StatementContext;
+use super::set_config::Clauses;
+
+/// `suppress_redundant_updates_trigger`, the only one that is built in.
+const SUPPRESS: u32 = 1_291;
+
+/// Queued triggers and their transition tables.
+#[derive(Clone, Default)]
+pub(crate) struct PendingTriggers {
+    now: VecDeque<Arc<QueuedTrigger>>,
+    later: Vec<Arc<QueuedTrigger>>,
+    shown: BTreeMap<(TableId, Event), Arc<TransitionTables>>,
+    begun: BTreeSet<(TableId, Event)>,
+    held: Vec<Arc<Reservation>>,
+    /// Triggers fired since the queue was last empty.
+    calls: usize,
+}
+
+impl PendingTriggers {
+    pub(crate) fn take(&mut self, calls: TriggerQueue) {
+        for fired in calls.fired {
+            if fired.old.is_none() && fired.new.is_none() {
+                // Fire a statement trigger only once, after all rows (T2).
+                let is_same = |known: &QueuedTrigger| {
+                    (known.trigger, known.event) == (fired.trigger, fired.event)
+                };
+                self.now.retain(|known| !is_same(known));
+            }
+            self.now.push_back(Arc::new(fired));
+        }
+        for (of, rows) in calls.shown {
+            let shown = Arc::make_mut(self.shown.entry(of).or_default());
+            shown.old.extend(rows.old);
+            shown.new.extend(rows.new);
+        }
+        self.begun = calls.begun;
+        self.held.extend(calls.held.map(Arc::new));
+    }
+
+    pub(crate) fn begun(&self) -> &BTreeSet<(TableId, Event)> {
+        &self.begun
+    }
+
+    /// Pops the next trigger, or resets the statement's state if none remains.
+    pub(crate) fn next(&mut self) -> Option<Arc<QueuedTrigger>> {
+        let next = self.now.pop_front();
+        self.calls += 1;
+        if next.is_none() {
+            self.calls = 0;
+            self.shown.clear();
+            self.begun.clear();
+            if self.later.is_empty() {
+                self.held.clear();
+            }
+        }
+        next
+    }
+
+    /// Discards a failed statement's triggers.
+    pub(crate) fn forget(&mut self) {
+        self.now.clear();
+        self.next();
+    }
+
+    /// Requeues deferred triggers.
+    pub(crate) fn wake(&mut self) {
+        self.now.extend(self.later.drain(..));
+    }
+
+    pub(crate) fn are_later(&self) -> bool {
+        !self.later.is_empty()
+    }
+
+    /// Returns whether `table` has deferred trigger events.
+    pub(crate) fn are_of(&self, table: TableId) -> bool {
+        self.later.iter().any(|fired| fired.table == table)
+    }
+
+    pub(crate) fn join(&mut self, other: PendingTriggers) {
+        self.later.extend(other.later);
+        self.held.extend(other.held);
+    }
+}
+
+impl StatementContext<'_> {
+    /// Fires or defers a queued trigger.
+    pub(crate) fn fire_noted(&mut self, fired: Arc<QueuedTrigger>) -> BoxFuture<'_, SqlResult<()>> {
+        Box::pin(GrowStack::new(async move {
+            let table = self.open.catalog.table_by_id(&mut self.open.txn, fired.table).await?;
+            let triggers = table.iter().flat_map(|table| &table.triggers);
+            let found = triggers.clone().find(|trigger| trigger.oid == fired.trigger);
+            let (Some(table), Some(trigger)) = (&table, found) else { return Ok(()) };
+            let constraints = &mut self.open.constraints;
+            if let Some(deferral) = trigger.constraint
+                && constraints.is_deferred(trigger.oid, deferral)
+            {
+                constraints.triggers.later.push(fired);
+                return Ok(());
+            }
+            let shown = match trigger.has_tables() {
+                true => constraints.triggers.shown.get(&(table.id, fired.event)).cloned(),
+                false => None,
+            };
+            self.call_trigger(&TriggerCall {
+                table,
+                trigger,
+                event: fired.event,
+                old: fired.old.as_deref(),
+                new: fired.new.as_deref(),
+                shown: shown.as_deref(),
+            })
+            .await
+        }))
+    }
+
+    /// Fires statement triggers for an operation that has no plan.
+    pub async fn fire_statement(
+        &mut self,
+        table: &TableDescriptor,
+        event: Event,
+        timing: Timing,
+    ) -> SqlResult<()> {
+        for trigger in &table.triggers {
+            let is_on = trigger.enabled.fires(self.session.settings.is_replica());
+            if is_on && trigger.events.has(event) && trigger.timing == timing && !trigger.is_row {
+                if let Some(text) = &trigger.condition {
+                    let table = Arc::new(table.clone());
+                    let bind = |environment: &Environment<'_>| {
+                        bind::bind_trigger_condition(&table, text, environment)
+                    };
+                    let condition = self.bind_with(&[], bind).await?;
+                    if self.value_of(condition, SqlType::Bool).await? != Datum::Bool(true) {
+                        continue;
+                    }
+                }
+                let firing =
+                    TriggerCall { table, trigger, event, old: None, new: None, shown: None };
+                self.call_trigger(&firing).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Calls a trigger's function between statements.
+    async fn call_trigger(&mut self, firing: &TriggerCall<'_>) -> SqlResult<()> {
+        let (around, within) = (self.calls, self.calls.deeper(true)?);
+        // The function's statements get their own queue (T1).
+        let own = self.open.constraints.fork();
+        let outside = std::mem::replace(&mut self.open.constraints, own);
+        let arguments = self.arguments.take();
+        self.calls = within;
+        self.calls.count_call(outside.triggers.calls);
+        let done = self.run_trigger(firing).await;
+        self.calls = around;
+        self.arguments = arguments;
+        let own = std::mem::replace(&mut self.open.constraints, outside);
+        self.open.constraints.join(own);
+        done.map(|_| ())
+    }
+
+    /// Runs a trigger function, which returns a row or NULL.
+    pub(crate) async fn run_trigger(&mut self, firing: &TriggerCall<'_>) -> SqlResult<Datum> {
+        let function = firing.trigger.function;
+        if function.group == 0 {
+            return suppress(firing);
+        }
+        let group = TableId(function.group);
+        let group = self.open.catalog.table_by_id(&mut self.open.txn, group).await?;
+        let found = group.as_ref().and_then(|group| Some((group, group.routine(function.oid)?)));
+        let Some((group, routine)) = found else {
+            let text = format!("trigger \"{}\" has no function any more", firing.trigger.name);
+            return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, text));
+        };
+        let name = group.routine_name();
+        let definer = self.enter_routine(group, routine).await?;
+        let mut cx = self.as_role(definer.as_ref());
+        let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
+        Box::pin(cx.run_for_trigger(routine, name, firing)).await
+    }
+}
+
+/// Skips an UPDATE that changes nothing.
+fn suppress(firing: &TriggerCall<'_>) -> SqlResult<Datum> {
+    let violated = |what: &str| {
+        let text = format!("suppress_redundant_updates_trigger: must be called {what}");
+        Err(SqlError::new(SqlState("39P01"), text))
+    };
+    let (Some(old), Some(new)) = (firing.old, firing.new) else { return violated("on update") };
+    if firing.trigger.function.oid != SUPPRESS {
+        return Err(SqlError::internal("unknown built-in trigger function"));
+    }
+    if firing.trigger.timing != Timing::Before {
+        return violated("before update");
+    }
+    if old == new {
+        return Ok(Datum::Null);
+    }
+    let visible = firing.table.columns.iter().zip(new).filter(|(column, _)| !column.hidden);
+    Ok(Datum::record(visible.map(|(_, value)| value.clone()).collect()))
+}

@@ -1,0 +1,301 @@
+//! State shared by a node's sessions.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
+use sql_exec::OrSql;
+use sql_plan::Plan;
+use sql_planner::bind::Arguments;
+use sql_schema::activity::Activities;
+use sql_schema::databases;
+use sql_schema::lease::Leases;
+use sql_schema::presence::{Presence, Presences};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::interrupt::Scheduler;
+use sql_values::memory::Memory;
+use sql_values::types::{DateOrder, SqlType};
+use txn::Env;
+use txn::db::{Db, TxnOptions};
+
+use crate::notify::Hub;
+
+/// Maximum cached plans per node.
+const MAX_PLANS: usize = 4_096;
+/// Approximate size limit of the plan cache.
+const MAX_PLANS_BYTES: usize = 64 << 20;
+/// Bytes of the largest plan that is kept.
+const MAX_PLAN_BYTES: usize = MAX_PLANS_BYTES / 64;
+/// Estimated bytes per plan node or expression.
+const PART_BYTES: usize = 160;
+/// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
+const EPOCH_MS: i64 = 946_684_800_000;
+
+/// A node's SQL engine: transaction gateway, schema leases, notifications, plan cache and session
+/// activity. Each handle is scoped to one database, by default the first
+/// ([`SqlEngine::of_database`]).
+#[derive(Clone)]
+pub struct SqlEngine {
+    /// The database that this handle is scoped to.
+    pub database: DatabaseId,
+    /// The record that the database is in use. The first database needs none.
+    pub presence: Option<Arc<Presence>>,
+    presences: Arc<Presences>,
+    /// The transaction gateway.
+    pub db: Db,
+    /// The node's clock, tasks and randomness.
+    pub env: Env,
+    /// The node's schema leases.
+    pub leases: Arc<Leases>,
+    /// The node's notification service.
+    pub hub: Arc<Hub>,
+    /// The node's SQL memory pool.
+    pub memory: Memory,
+    /// The node's sessions, for `pg_stat_activity`.
+    pub activities: Arc<Activities>,
+    /// When it was made, in microseconds since 2000.
+    pub(crate) started: i64,
+    plans: Arc<Mutex<Plans>>,
+}
+
+/// Adapts a node's environment for statement cancellation and yielding.
+pub struct InterruptEnv(pub Env);
+
+impl Scheduler for InterruptEnv {
+    fn monotonic(&self) -> Duration {
+        self.0.clock.monotonic()
+    }
+
+    fn hand_over(&self) {
+        self.0.tasks.hand_over();
+    }
+
+    fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
+        self.0.clock.sleep(time)
+    }
+
+    fn give_way(&self) -> BoxFuture<'static, ()> {
+        self.0.tasks.give_way()
+    }
+}
+
+/// The plan cache key: all of a plan's inputs except table versions.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PlanKey {
+    pub(crate) database: DatabaseId,
+    pub(crate) text: String,
+    pub(crate) search_path: Arc<[String]>,
+    /// The change counter of the session's temporary schema.
+    pub(crate) shadows: u64,
+    /// Determines which date literals are valid. The binder checks them because it knows their
+    /// positions.
+    pub(crate) dates: DateOrder,
+    pub(crate) shape: Shape,
+    pub(crate) parameters: Vec<SqlType>,
+    /// Parameter names, for a statement in a function.
+    pub(crate) arguments: Option<Arc<Arguments>>,
+}
+
+/// The requested form of a plan's output.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Shape {
+    /// The query's own columns.
+    Plain,
+    /// The query's columns, with optimizations disabled ([`sql_planner::plan_without`]).
+    Without(sql_planner::DisabledOptimization),
+    /// Rows followed by their primary keys ([`sql_planner::plan_with_keys`]).
+    WithKeys,
+    /// Columns cast to these types ([`sql_planner::plan_as`]).
+    As(Vec<SqlType>),
+    /// One value of this type ([`sql_planner::plan_value`]).
+    Value(SqlType),
+}
+
+/// An LRU cache of plans.
+#[derive(Default)]
+struct Plans {
+    by_key: BTreeMap<PlanKey, CachedPlan>,
+    by_use: BTreeMap<u64, PlanKey>,
+    clock: u64,
+    bytes: usize,
+}
+
+struct CachedPlan {
+    plan: Arc<Plan>,
+    /// The time of its last use.
+    used: u64,
+    bytes: usize,
+}
+
+impl PlanKey {
+    /// Estimates the size of a plan and of its key in both maps.
+    fn bytes_with(&self, plan: &Plan) -> usize {
+        let parts = plan.root.size() + plan.ctes.iter().map(|cte| cte.size()).sum::<usize>();
+        let columns = plan.columns.len() + plan.parameters.len() + self.parameters.len();
+        let parts = parts.saturating_add(columns).saturating_add(1);
+        // Count the text for both keys and for the plan's constants.
+        parts.saturating_mul(PART_BYTES).saturating_add(3 * self.text.len())
+    }
+}
+
+impl Plans {
+    fn get(&mut self, key: &PlanKey) -> Option<Arc<Plan>> {
+        let kept = self.by_key.get_mut(key)?;
+        self.by_use.remove(&kept.used);
+        self.clock += 1;
+        kept.used = self.clock;
+        self.by_use.insert(self.clock, key.clone());
+        Some(kept.plan.clone())
+    }
+
+    fn keep(&mut self, key: PlanKey, plan: Arc<Plan>) {
+        let bytes = key.bytes_with(&plan);
+        if bytes > MAX_PLAN_BYTES {
+            return;
+        }
+        self.forget(&key);
+        self.clock += 1;
+        self.bytes += bytes;
+        self.by_use.insert(self.clock, key.clone());
+        self.by_key.insert(key, CachedPlan { plan, used: self.clock, bytes });
+        while (self.by_key.len() > MAX_PLANS || self.bytes > MAX_PLANS_BYTES)
+            && let Some((_, oldest)) = self.by_use.pop_first()
+        {
+            self.forget(&oldest);
+        }
+    }
+
+    fn forget(&mut self, key: &PlanKey) {
+        if let Some(kept) = self.by_key.remove(key) {
+            self.by_use.remove(&kept.used);
+            self.bytes -= kept.bytes;
+        }
+    }
+}
+
+impl SqlEngine {
+    /// Creates an engine from a gateway, the node's environment and its SQL memory pool.
+    pub fn new(db: Db, env: Env, memory: Memory) -> Arc<Self> {
+        let leases = Leases::new(db.clone(), env.clone(), sql_schema::sweep);
+        let hub = Hub::new(db.clone(), env.clone());
+        let (activities, plans) = (Arc::default(), Arc::default());
+        let presences = Presences::new(leases.clone(), Arc::clone(&activities));
+        let (database, presence) = (DatabaseId::FIRST, None);
+        let engine = SqlEngine {
+            database,
+            presence,
+            presences,
+            db,
+            env,
+            leases,
+            hub,
+            memory,
+            activities,
+            started: 0,
+            plans,
+        };
+        Arc::new(SqlEngine { started: engine.now(), ..engine })
+    }
+
+    /// Returns a handle for the named database, which blocks DROP DATABASE without FORCE. Fails
+    /// with 3D000 if it is unknown or 55000 if it disallows connections. The first database needs
+    /// no read.
+    pub async fn of_database(self: &Arc<Self>, name: &str) -> SqlResult<Arc<Self>> {
+        if name == FIRST_NAME {
+            return self.within(Database::new(DatabaseId::FIRST, name)).await;
+        }
+        let found =
+            databases::find(&mut self.db.begin(TxnOptions::default()), name).await.or_sql()?;
+        let found = found.ok_or_else(|| databases::unknown(name))?;
+        if !found.allows_connections {
+            let text = format!("database \"{name}\" is not currently accepting connections");
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
+        }
+        self.within(found).await
+    }
+
+    /// Returns a handle for an already resolved database.
+    pub async fn within(self: &Arc<Self>, found: Database) -> SqlResult<Arc<Self>> {
+        let database = found.id;
+        let presence = match database {
+            _ if database == self.database => return Ok(self.clone()),
+            DatabaseId::FIRST => None,
+            _ => Some(self.presences.enter(found).await?),
+        };
+        Ok(Arc::new(SqlEngine { database, presence, ..SqlEngine::clone(self) }))
+    }
+
+    /// Microseconds since 2000-01-01 UTC.
+    pub fn now(&self) -> i64 {
+        let unix = i64::try_from(self.env.clock.now_us()).unwrap_or(i64::MAX);
+        unix.saturating_sub(EPOCH_MS * 1_000)
+    }
+
+    /// Looks up a cached plan.
+    pub(crate) fn cached(&self, key: &PlanKey) -> Option<Arc<Plan>> {
+        self.plans.lock().unwrap_or_else(PoisonError::into_inner).get(key)
+    }
+
+    /// Caches a plan unless it is too large.
+    pub(crate) fn keep(&self, key: PlanKey, plan: Arc<Plan>) {
+        self.plans.lock().unwrap_or_else(PoisonError::into_inner).keep(key, plan);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use sql_plan::{Expr, Node, node};
+    use sql_values::types::Datum;
+
+    fn plan(rows: usize) -> Arc<Plan> {
+        let row = || vec![Expr::Const(Datum::Int4(1), SqlType::Int4)];
+        let root = Node::Values(node::Values {
+            rows: (0..rows).map(|_| row()).collect(),
+            types: Vec::new(),
+        });
+        Arc::new(Plan::of(root))
+    }
+
+    fn key(number: usize) -> PlanKey {
+        let (search_path, parameters) = (Arc::new([]), Vec::new());
+        PlanKey {
+            database: DatabaseId::FIRST,
+            text: number.to_string(),
+            search_path,
+            shadows: 0,
+            dates: DateOrder::Mdy,
+            shape: Shape::Plain,
+            parameters,
+            arguments: None,
+        }
+    }
+
+    #[test]
+    fn plans_are_bounded_by_their_bytes_and_the_longest_unused_goes() {
+        let mut plans = Plans::default();
+        let (large, too_large) = (plan(2_000), plan(10_000));
+        plans.keep(key(0), too_large);
+        assert!(plans.get(&key(0)).is_none());
+        for number in 0..1_000 {
+            plans.keep(key(number), large.clone());
+            assert!(plans.get(&key(0)).is_some(), "it is in use");
+            assert!(plans.bytes <= MAX_PLANS_BYTES);
+        }
+        let kept = plans.by_key.len();
+        assert!(kept > 50 && kept < 500, "{kept}");
+        assert_eq!(plans.by_use.len(), kept);
+        assert!(plans.get(&key(999)).is_some() && plans.get(&key(1)).is_none());
+        let small = plan(1);
+        for number in 0..2 * MAX_PLANS {
+            plans.keep(key(number % (MAX_PLANS + 1)), small.clone());
+        }
+        assert!(plans.by_key.len() <= MAX_PLANS);
+        for number in 0..=MAX_PLANS {
+            plans.forget(&key(number));
+        }
+        assert_eq!((plans.bytes, plans.by_use.len()), (0, 0));
+    }
+}

@@ -1,0 +1,20 @@
+//! Statement execution: plans and runs a query in a session's transaction, with its privilege
+//! checks, constraints, triggers and function calls.
+//!
+//! [`engine`] holds the state that a node's sessions share. [`context`] runs one statement, and
+//! calls [`plpgsql`] for procedural functions, whose statements run in a nested context.
+//!
+//! The modules are listed in reading order.
+
+mod cursors;
+pub mod dry_run;
+pub mod notify;
+pub mod sinks;
+pub mod snapshot;
+
+mod call_state;
+pub mod engine;
+
+pub mod context;
+
+pub mod plpgsql;

@@ -1,0 +1,177 @@
+//! A transaction's NOTIFY, LISTEN and UNLISTEN actions, which take effect at commit.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::{Memory, Reservation};
+
+/// Exclusive limit on a channel name's bytes, as for all names.
+const CHANNEL_BYTES: usize = 64;
+/// Exclusive limit on a payload's bytes.
+const PAYLOAD_BYTES: usize = 8_000;
+/// Overhead per action for its list and set entries.
+const STEP_BYTES: usize = 160;
+
+/// A channel and payload.
+pub(super) type ChannelMessage = Arc<(String, String)>;
+
+enum Step {
+    Say(ChannelMessage),
+    Listen(String),
+    /// `None` means all channels.
+    Unlisten(Option<String>),
+}
+
+/// A transaction's actions in order, with duplicate notifications removed.
+#[derive(Default)]
+pub struct NotifyActions {
+    steps: Vec<Step>,
+    said: BTreeSet<ChannelMessage>,
+    held: Option<Reservation>,
+}
+
+/// Fails with 22023 for an invalid channel or payload length.
+fn check(channel: &str, payload: &str) -> SqlResult<()> {
+    let text = match (channel.len(), payload.len()) {
+        (0, _) => "channel name cannot be empty",
+        (CHANNEL_BYTES.., _) => "channel name too long",
+        (_, PAYLOAD_BYTES..) => "payload string too long",
+        _ => return Ok(()),
+    };
+    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text))
+}
+
+impl NotifyActions {
+    fn push(&mut self, memory: &Memory, step: Step) -> SqlResult<()> {
+        let held = self.held.get_or_insert_with(|| memory.statement(usize::MAX).reserve());
+        held.grow(step.bytes())?;
+        self.steps.push(step);
+        Ok(())
+    }
+
+    /// Queues a notification unless it is a duplicate.
+    pub fn say(&mut self, memory: &Memory, channel: String, payload: String) -> SqlResult<()> {
+        check(&channel, &payload)?;
+        let said = Arc::new((channel, payload));
+        if self.said.contains(&said) {
+            return Ok(());
+        }
+        self.push(memory, Step::Say(said.clone()))?;
+        self.said.insert(said);
+        Ok(())
+    }
+
+    /// Queues the notifications from `others`.
+    pub(crate) fn join(&mut self, memory: &Memory, others: &NotifyActions) -> SqlResult<()> {
+        let mut said = others.said();
+        said.try_for_each(|said| self.say(memory, said.0.clone(), said.1.clone()))
+    }
+
+    /// Queues a LISTEN.
+    pub fn listen(&mut self, memory: &Memory, channel: String) -> SqlResult<()> {
+        self.push(memory, Step::Listen(channel))
+    }
+
+    /// Queues an UNLISTEN. `None` means all channels.
+    pub fn unlisten(&mut self, memory: &Memory, channel: Option<String>) -> SqlResult<()> {
+        self.push(memory, Step::Unlisten(channel))
+    }
+
+    /// Returns the action count, for use as a savepoint.
+    pub(crate) fn len(&self) -> usize {
+        self.steps.len()
+    }
+
+    /// Rolls back to the first `len` actions.
+    pub(crate) fn truncate(&mut self, len: usize) {
+        for step in self.steps.drain(len.min(self.steps.len())..) {
+            if let Step::Say(said) = &step {
+                self.said.remove(said);
+            }
+            if let Some(held) = &mut self.held {
+                held.shrink(step.bytes());
+            }
+        }
+    }
+
+    /// Returns whether no action is queued.
+    pub fn is_empty(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    /// Returns the queued notifications.
+    pub(super) fn said(&self) -> impl Iterator<Item = &ChannelMessage> {
+        self.steps.iter().filter_map(|step| match step {
+            Step::Say(said) => Some(said),
+            Step::Listen(_) | Step::Unlisten(_) => None,
+        })
+    }
+
+    /// Applies the queued subscription changes to `before`.
+    pub(super) fn channels(&self, before: &BTreeSet<String>) -> BTreeSet<String> {
+        let mut channels = before.clone();
+        for step in &self.steps {
+            match step {
+                Step::Say(_) => {}
+                Step::Listen(channel) => {
+                    channels.insert(channel.clone());
+                }
+                Step::Unlisten(Some(channel)) => {
+                    channels.remove(channel);
+                }
+                Step::Unlisten(None) => channels.clear(),
+            }
+        }
+        channels
+    }
+}
+
+impl Step {
+    fn bytes(&self) -> usize {
+        let text = match self {
+            Step::Say(said) => said.0.len() + said.1.len(),
+            Step::Listen(channel) | Step::Unlisten(Some(channel)) => channel.len(),
+            Step::Unlisten(None) => 0,
+        };
+        STEP_BYTES + text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_same_is_said_once_and_going_back_unsays_it() {
+        let memory = Memory::new(1 << 20);
+        let mut notes = NotifyActions::default();
+        let say = |notes: &mut NotifyActions, text: &str| {
+            notes.say(&memory, "c".into(), text.into()).expect("short enough");
+        };
+        say(&mut notes, "one");
+        let place = notes.len();
+        say(&mut notes, "two");
+        say(&mut notes, "one");
+        let texts =
+            |notes: &NotifyActions| notes.said().map(|said| said.1.clone()).collect::<Vec<_>>();
+        assert_eq!(texts(&notes), ["one", "two"]);
+        notes.truncate(place);
+        say(&mut notes, "one");
+        say(&mut notes, "two");
+        assert_eq!(texts(&notes), ["one", "two"]);
+        notes.truncate(0);
+        assert!(notes.is_empty() && notes.held.as_ref().is_some_and(|held| held.bytes() == 0));
+    }
+
+    #[test]
+    fn bounds_are_those_of_postgresql() {
+        let of = |channel: usize, payload: usize| {
+            check(&"c".repeat(channel), &"p".repeat(payload)).map_err(|error| error.message)
+        };
+        assert_eq!(of(0, 0), Err("channel name cannot be empty".into()));
+        assert_eq!(of(64, 8_000), Err("channel name too long".into()));
+        assert_eq!(of(63, 8_000), Err("payload string too long".into()));
+        assert_eq!(of(63, 7_999), Ok(()));
+    }
+}

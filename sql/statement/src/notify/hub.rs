@@ -1,0 +1,267 @@
+//! A node's notification service: writes local notifications, follows the cluster's and deletes old
+//! ones.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use prost::Message;
+use sql_exec::OrSql;
+use sql_schema::{codec, keys};
+use sql_values::error::SqlResult;
+use tokio::sync::Notify;
+use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
+use txn::feed::{Change, FeedBatch, FeedOptions};
+use txn::zone_config::ZoneConfig;
+use txn::{Env, Mutant, Timestamp};
+
+use super::Notification;
+use super::actions::NotifyActions;
+use super::log::Log;
+
+/// Commit time limit for a notifying transaction (N3 of `notify`).
+pub(super) const COMMIT_MAX: Duration = Duration::from_secs(10);
+/// Row retention, and the interval between sweeps.
+const KEPT: Duration = Duration::from_secs(60);
+/// GC TTL of deleted rows. A node partitioned for longer terminates its listeners (N5 of `notify`).
+const GARBAGE_SECONDS: u64 = 600;
+/// Rows that are removed by one transaction.
+const REMOVED: usize = 500;
+/// Target row size in bytes.
+const ROW_BYTES: usize = 1 << 20;
+/// Pause after a failure.
+const AGAIN: Duration = Duration::from_millis(200);
+
+/// Some or all of a transaction's notifications.
+#[derive(Clone, PartialEq, Message)]
+struct Row {
+    #[prost(int32, tag = "1")]
+    pid: i32,
+    #[prost(message, repeated, tag = "2")]
+    said: Vec<StoredMessage>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct StoredMessage {
+    #[prost(string, tag = "1")]
+    channel: String,
+    #[prost(string, tag = "2")]
+    payload: String,
+}
+
+/// Notification state shared by a node's sessions.
+pub struct Hub {
+    db: Db,
+    env: Env,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    log: Log,
+    /// The change feed task is running.
+    follows: bool,
+    /// The sweep task is running.
+    sweeps: bool,
+    /// When this node last used notifications.
+    used: Duration,
+}
+
+impl Hub {
+    /// Creates a hub without listeners.
+    pub(crate) fn new(db: Db, env: Env) -> Arc<Hub> {
+        Arc::new(Hub { db, env, state: Mutex::default() })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        // Nothing panics while it is held.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs `work` with the delivery log locked.
+    pub(super) fn log<T>(&self, work: impl FnOnce(&mut Log) -> T) -> T {
+        work(&mut self.state().log)
+    }
+
+    /// Returns the fraction of the delivery queue in use.
+    pub(crate) fn fullness(&self) -> f64 {
+        self.log(|log| log.fullness())
+    }
+
+    /// Registers a listener and returns its ID and wakeup signal.
+    pub(super) fn enter(&self) -> (u64, Arc<Notify>) {
+        let wake = Arc::<Notify>::default();
+        (self.log(|log| log.enter(wake.clone())), wake)
+    }
+
+    /// Subscribes to channels. The listener receives every notification committed after this
+    /// returns, and none committed before the call (N2 of `notify`).
+    pub(super) async fn listen(
+        self: &Arc<Self>,
+        id: u64,
+        channels: impl Iterator<Item = &String>,
+    ) -> SqlResult<()> {
+        let since = {
+            let mut state = self.state();
+            let since = self.env.clock.now().max(state.log.resolved());
+            channels.for_each(|channel| state.log.listen(id, channel, since));
+            if !std::mem::replace(&mut state.follows, true) {
+                let follow = self.clone().follow(since);
+                self.env.tasks.spawn("notifications", Box::pin(follow));
+            }
+            since
+        };
+        self.keep_clean();
+        if self.env.mutation(Mutant::ListensTooLate) {
+            return Ok(());
+        }
+        // This read pushes later commits above `since`.
+        let (start, end) = span_from(since);
+        let from = since.prev().unwrap_or(since);
+        let mut feed = self.db.subscribe(start..end, from, FeedOptions::default());
+        while feed.resolved() < since {
+            feed.catch_up(since).await.or_sql()?;
+        }
+        Ok(())
+    }
+
+    /// Writes notifications in their transaction, just before its commit (N1 of `notify`).
+    pub(super) async fn write(
+        self: &Arc<Self>,
+        txn: &mut Txn,
+        pid: i32,
+        notes: &NotifyActions,
+        named: impl Fn(&str) -> String,
+    ) -> SqlResult<()> {
+        let now = self.env.clock.now();
+        let id = [self.env.rng.next_u64(), self.env.rng.next_u64()];
+        let (mut row, mut bytes, mut part) = (Row { pid, said: Vec::new() }, 0, 0);
+        let mut said = notes.said().peekable();
+        while let Some((channel, payload)) = said.next().map(|said| &**said) {
+            bytes += channel.len() + payload.len();
+            row.said.push(StoredMessage { channel: named(channel), payload: payload.clone() });
+            if bytes >= ROW_BYTES || said.peek().is_none() {
+                txn.make_room().await.or_sql()?;
+                txn.put(keys::notes(now.wall_ms(), id, part), codec::encode(&row)).or_sql()?;
+                row.said.clear();
+                (bytes, part) = (0, part + 1);
+            }
+        }
+        if part > 0 {
+            // Commit after all notifications received so far, however old the transaction is.
+            txn.commit_after(now);
+            txn.commit_before(CommitDeadline::new(now.saturating_add(COMMIT_MAX)));
+            self.keep_clean();
+        }
+        Ok(())
+    }
+
+    /// Feeds the cluster's notifications into the log while it has listeners.
+    async fn follow(self: Arc<Self>, from: Timestamp) {
+        let (start, end) = span_from(from);
+        let mut feed = self.db.subscribe(start..end, from, FeedOptions::default());
+        loop {
+            let portion = feed.next().await;
+            {
+                let mut state = self.state();
+                match &portion {
+                    Ok(portion) => state.log.hear(notifications(portion), portion.resolved),
+                    // Notifications were garbage-collected, and any listener may have missed some.
+                    Err(TxnError::TooOld) => state.log.lose_all(),
+                    Err(error) => tracing::debug!(%error, "notification feed failed"),
+                }
+                if state.log.is_empty() {
+                    state.follows = false;
+                    return;
+                }
+            }
+            match portion {
+                Ok(portion) => feed.skip_to(span_from(portion.resolved).0),
+                Err(_) => self.env.clock.sleep(AGAIN).await,
+            }
+        }
+    }
+
+    /// Records activity and starts the sweep task if needed.
+    fn keep_clean(self: &Arc<Self>) {
+        let mut state = self.state();
+        state.used = self.env.clock.monotonic();
+        if !std::mem::replace(&mut state.sweeps, true) {
+            self.env.tasks.spawn("old notifications", Box::pin(self.clone().sweep()));
+        }
+    }
+
+    /// Deletes old rows from all nodes, until none of this node's can remain.
+    async fn sweep(self: Arc<Self>) {
+        let mut is_bounded = false;
+        loop {
+            is_bounded = is_bounded || self.bound_garbage().await.is_ok();
+            self.env.clock.sleep(KEPT).await;
+            let began = self.env.clock.monotonic();
+            // The next sweep retries on failure.
+            let is_clean = self.remove().await.is_ok();
+            let mut state = self.state();
+            if is_clean && state.log.is_empty() && state.used + KEPT + COMMIT_MAX < began {
+                state.sweeps = false;
+                return;
+            }
+        }
+    }
+
+    /// Gives notifications a shorter GC TTL than the catalog, unless an operator has set one.
+    async fn bound_garbage(&self) -> Result<(), TxnError> {
+        self.db
+            .run(TxnOptions::default(), |txn| {
+                Box::pin(async move {
+                    let (start, end) = keys::all_notes();
+                    let rule = txn.zone_config(&start).await?.unwrap_or_default();
+                    if rule.garbage_seconds.is_some() {
+                        return Ok(());
+                    }
+                    let rule = ZoneConfig { garbage_seconds: Some(GARBAGE_SECONDS), ..rule };
+                    txn.set_zone_config(start..end, Some(rule)).await
+                })
+            })
+            .await
+    }
+
+    async fn remove(&self) -> Result<(), TxnError> {
+        let old = self.env.clock.now().saturating_sub(KEPT);
+        loop {
+            let removed = self.db.run(TxnOptions::default(), move |txn| {
+                Box::pin(async move {
+                    let (start, end) = (keys::notes_since(0).0, keys::notes_since(old.wall_ms()).0);
+                    let rows = txn.scan(start, end, REMOVED).await?;
+                    let count = rows.len();
+                    rows.into_iter().try_for_each(|row| txn.delete(row.key))?;
+                    Ok::<_, TxnError>(count)
+                })
+            });
+            if removed.await? < REMOVED {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// Returns the span of rows that can commit after `ts`.
+fn span_from(ts: Timestamp) -> (bytes::Bytes, bytes::Bytes) {
+    keys::notes_since(ts.saturating_sub(COMMIT_MAX).wall_ms())
+}
+
+/// Decodes a feed batch, ignoring deletions.
+fn notifications(portion: &FeedBatch) -> impl Iterator<Item = (Timestamp, Notification)> {
+    let said = |change: &Change| {
+        let ts = Timestamp::from_raw(change.ts);
+        let row = change.value.as_ref().map(|value| codec::decode::<Row>(value));
+        let row = row.transpose().unwrap_or_else(|error| {
+            tracing::error!(%error, "failed to decode notification");
+            None
+        });
+        row.into_iter().flat_map(move |Row { pid, said }| {
+            let notification =
+                move |StoredMessage { channel, payload }| Notification { pid, channel, payload };
+            said.into_iter().map(move |said| (ts, notification(said)))
+        })
+    };
+    portion.changes.iter().flat_map(said)
+}

@@ -1,0 +1,153 @@
+//! A session's channel subscriptions.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use tokio::sync::Notify;
+use txn::db::Txn;
+use txn::{Clock, Timestamp};
+
+use super::Notification;
+use super::actions::NotifyActions;
+use super::hub::Hub;
+
+/// Maximum channels per session.
+const CHANNELS_MAX: usize = 10_000;
+/// Maximum wait for a session's own notifications (N4 of `notify`).
+const OWN: Duration = Duration::from_secs(1);
+
+/// A listening session's registration in the node's log.
+struct Subscription {
+    hub: Arc<Hub>,
+    id: u64,
+    wake: Arc<Notify>,
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.hub.log(|log| log.leave(self.id));
+    }
+}
+
+/// A session's subscriptions.
+#[derive(Default)]
+pub struct Listening {
+    database: DatabaseId,
+    ear: Option<Subscription>,
+    channels: BTreeSet<String>,
+    /// The channels after the pending commit. They are already subscribed.
+    planned: Option<BTreeSet<String>>,
+    /// Commit timestamp of the session's last notification to itself.
+    said: Option<Timestamp>,
+}
+
+/// Returns a channel's cluster-wide name. Names never contain a zero byte.
+fn in_cluster(database: DatabaseId, channel: &str) -> String {
+    match database {
+        DatabaseId::FIRST => channel.to_owned(),
+        DatabaseId(id) => format!("{channel}\0{id}"),
+    }
+}
+
+impl Listening {
+    /// Creates an empty subscription set. Channels are per database.
+    pub fn new(database: DatabaseId) -> Self {
+        Listening { database, ..Listening::default() }
+    }
+
+    /// Returns the subscribed channels.
+    pub(crate) fn channels(&self) -> &BTreeSet<String> {
+        &self.channels
+    }
+
+    /// Before a commit, writes its notifications and subscribes to its new channels.
+    pub async fn prepare(
+        &mut self,
+        hub: &Arc<Hub>,
+        txn: &mut Txn,
+        pid: i32,
+        notes: &NotifyActions,
+    ) -> SqlResult<()> {
+        let planned = notes.channels(&self.channels);
+        if planned.len() > CHANNELS_MAX {
+            let text = format!("a session listens on {CHANNELS_MAX} channels at most");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+        }
+        let named = |channel: &str| in_cluster(self.database, channel);
+        let new: Vec<String> = planned.difference(&self.channels).map(|new| named(new)).collect();
+        self.planned = Some(planned);
+        if !new.is_empty() {
+            let ear = self.ear.get_or_insert_with(|| {
+                let (id, wake) = hub.enter();
+                Subscription { hub: hub.clone(), id, wake }
+            });
+            hub.listen(ear.id, new.iter()).await?;
+        }
+        hub.write(txn, pid, notes, named).await
+    }
+
+    /// Records a commit whose notifications the session itself must await.
+    pub fn committed(&mut self, ts: Timestamp, notes: &NotifyActions) {
+        let planned = self.planned.as_ref().unwrap_or(&self.channels);
+        if notes.said().any(|said| planned.contains(&said.0)) {
+            self.said = Some(ts);
+        }
+    }
+
+    /// Applies or discards the transaction's subscription changes.
+    pub fn end(&mut self, committed: bool) {
+        let Some(planned) = self.planned.take() else { return };
+        let (stay, go) = match committed {
+            true => (planned, std::mem::take(&mut self.channels)),
+            false => (std::mem::take(&mut self.channels), planned),
+        };
+        if let Some(ear) = &self.ear {
+            let gone = go.difference(&stay).map(|channel| in_cluster(self.database, channel));
+            ear.hub.log(|log| gone.for_each(|channel| log.unlisten(ear.id, &channel)));
+        }
+        self.channels = stay;
+        if self.channels.is_empty() {
+            self.ear = None;
+        }
+    }
+
+    /// Returns a termination error if the session missed notifications (N5 of `notify`).
+    pub fn lost(&self) -> Option<SqlError> {
+        let ear = self.ear.as_ref()?;
+        if ear.hub.log(|log| log.has(ear.id)) {
+            return None;
+        }
+        let text = "terminating connection because it has missed notifications";
+        let detail =
+            "The session fell too far behind, or its node was partitioned from the cluster.";
+        Some(SqlError::new(SqlState::ADMIN_SHUTDOWN, text).detail(detail))
+    }
+
+    /// Waits for the session's own notifications to arrive.
+    pub async fn settled(&mut self, clock: &Clock) {
+        let (Some(said), Some(ear)) = (self.said.take(), &self.ear) else { return };
+        let heard = async {
+            while !ear.hub.log(|log| log.has_heard(ear.id, said)) {
+                ear.wake.notified().await;
+            }
+        };
+        // After a timeout, they are delivered later.
+        let _ = clock.timeout(OWN, heard).await;
+    }
+
+    /// Returns the next notification for the client.
+    pub fn next(&self) -> Option<Notification> {
+        let ear = self.ear.as_ref()?;
+        let mut next = ear.hub.log(|log| log.next(ear.id))?;
+        next.channel.truncate(next.channel.find('\0').unwrap_or(usize::MAX));
+        Some(next)
+    }
+
+    /// Returns the wakeup signal, if the session is listening.
+    pub fn wake(&self) -> Option<Arc<Notify>> {
+        self.ear.as_ref().map(|ear| ear.wake.clone())
+    }
+}

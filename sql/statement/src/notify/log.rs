@@ -1,0 +1,260 @@
+//! A node's subscriptions and undelivered notifications. Each notification is stored once for all
+//! listeners.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use tokio::sync::Notify;
+use txn::Timestamp;
+
+use super::Notification;
+
+/// Log size limit. Beyond it, the slowest listeners are evicted (N5 of `notify`).
+const KEPT_BYTES: usize = 64 << 20;
+
+/// A notification, and when it was committed.
+struct LogEntry {
+    ts: Timestamp,
+    notification: Notification,
+}
+
+struct Listener {
+    /// The next log position to examine.
+    next: u64,
+    /// Signalled when a notification is available.
+    wake: Arc<Notify>,
+    /// Also signal when the resolved timestamp reaches this.
+    awaits: Option<Timestamp>,
+}
+
+/// The log of received notifications.
+#[derive(Default)]
+pub(super) struct Log {
+    heard: VecDeque<LogEntry>,
+    /// Position of the first retained entry.
+    first: u64,
+    bytes: usize,
+    listeners: BTreeMap<u64, Listener>,
+    last_listener: u64,
+    /// Subscription timestamps, by channel and listener.
+    channels: BTreeMap<String, BTreeMap<u64, Timestamp>>,
+    /// All notifications up to this timestamp have arrived.
+    resolved: Timestamp,
+}
+
+impl Log {
+    /// Registers a listener with no channels.
+    pub(super) fn enter(&mut self, wake: Arc<Notify>) -> u64 {
+        self.last_listener += 1;
+        let listener = Listener { next: self.end(), wake, awaits: None };
+        self.listeners.insert(self.last_listener, listener);
+        self.last_listener
+    }
+
+    /// Unregisters a listener.
+    pub(super) fn leave(&mut self, id: u64) {
+        if let Some(listener) = self.listeners.remove(&id) {
+            listener.wake.notify_one();
+        }
+        self.channels.retain(|_, listeners| {
+            listeners.remove(&id);
+            !listeners.is_empty()
+        });
+        self.forget();
+    }
+
+    /// Returns whether a listener is still registered.
+    pub(super) fn has(&self, id: u64) -> bool {
+        self.listeners.contains_key(&id)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.listeners.is_empty()
+    }
+
+    pub(super) fn resolved(&self) -> Timestamp {
+        self.resolved
+    }
+
+    /// Subscribes a listener to commits on `channel` after `since`.
+    pub(super) fn listen(&mut self, id: u64, channel: &str, since: Timestamp) {
+        if self.has(id) {
+            self.channels.entry(channel.to_owned()).or_default().entry(id).or_insert(since);
+        }
+    }
+
+    /// Unsubscribes a listener from `channel`.
+    pub(super) fn unlisten(&mut self, id: u64, channel: &str) {
+        if let Some(listeners) = self.channels.get_mut(channel) {
+            listeners.remove(&id);
+            if listeners.is_empty() {
+                self.channels.remove(channel);
+            }
+        }
+    }
+
+    fn end(&self) -> u64 {
+        self.first + self.heard.len() as u64
+    }
+
+    fn is_for(&self, id: u64, heard: &LogEntry) -> bool {
+        let since = self.channels.get(&heard.notification.channel).and_then(|of| of.get(&id));
+        since.is_some_and(|since| *since < heard.ts)
+    }
+
+    /// Appends ordered notifications and advances the resolved timestamp.
+    pub(super) fn hear(
+        &mut self,
+        notifications: impl Iterator<Item = (Timestamp, Notification)>,
+        resolved: Timestamp,
+    ) {
+        for (ts, notification) in notifications {
+            let heard = LogEntry { ts, notification };
+            let number = self.end();
+            let wanted = self.channels.get(&heard.notification.channel);
+            for (id, listener) in &mut self.listeners {
+                let since = wanted.and_then(|listeners| listeners.get(id));
+                if since.is_some_and(|since| *since < ts) {
+                    listener.wake.notify_one();
+                } else if listener.next == number {
+                    listener.next += 1;
+                }
+            }
+            self.bytes += heard.notification.bytes();
+            self.heard.push_back(heard);
+            self.forget();
+        }
+        self.resolved = self.resolved.max(resolved);
+        for listener in self.listeners.values_mut() {
+            if listener.awaits.is_some_and(|awaited| awaited <= resolved) {
+                listener.awaits = None;
+                listener.wake.notify_one();
+            }
+        }
+    }
+
+    /// Discards delivered entries and evicts listeners that are too far behind.
+    fn forget(&mut self) {
+        loop {
+            let least = self.listeners.values().map(|listener| listener.next).min();
+            let least = least.unwrap_or(self.end());
+            while self.first < least
+                && let Some(heard) = self.heard.pop_front()
+            {
+                self.bytes -= heard.notification.bytes();
+                self.first += 1;
+            }
+            if self.bytes <= KEPT_BYTES {
+                return;
+            }
+            self.lose(|listener| listener.next == least);
+        }
+    }
+
+    /// Evicts listeners that would miss notifications.
+    fn lose(&mut self, is_lost: impl Fn(&Listener) -> bool) {
+        for (_, listener) in self.listeners.extract_if(.., |_, listener| is_lost(listener)) {
+            listener.wake.notify_one();
+        }
+        let listeners = &self.listeners;
+        self.channels.retain(|_, of| {
+            of.retain(|id, _| listeners.contains_key(id));
+            !of.is_empty()
+        });
+    }
+
+    /// Evicts all listeners.
+    pub(super) fn lose_all(&mut self) {
+        self.lose(|_| true);
+        self.forget();
+    }
+
+    /// Returns a listener's next notification.
+    pub(super) fn next(&mut self, id: u64) -> Option<Notification> {
+        let mut next = self.listeners.get(&id)?.next;
+        let mut found = None;
+        while found.is_none()
+            && let Some(heard) = self.heard.get((next - self.first) as usize)
+        {
+            found = self.is_for(id, heard).then(|| heard.notification.clone());
+            next += 1;
+        }
+        let before = std::mem::replace(&mut self.listeners.get_mut(&id)?.next, next);
+        if before == self.first && next > before {
+            self.forget();
+        }
+        found
+    }
+
+    /// Returns true if `ts` is resolved or the listener is gone. Otherwise schedules a wakeup.
+    pub(super) fn has_heard(&mut self, id: u64, ts: Timestamp) -> bool {
+        match self.listeners.get_mut(&id) {
+            Some(listener) if self.resolved < ts => {
+                listener.awaits = Some(ts);
+                false
+            }
+            _ => true,
+        }
+    }
+
+    /// Returns the fraction of the size limit in use.
+    pub(super) fn fullness(&self) -> f64 {
+        self.bytes as f64 / KEPT_BYTES as f64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(number: u64) -> Timestamp {
+        Timestamp::from_raw(number)
+    }
+
+    fn said(ms: u64, channel: &str, payload: String) -> (Timestamp, Notification) {
+        (at(ms), Notification { pid: 1, channel: channel.into(), payload })
+    }
+
+    fn told(log: &mut Log, id: u64) -> Vec<String> {
+        std::iter::from_fn(|| log.next(id)).map(|heard| heard.payload).collect()
+    }
+
+    #[test]
+    fn everybody_is_told_what_came_later_and_nothing_is_kept_behind_the_last() {
+        let mut log = Log::default();
+        let [a, b] = [(); 2].map(|()| log.enter(Arc::default()));
+        log.listen(a, "x", at(5));
+        log.listen(b, "x", at(7));
+        log.listen(b, "y", at(1));
+        let heard = [(6, "x"), (8, "y"), (9, "x"), (9, "z")];
+        let heard = heard.map(|(ms, channel)| said(ms, channel, format!("{channel}{ms}")));
+        log.hear(heard.into_iter(), at(10));
+        assert_eq!(told(&mut log, a), ["x6", "x9"]);
+        assert_eq!(log.heard.len(), 3, "from y8 on, for b");
+        log.unlisten(b, "x");
+        assert_eq!(told(&mut log, b), ["y8"]);
+        assert_eq!((log.heard.len(), log.bytes), (0, 0));
+        assert!(log.has_heard(a, at(10)) && !log.has_heard(a, at(11)));
+        log.leave(a);
+        log.leave(b);
+        assert!(log.is_empty() && log.channels.is_empty());
+    }
+
+    #[test]
+    fn who_is_too_far_behind_is_lost_and_nobody_else() {
+        let mut log = Log::default();
+        let [slow, quick, other] = [(); 3].map(|()| log.enter(Arc::default()));
+        log.listen(slow, "x", at(1));
+        log.listen(quick, "x", at(1));
+        log.listen(other, "y", at(1));
+        let count = KEPT_BYTES / (1 << 20) + 2;
+        for ms in 0..count {
+            let heard = said(2 + ms as u64, "x", "x".repeat(1 << 20));
+            log.hear([heard].into_iter(), at(2));
+            assert_eq!(told(&mut log, quick).len(), 1);
+        }
+        assert!(!log.has(slow) && log.has(quick) && log.has(other));
+        assert!(log.has_heard(slow, at(1_000)) && log.next(slow).is_none());
+        assert_eq!(log.bytes, 0);
+    }
+}

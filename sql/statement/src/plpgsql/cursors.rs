@@ -1,0 +1,212 @@
+//! OPEN, FETCH, MOVE, CLOSE and loops over a cursor.
+
+use sql_parse::FetchDirection;
+use sql_parse::procedural::{
+    Argument, BoundCursor, Destination, Direction, PathItem, Rows, Step, target_path,
+};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{Datum, SqlType};
+
+use super::loops::{LoopControl, turn};
+use super::values::{Variable, unknown_variable};
+use super::{Flow, Interpreter};
+use crate::context::nested::{Outcome, Wanted};
+use crate::cursors::CursorRows;
+use crate::engine::Shape;
+
+pub(super) fn not_bound() -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, "cursor FOR loop must use a bound cursor variable")
+}
+
+/// Returns the argument expressions in the order of the cursor's parameters.
+pub(super) fn in_order<'a>(
+    name: &str,
+    cursor: &BoundCursor,
+    arguments: &'a [Argument],
+) -> SqlResult<Vec<&'a str>> {
+    let wrong = |text: String| SqlError::new(SqlState::SYNTAX_ERROR, text);
+    let mut ordered = vec![None; cursor.parameters.len()];
+    for (position, (named, value)) in arguments.iter().enumerate() {
+        let at = match named {
+            None => position,
+            Some(named) => {
+                cursor.parameters.iter().position(|(known, _)| known == named).ok_or_else(|| {
+                    wrong(format!("cursor \"{name}\" has no argument named \"{named}\""))
+                })?
+            }
+        };
+        let place = ordered
+            .get_mut(at)
+            .ok_or_else(|| wrong(format!("too many arguments for cursor \"{name}\"")))?;
+        if place.replace(value.as_str()).is_some() {
+            let what = format!("parameter \"{}\" of cursor \"{name}\"", cursor.parameters[at].0);
+            return Err(wrong(format!("value for {what} specified more than once")));
+        }
+    }
+    let ordered: Option<_> = ordered.into_iter().collect();
+    ordered.ok_or_else(|| wrong(format!("not enough arguments for cursor \"{name}\"")))
+}
+
+impl Interpreter<'_, '_> {
+    /// Returns the cursor name that a variable holds.
+    fn cursor_name(&self, variable: &str) -> SqlResult<Option<String>> {
+        match &self.variables[self.place_of(variable)?.variable] {
+            Variable { ty: SqlType::Refcursor, value: Datum::Text(name), .. } => {
+                Ok(Some(name.to_string()))
+            }
+            Variable { ty: SqlType::Refcursor, .. } => Ok(None),
+            _ => {
+                let text = format!("variable \"{variable}\" must be of type cursor or refcursor");
+                Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text))
+            }
+        }
+    }
+
+    fn open_cursor_name(&self, variable: &str) -> SqlResult<String> {
+        self.cursor_name(variable)?.ok_or_else(|| {
+            let text = format!("cursor variable \"{variable}\" is null");
+            SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text)
+        })
+    }
+
+    /// Runs the query of a bound cursor, in the scope of its declaration.
+    pub(super) async fn bound_rows(
+        &mut self,
+        variable: &str,
+        arguments: &[Argument],
+    ) -> SqlResult<(String, Outcome)> {
+        let at = self.place_of(variable)?.variable;
+        let cursor = self.variables[at].cursor.clone().ok_or_else(not_bound)?;
+        let mut parameters = Vec::new();
+        for ((name, ty), value) in
+            cursor.parameters.iter().zip(in_order(variable, &cursor, arguments)?)
+        {
+            let ty = self.type_of(ty).await?;
+            parameters.push(Variable::new(name, ty, self.value(value, Some(ty)).await?.0));
+        }
+        self.label.clone_from(&self.variables[at].name);
+        let later = self.variables.split_off(at);
+        self.declare_all(parameters);
+        let outcome = self.query(&cursor.query, Shape::WithKeys, Wanted::All).await;
+        self.variables.splice(at.., later);
+        self.rename();
+        Ok((cursor.query, outcome?))
+    }
+
+    pub(super) async fn open(
+        &mut self,
+        variable: &str,
+        rows: &Rows,
+        scrolls: bool,
+    ) -> SqlResult<()> {
+        let (name, place) = (self.cursor_name(variable)?, self.place_of(variable)?);
+        let bound = self.variables[place.variable].cursor.as_ref();
+        let scrolls = scrolls && bound.is_none_or(|cursor| cursor.scrolls);
+        let (text, Outcome { plan, rows, held, .. }) = self.rows_of(rows, Shape::WithKeys).await?;
+        let plan = plan.filter(|plan| !plan.columns.is_empty()).ok_or_else(|| {
+            let text = "cannot open a statement without result rows as cursor";
+            SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, text)
+        })?;
+        let (result, is_named) =
+            (CursorRows { text, plan, rows, scrolls, _held: held }, name.is_some());
+        let name = self.cx.open.call_state.lock().cursors.add(name, result)?;
+        if is_named {
+            Ok(())
+        } else {
+            self.store(place, Datum::text(name), SqlType::Refcursor).await
+        }
+    }
+
+    async fn distance(&mut self, text: &str) -> SqlResult<i64> {
+        self.value(text, Some(SqlType::Int4)).await?.0.as_i64().ok_or_else(|| {
+            let text = "relative or absolute cursor position is null";
+            SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text)
+        })
+    }
+
+    pub(super) async fn fetch(
+        &mut self,
+        direction: &Direction,
+        variable: &str,
+        into: Option<&Destination>,
+    ) -> SqlResult<()> {
+        let direction = match direction {
+            Direction::Fixed(direction) => *direction,
+            Direction::Absolute(text) => FetchDirection::Absolute(self.distance(text).await?),
+            Direction::Relative(text) => FetchDirection::RelativeRow(self.distance(text).await?),
+            Direction::Forward(text) => FetchDirection::Relative(self.distance(text).await?),
+            Direction::Backward(text) => FetchDirection::Relative(-self.distance(text).await?),
+        };
+        let targets = into.map_or(&[][..], |into| &into.targets);
+        let count = self.advance(variable, direction, targets).await?;
+        self.note(count as u64)
+    }
+
+    /// Moves a cursor, assigns the first fetched row to `targets`, and returns the row count.
+    async fn advance(
+        &mut self,
+        variable: &str,
+        direction: FetchDirection,
+        targets: &[String],
+    ) -> SqlResult<usize> {
+        let name = self.open_cursor_name(variable)?;
+        let (fetched, result) = {
+            let mut state = self.cx.open.call_state.lock();
+            let cursor = state.cursors.get(&name)?;
+            (cursor.fetch(direction)?, cursor.result.clone())
+        };
+        let columns: Vec<_> =
+            result.plan.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
+        self.put(targets, &columns, fetched.first().map(|at| result.rows[*at].clone())).await?;
+        Ok(fetched.len())
+    }
+
+    pub(super) fn close(&mut self, variable: &str) -> SqlResult<()> {
+        let name = self.open_cursor_name(variable)?;
+        let cursors = &mut self.cx.open.call_state.lock().cursors;
+        cursors.get(&name)?;
+        cursors.open.remove(&name);
+        Ok(())
+    }
+
+    /// FOR over a bound cursor. The loop declares its record variable.
+    pub(super) async fn each_of_cursor(
+        &mut self,
+        label: Option<&str>,
+        targets: &[String],
+        variable: &str,
+        rows: &Rows,
+        steps: &[Step],
+    ) -> SqlResult<Flow> {
+        let at = self.place_of(variable)?.variable;
+        let (before, name) = (self.variables.len(), self.variables[at].value.clone());
+        // A recursive call finds the cursor's name in use by its caller's loop.
+        if self
+            .cursor_name(variable)?
+            .is_some_and(|name| self.cx.open.call_state.lock().cursors.open.contains_key(&name))
+        {
+            self.variables[at].value = Datum::Null;
+        }
+        self.open(variable, rows, true).await?;
+        if let [target] = targets {
+            let Some(PathItem::Name(record)) = target_path(target)?.pop() else {
+                return Err(unknown_variable(target));
+            };
+            self.label = label.unwrap_or_default().to_owned();
+            self.declare(Variable::record(&record))?;
+        }
+        let (mut was_run, mut ended) = (false, Flow::Next);
+        while self.advance(variable, FetchDirection::Relative(1), targets).await? > 0 {
+            was_run = true;
+            if let LoopControl::Over(flow) = turn(self.steps(steps).await?, label) {
+                ended = flow;
+                break;
+            }
+        }
+        self.forget(before);
+        self.close(variable)?;
+        self.variables[at].value = name;
+        self.set_found(was_run)?;
+        Ok(ended)
+    }
+}

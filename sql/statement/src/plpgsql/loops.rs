@@ -1,0 +1,212 @@
+//! Conditions and loops.
+
+use sql_parse::procedural::{Action, Rows, Step};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{Array, Datum, SqlType};
+
+use super::values::Variable;
+use super::{Flow, Interpreter};
+use crate::engine::Shape;
+
+/// Whether a loop continues after an iteration.
+pub(super) enum LoopControl {
+    Again,
+    Over(Flow),
+}
+
+pub(super) fn turn(flow: Flow, label: Option<&str>) -> LoopControl {
+    let is_own = |name: &Option<String>| name.as_deref().is_none_or(|name| Some(name) == label);
+    match flow {
+        Flow::Next => LoopControl::Again,
+        Flow::Continue(name) if is_own(&name) => LoopControl::Again,
+        Flow::Exit(name) if is_own(&name) => LoopControl::Over(Flow::Next),
+        flow => LoopControl::Over(flow),
+    }
+}
+
+impl Interpreter<'_, '_> {
+    /// Evaluates a condition, treating NULL as false.
+    pub(super) async fn holds(&mut self, condition: &str) -> SqlResult<bool> {
+        Ok(self.value(condition, Some(SqlType::Bool)).await?.0 == Datum::Bool(true))
+    }
+
+    pub(super) async fn holds_if(&mut self, condition: Option<&str>) -> SqlResult<bool> {
+        match condition {
+            Some(condition) => self.holds(condition).await,
+            None => Ok(true),
+        }
+    }
+
+    pub(super) async fn case(
+        &mut self,
+        value: Option<&str>,
+        branches: &[(Vec<String>, Vec<Step>)],
+        otherwise: Option<&[Step]>,
+    ) -> SqlResult<Flow> {
+        /// The internal variable that holds the CASE operand.
+        const VALUE: &str = "__Case__Variable__";
+        let before = self.variables.len();
+        if let Some(value) = value {
+            let (value, ty) = self.value(value, None).await?;
+            self.declare(Variable::new(VALUE, ty, value))?;
+        }
+        for (values, steps) in branches {
+            for wanted in values {
+                let condition = match value {
+                    Some(_) => format!("\"{VALUE}\" = ({wanted})"),
+                    None => wanted.clone(),
+                };
+                if self.holds(&condition).await? {
+                    self.forget(before);
+                    return self.steps(steps).await;
+                }
+            }
+        }
+        self.forget(before);
+        match otherwise {
+            Some(steps) => self.steps(steps).await,
+            None => {
+                let error = SqlError::new(SqlState("20000"), "case not found");
+                Err(error.hint("CASE statement is missing ELSE part."))
+            }
+        }
+    }
+
+    /// LOOP, and WHILE.
+    pub(super) async fn endless(
+        &mut self,
+        label: Option<&str>,
+        condition: Option<&String>,
+        steps: &[Step],
+    ) -> SqlResult<Flow> {
+        while self.holds_if(condition.map(String::as_str)).await? {
+            self.cx.session.interrupt.spend(1)?;
+            if let LoopControl::Over(flow) = turn(self.steps(steps).await?, label) {
+                return Ok(flow);
+            }
+        }
+        Ok(Flow::Next)
+    }
+
+    /// Evaluates a loop bound or step.
+    async fn bound(&mut self, text: &str, what: &str) -> SqlResult<i64> {
+        match self.value(text, Some(SqlType::Int4)).await?.0 {
+            Datum::Int4(number) => Ok(number.into()),
+            _ => {
+                let text = format!("{what} of FOR loop cannot be null");
+                Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text))
+            }
+        }
+    }
+
+    /// FOR … IN from .. to.
+    pub(super) async fn count(&mut self, action: &Action) -> SqlResult<Flow> {
+        let Action::Count { label, variable, is_reverse, bounds, step, steps } = action else {
+            return Err(SqlError::internal("expected an integer FOR loop"));
+        };
+        let from = self.bound(&bounds[0], "lower bound").await?;
+        let to = self.bound(&bounds[1], "upper bound").await?;
+        let by = match step {
+            Some(step) => self.bound(step, "BY value").await?,
+            None => 1,
+        };
+        if by <= 0 {
+            let text = "BY value of FOR loop must be greater than zero";
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+        }
+        let by = if *is_reverse { -by } else { by };
+        let is_within = |at: i64| if *is_reverse { at >= to } else { at <= to };
+        let before = self.variables.len();
+        self.label = label.clone().unwrap_or_default();
+        self.declare(Variable::new(variable, SqlType::Int4, Datum::Null))?;
+        let (mut at, mut was_run, mut ended) = (from, false, Flow::Next);
+        while is_within(at) {
+            was_run = true;
+            self.variables[before].value = i32::try_from(at).map_or(Datum::Null, Datum::Int4);
+            if let LoopControl::Over(flow) = turn(self.steps(steps).await?, label.as_deref()) {
+                ended = flow;
+                break;
+            }
+            at += by;
+        }
+        self.forget(before);
+        self.set_found(was_run)?;
+        Ok(ended)
+    }
+
+    /// FOR … IN rows.
+    pub(super) async fn each(
+        &mut self,
+        label: Option<&str>,
+        targets: &[String],
+        rows: &Rows,
+        steps: &[Step],
+    ) -> SqlResult<Flow> {
+        if let Rows::Cursor(cursor, _) = rows {
+            return Box::pin(self.each_of_cursor(label, targets, cursor, rows, steps)).await;
+        }
+        let outcome = self.rows_of(rows, Shape::Plain).await?.1;
+        let (columns, rows) = (outcome.columns, outcome.rows);
+        let was_run = !rows.is_empty();
+        let mut ended = Flow::Next;
+        if !was_run {
+            self.put(targets, &columns, None).await?;
+        }
+        for row in rows {
+            self.put(targets, &columns, Some(row)).await?;
+            if let LoopControl::Over(flow) = turn(self.steps(steps).await?, label) {
+                ended = flow;
+                break;
+            }
+        }
+        self.set_found(was_run)?;
+        Ok(ended)
+    }
+
+    /// FOREACH.
+    pub(super) async fn elements(
+        &mut self,
+        label: Option<&str>,
+        targets: &[String],
+        (array, slice): &(String, usize),
+        steps: &[Step],
+    ) -> SqlResult<Flow> {
+        let (array, ty) = self.value(array, None).await?;
+        let element = ty.element();
+        let (Datum::Array(array), Some(element)) = (array, element) else {
+            let text = match element {
+                Some(_) => "FOREACH expression must not be null",
+                None => "FOREACH expression must yield an array, not type ",
+            };
+            let ty = if element.is_some() { String::new() } else { ty.name() };
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, format!("{text}{ty}")));
+        };
+        let mut ended = Flow::Next;
+        let dimensions = array.dimensions(1).into_owned();
+        let Some(outer) = dimensions.len().checked_sub(*slice) else {
+            let text = format!(
+                "slice dimension ({slice}) is out of the valid range 0..{}",
+                dimensions.len()
+            );
+            return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, text));
+        };
+        let size: usize =
+            dimensions[outer..].iter().map(|dimension| dimension.len as usize).product();
+        for values in array.chunks(size.max(1)) {
+            let (value, ty) = match slice {
+                0 => (values[0].clone(), element),
+                _ => (
+                    Datum::Array(Array::shaped(values.to_vec(), dimensions[outer..].to_vec())?),
+                    ty,
+                ),
+            };
+            self.put_value(targets, value, ty).await?;
+            if let LoopControl::Over(flow) = turn(self.steps(steps).await?, label) {
+                ended = flow;
+                break;
+            }
+        }
+        self.set_found(!array.is_empty())?;
+        Ok(ended)
+    }
+}

@@ -1,0 +1,225 @@
+//! Static and dynamic SQL statements in PL/pgSQL.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::TableId;
+use sql_catalog::function::Body;
+use sql_parse::procedural::{Destination, Rows, call_arguments};
+use sql_parse::{Parsed, QueryKind, Statement};
+use sql_plan::Node;
+use sql_planner::bind::Arguments;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{Datum, SqlType};
+
+use super::Interpreter;
+use crate::call_state::Location;
+use crate::context::nested::{self, Outcome, Wanted};
+use crate::engine::Shape;
+
+fn more_than_one_row() -> SqlError {
+    let error = SqlError::new(SqlState("P0003"), "query returned more than one row");
+    error.hint("Make sure the query returns a single row, or use LIMIT 1.")
+}
+
+impl Interpreter<'_, '_> {
+    /// Parses a statement once for each call of the function.
+    pub(super) fn parsed(&mut self, text: &str) -> SqlResult<Arc<Parsed>> {
+        if let Some(known) = self.parsed.get(text) {
+            return Ok(known.clone());
+        }
+        let mut all = sql_parse::parse(text)?;
+        let (Some(only), true) = (all.pop(), all.is_empty()) else {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "one statement was expected"));
+        };
+        let only = Arc::new(only);
+        self.parsed.insert(text.to_owned(), only.clone());
+        Ok(only)
+    }
+
+    /// Runs a static statement, which appears in the context of errors.
+    pub(super) async fn query(
+        &mut self,
+        text: &str,
+        shape: Shape,
+        wanted: Wanted,
+    ) -> SqlResult<Outcome> {
+        let parsed = self.parsed(text)?;
+        let frame = self.cx.open.call_state.push(Location::Statement(text.to_owned()));
+        self.run_parsed(&parsed, shape, wanted).await.map_err(|error| frame.locate(error))
+    }
+
+    /// Runs a statement with the variables as its parameters.
+    pub(super) async fn run_parsed(
+        &mut self,
+        parsed: &Parsed,
+        shape: Shape,
+        wanted: Wanted,
+    ) -> SqlResult<Outcome> {
+        let resolved = self
+            .variables
+            .iter()
+            .map(|variable| variable.alias_of.map_or(variable, |at| &self.variables[at]));
+        let (types, params): (Vec<SqlType>, Vec<Datum>) =
+            resolved.map(|variable| (variable.ty, variable.value.clone())).unzip();
+        let before = self.cx.arguments.replace(self.names.clone());
+        let result = Box::pin(nested::run(self.cx, parsed, shape, (&types, &params), wanted)).await;
+        self.cx.arguments = before;
+        result
+    }
+
+    /// Runs a static statement, with or without INTO.
+    pub(super) async fn sql(&mut self, text: &str, into: Option<&Destination>) -> SqlResult<()> {
+        let kind = match &self.parsed(text)?.statement {
+            Statement::Query(query) => Some(query.kind),
+            _ => None,
+        };
+        let is_select = kind == Some(QueryKind::Select);
+        let wanted = match into {
+            Some(into) if is_select && !into.is_strict => Wanted::First(1),
+            None if kind != Some(QueryKind::Call) => Wanted::Count,
+            _ => Wanted::First(2),
+        };
+        let outcome = self.query(text, Shape::Plain, wanted).await?;
+        if kind == Some(QueryKind::Call) && into.is_none() {
+            return Box::pin(self.assign_outputs(text, outcome)).await;
+        }
+        if is_select && into.is_none() {
+            let text = "query has no destination for result data";
+            let hint = "If you want to discard the results of a SELECT, use PERFORM instead.";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).hint(hint));
+        }
+        if outcome.rows.len() > 1 {
+            return Err(more_than_one_row());
+        }
+        self.count = outcome.count;
+        if kind.is_some() {
+            self.set_found(outcome.count > 0)?;
+        }
+        self.take(outcome, into).await
+    }
+
+    /// Assigns the output parameters of a procedure to the variables that were its arguments.
+    async fn assign_outputs(&mut self, text: &str, mut outcome: Outcome) -> SqlResult<()> {
+        let (Some(plan), Some(row)) = (&outcome.plan, outcome.rows.pop()) else { return Ok(()) };
+        let mut node = &plan.root;
+        while let Node::Project(project) = node {
+            node = &project.input;
+        }
+        let called = match node {
+            Node::TableFunction(node) => node.calls.first(),
+            _ => None,
+        };
+        let group = called.and_then(|call| match call.function.body {
+            Body::UserFunction(written) => {
+                self.cx.open.catalog.known_by_id(TableId(written.group)).cloned()
+            }
+            _ => None,
+        });
+        let routine =
+            group.as_ref().zip(called).and_then(|(group, call)| group.routine(call.function.oid));
+        let routine = routine.ok_or_else(|| SqlError::internal("CALL without a procedure"))?;
+        let arguments = call_arguments(text)?;
+        let outputs = routine
+            .parameters
+            .iter()
+            .enumerate()
+            .filter(|(_, parameter)| parameter.mode.is_output());
+        for ((at, parameter), (value, (_, ty))) in outputs.zip(row.into_iter().zip(outcome.columns))
+        {
+            let positional = arguments.get(at).filter(|(name, _)| name.is_none());
+            let named =
+                || arguments.iter().find(|(name, _)| name.as_ref() == Some(&parameter.name));
+            let Some((_, target)) =
+                positional.or_else(named).filter(|(_, target)| self.place_of(target).is_ok())
+            else {
+                let text = format!(
+                    "procedure parameter \"{}\" is an output parameter but corresponding argument \
+                     is not writable",
+                    parameter.name
+                );
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+            };
+            self.put_value(std::slice::from_ref(target), value, ty).await?;
+        }
+        Ok(())
+    }
+
+    /// Assigns the first row to the targets of INTO.
+    async fn take(&mut self, outcome: Outcome, into: Option<&Destination>) -> SqlResult<()> {
+        let Some(into) = into else { return Ok(()) };
+        match outcome.rows.len() {
+            0 if outcome.columns.is_empty() => {
+                let text = "INTO used with a command that cannot return data";
+                Err(SqlError::new(SqlState::SYNTAX_ERROR, text))
+            }
+            0 if into.is_strict => Err(SqlError::new(SqlState("P0002"), "query returned no rows")),
+            2.. if into.is_strict => Err(SqlError { hint: None, ..more_than_one_row() }),
+            _ => self.put(&into.targets, &outcome.columns, outcome.rows.into_iter().next()).await,
+        }
+    }
+
+    /// EXECUTE.
+    pub(super) async fn execute(
+        &mut self,
+        text: &str,
+        using: &[String],
+        into: Option<&Destination>,
+    ) -> SqlResult<()> {
+        let wanted = if into.is_some() { Wanted::All } else { Wanted::Count };
+        let outcome = self.dynamic(text, using, Shape::Plain, wanted).await?.1;
+        self.count = outcome.count;
+        self.take(outcome, into).await
+    }
+
+    /// Runs the statements of a string, and returns the string and the last outcome. They see the
+    /// USING parameters and the transition tables, but no variables.
+    async fn dynamic(
+        &mut self,
+        text: &str,
+        using: &[String],
+        shape: Shape,
+        wanted: Wanted,
+    ) -> SqlResult<(String, Outcome)> {
+        let Some(text) = self.text_of(text).await? else {
+            let text = "query string argument of EXECUTE is null";
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text));
+        };
+        let (mut types, mut params, mut tables) = (Vec::new(), Vec::new(), Vec::new());
+        for value in using {
+            let (value, ty) = self.value(value, None).await?;
+            types.push(ty);
+            params.push(value);
+        }
+        for table in self.variables.iter().filter(|variable| variable.is_table) {
+            tables.push((table.name.clone(), params.len()));
+            types.push(table.ty);
+            params.push(table.value.clone());
+        }
+        let statements = sql_parse::parse(&text)?;
+        let frame = self.cx.open.call_state.push(Location::Statement(text.clone()));
+        let mut cx = self.cx.as_role(None);
+        let names = vec![String::new(); params.len()];
+        cx.arguments = Some(Arc::new(Arguments { names, tables, ..Arguments::default() }));
+        let held = cx.memory().reserve();
+        let mut last =
+            Outcome { plan: None, columns: Vec::new(), rows: Vec::new(), count: 0, held };
+        for statement in &statements {
+            let done = nested::run(&mut cx, statement, shape.clone(), (&types, &params), wanted);
+            last = Box::pin(done).await.map_err(|error| frame.locate(error))?;
+        }
+        Ok((text, last))
+    }
+
+    /// Returns the query text and the rows of a loop, a cursor or RETURN QUERY.
+    pub(super) async fn rows_of(
+        &mut self,
+        rows: &Rows,
+        shape: Shape,
+    ) -> SqlResult<(String, Outcome)> {
+        match rows {
+            Rows::Query(text) => Ok((text.clone(), self.query(text, shape, Wanted::All).await?)),
+            Rows::Execute(text, using) => self.dynamic(text, using, shape, Wanted::All).await,
+            Rows::Cursor(name, arguments) => Box::pin(self.bound_rows(name, arguments)).await,
+        }
+    }
+}

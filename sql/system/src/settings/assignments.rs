@@ -1,0 +1,155 @@
+//! Settings that functions change while a statement runs: by `set_config`, SET or a SET clause.
+//!
+//! The running statement borrows the session's settings, so the changes are kept in a list. Nested
+//! statements run with the list applied to a copy; the session applies it when the statement ends.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use sql_catalog::function::SettingChange;
+use sql_values::error::SqlResult;
+
+use super::{Change, Settings};
+
+/// The setting that switches off foreign keys and ordinary triggers. Only superusers may set it.
+pub const REPLICATION_ROLE: &str = "session_replication_role";
+
+/// A validated change of one setting.
+#[derive(Clone)]
+pub struct Assignment {
+    change: SettingChange,
+    /// For a change of role: whether a schema has the new role's name.
+    has_user_schema: Option<bool>,
+    /// Increases with each assignment of the transaction.
+    number: u64,
+}
+
+impl Assignment {
+    /// Creates an assignment. For a role change, `has_user_schema` says if `$user` then exists.
+    pub fn new(change: SettingChange, has_user_schema: Option<bool>) -> Self {
+        Assignment { change, has_user_schema, number: 0 }
+    }
+
+    /// Applies the change and returns the parameter status to report to the client.
+    pub fn apply(&self, settings: &mut Settings) -> SqlResult<Option<Change>> {
+        let SettingChange { name, value, local } = &self.change;
+        if !Settings::is_role(name) {
+            return settings.set(name, value.as_deref(), *local);
+        }
+        settings.set_role(name, value.as_deref().filter(|role| *role != "none"), *local);
+        settings.set_schema_of_user(self.has_user_schema);
+        Ok(None)
+    }
+}
+
+#[derive(Default)]
+struct State {
+    list: Vec<Assignment>,
+    /// The session's settings. Meaningful only while `list` is not empty.
+    base: Settings,
+    /// `base` with `list` applied, if that has been computed.
+    current: Option<Arc<Settings>>,
+    count: u64,
+}
+
+impl State {
+    fn current(&mut self) -> SqlResult<&mut Arc<Settings>> {
+        Ok(match &mut self.current {
+            Some(current) => current,
+            none => {
+                let mut settings = self.base.clone();
+                for assignment in &self.list {
+                    assignment.apply(&mut settings)?;
+                }
+                none.insert(Arc::new(settings))
+            }
+        })
+    }
+}
+
+/// The assignments of a statement and the functions that it calls. Clones share one list.
+#[derive(Clone, Default)]
+pub struct Assignments(Arc<Mutex<Option<Box<State>>>>);
+
+impl Assignments {
+    fn state(&self) -> MutexGuard<'_, Option<Box<State>>> {
+        // Nothing panics while it is held.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds an assignment and returns the value as SHOW displays it. `settings` are the caller's.
+    pub fn add(&self, settings: &Settings, new: Assignment) -> SqlResult<String> {
+        let mut state = self.state();
+        let state = state.get_or_insert_default();
+        if state.list.is_empty() {
+            (state.base, state.current) = (settings.clone(), None);
+        }
+        let current = Arc::make_mut(state.current()?);
+        new.apply(current)?;
+        let SettingChange { name, local, .. } = &new.change;
+        let shown = current.get(name).unwrap_or_default();
+        // One call for each of many rows leaves only one entry.
+        state.list.retain(|old| old.change.local != *local || old.change.name != *name);
+        state.count += 1;
+        state.list.push(Assignment { number: state.count, ..new });
+        Ok(shown)
+    }
+
+    /// Returns the settings now in effect, or none if they are the session's.
+    pub fn current(&self) -> SqlResult<Option<Arc<Settings>>> {
+        let mut state = self.state();
+        let changed = state.as_mut().filter(|state| !state.list.is_empty());
+        changed.map(|state| state.current().cloned()).transpose()
+    }
+
+    /// Returns the value of a setting, or none if the session's settings are in effect.
+    pub fn shown(&self, name: &str) -> Option<String> {
+        self.current().ok()??.get(name)
+    }
+
+    /// Identifies the latest assignment that is still in effect.
+    pub fn latest(&self) -> Option<u64> {
+        Some(self.state().as_ref()?.list.last()?.number)
+    }
+
+    /// Ends a function with SET clauses. The settings that they name return to their state in
+    /// `before`, unless the function changed them for the session.
+    pub fn end_clauses(&self, clauses: &[(String, String)], before: Vec<Assignment>) {
+        let is_scoped = |Assignment { change, .. }: &Assignment| {
+            change.local && clauses.iter().any(|(name, _)| name.eq_ignore_ascii_case(&change.name))
+        };
+        let mut list = self.so_far();
+        list.retain(|assignment| !is_scoped(assignment));
+        list.extend(before.into_iter().filter(is_scoped));
+        list.sort_by_key(|assignment| assignment.number);
+        self.replace(list);
+    }
+
+    /// Returns a copy of the list.
+    pub fn so_far(&self) -> Vec<Assignment> {
+        self.state().as_ref().map_or_else(Vec::new, |state| state.list.clone())
+    }
+
+    /// Replaces the list with an earlier copy, and returns it.
+    pub fn replace(&self, earlier: Vec<Assignment>) -> Vec<Assignment> {
+        let Some(state) = &mut *self.state() else { return Vec::new() };
+        state.current = None;
+        std::mem::replace(&mut state.list, earlier)
+    }
+}
+
+impl Settings {
+    /// True if `session_replication_role` is `replica`.
+    pub fn is_replica(&self) -> bool {
+        let mut maps = [&self.local, &self.session, &self.start].into_iter();
+        maps.find_map(|map| map.get(REPLICATION_ROLE)).is_some_and(|role| role == "replica")
+    }
+
+    /// Returns a copy in whose search path `$user` means `user`.
+    pub fn with_path_of(&self, user: &str, has_schema: bool) -> Settings {
+        let mut settings = self.clone();
+        (settings.present.role, settings.has_schema) = (Some(user.into()), Some(has_schema));
+        settings.present.search_path = settings.search_path().into();
+        (settings.present.role, settings.has_schema) = (self.present.role.clone(), self.has_schema);
+        settings
+    }
+}

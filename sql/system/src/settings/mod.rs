@@ -1,0 +1,669 @@
+//! Session settings: the PostgreSQL parameters that clients set or read.
+//!
+//! Changes are transactional and roll back with savepoints. SET LOCAL lasts until the transaction
+//! ends. [`KNOWN`] documents each setting's meaning in Meridian.
+
+mod assignments;
+mod keepalive;
+mod list;
+mod stored;
+mod value;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sql_parse::{IsolationLevel, Name, TEMPORARY_SCHEMA};
+use sql_planner::DisabledOptimization;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::identifier::{quoted_identifier, schemas_in_path};
+use sql_values::memory::DEFAULT_STATEMENT_BYTES;
+use sql_values::types::TextStyle;
+
+use list::{KNOWN, Kind, SettingDef, Unit};
+use value::{AMOUNT_MAX, LEVELS};
+
+pub use assignments::{Assignment, Assignments, REPLICATION_ROLE};
+pub use keepalive::Keepalive;
+pub use value::{level_name, level_named};
+
+/// Minimum statement memory regardless of `work_mem`, which can be tiny in PostgreSQL because its
+/// operators spill to disk.
+const LEAST_STATEMENT_BYTES: usize = 16 << 20;
+/// Maximum custom settings (`app.user`) per session.
+const MAX_CUSTOM: usize = 1_000;
+/// Longest value of a setting.
+const MAX_VALUE: usize = 64 << 10;
+
+/// A name and value to report to the client.
+pub type Change = (String, String);
+
+/// A row of `pg_settings`.
+pub(crate) struct Described {
+    pub(crate) name: &'static str,
+    /// In its base unit, as `boot` and `reset`.
+    pub(crate) setting: String,
+    pub(crate) unit: Option<&'static str>,
+    pub(crate) context: &'static str,
+    pub(crate) vartype: &'static str,
+    pub(crate) source: &'static str,
+    pub(crate) range: Option<(i64, i64)>,
+    pub(crate) values: &'static [&'static str],
+    pub(crate) boot: String,
+    pub(crate) reset: String,
+}
+
+/// The settings of a session.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// RESET values that differ from the built-in defaults.
+    start: BTreeMap<String, String>,
+    /// The source of each value in `start` that is a default of the role or the database.
+    sources: BTreeMap<String, &'static str>,
+    session: BTreeMap<String, String>,
+    local: BTreeMap<String, String>,
+    /// The session's values before the present transaction changed any.
+    before: Option<BTreeMap<String, String>>,
+    /// The login user.
+    user: String,
+    /// Whether the `$user` schema exists, if known.
+    has_schema: Option<bool>,
+    present: ParsedSettings,
+}
+
+/// Parsed values that every statement needs, recomputed when a setting changes.
+#[derive(Clone, Debug, Default)]
+pub struct ParsedSettings {
+    /// Text formatting options.
+    pub style: TextStyle,
+    /// The time zone, as an IANA name.
+    pub time_zone: Arc<str>,
+    /// The client's `application_name`.
+    pub application: Arc<str>,
+    /// Schemas in which unqualified names are looked up.
+    pub search_path: Arc<[String]>,
+    /// The session's temporary schema, if it has one.
+    pub temporary: Option<Arc<str>>,
+    /// Incremented when temporary objects are created or dropped, which can change name resolution.
+    pub shadows: u64,
+    /// Bytes that a statement may hold.
+    pub work_mem: usize,
+    /// How long a statement may take.
+    pub statement_timeout: Option<Duration>,
+    /// How long a statement waits for a lock.
+    pub lock_timeout: Option<Duration>,
+    /// How long the client may be silent in a transaction.
+    pub idle_in_transaction_timeout: Option<Duration>,
+    /// The options of the client's socket.
+    pub keepalive: Keepalive,
+    /// The role from SET SESSION AUTHORIZATION.
+    pub session_role: Option<Arc<str>>,
+    /// The role from SET ROLE.
+    pub role: Option<Arc<str>>,
+    /// A schema change commits the open transaction and runs in its own.
+    pub autocommit_before_ddl: bool,
+    /// Acknowledge a commit only once no later transaction can be ordered before it.
+    pub commit_wait: bool,
+    /// Optimizations disabled by `debug_plan_without`.
+    pub without: Option<DisabledOptimization>,
+    /// Default transaction modes.
+    pub modes: Modes,
+}
+
+/// A savepoint's copy of the settings.
+#[derive(PartialEq, Eq)]
+pub struct Saved {
+    session: BTreeMap<String, String>,
+    local: BTreeMap<String, String>,
+}
+
+impl Saved {
+    /// Bytes of its names and values.
+    pub fn size(&self) -> usize {
+        self.session.iter().chain(&self.local).map(|(name, value)| name.len() + value.len()).sum()
+    }
+}
+
+/// How a transaction runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Modes {
+    /// It may not write.
+    pub read_only: bool,
+    /// The isolation level.
+    pub isolation: IsolationLevel,
+    /// DEFERRABLE, which causes no wait in Meridian.
+    pub deferrable: bool,
+}
+
+/// Formats a Boolean setting.
+pub fn on_or_off(value: bool) -> &'static str {
+    if value { "on" } else { "off" }
+}
+
+impl ParsedSettings {
+    /// Resolves `pg_temp` to the session's temporary schema.
+    pub fn schema_said<'s>(&'s self, schema: &'s str) -> &'s str {
+        match &self.temporary {
+            Some(own) if schema == TEMPORARY_SCHEMA => own,
+            _ => schema,
+        }
+    }
+
+    /// The schemas in which a name is looked up.
+    pub fn schemas_of(&self, name: &Name) -> Vec<String> {
+        match &name.schema {
+            Some(schema) => vec![self.schema_said(schema).to_owned()],
+            None => self.search_path.to_vec(),
+        }
+    }
+}
+
+impl Default for Modes {
+    fn default() -> Self {
+        Modes { read_only: false, isolation: IsolationLevel::Serializable, deferrable: false }
+    }
+}
+
+impl Settings {
+    /// Creates settings from startup parameters, rejecting unknown ones.
+    pub fn new(user: &str, startup: &[(String, String)]) -> SqlResult<Self> {
+        let mut settings = Settings { user: user.to_owned(), ..Settings::default() };
+        settings.start.insert("session_authorization".into(), user.into());
+        for (name, value) in startup {
+            let key = canonical(name);
+            let value = check(&key, value, settings.get(&key).as_deref())?;
+            settings.start.insert(key, value);
+        }
+        settings.derive();
+        Ok(settings)
+    }
+
+    /// Returns a copy with `schema` first in the search path.
+    pub fn with_schema_first(&self, schema: &str) -> SqlResult<Self> {
+        let mut settings = self.clone();
+        let path = self.get("search_path").unwrap_or_default();
+        let path = match path.trim() {
+            "" => quoted_identifier(schema),
+            path => format!("{}, {path}", quoted_identifier(schema)),
+        };
+        settings.local.insert("search_path".into(), path);
+        settings.derive();
+        Ok(settings)
+    }
+
+    /// A setting's value.
+    pub fn get(&self, name: &str) -> Option<String> {
+        let key = canonical(name);
+        let maps = [&self.local, &self.session, &self.start];
+        let value = maps.into_iter().find_map(|map| map.get(&key)).cloned();
+        value.or_else(|| find(&key).map(|known| known.default.to_owned()))
+    }
+
+    fn is_on(&self, name: &str) -> bool {
+        self.get(name).as_deref() == Some("on")
+    }
+
+    /// Returns a timeout, or `None` if it is disabled.
+    fn time(&self, name: &str) -> Option<Duration> {
+        let millis = value::in_base(Unit::Time, &self.get(name)?)?;
+        (millis > 0).then(|| Duration::from_millis(millis))
+    }
+
+    /// Returns a memory setting in bytes.
+    fn bytes(&self, name: &str) -> usize {
+        let kib = self.get(name).and_then(|value| value::in_base(Unit::Memory, &value));
+        kib.and_then(|kib| usize::try_from(kib).ok()?.checked_mul(1 << 10))
+            .unwrap_or(DEFAULT_STATEMENT_BYTES)
+    }
+
+    /// Sets a value, or resets it given `None`. Returns the change to report.
+    pub fn set(
+        &mut self,
+        name: &str,
+        value: Option<&str>,
+        local: bool,
+    ) -> SqlResult<Option<Change>> {
+        let key = canonical(name);
+        let kept = self.assignable(name, value)?;
+        let old = self.get(&key);
+        self.before.get_or_insert_with(|| self.session.clone());
+        if !self.start.contains_key(&key) && find(&key).is_none() {
+            // As in PostgreSQL, a custom setting stays defined, but empty, after a rollback or
+            // reset.
+            Self::check_room(self.start.len())?;
+            self.start.insert(key.clone(), String::new());
+        }
+        if local {
+            self.local.insert(key.clone(), kept);
+        } else {
+            self.local.remove(&key);
+            match value {
+                Some(_) => self.session.insert(key.clone(), kept),
+                None => self.session.remove(&key),
+            };
+        }
+        self.derive();
+        Ok(self.change(&key, old))
+    }
+
+    /// Validates and normalizes a value. `None` yields the session's initial value.
+    pub fn checked(&self, name: &str, value: Option<&str>) -> SqlResult<String> {
+        let key = canonical(name);
+        match (value, self.start.get(&key), find(&key)) {
+            (Some(value), ..) => check(&key, value, self.get(&key).as_deref()),
+            (None, Some(first), _) => Ok(first.clone()),
+            (None, None, Some(known)) => Ok(known.default.to_owned()),
+            (None, None, None) => check(&key, "", None),
+        }
+    }
+
+    /// Like `checked`, but rejects transaction modes, which [`Settings::set`] does not store.
+    fn assignable(&self, name: &str, value: Option<&str>) -> SqlResult<String> {
+        match canonical(name) {
+            key if Self::is_of_transaction(&key) => {
+                Err(SqlError::unsupported(format!("setting {key} by set_config")))
+            }
+            _ => self.checked(name, value),
+        }
+    }
+
+    /// Fails with 54000 at the limit on custom settings.
+    fn check_room(values: usize) -> SqlResult<()> {
+        match values < MAX_CUSTOM {
+            true => Ok(()),
+            false => Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many settings")),
+        }
+    }
+
+    /// A setting's name as SHOW writes it.
+    pub fn name_of(name: &str) -> String {
+        let key = canonical(name);
+        find(&key).map_or(key, |known| known.name.to_owned())
+    }
+
+    /// Returns whether the setting changes the session's role.
+    pub fn is_role(name: &str) -> bool {
+        matches!(name, "role" | "session_authorization")
+    }
+
+    /// Returns whether the setting is a transaction mode.
+    pub fn is_of_transaction(name: &str) -> bool {
+        ["transaction_read_only", "transaction_isolation", "transaction_deferrable"].contains(&name)
+    }
+
+    /// Returns the value of a transaction mode setting.
+    pub fn of_transaction(&self, name: &str, modes: Modes) -> Option<String> {
+        match canonical(name).as_str() {
+            "transaction_isolation" => Some(level_name(modes.isolation).to_owned()),
+            "transaction_read_only" => Some(on_or_off(modes.read_only).to_owned()),
+            "transaction_deferrable" => Some(on_or_off(modes.deferrable).to_owned()),
+            _ => None,
+        }
+    }
+
+    /// Returns whether `client_min_messages` admits the notice.
+    pub fn wants(&self, notice: &SqlError) -> bool {
+        let least = self.get("client_min_messages").unwrap_or_default();
+        match least.as_str() {
+            // RAISE has applied the setting that was in effect when it ran.
+            _ if notice.object.as_ref().is_some_and(|object| object.severity.is_some()) => true,
+            "error" => false,
+            "warning" => notice.is_warning(),
+            _ => true,
+        }
+    }
+
+    /// Returns the parsed current values.
+    pub fn present(&self) -> &ParsedSettings {
+        &self.present
+    }
+
+    fn derive(&mut self) {
+        let before = self.user().to_owned();
+        let mut style = self.present.style;
+        for name in ["datestyle", "intervalstyle", "bytea_output", "extra_float_digits"] {
+            style.set(name, &self.get(name).unwrap_or_default());
+        }
+        self.present = ParsedSettings {
+            style,
+            time_zone: self.get("timezone").unwrap_or_default().into(),
+            application: self.get("application_name").unwrap_or_default().into(),
+            search_path: self.search_path().into(),
+            temporary: self.present.temporary.clone(),
+            shadows: self.present.shadows,
+            work_mem: self.bytes("work_mem").max(LEAST_STATEMENT_BYTES),
+            statement_timeout: self.time("statement_timeout"),
+            lock_timeout: self.time("lock_timeout"),
+            idle_in_transaction_timeout: self.time("idle_in_transaction_session_timeout"),
+            keepalive: Keepalive::from_settings(|name| self.get(name)),
+            session_role: self.said("session_authorization"),
+            role: self
+                .said("role")
+                .or_else(|| self.default_role())
+                .filter(|role| **role != *"none"),
+            autocommit_before_ddl: self.is_on("autocommit_before_ddl"),
+            commit_wait: self.is_on("commit_wait"),
+            without: match self.get("debug_plan_without").as_deref() {
+                Some("rules") => Some(DisabledOptimization::Rules),
+                Some("direct_operators") => Some(DisabledOptimization::DirectOperators),
+                _ => None,
+            },
+            modes: Modes {
+                read_only: self.is_on("default_transaction_read_only"),
+                isolation: self.isolation(),
+                deferrable: self.is_on("default_transaction_deferrable"),
+            },
+        };
+        // Resolve `$user` again after a role change.
+        if before != self.user() {
+            self.has_schema = None;
+            self.present.search_path = self.search_path().into();
+        }
+    }
+
+    /// Records whether the login role is a superuser.
+    pub fn know_superuser(&mut self, is: bool) {
+        self.start.insert("is_superuser".into(), on_or_off(is).into());
+    }
+
+    /// Returns a value explicitly set since the session began.
+    fn said(&self, key: &str) -> Option<Arc<str>> {
+        let value = self.local.get(key).or_else(|| self.session.get(key));
+        value.map(|value| value.as_str().into())
+    }
+
+    /// Returns the role that `$user` names.
+    pub fn user(&self) -> &str {
+        let present = &self.present;
+        let role = present.role.as_deref().or(present.session_role.as_deref());
+        role.unwrap_or(&self.user)
+    }
+
+    /// Sets the role, or resets it given `None`. `sql_statement::context::authority` checks the
+    /// permission.
+    pub fn set_role(&mut self, key: &str, role: Option<&str>, local: bool) {
+        self.before.get_or_insert_with(|| self.session.clone());
+        let keys: &[&str] = match key {
+            // SET SESSION AUTHORIZATION also resets the role.
+            "session_authorization" => &["session_authorization", "role"],
+            _ => &["role"],
+        };
+        for key in keys {
+            self.local.remove(*key);
+            if !local {
+                self.session.remove(*key);
+            }
+        }
+        if local && key == "session_authorization" {
+            self.local.insert("role".into(), "none".into());
+        }
+        if let Some(role) = role {
+            let values = if local { &mut self.local } else { &mut self.session };
+            values.insert(key.to_owned(), role.to_owned());
+        } else if local {
+            let first = if key == "role" { "none" } else { &self.user };
+            self.local.insert(key.to_owned(), first.to_owned());
+        }
+        self.derive();
+    }
+
+    fn isolation(&self) -> IsolationLevel {
+        let name = self.get("default_transaction_isolation").unwrap_or_default();
+        level_named(&name).unwrap_or(IsolationLevel::Serializable)
+    }
+
+    fn change(&self, key: &str, old: Option<String>) -> Option<Change> {
+        let known = find(key).filter(|known| known.reported)?;
+        let new = self.get(key)?;
+        (old.as_ref() != Some(&new)).then(|| (known.name.to_owned(), new))
+    }
+
+    /// Returns whether the `$user` schema still needs a lookup.
+    pub fn lacks_schema_of_user(&self) -> bool {
+        self.has_schema.is_none()
+    }
+
+    /// Records whether the `$user` schema exists. `None` forces a new lookup.
+    pub fn set_schema_of_user(&mut self, exists: Option<bool>) {
+        if self.has_schema != exists {
+            self.has_schema = exists;
+            self.present.search_path = self.search_path().into();
+        }
+    }
+
+    /// Sets or clears the temporary schema.
+    pub fn set_temporary(&mut self, schema: Option<Arc<str>>) {
+        self.present.temporary = schema;
+        self.present.shadows += 1;
+        self.present.search_path = self.search_path().into();
+    }
+
+    /// Records a change to the temporary schema's contents.
+    pub fn note_shadows(&mut self) {
+        self.present.shadows += 1;
+    }
+
+    /// RESET ALL.
+    pub fn reset(&mut self) -> Vec<Change> {
+        self.before.get_or_insert_with(|| self.session.clone());
+        // RESET ALL does not reset roles.
+        let kept = |key: &str| Some((key.to_owned(), self.session.get(key)?.clone()));
+        let kept = ["session_authorization", "role"].into_iter().filter_map(kept).collect();
+        self.replace(kept, BTreeMap::new())
+    }
+
+    /// Commits or rolls back the settings. Returns the changes to report.
+    pub fn end_transaction(&mut self, committed: bool) -> Vec<Change> {
+        let before = self.before.take();
+        match before {
+            None => Vec::new(),
+            Some(_) if committed => self.replace(self.session.clone(), BTreeMap::new()),
+            Some(before) => self.replace(before, BTreeMap::new()),
+        }
+    }
+
+    /// SAVEPOINT.
+    pub fn save(&self) -> Saved {
+        Saved { session: self.session.clone(), local: self.local.clone() }
+    }
+
+    /// Rolls back to a savepoint. Returns the changes to report.
+    pub fn restore(&mut self, saved: &Saved) -> Vec<Change> {
+        match self.before {
+            // The transaction has changed nothing.
+            None => Vec::new(),
+            Some(_) => self.replace(saved.session.clone(), saved.local.clone()),
+        }
+    }
+
+    fn replace(
+        &mut self,
+        session: BTreeMap<String, String>,
+        local: BTreeMap<String, String>,
+    ) -> Vec<Change> {
+        let old = self.clone();
+        (self.session, self.local) = (session, local);
+        self.derive();
+        let reported = KNOWN.iter().filter(|known| known.reported);
+        reported.filter_map(|known| self.change(known.name, old.get(known.name))).collect()
+    }
+
+    /// Returns the settings reported at connection start.
+    pub fn reported(&self) -> Vec<Change> {
+        let reported = KNOWN.iter().filter(|known| known.reported);
+        reported
+            .map(|known| (known.name.to_owned(), self.get(known.name).unwrap_or_default()))
+            .collect()
+    }
+
+    /// Returns all names and values, for SHOW ALL and `pg_settings`.
+    pub fn all(&self) -> Vec<Change> {
+        KNOWN
+            .iter()
+            .map(|known| (known.name.to_owned(), self.get(known.name).unwrap_or_default()))
+            .collect()
+    }
+
+    /// Returns the rows of `pg_settings`.
+    pub(crate) fn described(&self) -> Vec<Described> {
+        KNOWN.iter().map(|known| self.describe(known)).collect()
+    }
+
+    fn describe(&self, known: &SettingDef) -> Described {
+        let in_base = |value: &str| match known.kind {
+            Kind::Amount(unit, _) => {
+                value::in_base(unit, value).map_or_else(|| value.to_owned(), |n| n.to_string())
+            }
+            _ => value.to_owned(),
+        };
+        let key = known.name.to_ascii_lowercase();
+        let start = self.start.get(&key).map_or(known.default, String::as_str);
+        let is_set = self.local.contains_key(&key) || self.session.contains_key(&key);
+        let is_start = self.start.contains_key(&key);
+        let (vartype, range, values): (_, _, &[&str]) = match known.kind {
+            Kind::Bool | Kind::Only(_) => ("bool", None, &[]),
+            Kind::Integer(min, max) => ("integer", Some((min, max)), &[]),
+            Kind::Amount(_, min) => ("integer", Some((min, AMOUNT_MAX)), &[]),
+            Kind::SocketOption(_) => ("integer", Some((0, AMOUNT_MAX)), &[]),
+            Kind::Real(..) => ("real", None, &[]),
+            Kind::OneOf(all) | Kind::Switch(all) => ("enum", None, all),
+            Kind::Isolation => ("enum", None, LEVELS),
+            _ => ("string", None, &[]),
+        };
+        Described {
+            name: known.name,
+            setting: in_base(&self.get(known.name).unwrap_or_default()),
+            unit: match known.kind {
+                Kind::Amount(unit, _) | Kind::SocketOption(Some(unit)) => Some(unit.base()),
+                _ => None,
+            },
+            context: if known.kind == Kind::Internal { "internal" } else { "user" },
+            vartype,
+            source: match (is_set, is_start) {
+                (true, _) => "session",
+                (false, true) => self.sources.get(&key).copied().unwrap_or("client"),
+                (false, false) => "default",
+            },
+            range,
+            values,
+            boot: in_base(known.default),
+            reset: in_base(start),
+        }
+    }
+
+    fn search_path(&self) -> Vec<String> {
+        let text = self.get("search_path").unwrap_or_default();
+        let parts = schemas_in_path(&text);
+        let temporary = self.present.temporary.as_deref().map(str::to_owned);
+        let named = parts.iter().filter_map(|part| match part.as_str() {
+            "$user" => (self.has_schema == Some(true)).then(|| self.user().to_owned()),
+            TEMPORARY_SCHEMA => temporary.clone(),
+            part => Some(part.to_owned()),
+        });
+        let mut path: Vec<String> = named.collect();
+        if !path.iter().any(|schema| schema == "pg_catalog") {
+            path.insert(0, "pg_catalog".into());
+        }
+        // The temporary schema comes first unless the path lists it.
+        if let Some(temporary) = temporary
+            && !path.contains(&temporary)
+        {
+            path.insert(0, temporary);
+        }
+        path
+    }
+}
+
+fn find(name: &str) -> Option<&'static SettingDef> {
+    KNOWN.iter().find(|known| known.name.eq_ignore_ascii_case(name))
+}
+
+/// Lowercases a setting name and maps special forms such as `TIME ZONE`.
+fn canonical(name: &str) -> String {
+    match name.to_ascii_lowercase().as_str() {
+        "time zone" | "time_zone" => "timezone".into(),
+        "transaction isolation level" => "transaction_isolation".into(),
+        "names" => "client_encoding".into(),
+        lower => lower.into(),
+    }
+}
+
+fn unrecognized(name: &str) -> SqlError {
+    let text = format!("unrecognized configuration parameter \"{name}\"");
+    SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+}
+
+/// Validates and normalizes a value. `present` is the current value.
+fn check(key: &str, value: &str, present: Option<&str>) -> SqlResult<String> {
+    if value.len() > MAX_VALUE {
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "a setting is too long"));
+    }
+    match find(key) {
+        Some(known) => value::check(known, value, present.unwrap_or(known.default)),
+        None if !key.contains('.') => Err(unrecognized(key)),
+        // A dotted name is a custom setting.
+        None if key.split('.').all(is_word) => Ok(value.into()),
+        None => {
+            let text = format!("invalid configuration parameter name \"{key}\"");
+            Err(SqlError::new(SqlState::INVALID_NAME, text).detail(
+                "Custom parameter names must be two or more simple identifiers separated by dots.",
+            ))
+        }
+    }
+}
+
+/// True iff it could be an identifier without quotes.
+fn is_word(text: &str) -> bool {
+    let begins = |sign: char| sign == '_' || sign.is_ascii_alphabetic() || !sign.is_ascii();
+    text.starts_with(begins)
+        && text.chars().all(|sign| begins(sign) || sign.is_ascii_digit() || sign == '$')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings() -> Settings {
+        Settings::new("ann", &[]).unwrap()
+    }
+
+    #[test]
+    fn changes_end_with_a_rolled_back_transaction() {
+        let mut settings = settings();
+        let change = settings.set("timezone", Some("Europe/Berlin"), false).unwrap();
+        assert_eq!(change, Some(("TimeZone".into(), "Europe/Berlin".into())));
+        let told = settings.end_transaction(false);
+        assert_eq!(told, [("TimeZone".to_owned(), "UTC".to_owned())]);
+        settings.set("work_mem", Some("1MB"), true).unwrap();
+        assert_eq!(settings.get("work_mem").unwrap(), "1MB");
+        settings.end_transaction(true);
+        assert_eq!(settings.get("work_mem").unwrap(), "64MB");
+    }
+
+    #[test]
+    fn what_is_set_is_checked() {
+        let mut settings = settings();
+        let state = |result: SqlResult<Option<Change>>| result.unwrap_err().state.0;
+        assert_eq!(state(settings.set("nonsense", Some("1"), false)), "42704");
+        assert_eq!(state(settings.set("statement_timeout", Some("soon"), false)), "22023");
+        assert_eq!(state(settings.set("server_version", Some("16"), false)), "55P02");
+        settings.set("client_encoding", Some("'utf-8'"), false).unwrap();
+        settings.set("app.user", Some("7"), false).unwrap();
+        assert_eq!(settings.get("app.user").unwrap(), "7");
+        assert_eq!(state(settings.set("work_mem", Some("63kB"), false)), "22023");
+        settings.set("work_mem", Some("1 MB"), false).unwrap();
+        assert_eq!(settings.present().work_mem, LEAST_STATEMENT_BYTES);
+        settings.set("work_mem", Some("100000"), false).unwrap();
+        assert_eq!(settings.present().work_mem, 100_000 << 10);
+        settings.set("statement_timeout", Some("2s"), false).unwrap();
+        assert_eq!(settings.present().statement_timeout, Some(Duration::from_secs(2)));
+    }
+
+    #[test]
+    fn the_search_path_begins_with_the_system() {
+        let mut settings = settings();
+        assert_eq!(*settings.present().search_path, ["pg_catalog", "public"]);
+        settings.set_schema_of_user(Some(true));
+        assert_eq!(*settings.present().search_path, ["pg_catalog", "ann", "public"]);
+    }
+}

@@ -1,0 +1,239 @@
+//! `pg_depend`, from which `pg_dump` derives the order of a dump.
+
+use sql_catalog::descriptor::definition::{Site, map_oid_constants, references};
+use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
+use sql_catalog::function::EvalContext;
+use sql_catalog::system::{check_oid, default_oid, row_type, rule_oid};
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, SqlType, UserType};
+
+use super::relations::{named_indexes, shown_default};
+use super::{Builder, letter, oids};
+
+const PG_TRIGGER: u32 = 2_620;
+const PG_COLLATION: u32 = 3_456;
+
+/// A thing in `pg_depend`: its catalog, oid, and column.
+type ObjectAddress = (u32, u32, i32);
+
+fn depends(rows: &mut Builder<'_>, what: ObjectAddress, on: ObjectAddress, kind: char) {
+    rows.add(&[
+        ("classid", Datum::Oid(what.0)),
+        ("objid", Datum::Oid(what.1)),
+        ("objsubid", Datum::Int4(what.2)),
+        ("refclassid", Datum::Oid(on.0)),
+        ("refobjid", Datum::Oid(on.1)),
+        ("refobjsubid", Datum::Int4(on.2)),
+        ("deptype", letter(kind)),
+    ]);
+}
+
+/// Adds dependencies on user-defined types.
+fn depends_on_types(
+    rows: &mut Builder<'_>,
+    what: ObjectAddress,
+    types: impl Iterator<Item = SqlType>,
+) {
+    let element = |ty| match ty {
+        SqlType::Array(element) => element.scalar(),
+        ty => ty,
+    };
+    for ty in types.filter_map(|ty| UserType::of(element(ty.uncollated()))) {
+        depends(rows, what, (oids::PG_TYPE, ty.oid(), 0), 'n');
+    }
+}
+
+/// Adds the dependencies of a function's overloads, other than those of bodies and defaults.
+fn routine_dependencies(rows: &mut Builder<'_>, group: &TableDescriptor, schema: ObjectAddress) {
+    for routine in group.routines() {
+        let own: ObjectAddress = (oids::PG_PROC, routine.oid, 0);
+        depends(rows, own, schema, 'n');
+        depends_on_types(rows, own, routine.types());
+        let made = routine.aggregate.as_ref();
+        let parts = made.into_iter().flat_map(|made| [Some(made.step), made.end]);
+        for part in parts.flatten().filter(|part| part.group != 0) {
+            depends(rows, own, (oids::PG_PROC, part.oid, 0), 'n');
+        }
+    }
+}
+
+/// Adds a user-defined type's dependencies.
+fn type_dependencies(rows: &mut Builder<'_>, ty: UserType, schema: ObjectAddress) {
+    let own: ObjectAddress = (oids::PG_TYPE, ty.oid(), 0);
+    depends(rows, own, schema, 'n');
+    match ty {
+        UserType::Composite(ty) => {
+            depends(rows, (oids::PG_CLASS, ty.identity.oid, 0), own, 'i');
+            depends_on_types(rows, own, ty.fields.iter().map(|field| field.ty));
+        }
+        UserType::Domain(ty) => {
+            depends_on_types(rows, own, [ty.over].into_iter());
+            for check in ty.checks.iter() {
+                depends(rows, (oids::PG_CONSTRAINT, check.oid, 0), own, 'a');
+            }
+        }
+        UserType::Range(ty) => depends_on_types(rows, own, [ty.subtype].into_iter()),
+        UserType::Enum(_) | UserType::Multirange(_) => {}
+    }
+}
+
+/// Adds the dependencies of a descriptor's object and of its parts.
+pub(super) fn dependencies(
+    rows: &mut Builder<'_>,
+    table: &TableDescriptor,
+    ctx: &EvalContext<'_>,
+) -> SqlResult<()> {
+    structural_dependencies(rows, table);
+    for (site, text) in table.definitions() {
+        let Some(own) = owner_of(table, site) else { continue };
+        for object in references(text) {
+            let Some(found) = ctx.catalog.table_by_id(object.descriptor)? else { continue };
+            let on = match (object.routine, &found.kind) {
+                (Some(oid), _) => (oids::PG_PROC, oid, 0),
+                (None, DescriptorKind::Type(ty)) => (oids::PG_TYPE, ty.oid(), 0),
+                (None, DescriptorKind::Collation(collation)) => {
+                    (PG_COLLATION, collation.def.oid, 0)
+                }
+                (None, _) if matches!(site, Site::Body(_)) => (oids::PG_CLASS, found.id.0, 0),
+                (None, _) => (oids::PG_TYPE, row_type(&found), 0),
+            };
+            depends(rows, own, on, 'n');
+        }
+        map_oid_constants(text, |ty, oid| {
+            let class = match ty {
+                SqlType::RegClass => oids::PG_CLASS,
+                SqlType::RegType => oids::PG_TYPE,
+                SqlType::RegProc | SqlType::RegProcedure => oids::PG_PROC,
+                _ => return None,
+            };
+            depends(rows, own, (class, oid, 0), 'n');
+            None
+        });
+    }
+    for name in
+        table.view().into_iter().flat_map(|view| &view.names).filter(|name| name.needs_primary_key)
+    {
+        let grouped = ctx.catalog.table_by_id(name.table)?;
+        if let Some(key) = grouped.as_ref().and_then(|grouped| grouped.primary_key()) {
+            depends(
+                rows,
+                (oids::PG_REWRITE, rule_oid(table), 0),
+                (oids::PG_CONSTRAINT, key.oid, 0),
+                'n',
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Returns the catalog object that a definition belongs to, unless users cannot see it.
+fn owner_of(table: &TableDescriptor, site: Site) -> Option<ObjectAddress> {
+    let (class, oid) = match site {
+        Site::Default(at) | Site::Generated(at) => match &table.columns[at] {
+            column if column.hidden => (oids::PG_CLASS, table.index_computing(column.id)?.oid),
+            column => {
+                (oids::PG_ATTRDEF, shown_default(column).map(|_| default_oid(table, column.id))?)
+            }
+        },
+        Site::Check(at) => (oids::PG_CONSTRAINT, check_oid(table, at)),
+        Site::Trigger(at) => (PG_TRIGGER, table.triggers[at].oid),
+        Site::PartitionKey(_) => (oids::PG_CLASS, table.id.0),
+        Site::View => (oids::PG_REWRITE, rule_oid(table)),
+        Site::DomainDefault => (oids::PG_TYPE, table.id.0),
+        Site::DomainCheck(at) => match table.user_type()? {
+            UserType::Domain(domain) => (oids::PG_CONSTRAINT, domain.checks[at].oid),
+            _ => return None,
+        },
+        Site::Argument(at, _) | Site::Body(at) => (oids::PG_PROC, table.routines()[at].oid),
+    };
+    Some((class, oid, 0))
+}
+
+fn structural_dependencies(rows: &mut Builder<'_>, table: &TableDescriptor) {
+    let schema = rows.schemas.get(&table.schema).copied().unwrap_or_default();
+    let schema: ObjectAddress = (oids::PG_NAMESPACE, schema, 0);
+    if table.is_routine_group() {
+        return routine_dependencies(rows, table, schema);
+    }
+    if let Some(ty) = table.user_type() {
+        return type_dependencies(rows, ty, schema);
+    }
+    if !table.is_relation() {
+        return;
+    }
+    let relation: ObjectAddress = (oids::PG_CLASS, table.id.0, 0);
+    depends(rows, relation, schema, 'n');
+    if table.sequence().is_none() {
+        depends(rows, (oids::PG_TYPE, row_type(table), 0), relation, 'i');
+    }
+    if let Some(owner) = table.sequence().and_then(|sequence| sequence.owner) {
+        let column = (oids::PG_CLASS, owner.table.0, i32::from(owner.column.0));
+        depends(rows, relation, column, if owner.identity { 'i' } else { 'a' });
+    }
+    if let Some(view) = table.view() {
+        let rule: ObjectAddress = (oids::PG_REWRITE, rule_oid(table), 0);
+        depends(rows, rule, relation, 'i');
+        for name in &view.names {
+            for column in &name.used {
+                depends(rows, rule, (oids::PG_CLASS, name.table.0, i32::from(column.0)), 'n');
+            }
+            if name.used.is_empty() {
+                depends(rows, rule, (oids::PG_CLASS, name.table.0, 0), 'n');
+            }
+        }
+    }
+    for column in table.columns.iter().filter(|column| !column.hidden) {
+        let own: ObjectAddress = (oids::PG_CLASS, table.id.0, i32::from(column.id.0));
+        depends_on_types(rows, own, [column.ty].into_iter());
+    }
+    for key in table.declared_foreign_keys() {
+        let oid: ObjectAddress = (oids::PG_CONSTRAINT, key.oid, 0);
+        for column in &key.columns {
+            depends(rows, oid, (oids::PG_CLASS, table.id.0, i32::from(column.0)), 'a');
+        }
+        for column in &key.target_columns {
+            depends(rows, oid, (oids::PG_CLASS, key.target.0, i32::from(column.0)), 'n');
+        }
+        depends(rows, oid, (oids::PG_CLASS, key.target_index, 0), 'n');
+    }
+    let column_of = |id: u16| (oids::PG_CLASS, table.id.0, i32::from(id));
+    for column in
+        table.columns.iter().filter(|column| !column.hidden && shown_default(column).is_some())
+    {
+        let kind = if column.generated.is_some() { 'i' } else { 'a' };
+        depends(
+            rows,
+            (oids::PG_ATTRDEF, default_oid(table, column.id), 0),
+            column_of(column.id.0),
+            kind,
+        );
+    }
+    for parent in &table.family.parents {
+        let kind = if table.family.is_partition { 'a' } else { 'n' };
+        depends(rows, relation, (oids::PG_CLASS, parent.0, 0), kind);
+    }
+    for (at, check) in table.checks.iter().enumerate() {
+        let whole = check.columns.is_empty().then_some(0);
+        for column in check.columns.iter().map(|id| id.0).chain(whole) {
+            depends(rows, (oids::PG_CONSTRAINT, check_oid(table, at), 0), column_of(column), 'a');
+        }
+    }
+    for index in named_indexes(table) {
+        let class = if index.constraint { oids::PG_CONSTRAINT } else { oids::PG_CLASS };
+        let own: ObjectAddress = (class, index.oid, 0);
+        if index.constraint {
+            depends(rows, (oids::PG_CLASS, index.oid, 0), own, 'i');
+        }
+        for id in index.declared().iter().map(|(id, _)| id).chain(&index.include) {
+            let is_expression = table.index_computing(*id).is_some();
+            depends(rows, own, if is_expression { relation } else { column_of(id.0) }, 'a');
+        }
+        if let Some(parent) = index.parent {
+            depends(rows, own, (class, parent, 0), 'P');
+        }
+    }
+    for trigger in &table.triggers {
+        depends(rows, (PG_TRIGGER, trigger.oid, 0), relation, 'a');
+        depends(rows, (PG_TRIGGER, trigger.oid, 0), (oids::PG_PROC, trigger.function.oid, 0), 'n');
+    }
+}

@@ -1,0 +1,216 @@
+//! `pg_catalog` and `information_schema`, generated on each read from the catalog and the built-in
+//! types, functions and operators.
+
+mod activity;
+mod dependencies;
+mod information_schema;
+mod lookup;
+mod objects;
+pub mod operator_classes;
+mod relations;
+mod roles;
+mod routines;
+mod sequences;
+mod session_objects;
+mod statistics;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sql_catalog::descriptor::roles::Authority;
+use sql_catalog::descriptor::sequence::SequenceState;
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, TableId};
+use sql_catalog::function::EvalContext;
+use sql_catalog::system::{is_virtual_schema, tables};
+use sql_exec::{Row, ScanHints, VirtualTables};
+use sql_schema::activity::Activities;
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, Form, UserType};
+use txn::db::LockInfo;
+
+use crate::settings::Settings;
+
+pub use session_objects::{CursorInfo, PreparedInfo, SessionObjects};
+
+/// Makes the rows of system tables.
+pub struct SystemTables<'a> {
+    /// The session's settings.
+    pub settings: &'a Settings,
+    /// Sequence states, if the statement reads [`sql_catalog::system::SEQUENCES`].
+    pub states: BTreeMap<TableId, SequenceState>,
+    /// Advisory locks, if the statement reads [`sql_catalog::system::LOCKS`].
+    pub locks: Vec<LockInfo>,
+    /// Session state for [`sql_catalog::system::PREPARED`] or [`sql_catalog::system::CURSORS`], if
+    /// read.
+    pub session: Option<Arc<SessionObjects>>,
+    /// This node's session activity.
+    pub activities: &'a Activities,
+    /// The current role's privileges; `None` for a superuser.
+    pub bound: Option<Arc<Authority>>,
+}
+
+/// OIDs of built-in objects.
+mod oids {
+    pub(super) const PG_TYPE: u32 = 1_247;
+    pub(super) const PG_PROC: u32 = 1_255;
+    pub(super) const PG_CLASS: u32 = 1_259;
+    pub(super) const PG_ATTRDEF: u32 = 2_604;
+    pub(super) const PG_CONSTRAINT: u32 = 2_606;
+    pub(super) const PG_NAMESPACE: u32 = 2_615;
+    pub(super) const PG_REWRITE: u32 = 2_618;
+    pub(super) const OWNER: u32 = 10;
+    pub(super) const PG_CATALOG: u32 = 11;
+    pub(super) const HEAP: u32 = 2;
+    pub(super) const INTERNAL: u32 = 12;
+    pub(super) const SQL: u32 = 14;
+    pub(super) const PROCEDURAL: u32 = 13_541;
+    pub(super) const BTREE: u32 = 403;
+    pub(super) const HASH: u32 = 405;
+    pub(super) const TABLESPACE: u32 = 1_663;
+}
+
+/// Returns all relations, including system tables.
+fn all_tables(ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    let mut all = tables("pg_catalog");
+    all.extend(tables("information_schema"));
+    for (schema, _) in ctx.catalog.schemas() {
+        if !is_virtual_schema(&schema) {
+            let stored = ctx.catalog.tables(&schema)?.into_iter();
+            all.extend(stored.filter(|table| table.is_relation()));
+        }
+    }
+    Ok(all)
+}
+
+/// Returns all user-defined types.
+fn all_types(ctx: &EvalContext<'_>) -> SqlResult<Vec<UserType>> {
+    let mut all = Vec::new();
+    for (schema, _) in ctx.catalog.schemas() {
+        if !is_virtual_schema(&schema) {
+            let tables = ctx.catalog.tables(&schema)?;
+            all.extend(tables.iter().filter_map(|table| table.user_type()));
+        }
+    }
+    Ok(all)
+}
+
+/// Builds rows from named values in any order. The first value per name wins; omitted columns get
+/// `default_of`.
+struct Builder<'t> {
+    table: &'t TableDescriptor,
+    wanted: &'t ScanHints,
+    rows: Vec<Row>,
+    /// The schemas with their oids.
+    schemas: BTreeMap<String, u32>,
+    /// Tables with parents or children.
+    families: BTreeMap<TableId, Arc<TableDescriptor>>,
+    /// The roles.
+    known: roles::RoleView,
+}
+
+impl Builder<'_> {
+    /// The oid of the schema that a table is in.
+    fn schema_of(&self, table: &TableDescriptor) -> Datum {
+        Datum::Oid(self.schemas.get(&table.schema).copied().unwrap_or_default())
+    }
+
+    /// Returns a table's parents.
+    fn parents(&self, table: &TableDescriptor) -> Vec<Arc<TableDescriptor>> {
+        table.family.parents.iter().filter_map(|id| self.families.get(id)).cloned().collect()
+    }
+
+    /// Returns false if the scan's filters exclude all rows about `table` and its indexes.
+    fn may_want(&self, table: &TableDescriptor) -> bool {
+        let is_of =
+            |oid: u32| oid == table.id.0 || table.indexes.iter().any(|index| index.oid == oid);
+        let is_named =
+            |name: &str| name == table.name || table.indexes.iter().any(|index| index.name == name);
+        self.wanted.equal.iter().all(|(column, value)| match (column.as_str(), value) {
+            (
+                "attrelid" | "adrelid" | "indrelid" | "indexrelid" | "conrelid" | "tgrelid"
+                | "inhrelid" | "partrelid" | "ev_class" | "relid",
+                Datum::Oid(oid),
+            ) => is_of(*oid),
+            ("oid", Datum::Oid(oid)) if self.table.name == "pg_class" => is_of(*oid),
+            ("relname" | "tablename" | "indexname" | "indexrelname", Datum::Text(name)) => {
+                is_named(name)
+            }
+            ("schemaname", Datum::Text(name)) => **name == *table.schema,
+            _ => true,
+        })
+    }
+
+    fn add(&mut self, values: &[(&str, Datum)]) {
+        let row = self.table.columns.iter().zip(&self.wanted.reads).map(|(column, is_read)| {
+            if !is_read {
+                return Datum::Null;
+            }
+            let given = values.iter().find(|(name, _)| *name == column.name);
+            let value = given.map_or_else(|| default_of(column), |(_, value)| value.clone());
+            let fits = || value.is_null() || value.natural_type().form() == column.ty.form();
+            debug_assert!(fits(), "{}.{} is {value:?}", self.table.name, column.name);
+            value
+        });
+        self.rows.push(row.collect());
+    }
+}
+
+/// Returns an omitted column's value: NULL, or a zero value if it is NOT NULL.
+fn default_of(column: &ColumnDescriptor) -> Datum {
+    if !column.not_null {
+        return Datum::Null;
+    }
+    match column.ty.form() {
+        Form::Bool => Datum::Bool(false),
+        Form::Int2 => Datum::Int2(0),
+        Form::Int4 => Datum::Int4(0),
+        Form::Int8 => Datum::Int8(0),
+        Form::Float4 => Datum::Float4(0.0),
+        Form::Oid => Datum::Oid(0),
+        Form::Packed => Datum::xid(0),
+        Form::Array => Datum::Array([].into()),
+        _ => Datum::text(""),
+    }
+}
+
+fn text(value: impl Into<Arc<str>>) -> Datum {
+    Datum::text(value)
+}
+
+/// The name of a column.
+fn column_text(table: &TableDescriptor, id: ColumnId) -> Datum {
+    table.position(id).map_or(Datum::Null, |at| text(table.columns[at].name.as_str()))
+}
+
+/// `"char"`.
+fn letter(value: char) -> Datum {
+    Datum::text(value.to_string())
+}
+
+impl VirtualTables for SystemTables<'_> {
+    fn rows(
+        &self,
+        table: &TableDescriptor,
+        wanted: &ScanHints,
+        ctx: &EvalContext<'_>,
+    ) -> SqlResult<Vec<Row>> {
+        let mut rows = Builder {
+            table,
+            wanted,
+            rows: Vec::new(),
+            schemas: ctx.catalog.schemas().into_iter().collect(),
+            families: BTreeMap::new(),
+            known: roles::RoleView::new(ctx),
+        };
+        if roles::rows(&mut rows) {
+            return Ok(rows.rows);
+        }
+        match table.schema.as_str() {
+            "information_schema" => information_schema::rows(&mut rows, ctx)?,
+            _ if self.statistics(&mut rows, ctx)? => {}
+            _ if self.relations(&mut rows, ctx)? || self.sequences(&mut rows, ctx)? => {}
+            _ => self.objects(&mut rows, ctx)?,
+        }
+        Ok(rows.rows)
+    }
+}

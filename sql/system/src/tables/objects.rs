@@ -1,0 +1,575 @@
+//! System tables for types, functions, operators, casts, roles, databases and settings.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::database::Database;
+use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
+use sql_catalog::function::{AdvisoryKey, Body, CastContext, CastMethod, EvalContext, Function};
+use sql_catalog::system::{EXTENSIONS, ZONE_LABEL, is_view};
+use sql_functions::{io, registry};
+use sql_schema::comments::PG_DATABASE;
+use sql_schema::keys;
+use sql_values::error::SqlResult;
+use sql_values::types::datetime::{SECOND, abbreviations};
+use sql_values::types::{
+    CollationDef, DEFAULT_COLLATION, Datum, Form, Interval, SqlType, UserType, Zone,
+};
+use txn::db::{LockInfo, LockStrength};
+
+use super::routines::{self, volatility};
+use super::{
+    Builder, SystemTables, all_tables, all_types, letter, oids, operator_classes, relations, text,
+};
+
+fn time_zones(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    for name in Zone::names() {
+        ctx.interrupt.spend(1)?;
+        let Some(zone) = Zone::of_setting(&name) else { continue };
+        let now = ctx.transaction_time;
+        let offset = i64::from(zone.offset_at(now)) * SECOND;
+        rows.add(&[
+            ("name", text(name.as_str())),
+            ("abbrev", text(zone.abbreviation_at(now).as_str())),
+            ("utc_offset", Interval::of_micros(offset).into()),
+            ("is_dst", Datum::Bool(zone.is_summer_at(now))),
+        ]);
+    }
+    Ok(())
+}
+
+/// Adds built-in, user-defined and table row types.
+fn every_type(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    let wanted = rows.wanted.equal.iter().find_map(|(column, value)| match value {
+        Datum::Oid(oid) if column == "oid" => Some(*oid),
+        _ => None,
+    });
+    let built_in = SqlType::all().filter(|ty| wanted.is_none_or(|oid| ty.oid() == oid));
+    types(rows, ctx, built_in, oids::PG_CATALOG, oids::OWNER);
+    let tables = super::lookup::descriptors(rows, ctx)?;
+    for made in tables.iter().filter_map(|table| table.user_type()) {
+        let schema = rows.schemas.get(made.schema()).copied().unwrap_or_default();
+        let table = ctx.catalog.table_by_id(TableId(made.oid()))?;
+        let owner = table.map_or(oids::OWNER, |table| table.rights.own.owner);
+        let ty = made.ty();
+        types(rows, ctx, [ty].into_iter().chain(ty.array()), schema, owner);
+    }
+    for table in tables.iter().filter(|table| table.is_relation() && table.sequence().is_none()) {
+        relations::row_types(rows, table);
+    }
+    Ok(())
+}
+
+impl SystemTables<'_> {
+    /// Fills a system table, unless it is always empty.
+    pub(super) fn objects(&self, rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+        match rows.table.name.as_str() {
+            "pg_namespace" => namespaces(rows),
+            "pg_init_privs" => initial_privileges(rows),
+            "pg_type" => every_type(rows, ctx)?,
+            "pg_enum" => labels(rows, ctx)?,
+            "pg_timezone_names" => time_zones(rows, ctx)?,
+            "pg_timezone_abbrevs" => {
+                for (name, offset, summer) in abbreviations() {
+                    rows.add(&[
+                        ("abbrev", text(name)),
+                        ("utc_offset", Interval::of_micros(offset).into()),
+                        ("is_dst", Datum::Bool(summer)),
+                    ]);
+                }
+            }
+            "pg_locks" => self.locks.iter().for_each(|lock| advisory_lock(rows, lock)),
+            "pg_extension" | "pg_available_extensions" | "pg_available_extension_versions" => {
+                extensions(rows)
+            }
+            "pg_prepared_statements" => {
+                self.session.iter().for_each(|session| session.statements(rows));
+            }
+            "pg_cursors" => self.session.iter().for_each(|session| session.cursors(rows)),
+            "pg_am" => {
+                for (oid, name, kind) in [
+                    (oids::HEAP, "heap", 't'),
+                    (oids::BTREE, "btree", 'i'),
+                    (oids::HASH, "hash", 'i'),
+                ] {
+                    rows.add(&[
+                        ("oid", Datum::Oid(oid)),
+                        ("amname", text(name)),
+                        ("amtype", letter(kind)),
+                    ]);
+                }
+            }
+            "pg_proc" => {
+                registry().all_functions().iter().for_each(|f| function(rows, f));
+                io::functions().iter().for_each(|function| type_function(rows, function));
+                routines::each(ctx, |group, own| routines::written(rows, group, own))?;
+            }
+            "pg_aggregate" => {
+                for function in registry().all_functions() {
+                    let kind = match function.body {
+                        Body::Aggregate(_) => 'n',
+                        Body::OrderedSet(_) => 'o',
+                        _ => continue,
+                    };
+                    rows.add(&[("aggfnoid", Datum::Oid(function.oid)), ("aggkind", letter(kind))]);
+                }
+                routines::each(ctx, |_, own| routines::aggregate(rows, own))?;
+            }
+            "pg_range" => {
+                let made = all_types(ctx)?.into_iter().map(UserType::ty);
+                for ty in SqlType::all().chain(made).filter(|ty| ty.form() == Form::Range) {
+                    let (Some(of), Some(multirange)) = (ty.subtype(), ty.as_multirange()) else {
+                        continue;
+                    };
+                    if of != SqlType::Unknown {
+                        rows.add(&[
+                            ("rngtypid", Datum::Oid(ty.oid())),
+                            ("rngsubtype", Datum::Oid(of.oid())),
+                            ("rngmultitypid", Datum::Oid(multirange.oid())),
+                            ("rngcollation", Datum::Oid(of.collation_oid())),
+                            ("rngsubopc", Datum::Oid(operator_classes::class_of(of))),
+                        ]);
+                    }
+                }
+            }
+            "pg_description" => descriptions(rows, ctx, false),
+            "pg_shdescription" => descriptions(rows, ctx, true),
+            "pg_seclabel" | "pg_seclabels" | "pg_shseclabel" => zone_labels(rows, ctx)?,
+            "pg_operator" => self.operators(rows),
+            "pg_opclass" => operator_classes::classes(rows),
+            "pg_opfamily" => operator_classes::families(rows),
+            "pg_cast" => self.casts(rows),
+            "pg_database" => ctx.catalog.databases().iter().for_each(|one| database(rows, one)),
+            "pg_settings" => {
+                for setting in self.settings.described() {
+                    let bound = |bound: Option<i64>| {
+                        bound.map_or(Datum::Null, |bound| text(bound.to_string().as_str()))
+                    };
+                    let values = setting.values.iter().map(|value| text(*value));
+                    rows.add(&[
+                        ("name", text(setting.name)),
+                        ("setting", text(setting.setting.as_str())),
+                        ("unit", setting.unit.map_or(Datum::Null, text)),
+                        ("context", text(setting.context)),
+                        ("vartype", text(setting.vartype)),
+                        ("source", text(setting.source)),
+                        ("min_val", bound(setting.range.map(|range| range.0))),
+                        ("max_val", bound(setting.range.map(|range| range.1))),
+                        (
+                            "enumvals",
+                            match setting.values.is_empty() {
+                                true => Datum::Null,
+                                false => Datum::Array(values.collect()),
+                            },
+                        ),
+                        ("boot_val", text(setting.boot.as_str())),
+                        ("reset_val", text(setting.reset.as_str())),
+                        ("pending_restart", Datum::Bool(false)),
+                    ]);
+                }
+            }
+            "pg_collation" => ctx.catalog.collations()?.iter().for_each(|one| collation(rows, one)),
+            "pg_language" => {
+                for (oid, name, is_trusted) in [
+                    (oids::INTERNAL, "internal", false),
+                    (oids::SQL, "sql", true),
+                    (oids::PROCEDURAL, "plpgsql", true),
+                ] {
+                    rows.add(&[
+                        ("oid", Datum::Oid(oid)),
+                        ("lanname", text(name)),
+                        ("lanowner", Datum::Oid(oids::OWNER)),
+                        ("lanpltrusted", Datum::Bool(is_trusted)),
+                    ]);
+                }
+            }
+            "pg_tablespace" => rows.add(&[
+                ("oid", Datum::Oid(oids::TABLESPACE)),
+                ("spcname", text("pg_default")),
+                ("spcowner", Datum::Oid(oids::OWNER)),
+            ]),
+            "pg_views" => {
+                for table in all_tables(ctx)?.iter().filter(|table| is_view(table)) {
+                    rows.add(&[
+                        ("schemaname", text(table.schema.as_str())),
+                        ("viewname", text(table.name.as_str())),
+                        ("viewowner", rows.known.owner(&table.rights.own)),
+                        ("definition", relations::query_of(table, ctx)?),
+                    ]);
+                }
+            }
+            "pg_matviews" => {
+                let is_one = |table: &&Arc<TableDescriptor>| {
+                    table.object_kind() == ObjectKind::MaterializedView
+                };
+                for table in all_tables(ctx)?.iter().filter(is_one) {
+                    rows.add(&[
+                        ("schemaname", text(table.schema.as_str())),
+                        ("matviewname", text(table.name.as_str())),
+                        ("matviewowner", rows.known.owner(&table.rights.own)),
+                        ("hasindexes", Datum::Bool(table.indexes.len() > 1)),
+                        (
+                            "ispopulated",
+                            Datum::Bool(table.view().is_some_and(|view| view.populated)),
+                        ),
+                        ("definition", relations::query_of(table, ctx)?),
+                    ]);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn operators(&self, rows: &mut Builder<'_>) {
+        for operator in registry().all_operators() {
+            rows.add(&[
+                ("oid", Datum::Oid(operator.oid)),
+                ("oprname", text(operator.name)),
+                ("oprnamespace", Datum::Oid(oids::PG_CATALOG)),
+                ("oprowner", Datum::Oid(oids::OWNER)),
+                ("oprkind", letter(if operator.left.is_some() { 'b' } else { 'l' })),
+                ("oprleft", Datum::Oid(operator.left.map_or(0, |ty| ty.oid()))),
+                ("oprright", Datum::Oid(operator.right.oid())),
+                ("oprresult", Datum::Oid(operator.result.oid())),
+                ("oprcom", Datum::Oid(operator.commutator)),
+                ("oprnegate", Datum::Oid(operator.negator)),
+                ("oprcode", Datum::Oid(operator.function)),
+            ]);
+        }
+    }
+
+    fn casts(&self, rows: &mut Builder<'_>) {
+        // Casts have no stored OIDs, so number them from PostgreSQL's first one.
+        for (cast, oid) in registry().all_casts().into_iter().zip(10_000..) {
+            let (function, method) = match cast.method {
+                CastMethod::Function(oid) => (oid, 'f'),
+                CastMethod::Binary => (0, 'b'),
+                CastMethod::InOut => (0, 'i'),
+            };
+            let context = match cast.context {
+                CastContext::Implicit => 'i',
+                CastContext::Assignment => 'a',
+                CastContext::Explicit => 'e',
+            };
+            rows.add(&[
+                ("oid", Datum::Oid(oid)),
+                ("castsource", Datum::Oid(cast.from.oid())),
+                ("casttarget", Datum::Oid(cast.to.oid())),
+                ("castfunc", Datum::Oid(function)),
+                ("castcontext", letter(context)),
+                ("castmethod", letter(method)),
+            ]);
+        }
+    }
+}
+
+/// Adds the labels of all enums.
+fn labels(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    for table in super::lookup::descriptors(rows, ctx)? {
+        let Some(UserType::Enum(ty)) = table.user_type() else { continue };
+        for (label, number) in ty.labels.iter().zip(1u16..) {
+            rows.add(&[
+                ("oid", Datum::Oid(label.oid)),
+                ("enumtypid", Datum::Oid(ty.oid)),
+                ("enumsortorder", Datum::Float4(number.into())),
+                ("enumlabel", text(&*label.text)),
+            ]);
+        }
+    }
+    Ok(())
+}
+
+/// Lists the privileges of the system schemas as initial ones, which `pg_dump` omits.
+fn initial_privileges(rows: &mut Builder<'_>) {
+    for (name, oid) in rows.schemas.clone() {
+        let grants = rows.known.grants(&rows.known.schema(&name));
+        if sql_catalog::system::is_virtual_schema(&name) && !matches!(grants, Datum::Null) {
+            rows.add(&[
+                ("objoid", Datum::Oid(oid)),
+                ("classoid", Datum::Oid(oids::PG_NAMESPACE)),
+                ("objsubid", Datum::Int4(0)),
+                ("privtype", letter('i')),
+                ("initprivs", grants),
+            ]);
+        }
+    }
+}
+
+fn namespaces(rows: &mut Builder<'_>) {
+    for (name, oid) in rows.schemas.clone() {
+        let rights = rows.known.schema(&name);
+        rows.add(&[
+            ("oid", Datum::Oid(oid)),
+            ("nspname", text(name)),
+            ("nspowner", Datum::Oid(rights.owner)),
+            ("nspacl", rows.known.grants(&rights)),
+        ]);
+    }
+}
+
+fn collation(rows: &mut Builder<'_>, (def, owner): &(CollationDef, u32)) {
+    let provider = match def.is_icu {
+        true => 'i',
+        false if def.oid == DEFAULT_COLLATION => 'd',
+        false => 'c',
+    };
+    let locale = |of: char| if provider == of { text(def.locale.as_str()) } else { Datum::Null };
+    let schema = rows.schemas.get(&def.schema).copied().unwrap_or_default();
+    rows.add(&[
+        ("oid", Datum::Oid(def.oid)),
+        ("collname", text(def.name.as_str())),
+        ("collnamespace", Datum::Oid(schema)),
+        ("collowner", Datum::Oid(*owner)),
+        ("collprovider", letter(provider)),
+        ("collisdeterministic", Datum::Bool(def.is_deterministic)),
+        ("collencoding", Datum::Int4(-1)),
+        ("collcollate", locale('c')),
+        ("collctype", locale('c')),
+        ("colliculocale", locale('i')),
+    ]);
+}
+
+fn types(
+    rows: &mut Builder<'_>,
+    ctx: &EvalContext<'_>,
+    types: impl Iterator<Item = SqlType>,
+    schema: u32,
+    owner: u32,
+) {
+    for ty in types {
+        let kind = match UserType::of(ty) {
+            // `anyenum` is a pseudo-type.
+            Some(UserType::Enum(_)) if ty.oid() == ty.def().oid => 'p',
+            Some(UserType::Enum(_)) => 'e',
+            Some(UserType::Composite(_)) => 'c',
+            Some(UserType::Domain(_)) => 'd',
+            Some(UserType::Range(_) | UserType::Multirange(_)) if ty.oid() == ty.def().oid => 'p',
+            None if ty.def().pseudo => 'p',
+            _ if ty.form() == Form::Range => 'r',
+            _ if ty.form() == Form::Multirange => 'm',
+            Some(_) => 'b',
+            None => 'b',
+        };
+        let domain = match ty {
+            SqlType::Domain(domain) => Some(domain),
+            _ => None,
+        };
+        let default =
+            domain.and_then(|domain| domain.default.as_deref()).filter(|text| *text != "NULL");
+        let shown = default.and_then(|default| ctx.catalog.shown_expression(default).ok());
+        let element = ty.element().map_or(0, SqlType::oid);
+        let array = ty.array_oid();
+        let functions = io::of_type(ty);
+        let def = ty.def();
+        let collation = ty.collation_oid();
+        rows.add(&[
+            ("oid", Datum::Oid(ty.oid())),
+            ("typname", text(ty.typname())),
+            ("typnamespace", Datum::Oid(schema)),
+            ("typowner", Datum::Oid(owner)),
+            ("typlen", Datum::Int2(ty.typlen())),
+            ("typbyval", Datum::Bool(ty.is_by_value())),
+            ("typtype", letter(kind)),
+            ("typrelid", Datum::Oid(if kind == 'c' { ty.oid() } else { 0 })),
+            ("typnotnull", Datum::Bool(domain.is_some_and(|domain| domain.not_null))),
+            ("typbasetype", Datum::Oid(domain.map_or(0, |domain| domain.over.oid()))),
+            ("typdefaultbin", default.map_or(Datum::Null, text)),
+            ("typdefault", shown.map_or(Datum::Null, text)),
+            ("typcategory", letter(ty.category())),
+            ("typispreferred", Datum::Bool(ty.preferred())),
+            ("typisdefined", Datum::Bool(true)),
+            ("typdelim", letter(',')),
+            ("typelem", Datum::Oid(element)),
+            ("typarray", Datum::Oid(array)),
+            ("typsubscript", Datum::Oid(functions.subscript)),
+            ("typinput", Datum::Oid(functions.input)),
+            ("typoutput", Datum::Oid(functions.output)),
+            ("typreceive", Datum::Oid(functions.receive)),
+            ("typsend", Datum::Oid(functions.send)),
+            ("typmodin", Datum::Oid(functions.modifier_in)),
+            ("typmodout", Datum::Oid(functions.modifier_out)),
+            ("typanalyze", Datum::Oid(functions.analyze)),
+            ("typalign", letter(def.align)),
+            ("typstorage", letter(relations::storage(ty))),
+            ("typtypmod", Datum::Int4(domain.map_or(-1, |domain| domain.over.typmod()))),
+            ("typcollation", Datum::Oid(collation)),
+        ]);
+    }
+}
+
+/// Adds the built-in extensions, which are always installed.
+fn extensions(rows: &mut Builder<'_>) {
+    for (oid, name, version) in EXTENSIONS {
+        rows.add(&[
+            ("oid", Datum::Oid(oid)),
+            ("extname", text(name)),
+            ("extowner", Datum::Oid(oids::OWNER)),
+            ("extnamespace", Datum::Oid(oids::PG_CATALOG)),
+            ("extversion", text(version)),
+            ("name", text(name)),
+            ("version", text(version)),
+            ("default_version", text(version)),
+            ("installed_version", text(version)),
+            ("installed", Datum::Bool(true)),
+            ("superuser", Datum::Bool(false)),
+            ("trusted", Datum::Bool(true)),
+            ("relocatable", Datum::Bool(false)),
+            ("schema", text("pg_catalog")),
+        ]);
+    }
+}
+
+pub(super) fn schema_of_built_in(function: &Function) -> &'static str {
+    // Only `information_schema` helpers have this prefix.
+    if function.name.starts_with("_pg_") { "information_schema" } else { "pg_catalog" }
+}
+
+fn function(rows: &mut Builder<'_>, function: &Function) {
+    let args: Vec<_> = function.args.iter().map(|ty| Datum::Oid(ty.oid())).collect();
+    let kind = match function.body {
+        Body::Aggregate(_) | Body::UserAggregate(_) | Body::OrderedSet(_) => 'a',
+        Body::Window(_) => 'w',
+        Body::Scalar(_) | Body::Set(..) | Body::Request(_) | Body::UserFunction(_) => 'f',
+    };
+    let variadic = function.args.last().filter(|_| function.variadic);
+    let schema = schema_of_built_in(function);
+    rows.add(&[
+        ("oid", Datum::Oid(function.oid)),
+        ("proname", text(function.name)),
+        ("pronamespace", sql_catalog::system::schema_oid(schema).map_or(Datum::Null, Datum::Oid)),
+        ("proowner", Datum::Oid(oids::OWNER)),
+        ("prolang", Datum::Oid(12)),
+        ("procost", Datum::Float4(1.0)),
+        ("provariadic", Datum::Oid(variadic.map_or(0, |ty| ty.oid()))),
+        ("prokind", letter(kind)),
+        ("proleakproof", Datum::Bool(false)),
+        ("proisstrict", Datum::Bool(function.strict)),
+        ("proretset", Datum::Bool(matches!(function.body, Body::Set(..)))),
+        ("provolatile", letter(volatility(function.volatility))),
+        ("proparallel", letter('s')),
+        ("pronargs", Datum::Int2(args.len() as i16)),
+        ("prorettype", Datum::Oid(function.result.oid())),
+        ("proargtypes", Datum::Array(args.into())),
+        ("prosrc", text(function.name)),
+    ]);
+}
+
+/// Adds a type's I/O function, which exists only by name.
+fn type_function(rows: &mut Builder<'_>, function: &io::NamedFunction) {
+    let args: Vec<_> = function.args.iter().map(|ty| Datum::Oid(*ty)).collect();
+    rows.add(&[
+        ("oid", Datum::Oid(function.oid)),
+        ("proname", text(function.name)),
+        ("pronamespace", Datum::Oid(oids::PG_CATALOG)),
+        ("proowner", Datum::Oid(oids::OWNER)),
+        ("prolang", Datum::Oid(12)),
+        ("procost", Datum::Float4(1.0)),
+        ("provariadic", Datum::Oid(0)),
+        ("prokind", letter('f')),
+        ("proleakproof", Datum::Bool(false)),
+        ("proisstrict", Datum::Bool(true)),
+        ("proretset", Datum::Bool(false)),
+        ("provolatile", letter('i')),
+        ("proparallel", letter('s')),
+        ("pronargs", Datum::Int2(args.len() as i16)),
+        ("prorettype", Datum::Oid(function.result)),
+        ("proargtypes", Datum::Array(args.into())),
+        ("prosrc", text(function.name)),
+    ]);
+}
+
+/// Comments: those on databases, which are `shared`, or all others.
+fn descriptions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, shared: bool) {
+    const PUBLIC_OID: u32 = 2_200;
+    let mut comments = ctx.catalog.comments();
+    if rows.schemas.iter().any(|(_, oid)| *oid == PUBLIC_OID)
+        && ctx.catalog.comment(PUBLIC_OID, 0).is_none()
+    {
+        comments.push((oids::PG_NAMESPACE, PUBLIC_OID, 0, "standard public schema".to_owned()));
+    }
+    for (class, object, column, comment) in comments {
+        // Earlier releases left the comments of dropped columns behind.
+        let has_column = || {
+            let table = ctx.catalog.table_by_id(TableId(object)).ok().flatten();
+            table.is_some_and(|table| table.columns.iter().any(|own| own.id.0 == column))
+        };
+        if (class == PG_DATABASE) == shared && (column == 0 || has_column()) {
+            rows.add(&[
+                ("objoid", Datum::Oid(object)),
+                ("classoid", Datum::Oid(class)),
+                ("objsubid", Datum::Int4(column.into())),
+                ("description", text(comment)),
+            ]);
+        }
+    }
+}
+
+/// Shows the zone configurations of tables and databases as security labels, which `pg_dump` saves.
+fn zone_labels(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    for (class, object, _, label) in
+        ctx.catalog.comments().into_iter().filter(|one| one.2 == ZONE_LABEL)
+    {
+        let mut values = vec![
+            ("objoid", Datum::Oid(object)),
+            ("classoid", Datum::Oid(class)),
+            ("objsubid", Datum::Int4(0)),
+            ("provider", text(sql_parse::ZONE_PROVIDER)),
+            ("label", text(label)),
+        ];
+        match (class == PG_DATABASE, rows.table.name.as_str()) {
+            (true, "pg_seclabel") | (false, "pg_shseclabel") => continue,
+            (true, _) => values.push(("objtype", text("database"))),
+            (false, _) => {
+                // An index shows its configuration as a storage parameter.
+                let Some(table) = ctx.catalog.table_by_id(TableId(object))? else { continue };
+                values.extend([
+                    ("objtype", text("table")),
+                    ("objnamespace", rows.schema_of(&table)),
+                    ("objname", text(table.name.as_str())),
+                ]);
+            }
+        }
+        rows.add(&values);
+    }
+    Ok(())
+}
+
+fn database(rows: &mut Builder<'_>, database: &Database) {
+    let rights = rows.known.database(database);
+    rows.add(&[
+        ("oid", Datum::Oid(database.id.0)),
+        ("datname", text(database.name.as_str())),
+        ("datdba", Datum::Oid(rights.owner)),
+        ("datacl", rows.known.grants(&rights)),
+        ("encoding", Datum::Int4(6)),
+        ("datlocprovider", letter('c')),
+        ("datistemplate", Datum::Bool(database.is_template)),
+        ("datallowconn", Datum::Bool(database.allows_connections)),
+        ("datconnlimit", Datum::Int4(-1)),
+        ("dattablespace", Datum::Oid(oids::TABLESPACE)),
+        ("datcollate", text("C")),
+        ("datctype", text("C")),
+    ]);
+}
+
+/// Adds a lock as PostgreSQL shows it, with a 64-bit key split into two halves.
+fn advisory_lock(rows: &mut Builder<'_>, lock: &LockInfo) {
+    let Some((database, key)) = keys::advisory_of(&lock.key) else { return };
+    let (class, object, kind) = match key {
+        AdvisoryKey::One(number) => ((number >> 32) as u32, number as u32, 1),
+        AdvisoryKey::Two(one, other) => (one as u32, other as u32, 2),
+        AdvisoryKey::Table(_) | AdvisoryKey::TableUpkeep(_) | AdvisoryKey::Snapshot(_) => return,
+    };
+    let is_shared = lock.strength() == LockStrength::Share;
+    rows.add(&[
+        ("locktype", text("advisory")),
+        ("database", Datum::Oid(database.0)),
+        ("classid", Datum::Oid(class)),
+        ("objid", Datum::Oid(object)),
+        ("objsubid", Datum::Int2(kind)),
+        ("pid", Datum::Int4(lock.connection)),
+        ("mode", text(if is_shared { "ShareLock" } else { "ExclusiveLock" })),
+        ("granted", Datum::Bool(lock.granted)),
+        ("fastpath", Datum::Bool(false)),
+    ]);
+}

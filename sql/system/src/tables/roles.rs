@@ -1,0 +1,182 @@
+//! System tables about roles and privileges.
+
+use std::collections::BTreeSet;
+
+use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::rights::{AclDisplay, BOOTSTRAP_ROLE, Grant, Rights, Securable};
+use sql_catalog::descriptor::roles::{
+    Authority, DATABASE_OWNER, Role, RoleOptions, Roles, name_of_role, role_of_name,
+};
+use sql_catalog::function::EvalContext;
+use sql_values::types::Datum;
+
+use super::{Builder, letter, text};
+
+/// A statement's view of the roles.
+pub(super) struct RoleView {
+    pub(super) roles: Roles,
+    /// The current role's privileges.
+    pub(super) own: Authority,
+    bootstrap: String,
+}
+
+impl RoleView {
+    pub(super) fn new(ctx: &EvalContext<'_>) -> Self {
+        let roles = ctx.catalog.roles().cloned().unwrap_or_default();
+        let bootstrap = ctx.catalog.bootstrap_name().to_owned();
+        let role = role_of_name(Some(&roles), &bootstrap, ctx.catalog.user());
+        RoleView { own: roles.authority(role.unwrap_or(BOOTSTRAP_ROLE)), roles, bootstrap }
+    }
+
+    pub(super) fn name(&self, oid: u32) -> String {
+        let name = name_of_role(Some(&self.roles), &self.bootstrap, oid);
+        name.unwrap_or_else(|| format!("unknown (OID={oid})"))
+    }
+
+    /// Returns the owner's name.
+    pub(super) fn owner(&self, rights: &Rights) -> Datum {
+        text(self.name(rights.owner))
+    }
+
+    fn shown(&self, grants: &[Grant]) -> Datum {
+        let shown = |grant| text(AclDisplay { grant, name: |oid| self.name(oid) }.to_string());
+        Datum::Array(grants.iter().map(shown).collect())
+    }
+
+    /// Formats an ACL, as in `relacl`.
+    pub(super) fn grants(&self, rights: &Rights) -> Datum {
+        rights.grants.as_ref().map_or(Datum::Null, |grants| self.shown(grants))
+    }
+
+    /// Returns a schema's owner and ACL.
+    pub(super) fn schema(&self, name: &str) -> Rights {
+        self.roles.schema(name)
+    }
+
+    /// Returns a database's owner and ACL.
+    pub(super) fn database(&self, database: &Database) -> Rights {
+        self.roles.of(database)
+    }
+}
+
+const SUPERUSER: RoleOptions = RoleOptions {
+    superuser: true,
+    inherit: true,
+    create_role: true,
+    create_db: true,
+    login: true,
+    replication: true,
+    bypass_rls: true,
+};
+const GROUP: RoleOptions = RoleOptions {
+    superuser: false,
+    inherit: true,
+    create_role: false,
+    create_db: false,
+    login: false,
+    replication: false,
+    bypass_rls: false,
+};
+
+/// The defaults of exactly this database and role, as `name=value`; NULL if there are none.
+fn config(roles: &Roles, database: Option<DatabaseId>, role: Option<u32>) -> Datum {
+    let own =
+        roles.settings.iter().filter(|known| (known.database, known.role) == (database, role));
+    let mut shown = own.map(|known| text(format!("{}={}", known.name, known.value))).peekable();
+    if shown.peek().is_some() { Datum::Array(shown.collect()) } else { Datum::Null }
+}
+
+fn role(rows: &mut Builder<'_>, role: &Role) {
+    let RoleOptions { superuser, inherit, create_role, create_db, login, replication, bypass_rls } =
+        role.options;
+    if !login && matches!(rows.table.name.as_str(), "pg_user" | "pg_shadow") {
+        return;
+    }
+    let config = config(&rows.known.roles, None, Some(role.oid));
+    rows.add(&[
+        ("rolconfig", config.clone()),
+        ("useconfig", config),
+        ("oid", Datum::Oid(role.oid)),
+        ("rolname", text(role.name.as_str())),
+        ("rolsuper", Datum::Bool(superuser)),
+        ("rolinherit", Datum::Bool(inherit)),
+        ("rolcreaterole", Datum::Bool(create_role)),
+        ("rolcreatedb", Datum::Bool(create_db)),
+        ("rolcanlogin", Datum::Bool(login)),
+        ("rolreplication", Datum::Bool(replication)),
+        ("rolbypassrls", Datum::Bool(bypass_rls)),
+        ("rolconnlimit", Datum::Int4(-1)),
+        ("usename", text(role.name.as_str())),
+        ("usesysid", Datum::Oid(role.oid)),
+        ("usecreatedb", Datum::Bool(create_db)),
+        ("usesuper", Datum::Bool(superuser)),
+        ("userepl", Datum::Bool(replication)),
+        ("usebypassrls", Datum::Bool(bypass_rls)),
+    ]);
+}
+
+/// Rows of a table about roles; false if it is about something else.
+pub(super) fn rows(rows: &mut Builder<'_>) -> bool {
+    let all = rows.known.roles.clone();
+    match rows.table.name.as_str() {
+        "pg_roles" | "pg_authid" | "pg_user" | "pg_shadow" => {
+            let first =
+                |oid, options, known: &RoleView| Role { oid, name: known.name(oid), options };
+            let bootstrap = first(BOOTSTRAP_ROLE, SUPERUSER, &rows.known);
+            let owner = first(DATABASE_OWNER, GROUP, &rows.known);
+            [bootstrap, owner].iter().chain(&all.roles).for_each(|known| role(rows, known));
+        }
+        "pg_auth_members" => {
+            for known in &all.members {
+                rows.add(&[
+                    ("roleid", Datum::Oid(known.role)),
+                    ("member", Datum::Oid(known.member)),
+                    ("grantor", Datum::Oid(known.grantor)),
+                    ("admin_option", Datum::Bool(known.admin)),
+                ]);
+            }
+        }
+        "pg_db_role_setting" => {
+            let scopes = all.settings.iter().map(|known| (known.database, known.role));
+            for (database, role) in scopes.collect::<BTreeSet<_>>() {
+                rows.add(&[
+                    ("setdatabase", Datum::Oid(database.map_or(0, |id| id.0))),
+                    ("setrole", Datum::Oid(role.unwrap_or(0))),
+                    ("setconfig", config(&all, database, role)),
+                ]);
+            }
+        }
+        "pg_group" => {
+            for group in all.roles.iter().filter(|role| !role.options.login) {
+                let members = all.members.iter().filter(|known| known.role == group.oid);
+                rows.add(&[
+                    ("groname", text(group.name.as_str())),
+                    ("grosysid", Datum::Oid(group.oid)),
+                    ("grolist", Datum::Array(members.map(|m| Datum::Oid(m.member)).collect())),
+                ]);
+            }
+        }
+        "pg_default_acl" => {
+            for (known, number) in all.defaults.iter().zip(1..) {
+                let schema = known.schema.as_ref().and_then(|name| rows.schemas.get(name));
+                rows.add(&[
+                    // Default ACLs have no stored OIDs, and clients do not retain them.
+                    ("oid", Datum::Oid(number)),
+                    ("defaclrole", Datum::Oid(known.role)),
+                    ("defaclnamespace", Datum::Oid(schema.copied().unwrap_or_default())),
+                    (
+                        "defaclobjtype",
+                        letter(match known.kind {
+                            Securable::Sequence => 'S',
+                            Securable::Routine => 'f',
+                            _ => 'r',
+                        }),
+                    ),
+                    ("defaclacl", rows.known.shown(&known.grants)),
+                ]);
+            }
+        }
+        _ => return false,
+    }
+    true
+}
