@@ -33,7 +33,7 @@ fn uses_of(files: &[Source]) -> Uses {
 
 /// Returns the shortest cycle through `start`, one line per edge. Visits only modules that sort
 /// after `start`, so that each cycle is reported once.
-fn circle(uses: &Uses, start: &String) -> Option<String> {
+fn cycle(uses: &Uses, start: &String) -> Option<String> {
     let mut ways = vec![(start, String::new())];
     let mut next = 0;
     while let Some((module, way)) = ways.get(next).cloned() {
@@ -51,32 +51,32 @@ fn circle(uses: &Uses, start: &String) -> Option<String> {
     None
 }
 
-fn circles(uses: &Uses) -> Vec<String> {
-    uses.keys().filter_map(|module| circle(uses, module)).collect()
+fn cycles(uses: &Uses) -> Vec<String> {
+    uses.keys().filter_map(|module| cycle(uses, module)).collect()
 }
 
 #[test]
-fn no_modules_use_one_another_in_a_circle() {
+fn no_modules_use_one_another_in_a_cycle() {
     let uses = uses_of(sources());
     assert!(uses.len() > 500, "implausibly few found");
-    let circles = circles(&uses);
-    assert!(circles.is_empty(), "module cycles; extract the shared code:{}", circles.join("\n"));
+    let cycles = cycles(&uses);
+    assert!(cycles.is_empty(), "module cycles; extract the shared code:{}", cycles.join("\n"));
 }
 
 #[test]
-fn a_circle_is_found_however_deep_it_lies() {
-    let circles_with = |last: &str| {
-        circles(&uses_of(&[
+fn a_cycle_is_found_however_deep_it_lies() {
+    let cycles_with = |last: &str| {
+        cycles(&uses_of(&[
             Source::rust("k/src/m/mod.rs", "use self::a::A; use crate::m::c::C;"),
             Source::rust("k/src/m/a/deep.rs", "use super::super::b::B; use super::A;"),
             Source::rust("k/src/m/b.rs", "fn f() { crate::m::c::g() }"),
             Source::rust("k/src/m/c.rs", last),
         ]))
     };
-    assert_eq!(circles_with("use super::Shared;"), [""; 0]);
-    assert_eq!(circles_with("#[cfg(test)]\nmod tests { use crate::m::a::A; }"), [""; 0]);
-    let circle = "\n  k/src/m/a/deep.rs:1: k::m::a uses k::m::b\
+    assert_eq!(cycles_with("use super::Shared;"), [""; 0]);
+    assert_eq!(cycles_with("#[cfg(test)]\nmod tests { use crate::m::a::A; }"), [""; 0]);
+    let cycle = "\n  k/src/m/a/deep.rs:1: k::m::a uses k::m::b\
                   \n  k/src/m/b.rs:1: k::m::b uses k::m::c\
                   \n  k/src/m/c.rs:1: k::m::c uses k::m::a";
-    assert_eq!(circles_with("use super::{Shared, a::A};"), [circle]);
+    assert_eq!(cycles_with("use super::{Shared, a::A};"), [cycle]);
 }

@@ -5,6 +5,8 @@
 //! - [`cycles`]: nested modules have no dependency cycles.
 //! - [`labels`]: invariant labels are unique per file, and every cited label exists.
 //! - [`lengths`]: files and functions stay within length limits.
+//! - [`methods`]: a type's methods stay within a few files.
+//! - [`links`]: links in the manual lead to existing pages and headings.
 //!
 //! There is no list of exceptions. Move, rename or split code that breaks a rule.
 
@@ -20,5 +22,9 @@ mod cycles;
 mod labels;
 #[cfg(test)]
 mod lengths;
+#[cfg(test)]
+mod links;
+#[cfg(test)]
+mod methods;
 #[cfg(test)]
 mod order;

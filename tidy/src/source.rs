@@ -77,7 +77,7 @@ pub(crate) fn block_end(code: &str, open: usize) -> Option<usize> {
 }
 
 /// The root of the workspace.
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tidy lies in the workspace").into()
 }
 
