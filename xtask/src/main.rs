@@ -1,0 +1,96 @@
+//! `cargo xtask`: lists and runs the project's checks, long tests and benchmarks.
+
+#![expect(clippy::print_stdout, reason = "the task list is this program's output")]
+
+mod tasks;
+
+use std::path::Path;
+use std::process::{Command, ExitCode};
+
+use tasks::{GROUPS, Task};
+
+fn main() -> ExitCode {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let name = args.first().map_or("list", String::as_str);
+    if matches!(name, "list" | "help" | "--help" | "-h") {
+        list();
+        return ExitCode::SUCCESS;
+    }
+    let Some(task) = tasks::all().find(|task| task.name == name) else {
+        eprintln!("unknown task \"{name}\": run `cargo xtask` to list the tasks");
+        return ExitCode::from(2);
+    };
+    match run(task, &args[1..]) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(message) => {
+            eprintln!("task {name} failed: {message}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn list() {
+    println!("Usage: cargo xtask TASK [ARGUMENTS]\nArguments go to the task's last command.");
+    for (title, tasks) in GROUPS {
+        println!("\n{title}:");
+        for task in *tasks {
+            println!("  {:<20}{}", task.name, task.about);
+        }
+    }
+}
+
+fn workspace_root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is inside the workspace")
+}
+
+/// Runs the task's commands in order and stops at the first failure.
+fn run(task: &Task, args: &[String]) -> Result<(), String> {
+    for (index, line) in task.commands.iter().enumerate() {
+        let args = if index + 1 == task.commands.len() { args } else { &[] };
+        eprintln!("+ {line} {}", args.join(" "));
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!("{line} \"$@\""), "sh"]).args(args);
+        // Build scripts that watch the variables set by `cargo run` would otherwise run again.
+        for (name, _) in std::env::vars_os() {
+            let text = name.to_string_lossy();
+            if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+                shell.env_remove(&name);
+            }
+        }
+        let status = shell.current_dir(workspace_root()).status();
+        let status = status.map_err(|error| format!("cannot start sh: {error}"))?;
+        if !status.success() {
+            return Err(format!("`{line}` ended with {status}"));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tasks_have_distinct_names_and_existing_scripts() {
+        for task in tasks::all() {
+            assert_eq!(tasks::all().filter(|other| other.name == task.name).count(), 1);
+            let words = task.commands.iter().flat_map(|line| line.split(' '));
+            for script in words.filter(|word| word.ends_with(".sh") || word.ends_with(".py")) {
+                assert!(workspace_root().join(script).is_file(), "{script}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_the_last_command_receives_the_arguments_unexpanded() {
+        let task = Task { name: "t", about: "", commands: &["test $# = 0", "test 'a $b' ="] };
+        assert_eq!(run(&task, &["a $b".into()]), Ok(()));
+        assert!(run(&task, &["other".into()]).is_err());
+    }
+
+    #[test]
+    fn a_failed_command_fails_the_task() {
+        let task = Task { name: "t", about: "", commands: &["false", "true"] };
+        assert!(run(&task, &[]).unwrap_err().contains("`false`"));
+    }
+}

@@ -1,0 +1,78 @@
+//! The table of tasks.
+
+/// A named sequence of shell commands, run in the workspace root.
+pub(crate) struct Task {
+    pub(crate) name: &'static str,
+    pub(crate) about: &'static str,
+    pub(crate) commands: &'static [&'static str],
+}
+
+const fn task(name: &'static str, about: &'static str, commands: &'static [&'static str]) -> Task {
+    Task { name, about, commands }
+}
+
+/// The tasks under their headings.
+pub(crate) const GROUPS: &[(&str, &[Task])] =
+    &[("Checks", CHECKS), ("Long tests", LONG_TESTS), ("Benchmarks", BENCHMARKS)];
+
+/// Returns the tasks of all groups.
+pub(crate) fn all() -> impl Iterator<Item = &'static Task> {
+    GROUPS.iter().flat_map(|(_, tasks)| *tasks)
+}
+
+const BUILD: &str = "cargo build --release --locked -p meridian";
+
+/// Builds a command line that runs the harness from a release build.
+macro_rules! harness {
+    ($args:literal) => {
+        concat!("cargo run --release --locked -p jepsen-style-tests -- ", $args)
+    };
+}
+
+#[rustfmt::skip]
+const CHECKS: &[Task] = &[
+    task("lint", "rustfmt, shellcheck and clippy", &[
+        "cargo fmt --all --check",
+        "shellcheck -x cli/benches/sysbench.sh cli/clients/migrations.sh",
+        "cargo clippy --workspace --all-targets --locked -- -D warnings",
+    ]),
+    task("doc", "API documentation, with warnings denied", &[
+        "RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --document-private-items --locked",
+    ]),
+    task("tidy", "Source structure, invariant citations and the manual's links", &["cargo test -p tidy --locked"]),
+    task("test", "All tests", &["cargo test --workspace --locked"]),
+    task("deny", "Licences and duplicate dependencies (needs cargo-deny)", &["cargo deny check bans licenses sources"]),
+    task("ci", "Everything that CI runs", &[".ci/run"]),
+];
+
+#[rustfmt::skip]
+const LONG_TESTS: &[Task] = &[
+    task("sim", "Simulator seeds: --seed FIRST --seeds COUNT", &[harness!("sim")]),
+    task("mutants", "Check that the simulator finds each deliberate bug", &[harness!("sim --mutants")]),
+    task("traces", "Compare the trace hashes of two commits: OLD NEW", &["jepsen-style-tests/traces.sh"]),
+    task("compare", "Compare the results of random statements", &[BUILD, harness!("compare")]),
+    task("fuzz", "Malformed traffic and damaged stores", &[BUILD, harness!("fuzz")]),
+    task("shapes", "Very deep, wide and long statements", &[BUILD, harness!("shapes")]),
+    task("crash", "Kill a node and verify acknowledged writes", &[BUILD, harness!("crash")]),
+    task("migrations", "Random migration histories, compared with PostgreSQL", &[
+        "cargo build --release --locked -p meridian -p jepsen-style-tests",
+        "cli/clients/migrations.sh",
+    ]),
+    task("clients", "Drivers and ORMs against a running server: HOST PORT", &["cli/clients/run.sh"]),
+    task("soak", "15 minutes of inserts with bounds on resources", &["cargo bench --locked -p meridian --bench soak"]),
+    task("growth", "Add, lose and remove nodes under load", &[BUILD, "jepsen-style-tests/growth.sh"]),
+    task("online-schema", "Schema changes under load", &[BUILD, "jepsen-style-tests/online_schema.sh"]),
+    task("full-disk", "A full disk (needs root)", &[BUILD, "jepsen-style-tests/full_disk.sh"]),
+    task("stalled-disk", "A stalled disk (needs root)", &[BUILD, "jepsen-style-tests/stalled_engine.sh"]),
+];
+
+#[rustfmt::skip]
+const BENCHMARKS: &[Task] = &[
+    task("pgbench", "pgbench, compared with PostgreSQL", &[BUILD, "cli/benches/side_by_side.sh"]),
+    task("sysbench", "Stock sysbench, compared with PostgreSQL", &[BUILD, "cli/benches/sysbench.sh"]),
+    task("queries", "Query shapes, compared with PostgreSQL", &[BUILD, "cli/benches/shapes_side_by_side.sh"]),
+    task("idle-ranges", "CPU and memory of idle ranges", &[BUILD, "cli/benches/idle_ranges.sh"]),
+    task("many-tables", "Catalog queries with 10,000 tables", &[BUILD, "cli/benches/many_tables.sh"]),
+    task("space", "Disk space after deletes", &[BUILD, "cli/benches/space.sh"]),
+    task("build-times", "Clean and incremental builds: CLONE [FILE...]", &["cli/benches/build_times.sh"]),
+];
