@@ -3,6 +3,7 @@
 
 use num_bigint::BigUint;
 use sha1::{Digest, Sha1};
+use sha2::Sha256;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
@@ -129,6 +130,34 @@ impl Key {
         Ok(base.modpow(exponent, &self.public[0]))
     }
 
+    /// Masks a ciphertext, so that its sender cannot choose the input of the private-key
+    /// exponentiation. Returns the masked value and the factor that unmasks the result.
+    fn blind(
+        &self,
+        ctx: &EvalContext<'_>,
+        ciphertext: BigUint,
+        secret: &BigUint,
+    ) -> SqlResult<(BigUint, BigUint)> {
+        let modulus = &self.public[0];
+        // Constant folding supplies no randomness, so the secret key also goes into the mask.
+        let seed = Sha256::new()
+            .chain_update(secret.to_bytes_be())
+            .chain_update(random_bytes(ctx, 32))
+            .chain_update(ciphertext.to_bytes_be());
+        let stream: Vec<u8> = (0..=modulus.bits().div_ceil(256))
+            .flat_map(|block| seed.clone().chain_update(block.to_be_bytes()).finalize())
+            .collect();
+        let nonce = BigUint::from_bytes_be(&stream) % modulus;
+        let (mask, correction) = match &self.public[1..] {
+            [g, y] => (self.power(ctx, g, &nonce)?, self.power(ctx, y, &nonce)?),
+            _ => {
+                let inverse = nonce.modinv(modulus).ok_or_else(corrupt)?;
+                (self.power(ctx, &nonce, &self.public[1])?, inverse)
+            }
+        };
+        Ok((ciphertext * mask % modulus, correction))
+    }
+
     /// Builds a packet with the session key encrypted to this public key.
     pub(super) fn wrap(
         &self,
@@ -175,10 +204,14 @@ impl Key {
         let padded = match self.algorithm {
             _ if version != 3 || exponent >= *modulus => return Err(corrupt()),
             ELGAMAL => {
-                self.power(ctx, &from.number()?, &(modulus - 1u8 - exponent))? * from.number()?
-                    % modulus
+                let (base, correction) = self.blind(ctx, from.number()?, &exponent)?;
+                let inverse_secret = self.power(ctx, &base, &(modulus - 1u8 - exponent))?;
+                inverse_secret * from.number()? % modulus * correction % modulus
             }
-            _ => self.power(ctx, &from.number()?, &exponent)?,
+            _ => {
+                let (base, correction) = self.blind(ctx, from.number()?, &exponent)?;
+                self.power(ctx, &base, &exponent)? * correction % modulus
+            }
         };
         let padded = padded.to_bytes_be();
         let end =

@@ -1,7 +1,7 @@
 //! pgcrypto's password hashes, ciphers and OpenPGP subset (RFC 4880). Digests are in `extension`.
 //!
-//! As in pgcrypto, there are no signatures and no protection against timing attacks. DES-based
-//! `crypt`, which uses only eight characters, is not supported.
+//! As in pgcrypto, there are no signatures. Private-key operations are blinded, but the arithmetic
+//! is not constant-time. DES-based `crypt`, which uses only eight characters, is not supported.
 
 mod armor;
 mod cipher;
