@@ -26,7 +26,6 @@ mod lock_sources;
 mod materialize;
 mod parts;
 mod project;
-mod quick;
 mod recursive_union;
 mod sample;
 mod scan;

@@ -9,7 +9,7 @@ use sql_values::types::Datum;
 
 use super::limit::bound;
 use super::parts::Parts;
-use super::{Op, quick, top_n};
+use super::{Op, top_n};
 use crate::batch::{Batch, next_batch};
 use crate::context::Run;
 use crate::keys::compare;
@@ -128,7 +128,7 @@ pub(crate) async fn sort(
     for rows in rows.chunks_mut(RUN_ROWS) {
         run.step().await?;
         run.ctx.eval.interrupt.spend(rows.len() as u32)?;
-        quick::sort(rows, &mut |(a, _), (b, _)| order(keys, a, b));
+        rows.sort_by(|(a, _), (b, _)| order(keys, a, b));
     }
     let mut width = RUN_ROWS;
     while width < rows.len() {
