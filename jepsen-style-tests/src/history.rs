@@ -111,7 +111,7 @@ impl Op {
         let wrong = |what: &str, map: &Value| Err(format!("entry {place}: {what}: {}", map.edn()));
         let named = |name: &str| Kind::ALL.into_iter().find(|kind| kind.name() == name);
         let Some(kind) = map.get("type").and_then(Value::name).and_then(named) else {
-            return wrong("no type of an operation", &map);
+            return wrong("missing or invalid operation type", &map);
         };
         let process = match map.get("process") {
             Some(Value::Int(process)) => match u64::try_from(*process) {
@@ -212,7 +212,7 @@ impl History {
             let broken =
                 |rule: &str| Err(format!("entry {place}: {rule}: {}", op.to_value().edn()));
             if op.index != place as u64 {
-                return broken("the index is not the place");
+                return broken("the index does not match the position");
             }
             if op.time_ns < last_time {
                 return broken("time went back");

@@ -488,7 +488,7 @@ pub enum SendError {
     #[error("invalid request: {0}")]
     Invalid(String),
     /// Certainly not executed: the read is at or below the GC threshold.
-    #[error("the data as of that time are no longer kept")]
+    #[error("the read timestamp is at or below the GC threshold")]
     TooOld,
     /// Certainly not executed: the local store has stopped and the node is exiting.
     #[error("this node has stopped: {0}")]

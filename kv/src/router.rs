@@ -284,7 +284,7 @@ impl<P: Protocol> Router<P> {
     pub async fn nodes(&self, request: NodesRequest) -> Result<NodesAnswer, SendError> {
         match self.ask_holder(&self.meta(), &RequestBody::Nodes(request)).await? {
             ResponseBody::Nodes(answer) => Ok(answer),
-            _ => Err(SendError::Invalid("nodes were described by something else".into())),
+            _ => Err(SendError::Invalid("unexpected response to a nodes request".into())),
         }
     }
 

@@ -92,7 +92,7 @@ async fn unless_stalled<T>(
 ) -> Result<T, RangeError> {
     match select(answer, pin!(store.stalled())).await {
         Either::Left((answer, _)) => answer,
-        Either::Right(_) => Err(unknown("the disk does not answer")),
+        Either::Right(_) => Err(unknown("disk stalled")),
     }
 }
 

@@ -59,7 +59,7 @@ pub fn check(history: &History) -> Verdict {
                         }
                         Some(None) => {}
                         None => {
-                            violations.push(format!("pair {number}: against the rule: {}", op()))
+                            violations.push(format!("pair {number}: invariant violated: {}", op()))
                         }
                     }
                 } else {
@@ -101,7 +101,7 @@ impl Pair {
             return silent;
         }
         let mut text = format!(
-            "pair {number}: its writes are no walk from {INITIAL:?} to {}; {} unknown writes excuse too little:",
+            "pair {number}: its writes form no path from {INITIAL:?} to {}; {} unknown writes cannot explain the difference:",
             end.map_or("any end".to_owned(), |end| format!("{end:?}")),
             self.unknown
         );
@@ -210,14 +210,14 @@ mod tests {
     fn every_rule_is_checked() {
         found(&[Reads((0, -100))], "sum -100");
         found(&[Withdraw(Side::A, (100, 100)), Reads((100, 0))], "sum 200");
-        found(&[WrongWrite((100, 0)), Reads((100, 0))], "against the rule");
-        found(&[WrongWrite((0, 0)), Reads((100, 0))], "against the rule");
+        found(&[WrongWrite((100, 0)), Reads((100, 0))], "invariant violated");
+        found(&[WrongWrite((0, 0)), Reads((100, 0))], "invariant violated");
     }
 
     #[test]
     fn lost_updates_are_detected_despite_a_correct_sum() {
         let lost = [Withdraw(Side::A, (100, 0)), Reads((100, 0))];
-        found(&lost, "no walk from (100, 0) to (100, 0)");
+        found(&lost, "no path from (100, 0) to (100, 0)");
         let twice = [Withdraw(Side::A, (100, 0)), Withdraw(Side::A, (100, 0)), Reads((0, 0))];
         found(&twice, "(100, 0) was left 1 times too often");
     }

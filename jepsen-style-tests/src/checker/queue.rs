@@ -38,9 +38,9 @@ pub fn check(history: &History) -> Verdict {
     let (mut distinct, mut violations) = (BTreeSet::new(), Vec::new());
     for element in seen {
         if !distinct.insert(element) {
-            violations.push(format!("queue: task {element} was taken, and was there again"));
+            violations.push(format!("queue: task {element} reappeared after it was dequeued"));
         } else if added.get(&element).is_none_or(|outcome| *outcome == Kind::Fail) {
-            violations.push(format!("queue: task {element} was not added, and was there"));
+            violations.push(format!("queue: task {element} appeared without being enqueued"));
         }
     }
     added.retain(|element, outcome| *outcome == Kind::Ok && !distinct.contains(element));
@@ -86,9 +86,9 @@ mod tests {
         assert_eq!(verdict(&[Some(2)], &[1]), Verdict::Valid);
         assert_eq!(verdict(&[None], &[1]), Verdict::Valid);
         for (verdict, what) in [
-            (verdict(&[Some(1), Some(1)], &[2]), "1 was taken, and was there again"),
-            (verdict(&[Some(1)], &[1, 2]), "1 was taken, and was there again"),
-            (verdict(&[Some(3)], &[1, 2]), "3 was not added"),
+            (verdict(&[Some(1), Some(1)], &[2]), "1 reappeared after it was dequeued"),
+            (verdict(&[Some(1)], &[1, 2]), "1 reappeared after it was dequeued"),
+            (verdict(&[Some(3)], &[1, 2]), "3 appeared without being enqueued"),
             (verdict(&[None], &[]), "[1, 2] are gone"),
         ] {
             assert!(verdict.violations().iter().any(|found| found.contains(what)), "{verdict}");

@@ -80,7 +80,10 @@ impl Set {
             complain("lacks", self.there.iter().filter_map(missing).collect());
             let wrong =
                 |element: &&i64| !self.tried.contains(*element) || self.failed.contains(*element);
-            complain("shows what was not added:", distinct.iter().filter(wrong).copied().collect());
+            complain(
+                "shows elements that were never added:",
+                distinct.iter().filter(wrong).copied().collect(),
+            );
             if distinct.len() < shown.len() {
                 complain("shows some elements twice:", shown.clone());
             }
@@ -129,8 +132,8 @@ mod tests {
         for (reads, what) in [
             (&[&[2][..]][..], "lacks [1]"),
             (&[&[1, 2], &[1]], "lacks [2]"),
-            (&[&[1, 3]], "not added: [3]"),
-            (&[&[1, 9]], "not added: [9]"),
+            (&[&[1, 3]], "never added: [3]"),
+            (&[&[1, 9]], "never added: [9]"),
             (&[&[1, 1]], "twice"),
         ] {
             let verdict = verdict(reads);

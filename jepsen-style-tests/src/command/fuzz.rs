@@ -39,7 +39,9 @@ pub(crate) fn run(fuzz: &Fuzz) -> anyhow::Result<bool> {
                 println!("conversation {number} does not end\n    {}", bytes.escape_ascii());
                 std::process::exit(1);
             } else if told > 0 {
-                println!("conversation {number} computes for long: its statement's time passes");
+                println!(
+                    "conversation {number} is computing for long: advancing its statement's clock"
+                );
                 watch.is_late.notify_waiters();
             }
         }

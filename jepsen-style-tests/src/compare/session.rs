@@ -39,7 +39,7 @@ impl Session {
         };
         let port = config.get_ports().first().copied().unwrap_or(5432);
         let stream = TcpStream::connect((&host[..], port)).await;
-        let stream = stream.with_context(|| format!("nobody listens at {host}:{port}"))?;
+        let stream = stream.with_context(|| format!("no server is listening at {host}:{port}"))?;
         stream.set_nodelay(true)?;
         let (client, connection) = config.connect_raw(stream, NoTls).await?;
         // The client reports connection errors.

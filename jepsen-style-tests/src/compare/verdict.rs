@@ -3,7 +3,7 @@
 use super::session::Response;
 
 /// Prefix of a difference that leaves Meridian's session unusable.
-pub(super) const SILENT: &str = "nothing is said here";
+pub(super) const SILENT: &str = "no response from the server under test";
 
 /// The result of comparing two responses.
 #[derive(Debug, PartialEq, Eq)]
@@ -54,7 +54,9 @@ pub(super) fn compare(
             Verdict::Same
         }
         (Response::Nothing(why), _) => Verdict::Different(format!("{SILENT}: {why}")),
-        (_, Response::Nothing(why)) => Verdict::Aside(format!("the other says nothing: {why}")),
+        (_, Response::Nothing(why)) => {
+            Verdict::Aside(format!("no response from the oracle: {why}"))
+        }
         // Always report internal errors, since the reference may be Meridian too.
         (Response::Refused(state, what), _) if state == "XX000" => {
             Verdict::Different(format!("refused here: {state} {what}"))

@@ -31,7 +31,7 @@ const DECODERS: [Decoder; 16] = [
     ("an entry of the log", |bytes| drop(Command::from_entry_data(bytes))),
     ("a range", |bytes| drop(RangeDescriptor::decode(bytes.clone()))),
     ("a version", |bytes| drop(Version::decode(bytes.clone()))),
-    ("an intent, an erasure or a record, as they are stored", |bytes| {
+    ("a stored intent, range tombstone or record", |bytes| {
         let suffix = bytes.slice(..bytes.len().min(8));
         Space::KEYED.into_iter().for_each(|space| drop(mvcc::describe(space, &suffix, bytes)));
     }),

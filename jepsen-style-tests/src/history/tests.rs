@@ -87,8 +87,8 @@ fn external_histories_are_parsed() {
     assert_eq!(history.ops()[2].error.as_deref(), Some("[:timeout 5]"));
     for (text, what) in [
         ("{:type :ok}", "no process"),
-        ("{:process 1}", "no type"),
-        ("7", "no type"),
+        ("{:process 1}", "invalid operation type"),
+        ("7", "invalid operation type"),
         ("{:type :ok, :process 1", "ends"),
         ("[[[", "ends"),
         ("{\"type\" }", "value"),

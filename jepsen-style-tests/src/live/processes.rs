@@ -223,7 +223,7 @@ impl Processes {
         let mut waited = Duration::ZERO;
         while process.try_wait()?.is_none() {
             if waited > END_MAX {
-                self.complain(format!("{id} was told to end, and has not after {END_MAX:?}"));
+                self.complain(format!("{id} did not shut down within {END_MAX:?}"));
                 process.kill()?;
                 process.wait()?;
                 break;
@@ -252,7 +252,7 @@ impl Processes {
                 ended = Some((status, log_of(&host.store)));
             }
             if let Some((status, log)) = ended {
-                self.complain(format!("{id} has ended by itself: {status}; see {}", log.display()));
+                self.complain(format!("{id} exited unexpectedly: {status}; see {}", log.display()));
                 if let Err(error) = self.restart(id) {
                     self.complain(format!("{id} does not start: {error}"));
                 }

@@ -34,7 +34,8 @@ const UNAVAILABLE: &str = "58000";
 /// Retries that the client or a schema change causes, or that select another way to delete.
 const REQUESTED_RETRIES: [&str; 3] = ["interrupted", "deadline", "deleted as a whole"];
 /// Retries of a transaction that was considered expired. Contention does not justify them.
-const EXPIRY_RETRIES: [&str; 3] = ["aborted by another", "given up", "is over"];
+const EXPIRY_RETRIES: [&str; 3] =
+    ["aborted by another", "before the current lease", "has already ended"];
 
 const RULE: &str = "calm period";
 

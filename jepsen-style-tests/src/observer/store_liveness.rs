@@ -131,7 +131,7 @@ fn may_quiesce(model: &Model, node: NodeId, id: RangeId) -> Check {
     let (process, range) = (&model.processes[&node], &model.ranges[&id]);
     let Some(&(index, _)) = process.applied.get(&id) else { return Ok(()) };
     let last_index = |node| model.replicas.get(&(node, id)).map_or(0, |replica| replica.last_index);
-    require!(last_index(node) <= index, RULE, "{id} sleeps with unapplied entries");
+    require!(last_index(node) <= index, RULE, "{id} is quiesced with unapplied entries");
     let now = Timestamp::from_wall_ms(model.clocks[&node].wall_ms());
     let is_live =
         |answer: &&SupportAnswer| time(answer.until) > now.saturating_add(model.max_offset);
@@ -142,8 +142,12 @@ fn may_quiesce(model: &Model, node: NodeId, id: RangeId) -> Check {
             .iter()
             .rev()
             .any(|fortification| fortification.support == answer.number);
-        require!(is_fortified, RULE, "{id} sleeps although {member} is live and not pledged");
-        require!(last_index(member) >= index, RULE, "{id} sleeps although {member} lacks entries");
+        require!(is_fortified, RULE, "{id} is quiesced although {member} is live and not pledged");
+        require!(
+            last_index(member) >= index,
+            RULE,
+            "{id} is quiesced although {member} lacks entries"
+        );
     }
     Ok(())
 }

@@ -135,7 +135,7 @@ impl Table {
                 match writes.iter().find(is_it) {
                     Some(write) if write.start <= end && !self.is_gone(key, write, read.start) => {}
                     Some(write) => found.push(format!("{write:?} is gone, and in {read:?}")),
-                    None => found.push(format!("nobody wrote {number} of {read:?}")),
+                    None => found.push(format!("no client wrote {number} of {read:?}")),
                 }
             }
         }

@@ -177,7 +177,7 @@ impl Follower {
             committed.get(place) != Some(value) && !unknown.contains(value)
         });
         let invented = invented
-            .map(|((ts, _), value)| format!("the feed had {value:?} at {ts}: who knows why"));
+            .map(|((ts, _), value)| format!("the feed delivered an unexpected {value:?} at {ts}"));
         let found: Vec<String> = missed.chain(invented).take(LINES_MAX).collect();
         found.into_iter().for_each(|text| history.complain(text));
         std::mem::take(&mut history.wrong)

@@ -146,7 +146,7 @@ impl HistoricalReads {
             }
             Err(error) => {
                 if error.is_retry() {
-                    self.complain(format!("a read in the past should begin anew: {error}"));
+                    self.complain(format!("a historical read was asked to retry: {error}"));
                 }
                 None
             }

@@ -197,7 +197,7 @@ impl Library {
             seen.done.intersection(left).map(|task| format!("task {task} was done, and is there"));
         let is_lost = |task: &&i64| !left.contains(task) && !seen.done.contains(task);
         let lost = seen.tasks.iter().filter(|_| !seen.is_any_unknown).filter(is_lost);
-        back.chain(lost.map(|task| format!("task {task} is gone, and nobody has done it")))
+        back.chain(lost.map(|task| format!("task {task} disappeared without being completed")))
             .collect()
     }
 }

@@ -79,7 +79,10 @@ impl Cluster {
             } else if Instant::now() > deadline {
                 let away: Vec<_> =
                     away.into_iter().map(|range| (range.id(), range.replicas)).collect();
-                return Some(format!("replicas do not come home: {away:?}, {:?}", self.strays()));
+                return Some(format!(
+                    "replicas did not return to their original nodes: {away:?}, {:?}",
+                    self.strays()
+                ));
             }
             tokio::time::sleep(PAUSE).await;
         }

@@ -102,7 +102,7 @@ fn judge_garbage([kept, promised]: [Duration; 2], size: Size, age: Duration) -> 
     // Use twice the share that triggers early GC, which may only just have been reached.
     let is_much = size.history > size.data / 4 + 1_000;
     if kept + MAX_OFFSET < promised {
-        Some(format!("keeps only what was there {kept:?} ago"))
+        Some(format!("retains only {kept:?} of history"))
     } else if is_much && kept.min(age) > promised + promised / 8 + COLLECTED_WITHIN {
         Some(format!("still has the old versions of {:?}", kept.min(age)))
     } else {

@@ -50,7 +50,7 @@ impl ReplicaCheck {
             let expected = contents(&**snapshot, machine);
             let (known, size) = (machine.applied.size, size(snapshot.clone(), machine));
             if machine.applied.is_counted && known != size {
-                found.push(format!("{range} has {size:?} at {index}, and believes {known:?}"));
+                found.push(format!("{range} has {size:?} at {index}, but records {known:?}"));
             }
             for (node, others, snapshot) in rest {
                 if contents(&**snapshot, &others[range]) != expected {

@@ -236,7 +236,8 @@ pub fn run_seed(options: &SeedOptions) -> SeedOutcome {
         // A remaining reference to a disk means that a store leaked.
         let kept = disks.iter().filter(|disk| disk.strong_count() > 0).count();
         if kept > 0 {
-            let text = format!("{kept} nodes are still in memory when nobody knows them any more");
+            let text =
+                format!("{kept} nodes are still in memory after their last handle was dropped");
             outcome.report.verdict = outcome.report.verdict.and(Verdict::Invalid(vec![text]));
         }
         outcome
@@ -561,7 +562,7 @@ async fn compare_replicas(cluster: &Cluster) -> Vec<String> {
             return found;
         }
         if Instant::now() > deadline {
-            found.push(format!("the replicas of {missing:?} do not come to one index"));
+            found.push(format!("the replicas of {missing:?} do not converge on one index"));
             return found;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -26,7 +26,7 @@ const HANG_UP_AFTER: u64 = 4;
 const CANCEL_PERCENT: u64 = 1;
 
 /// Text in the detail of a 40001 caused by a conflicting write, as opposed to expiry.
-const CHANGED_SINCE: &str = "what was read";
+const CHANGED_SINCE: &str = "data that was read";
 
 /// The weakest level that is enough for a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

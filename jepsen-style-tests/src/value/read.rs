@@ -76,7 +76,7 @@ impl Reader<'_> {
 
     fn value(&mut self, depth: usize) -> Result<Value, String> {
         if depth > DEPTH_MAX {
-            return self.fail("values lie too deep in one another");
+            return self.fail("values are nested too deeply");
         }
         match self.peek() {
             None => self.fail("the text ends within a value"),
@@ -96,12 +96,12 @@ impl Reader<'_> {
             Some(b':') if !self.json => {
                 self.at += 1;
                 match self.word() {
-                    "" => self.fail("a colon is no value"),
+                    "" => self.fail("expected a value, found a colon"),
                     name => Ok(Value::Keyword(name.to_owned().into())),
                 }
             }
             Some(_) => match self.word() {
-                "" => self.fail("this is no value"),
+                "" => self.fail("invalid value"),
                 "nil" | "null" => Ok(Value::Nil),
                 word => Ok(word.parse().map_or_else(|_| Value::Str(word.to_owned()), Value::Int)),
             },

@@ -120,9 +120,7 @@ pub(crate) fn decode_numbers<const N: usize>(bytes: Vec<u8>) -> Result<[u64; N],
 fn version(bytes: &mut Bytes) -> Result<(), LogError> {
     match bytes.try_get_u8() {
         Ok(VERSION) => Ok(()),
-        Ok(other) => {
-            Err(LogError::Corrupt(format!("a record of version {other}, which is not known here")))
-        }
+        Ok(other) => Err(LogError::Corrupt(format!("unknown record version {other}"))),
         Err(_) => Err(short()),
     }
 }

@@ -48,11 +48,13 @@ impl FromStr for Locality {
                 !key.is_empty() && !value.is_empty() && !value.contains('=')
             });
             if !is_good || tier.len() > TIER_BYTES_MAX {
-                let text = format!("\"{tier}\" is no tier: a locality is like region=eu,zone=a");
+                let text = format!(
+                    "\"{tier}\" is not a valid tier: expected a locality such as region=eu,zone=a"
+                );
                 return Err(ParseLocalityError(text));
             }
             if tiers[..at].iter().any(|other| key(other) == key(tier)) {
-                return Err(ParseLocalityError(format!("the tier {} is there twice", key(tier))));
+                return Err(ParseLocalityError(format!("duplicate tier {}", key(tier))));
             }
         }
         if tiers.len() > TIERS_MAX {

@@ -64,7 +64,7 @@ impl FromStr for Constraint {
                 Ok(Constraint { tier: place.to_string(), is_forbidden })
             }
             _ => {
-                let what = "names no tier of a locality, as +region=eu does";
+                let what = "does not name a locality tier, such as +region=eu";
                 Err(ParseConstraintError(format!("constraint \"{text}\" {what}")))
             }
         }

@@ -286,7 +286,7 @@ impl<P: Protocol> Service<P> {
                 return known.map(|_| None);
             }
             if nodes.iter().count() >= NODES_MAX {
-                return Err(invalid("the cluster has had too many nodes to take another one"));
+                return Err(invalid("the cluster has run out of node IDs"));
             }
             Ok(Some(NodeDescriptor {
                 node_id: nodes.next_id(&directory).0,

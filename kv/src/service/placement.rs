@@ -214,7 +214,7 @@ impl<P: Protocol> Service<P> {
                 // Update the directory first (P3). On failure, the leaseholder reports it later.
                 Ok(now) => drop(self.router.report(now).await),
                 // Completed steps remain, and the next round plans the rest.
-                Err(why) => tracing::info!(%range, %why, "a move was given up"),
+                Err(why) => tracing::info!(%range, %why, "replica move abandoned"),
             }
             drop(busy);
         }

@@ -115,7 +115,7 @@ fn shown(key: &[u8]) -> String {
     let parts = keys::decode_engine_key(&Bytes::copy_from_slice(key));
     match (keyed, parts) {
         (Some(space), Some((key, _))) => format!("{space:?} \"{}\"", key.escape_ascii()),
-        _ => format!("what belongs to no key (\"{}\")", key.escape_ascii()),
+        _ => format!("range metadata (\"{}\")", key.escape_ascii()),
     }
 }
 

@@ -63,7 +63,7 @@ pub(crate) async fn disk_reserve_loop(env: Env, engine: Arc<dyn Engine>, shared:
         {
             let free_mib = space.free >> 20;
             match room {
-                DiskStatus::Enough => tracing::info!(free_mib, "the disk has room again"),
+                DiskStatus::Enough => tracing::info!(free_mib, "disk space recovered"),
                 DiskStatus::Short => {
                     tracing::warn!(free_mib, "disk nearly full: rejecting writes, deletes allowed")
                 }

@@ -217,7 +217,7 @@ impl StoreHandle {
             return Some("the node is draining: its leases move to other nodes".into());
         }
         if self.shared.disk.is_suspected() {
-            return Some("the disk does not answer: nothing is written".into());
+            return Some("disk stalled: writes are blocked".into());
         }
         self.is_cut_off().then(|| {
             "no range has a leader: this node does not hear from a majority of the nodes".into()

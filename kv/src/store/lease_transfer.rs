@@ -60,7 +60,7 @@ const DRAIN_STUCK: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     /// This node does not hold the lease, or is already transferring it.
-    #[error("the lease is not here")]
+    #[error("this node does not hold the lease")]
     NotHere,
     /// No other replica would take it.
     #[error("no other replica would take the lease")]

@@ -146,7 +146,7 @@ impl StoreHandle {
             return Err(MergeError::Later("one of its replicas does not answer"));
         }
         if !self.all_have(&right.descriptor, right.applied_index).await {
-            return Err(MergeError::Later("one of its neighbour's replicas lacks something"));
+            return Err(MergeError::Later("one of its neighbour's replicas is behind"));
         }
         let takes = MergeSource { right: (*right.descriptor).clone(), sequence: lease.sequence };
         let generation = left.descriptor.generation;
@@ -312,7 +312,7 @@ impl StoreHandle {
         if known != Some(now.lease_index)
             && !self.all_have(&now.descriptor, now.applied_index).await
         {
-            return Err(FreezeError::Never("one of its neighbour's replicas lacks something"));
+            return Err(FreezeError::Never("one of its neighbour's replicas is behind"));
         }
         let frozen = Frozen { into: into.0, lease_index: now.lease_index };
         let kind = CommandKind::Freeze(Freeze { frozen, generation: takes.right.generation });

@@ -59,10 +59,7 @@ pub(crate) async fn watch_loop(env: Env, shared: SharedRef) {
         let (work, count) = looks.look(&shared.disk);
         let suspected = count >= SUSPECTED_LOOKS;
         if suspected && !shared.disk.is_suspected() {
-            tracing::warn!(
-                work,
-                "the disk has not answered for {SUSPECTED_AFTER:?}. Nothing is written meanwhile"
-            );
+            tracing::warn!(work, "disk stalled for {SUSPECTED_AFTER:?}: writes are blocked");
         } else if !suspected && shared.disk.is_suspected() {
             tracing::warn!("disk stall ended");
         }

@@ -288,7 +288,8 @@ fn membership_of(
     }
     for (id, file) in files {
         if known.members.get(id).is_none_or(|member| member.store_id != file.store_id()) {
-            let what = format!("the store of {id} in {} is not the cluster's", directory.display());
+            let what =
+                format!("the store of {id} in {} belongs to another cluster", directory.display());
             return Err(SetupError::Refused(what));
         }
     }

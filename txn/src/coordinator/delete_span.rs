@@ -48,7 +48,7 @@ impl Txn {
     pub(super) fn ensure_goes_on(&self) -> Result<(), TxnError> {
         match self.erased.is_empty() {
             true => Ok(()),
-            false => Err(TxnError::Invalid("nothing follows a deletion of spans".into())),
+            false => Err(TxnError::Invalid("no operation may follow a span deletion".into())),
         }
     }
 

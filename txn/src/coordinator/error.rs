@@ -27,7 +27,7 @@ pub enum TxnError {
     #[error("the data could not be reached in time: {0}")]
     RangeUnavailable(String),
     /// A historical transaction tried to write or lock. It may continue to read.
-    #[error("a transaction in the past only reads")]
+    #[error("a historical transaction is read-only")]
     ReadOnly,
     /// Nothing was committed: the read timestamp has fallen behind the GC threshold. Restart.
     #[error("snapshot too old")]
@@ -37,10 +37,10 @@ pub enum TxnError {
     #[error("the commit deadline has passed")]
     DeadlineExceeded,
     /// Waited for another transaction until the lock timeout. Roll back, then report or run again.
-    #[error("waited too long for a lock")]
+    #[error("lock wait timed out")]
     LockTimeout,
     /// Another transaction has a lock, and the caller did not want to wait for it.
-    #[error("a lock is not to be had at once")]
+    #[error("lock not available")]
     Locked,
     /// This transaction is a deadlock victim. Handle it like [`TxnError::Retry`].
     #[error("deadlock detected")]

@@ -111,7 +111,7 @@ impl Evaluation<'_> {
             Creation::Refused => Err(error(
                 ErrorKind::Aborted,
                 Timestamp::ZERO,
-                "the transaction has been given up, or the lease is younger than it",
+                "the transaction was aborted, or began before the current lease",
             )),
             Creation::Committed(ts) => {
                 (self.read_ts, self.write_ts) = (ts, ts);

@@ -109,7 +109,9 @@ impl Evaluation<'_> {
     /// Rejects a finished transaction, whose new locks would never be released.
     pub(super) fn not_ended(&self, txn: &TxnMeta) -> Result<(), Stop> {
         match self.server.ended.has(&txn.id) {
-            true => Err(error(ErrorKind::Aborted, Timestamp::ZERO, "the transaction is over")),
+            true => {
+                Err(error(ErrorKind::Aborted, Timestamp::ZERO, "the transaction has already ended"))
+            }
             false => Ok(()),
         }
     }

@@ -123,7 +123,7 @@ impl ServerState {
                 Err(WaitError::Stop(error(
                     ErrorKind::RefreshFailed,
                     Timestamp::ZERO,
-                    "what was read is being changed",
+                    "a concurrent transaction is changing data that was read",
                 )))
             }
         }
@@ -506,7 +506,7 @@ impl Attempt {
     /// Builds the error for an expired wait limit.
     fn still_waiting(&self, key: &Bytes, now: Duration) -> Stop {
         if !self.asks_again {
-            return error(ErrorKind::LockTimeout, Timestamp::ZERO, "waited too long for a lock");
+            return error(ErrorKind::LockTimeout, Timestamp::ZERO, "lock wait timed out");
         }
         let place = self.place.as_ref().filter(|place| place.key() == key);
         let number = place.map_or(0, QueueGuard::number);

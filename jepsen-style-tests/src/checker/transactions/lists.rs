@@ -250,7 +250,7 @@ fn versions(txns: &Txns, key: usize, reads: &[Read<'_>], order: &[i64], findings
                 Phenomenon::G1a => {
                     format!("T1 read {value} in key {name}, which T2 appended before it failed")
                 }
-                _ => format!("T1 read {value} in key {name}, which nobody has ever appended"),
+                _ => format!("T1 read {value} in key {name}, which no transaction appended"),
             });
         }
         let last = list.last().and_then(|last| Some((last, txns.writes[key].get(last)?)));

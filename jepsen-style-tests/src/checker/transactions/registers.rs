@@ -114,7 +114,7 @@ fn accesses(
         let Some(value) = seen else { continue };
         match txns.writes[key].get(&value) {
             None => findings.add(Phenomenon::Garbage, &[number], || {
-                format!("T1 read {value} in key {name}, which nobody has ever written")
+                format!("T1 read {value} in key {name}, which no transaction wrote")
             }),
             Some(write) if txns.txns[write.txn].outcome == Kind::Fail => {
                 findings.add(Phenomenon::G1a, &[number, write.txn], || {

@@ -174,7 +174,7 @@ impl World {
                 return settled;
             }
             settled.rounds += 1;
-            assert!(settled.rounds < ROUNDS_MAX, "it never ends: {moves:?}");
+            assert!(settled.rounds < ROUNDS_MAX, "placement does not converge: {moves:?}");
             for planned in moves {
                 let made = self.carry_out(&planned);
                 settled.replicas += made;
@@ -201,7 +201,7 @@ impl World {
                 }
             }
         }
-        panic!("leases go round in circles: {:?}", self.plan_leases());
+        panic!("lease placement does not converge: {:?}", self.plan_leases());
     }
 
     /// How many replicas each node has, and their bytes.

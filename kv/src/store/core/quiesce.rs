@@ -136,14 +136,14 @@ impl Core {
 
 #[cfg(test)]
 impl Core {
-    /// Whether a replica sleeps, for scripts.
+    /// Describes a replica's quiescence state, for scripts.
     pub(crate) fn rest_of(&self, range: RangeId) -> Option<&'static str> {
         let fortifications = &self.replicas.get(&range)?.fortifications;
         Some(match fortifications.fortified() {
-            Some(_) if self.quiesced_ranges.contains(range) => "sleeps, and leads",
-            Some([_, ..]) => "awake, and has pledges",
-            None if fortifications.follows() => "pledged",
-            Some([]) | None => "awake",
+            Some(_) if self.quiesced_ranges.contains(range) => "quiesced leader",
+            Some([_, ..]) => "active, fortified",
+            None if fortifications.follows() => "fortifies the leader",
+            Some([]) | None => "active",
         })
     }
 }

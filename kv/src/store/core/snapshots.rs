@@ -106,7 +106,7 @@ impl Core {
 
     fn obstacle(&self, staged: &Staged) -> Option<&'static str> {
         let Some(replica) = self.replicas.get(&staged.range) else {
-            return Some("the replica is not here");
+            return Some("the replica is not on this store");
         };
         let now = self.env.clock.now();
         let holds = |state: &Arc<Published>| {
@@ -114,7 +114,7 @@ impl Core {
             lease.is_some_and(|lease| lease.is_held_by(self.holder)) && now < state.lease_end()
         };
         if replica.group.id() != staged.replica {
-            return Some("another replica is here");
+            return Some("this store has a different replica");
         }
         if replica.state.as_ref().is_some_and(holds) {
             return Some("the replica has a lease");

@@ -48,14 +48,14 @@ impl Staging {
             other.is_whole || other.range != range && now.saturating_sub(other.heard) < SILENCE_MAX
         };
         if other.is_some_and(is_taken) {
-            return Err("another snapshot is being taken".into());
+            return Err("another snapshot is being received".into());
         }
         let member = head.descriptor.replica_on(store).map(|member| member.replica_id);
         if head.descriptor.id() != range
             || part.store_id != store.0
             || member != Some(part.replica_id)
         {
-            return Err("it is not for a replica of this store".into());
+            return Err("the snapshot is not for a replica of this store".into());
         }
         check(&head, ReplicaId(part.replica_id), states)?;
         Ok(Staging {

@@ -301,7 +301,7 @@ where
         let tag = frame.tag;
         match (self.skipping, tag) {
             (_, b'X') => return Ok(false),
-            (_, b'p') => return Err(End::Fatal(violation("a password was not asked for"))),
+            (_, b'p') => return Err(End::Fatal(violation("unexpected password message"))),
             // Leftover messages of a failed COPY.
             (_, b'd' | b'c' | b'f') => return Ok(true),
             (true, b'S') | (false, _) => {}

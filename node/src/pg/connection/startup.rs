@@ -69,7 +69,7 @@ impl<F: SessionFactory> Server<F> {
                 StartupPacket::Ssl if !asked_ssl => asked_ssl = true,
                 StartupPacket::GssEnc if !asked_gssenc => asked_gssenc = true,
                 StartupPacket::Ssl | StartupPacket::GssEnc => {
-                    return Err(End::Fatal(violation("encryption was asked for twice")));
+                    return Err(End::Fatal(violation("duplicate encryption request")));
                 }
                 StartupPacket::Cancel { pid, key } => {
                     self.cancels.route(pid, &key).await;

@@ -122,7 +122,7 @@ fn take(buffer: &mut BytesMut, bytes_max: usize) -> Result<Decoded, LinkError> {
     let of_prefix = crc32fast::hash(&prefix[..8]);
     let (length, checksum) = (prefix.get_u32_le() as usize, prefix.get_u32_le());
     if prefix.get_u32_le() != of_prefix {
-        return Err(garbled("the checksum of its length is wrong"));
+        return Err(garbled("frame header checksum mismatch"));
     }
     if length > bytes_max {
         return Err(garbled(format!("a frame of {length} bytes")));
@@ -133,7 +133,7 @@ fn take(buffer: &mut BytesMut, bytes_max: usize) -> Result<Decoded, LinkError> {
     buffer.advance(PREFIX);
     let message = buffer.split_to(length).freeze();
     if crc32fast::hash(&message) != checksum {
-        return Err(garbled("its checksum is wrong"));
+        return Err(garbled("frame checksum mismatch"));
     }
     Ok(Decoded::Message(message))
 }

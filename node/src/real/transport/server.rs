@@ -164,7 +164,7 @@ impl Acceptor {
         });
         let peer = admitted?;
         if purpose != Purpose::Raft && shared.stalled().now_or_never().is_some() {
-            return Err((Some(peer), LinkError::Down("the disk does not answer".into())));
+            return Err((Some(peer), LinkError::Down("disk stalled".into())));
         }
         Ok(peer)
     }
@@ -212,7 +212,7 @@ impl Acceptor {
             let why = tokio::select! {
                 biased;
                 why = link.run(true, take) => why,
-                () = stalled => LinkError::Down("the disk does not answer".into()),
+                () = stalled => LinkError::Down("disk stalled".into()),
             };
             tracing::debug!(%peer, %why, "call link ended");
         };

@@ -500,7 +500,7 @@ async fn rejection_carries_its_reason_and_a_clock_reading() {
     let n2 = start(2, Options { ahead_ms: 450, ..DEFAULT }).await;
     n1.ear.stalled.store(true, Ordering::SeqCst);
     let why = n2.transport.shared.check_opened(refusal(&n1, &n2, Purpose::Calls).await);
-    assert_eq!(why, Err(LinkError::Down("the disk does not answer".into())));
+    assert_eq!(why, Err(LinkError::Down("disk stalled".into())));
     assert!(n2.ahead_of(&n1).is_some());
 }
 

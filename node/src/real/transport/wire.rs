@@ -106,7 +106,7 @@ impl Shared {
         }
         let own = self.cluster_id;
         if hello.cluster_id != own.0.to_be_bytes()[..] {
-            return refuse(format!("not of the cluster {own}"));
+            return refuse(format!("not a member of cluster {own}"));
         }
         if header.from == 0 || hello.to != self.node_id.0 {
             return refuse(format!("sent to n{}, arrived at {}", hello.to, self.node_id));
@@ -183,7 +183,9 @@ impl Shared {
                 }
                 Ok(self.gate.admit(peer, Timestamp::from_raw(header.clock), reading(&header)))
             }
-            _ => Err(LinkError::Refused("a message that does not continue its link".into())),
+            _ => {
+                Err(LinkError::Refused("message header does not match the link's handshake".into()))
+            }
         }
     }
 

@@ -45,7 +45,7 @@ impl Command for Refresh {
             Refreshed::Changed(_) => Err(error(
                 ErrorKind::RefreshFailed,
                 Timestamp::ZERO,
-                "what was read has been changed since",
+                "a concurrent transaction changed data that was read",
             )),
             Refreshed::Intents(found) => {
                 evaluation.discovered(&found);
