@@ -16,7 +16,7 @@
 //! | `s` + table id | sequence state |
 //! | `o` + table id + column + sequence id | a column owns a sequence |
 //! | `u` + sequence id + table id + column | a column default uses a sequence |
-//! | `z` + milliseconds + 16 bytes + number | a transaction's notifications (`sql_statement::notify`) |
+//! | `z` + milliseconds + 16 bytes + number | a transaction's notifications (`notify`) |
 //! | `a` + kind + 8 bytes | none; advisory locks lock this key |
 //! | `c` + oid + column | comment on an object or column |
 //! | `v` + table id + view id | a view reads a table or view |

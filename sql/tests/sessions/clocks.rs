@@ -210,7 +210,7 @@ async fn no_row_arrives_where_a_change_has_been() {
     change_beside(async |cluster, change| commit_late(cluster, change).await).await;
 }
 
-/// The scan timestamp rule (U6 of `sql_ddl::jobs::backfill`) also holds without a lease to wait for.
+/// The scan timestamp rule (U6 of `jobs::backfill`) also holds without a lease to wait for.
 /// The test loses each of the node's commits in turn.
 #[tokio::test(start_paused = true)]
 async fn no_row_arrives_where_a_job_without_a_lease_has_been() {

@@ -1,9 +1,9 @@
 //! Online backfill and validation, and the descriptor change that ends each job.
 //!
 //! ```text
-//!  statement: schema lock, version n + 1   index `building` or constraint NOT VALID; writers obey it
+//!  statement: lock, version n + 1   index `building` or constraint NOT VALID; writers obey it
 //!        job: processes existing rows in batches
-//!             schema lock, version n + 2   index readable or constraint valid; dropped on failure
+//!             lock, version n + 2   index readable or constraint valid; dropped on failure
 //! ```
 //!
 //! - U1. No commit after the first step uses the previous version: its leases have ended, and
