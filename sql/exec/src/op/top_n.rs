@@ -1,5 +1,4 @@
-//! Top-N selection with a max-heap. The heap works like PostgreSQL's, so ties come out in the same
-//! order.
+//! Top-N selection with a max-heap.
 
 use std::cmp::Ordering;
 
