@@ -110,6 +110,7 @@ async fn store(idle: u64) -> StoreHandle {
         rng: Arc::new(Seeded::new(1)),
         transport: Arc::new(Alone),
         tasks: Arc::new(Alone),
+        version: Default::default(),
         mutant: None,
     };
     // Exclude lease extensions from the measurement.

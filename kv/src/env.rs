@@ -16,6 +16,7 @@ use crate::clock::Clock;
 use crate::ids::NodeId;
 use crate::mutant::Mutant;
 use crate::rpc::{RaftMessage, RpcRequest, RpcResponse};
+use crate::version::NodeVersion;
 
 pub use observer::{Admission, Event, Observer, ReplicaStatus, WriteId};
 
@@ -125,6 +126,8 @@ pub struct Env {
     pub transport: Arc<dyn Transport>,
     /// Owner of every task of this node.
     pub tasks: Arc<dyn TaskScope>,
+    /// The supported and active cluster versions, for checking gates.
+    pub version: NodeVersion,
     /// The deliberate bug of this world, if any. Always `None` in the real one.
     pub mutant: Option<Mutant>,
 }

@@ -26,6 +26,7 @@ use crate::engine::{EngineBatch, EngineError, EngineSnapshot};
 use crate::failure::{Failure, FailureKind};
 use crate::ids::NodeId;
 use crate::keys::store_key;
+use crate::version::{StoreVersions, UnsupportedVersion};
 
 /// Earlier runs that a store remembers. A handshake carries all of them.
 pub const RUNS_MAX: usize = 64;
@@ -86,6 +87,9 @@ pub struct Handshake {
     /// The receiver's latest stamp that the sender has seen.
     #[prost(message, required, tag = "3")]
     seen: Stamp,
+    /// The sender's versions. The store fills in and checks this field.
+    #[prost(message, optional, tag = "4")]
+    pub(crate) versions: Option<StoreVersions>,
 }
 
 /// Why two nodes must not exchange messages.
@@ -101,6 +105,9 @@ pub enum Mismatch {
     /// The peer has accepted a clone of this node's store (G4).
     #[error("{0} has accepted a clone of this node's store: stop the clone, and replace {0}")]
     Cloned(NodeId),
+    /// The named node, which may be this one, does not support the other's cluster version.
+    #[error("{0} runs an incompatible binary: {1}")]
+    Version(NodeId, UnsupportedVersion),
     /// This node's store is outdated, and must stop.
     #[error(transparent)]
     Own(Failure),
@@ -174,7 +181,7 @@ impl Lineage {
     /// The handshake for a connection with `peer`.
     pub(crate) fn handshake(&self, peer: NodeId) -> Handshake {
         let seen = self.peers.get(&peer).map(|peer| peer.seen).unwrap_or_default();
-        Handshake { history: self.history.clone(), current: self.current, seen }
+        Handshake { history: self.history.clone(), current: self.current, seen, versions: None }
     }
 
     /// Checks both stores against a peer's handshake.

@@ -409,4 +409,14 @@ mutants! {
     /// A removed replica's log is deleted before its split is durable (breaks R5 of
     /// `store::removal`).
     RemovalBeforeSplitSync "removal-before-split-sync" Keys 10;
+    /// An upgrade is finalized while a node is unreachable (breaks V1 of `kv::version`).
+    FinalizeSkipsUnreachable "finalize-skips-unreachable" Keys 10;
+    /// A finalization overlooks a node that has just joined (breaks V1 of `kv::version`).
+    FinalizeIgnoresJoin "finalize-ignores-join" Keys 10;
+    /// A node confirms a required version before it is durable (breaks V1 of `kv::version`).
+    RequiredVersionUnsynced "required-version-unsynced" Keys 10;
+    /// The previous binary opens a store after finalization (breaks V2 of `kv::version`).
+    OldBinaryOpensStore "old-binary-opens-store" Keys 10;
+    /// A node keeps the active version only in memory (breaks V3 of `kv::version`).
+    ActiveVersionUnsaved "active-version-unsaved" Keys 10;
 }

@@ -5,16 +5,19 @@
 //! converts it.
 
 mod health;
+mod upgrade;
 
 use ::raft::eraftpb::MessageType;
 use bytes::Bytes;
 use protobuf::ProtobufEnum;
 
 pub use self::health::{Obstacles, ProgressAnswer, ProgressRequest, ReplicaProgress};
+pub use self::upgrade::{NodeUpgrade, UpgradeStatus, VersionRequest};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::Lease;
 use crate::range::members::ReplicaTarget;
 use crate::range::nodes::NodeDescriptor;
+use crate::version::{StoreVersions, VersionRange};
 
 /// Maximum encoded message size in real and simulated transports. Commands stay below it through
 /// [`crate::range::command::MAX_COMMAND_BYTES`], and other messages through their own limits.
@@ -184,7 +187,7 @@ pub struct RpcRequest {
     /// The request. `None` indicates a newer version and is refused.
     #[prost(
         oneof = "RequestBody",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32, 33, 40, 41, 50"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32, 33, 40, 41, 50, 60"
     )]
     pub body: Option<RequestBody>,
 }
@@ -258,6 +261,9 @@ pub enum RequestBody {
     /// To any node: how far have its replicas applied their logs?
     #[prost(message, tag = "41")]
     Progress(ProgressRequest),
+    /// To any node: report or raise the cluster versions in its store.
+    #[prost(message, tag = "60")]
+    Version(VersionRequest),
 }
 
 impl RpcRequest {
@@ -518,7 +524,7 @@ pub struct NodesRequest {
     #[prost(bool, tag = "3")]
     pub with_reports: bool,
     /// The operation, or `None` for a plain query.
-    #[prost(oneof = "NodeOperation", tags = "4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "NodeOperation", tags = "4, 5, 6, 7, 8, 9, 20, 21")]
     pub operation: Option<NodeOperation>,
 }
 
@@ -543,6 +549,12 @@ pub enum NodeOperation {
     /// Checks whether a node's replicas can be moved away.
     #[prost(uint64, tag = "9")]
     CheckRemoval(u64),
+    /// Asks every node for its versions.
+    #[prost(message, tag = "20")]
+    UpgradeStatus(()),
+    /// Activates the next cluster version.
+    #[prost(message, tag = "21")]
+    FinalizeUpgrade(()),
 }
 
 /// A node's status report.
@@ -581,6 +593,9 @@ pub struct NodeReport {
     /// Disk space status.
     #[prost(enumeration = "crate::range::nodes::DiskStatus", tag = "11")]
     pub room: i32,
+    /// In a join request, the cluster versions that the binary supports.
+    #[prost(message, optional, tag = "20")]
+    pub supported: Option<VersionRange>,
 }
 
 /// Range statistics reported by the leaseholder.
@@ -636,13 +651,16 @@ pub struct NodesAnswer {
     /// The result of [`NodeOperation::CheckStop`] or [`NodeOperation::CheckRemoval`].
     #[prost(message, optional, tag = "6")]
     pub obstacles: Option<Obstacles>,
+    /// The result of [`NodeOperation::UpgradeStatus`] or [`NodeOperation::FinalizeUpgrade`].
+    #[prost(message, optional, tag = "20")]
+    pub upgrade: Option<UpgradeStatus>,
 }
 
 /// The answer to an [`RpcRequest`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct RpcResponse {
     /// The result. `None` indicates a newer version and an unknown outcome.
-    #[prost(oneof = "ResponseBody", tags = "1, 2, 3, 4, 5, 20, 21, 26, 27, 32, 33, 41, 50")]
+    #[prost(oneof = "ResponseBody", tags = "1, 2, 3, 4, 5, 20, 21, 26, 27, 32, 33, 41, 50, 60")]
     pub body: Option<ResponseBody>,
 }
 
@@ -688,6 +706,9 @@ pub enum ResponseBody {
     /// How far the node's replicas have applied their logs.
     #[prost(message, tag = "41")]
     Progress(ProgressAnswer),
+    /// A node's versions after a [`VersionRequest`].
+    #[prost(message, tag = "60")]
+    Version(StoreVersions),
 }
 
 /// A node's part of the commit horizon: see `store::horizon`.

@@ -1,8 +1,8 @@
 //! A node's request handler and background maintenance.
 //!
 //! Batches go to the transaction server, and kv handles other requests. For its leased ranges, a
-//! node updates the directory and runs [`splits`], [`merges`] and consistency [`consistency`]. The
-//! meta range's leaseholder also manages [`nodes`] and [`placement`].
+//! node updates the directory and runs [`splits`], [`merges`] and [`consistency`] checks. The
+//! meta range's leaseholder also manages [`nodes`] and [`placement`], and finalizes an [`upgrade`].
 
 mod consistency;
 mod health;
@@ -11,6 +11,7 @@ mod nodes;
 mod placement;
 mod range_stats;
 mod splits;
+mod upgrade;
 
 pub use health::{HealthMonitor, HealthReport};
 use nodes::NodeReports;
@@ -221,6 +222,10 @@ impl<P: Protocol> Service<P> {
             Some(RequestBody::Relay(relay)) => self.router.relay(relay).await,
             Some(RequestBody::Progress(request)) => {
                 Ok(ResponseBody::Progress(health::progress(&self.store, &request)))
+            }
+            Some(RequestBody::Version(request)) => {
+                let versions = self.store.raise_versions(request).await;
+                versions.map(ResponseBody::Version).map_err(|failure| unknown(&failure.what))
             }
             Some(RequestBody::Cancel(_)) | None => Err(invalid("a request of an unknown kind")),
         }

@@ -85,6 +85,7 @@ fn env() -> Env {
         rng: Arc::new(Seeded::new(1)),
         transport: Arc::new(FrozenEnv),
         tasks: Arc::new(FrozenEnv),
+        version: Default::default(),
         mutant: None,
     }
 }

@@ -12,6 +12,7 @@ use kv::clock::Timestamp;
 use kv::env::Env;
 pub use kv::node_status::NodeInfo;
 use kv::rpc::RangeStatus;
+use kv::version::NodeVersion;
 
 use crate::api::{BatchProtocol, LocalServer, Span, TxnRecord};
 pub use crate::api::{LockInfo, LockStrength, TxnMeta, WaitPolicy};
@@ -65,6 +66,11 @@ impl Db {
     /// A gateway on the node of `env` that reaches the ranges through `routing`.
     pub fn new(env: Env, routing: Arc<dyn Routing<BatchProtocol>>, config: Config) -> Self {
         Db { sender: Sender::new(env, routing, config) }
+    }
+
+    /// The gateway's cluster version, for checking gates.
+    pub fn version(&self) -> &NodeVersion {
+        &self.sender.env.version
     }
 
     /// Enables fast-path reads of uncontended keys from the local transaction server.

@@ -52,3 +52,4 @@ mod scripts;
 pub use kv::clock::{Clock, Timestamp};
 pub use kv::env::Env;
 pub use kv::mutant::Mutant;
+pub use kv::version;

@@ -367,6 +367,7 @@ impl LocalCluster {
             rng: Arc::new(TestRng::new(1)),
             transport: Arc::new(NoTransport),
             tasks,
+            version: Default::default(),
             mutant,
         };
         let cluster = Arc::new(LocalCluster {

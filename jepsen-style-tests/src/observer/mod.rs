@@ -38,6 +38,7 @@ mod span_map;
 mod store_liveness;
 mod taps;
 mod transitions;
+mod upgrades;
 mod versions;
 
 use std::sync::{Arc, Mutex, MutexGuard};

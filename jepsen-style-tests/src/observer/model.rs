@@ -22,6 +22,7 @@ use txn::mvcc::Intent;
 
 use super::paths::{Path, PathCounts};
 use super::span_map::{Span, SpanMap};
+use super::upgrades::Upgrades;
 
 /// A leader commits under the configuration that it has applied, which may be two behind.
 const COMMITTING_CONFIGURATIONS: usize = 3;
@@ -48,6 +49,7 @@ pub(super) struct Model {
     pub(super) incarnations: BTreeMap<u64, NodeId>,
     pub(super) replicas: BTreeMap<(NodeId, RangeId), Replica>,
     pub(super) ranges: BTreeMap<RangeId, Range>,
+    pub(super) upgrades: Upgrades,
     pub(super) writes: BTreeMap<WriteId, WriteCounts>,
     /// The end of each support, by its number, as far as the supported node has been told.
     pub(super) supports: BTreeMap<u64, u64>,

@@ -47,6 +47,8 @@ paths! {
     JointLeft "joint configuration left",
     JointResumed "joint configuration left by a new lease holder",
     ReplicaRemoved "replica removed",
+    VersionRequired "new cluster version required by a store",
+    VersionCommitted "new cluster version committed",
     OnePhaseEvaluated "one-phase commit evaluated",
     CommitQueried "commit queried after a lost answer",
     Staged "commit staged",

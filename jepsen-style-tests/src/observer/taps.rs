@@ -18,7 +18,7 @@ use super::model::Model;
 use super::paths::Path;
 use super::{
     Check, Observer, application, closed, durability, elections, evaluations, fault_free, leases,
-    proposals, store_liveness,
+    proposals, store_liveness, upgrades,
 };
 
 /// The observer's connection to one process.
@@ -60,6 +60,7 @@ impl Tap {
     pub(crate) fn started(&self, store: &StoreHandle) {
         let ranges: Vec<RangeId> = store.descriptors().iter().map(|range| range.id()).collect();
         self.check(|model| durability::recovered(model, self.node, &self.stored(&ranges)));
+        self.check(|model| model.upgrades.started(self.node, store.versions()));
     }
 
     fn wrap<T: ?Sized>(&self, inner: &Arc<T>) -> Arc<Tapped<T>> {
@@ -97,6 +98,9 @@ fn dispatch(model: &mut Model, node: NodeId, event: Event<'_>) -> Check {
     match event {
         Event::Opened { incarnation } => leases::opened(model, node, incarnation),
         Event::Applied { entry, state, is_accepted } => {
+            if model.upgrades.applied(state.nodes())? {
+                model.reach(node, Path::VersionCommitted);
+            }
             application::applied(model, node, entry, state, is_accepted)
         }
         Event::Admitted(admission) => {
@@ -124,6 +128,7 @@ fn dispatch(model: &mut Model, node: NodeId, event: Event<'_>) -> Check {
             Ok(())
         }
         Event::FellAsleep(range) => store_liveness::fell_asleep(model, node, range),
+        Event::VersionActivated(version) => model.upgrades.activated(node, version.0),
         Event::Status(status) => {
             let (range, index) = (status.range, status.index);
             if let Some(end) = status.lease_end {
@@ -215,8 +220,12 @@ impl Engine for Tapped<dyn Engine> {
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError> {
         let tap = &self.tap;
         let indexes = durability::applied_indexes(&batch);
+        let required = upgrades::required_version(&batch);
         self.inner.apply(batch)?;
         tap.check(|model| {
+            if required.is_some_and(|required| model.upgrades.write(tap.node, required)) {
+                model.reach(tap.node, Path::VersionRequired);
+            }
             durability::engine_written(model, tap.node, indexes);
             let reshaped = std::mem::take(&mut model.process(tap.node).reshaped);
             tap.check_stored(model, &reshaped, "I1 of range::descriptor")
@@ -229,12 +238,14 @@ impl Engine for Tapped<dyn Engine> {
         let mut model = observer.model();
         let (step, delay) = (model.step, model.sync_delay);
         let written = model.process(*node).written.clone();
+        let required = model.upgrades.written(*node);
         Box::pin(async move {
             if !delay.is_zero() {
                 tokio::time::sleep(delay).await;
             }
             self.inner.sync().await?;
             let mut model = observer.model();
+            model.upgrades.synced(*node, required);
             let process = model.process(*node);
             if step >= process.durable_step {
                 (process.durable, process.durable_step) = (written, step);

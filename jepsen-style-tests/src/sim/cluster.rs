@@ -12,11 +12,13 @@ use kv::env::{Env, TaskScope, Transport};
 use kv::ids::NodeId;
 use kv::log::RaftLog;
 use kv::mutant::Mutant;
-use kv::range::bootstrap::{StoreIdent, bootstrap, join};
+use kv::range::bootstrap::{IdentError, StoreIdent, bootstrap, join};
 use kv::rpc::NodeReport;
 use kv::sim::disk::{SimDisk, SyncLatency};
 use kv::sim::engine::SimEngine;
 use kv::sim::log::SimLog;
+use kv::store::OpenError;
+use kv::version::{ClusterVersion, NodeVersion, UnsupportedVersion, VersionRange};
 use node::node::{Node, NodeConfig};
 use node::pg::{Limits, Server};
 use node::sessions::{DEFAULT_NODE_BYTES, Sessions};
@@ -30,7 +32,7 @@ use crate::level::Level;
 use crate::observer::{Observer, Tap};
 use crate::rng::SeedRng;
 use crate::sim::mutant_bias;
-use crate::sim::settings::{self, ALL, Distances, Growth, NODES};
+use crate::sim::settings::{self, ALL, Distances, Growth, NODES, PREVIOUS_BINARY};
 use crate::sql_client::{Pipe, Servers};
 
 /// Largest difference between two clocks.
@@ -43,6 +45,8 @@ const PIPE_BYTES: usize = 64 << 10;
 const FAULTS_MAX: usize = 100;
 /// Time limit for lease transfers during a drain, as in a real process.
 const DRAIN_PATIENCE: Duration = Duration::from_secs(3);
+/// Share of starts that try the previous binary, while binaries are mixed.
+const PREVIOUS_BINARY_PERCENT: u64 = 30;
 const CLUSTER_ID: u64 = 0x006d_6572_6964_6961;
 
 /// A node's persistent state, and its current process if it is running.
@@ -83,6 +87,9 @@ pub struct Cluster {
     pub(super) is_moving: Arc<AtomicBool>,
     /// The cluster places its replicas itself.
     pub(super) growth: Option<Growth>,
+    /// Each start of a founding node chooses between this binary and the previous one.
+    pub(super) mixes_binaries: Cell<bool>,
+    binaries: SeedRng,
     start: Instant,
     sink: Option<TraceSink>,
     hosts: RefCell<Vec<SimHost>>,
@@ -113,16 +120,17 @@ impl Cluster {
         sink: Option<TraceSink>,
         growth: Option<Growth>,
     ) -> Cluster {
-        Cluster::start_observed(seed, mutant, sink, growth, None).await
+        Cluster::start_observed(seed, mutant, sink, growth, None, ClusterVersion::NEWEST).await
     }
 
-    /// As [`Cluster::start_with`], under an observer.
+    /// As [`Cluster::start_with`], under an observer and at a chosen cluster version.
     pub(super) async fn start_observed(
         seed: u64,
         mutant: Option<Mutant>,
         sink: Option<TraceSink>,
         growth: Option<Growth>,
         observer: Option<Observer>,
+        version: ClusterVersion,
     ) -> Cluster {
         let rng = Arc::new(SeedRng::stream(seed, "network", 0));
         let network = SimNetwork::new(rng, sink.clone());
@@ -135,7 +143,7 @@ impl Cluster {
         for id in ALL {
             let disk = SimDisk::new();
             let engine = SimEngine::open(disk.clone()).expect("an empty disk opens");
-            let ident = StoreIdent::first(CLUSTER_ID, id);
+            let ident = StoreIdent::first(CLUSTER_ID, id).at_version(version);
             let begun = match founders.contains(&id) {
                 true => bootstrap(&engine, &ident, founders).await,
                 false => join(&engine, &ident).await,
@@ -167,6 +175,8 @@ impl Cluster {
             moves: SeedRng::stream(seed, "moves", 0),
             is_moving: Arc::default(),
             growth,
+            mixes_binaries: Cell::new(version < ClusterVersion::NEWEST),
+            binaries: SeedRng::stream(seed, "binaries", 0),
             start,
             sink,
             hosts: RefCell::new(hosts),
@@ -348,17 +358,49 @@ impl Cluster {
 
     /// Starts the node from its disk, unless it is running or permanently lost.
     pub fn restart(&self, id: NodeId) {
+        // Spare nodes seldom restart, so they would prevent most finalizations. A restored store
+        // needs a link to learn that it is outdated.
+        let rolls_back = self.mixes_binaries.get()
+            && NODES.contains(&id)
+            && !self.hosts.borrow().iter().any(|host| host.id == id && host.failing)
+            && self.binaries.percent(PREVIOUS_BINARY_PERCENT);
+        if rolls_back && self.restart_with(id, PREVIOUS_BINARY).is_ok() {
+            return;
+        }
+        if let Err(why) = self.restart_with(id, VersionRange::BUILD) {
+            self.complain(format!("{id} does not start: {why}"));
+        }
+    }
+
+    /// As [`Cluster::restart`], with a chosen binary. Fails if the store refuses that binary.
+    pub(super) fn restart_with(
+        &self,
+        id: NodeId,
+        binary: VersionRange,
+    ) -> Result<(), UnsupportedVersion> {
         let mut hosts = self.hosts.borrow_mut();
         let host = hosts.iter_mut().find(|host| host.id == id).expect("one of ALL");
         if host.life.is_some() || host.is_lost {
-            return;
+            return Ok(());
         }
         host.lives += 1;
         let observer = self.observer.borrow().clone();
-        match live((self.seed, self.mutant), &self.network, host, self.growth.as_ref(), observer) {
+        match live(
+            (self.seed, self.mutant),
+            &self.network,
+            host,
+            binary,
+            self.growth.as_ref(),
+            observer,
+        ) {
             Ok(life) => host.life = Some(life),
+            Err(OpenError::Ident(IdentError::Version(refusal))) => {
+                self.network.crash(id);
+                return Err(refusal);
+            }
             Err(why) => self.complain(format!("{id} does not start: {why}")),
         }
+        Ok(())
     }
 
     /// Returns true if bulk deletes leave range tombstones: spans stay in one range and GC does not
@@ -464,12 +506,13 @@ fn live(
     (seed, mutant): (u64, Option<Mutant>),
     network: &Arc<SimNetwork>,
     host: &SimHost,
+    binary: VersionRange,
     growth: Option<&Growth>,
     observer: Option<Observer>,
-) -> Result<Incarnation, String> {
+) -> Result<Incarnation, OpenError> {
     let unsafe_log = mutant == Some(Mutant::AckBeforeFsync);
-    let engine = Arc::new(SimEngine::open(host.disk.clone()).map_err(|error| error.to_string())?);
-    let log = SimLog::open(host.disk.clone(), unsafe_log).map_err(|error| error.to_string())?;
+    let engine = Arc::new(SimEngine::open(host.disk.clone())?);
+    let log = SimLog::open(host.disk.clone(), unsafe_log)?;
     let rng = SeedRng::stream(seed, &format!("preemptions {}", host.id), host.lives);
     let scope = SimScope::new().preempted(Arc::new(rng), settings::preemptions_per_mille(seed));
     let clock = Clock::new(Arc::new(host.time.clone()), MAX_OFFSET);
@@ -481,6 +524,7 @@ fn live(
         rng: Arc::new(SeedRng::stream(seed, &format!("node {}", host.id), host.lives)),
         transport: transport.clone() as Arc<dyn Transport>,
         tasks: Arc::new(scope.clone()),
+        version: NodeVersion::new(binary),
         mutant,
     };
     let mut log: Arc<dyn RaftLog> = Arc::new(log);
@@ -503,7 +547,7 @@ fn live(
         },
         placement: growth.map(|growth| growth.policy.clone()),
     };
-    let node = Node::start(env, config, store_engine, log).map_err(|error| error.to_string())?;
+    let node = Node::start(env, config, store_engine, log)?;
     if let Some(tap) = tap {
         tap.started(node.store());
     }

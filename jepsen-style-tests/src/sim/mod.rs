@@ -51,6 +51,7 @@ mod settings;
 mod table_rewrite;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 mod wire_atomicity;
 mod wire_client;
 

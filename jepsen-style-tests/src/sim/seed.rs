@@ -35,7 +35,7 @@ use crate::sim::library::Library;
 use crate::sim::replicas::ReplicaCheck;
 use crate::sim::settings::{self, ALL, NODES};
 use crate::sim::wire_atomicity::Parcels;
-use crate::sim::{changer, drills, growth, mutant_bias, nemesis, night, schema};
+use crate::sim::{changer, drills, growth, mutant_bias, nemesis, night, schema, upgrade};
 use crate::sql_client::SqlClient;
 use crate::worker::{DbClient, Loads, Pace, drain};
 
@@ -283,8 +283,10 @@ async fn run_part(
     let growth = (options.grows && !is_drills).then(|| settings::growth_of(seed));
     let observer = Observer::new(options.mutant, MAX_OFFSET);
     let attached = (options.parts != Parts::Unobserved).then(|| observer.clone());
+    let version = settings::first_version(seed, is_drills);
     let cluster =
-        Cluster::start_observed(seed, options.mutant, sink.clone(), growth, attached).await;
+        Cluster::start_observed(seed, options.mutant, sink.clone(), growth, attached, version)
+            .await;
     cluster.strict.set(options.strict);
     cluster.level.set(options.level);
     cluster.distances.set(mutant_bias::distances_of(seed, options.mutant));
@@ -357,6 +359,10 @@ async fn run_workloads(
     let mut tasks = loads.begin(end);
     tasks.push(tokio::task::spawn_local(merge(cluster.clone(), seed, splits.clone(), end)));
     tasks.push(tokio::task::spawn_local(split(cluster.clone(), seed, splits)));
+    // Only nodes with placement register themselves, which finalization needs.
+    if cluster.mixes_binaries.get() && options.grows {
+        tasks.push(tokio::task::spawn_local(upgrade::keep_finalizing(cluster.clone(), end)));
+    }
     let historian = (through == ClientInterface::Kv).then(|| HistoricalReads::new(&cluster));
     let mixes_levels = through == ClientInterface::Sql && options.level.is_none();
     let follower = (!mixes_levels).then(|| Follower::new(&cluster));

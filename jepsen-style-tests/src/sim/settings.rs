@@ -7,6 +7,7 @@ use kv::env::Rng;
 use kv::ids::NodeId;
 use kv::placement::Policy;
 use kv::store::StoreConfig;
+use kv::version::{ClusterVersion, VersionRange};
 use txn::db::Config;
 use txn::garbage::GarbageConfig;
 
@@ -227,6 +228,18 @@ pub(super) fn keeps_range_tombstones(seed: u64) -> bool {
 /// True iff a seed's batches have three keys at most.
 pub(super) fn has_tiny_batches(seed: u64) -> bool {
     txn_config(seed).batch_requests <= 3
+}
+
+/// The versions of a node that acts as the previous binary.
+pub(super) const PREVIOUS_BINARY: VersionRange =
+    VersionRange::new(ClusterVersion::BASE, ClusterVersion(ClusterVersion::NEWEST.0 - 1));
+
+/// The version at which a cluster begins. Below the newest, its nodes run mixed binaries.
+pub(super) fn first_version(seed: u64, is_drills: bool) -> ClusterVersion {
+    match is_drills || seed.is_multiple_of(3) {
+        true => PREVIOUS_BINARY.newest(),
+        false => ClusterVersion::NEWEST,
+    }
 }
 
 /// How a seed's cluster grows.

@@ -12,6 +12,7 @@ use crate::ids::RangeId;
 use crate::range::command::Command;
 use crate::range::lease::Lease;
 use crate::range::state::RangeState;
+use crate::version::ClusterVersion;
 
 /// Receives the events of one process.
 pub trait Observer: Send + Sync {
@@ -56,6 +57,8 @@ pub enum Event<'a> {
     Drained(RangeId),
     /// A leader stopped ticking its group.
     FellAsleep(RangeId),
+    /// The node opened the gates of a new cluster version.
+    VersionActivated(ClusterVersion),
     /// A periodic report on each replica.
     Status(ReplicaStatus),
     /// An event of the layer above, whose types this crate does not know.

@@ -14,6 +14,7 @@ use crate::ids::{NodeId, RangeId, ReplicaId, StoreId};
 use crate::keys;
 use crate::range::descriptor::{RangeDescriptor, Replica};
 use crate::range::state::RangeState;
+use crate::version::{ClusterVersion, UnsupportedVersion, VersionRange};
 
 /// The range that holds the directory and hands out ids. Never splits.
 pub const META_RANGE: RangeId = RangeId(1);
@@ -34,7 +35,7 @@ const FIRST_ALLOCATED_ID: u64 = 100;
 const IDENT: &[u8] = b"ident";
 /// Version of all key and value encodings, from the engine to SQL
 /// (`docs/internals/storage-format.md`). Stored as the first byte of the identity, where every
-/// build can read it.
+/// build can read it. New encodings use a gate of [`crate::version`] instead of a new number.
 pub const STORE_FORMAT: u8 = 10;
 /// Older formats that are subsets of the current one. Opening such a store upgrades it.
 const FORMER_FORMATS: RangeInclusive<u8> = 2..=9;
@@ -51,12 +52,31 @@ pub struct StoreIdent {
     /// The store ID. Zero means the node's first store, whose ID equals the node ID.
     #[prost(uint64, tag = "3")]
     pub store_id: u64,
+    /// The newest cluster version that the node knows to be active.
+    #[prost(uint32, tag = "4")]
+    pub active_version: u32,
+    /// The cluster version that a binary must support to open the store (V1 of `kv::version`).
+    #[prost(uint32, tag = "5")]
+    pub required_version: u32,
 }
 
 impl StoreIdent {
-    /// Returns the identity of a node's first store.
+    /// Returns the identity of a node's first store, at the newest cluster version.
     pub fn first(cluster_id: u64, node: NodeId) -> Self {
-        StoreIdent { cluster_id, node_id: node.0, store_id: node.0 }
+        StoreIdent { cluster_id, node_id: node.0, store_id: node.0, ..StoreIdent::default() }
+            .at_version(ClusterVersion::NEWEST)
+    }
+
+    /// Sets the cluster version of a store that is about to be initialized.
+    #[must_use]
+    pub fn at_version(self, version: ClusterVersion) -> Self {
+        StoreIdent { active_version: version.0, required_version: version.0, ..self }
+    }
+
+    /// Fails unless a binary with the interval `supported` may open the store.
+    pub fn check_binary(&self, supported: VersionRange) -> Result<(), IdentError> {
+        supported.check(ClusterVersion::from_field(self.active_version))?;
+        Ok(supported.check(ClusterVersion::from_field(self.required_version))?)
     }
 
     /// The store's number.
@@ -138,24 +158,35 @@ pub enum IdentError {
     /// The store has an unsupported format.
     #[error(
         "the store has format {found}, and this build reads and writes format {STORE_FORMAT}: \
-         start it with the build that wrote it, and copy its tables into a new cluster"
+         {remedy}", remedy = format_remedy(*.found)
     )]
     Format {
         /// The format on disk.
         found: u8,
     },
+    /// The binary does not support the store's cluster version.
+    #[error(transparent)]
+    Version(#[from] UnsupportedVersion),
+}
+
+fn format_remedy(found: u8) -> &'static str {
+    match found {
+        1 => "convert it with \"meridian migrate-store OLD NEW\"",
+        _ => "start it with the build that wrote it, and copy its tables into a new cluster",
+    }
 }
 
 /// Reads the store identity. Returns `None` if the store was never bootstrapped.
 pub fn read_ident(engine: &dyn Engine) -> Result<Option<StoreIdent>, IdentError> {
     let Some(value) = engine.snapshot().get(&keys::store_key(IDENT))? else { return Ok(None) };
-    match value.split_first() {
+    let ident = match value.split_first() {
         Some((found, body)) if *found == STORE_FORMAT || FORMER_FORMATS.contains(found) => {
             StoreIdent::decode(body).ok()
         }
         Some((&found, _)) => return Err(IdentError::Format { found }),
         None => None,
     }
-    .ok_or_else(|| EngineError::Corrupt("undecodable store identity".into()).into())
-    .map(Some)
+    .ok_or_else(|| EngineError::Corrupt("undecodable store identity".into()))?;
+    ident.check_binary(VersionRange::BUILD)?;
+    Ok(Some(ident))
 }

@@ -9,12 +9,15 @@
 //!   reader needs only the changes since its last revision.
 //! - N3. A node is identified by a random number drawn when its store was created. A replacement
 //!   store is a new node.
+//! - N4. Each change also records the active cluster version, so the highest version in any entry
+//!   is the cluster's.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::ids::NodeId;
 use crate::range::directory::Directory;
+use crate::version::ClusterVersion;
 
 /// Maximum registered nodes, including removed ones.
 pub const NODES_MAX: usize = 10_000;
@@ -73,6 +76,9 @@ pub struct NodeDescriptor {
     /// Last reported disk space status.
     #[prost(enumeration = "DiskStatus", tag = "9")]
     pub room: i32,
+    /// The cluster's active version as of `revision` (N4).
+    #[prost(uint32, tag = "10")]
+    pub cluster_version: u32,
 }
 
 impl NodeDescriptor {
@@ -93,12 +99,18 @@ impl NodeDescriptor {
 pub struct Nodes {
     by_id: BTreeMap<u64, NodeDescriptor>,
     revision: u64,
+    version: u32,
 }
 
 impl Nodes {
     /// The number of the last change.
     pub fn revision(&self) -> u64 {
         self.revision
+    }
+
+    /// The active cluster version as of the last change (N4).
+    pub fn version(&self) -> ClusterVersion {
+        ClusterVersion::from_field(self.version)
     }
 
     /// Returns a registered node.
@@ -128,6 +140,7 @@ impl Nodes {
     /// Adopts an entry if it is newer than the known one.
     pub fn learn(&mut self, node: NodeDescriptor) {
         self.revision = self.revision.max(node.revision);
+        self.version = self.version.max(node.cluster_version);
         let known = self.by_id.entry(node.node_id).or_default();
         if node.revision > known.revision {
             *known = node;

@@ -151,13 +151,21 @@ impl<P: Protocol> Service<P> {
                 let obstacles = Some(Box::pin(check).await);
                 return Ok(NodesAnswer { obstacles, ..NodesAnswer::default() });
             }
+            Some(NodeOperation::UpgradeStatus(())) => {
+                let upgrade = Some(Box::pin(self.upgrade_status()).await);
+                return Ok(NodesAnswer { upgrade, ..NodesAnswer::default() });
+            }
+            Some(NodeOperation::FinalizeUpgrade(())) => {
+                let upgrade = Some(Box::pin(self.finalize_upgrade()).await?);
+                return Ok(NodesAnswer { upgrade, ..NodesAnswer::default() });
+            }
             Some(NodeOperation::Drain(_) | NodeOperation::CheckStop(_)) | None => 0,
         };
         let suspects = if request.with_reports { self.suspects().await } else { Vec::new() };
         let nodes = self.store.nodes();
         let reports = if request.with_reports { self.reports(&nodes) } else { Vec::new() };
         let nodes = nodes.since(request.known_revision).cloned().collect();
-        Ok(NodesAnswer { nodes, reports, joined_as, node_reports, suspects, obstacles: None })
+        Ok(NodesAnswer { nodes, reports, joined_as, node_reports, suspects, ..Default::default() })
     }
 
     /// The nodes whose report is overdue and that do not answer a probe. The probe lets a new
@@ -210,7 +218,7 @@ impl<P: Protocol> Service<P> {
     }
 
     /// Replicates the change computed from the current registry, unless `change` returns `None`.
-    async fn change_nodes(
+    pub(super) async fn change_nodes(
         &self,
         change: impl Fn(&Nodes) -> Result<Option<NodeDescriptor>, RangeError>,
     ) -> Result<(), RangeError> {
@@ -221,7 +229,8 @@ impl<P: Protocol> Service<P> {
         for _ in 0..ATTEMPTS {
             let nodes = self.store.nodes();
             let Some(next) = change(&nodes)? else { return Ok(()) };
-            let next = NodeDescriptor { revision: nodes.revision() + 1, ..next };
+            let cluster_version = self.cluster_version(&nodes).0.max(next.cluster_version);
+            let next = NodeDescriptor { revision: nodes.revision() + 1, cluster_version, ..next };
             // Time out, so that a stuck proposal does not block other changes.
             let proposed = self.propose(META_RANGE, CommandKind::ChangeNode(next));
             let applied = self.store.clock().timeout(CHANGE_TIMEOUT, proposed).await;
@@ -282,6 +291,10 @@ impl<P: Protocol> Service<P> {
         };
         let directory = self.store.shared().directory();
         self.change_nodes(|nodes| {
+            let supported = newcomer.supported.unwrap_or_default();
+            if let Err(error) = supported.check(self.cluster_version(nodes)) {
+                return Err(invalid(&format!("cannot join: {error}")));
+            }
             if let Some(known) = known(nodes) {
                 return known.map(|_| None);
             }
@@ -434,6 +447,7 @@ impl<P: Protocol> Service<P> {
                 self.store.shared().fail(Failure::new(FailureKind::Removed, what));
                 return;
             }
+            self.adopt_version(&nodes).await;
             env.clock.pace(REPORT_INTERVAL).await;
         }
     }

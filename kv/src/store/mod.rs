@@ -29,6 +29,7 @@
 //! - [`removal`] destroys removed replicas, and [`reclaim`] frees disk space.
 //! - Old log files are deleted by [`purge`]; a damaged log is restarted by [`log_reset`].
 //! - Peers refuse an outdated copy of a store by its [`stamps`].
+//! - The store records the cluster [`versions`] that a binary must support to open it.
 //! - A nearly full disk rejects row writes ([`disk_reserve`]).
 //! - [`StoreHandle`] provides [`crate::api::Ranges`] to the transaction server, and administration
 //!   to the node.
@@ -77,6 +78,7 @@ mod sync;
 #[cfg(test)]
 mod tests;
 mod truncation;
+mod versions;
 pub(crate) mod writer;
 
 use std::time::Duration;

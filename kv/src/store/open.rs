@@ -37,6 +37,7 @@ use crate::store::store_liveness::support_loop;
 use crate::store::sync::sync_loop;
 use crate::store::writer::writer;
 use crate::store::{StoreConfig, merge_tombstone};
+use crate::version::ClusterVersion;
 
 /// Inputs waiting for the consensus loop; more proposals are refused and more messages dropped.
 const INPUTS_MAX: usize = 16_384;
@@ -53,7 +54,7 @@ pub enum OpenError {
     /// The log failed.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The store format is unsupported, or the engine failed.
+    /// The store format or cluster version is unsupported, or the engine failed.
     #[error(transparent)]
     Ident(#[from] IdentError),
     /// The clock went far back while the node was down.
@@ -102,11 +103,16 @@ impl Store {
         if ident.node_id != env.node_id.0 {
             return Err(OpenError::WrongNode { found: ident.node_id });
         }
+        if !env.mutation(Mutant::OldBinaryOpensStore) {
+            ident.check_binary(env.version.supported())?;
+        }
+        env.version.activate(ClusterVersion::from_field(ident.active_version));
         if env.mutation(Mutant::ClockFollowsAnybody) {
             env.clock.follow_anybody();
         }
         let holder = Holder { node: env.node_id, incarnation: env.rng.next_u64() };
         let shared = Arc::new(Shared::default());
+        *shared.ident() = ident.clone();
         let lineage = Lineage::load(&*engine.snapshot())?;
         *shared.lineage() = lineage.start(holder.incarnation, env.clock.now_us() / 1_000);
         let mut states = BTreeMap::new();

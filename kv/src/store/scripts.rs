@@ -316,6 +316,7 @@ impl World {
             rng: Arc::new(Seeded::new(10 * self.starts + id.0)),
             transport: Arc::new(Reachable(id, self.reachable.clone())),
             tasks: Arc::new(Nothing),
+            version: Default::default(),
             mutant: self.mutant,
         };
         let engine = Arc::new(SimEngine::open(disk).unwrap());

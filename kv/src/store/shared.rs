@@ -26,7 +26,7 @@ use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId, ReplicaId};
 use crate::lineage::Lineage;
 use crate::placement::{Locality, ResolvedZoneConfig, ZoneConfig, ZoneConfigMap};
-use crate::range::bootstrap::META_RANGE;
+use crate::range::bootstrap::{META_RANGE, StoreIdent};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::directory::Directory;
 use crate::range::nodes::{NodeDescriptor, Nodes};
@@ -106,6 +106,8 @@ pub(crate) struct Shared {
     pub(crate) observed_by: OnceLock<Weak<dyn RangeObserver>>,
     pub(crate) disk: Disk,
     pub(super) lineage: Mutex<Lineage>,
+    /// The identity as last written to the engine.
+    pub(super) ident: Mutex<StoreIdent>,
 }
 
 impl Shared {

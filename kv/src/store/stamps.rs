@@ -40,11 +40,16 @@ impl StoreHandle {
 
     /// The handshake for a connection with `peer`.
     pub fn handshake(&self, peer: NodeId) -> Handshake {
-        self.shared.lineage().handshake(peer)
+        let mut handshake = self.shared.lineage().handshake(peer);
+        handshake.versions = Some(self.versions());
+        handshake
     }
 
     /// Checks a peer's handshake. Stops this store if the handshake proves it outdated.
     pub fn admit_peer(&self, peer: NodeId, handshake: &Handshake) -> Result<(), Mismatch> {
+        let (own, theirs) = (self.versions(), handshake.versions.unwrap_or_default());
+        own.check_peer(&theirs).map_err(|error| Mismatch::Version(self.node(), error))?;
+        theirs.check_peer(&own).map_err(|error| Mismatch::Version(peer, error))?;
         let result = self.shared.lineage().admit(peer, handshake);
         match &result {
             // The first stamp of a run outdates every copy taken while the node was stopped.

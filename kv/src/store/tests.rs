@@ -93,6 +93,7 @@ fn store_with(disk: Arc<SimDisk>, mutant: Option<Mutant>) -> (Store, Arc<SimLog>
         rng: Arc::new(Seeded::new(1)),
         transport: Arc::new(FrozenEnv),
         tasks: Arc::new(FrozenEnv),
+        version: Default::default(),
         mutant,
     };
     let engine: Arc<dyn Engine> = Arc::new(engine);

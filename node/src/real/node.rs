@@ -175,6 +175,7 @@ impl RealNode {
             rng,
             transport: transport.clone(),
             tasks: Arc::new(work.handle().map_or(scope.handle(), |work| scope.handle().on(work))),
+            version: Default::default(),
             mutant: None,
         };
         let config = NodeConfig { members, ..options.config };

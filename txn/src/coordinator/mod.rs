@@ -77,6 +77,7 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::keys::successor;
 use kv::mutant::Mutant;
+use kv::version::NodeVersion;
 
 pub use buffer::Savepoint;
 pub use deadline::CommitDeadline;
@@ -252,6 +253,11 @@ impl Txn {
     /// The transaction's id: 16 random bytes.
     pub fn id(&self) -> &Bytes {
         &self.state.meta.id
+    }
+
+    /// The gateway's cluster version, for checking gates.
+    pub fn version(&self) -> &NodeVersion {
+        &self.sender.env.version
     }
 
     /// When the transaction began. Unlike its other timestamps, this never changes.

@@ -9,6 +9,7 @@ mod fixture;
 mod leases;
 mod stalled_write;
 mod steps;
+mod upgrade;
 
 use std::rc::Rc;
 
@@ -33,6 +34,7 @@ enum Drill {
     LeaseOnFourthReplica,
     StalledWrite(ConcurrentEvent),
     Calm,
+    Upgrade(upgrade::Race),
 }
 
 /// Runs every drill once, in the seed's order. An error names a drill that failed.
@@ -53,6 +55,8 @@ pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<(), 
     ];
     drills.extend(steps::aims(&fixture.rng).into_iter().map(AtStep));
     fixture.rng.shuffle(&mut drills);
+    // The upgrade comes last, so that the other drills run with mixed binaries.
+    drills.push(Upgrade(upgrade::Race::of_seed(fixture.cluster.seed)));
     if fixture.rng.percent(50) {
         for node in NODES {
             let error_ms =
@@ -74,6 +78,7 @@ pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<(), 
                 LeaseOnFourthReplica => leases::on_fourth_replica(&fixture).await,
                 StalledWrite(meanwhile) => stalled_write::run(&fixture, meanwhile).await?,
                 Calm => fault_free::run(&fixture).await?,
+                Upgrade(race) => Box::pin(upgrade::run(&fixture, race)).await?,
             }
             fixture.recover().await
         };

@@ -224,6 +224,7 @@ mod tests {
             rng: Arc::new(Seeded::new(1)),
             transport: link.clone(),
             tasks: link.clone(),
+            version: Default::default(),
             mutant: None,
         };
         let address = Address { node: NodeId(2), store: StoreId(1) };

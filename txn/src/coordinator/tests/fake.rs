@@ -67,6 +67,7 @@ impl World {
             rng: Arc::new(Counter(AtomicU64::new(7))),
             transport: Arc::new(NoTransport),
             tasks: Arc::new(TokioTasks),
+            version: Default::default(),
             mutant: None,
         };
         let world = World { env, state: Arc::default() };
