@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
 use futures::Stream;
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -24,7 +23,7 @@ use crate::scope::ScopeHandle;
 /// After a failure to accept (no file descriptors left, mostly) the next attempt waits this long.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// A connection that sends nothing for this long is closed. Longer than any request takes.
-const IDLE_MAX: Duration = Duration::from_secs(90);
+pub(super) const IDLE_MAX: Duration = Duration::from_secs(90);
 /// Connections that a node accepts while it waits for its cluster.
 const WAITING_CONNECTIONS_MAX: usize = 128;
 
@@ -70,7 +69,7 @@ impl GuardedListener {
 
     async fn next(&self) -> Guarded {
         let permit = self.permits.clone().acquire_owned().await.expect("it is never closed");
-        Guarded::new(accept(&self.listener).await, Bytes::new(), self.scope.clone(), permit)
+        Guarded::new(accept(&self.listener).await, self.scope.clone(), permit)
     }
 }
 
@@ -90,8 +89,6 @@ impl axum::serve::Listener for GuardedListener {
 /// A socket that breaks when the scope stops.
 pub(super) struct Guarded {
     io: TcpStream,
-    /// Bytes already read from the socket.
-    first: Bytes,
     stopped: BoxFuture<'static, ()>,
     is_stopped: bool,
     idle: Pin<Box<Sleep>>,
@@ -99,16 +96,10 @@ pub(super) struct Guarded {
 }
 
 impl Guarded {
-    /// Wraps a socket from which `first` was already read.
-    pub(super) fn new(
-        io: TcpStream,
-        first: Bytes,
-        scope: ScopeHandle,
-        permit: OwnedSemaphorePermit,
-    ) -> Self {
+    fn new(io: TcpStream, scope: ScopeHandle, permit: OwnedSemaphorePermit) -> Self {
         let stopped = Box::pin(async move { scope.aborted().await });
         let idle = Box::pin(tokio::time::sleep(IDLE_MAX));
-        Guarded { io, first, stopped, is_stopped: false, idle, _permit: permit }
+        Guarded { io, stopped, is_stopped: false, idle, _permit: permit }
     }
 
     /// Fails if stopped or idle, and registers the waker. HTTP/2 always has a read pending, so it
@@ -128,12 +119,6 @@ impl AsyncRead for Guarded {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.check(cx)?;
-        if !self.first.is_empty() {
-            let length = self.first.len().min(buf.remaining());
-            buf.put_slice(&self.first[..length]);
-            self.first.advance(length);
-            return Poll::Ready(Ok(()));
-        }
         let read = std::task::ready!(Pin::new(&mut self.io).poll_read(cx, buf));
         self.idle.as_mut().reset(Instant::now() + IDLE_MAX);
         Poll::Ready(read)

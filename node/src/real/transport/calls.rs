@@ -16,7 +16,7 @@ use prost::Message;
 use tokio::sync::oneshot;
 
 use super::dialer::LinkHandler;
-use super::wire::proto::{Call, Frame, Outcome, Reply};
+use super::proto::{Call, Frame, Outcome, Reply};
 use super::writer::FrameWriter;
 use super::{Shared, frame};
 

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use hyper::Uri;
 use kv::ids::NodeId;
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 use super::Shared;
-use super::frame::{FrameReader, HELLO_BYTES_MAX, LinkError, encode};
+use super::frame::{CHUNK_BYTES_MAX, FrameReader, LinkError, encode};
 use super::link::Link;
-use super::wire::GREETING;
-use super::wire::proto::{Frame, Opening, Purpose};
+use super::proto::peer_client::PeerClient;
+use super::proto::{Frame, Opened, Opening, Purpose};
 use super::writer::FrameWriter;
 use crate::liveness::RETRY_MAX;
+use crate::real::rpc::Connection;
 
 /// The first pause between two attempts; it doubles up to [`RETRY_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
@@ -26,7 +26,7 @@ pub(super) trait LinkHandler: Send + Sync {
     /// Bytes that may wait to be sent.
     fn bytes_max(&self) -> usize;
 
-    /// Provides the outlet of a new connection.
+    /// Provides the write queue of a new connection.
     fn opened(&self, frame_writer: Arc<FrameWriter>);
 
     /// Handles a received frame. `admitted` is the result of the clock check.
@@ -73,14 +73,16 @@ impl Dialer {
     /// Runs one connection. Returns `Ok` if the peer's address changed or the peer was removed.
     async fn link<U: LinkHandler>(&mut self, user: &U) -> Result<(), LinkError> {
         let mut link = self.open(self.purpose, user.bytes_max()).await?;
+        link.start(self.shared.scope_for(self.purpose));
         self.failures = 0;
-        user.opened(link.frame_writer().clone());
+        user.opened(link.writer.clone());
         self.shared.links_opened.fetch_add(1, Ordering::Relaxed);
         // Notify the user on every exit path.
-        let _close = Close { user, frame_writer: link.frame_writer().clone() };
+        let _close = Close { user, frame_writer: link.writer.clone() };
+        let take = |frame, admitted| user.heard(frame, admitted);
         tokio::select! {
             biased;
-            why = link.run(false, |frame, admitted| user.heard(frame, admitted)) => Err(why),
+            why = link.run(&self.shared, self.peer, false, take) => Err(why),
             _ = self.address.changed() => Ok(()),
         }
     }
@@ -89,20 +91,12 @@ impl Dialer {
     async fn open(&mut self, purpose: Purpose, bytes_max: usize) -> Result<Link, LinkError> {
         let (shared, peer) = (&self.shared, self.peer);
         let address = *self.address.borrow_and_update();
-        let mut io = shared.handshake(TcpStream::connect(address)).await?;
-        // A failure only costs latency.
-        let _ = io.set_nodelay(true);
-        let (header, hello) = (shared.header(peer), shared.hello(peer));
-        let opening = encode(&Opening { header, hello, purpose: purpose.into() });
-        let greeting = [&GREETING[..], &opening].concat();
-        shared.handshake(io.write_all(&greeting)).await?;
-        let mut frame_reader = FrameReader::new(io);
-        let opened = shared.handshake(frame_reader.next(HELLO_BYTES_MAX)).await?;
+        let (link, opened) = dial(shared, peer, address, purpose, bytes_max).await?;
         let from = shared.check_opened(opened)?;
         if from != peer {
             return Err(LinkError::Refused(format!("{from} answers for {peer}")));
         }
-        Ok(Link::new(shared.clone(), peer, frame_reader, bytes_max))
+        Ok(link)
     }
 
     /// Logs the failure and returns the retry delay. Half is jitter, so peers do not reconnect
@@ -119,6 +113,29 @@ impl Dialer {
         let random = u64::try_from(half.as_micros()).unwrap_or(u64::MAX).max(1);
         half + Duration::from_micros(self.shared.rng.below(random))
     }
+}
+
+/// Opens a stream, sends this node's handshake and returns the peer's, unchecked.
+pub(super) async fn dial(
+    shared: &Shared,
+    peer: NodeId,
+    address: SocketAddr,
+    purpose: Purpose,
+    bytes_max: usize,
+) -> Result<(Link, Opened), LinkError> {
+    let (connection, client) = shared.handshake(Box::pin(Connection::dial(address))).await?;
+    let (writer, chunks) = FrameWriter::new(connection.driver(), bytes_max);
+    let (header, hello) = (shared.header(peer), shared.hello(peer));
+    let opening = encode(&Opening { header, hello, purpose: purpose.into() });
+    writer.queue(opening).expect("an empty queue accepts any frame");
+    // HTTP/2 requires an authority, which the peer ignores.
+    let mut client = PeerClient::with_origin(client, Uri::from_static("http://meridian"))
+        .max_decoding_message_size(CHUNK_BYTES_MAX);
+    let response = futures::FutureExt::boxed(client.link(chunks));
+    let response = shared.handshake(connection.during(response)).await??;
+    let mut link = Link { connection, reader: FrameReader::new(response.into_inner()), writer };
+    let opened = shared.handshake(link.handshake()).await?;
+    Ok((link, opened))
 }
 
 struct Close<'a, U: LinkHandler> {

@@ -8,15 +8,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use kv::env::TaskScope;
 use kv::ids::NodeId;
-use tokio::net::TcpStream;
-use tokio::net::tcp::OwnedReadHalf;
 
 use super::Shared;
-use super::frame::{FRAME_BYTES_MAX, FrameReader, LinkError};
-use super::wire::proto::Frame;
+use super::frame::{FRAME_BYTES_MAX, FrameReader, HELLO_BYTES_MAX, LinkError};
+use super::proto::Frame;
 use super::writer::FrameWriter;
 use crate::liveness::{KEEPALIVE, SILENCE_MAX};
+use crate::real::rpc::Connection;
+use crate::scope::ScopeHandle;
 
 /// Interval between silence checks. Counting checks instead of elapsed time keeps a paused process
 /// from declaring all peers silent.
@@ -24,48 +25,43 @@ const LOOK: Duration = Duration::from_millis(250);
 const SILENT_LOOKS: u128 = SILENCE_MAX.as_millis() / LOOK.as_millis();
 const KEEPALIVE_LOOKS: u128 = KEEPALIVE.as_millis() / LOOK.as_millis();
 
-/// A peer connection after its handshake. Closed on drop.
+/// A bidirectional gRPC stream on a connection of its own. Closed on drop.
 pub(super) struct Link {
-    shared: Arc<Shared>,
-    peer: NodeId,
-    frame_reader: FrameReader<OwnedReadHalf>,
-    frame_writer: Arc<FrameWriter>,
+    pub(super) connection: Connection,
+    pub(super) reader: FrameReader,
+    pub(super) writer: Arc<FrameWriter>,
 }
 
 impl Link {
-    /// Creates a link that queues up to `bytes_max` outgoing bytes.
-    pub(super) fn new(
-        shared: Arc<Shared>,
-        peer: NodeId,
-        connection: FrameReader<TcpStream>,
-        bytes_max: usize,
-    ) -> Self {
-        let (frame_reader, write) = connection.divide(TcpStream::into_split);
-        let frame_writer = Arc::new(FrameWriter::new(write, bytes_max));
-        Link { shared, peer, frame_reader, frame_writer }
+    /// Reads the peer's handshake message.
+    pub(super) async fn handshake<M: prost::Message + Default>(&mut self) -> Result<M, LinkError> {
+        self.connection.during(self.reader.next(HELLO_BYTES_MAX)).await?
     }
 
-    /// Returns the write side.
-    pub(super) fn frame_writer(&self) -> &Arc<FrameWriter> {
-        &self.frame_writer
+    /// Starts the connection's task. `scope` must spawn on the caller's runtime.
+    pub(super) fn start(&self, scope: &ScopeHandle) {
+        self.connection.admit();
+        scope.spawn("transport.connection", Box::pin(self.connection.driver().run()));
     }
 
     /// Passes each frame and its clock check result to `take` until the link closes. With
-    /// `answers`, reading pauses while the outlet is full.
+    /// `answers`, reading pauses while the write queue is full.
     pub(super) async fn run(
         &mut self,
+        shared: &Shared,
+        peer: NodeId,
         answers: bool,
         mut take: impl FnMut(Frame, bool),
     ) -> LinkError {
-        let Link { shared, peer, frame_reader, frame_writer } = self;
-        let heard = frame_reader.bytes_read();
+        let Link { reader, writer, .. } = self;
+        let heard = reader.chunks_read();
         let read = async {
             loop {
-                let frame: Frame = frame_reader.next(FRAME_BYTES_MAX).await?;
-                let admitted = shared.check_header(*peer, frame.header)?;
+                let frame: Frame = reader.next(FRAME_BYTES_MAX).await?;
+                let admitted = shared.check_header(peer, frame.header)?;
                 take(frame, admitted);
                 if answers {
-                    frame_writer.has_room().await;
+                    writer.has_room().await;
                 }
             }
         };
@@ -73,20 +69,20 @@ impl Link {
             let end: Result<std::convert::Infallible, LinkError> = read.await;
             end.unwrap_err()
         };
-        let (read, carry) = (pin!(read), pin!(frame_writer.carry()));
-        let look = pin!(keep_alive(shared, *peer, frame_writer, &heard));
+        let read = pin!(read);
+        let look = pin!(keep_alive(shared, peer, writer, &heard));
         tokio::select! {
             biased;
-            why = read => why,
-            why = carry => why,
+            // First, so that a busy reader cannot use up the task's budget and delay keepalives.
             why = look => why,
+            why = read => why,
         }
     }
 }
 
 impl Drop for Link {
     fn drop(&mut self) {
-        self.frame_writer.end();
+        self.writer.end();
     }
 }
 
@@ -94,23 +90,23 @@ impl Drop for Link {
 async fn keep_alive(
     shared: &Shared,
     peer: NodeId,
-    frame_writer: &FrameWriter,
+    writer: &FrameWriter,
     heard: &AtomicU64,
 ) -> LinkError {
     let (mut before, mut silent) = (heard.load(Ordering::Relaxed), 0);
-    let (mut said, mut quiet) = (frame_writer.queued(), 0);
+    let (mut said, mut quiet) = (writer.queued(), 0);
     while silent < SILENT_LOOKS {
         shared.clock().pace(LOOK).await;
         let now = heard.load(Ordering::Relaxed);
         silent = if now == before { silent + 1 } else { 0 };
         before = now;
-        quiet = if frame_writer.queued() == said { quiet + 1 } else { 0 };
+        quiet = if writer.queued() == said { quiet + 1 } else { 0 };
         if quiet >= KEEPALIVE_LOOKS {
             // A full queue needs no keepalive.
-            let _ = frame_writer.send(shared.sign_of_life(peer));
+            let _ = writer.send(shared.sign_of_life(peer));
             quiet = 0;
         }
-        said = frame_writer.queued();
+        said = writer.queued();
     }
     LinkError::Down("the peer is silent".into())
 }

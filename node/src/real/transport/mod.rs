@@ -1,4 +1,4 @@
-//! The production transport: frames over long-lived connections.
+//! The production transport: frames on long-lived gRPC streams.
 //!
 //! A node opens five TCP connections to each peer: two Raft links, a link for calls, one for
 //! snapshots, and a control link for urgent calls such as store liveness. Large messages therefore
@@ -6,42 +6,40 @@
 //! that run statements. The peer dials back the same way; the two directions share nothing.
 //!
 //! ```text
-//!   send_raft ─┬▶ appends ─▶ outlet ══ link ══▶ server ─▶ Inbound::raft
-//!              └▶ the rest ▶ outlet ══ link ══▶ server ─▶ Inbound::raft
-//!   call ─▶ table, outlet ═══════════ link ══▶ server ─▶ task: Inbound::serve
-//!             ▲                     ◀══ replies ══ outlet ◀────────┘
+//!   send_raft ─┬▶ appends ─▶ writer ══ link ══▶ server ─▶ Inbound::raft
+//!              └▶ the rest ▶ writer ══ link ══▶ server ─▶ Inbound::raft
+//!   call ─▶ table, writer ═══════════ link ══▶ server ─▶ task: Inbound::serve
+//!             ▲                     ◀══ replies ══ writer ◀────────┘
 //! ```
 //!
 //! The handshake exchanges the cluster ID, both node IDs, maximum clock offset, address and clock
 //! reading. Either side rejects a mismatch. A peer rejected for its clock or for a local disk stall
 //! still receives a clock reading. Later frames also carry one.
 //!
-//! Senders write directly to the socket ([`writer`]), and the reading task dispatches the message.
-//! HTTP/2 would add two tasks and their wake-ups on each side (`docs/performance.md`), so it serves
-//! only setup and administration. Both share a port; a connection's first bytes select the
-//! protocol.
+//! Each link is one tonic stream on its own connection, because streams that share a connection
+//! also share its socket buffers and packet losses. The same port serves setup and administration.
 //!
 //! - I1. Raft messages on one link arrive in order. A failed link drops its queue: Raft
 //!   retransmits, and stale messages are useless.
-//! - I2. `NotSent` means that no part of the request reached a socket, or that the receiver
+//! - I2. `NotSent` means that no part of the request was passed to tonic, or that the receiver
 //!   reported not executing it. Every other failure is `Unknown`.
 //! - I3. Every queue is bounded. Per peer: 64 MiB of appends and 4 MiB of other Raft messages. Per
 //!   call link: 4,096 calls in flight, 64 MiB of requests and 64 MiB of unsent replies. Being
 //!   served: 16,384 requests or 256 MiB, and as many urgent ones.
 //! - I4. Calls to a silent peer fail ([`crate::liveness`]), and new ones fail immediately. The same
 //!   holds for a peer with a stalled disk, which closes and refuses call links until it recovers.
-//! - I5. Stopping the scope stops the links, the listener and the connections that tonic spawns
-//!   (`guard`).
+//! - I5. Stopping the scope stops the links, the listener and all accepted connections.
 //!
-//! HAZARD: peers are not authenticated. The cluster ID prevents accidents, not attacks. TLS would
-//! wrap the connection ([`frame`] and [`writer`] accept any stream).
+//! HAZARD: peers are not authenticated. The cluster ID prevents accidents, not attacks.
 
 mod calls;
 mod dialer;
 mod frame;
 mod link;
 mod loopback;
+mod proto;
 mod raft;
+mod routes;
 mod server;
 mod wire;
 mod writer;
@@ -62,7 +60,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
 
 use self::loopback::{Loopback, loopback};
-use self::wire::proto::Purpose;
+use self::proto::Purpose;
 use crate::inbound::{ClockGate, Inbound, InboundSlot};
 use crate::real::files::FileBudget;
 use crate::real::setup::{Membership, SharedMembership};
@@ -236,7 +234,7 @@ impl RealTransport {
         self.shared
             .work
             .spawn("transport.calls", Box::pin(dialer(Purpose::Calls).run(calls.clone())));
-        scope.spawn("transport.bulk", Box::pin(dialer(Purpose::Calls).run(bulk.clone())));
+        scope.spawn("transport.bulk", Box::pin(dialer(Purpose::Bulk).run(bulk.clone())));
         let control = calls::CallLink::default();
         scope.spawn("transport.control", Box::pin(dialer(Purpose::Control).run(control.clone())));
         peers.insert(node, Peer { address: sender, raft, calls, bulk, control });
@@ -309,6 +307,11 @@ impl Transport for RealTransport {
 impl Shared {
     fn clock(&self) -> &Clock {
         self.gate.clock()
+    }
+
+    /// The scope in which this node dials links of one kind.
+    fn scope_for(&self, purpose: Purpose) -> &ScopeHandle {
+        if purpose == Purpose::Calls { &self.work } else { &self.scope }
     }
 
     /// See [`Inbound::stalled`].

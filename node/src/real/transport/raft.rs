@@ -13,8 +13,8 @@ use prost::Message;
 
 use super::Shared;
 use super::dialer::LinkHandler;
+use super::proto::Frame;
 use super::wire::divide;
-use super::wire::proto::Frame;
 use super::writer::FrameWriter;
 
 /// Limit on queued append bytes: two maximum-size messages. A single frame may exceed it.

@@ -1,29 +1,25 @@
-//! The RPC listener: separates peer links from HTTP/2, validates handshakes, delivers Raft messages
-//! and serves requests.
+//! The RPC listener: validates handshakes, delivers Raft messages and serves requests.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use futures::FutureExt;
 use kv::env::TaskScope;
 use kv::ids::NodeId;
 use kv::rpc::{MAX_MESSAGE_BYTES, RpcResponse};
 use prost::Message;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Server;
 
 use super::Shared;
-use super::frame::{FrameReader, HELLO_BYTES_MAX, LinkError, encode};
+use super::frame::{LinkError, encode};
 use super::link::Link;
-use super::wire::GREETING;
-use super::wire::proto::{Call, Frame, Opened, Opening, Outcome, Purpose, Reply};
+use super::proto::{Call, Frame, Opened, Opening, Outcome, Purpose, Reply};
+use super::routes::{Arrival, Routes};
 use super::writer::FrameWriter;
 use crate::real::PROTOCOL;
-use crate::real::guard::{self, Guarded};
+use crate::real::guard::{self, IDLE_MAX};
+use crate::real::rpc::Connection;
 use crate::real::setup::{MemberSetup, VersionedSetup};
 use crate::scope::ScopeHandle;
 
@@ -31,33 +27,25 @@ use crate::scope::ScopeHandle;
 /// too few remain, which bounds memory at 256 MiB.
 const PLACES: usize = 16_384;
 const PLACE_BYTES: usize = 16 << 10;
-/// Backlog of HTTP/2 connections.
-const QUESTIONS_MAX: usize = 16;
-/// Limit on queued reply bytes. At the limit, replies wait and the link stops reading requests.
-const REPLY_BYTES_MAX: usize = 64 << 20;
-/// Queue limit for links that send only keepalives.
-const SIGN_BYTES_MAX: usize = 4 << 10;
 
 /// Accepts connections until the scope stops.
 pub(super) async fn serve(shared: Arc<Shared>, listener: TcpListener) {
-    let (questions, incoming) = mpsc::channel(QUESTIONS_MAX);
-    shared.scope.spawn("transport.setup", Box::pin(answer_questions(shared.clone(), incoming)));
     let permits = |count| Arc::new(Semaphore::new(count));
     // Connections beyond these wait to be accepted.
     let greetings = permits(shared.side_connections);
-    let door = Acceptor {
+    let acceptor = Acceptor {
         ordinary: Executor { scope: shared.work.clone(), places: permits(PLACES) },
         urgent: Executor { scope: shared.scope.clone(), places: permits(PLACES) },
         admin_connections: permits(shared.side_connections),
+        setup: setup_service(shared.clone()),
         shared,
-        questions,
     };
     loop {
         let Ok(permit) = greetings.clone().acquire_owned().await else { return };
         let io = guard::accept(&listener).await;
-        let (scope, door) = (door.shared.scope.clone(), door.clone());
+        let (scope, acceptor) = (acceptor.shared.scope.clone(), acceptor.clone());
         let greet = async move {
-            if let Err(why) = door.greet(io).await {
+            if let Err(why) = acceptor.greet(io).await {
                 tracing::debug!(%why, "connection ended");
             }
             drop(permit);
@@ -66,8 +54,8 @@ pub(super) async fn serve(shared: Arc<Shared>, listener: TcpListener) {
     }
 }
 
-/// Serves HTTP/2 requests from operators and joining nodes.
-async fn answer_questions(shared: Arc<Shared>, incoming: mpsc::Receiver<Guarded>) {
+/// The service for operators and joining nodes.
+fn setup_service(shared: Arc<Shared>) -> VersionedSetup {
     let setup = MemberSetup {
         node_id: shared.node_id,
         clock: shared.clock().clone(),
@@ -76,11 +64,7 @@ async fn answer_questions(shared: Arc<Shared>, incoming: mpsc::Receiver<Guarded>
         known: shared.known.clone(),
         ask: Arc::new(move |request| shared.call_self(request)),
     };
-    let incoming = futures::StreamExt::map(ReceiverStream::new(incoming), Ok::<_, std::io::Error>);
-    let served = Server::builder().serve_with_incoming(VersionedSetup::new(setup), incoming).await;
-    if let Err(error) = served {
-        tracing::error!(%error, "administrative RPC server stopped");
-    }
+    VersionedSetup::new(setup)
 }
 
 /// The threads and the capacity for one class of requests.
@@ -97,43 +81,78 @@ struct Acceptor {
     ordinary: Executor,
     urgent: Executor,
     admin_connections: Arc<Semaphore>,
-    questions: mpsc::Sender<Guarded>,
+    setup: VersionedSetup,
 }
 
 impl Acceptor {
-    /// Identifies a connection's protocol and purpose, and starts its handler.
-    async fn greet(self, mut io: TcpStream) -> Result<(), LinkError> {
-        let shared = &self.shared;
-        let mut first = [0; GREETING.len()];
-        shared.handshake(io.read_exact(&mut first)).await?;
-        if first != GREETING {
-            let first = Bytes::copy_from_slice(&first);
-            // Waiting for a permit here would keep peers from connecting.
-            let Ok(permit) = self.admin_connections.clone().try_acquire_owned() else {
-                return Err(LinkError::Down("too many administrative connections".into()));
-            };
-            let question = Guarded::new(io, first, shared.scope.clone(), permit);
-            // Fails only at shutdown.
-            let _ = self.questions.send(question).await;
-            return Ok(());
-        }
-        let mut connection = FrameReader::new(io);
-        let opening: Opening = shared.handshake(connection.next(HELLO_BYTES_MAX)).await?;
-        let purpose = opening.purpose();
-        let (opened, admitted) = match self.admit(opening) {
-            Ok(peer) => {
-                let (header, hello) = (shared.header(peer), shared.hello(peer));
-                (Opened { header, hello, ..Opened::default() }, Ok(peer))
+    /// Waits for a connection's first request and starts its handler.
+    async fn greet(self, io: TcpStream) -> Result<(), LinkError> {
+        let connection = Connection::default();
+        let (sender, mut arrivals) = mpsc::channel(1);
+        let routes =
+            Routes { setup: self.setup.clone(), driver: connection.driver(), arrivals: sender };
+        connection.serve(io, move |request| routes.route(request));
+        match self.shared.handshake(connection.during(arrivals.recv())).await? {
+            Some(Arrival::Link(reader, writer)) => {
+                self.open(Link { connection, reader, writer }).await
             }
-            Err((peer, why)) => (shared.refusal(peer, &why), Err(why)),
-        };
-        shared.handshake(connection.io().write_all(&encode(&opened))).await?;
-        let peer = admitted?;
-        match purpose {
-            Purpose::Calls => self.clone().serve_calls(self.ordinary, peer, connection),
-            Purpose::Control => self.clone().serve_calls(self.urgent, peer, connection),
-            _ => self.take_raft(peer, connection),
+            Some(Arrival::Setup) => self.serve_setup(connection, arrivals),
+            None => Ok(()),
         }
+    }
+
+    /// Serves an operator or a joining node until the connection closes or becomes idle.
+    fn serve_setup(
+        &self,
+        connection: Connection,
+        mut arrivals: mpsc::Receiver<Arrival>,
+    ) -> Result<(), LinkError> {
+        // Waiting for a permit here would keep peers from connecting.
+        let Ok(permit) = self.admin_connections.clone().try_acquire_owned() else {
+            return Err(LinkError::Down("too many administrative connections".into()));
+        };
+        let serve = async move {
+            while let Ok(Ok(Some(Arrival::Setup))) =
+                tokio::time::timeout(IDLE_MAX, connection.during(arrivals.recv())).await
+            {
+            }
+            drop(permit);
+        };
+        self.shared.scope.spawn("transport.setup", Box::pin(serve));
+        Ok(())
+    }
+
+    /// Reads a link's handshake, then refuses the link or starts its task.
+    async fn open(self, mut link: Link) -> Result<(), LinkError> {
+        let opening: Opening = self.shared.handshake(link.handshake()).await?;
+        let purpose = opening.purpose();
+        let peer = match self.admit(opening) {
+            Ok(peer) => peer,
+            Err((peer, why)) => {
+                let _ = link.writer.send(encode(&self.shared.refusal(peer, &why)));
+                // The dialer closes the connection when it has read the refusal.
+                let closed = link.connection.during(std::future::pending::<()>());
+                let _ = self.shared.handshake(closed).await;
+                return Err(why);
+            }
+        };
+        let executor = match purpose {
+            Purpose::Calls | Purpose::Bulk => self.ordinary.clone(),
+            _ => self.urgent.clone(),
+        };
+        let scope = executor.scope.clone();
+        // The link moves to the executor's threads, so that requests need not change threads.
+        let serve = async move {
+            link.start(&executor.scope);
+            let (header, hello) = (self.shared.header(peer), self.shared.hello(peer));
+            let _ = link.writer.send(encode(&Opened { header, hello, ..Opened::default() }));
+            let why = match purpose {
+                Purpose::Raft => self.deliver_raft(peer, link).await,
+                _ => self.serve_calls(&executor, peer, link).await,
+            };
+            tracing::debug!(%peer, ?purpose, %why, "link closed");
+        };
+        scope.spawn("transport.link", Box::pin(serve));
         Ok(())
     }
 
@@ -169,54 +188,33 @@ impl Acceptor {
         Ok(peer)
     }
 
-    /// Delivers a peer's Raft messages from now on.
-    fn take_raft(self, peer: NodeId, connection: FrameReader<TcpStream>) {
-        let shared = self.shared;
-        let scope = shared.scope.clone();
-        let take = async move {
-            let mut link = Link::new(shared.clone(), peer, connection, SIGN_BYTES_MAX);
-            let deliver = |frame: Frame, admitted| {
-                if admitted
-                    && !frame.messages.is_empty()
-                    && let Some(inbound) = shared.slot.get()
-                {
-                    inbound.raft(peer, frame.messages);
-                }
-            };
-            let why = link.run(false, deliver).await;
-            tracing::debug!(%peer, %why, "Raft link ended");
+    /// Delivers a peer's Raft messages until the link closes.
+    async fn deliver_raft(&self, peer: NodeId, mut link: Link) -> LinkError {
+        let deliver = |frame: Frame, admitted| {
+            if admitted
+                && !frame.messages.is_empty()
+                && let Some(inbound) = self.shared.slot.get()
+            {
+                inbound.raft(peer, frame.messages);
+            }
         };
-        scope.spawn("transport.raft.take", Box::pin(take));
+        link.run(&self.shared, peer, false, deliver).await
     }
 
-    /// Serves a peer's requests. The connection moves to the executor's threads, so that
-    /// individual requests need not change threads.
-    fn serve_calls(self, executor: Executor, peer: NodeId, connection: FrameReader<TcpStream>) {
-        let scope = executor.scope.clone();
-        let serve = async move {
-            let moved = connection.move_here();
-            let Ok(connection) = moved.inspect_err(|error| tracing::warn!(%error, "link lost"))
-            else {
-                return;
-            };
-            let mut link = Link::new(self.shared.clone(), peer, connection, REPLY_BYTES_MAX);
-            let frame_writer = link.frame_writer().clone();
-            // A disk stall may block the handlers. Closing the link fails all pending calls.
-            let stalled = self.shared.stalled();
-            let take = |frame: Frame, admitted| {
-                frame
-                    .calls
-                    .into_iter()
-                    .for_each(|call| self.take(&executor, peer, call, admitted, &frame_writer));
-            };
-            let why = tokio::select! {
-                biased;
-                why = link.run(true, take) => why,
-                () = stalled => LinkError::Down("disk stalled".into()),
-            };
-            tracing::debug!(%peer, %why, "call link ended");
+    /// Serves a peer's requests until the link closes.
+    async fn serve_calls(&self, executor: &Executor, peer: NodeId, mut link: Link) -> LinkError {
+        let writer = link.writer.clone();
+        let take = |frame: Frame, admitted| {
+            for call in frame.calls {
+                self.take(executor, peer, call, admitted, &writer);
+            }
         };
-        scope.spawn("transport.calls.serve", Box::pin(serve));
+        tokio::select! {
+            biased;
+            why = link.run(&self.shared, peer, true, take) => why,
+            // A disk stall may block the handlers. Closing the link fails all pending calls.
+            () = self.shared.stalled() => LinkError::Down("the disk does not answer".into()),
+        }
     }
 
     /// Begins to serve a request.

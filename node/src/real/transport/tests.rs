@@ -11,7 +11,7 @@ use kv::clock::{Clock, TimeSource};
 use kv::rpc::{RangeRequest, RequestBody, ResponseBody};
 
 use super::frame::LinkError;
-use super::wire::proto::{Opened, Opening, Purpose};
+use super::proto::{Opened, Purpose};
 use super::*;
 use crate::liveness::{HANDSHAKE_MAX, SILENCE_MAX};
 use crate::real::{PROTOCOL, RealScope, RealTime, os_rng};
@@ -417,12 +417,7 @@ async fn a_clock_that_jumps_is_not_followed_and_its_node_goes_on() {
 /// Sends a raw handshake from `from` to `to` and returns the rejection.
 async fn refusal(to: &Node, from: &Node, purpose: Purpose) -> Opened {
     let shared = &from.transport.shared;
-    let (header, hello) = (shared.header(to.id), shared.hello(to.id));
-    let opening = frame::encode(&Opening { header, hello, purpose: purpose.into() });
-    let mut io = tokio::net::TcpStream::connect(to.address).await.unwrap();
-    let greeting = [&wire::GREETING[..], &opening].concat();
-    tokio::io::AsyncWriteExt::write_all(&mut io, &greeting).await.unwrap();
-    let opened: Opened = frame::FrameReader::new(io).next(frame::HELLO_BYTES_MAX).await.unwrap();
+    let (_, opened) = dialer::dial(shared, to.id, to.address, purpose, 0).await.unwrap();
     assert!(!opened.refusal.is_empty());
     opened
 }
@@ -528,8 +523,8 @@ async fn older_peer_is_rejected_in_its_own_protocol() {
     let mut client = tonic::client::Grpc::new(channel);
     client.ready().await.unwrap();
     let path = tonic::codegen::http::uri::PathAndQuery::from_static("/meridian.node.v1.Peer/Raft");
-    let codec = tonic_prost::ProstCodec::<wire::proto::Hello, wire::proto::Hello>::default();
-    let request = tonic::Request::new(wire::proto::Hello::default());
+    let codec = tonic_prost::ProstCodec::<proto::Hello, proto::Hello>::default();
+    let request = tonic::Request::new(proto::Hello::default());
     let why = client.unary(request, path, codec).await.map(drop).unwrap_err();
     assert_eq!(why.code(), tonic::Code::FailedPrecondition);
     assert!(why.message().starts_with(&format!("protocol version {PROTOCOL}")), "{why}");
@@ -537,21 +532,16 @@ async fn older_peer_is_rejected_in_its_own_protocol() {
 
 #[tokio::test]
 async fn queue_to_a_slow_peer_is_bounded_and_ordered() {
-    let (mut far, near) = tokio::io::duplex(10);
-    let frame_writer = Arc::new(writer::FrameWriter::new(near, 1_000));
-    let hello = |n: u64| frame::encode(&wire::proto::Hello { to: n + 1, ..Default::default() });
+    let (frame_writer, chunks) = writer::FrameWriter::new(Default::default(), 200);
+    let hello = |n: u64| frame::encode(&proto::Hello { to: n + 1, ..Default::default() });
     let sent = (0..).take_while(|n| frame_writer.send(hello(*n)).is_ok()).count() as u64;
     assert!((50..150).contains(&sent), "{sent}");
-    let task = {
-        let frame_writer = frame_writer.clone();
-        tokio::spawn(async move { frame_writer.carry().await })
-    };
     // A waiting sender eventually gets space.
     let last = frame_writer.send_when_there_is_room(hello(sent));
     let read = async {
-        let mut frame_reader = frame::FrameReader::new(&mut far);
+        let mut frame_reader = frame::FrameReader::new(futures::StreamExt::map(chunks, Ok));
         for n in 0..=sent {
-            assert_eq!(frame_reader.next::<wire::proto::Hello>(1_000).await.unwrap().to, n + 1);
+            assert_eq!(frame_reader.next::<proto::Hello>(1_000).await.unwrap().to, n + 1);
         }
     };
     futures::future::join(last, read).await;
@@ -561,5 +551,4 @@ async fn queue_to_a_slow_peer_is_bounded_and_ordered() {
     (0..100).for_each(|n| frame_writer.queue(hello(n)).map(drop).unwrap_or_default());
     assert_eq!(frame_writer.end(), before);
     assert_eq!(frame_writer.queue(hello(0)), Err(writer::NotQueued::Ended));
-    assert_eq!(task.await.unwrap(), LinkError::Down("closed here".into()));
 }

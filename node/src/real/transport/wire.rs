@@ -7,21 +7,13 @@ use kv::lineage::{Handshake, Mismatch, Stamp};
 use kv::rpc::RaftMessage;
 use kv::store::StoreHandle;
 use prost::Message;
-use proto::{Frame, Header, Hello, Opened};
 
 use super::frame::{self, LinkError};
+use super::proto::{Frame, Header, Hello, Opened};
 use super::{ClusterId, Shared};
 use crate::liveness::HANDSHAKE_MAX;
 use crate::real::PROTOCOL;
 
-/// The generated protocol.
-#[allow(missing_docs, unreachable_pub, unused_qualifications, clippy::all, reason = "generated")]
-pub(super) mod proto {
-    include!(concat!(env!("OUT_DIR"), "/meridian.node.v1.rs"));
-}
-
-/// The first bytes of a peer link, which distinguish it from HTTP/2 and TLS.
-pub(super) const GREETING: [u8; 8] = *b"meridian";
 /// Size limit for a frame with several messages.
 const FRAME_BYTES_SOFT_MAX: usize = 1 << 20;
 

@@ -1,75 +1,52 @@
-//! The write side of a connection, shared by all senders.
+//! The sending side of a link: a queue of frames that tonic consumes as a stream.
 //!
-//! ```text
-//!   sender ─▶ queue ─┬▶ no active writer: the sender drains the queue
-//!                    ├▶ another sender is writing: it also writes this frame
-//!                    └▶ socket full or large write: the link task continues
-//! ```
-//!
-//! A message normally reaches the socket without a thread switch, and concurrent messages share a
-//! system call.
+//! tonic packs all waiting frames into one HTTP/2 frame, so concurrent messages share a system call.
 //!
 //! - I1. Frames are sent in queue order.
-//! - I2. A write never waits for another sender or the peer. Large writes go to the link task.
+//! - I2. A write never waits for another sender or the peer. The connection's task does large writes.
 //! - I3. The queue is bounded in bytes. An empty queue accepts a frame of any size.
-//! - I4. Frames numbered at or above the result of [`FrameWriter::end`] are never sent.
+//! - I4. Frames numbered at or above the result of [`FrameWriter::end`] are never sent. A frame
+//!   counts as possibly sent once tonic has taken its first chunk.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
-use std::io::{self, IoSlice};
-use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker, ready};
 
-use bytes::{Buf, Bytes};
-use tokio::io::AsyncWrite;
+use bytes::Bytes;
+use futures::stream::BoxStream;
 use tokio::sync::Notify;
 
-use super::frame::LinkError;
+use super::frame::Checksum;
+use super::proto::Chunk;
+use crate::real::rpc::Driver;
 
-/// Frames in one system call.
-const FRAMES_AT_ONCE: usize = 64;
-/// Maximum bytes that a sender writes before handing over to the link task.
-const SENDERS_BYTES_MAX: usize = 64 << 10;
+/// A sender writes on its own thread only if at most this many bytes are queued.
+const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// A connection's shared write queue.
+/// A link's shared write queue.
 pub(super) struct FrameWriter {
     state: Mutex<State>,
     bytes_max: usize,
     /// Signalled when a full queue makes progress.
     room: Notify,
+    driver: Driver,
 }
 
+#[derive(Default)]
 struct State {
     frames: VecDeque<Bytes>,
-    /// Total bytes in `frames` and the socket's batch.
+    /// Total size of `frames` and of the frame that is being sent.
     bytes: usize,
+    /// Size of the frame that is being sent.
+    sending_bytes: usize,
     is_full: bool,
+    is_ended: bool,
     /// Frames ever queued.
     queued: u64,
-    /// Frames ever given to the socket's batch.
+    /// Frames that tonic has begun to take.
     begun: u64,
-    pen: WriteOwner,
-    /// Wakes the link task.
-    task: Option<Waker>,
-}
-
-/// Write ownership of the socket.
-enum WriteOwner {
-    /// No active writer.
-    Rests(Socket),
-    /// A writer holds the socket.
-    InUse,
-    /// Handed to the link task.
-    Left(Socket),
-    /// Closed, with the write error if there was one.
-    Broken(Option<io::Error>),
-}
-
-struct Socket {
-    io: Box<dyn AsyncWrite + Send + Unpin>,
-    /// Frames that are being written.
-    batch: VecDeque<Bytes>,
+    /// Set while the stream waits for a frame.
+    stream: Option<Waker>,
 }
 
 /// Why a frame was not queued.
@@ -82,19 +59,19 @@ pub(super) enum NotQueued {
 }
 
 impl FrameWriter {
-    /// Creates an outlet that queues up to `bytes_max` bytes.
-    pub(super) fn new(io: impl AsyncWrite + Send + Unpin + 'static, bytes_max: usize) -> Self {
-        let socket = Socket { io: Box::new(io), batch: VecDeque::new() };
-        let state = State {
-            frames: VecDeque::new(),
-            bytes: 0,
-            is_full: false,
-            queued: 0,
-            begun: 0,
-            pen: WriteOwner::Rests(socket),
-            task: None,
-        };
-        FrameWriter { state: Mutex::new(state), bytes_max, room: Notify::new() }
+    /// Creates a queue of up to `bytes_max` bytes, and the stream that drains it.
+    pub(super) fn new(driver: Driver, bytes_max: usize) -> (Arc<Self>, BoxStream<'static, Chunk>) {
+        let (state, room) = (Mutex::default(), Notify::new());
+        let writer = Arc::new(FrameWriter { state, bytes_max, room, driver });
+        let (queue, mut frame, mut checksum) = (writer.clone(), Bytes::new(), Checksum::default());
+        let chunks = futures::stream::poll_fn(move |cx| {
+            if frame.is_empty() {
+                let Some(next) = ready!(queue.poll_frame(cx)) else { return Poll::Ready(None) };
+                frame = next;
+            }
+            Poll::Ready(Some(checksum.next_chunk(&mut frame)))
+        });
+        (writer, Box::pin(chunks))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -104,7 +81,7 @@ impl FrameWriter {
     /// Queues a frame for the next [`FrameWriter::write`] and returns its number.
     pub(super) fn queue(&self, frame: Bytes) -> Result<u64, NotQueued> {
         let mut state = self.state();
-        if let WriteOwner::Broken(_) = state.pen {
+        if state.is_ended {
             return Err(NotQueued::Ended);
         }
         if state.bytes > 0 && state.bytes + frame.len() > self.bytes_max {
@@ -120,17 +97,10 @@ impl FrameWriter {
     /// Writes queued frames without blocking, unless another writer is active.
     pub(super) fn write(&self) {
         let mut state = self.state();
-        if state.frames.is_empty() {
-            return;
-        }
-        match std::mem::replace(&mut state.pen, WriteOwner::InUse) {
-            WriteOwner::Rests(socket) => {
-                // No waker is needed: if the socket is full, the link task polls it again.
-                let mut nobody = Context::from_waker(Waker::noop());
-                let _ = self.write_with(state, socket, &mut nobody, SENDERS_BYTES_MAX);
-            }
-            other => state.pen = other,
-        }
+        let Some(stream) = state.stream.take() else { return };
+        let is_small = state.bytes <= INLINE_BYTES_MAX;
+        drop(state);
+        if is_small { self.driver.wake_inline(stream) } else { stream.wake() }
     }
 
     /// Queues a frame and writes.
@@ -157,7 +127,7 @@ impl FrameWriter {
             let room = self.room.notified();
             {
                 let mut state = self.state();
-                if state.bytes < self.bytes_max || matches!(state.pen, WriteOwner::Broken(_)) {
+                if state.bytes < self.bytes_max || state.is_ended {
                     return;
                 }
                 state.is_full = true;
@@ -171,137 +141,35 @@ impl FrameWriter {
         self.state().queued
     }
 
-    /// Finishes the writes handed to the link task. Completes when the connection closes.
-    pub(super) async fn carry(&self) -> LinkError {
-        poll_fn(|cx| {
-            let mut state = self.state();
-            if !state.task.as_ref().is_some_and(|task| task.will_wake(cx.waker())) {
-                state.task = Some(cx.waker().clone());
-            }
-            match std::mem::replace(&mut state.pen, WriteOwner::InUse) {
-                WriteOwner::Left(socket) => self.write_with(state, socket, cx, usize::MAX),
-                WriteOwner::Broken(error) => {
-                    state.pen = WriteOwner::Broken(None);
-                    let why = error.map_or_else(|| "closed here".to_owned(), |why| why.to_string());
-                    Poll::Ready(LinkError::Down(why))
-                }
-                other => {
-                    state.pen = other;
-                    Poll::Pending
-                }
-            }
-        })
-        .await
-    }
-
-    /// Closes the outlet. Returns the number of the first frame known to be unsent (I4).
+    /// Discards the queue. Returns the number of the first frame known to be unsent (I4).
     pub(super) fn end(&self) -> u64 {
         let mut state = self.state();
-        let pen = std::mem::replace(&mut state.pen, WriteOwner::Broken(None));
-        (state.bytes, state.is_full) = (0, false);
-        let frames = std::mem::take(&mut state.frames);
+        state.is_ended = true;
+        state.frames.clear();
         let begun = state.begun;
-        wake(&state);
         drop(state);
-        // Outside of the lock: the socket is closed here.
-        drop((pen, frames));
         self.room.notify_waiters();
         begun
     }
 
-    /// Writes until the queue is empty, the socket is full or `budget` is spent. The caller must
-    /// have set `WriteOwner::InUse`.
-    fn write_with<'a>(
-        &'a self,
-        mut state: MutexGuard<'a, State>,
-        mut socket: Socket,
-        cx: &mut Context<'_>,
-        mut budget: usize,
-    ) -> Poll<LinkError> {
-        loop {
-            if let WriteOwner::Broken(_) = state.pen {
-                // Closed concurrently. Release the lock before dropping the socket.
-                drop(state);
-                return Poll::Pending;
-            }
-            let free = FRAMES_AT_ONCE.saturating_sub(socket.batch.len()).min(state.frames.len());
-            socket.batch.extend(state.frames.drain(..free));
-            state.begun += free as u64;
-            if socket.batch.is_empty() {
-                state.pen = WriteOwner::Rests(socket);
-                return Poll::Pending;
-            }
-            if budget == 0 || socket.batch.front().is_some_and(|frame| frame.len() > budget) {
-                return self.leave(state, socket);
-            }
-            drop(state);
-            let written = socket.write(cx);
-            state = self.state();
-            match written {
-                Poll::Ready(Ok(bytes)) => {
-                    budget = budget.saturating_sub(bytes);
-                    state.bytes = state.bytes.saturating_sub(bytes);
-                    if std::mem::take(&mut state.is_full) {
-                        self.room.notify_waiters();
-                    }
-                }
-                Poll::Ready(Err(error)) => {
-                    if !matches!(state.pen, WriteOwner::Broken(_)) {
-                        state.pen = WriteOwner::Broken(Some(error));
-                    }
-                    wake(&state);
-                    return Poll::Pending;
-                }
-                Poll::Pending if Waker::noop().will_wake(cx.waker()) => {
-                    return self.leave(state, socket);
-                }
-                Poll::Pending => {
-                    if !matches!(state.pen, WriteOwner::Broken(_)) {
-                        state.pen = WriteOwner::Left(socket);
-                    }
-                    return Poll::Pending;
-                }
-            }
+    /// Releases the previous frame's space and takes the next frame.
+    fn poll_frame(&self, cx: &Context<'_>) -> Poll<Option<Bytes>> {
+        let mut state = self.state();
+        if state.is_ended {
+            return Poll::Ready(None);
         }
-    }
-
-    /// Hands the socket to the link task.
-    fn leave(&self, mut state: MutexGuard<'_, State>, socket: Socket) -> Poll<LinkError> {
-        if !matches!(state.pen, WriteOwner::Broken(_)) {
-            state.pen = WriteOwner::Left(socket);
-            wake(&state);
+        let frame = state.frames.pop_front();
+        state.bytes -= state.sending_bytes;
+        state.sending_bytes = frame.as_ref().map_or(0, Bytes::len);
+        match frame {
+            Some(_) => state.begun += 1,
+            None => state.stream = Some(cx.waker().clone()),
         }
-        Poll::Pending
-    }
-}
-
-fn wake(state: &State) {
-    if let Some(task) = &state.task {
-        task.wake_by_ref();
-    }
-}
-
-impl Socket {
-    /// Gives the batch to the socket, in one call.
-    fn write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let mut slices = [IoSlice::new(&[]); FRAMES_AT_ONCE];
-        for (slice, frame) in slices.iter_mut().zip(&self.batch) {
-            *slice = IoSlice::new(frame);
+        let was_full = std::mem::take(&mut state.is_full);
+        drop(state);
+        if was_full {
+            self.room.notify_waiters();
         }
-        let slices = &slices[..self.batch.len()];
-        let written = std::task::ready!(Pin::new(&mut self.io).poll_write_vectored(cx, slices))?;
-        if written == 0 {
-            return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
-        }
-        let mut rest = written;
-        while let Some(frame) = self.batch.front_mut() {
-            if rest < frame.len() {
-                frame.advance(rest);
-                break;
-            }
-            rest -= frame.len();
-            self.batch.pop_front();
-        }
-        Poll::Ready(Ok(written))
+        if frame.is_some() { Poll::Ready(frame) } else { Poll::Pending }
     }
 }
