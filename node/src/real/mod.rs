@@ -15,6 +15,7 @@ mod keepalive;
 pub mod listener;
 mod members;
 pub mod node;
+pub mod pki;
 mod ports;
 pub mod process;
 pub mod repair;

@@ -1,0 +1,194 @@
+//! The certificate directory, and the files in which users supply certificates and secrets.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use rustls::crypto::ring::sign::any_supported_type;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+
+use super::PkiError;
+use super::authority::{Authority, Credential};
+use super::token::random_secret;
+
+/// The largest file that is read. A system's whole CA bundle is about a quarter of this.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// A directory of `NAME.crt` and `NAME.key` files, where `NAME` is `ca`, `node` or `client.ROLE`.
+#[derive(Clone, Debug)]
+pub struct CertsDir(pub PathBuf);
+
+impl CertsDir {
+    /// The name of the CA's files.
+    pub const CA: &str = "ca";
+    /// The name of the files of a node certificate that the operator supplies.
+    pub const NODE: &str = "node";
+    /// The name of the files of the operator's certificate.
+    pub const OPERATOR: &str = "client.root";
+
+    /// The path of a certificate.
+    pub fn certificate(&self, name: &str) -> PathBuf {
+        self.0.join(format!("{name}.crt"))
+    }
+
+    /// The path of a private key.
+    pub fn key(&self, name: &str) -> PathBuf {
+        self.0.join(format!("{name}.key"))
+    }
+
+    /// Reads the trusted CA certificates.
+    pub(super) fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, PkiError> {
+        read_certificates(&self.certificate(Self::CA))
+    }
+
+    /// Reads the CA with its key.
+    pub fn authority(&self) -> Result<Authority, PkiError> {
+        let path = self.key(Self::CA);
+        Authority::new(&self.trusted()?, read_key(&path)?).map_err(|why| PkiError::at(&path, why))
+    }
+
+    /// Reads a certificate and its key, and checks that they match.
+    pub(super) fn load(&self, name: &str) -> Result<Credential, PkiError> {
+        let (certificate, path) = (self.certificate(name), self.key(name));
+        let (chain, key) = (read_certificates(&certificate)?, read_key(&path)?);
+        let signing_key = any_supported_type(&key).map_err(|why| PkiError::at(&path, why))?;
+        match CertifiedKey::new(chain.clone(), signing_key).keys_match() {
+            Ok(()) => Ok(Credential { chain, key }),
+            Err(rustls::Error::InconsistentKeys(_)) => Err(PkiError::at(
+                &path,
+                format!("not the key of the first certificate in {name}.crt"),
+            )),
+            Err(why) => Err(PkiError::at(
+                &certificate,
+                format!("not a usable X.509 v3 certificate ({why})"),
+            )),
+        }
+    }
+
+    /// Writes a certificate and then its key, each atomically.
+    pub fn save(&self, name: &str, credential: &Credential) -> Result<(), PkiError> {
+        let chain: String = credential.chain.iter().map(|der| pem("CERTIFICATE", der)).collect();
+        write(&self.certificate(name), &chain, 0o644)?;
+        let label = match credential.key {
+            PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+            PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+            _ => "PRIVATE KEY",
+        };
+        write(&self.key(name), &pem(label, credential.key.secret_der()), 0o600)
+    }
+}
+
+/// Reads one or more PEM certificates, or one in DER.
+pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PkiError> {
+    let bytes = read(path)?;
+    if is_der(&bytes) {
+        return Ok(vec![bytes.into()]);
+    }
+    let text = pem_text(&bytes);
+    match CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>() {
+        Ok(found) if found.is_empty() => Err(PkiError::at(path, "no BEGIN CERTIFICATE section")),
+        Ok(found) => Ok(found),
+        // The parser's message may quote the file, which may also hold a key.
+        Err(_) => Err(PkiError::at(path, "a PEM section is truncated or damaged")),
+    }
+}
+
+/// Reads an unencrypted PKCS #8, PKCS #1 or SEC 1 private key, in PEM or DER.
+pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, PkiError> {
+    let bytes = read(path)?;
+    if is_der(&bytes) {
+        return PrivateKeyDer::try_from(bytes).map_err(|why| PkiError::at(path, why));
+    }
+    let text = pem_text(&bytes);
+    if text.contains("BEGIN ENCRYPTED") || text.contains(",ENCRYPTED") {
+        return Err(PkiError::at(path, "the key is encrypted: decrypt it with openssl pkey"));
+    }
+    PrivateKeyDer::from_pem_slice(text.as_bytes())
+        .map_err(|_| PkiError::at(path, "no intact BEGIN PRIVATE KEY section"))
+}
+
+/// Reads a token or password: one line, without the white space around it.
+pub fn read_secret(path: &Path) -> Result<String, PkiError> {
+    let why = match decode_text(&read(path)?).trim() {
+        "" => "the file is empty",
+        text if text.contains(['\n', '\r']) => "the file must contain only one line",
+        text if text.contains(|c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER) => {
+            "the file is not UTF-8 text, or contains control characters"
+        }
+        text => return Ok(text.to_owned()),
+    };
+    Err(PkiError::at(path, why))
+}
+
+/// Atomically writes one line to a file that only its owner can read.
+pub fn write_secret(path: &Path, secret: &str) -> Result<(), PkiError> {
+    write(path, &format!("{secret}\n"), 0o600)
+}
+
+pub(super) fn read(path: &Path) -> Result<Vec<u8>, PkiError> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+        .map_err(|why| PkiError(format!("cannot read {}: {why}", path.display())))?;
+    match bytes.len() as u64 > FILE_BYTES_MAX {
+        true => Err(PkiError::at(path, "the file is larger than 1 MiB")),
+        false => Ok(bytes),
+    }
+}
+
+/// DER starts with a SEQUENCE tag and, unlike text, contains an INTEGER tag.
+fn is_der(bytes: &[u8]) -> bool {
+    bytes.first() == Some(&0x30) && bytes.contains(&0x02)
+}
+
+/// Decodes UTF-8, or the UTF-16 that PowerShell writes. Concatenation leaves byte order marks in
+/// the middle of a file, so all are removed.
+fn decode_text(bytes: &[u8]) -> String {
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = bytes.as_chunks::<2>().0.iter().copied().map(unit).collect();
+        String::from_utf16_lossy(&units)
+    };
+    let text = match bytes {
+        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
+        _ => String::from_utf8_lossy(bytes).into_owned(),
+    };
+    text.replace('\u{feff}', "")
+}
+
+/// Removes indentation, and separates sections that were concatenated without a line break.
+fn pem_text(bytes: &[u8]) -> String {
+    let text = decode_text(bytes).replace("----------BEGIN", "-----\n-----BEGIN");
+    text.split(['\n', '\r']).flat_map(|line| [line.trim(), "\n"]).collect()
+}
+
+fn pem(label: &str, der: &[u8]) -> String {
+    let lines: Vec<String> = der.chunks(48).map(|chunk| STANDARD.encode(chunk)).collect();
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
+}
+
+fn write(path: &Path, text: &str, mode: u32) -> Result<(), PkiError> {
+    let temporary = path.with_extension(format!("{}.tmp", random_secret(4)?));
+    let replace = || -> io::Result<()> {
+        let directory = std::path::absolute(path)?.with_file_name("");
+        if !directory.exists() {
+            DirBuilder::new().recursive(true).mode(0o755).create(&directory)?;
+            File::open(directory.join(".."))?.sync_all()?;
+        }
+        let mut file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)?;
+        File::open(directory)?.sync_all()
+    };
+    replace().map_err(|why| {
+        // The temporary file may not have been created.
+        let _ = fs::remove_file(&temporary);
+        PkiError(format!("cannot write {}: {why}", path.display()))
+    })
+}
