@@ -227,7 +227,7 @@ async fn run() -> Results {
     let scope = RealScope::new(tokio::runtime::Handle::current());
     let (caller, _) = endpoint(1, &scope).await;
     let (_callee, address) = endpoint(2, &scope).await;
-    caller.set_address(NodeId(2), address);
+    caller.set_address(NodeId(2), address.into());
     for n in 0..WARM_UP {
         for node in NODES {
             cluster.put(node, key("warm", n), value()).await;

@@ -1,15 +1,16 @@
 //! `meridian node`: lists, drains and decommissions nodes.
 
 use std::io::Write;
-use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
+use node::real::pki::Connector;
+use node::real::rpc::Address;
 use node::real::setup::{Change, NodeInfo, change_node, check_removal, check_stop, node_infos};
 use tokio::runtime::Runtime;
 
-use super::{insist_on_insecure, resolve};
+use super::insist_on_insecure;
 use crate::args::{Node, NodeCommand};
 
 /// Interval between progress checks.
@@ -21,24 +22,27 @@ const STUCK: Duration = Duration::from_secs(5);
 pub(crate) fn run(runtime: &Runtime, node: Node) -> anyhow::Result<ExitCode> {
     insist_on_insecure(node.insecure)?;
     runtime.block_on(async {
-        let address = resolve(&node.rpc_addr).await?;
+        let address: Address = node.rpc_addr.parse()?;
+        let tls = None;
         match node.command {
             NodeCommand::Status => {
-                let table = table(&node_infos(address).await?);
+                let table = table(&node_infos(address, tls).await?);
                 std::io::stdout().write_all(table.as_bytes())?;
             }
             NodeCommand::Decommission { number, wait } => {
-                decommission(address, number.node, wait).await?
+                decommission(address, number.node, wait, tls).await?
             }
             NodeCommand::Recommission(number) => {
-                change_node(address, number.node, Change::Stay).await?;
+                change_node(address, number.node, Change::Stay, tls).await?;
                 eprintln!("n{} stays", number.node);
             }
             NodeCommand::Drain { number, force: true, .. } => {
-                change_node(address, number.node, Change::Drain).await?;
+                change_node(address, number.node, Change::Drain, tls).await?;
                 eprintln!("n{} is draining; stopping it may make ranges unavailable", number.node);
             }
-            NodeCommand::Drain { number, wait, .. } => drain(address, number.node, wait).await?,
+            NodeCommand::Drain { number, wait, .. } => {
+                drain(address, number.node, wait, tls).await?
+            }
         }
         Ok(ExitCode::SUCCESS)
     })
@@ -59,13 +63,18 @@ impl Reasons {
 
 /// Moves a node's leases away once its ranges can do without it. Only a restart ends a drain, so
 /// the check comes first. It is repeated afterwards, because another drain may have run meanwhile.
-async fn drain(address: SocketAddr, node: u64, wait: Duration) -> anyhow::Result<()> {
+async fn drain(
+    address: Address,
+    node: u64,
+    wait: Duration,
+    tls: Option<&Connector>,
+) -> anyhow::Result<()> {
     let (begun, mut reasons) = (Instant::now(), Reasons::default());
     let warnings = loop {
-        let mut obstacles = check_stop(address, node).await?;
+        let mut obstacles = check_stop(address, node, tls).await?;
         if obstacles.waiting.is_empty() || obstacles.is_draining {
-            change_node(address, node, Change::Drain).await?;
-            obstacles = check_stop(address, node).await?;
+            change_node(address, node, Change::Drain, tls).await?;
+            obstacles = check_stop(address, node, tls).await?;
         }
         if obstacles.waiting.is_empty() {
             break obstacles.warnings;
@@ -85,10 +94,15 @@ async fn drain(address: SocketAddr, node: u64, wait: Duration) -> anyhow::Result
 }
 
 /// Returns once every replica of `node` has a node to move to, and fails after `wait`.
-async fn await_targets(address: SocketAddr, node: u64, wait: Duration) -> anyhow::Result<()> {
+async fn await_targets(
+    address: Address,
+    node: u64,
+    wait: Duration,
+    tls: Option<&Connector>,
+) -> anyhow::Result<()> {
     let (begun, mut reasons) = (Instant::now(), Reasons::default());
     loop {
-        let blocking = check_removal(address, node).await?.blocking;
+        let blocking = check_removal(address, node, tls).await?.blocking;
         if blocking.is_empty() {
             return Ok(());
         }
@@ -105,14 +119,19 @@ async fn await_targets(address: SocketAddr, node: u64, wait: Duration) -> anyhow
 
 /// Marks a node as leaving, waits until it has no replicas, and removes it. Safe to rerun after an
 /// interruption.
-async fn decommission(address: SocketAddr, node: u64, wait: Duration) -> anyhow::Result<()> {
-    await_targets(address, node, wait).await?;
-    change_node(address, node, Change::Leave).await?;
+async fn decommission(
+    address: Address,
+    node: u64,
+    wait: Duration,
+    tls: Option<&Connector>,
+) -> anyhow::Result<()> {
+    await_targets(address, node, wait, tls).await?;
+    change_node(address, node, Change::Leave, tls).await?;
     let mut reasons = Reasons::default();
     let (mut left, mut since) = (None, Instant::now());
     loop {
         // Tolerate a temporary loss of quorum.
-        let nodes = node_infos(address).await.unwrap_or_default();
+        let nodes = node_infos(address, tls).await.unwrap_or_default();
         let now = nodes.iter().find(|info| info.id == node).map(|info| info.replicas);
         match now {
             Some(0) => break,
@@ -123,7 +142,7 @@ async fn decommission(address: SocketAddr, node: u64, wait: Duration) -> anyhow:
             _ => {}
         }
         if since.elapsed() >= STUCK {
-            reasons.show(match check_removal(address, node).await {
+            reasons.show(match check_removal(address, node, tls).await {
                 Ok(obstacles) => [obstacles.blocking, obstacles.waiting].concat(),
                 Err(error) => vec![error.to_string()],
             });
@@ -131,7 +150,7 @@ async fn decommission(address: SocketAddr, node: u64, wait: Duration) -> anyhow:
         }
         tokio::time::sleep(POLL).await;
     }
-    change_node(address, node, Change::Remove).await?;
+    change_node(address, node, Change::Remove, tls).await?;
     eprintln!("n{node} has left the cluster: its process ends, and its store can be deleted");
     Ok(())
 }
@@ -171,6 +190,8 @@ fn size(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use node::real::pki::Connector;
+    use node::real::rpc::Address;
     use node::real::setup::Condition;
 
     use super::*;

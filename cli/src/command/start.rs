@@ -9,6 +9,7 @@ use anyhow::Context;
 use node::real::files::FileBudget;
 use node::real::http::{Health, Readiness};
 use node::real::process::{Locality, Process, ProcessOptions};
+use node::real::rpc::Address;
 use node::sessions::Sessions;
 use tokio::runtime::Runtime;
 
@@ -32,10 +33,10 @@ pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
     runtime.block_on(async {
         let mut join = BTreeSet::new();
         for address in &start.join {
-            join.insert(resolve(address.trim()).await.context("invalid --join")?);
+            join.insert(address.trim().parse::<Address>().context("invalid --join")?);
         }
         let advertised = match &start.advertise_addr {
-            Some(address) => Some(resolve(address).await?),
+            Some(address) => Some(address.parse::<Address>().context("invalid --advertise-addr")?),
             None => None,
         };
         let options = ProcessOptions {

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use node::real::os_rng;
+use node::real::rpc::Address;
 use node::real::setup::{StoreFile, StoreState};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -37,13 +38,13 @@ impl Links {
             cluster.rpc_addresses().iter().map(|address| address.parse().unwrap()).collect();
         for from in 0..3 {
             let others = (0..3).filter(|to| *to != from);
-            let doors: BTreeMap<SocketAddr, SocketAddr> = others
+            let doors: BTreeMap<Address, Address> = others
                 .map(|to| {
                     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
                     let door = listener.local_addr().unwrap();
                     let cuts = [cuts[from].clone(), cuts[to].clone()];
                     runtime.spawn(accept(listener, rpc[to], cuts));
-                    (rpc[to], door)
+                    (rpc[to].into(), door.into())
                 })
                 .collect();
             let mut file = StoreFile::open(&cluster.store(from), &*os_rng().unwrap()).unwrap();

@@ -164,8 +164,8 @@ impl Processes {
             for to in NODES.into_iter().filter(|to| *to != from) {
                 let door = self.links.door((from, to), rpc[&to]).await?;
                 let members = membership.members.values_mut();
-                for member in members.filter(|member| member.address == rpc[&to]) {
-                    member.address = door;
+                for member in members.filter(|member| member.address == rpc[&to].into()) {
+                    member.address = door.into();
                 }
             }
             file.join(own, membership)?;

@@ -1,6 +1,6 @@
 //! HTTP connections that are limited in number, and end when idle or when the scope stops.
 //!
-//! tonic spawns a task of its own for every accepted connection, which outlives the listener. This
+//! axum spawns a task of its own for every accepted connection, which outlives the listener. This
 //! wraps the socket so that reading and writing fail as soon as the scope has stopped, and the task
 //! ends.
 
@@ -10,13 +10,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::Stream;
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
-use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use crate::scope::ScopeHandle;
 
@@ -24,8 +22,6 @@ use crate::scope::ScopeHandle;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// A connection that sends nothing for this long is closed. Longer than any request takes.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(90);
-/// Connections that a node accepts while it waits for its cluster.
-const WAITING_CONNECTIONS_MAX: usize = 128;
 
 /// The next connection of a listener.
 pub(super) async fn accept(listener: &TcpListener) -> TcpStream {
@@ -42,17 +38,6 @@ pub(super) async fn accept(listener: &TcpListener) -> TcpStream {
             }
         }
     }
-}
-
-/// The connections of a listener.
-pub(super) fn incoming(
-    listener: TcpListener,
-    scope: ScopeHandle,
-) -> impl Stream<Item = io::Result<Guarded>> {
-    let listener = GuardedListener::new(listener, scope, WAITING_CONNECTIONS_MAX);
-    futures::stream::unfold(listener, |listener| async move {
-        Some((Ok(listener.next().await), listener))
-    })
 }
 
 /// A listener that keeps a limited number of connections open. Further clients wait.
@@ -102,8 +87,7 @@ impl Guarded {
         Guarded { io, stopped, is_stopped: false, idle, _permit: permit }
     }
 
-    /// Fails if stopped or idle, and registers the waker. HTTP/2 always has a read pending, so it
-    /// notices a stop immediately.
+    /// Fails if stopped or idle, and registers the waker.
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         self.is_stopped = self.is_stopped
             || self.stopped.as_mut().poll(cx).is_ready()
@@ -154,13 +138,5 @@ impl AsyncWrite for Guarded {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.io).poll_shutdown(cx)
-    }
-}
-
-impl Connected for Guarded {
-    type ConnectInfo = TcpConnectInfo;
-
-    fn connect_info(&self) -> TcpConnectInfo {
-        self.io.connect_info()
     }
 }

@@ -12,13 +12,14 @@
 //! nodes, one has not moved or has had its new address recorded.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kv::ids::NodeId;
 use kv::range::nodes::{MembershipStatus, NodeDescriptor};
 
+use super::pki::Connector;
+use super::rpc::Address;
 use super::setup::{Membership, StoreFile, members_by, who_is};
 use super::transport::RealTransport;
 use crate::node::Node;
@@ -35,8 +36,10 @@ pub(super) async fn keep_up(
     transport: Arc<RealTransport>,
     mut file: StoreFile,
     mut membership: Membership,
-    mut told: BTreeSet<SocketAddr>,
+    mut told: BTreeSet<Address>,
+    connector: Option<Connector>,
 ) {
+    let tls = connector.as_ref();
     let own = node.env().node_id;
     let (mut revision, mut turn) = (0, 0);
     let mut have_said: BTreeSet<NodeId> = BTreeSet::new();
@@ -66,7 +69,7 @@ pub(super) async fn keep_up(
                 }
                 revision = nodes.revision();
             }
-            theirs = ask_about(&there, turn, membership.cluster_id) => {
+            theirs = ask_about(&there, turn, membership.cluster_id, tls) => {
                 turn += 1;
                 for (peer, address) in theirs.addresses() {
                     let is_missing = addresses.contains_key(&peer)
@@ -77,8 +80,11 @@ pub(super) async fn keep_up(
                     }
                 }
             }
-            (address, peer) = seek(&told, membership.cluster_id) => {
-                told.remove(&address);
+            (listed, (peer, address)) = seek(&told, membership.cluster_id, tls) => {
+                told.remove(&listed);
+                if peer == own {
+                    continue;
+                }
                 have_said.insert(peer);
                 if membership.hear(peer, address) {
                     transport.set_address(peer, address);
@@ -96,13 +102,18 @@ pub(super) async fn keep_up(
 }
 
 /// Polls the addresses in turn until a node returns its membership.
-async fn ask_about(there: &[SocketAddr], turn: usize, cluster_id: u64) -> Membership {
+async fn ask_about(
+    there: &[Address],
+    turn: usize,
+    cluster_id: u64,
+    tls: Option<&Connector>,
+) -> Membership {
     if there.is_empty() {
         return std::future::pending().await;
     }
     for address in there.iter().cycle().skip(turn % there.len()) {
         tokio::time::sleep(ASK_PAUSE).await;
-        if let Some(theirs) = members_by(*address, cluster_id).await {
+        if let Some(theirs) = members_by(*address, cluster_id, tls).await {
             return theirs;
         }
     }
@@ -110,14 +121,18 @@ async fn ask_about(there: &[SocketAddr], turn: usize, cluster_id: u64) -> Member
 }
 
 /// Waits until a node answers at one of these addresses.
-async fn seek(told: &BTreeSet<SocketAddr>, cluster_id: u64) -> (SocketAddr, NodeId) {
+async fn seek(
+    told: &BTreeSet<Address>,
+    cluster_id: u64,
+    tls: Option<&Connector>,
+) -> (Address, (NodeId, Address)) {
     if told.is_empty() {
         return std::future::pending().await;
     }
     loop {
         tokio::time::sleep(SEEK_PAUSE).await;
         for address in told {
-            if let Some(peer) = who_is(*address, cluster_id).await {
+            if let Some(peer) = who_is(*address, cluster_id, tls).await {
                 return (*address, peer);
             }
         }
@@ -134,6 +149,9 @@ fn take(
     let is_gone = changed.membership_status() == MembershipStatus::Removed;
     // A founder that has never reported (identity 0) keeps its initial address.
     let is_nowhere = changed.address.is_empty() && changed.identity != 0 && !is_known;
+    if is_gone {
+        transport.revoke(changed.id());
+    }
     if is_gone || is_nowhere {
         membership.forget(changed.id());
         transport.remove(changed.id());

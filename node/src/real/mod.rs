@@ -20,7 +20,7 @@ mod ports;
 pub mod process;
 pub mod repair;
 mod rng;
-mod rpc;
+pub mod rpc;
 pub mod setup;
 mod tasks;
 mod time;

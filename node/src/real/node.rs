@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,12 +17,15 @@ use kv::lineage::Lineage;
 use kv::log::LogError;
 use kv::log::raft_engine::RaftEngineLog;
 use kv::range::bootstrap::{IdentError, StoreIdent, bootstrap, join, read_ident};
+use kv::range::nodes::MembershipStatus;
 use kv::store::OpenError;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 
 use super::disk_reads::DiskReads;
 use super::files::FileBudget;
+use super::pki::NodeTls;
+use super::rpc::Address;
 use super::setup::{Membership, verify_store};
 use super::transport::{ClusterId, RealTransport, TransportConfig};
 use super::{RealScope, RealTime, WorkRuntime, os_rng};
@@ -38,7 +40,7 @@ pub struct RealOptions {
     /// This node's ID.
     pub node_id: NodeId,
     /// All members that are known, itself included, and where they listen.
-    pub members: BTreeMap<NodeId, SocketAddr>,
+    pub members: BTreeMap<NodeId, Address>,
     /// Where its store lives; created if it is not there.
     pub directory: PathBuf,
     /// Whether to bootstrap an empty store. Otherwise it is rejected as lost: a member that has
@@ -53,6 +55,8 @@ pub struct RealOptions {
     pub config: NodeConfig,
     /// How many files it may keep open.
     pub files: FileBudget,
+    /// The node's certificates. `None` disables TLS.
+    pub tls: Option<Arc<NodeTls>>,
 }
 
 /// Why a node does not start.
@@ -144,7 +148,9 @@ impl RealNode {
             Some(_) => {
                 if let Some(membership) = &options.membership {
                     let lineage = Lineage::load(&*engine.snapshot())?;
-                    let verified = verify_store(options.node_id, membership, &lineage).await;
+                    let tls = options.tls.as_ref().map(NodeTls::connector);
+                    let verified =
+                        verify_store(options.node_id, membership, &lineage, tls.as_ref()).await;
                     verified.map_err(StartError::Outdated)?;
                 }
             }
@@ -166,6 +172,7 @@ impl RealNode {
         let members = options.members.keys().copied().collect();
         config.address = options.members.get(&options.node_id).copied();
         config.membership = options.membership;
+        config.tls = options.tls;
         config.work = work.handle();
         config.side_connections = options.files.side_connections;
         let transport = RealTransport::new(config, clock.clone(), rng.clone(), scope.handle());
@@ -184,6 +191,11 @@ impl RealNode {
             return Err(StartError::Thread(task, why));
         }
         transport.register(node.inbound());
+        for known in node.store().nodes().iter() {
+            if known.membership_status() == MembershipStatus::Removed {
+                transport.revoke(known.id());
+            }
+        }
         // Dialling starts only now, because a handshake needs the store.
         for (peer, address) in options.members {
             transport.set_address(peer, address);

@@ -23,6 +23,8 @@ use super::http::{Health, Readiness};
 use super::listener::SqlListener;
 use super::members::keep_up;
 use super::node::{RealNode, RealOptions, StartError};
+use super::pki::NodeTls;
+use super::rpc::Address;
 use super::setup::{
     BUILD, MAX_OFFSET, Member, Membership, SetupError, StoreFile, StoreState, Waiting, look_around,
     wait_for_membership,
@@ -48,10 +50,10 @@ pub struct ProcessOptions {
     /// Where it listens for other nodes.
     pub rpc_address: SocketAddr,
     /// The address advertised to peers, if different from `rpc_address`.
-    pub advertised: Option<SocketAddr>,
+    pub advertised: Option<Address>,
     /// The founding members, or some nodes of an existing cluster. `None` creates a single-node
     /// cluster. For a store that is already a member, these are addresses to probe for peers.
-    pub join: Option<BTreeSet<SocketAddr>>,
+    pub join: Option<BTreeSet<Address>>,
     /// The node's locality.
     pub locality: Locality,
     /// Range maintenance settings.
@@ -111,7 +113,7 @@ pub enum ProcessError {
 /// A running node with its SQL port.
 pub struct Process<F> {
     node: RealNode,
-    rpc: SocketAddr,
+    rpc: Address,
     sql: SqlListener<F>,
     monitor: HealthMonitor,
 }
@@ -125,17 +127,20 @@ impl<F: SessionFactory> Process<F> {
     ) -> Result<Process<F>, ProcessError> {
         let rng = os_rng()?;
         let mut file = StoreFile::open(&options.store, &*rng)?;
+        let tls: Option<Arc<NodeTls>> = None;
+        let connector = tls.as_ref().map(NodeTls::connector);
         let mut rpc = bind(options.rpc_address).await?;
         // Reserve the port before joining, so the cluster does not admit a node that cannot start.
         let held = ports::hold(options.sql_address)
             .map_err(|error| ProcessError::Bind(options.sql_address, error))?;
         let listens = rpc.local_addr()?;
-        let address = options.advertised.unwrap_or(listens);
+        let address = options.advertised.unwrap_or(listens.into());
         let mut told = options.join.clone().unwrap_or_default();
         told.remove(&address);
         let (node_id, mut membership) = match (file.state().clone(), options.join) {
             (StoreState::Member(id, mut known) | StoreState::Founded(id, mut known), join) => {
-                look_around(address, join.unwrap_or_default(), &mut known).await?;
+                look_around(address, join.unwrap_or_default(), &mut known, connector.as_ref())
+                    .await?;
                 (id, known)
             }
             (StoreState::Waiting, None) => {
@@ -145,7 +150,10 @@ impl<F: SessionFactory> Process<F> {
                 (NodeId(1), membership)
             }
             (StoreState::Waiting, Some(join)) => {
-                if told.len() == 1 && told.contains(&options.sql_address) {
+                if told.len() == 1
+                    && let Some(only) = told.first()
+                    && only.resolves_to(options.sql_address).await
+                {
                     return Err(ProcessError::Setup(SetupError::Refused(format!(
                         "--join {} is this node's SQL port: give the --rpc-addr of another node",
                         options.sql_address
@@ -155,7 +163,7 @@ impl<F: SessionFactory> Process<F> {
                     %address,
                     "waiting for the cluster, or for its creation by meridian init"
                 );
-                let waiting = Waiting { address, join };
+                let waiting = Waiting { address, join, tls: tls.clone() };
                 let member = wait_for_membership(waiting, rpc, &mut file, rng).await?;
                 rpc = bind(listens).await?;
                 member
@@ -169,7 +177,7 @@ impl<F: SessionFactory> Process<F> {
         let mut config = options.range_options.config();
         config.own.locality = options.locality.to_string();
         let place = (node_id, membership, told);
-        start(options.store, file, place, (rpc, sql), config, options.files, sessions).await
+        start(options.store, file, place, (rpc, sql, tls), config, options.files, sessions).await
     }
 
     /// The node.
@@ -183,7 +191,7 @@ impl<F: SessionFactory> Process<F> {
     }
 
     /// Where other nodes connect, and those that want to join.
-    pub fn rpc_address(&self) -> SocketAddr {
+    pub fn rpc_address(&self) -> Address {
         self.rpc
     }
 
@@ -200,7 +208,9 @@ impl<F: SessionFactory> Process<F> {
                     (None, None) => Readiness::Ready,
                 });
             }
-            if let Some(failure) = node.store().failure() {
+            if let Some(failure) =
+                node.store().failure().or_else(|| self.node.transport().failure())
+            {
                 return failure;
             }
             node.env().clock.pace(FAILURE_POLL).await;
@@ -235,7 +245,7 @@ pub async fn start_cluster<F: SessionFactory>(
     let mut membership = membership_of(directory, &files, &rng)?;
     for (id, member) in &mut membership.members {
         if let Some(listener) = listeners.get(id) {
-            *member = Member::at(listener.local_addr()?, member.store_id);
+            *member = Member::at(listener.local_addr()?.into(), member.store_id);
         }
     }
     for (id, file) in &mut files {
@@ -254,7 +264,8 @@ pub async fn start_cluster<F: SessionFactory>(
         let (place, mut config) =
             ((id, membership.clone(), BTreeSet::new()), range_options.config());
         config.own.locality = format!("zone=z{}", id.0);
-        let process = start(store, file, place, (rpc, sql), config, budget, &sessions).await?;
+        let process =
+            start(store, file, place, (rpc, sql, None), config, budget, &sessions).await?;
         processes.push(process);
     }
     Ok(processes)
@@ -272,7 +283,7 @@ fn membership_of(
     });
     let Some(known) = known else {
         let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
-        let member = |file: &StoreFile| Member::at(nowhere, file.store_id());
+        let member = |file: &StoreFile| Member::at(nowhere.into(), file.store_id());
         let members = files.iter().map(|(id, file)| (*id, member(file))).collect();
         let joined = BTreeMap::new();
         return Ok(Membership { cluster_id: rng.next_u64().max(1), members, joined });
@@ -299,20 +310,21 @@ fn membership_of(
 async fn start<F: SessionFactory>(
     directory: PathBuf,
     mut file: StoreFile,
-    (node_id, membership, told): (NodeId, Membership, BTreeSet<SocketAddr>),
-    (rpc, sql): (TcpListener, TcpListener),
+    (node_id, membership, told): (NodeId, Membership, BTreeSet<Address>),
+    (rpc, sql, tls): (TcpListener, TcpListener, Option<Arc<NodeTls>>),
     mut config: NodeConfig,
     files: FileBudget,
     sessions: impl FnOnce(&Node) -> F,
 ) -> Result<Process<F>, ProcessError> {
     let (listens, members) = (rpc.local_addr()?, membership.addresses());
-    let address = members.get(&node_id).copied().unwrap_or(listens);
+    let address = members.get(&node_id).copied().unwrap_or(listens.into());
     config.own = NodeReport {
         identity: file.store_id(),
         address: address.to_string(),
         build: BUILD.into(),
         ..config.own
     };
+    let connector = tls.as_ref().map(NodeTls::connector);
     let options = RealOptions {
         cluster_id: membership.cluster_id,
         node_id,
@@ -323,13 +335,14 @@ async fn start<F: SessionFactory>(
         max_offset: MAX_OFFSET,
         config,
         files,
+        tls,
     };
     let node = RealNode::start(options, rpc)
         .await
         .map_err(|error| ProcessError::Start(directory, error))?;
     file.founded()?;
     file.remember(membership.clone())?;
-    let keep_up = keep_up(node.node().clone(), node.transport(), file, membership, told);
+    let keep_up = keep_up(node.node().clone(), node.transport(), file, membership, told, connector);
     node.tasks().spawn("members", Box::pin(keep_up));
     let factory = sessions(node.node());
     let sql = SqlListener::start(sql, node.node(), node.tasks(), factory, files)?;

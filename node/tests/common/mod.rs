@@ -48,13 +48,14 @@ async fn start(
     let options = RealOptions {
         cluster_id: 42,
         node_id,
-        members: members.clone(),
+        members: members.iter().map(|(id, address)| (*id, (*address).into())).collect(),
         directory: directory.join(node_id.to_string()),
         found: true,
         membership: None,
         max_offset: Duration::from_millis(500),
         config: store.into(),
         files: FileBudget::default(),
+        tls: None,
     };
     RealNode::start_by(options, listener, time).await
 }

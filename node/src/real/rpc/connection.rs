@@ -19,11 +19,22 @@ use tonic::codegen::{BoxFuture, Service};
 
 use super::driver::Driver;
 use super::socket::{Admission, Socket};
+use super::stream::Stream;
+use crate::liveness::HANDSHAKE_MAX;
+use crate::real::pki::{NodeTls, Peer};
 
 /// The flow-control window. It allows 160 MiB/s at a round-trip time of 100 ms.
 const WINDOW_BYTES: u32 = 16 << 20;
 /// The largest HTTP/2 frame. It holds a whole batch of tonic's encoder.
 const HTTP2_FRAME_BYTES: u32 = 128 << 10;
+
+/// The client of an accepted connection. Every request has it in its extensions.
+#[derive(Clone, Debug)]
+pub(in crate::real) struct Caller {
+    pub(in crate::real) address: SocketAddr,
+    /// The identity that TLS established. `None` if this node is insecure.
+    pub(in crate::real) peer: Option<Peer>,
+}
 
 /// A connection, closed on drop. It makes progress only while a task runs its [`Driver`].
 #[derive(Default)]
@@ -33,10 +44,8 @@ pub(in crate::real) struct Connection {
 }
 
 impl Connection {
-    /// Connects to a node. Unlike tonic's channel, the client never reconnects.
-    pub(in crate::real) async fn dial(address: SocketAddr) -> io::Result<(Connection, Client)> {
-        let io = TcpStream::connect(address).await?;
-        io.set_nodelay(true)?;
+    /// Starts HTTP/2 as a client. Unlike tonic's channel, the client never reconnects.
+    pub(in crate::real) async fn client(io: Box<dyn Stream>) -> io::Result<(Connection, Client)> {
         let connection = Connection::default();
         let mut builder = client::Builder::new(connection.driver());
         builder
@@ -49,13 +58,29 @@ impl Connection {
         Ok((connection, Client(requests)))
     }
 
-    /// Serves the requests of an accepted socket, one at a time.
-    pub(in crate::real) fn serve(
+    /// Completes the TLS handshake of an accepted socket, then starts serving one request at a time.
+    pub(in crate::real) async fn serve(
         &self,
         io: TcpStream,
+        tls: Option<&NodeTls>,
         route: impl Fn(Request<Incoming>) -> BoxFuture<Response<Body>, Infallible> + Send + 'static,
-    ) {
+    ) -> io::Result<Caller> {
+        let mut caller = Caller { address: io.peer_addr()?, peer: None };
         let io = Socket::new(io, self.admission.clone());
+        let io: Box<dyn Stream> = match tls {
+            None => Box::new(io),
+            Some(tls) => {
+                let handshake = Box::pin(tls.accept(io));
+                let (io, peer) = tokio::time::timeout(HANDSHAKE_MAX, handshake).await??;
+                caller.peer = Some(peer);
+                Box::new(io)
+            }
+        };
+        let extension = caller.clone();
+        let route = move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(extension.clone());
+            route(request)
+        };
         let task = server::Builder::new(self.driver())
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
@@ -63,6 +88,7 @@ impl Connection {
             .max_concurrent_streams(1)
             .serve_connection(TokioIo::new(io), hyper::service::service_fn(route));
         self.driver.execute(task.map(log_end));
+        Ok(caller)
     }
 
     pub(in crate::real) fn driver(&self) -> Driver {

@@ -1,8 +1,12 @@
-//! HTTP/2 connections of the RPC port, on which tonic's clients and services run.
+//! Connections of the RPC port: addresses, TLS and HTTP/2. tonic's clients and services run on them.
 
+mod address;
 mod connection;
 mod driver;
 mod socket;
+mod stream;
 
-pub(super) use connection::Connection;
+pub use address::{Address, AddressError};
+pub(super) use connection::{Caller, Connection};
 pub(super) use driver::Driver;
+pub(super) use stream::{channel, connect};

@@ -1,7 +1,5 @@
 //! Node administration requests, which any member can serve.
 
-use std::net::SocketAddr;
-
 use kv::clock::TimeSource;
 pub use kv::node_status::{Condition, NodeInfo};
 use kv::range::nodes::MembershipStatus;
@@ -11,12 +9,14 @@ use tonic::Status;
 
 use super::client::nodes;
 use crate::real::RealTime;
+use crate::real::pki::Connector;
+use crate::real::rpc::Address;
 
 /// A failed request, with a message for the operator.
 #[derive(Debug, thiserror::Error)]
 #[error("the node at {address}: {message}")]
 pub struct AdminError {
-    address: SocketAddr,
+    address: Address,
     message: String,
 }
 
@@ -34,14 +34,22 @@ pub enum Change {
 }
 
 /// Lists current and former nodes, through the node at `address`.
-pub async fn node_infos(address: SocketAddr) -> Result<Vec<NodeInfo>, AdminError> {
+pub async fn node_infos(
+    address: Address,
+    tls: Option<&Connector>,
+) -> Result<Vec<NodeInfo>, AdminError> {
     let request = NodesRequest { with_reports: true, ..NodesRequest::default() };
-    let answer = nodes(address, request).await.map_err(|why| said(address, &why))?;
+    let answer = nodes(address, request, tls).await.map_err(|why| said(address, &why))?;
     Ok(answer.infos(RealTime::new().wall_ms()))
 }
 
 /// Changes a node's status, through the node at `address`. Idempotent.
-pub async fn change_node(address: SocketAddr, node: u64, to: Change) -> Result<(), AdminError> {
+pub async fn change_node(
+    address: Address,
+    node: u64,
+    to: Change,
+    tls: Option<&Connector>,
+) -> Result<(), AdminError> {
     let stand = |membership_status: MembershipStatus| {
         NodeOperation::Stand(MembershipChange {
             node_id: node,
@@ -55,28 +63,40 @@ pub async fn change_node(address: SocketAddr, node: u64, to: Change) -> Result<(
         Change::Drain => NodeOperation::Drain(node),
     };
     let request = NodesRequest { operation: Some(operation), ..NodesRequest::default() };
-    nodes(address, request).await.map(drop).map_err(|why| said(address, &why))
+    nodes(address, request, tls).await.map(drop).map_err(|why| said(address, &why))
 }
 
 /// Checks whether stopping `node` would make a range unavailable.
-pub async fn check_stop(address: SocketAddr, node: u64) -> Result<Obstacles, AdminError> {
-    check(address, NodeOperation::CheckStop(node)).await
+pub async fn check_stop(
+    address: Address,
+    node: u64,
+    tls: Option<&Connector>,
+) -> Result<Obstacles, AdminError> {
+    check(address, NodeOperation::CheckStop(node), tls).await
 }
 
 /// Checks whether the replicas of `node` can be moved elsewhere.
-pub async fn check_removal(address: SocketAddr, node: u64) -> Result<Obstacles, AdminError> {
-    check(address, NodeOperation::CheckRemoval(node)).await
+pub async fn check_removal(
+    address: Address,
+    node: u64,
+    tls: Option<&Connector>,
+) -> Result<Obstacles, AdminError> {
+    check(address, NodeOperation::CheckRemoval(node), tls).await
 }
 
-async fn check(address: SocketAddr, operation: NodeOperation) -> Result<Obstacles, AdminError> {
+async fn check(
+    address: Address,
+    operation: NodeOperation,
+    tls: Option<&Connector>,
+) -> Result<Obstacles, AdminError> {
     let request = NodesRequest { operation: Some(operation), ..NodesRequest::default() };
-    let answer = nodes(address, request).await.map_err(|why| said(address, &why))?;
+    let answer = nodes(address, request, tls).await.map_err(|why| said(address, &why))?;
     Ok(answer.obstacles.unwrap_or_else(|| Obstacles {
         warnings: vec![format!("the node at {address} runs an older build and cannot check this")],
         ..Obstacles::default()
     }))
 }
 
-fn said(address: SocketAddr, why: &Status) -> AdminError {
+fn said(address: Address, why: &Status) -> AdminError {
     AdminError { address, message: why.message().to_owned() }
 }

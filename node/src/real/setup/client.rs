@@ -1,20 +1,20 @@
 //! Client of the setup service, used by `init` and by waiting nodes.
 
 use std::error::Error;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use kv::rpc::{NodesAnswer, NodesRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use super::Membership;
 use super::proto::setup_client::SetupClient;
 use super::proto::{InitRequest, ProbeReply, ProbeRequest};
+use crate::real::pki::Connector;
+use crate::real::rpc::{self, Address};
 
-/// Timeout for connecting and for probes.
+/// Timeout for probes.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(3);
 /// Long enough for the founder to probe every other node.
 const INIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,7 +34,7 @@ pub(super) const WRONG_PORT: Code = Code::InvalidArgument;
 pub enum InitError {
     /// The node cannot be reached, or does not understand.
     #[error("cannot reach a node at {0}: {1}")]
-    Unreachable(SocketAddr, String),
+    Unreachable(Address, String),
     /// The cluster already exists.
     #[error("{0}")]
     Exists(String),
@@ -43,12 +43,12 @@ pub enum InitError {
     Refused(String),
     /// It was created, but a member does not serve yet.
     #[error("the cluster was created, but the node at {0} does not serve yet: see its log")]
-    NotServing(SocketAddr),
+    NotServing(Address),
 }
 
 /// Creates the cluster that the node at `address` waits for, and returns when all members serve.
-pub async fn init(address: SocketAddr) -> Result<Membership, InitError> {
-    let membership = ask_init(address, false).await.map_err(|status| match status.code() {
+pub async fn init(address: Address, tls: Option<&Connector>) -> Result<Membership, InitError> {
+    let membership = ask_init(address, false, tls).await.map_err(|status| match status.code() {
         Code::AlreadyExists => InitError::Exists(status.message().to_owned()),
         Code::Unavailable | WRONG_PORT => {
             InitError::Unreachable(address, status.message().to_owned())
@@ -57,7 +57,7 @@ pub async fn init(address: SocketAddr) -> Result<Membership, InitError> {
     })?;
     let begun = Instant::now();
     for address in membership.addresses().into_values() {
-        while !probe(address).await.is_ok_and(|reply| reply.serving) {
+        while !probe(address, tls).await.is_ok_and(|reply| reply.serving) {
             if begun.elapsed() > SERVING_TIMEOUT {
                 return Err(InitError::NotServing(address));
             }
@@ -69,41 +69,43 @@ pub async fn init(address: SocketAddr) -> Result<Membership, InitError> {
 
 /// Sends a node query or update to a member. Errors are worded for the operator.
 pub(super) async fn nodes(
-    address: SocketAddr,
+    address: Address,
     request: NodesRequest,
+    tls: Option<&Connector>,
 ) -> Result<NodesAnswer, Status> {
-    let mut client = connect(address, INIT_TIMEOUT).await?;
+    let mut client = connect(address, INIT_TIMEOUT, tls).await?;
     explained(address, client.nodes(NodesRequest { pass_on: true, ..request }).await).await
 }
 
 /// Asks a node to create the cluster.
-pub(super) async fn ask_init(address: SocketAddr, forwarded: bool) -> Result<Membership, Status> {
-    let mut client = connect(address, INIT_TIMEOUT).await?;
+pub(super) async fn ask_init(
+    address: Address,
+    forwarded: bool,
+    tls: Option<&Connector>,
+) -> Result<Membership, Status> {
+    let mut client = connect(address, INIT_TIMEOUT, tls).await?;
     let reply = explained(address, client.init(InitRequest { forwarded }).await).await?;
     let membership = reply.membership.and_then(Membership::from_proto);
     membership.ok_or_else(|| Status::internal("an answer without a membership"))
 }
 
 /// Fetches a node's setup state.
-pub(super) async fn probe(address: SocketAddr) -> Result<ProbeReply, Status> {
-    let mut client = connect(address, QUESTION_TIMEOUT).await?;
+pub(super) async fn probe(address: Address, tls: Option<&Connector>) -> Result<ProbeReply, Status> {
+    let mut client = connect(address, QUESTION_TIMEOUT, tls).await?;
     explained(address, client.probe(ProbeRequest {}).await).await
 }
 
-async fn connect(address: SocketAddr, timeout: Duration) -> Result<SetupClient<Channel>, Status> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| Status::internal(error.to_string()))?
-        .connect_timeout(QUESTION_TIMEOUT)
-        .timeout(timeout);
-    let channel = endpoint.connect().await;
+async fn connect(
+    address: Address,
+    timeout: Duration,
+    tls: Option<&Connector>,
+) -> Result<SetupClient<Channel>, Status> {
+    let channel = Box::pin(rpc::channel(address, timeout, tls)).await;
     channel.map(SetupClient::new).map_err(|error| Status::unavailable(root_cause(&error)))
 }
 
 /// Replaces a transport error by its cause. Errors that the node itself sent pass unchanged.
-async fn explained<T>(
-    address: SocketAddr,
-    result: Result<Response<T>, Status>,
-) -> Result<T, Status> {
+async fn explained<T>(address: Address, result: Result<Response<T>, Status>) -> Result<T, Status> {
     let status = match result {
         Ok(response) => return Ok(response.into_inner()),
         // An HTTP/2 server that is not a node answers 404.
@@ -112,7 +114,7 @@ async fn explained<T>(
         Err(status) => status,
     };
     let first_byte = async {
-        let mut stream = TcpStream::connect(address).await?;
+        let mut stream = address.connect().await?;
         stream.write_all(&SSL_REQUEST).await?;
         stream.read_u8().await
     };

@@ -1,7 +1,6 @@
 //! Joins an existing cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use kv::clock::TimeSource;
@@ -12,6 +11,8 @@ use tonic::Code;
 use super::client::{WRONG_PORT, nodes, probe};
 use super::proto::ProbeReply;
 use super::{BUILD, MAX_OFFSET, Member, Membership, SetupError};
+use crate::real::pki::Connector;
+use crate::real::rpc::Address;
 use crate::real::{PROTOCOL, RealTime};
 
 /// Interval between join attempts.
@@ -28,24 +29,27 @@ const LOOK_AROUND: Duration = Duration::from_millis(300);
 ///
 /// Returns [`SetupError::Refused`] if retrying cannot help.
 pub(super) async fn enter(
-    own: SocketAddr,
+    own: Address,
     store_id: u64,
-    join: &BTreeSet<SocketAddr>,
+    join: &BTreeSet<Address>,
+    tls: Option<&Connector>,
 ) -> Result<(NodeId, Membership), SetupError> {
-    let peers: Vec<SocketAddr> = join.iter().copied().filter(|peer| *peer != own).collect();
-    let mut warned: BTreeMap<SocketAddr, (Code, Instant)> = BTreeMap::new();
+    let peers: Vec<Address> = join.iter().copied().filter(|peer| *peer != own).collect();
+    let mut warned: BTreeMap<Address, (Code, Instant)> = BTreeMap::new();
+    let mut aliases = 0;
     loop {
+        let others = peers.len() - std::mem::take(&mut aliases);
         let mut wrong_ports = 0;
         for &peer in &peers {
             let time = RealTime::new();
             let before_ms = time.wall_ms();
-            let mut reply = match probe(peer).await {
+            let mut reply = match probe(peer, tls).await {
                 Ok(reply) => reply,
                 Err(why) => {
                     let problem = format!("cannot reach --join address {peer}: {}", why.message());
                     // An unreachable node may yet start, but a wrong port will never answer.
                     wrong_ports += usize::from(why.code() == WRONG_PORT);
-                    if wrong_ports == peers.len() {
+                    if wrong_ports == others.max(1) {
                         return Err(SetupError::Refused(problem));
                     }
                     let last = warned.get(&peer).filter(|(code, _)| *code == why.code());
@@ -56,6 +60,8 @@ pub(super) async fn enter(
                     continue;
                 }
             };
+            // Another name of this node. It stays in the list, as it may also stand for others.
+            aliases += usize::from(reply.store_id == store_id);
             let Some(known) = reply.membership.take().and_then(Membership::from_proto) else {
                 continue;
             };
@@ -70,7 +76,7 @@ pub(super) async fn enter(
                 ..NodeReport::default()
             };
             let operation = Some(NodeOperation::Join(newcomer));
-            match nodes(peer, NodesRequest { operation, ..NodesRequest::default() }).await {
+            match nodes(peer, NodesRequest { operation, ..NodesRequest::default() }, tls).await {
                 Ok(answer) => {
                     let mut membership = known;
                     for node in &answer.nodes {
@@ -95,7 +101,7 @@ pub(super) async fn enter(
 
 /// Checks protocol version and clock offset, since peers would reject a mismatched member.
 fn check(
-    peer: SocketAddr,
+    peer: Address,
     reply: &ProbeReply,
     asked_ms: std::ops::RangeInclusive<u64>,
 ) -> Result<(), SetupError> {
@@ -128,13 +134,14 @@ fn check(
 
 /// Probes the `join` addresses at restart to learn their node IDs and verify the cluster ID.
 pub(in crate::real) async fn look_around(
-    own: SocketAddr,
-    join: BTreeSet<SocketAddr>,
+    own: Address,
+    join: BTreeSet<Address>,
     membership: &mut Membership,
+    tls: Option<&Connector>,
 ) -> Result<(), SetupError> {
     let peers = join.into_iter().filter(|peer| *peer != own);
-    let ask = |peer: SocketAddr| async move {
-        let reply = tokio::time::timeout(LOOK_AROUND, probe(peer)).await;
+    let ask = |peer: Address| async move {
+        let reply = tokio::time::timeout(LOOK_AROUND, probe(peer, tls)).await;
         if let Ok(Err(why)) = &reply {
             tracing::warn!("cannot reach --join address {peer}: {}", why.message());
         }
@@ -151,7 +158,8 @@ pub(in crate::real) async fn look_around(
             )));
         }
         if reply.node_id != 0 {
-            membership.hear(NodeId(reply.node_id), peer);
+            let node = NodeId(reply.node_id);
+            membership.hear(node, dial_address(node, peer, &theirs));
         }
     }
     Ok(())
@@ -159,17 +167,35 @@ pub(in crate::real) async fn look_around(
 
 /// Fetches the membership from `address`, if a member of this cluster answers.
 pub(in crate::real) async fn members_by(
-    address: SocketAddr,
+    address: Address,
     cluster_id: u64,
+    tls: Option<&Connector>,
 ) -> Option<Membership> {
-    let reply = probe(address).await.ok()?;
+    let reply = probe(address, tls).await.ok()?;
     let theirs = reply.membership.and_then(Membership::from_proto)?;
     (theirs.cluster_id == cluster_id).then_some(theirs)
 }
 
-/// Returns the node ID at `address`, if a member of this cluster answers.
-pub(in crate::real) async fn who_is(address: SocketAddr, cluster_id: u64) -> Option<NodeId> {
-    let reply = probe(address).await.ok()?;
+/// Returns the ID and dial address of the node at `address`, if it is a member of this cluster.
+pub(in crate::real) async fn who_is(
+    address: Address,
+    cluster_id: u64,
+    tls: Option<&Connector>,
+) -> Option<(NodeId, Address)> {
+    let reply = probe(address, tls).await.ok()?;
     let theirs = reply.membership.and_then(Membership::from_proto)?;
-    (theirs.cluster_id == cluster_id && reply.node_id != 0).then_some(NodeId(reply.node_id))
+    let node = NodeId(reply.node_id);
+    let is_member = theirs.cluster_id == cluster_id && node.0 != 0;
+    is_member.then(|| (node, dial_address(node, address, &theirs)))
+}
+
+/// Chooses the address for a node that answered at a `--join` address. Where host names are
+/// involved, the advertised address wins: the listed name may stand for several nodes, and
+/// switching between two spellings would close the links.
+fn dial_address(node: NodeId, listed: Address, theirs: &Membership) -> Address {
+    match (listed, theirs.get(node).map_or(listed, |member| member.said)) {
+        (Address::Ip(_), Address::Ip(_)) => listed,
+        (_, Address::Ip(advertised)) if advertised.ip().is_unspecified() => listed,
+        (_, advertised) => advertised,
+    }
 }

@@ -45,7 +45,7 @@ pub(in crate::real) struct MemberSetup {
 #[tonic::async_trait]
 impl Setup for MemberSetup {
     async fn init(&self, _: Request<InitRequest>) -> Result<Response<InitReply>, Status> {
-        Err(super::waiting::exists())
+        Err(super::founders::exists())
     }
 
     async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {

@@ -8,8 +8,8 @@
 //! Each state is recorded durably in the [`StoreFile`] before any action depends on it, so a
 //! restart resumes without operator action.
 //!
-//! Any waiting node accepts `init` and forwards it to the node with the lowest join address. That
-//! node checks that all others are reachable, waiting and configured with the same addresses. It
+//! Any waiting node accepts `init` and forwards it to the one with the lowest advertised address.
+//! That node checks that all others are reachable, waiting and told to join the same nodes. It
 //! numbers the members in address order and persists the membership, which creates the cluster.
 //! Waiting nodes poll their peers and adopt that membership, so a crash on either side of `init`
 //! needs no repair.
@@ -28,16 +28,18 @@
 mod admin;
 mod client;
 mod file;
+mod founders;
 mod join;
+mod listener;
 mod member;
 mod verify;
 mod waiting;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::real::rpc::Address;
 use kv::ids::NodeId;
 
 pub use admin::{
@@ -67,16 +69,16 @@ mod proto {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// The address to dial.
-    pub address: SocketAddr,
+    pub address: Address,
     /// Which store it has.
     pub store_id: u64,
     /// The last advertised address. `address` may differ (a proxy) until this changes.
-    pub said: SocketAddr,
+    pub said: Address,
 }
 
 impl Member {
     /// Creates a member that is dialled at its advertised address.
-    pub fn at(address: SocketAddr, store_id: u64) -> Member {
+    pub fn at(address: Address, store_id: u64) -> Member {
         Member { address, store_id, said: address }
     }
 }
@@ -108,7 +110,7 @@ pub enum SetupError {
 
 impl Membership {
     /// Members in the order of their addresses, numbered from 1.
-    pub fn number(cluster_id: u64, members: BTreeMap<SocketAddr, u64>) -> Membership {
+    pub fn number(cluster_id: u64, members: BTreeMap<Address, u64>) -> Membership {
         let members = (1..)
             .zip(members)
             .map(|(id, (address, store_id))| (NodeId(id), Member::at(address, store_id)))
@@ -117,7 +119,7 @@ impl Membership {
     }
 
     /// Returns each member's dial address.
-    pub fn addresses(&self) -> BTreeMap<NodeId, SocketAddr> {
+    pub fn addresses(&self) -> BTreeMap<NodeId, Address> {
         let all = self.members.iter().chain(&self.joined);
         all.map(|(id, member)| (*id, member.address)).collect()
     }
@@ -134,7 +136,7 @@ impl Membership {
     }
 
     /// Records a node's advertised address. Returns true if it is new and should now be dialled.
-    pub fn hear(&mut self, node: NodeId, said: SocketAddr) -> bool {
+    pub fn hear(&mut self, node: NodeId, said: Address) -> bool {
         let known = self.members.get_mut(&node).or_else(|| self.joined.get_mut(&node));
         match known {
             Some(member) if member.said == said => false,

@@ -10,11 +10,11 @@ use tokio::net::TcpListener;
 use super::*;
 use crate::real::{SparePort, os_rng};
 
-async fn bind(count: usize) -> Vec<(SocketAddr, TcpListener)> {
+async fn bind(count: usize) -> Vec<(Address, TcpListener)> {
     let mut bound = Vec::new();
     for _ in 0..count {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        bound.push((listener.local_addr().unwrap(), listener));
+        bound.push((listener.local_addr().unwrap().into(), listener));
     }
     bound
 }
@@ -25,12 +25,12 @@ fn rng() -> Arc<dyn Rng> {
 
 fn start(
     directory: &Path,
-    address: SocketAddr,
+    address: Address,
     listener: TcpListener,
-    join: &BTreeSet<SocketAddr>,
+    join: &BTreeSet<Address>,
 ) -> tokio::task::JoinHandle<Result<(NodeId, Membership), SetupError>> {
     let directory = directory.join(address.port().to_string());
-    let waiting = Waiting { address, join: join.clone() };
+    let waiting = Waiting { address, join: join.clone(), tls: None };
     tokio::spawn(async move {
         let mut file = StoreFile::open(&directory, &*rng())?;
         wait_for_membership(waiting, listener, &mut file, rng()).await
@@ -41,7 +41,7 @@ fn start(
 async fn waiting_nodes_become_members_and_remember_it() {
     let directory = tempfile::tempdir().unwrap();
     let bound = bind(3).await;
-    let join: BTreeSet<SocketAddr> = bound.iter().map(|(address, _)| *address).collect();
+    let join: BTreeSet<Address> = bound.iter().map(|(address, _)| *address).collect();
     let mut nodes = Vec::new();
     for (address, listener) in bound {
         nodes.push((address, start(directory.path(), address, listener, &join)));
@@ -49,13 +49,13 @@ async fn waiting_nodes_become_members_and_remember_it() {
     // The last node forwards the request to the first.
     let asked = *join.last().unwrap();
     let membership = loop {
-        match client::ask_init(asked, false).await {
+        match client::ask_init(asked, false, None).await {
             Ok(membership) => break membership,
             // One of them has not begun to listen.
             Err(why) => assert_ne!(why.code(), tonic::Code::AlreadyExists, "{why}"),
         }
     };
-    let expected: Vec<SocketAddr> = join.iter().copied().collect();
+    let expected: Vec<Address> = join.iter().copied().collect();
     assert_eq!(membership.addresses().into_values().collect::<Vec<_>>(), expected);
     // No member service starts in this test, so the others may never learn the membership. Check
     // only the founder.
@@ -77,13 +77,29 @@ async fn waiting_nodes_become_members_and_remember_it() {
 async fn init_needs_every_node() {
     let directory = tempfile::tempdir().unwrap();
     let unused = SparePort::claim().unwrap();
-    let missing = unused.address();
+    let missing = Address::from(unused.address());
     let (address, listener) = bind(1).await.pop().unwrap();
     let join = BTreeSet::from([address, missing]);
     let node = start(directory.path(), address, listener, &join);
-    let why = client::ask_init(address, false).await.unwrap_err();
+    let why = client::ask_init(address, false, None).await.unwrap_err();
     assert!(why.message().contains(&missing.to_string()), "{why}");
     node.abort();
+}
+
+#[tokio::test]
+async fn init_refuses_lists_that_name_different_nodes() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut bound = bind(3).await;
+    bound.sort_by_key(|(address, _)| *address);
+    let names: Vec<_> = bound.iter().map(|(at, _)| Address::Name("localhost", at.port())).collect();
+    // The first node's list lacks the third node.
+    for ((address, listener), listed) in bound.into_iter().zip([2, 3, 3]) {
+        start(directory.path(), address, listener, &names[..listed].iter().copied().collect());
+    }
+    for name in names {
+        let why = client::ask_init(name, false, None).await.unwrap_err();
+        assert!(why.message().contains("was told to join"), "{why}");
+    }
 }
 
 #[test]
@@ -111,7 +127,7 @@ fn a_damaged_file_is_refused() {
 
 #[test]
 fn advertised_address_is_used_unless_proxied() {
-    let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
+    let at = |port: u16| Address::Ip(([127, 0, 0, 1], port).into());
     let mut known = Membership::number(7, BTreeMap::from([(at(1), 11), (at(2), 12)]));
     let door = at(102);
     known.members.get_mut(&NodeId(2)).unwrap().address = door;

@@ -4,7 +4,6 @@
 //! keeps a lagging peer from accepting a copy that the others would refuse.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -15,6 +14,8 @@ use kv::lineage::{Lineage, Stamp};
 use super::Membership;
 use super::client::probe;
 use super::proto::ProbeReply;
+use crate::real::pki::Connector;
+use crate::real::rpc::Address;
 
 /// How long the start waits for a peer that neither answers nor refuses the connection.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -24,13 +25,14 @@ pub(in crate::real) async fn verify_store(
     node: NodeId,
     membership: &Membership,
     lineage: &Lineage,
+    tls: Option<&Connector>,
 ) -> Result<(), Failure> {
     let mut peers = membership.addresses();
     let own = peers.remove(&node);
-    let replies = ask(peers.into_values().collect(), membership.cluster_id).await;
+    let replies = ask(peers.into_values().collect(), membership.cluster_id, tls).await;
     let known_at = replies.iter().filter_map(|(_, theirs)| Some(theirs.get(node)?.address));
     let elsewhere = known_at.filter(|address| Some(*address) != own).collect();
-    for (reply, theirs) in ask(elsewhere, membership.cluster_id).await {
+    for (reply, theirs) in ask(elsewhere, membership.cluster_id, tls).await {
         if let Some(original) = theirs.get(node).filter(|_| reply.node_id == node.0) {
             let what =
                 format!("the store is a clone: {node} is already running at {}", original.address);
@@ -47,9 +49,13 @@ pub(in crate::real) async fn verify_store(
 }
 
 /// The replies from those addresses where a member of the cluster answers in time.
-async fn ask(addresses: BTreeSet<SocketAddr>, cluster_id: u64) -> Vec<(ProbeReply, Membership)> {
+async fn ask(
+    addresses: BTreeSet<Address>,
+    cluster_id: u64,
+    tls: Option<&Connector>,
+) -> Vec<(ProbeReply, Membership)> {
     let ask_one = |address| async move {
-        let mut reply = tokio::time::timeout(TIMEOUT, probe(address)).await.ok()?.ok()?;
+        let mut reply = tokio::time::timeout(TIMEOUT, probe(address, tls)).await.ok()?.ok()?;
         let theirs = Membership::from_proto(reply.membership.take()?)?;
         (theirs.cluster_id == cluster_id).then_some((reply, theirs))
     };

@@ -1,6 +1,5 @@
 //! Dials a peer and reconnects with backoff.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,10 +15,13 @@ use super::proto::peer_client::PeerClient;
 use super::proto::{Frame, Opened, Opening, Purpose};
 use super::writer::FrameWriter;
 use crate::liveness::RETRY_MAX;
-use crate::real::rpc::Connection;
+use crate::real::pki::NodeTls;
+use crate::real::rpc::{self, Address, Connection};
 
 /// The first pause between two attempts; it doubles up to [`RETRY_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
+/// A link that keeps being refused logs a warning about every 30 seconds.
+const REFUSALS_PER_WARNING: u64 = 40;
 
 /// Callbacks for the dialling side of a link.
 pub(super) trait LinkHandler: Send + Sync {
@@ -41,8 +43,9 @@ pub(super) struct Dialer {
     shared: Arc<Shared>,
     peer: NodeId,
     purpose: Purpose,
-    address: watch::Receiver<SocketAddr>,
+    address: watch::Receiver<Address>,
     failures: u32,
+    refusals: u64,
 }
 
 impl Dialer {
@@ -50,9 +53,9 @@ impl Dialer {
         shared: Arc<Shared>,
         peer: NodeId,
         purpose: Purpose,
-        address: watch::Receiver<SocketAddr>,
+        address: watch::Receiver<Address>,
     ) -> Self {
-        Dialer { shared, peer, purpose, address, failures: 0 }
+        Dialer { shared, peer, purpose, address, failures: 0, refusals: 0 }
     }
 
     /// Keeps a link to the peer open, until the peer is removed from the address book.
@@ -74,7 +77,7 @@ impl Dialer {
     async fn link<U: LinkHandler>(&mut self, user: &U) -> Result<(), LinkError> {
         let mut link = self.open(self.purpose, user.bytes_max()).await?;
         link.start(self.shared.scope_for(self.purpose));
-        self.failures = 0;
+        (self.failures, self.refusals) = (0, 0);
         user.opened(link.writer.clone());
         self.shared.links_opened.fetch_add(1, Ordering::Relaxed);
         // Notify the user on every exit path.
@@ -92,10 +95,7 @@ impl Dialer {
         let (shared, peer) = (&self.shared, self.peer);
         let address = *self.address.borrow_and_update();
         let (link, opened) = dial(shared, peer, address, purpose, bytes_max).await?;
-        let from = shared.check_opened(opened)?;
-        if from != peer {
-            return Err(LinkError::Refused(format!("{from} answers for {peer}")));
-        }
+        shared.check_opened(peer, opened)?;
         Ok(link)
     }
 
@@ -104,9 +104,12 @@ impl Dialer {
     fn backoff(&mut self, link: Purpose, why: &LinkError) -> Duration {
         let peer = self.peer;
         match why {
-            LinkError::Refused(_) => tracing::warn!(%peer, ?link, %why, "peer refused"),
-            LinkError::Down(_) => tracing::debug!(%peer, ?link, %why, "link down"),
+            LinkError::Refused(_) if self.refusals.is_multiple_of(REFUSALS_PER_WARNING) => {
+                tracing::warn!(%peer, ?link, %why, "peer refused");
+            }
+            _ => tracing::debug!(%peer, ?link, %why, "link down"),
         }
+        self.refusals += u64::from(matches!(why, LinkError::Refused(_)));
         let full = BACKOFF_MIN.saturating_mul(1 << self.failures.min(16)).min(RETRY_MAX);
         self.failures = self.failures.saturating_add(1);
         let half = full / 2;
@@ -119,11 +122,14 @@ impl Dialer {
 pub(super) async fn dial(
     shared: &Shared,
     peer: NodeId,
-    address: SocketAddr,
+    address: Address,
     purpose: Purpose,
     bytes_max: usize,
 ) -> Result<(Link, Opened), LinkError> {
-    let (connection, client) = shared.handshake(Box::pin(Connection::dial(address))).await?;
+    let tls = shared.tls.as_ref().map(NodeTls::connector);
+    let (io, certified) = rpc::connect(address, tls.as_ref()).await?;
+    shared.check_certificate(certified.as_ref(), peer)?;
+    let (connection, client) = shared.handshake(Connection::client(io)).await?;
     let (writer, chunks) = FrameWriter::new(connection.driver(), bytes_max);
     let (header, hello) = (shared.header(peer), shared.hello(peer));
     let opening = encode(&Opening { header, hello, purpose: purpose.into() });

@@ -117,7 +117,7 @@ fn invalid(why: impl std::fmt::Display) -> LinkError {
 /// Why a link closed or failed to open.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum LinkError {
-    /// The nodes are incompatible.
+    /// The nodes are incompatible or misconfigured.
     #[error("{0}")]
     Refused(String),
     /// A transient failure.
@@ -127,7 +127,13 @@ pub(super) enum LinkError {
 
 impl From<io::Error> for LinkError {
     fn from(error: io::Error) -> Self {
-        LinkError::Down(error.to_string())
+        match error.kind() {
+            // A rejected certificate or an unknown host name, which the operator should see.
+            io::ErrorKind::PermissionDenied | io::ErrorKind::NotFound => {
+                LinkError::Refused(error.to_string())
+            }
+            _ => LinkError::Down(error.to_string()),
+        }
     }
 }
 

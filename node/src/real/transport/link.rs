@@ -14,6 +14,7 @@ use kv::ids::NodeId;
 use super::Shared;
 use super::frame::{FRAME_BYTES_MAX, FrameReader, HELLO_BYTES_MAX, LinkError};
 use super::proto::Frame;
+use super::wire::removed;
 use super::writer::FrameWriter;
 use crate::liveness::{KEEPALIVE, SILENCE_MAX};
 use crate::real::rpc::Connection;
@@ -86,7 +87,7 @@ impl Drop for Link {
     }
 }
 
-/// Sends keepalives until the peer goes silent.
+/// Sends keepalives until the peer goes silent or is removed.
 async fn keep_alive(
     shared: &Shared,
     peer: NodeId,
@@ -96,7 +97,12 @@ async fn keep_alive(
     let (mut before, mut silent) = (heard.load(Ordering::Relaxed), 0);
     let (mut said, mut quiet) = (writer.queued(), 0);
     while silent < SILENT_LOOKS {
+        // One more interval lets a node that requested its own removal receive the answer.
+        let is_revoked = shared.is_revoked(peer);
         shared.clock().pace(LOOK).await;
+        if is_revoked {
+            return LinkError::Refused(removed(peer));
+        }
         let now = heard.load(Ordering::Relaxed);
         silent = if now == before { silent + 1 } else { 0 };
         before = now;

@@ -29,8 +29,9 @@
 //! - I4. Calls to a silent peer fail ([`crate::liveness`]), and new ones fail immediately. The same
 //!   holds for a peer with a stalled disk, which closes and refuses call links until it recovers.
 //! - I5. Stopping the scope stops the links, the listener and all accepted connections.
-//!
-//! HAZARD: peers are not authenticated. The cluster ID prevents accidents, not attacks.
+//! - I6. With TLS, each end checks that the other's certificate names the cluster and the node ID
+//!   of the link before it uses or reveals any state. Without TLS, peers are not authenticated.
+//! - I7. A removed node cannot open a link, and its open links are closed.
 
 mod calls;
 mod dialer;
@@ -44,15 +45,16 @@ mod server;
 mod wire;
 mod writer;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use futures::future::BoxFuture;
 use kv::clock::Clock;
 use kv::env::{Rng, RpcError, TaskScope, Transport};
+use kv::failure::{Failure, FailureKind};
 use kv::ids::NodeId;
 use kv::rpc::{RaftMessage, RpcRequest, RpcResponse};
 use tokio::net::TcpListener;
@@ -63,6 +65,8 @@ use self::loopback::{Loopback, loopback};
 use self::proto::Purpose;
 use crate::inbound::{ClockGate, Inbound, InboundSlot};
 use crate::real::files::FileBudget;
+use crate::real::pki::NodeTls;
+use crate::real::rpc::Address;
 use crate::real::setup::{Membership, SharedMembership};
 use crate::scope::ScopeHandle;
 
@@ -78,15 +82,17 @@ pub struct TransportConfig {
     /// This node's ID.
     pub node_id: NodeId,
     /// Where the other nodes listen, as far as is known; see [`RealTransport::set_address`].
-    pub addresses: BTreeMap<NodeId, SocketAddr>,
+    pub addresses: BTreeMap<NodeId, Address>,
     /// This node's advertised address.
-    pub address: Option<SocketAddr>,
+    pub address: Option<Address>,
     /// The membership served to joining nodes.
     pub membership: Option<Membership>,
     /// The runtime that serves requests. Defaults to the links' runtime.
     pub work: Option<Handle>,
     /// The limit on connections in their handshake, and on administrative connections.
     pub side_connections: usize,
+    /// The node's certificates. `None` disables TLS.
+    pub tls: Option<Arc<NodeTls>>,
 }
 
 impl TransportConfig {
@@ -103,6 +109,7 @@ impl TransportConfig {
             membership,
             work,
             side_connections,
+            tls: None,
         }
     }
 }
@@ -139,7 +146,12 @@ struct Shared {
     work: ScopeHandle,
     slot: InboundSlot,
     side_connections: usize,
-    address: Option<SocketAddr>,
+    address: Option<Address>,
+    tls: Option<Arc<NodeTls>>,
+    /// Nodes that were removed from the cluster.
+    revoked: RwLock<BTreeSet<NodeId>>,
+    /// Whether a peer has reported that this node was removed.
+    is_removed: AtomicBool,
     known: SharedMembership,
     said: AdvertisedAddresses,
     raft_dropped: AtomicU64,
@@ -150,12 +162,12 @@ struct Shared {
 /// Addresses that peers advertised in their handshakes.
 #[derive(Default)]
 struct AdvertisedAddresses {
-    last: Mutex<BTreeMap<NodeId, SocketAddr>>,
+    last: Mutex<BTreeMap<NodeId, Address>>,
     news: Notify,
 }
 
 struct Peer {
-    address: watch::Sender<SocketAddr>,
+    address: watch::Sender<Address>,
     raft: raft::RaftLinks,
     calls: calls::CallLink,
     /// Large background calls: snapshots.
@@ -183,6 +195,9 @@ impl RealTransport {
             slot: InboundSlot::default(),
             side_connections: config.side_connections,
             address: config.address,
+            tls: config.tls,
+            revoked: RwLock::default(),
+            is_removed: AtomicBool::new(false),
             known: Arc::new(RwLock::new(config.membership)),
             said: AdvertisedAddresses::default(),
             raft_dropped: AtomicU64::new(0),
@@ -212,8 +227,8 @@ impl RealTransport {
     }
 
     /// Sets a peer's address, closing connections to its old one.
-    pub fn set_address(&self, node: NodeId, address: SocketAddr) {
-        if node == self.shared.node_id {
+    pub fn set_address(&self, node: NodeId, address: Address) {
+        if node == self.shared.node_id || self.shared.is_revoked(node) {
             return;
         }
         let mut peers = self.peers.write().unwrap_or_else(PoisonError::into_inner);
@@ -241,7 +256,7 @@ impl RealTransport {
     }
 
     /// Waits for a peer to advertise a new address, then returns all advertised addresses.
-    pub async fn said(&self) -> BTreeMap<NodeId, SocketAddr> {
+    pub async fn said(&self) -> BTreeMap<NodeId, Address> {
         self.shared.said.news.notified().await;
         self.shared.said.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -251,7 +266,21 @@ impl RealTransport {
         *self.shared.known.write().unwrap_or_else(PoisonError::into_inner) = Some(membership);
     }
 
-    /// Closes the links to a permanently removed node.
+    /// Closes and refuses the links of a node that was removed from the cluster (I7).
+    pub fn revoke(&self, node: NodeId) {
+        self.shared.revoked.write().unwrap_or_else(PoisonError::into_inner).insert(node);
+        self.shared.said.last.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);
+        self.remove(node);
+    }
+
+    /// Returns a failure once a peer has refused this node as removed. Without links, the node
+    /// cannot learn that from the meta range.
+    pub fn failure(&self) -> Option<Failure> {
+        let failure = || Failure::new(FailureKind::Removed, wire::removed(self.shared.node_id));
+        self.shared.is_removed.load(Ordering::Relaxed).then(failure)
+    }
+
+    /// Stops dialling a node.
     pub fn remove(&self, node: NodeId) {
         self.peers.write().unwrap_or_else(PoisonError::into_inner).remove(&node);
     }
@@ -309,6 +338,10 @@ impl Shared {
         self.gate.clock()
     }
 
+    fn is_revoked(&self, node: NodeId) -> bool {
+        self.revoked.read().unwrap_or_else(PoisonError::into_inner).contains(&node)
+    }
+
     /// The scope in which this node dials links of one kind.
     fn scope_for(&self, purpose: Purpose) -> &ScopeHandle {
         if purpose == Purpose::Calls { &self.work } else { &self.scope }
@@ -326,7 +359,7 @@ impl Shared {
     }
 
     /// Records a peer's advertised address.
-    fn hear_address(&self, peer: NodeId, address: SocketAddr) {
+    fn hear_address(&self, peer: NodeId, address: Address) {
         let mut last = self.said.last.lock().unwrap_or_else(PoisonError::into_inner);
         if last.insert(peer, address) != Some(address) {
             self.said.news.notify_one();

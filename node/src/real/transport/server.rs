@@ -16,10 +16,11 @@ use super::frame::{LinkError, encode};
 use super::link::Link;
 use super::proto::{Call, Frame, Opened, Opening, Outcome, Purpose, Reply};
 use super::routes::{Arrival, Routes};
+use super::wire::removed;
 use super::writer::FrameWriter;
 use crate::real::PROTOCOL;
 use crate::real::guard::{self, IDLE_MAX};
-use crate::real::rpc::Connection;
+use crate::real::rpc::{Caller, Connection};
 use crate::real::setup::{MemberSetup, VersionedSetup};
 use crate::scope::ScopeHandle;
 
@@ -91,10 +92,11 @@ impl Acceptor {
         let (sender, mut arrivals) = mpsc::channel(1);
         let routes =
             Routes { setup: self.setup.clone(), driver: connection.driver(), arrivals: sender };
-        connection.serve(io, move |request| routes.route(request));
+        let tls = self.shared.tls.as_deref();
+        let caller = connection.serve(io, tls, move |request| routes.route(request)).await?;
         match self.shared.handshake(connection.during(arrivals.recv())).await? {
             Some(Arrival::Link(reader, writer)) => {
-                self.open(Link { connection, reader, writer }).await
+                self.open(Link { connection, reader, writer }, &caller).await
             }
             Some(Arrival::Setup) => self.serve_setup(connection, arrivals),
             None => Ok(()),
@@ -123,10 +125,10 @@ impl Acceptor {
     }
 
     /// Reads a link's handshake, then refuses the link or starts its task.
-    async fn open(self, mut link: Link) -> Result<(), LinkError> {
+    async fn open(self, mut link: Link, caller: &Caller) -> Result<(), LinkError> {
         let opening: Opening = self.shared.handshake(link.handshake()).await?;
         let purpose = opening.purpose();
-        let peer = match self.admit(opening) {
+        let peer = match self.admit(opening, caller) {
             Ok(peer) => peer,
             Err((peer, why)) => {
                 let _ = link.writer.send(encode(&self.shared.refusal(peer, &why)));
@@ -157,14 +159,23 @@ impl Acceptor {
     }
 
     /// Validates a handshake and returns the peer's ID. A rejection includes the ID if known.
-    fn admit(&self, opening: Opening) -> Result<NodeId, (Option<NodeId>, LinkError)> {
+    fn admit(
+        &self,
+        opening: Opening,
+        caller: &Caller,
+    ) -> Result<NodeId, (Option<NodeId>, LinkError)> {
         let shared = &self.shared;
         let purpose = opening.purpose();
+        let claimed = NodeId(opening.header.map_or(0, |header| header.from));
         let admitted = shared
-            .identify(opening.header, opening.hello)
+            .check_certificate(caller.peer.as_ref(), claimed)
+            .and_then(|()| shared.identify(opening.header, opening.hello))
             .map_err(|why| (None, why))
             .and_then(|(peer, header, hello)| {
                 let refuse = |why| (Some(peer), why);
+                if shared.is_revoked(peer) {
+                    return Err(refuse(LinkError::Refused(removed(peer))));
+                }
                 shared.check_store(peer, &hello).map_err(refuse)?;
                 shared.check_clock(peer, &header).map_err(refuse)?;
                 if let Ok(address) = hello.address.parse() {
@@ -179,7 +190,7 @@ impl Acceptor {
             });
         let admitted = admitted.inspect_err(|(_, why)| {
             shared.handshakes_refused.fetch_add(1, Ordering::Relaxed);
-            tracing::warn!(%why, "link refused");
+            tracing::warn!(from = %caller.address, why = ?why.to_string(), "link refused");
         });
         let peer = admitted?;
         if purpose != Purpose::Raft && shared.stalled().now_or_never().is_some() {
@@ -213,7 +224,7 @@ impl Acceptor {
             biased;
             why = link.run(&self.shared, peer, true, take) => why,
             // A disk stall may block the handlers. Closing the link fails all pending calls.
-            () = self.shared.stalled() => LinkError::Down("the disk does not answer".into()),
+            () = self.shared.stalled() => LinkError::Down("disk stalled".into()),
         }
     }
 

@@ -78,7 +78,7 @@ impl Inbound for RecordingInbound {
 
 struct Node {
     id: NodeId,
-    address: SocketAddr,
+    address: Address,
     source: Arc<Skewed>,
     scope: RealScope,
     transport: Arc<RealTransport>,
@@ -95,17 +95,21 @@ struct Options {
 const DEFAULT: Options = Options { cluster: CLUSTER, max_offset: MAX_OFFSET, ahead_ms: 0 };
 
 async fn start(id: u64, options: Options) -> Node {
+    start_with(options, TransportConfig::new(options.cluster, NodeId(id))).await
+}
+
+async fn start_with(options: Options, config: TransportConfig) -> Node {
     let source =
         Arc::new(Skewed(RealTime::new(), AtomicU64::new(options.ahead_ms), AtomicU64::new(0)));
     let clock = Clock::new(source.clone(), options.max_offset);
     let scope = RealScope::new(Handle::current());
-    let config = TransportConfig::new(options.cluster, NodeId(id));
+    let id = config.node_id;
     let transport = RealTransport::new(config, clock, os_rng().unwrap(), scope.handle());
     let ear = Arc::new(RecordingInbound::default());
     transport.register(ear.clone());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = transport.listen(listener).unwrap();
-    Node { id: NodeId(id), address, source, scope, transport, ear }
+    let address = transport.listen(listener).unwrap().into();
+    Node { id, address, source, scope, transport, ear }
 }
 
 fn introduce(nodes: &[&Node]) {
@@ -232,19 +236,19 @@ async fn a_peer_lost_in_the_middle_of_a_call_leaves_it_unknown_and_works_again_e
 
 /// A proxy that can silently drop traffic without closing connections. Pauses before each 64 KiB.
 struct Wire {
-    address: SocketAddr,
+    address: Address,
     cut: watch::Sender<bool>,
 }
 
 impl Wire {
     async fn to(node: &Node, pause: Duration) -> Wire {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
+        let address = listener.local_addr().unwrap().into();
         let (cut, is_cut) = watch::channel(false);
         let to = node.address;
         tokio::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
-                let far = tokio::net::TcpStream::connect(to).await.unwrap();
+                let far = to.connect().await.unwrap();
                 let (near_read, near_write) = near.into_split();
                 let (far_read, far_write) = far.into_split();
                 tokio::spawn(carry(near_read, far_write, is_cut.clone(), pause));
@@ -487,14 +491,14 @@ async fn rejection_carries_its_reason_and_a_clock_reading() {
     let n1 = start(1, DEFAULT).await;
     for purpose in [Purpose::Raft, Purpose::Calls] {
         let n2 = start(2, Options { ahead_ms: 60_000, ..DEFAULT }).await;
-        let why = n2.transport.shared.check_opened(refusal(&n1, &n2, purpose).await);
+        let why = n2.transport.shared.check_opened(n1.id, refusal(&n1, &n2, purpose).await);
         assert_eq!(why, Err(LinkError::Refused("clock too far ahead".into())));
         assert!(n2.ahead_of(&n1).is_some_and(|ahead_ms| ahead_ms > 50_000));
     }
     // A peer with a valid clock is rejected because of a disk stall.
     let n2 = start(2, Options { ahead_ms: 450, ..DEFAULT }).await;
     n1.ear.stalled.store(true, Ordering::SeqCst);
-    let why = n2.transport.shared.check_opened(refusal(&n1, &n2, Purpose::Calls).await);
+    let why = n2.transport.shared.check_opened(n1.id, refusal(&n1, &n2, Purpose::Calls).await);
     assert_eq!(why, Err(LinkError::Down("disk stalled".into())));
     assert!(n2.ahead_of(&n1).is_some());
 }
@@ -510,7 +514,7 @@ async fn unknown_peer_exchanges_no_clock_readings() {
     // Ignore a foreign cluster's clock reading, regardless of the addressee.
     for peer in [n1.id, NodeId(9)] {
         let refusal = shared.refusal(Some(peer), &why);
-        assert_eq!(n1.transport.shared.check_opened(refusal), Err(why.clone()));
+        assert_eq!(n1.transport.shared.check_opened(stranger.id, refusal), Err(why.clone()));
         assert_eq!(n1.ahead_of(&stranger), None);
     }
 }

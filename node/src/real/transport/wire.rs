@@ -1,5 +1,7 @@
 //! Builds and validates handshakes and headers, and packs messages into frames.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use kv::clock::{ClockReading, Timestamp};
 use kv::ids::NodeId;
@@ -13,6 +15,7 @@ use super::proto::{Frame, Header, Hello, Opened};
 use super::{ClusterId, Shared};
 use crate::liveness::HANDSHAKE_MAX;
 use crate::real::PROTOCOL;
+use crate::real::pki::Peer;
 
 /// Size limit for a frame with several messages.
 const FRAME_BYTES_SOFT_MAX: usize = 1 << 20;
@@ -71,16 +74,18 @@ impl Shared {
         self.raft_frame(peer, Vec::new())
     }
 
-    /// Validates a link's first message and returns the sender.
-    pub(super) fn check_hello(
+    /// Checks that a connection's certificate may act as `node`. Passes if this node is insecure.
+    pub(super) fn check_certificate(
         &self,
-        header: Option<Header>,
-        hello: Option<Hello>,
-    ) -> Result<NodeId, LinkError> {
-        let (from, header, hello) = self.identify(header, hello)?;
-        self.check_store(from, &hello)?;
-        self.check_clock(from, &header)?;
-        Ok(from)
+        certified: Option<&Peer>,
+        node: NodeId,
+    ) -> Result<(), LinkError> {
+        if self.tls.is_none() {
+            return Ok(());
+        }
+        let cluster_id = u64::try_from(self.cluster_id.0).expect("stores have 64-bit cluster IDs");
+        let certified = certified.unwrap_or(&Peer::Anonymous);
+        certified.check_node(cluster_id, node).map_err(LinkError::Refused)
     }
 
     /// Validates the sender's identity and configuration, without checking its clock.
@@ -144,14 +149,21 @@ impl Shared {
         let is_final = matches!(why, LinkError::Refused(_));
         let header = peer.and_then(|peer| self.header(peer));
         let hello = peer.and_then(|peer| self.hello(peer));
-        Opened { header, hello, refusal: why.to_string(), is_final }
+        let is_removed = peer.is_some_and(|peer| self.is_revoked(peer));
+        Opened { header, hello, refusal: why.to_string(), is_final, is_removed }
     }
 
-    /// Validates a handshake response and returns the sender. Records its clock reading even on
-    /// rejection.
-    pub(super) fn check_opened(&self, opened: Opened) -> Result<NodeId, LinkError> {
-        let Opened { header, hello, refusal, is_final } = opened;
-        let said = self.check_hello(header, hello);
+    /// Validates the handshake response of `peer`. Records its clock reading even on rejection.
+    pub(super) fn check_opened(&self, peer: NodeId, opened: Opened) -> Result<(), LinkError> {
+        let Opened { header, hello, refusal, is_final, is_removed } = opened;
+        let said = self.identify(header, hello).and_then(|(from, header, hello)| {
+            if from != peer {
+                return Err(LinkError::Refused(format!("{from} answers for {peer}")));
+            }
+            self.is_removed.fetch_or(is_removed, Ordering::Relaxed);
+            self.check_store(peer, &hello)?;
+            self.check_clock(peer, &header)
+        });
         match (refusal.is_empty(), is_final) {
             (true, _) => said,
             (false, true) => Err(LinkError::Refused(refusal)),
@@ -184,6 +196,11 @@ impl Shared {
     fn max_offset_ms(&self) -> u64 {
         u64::try_from(self.clock().max_offset().as_millis()).unwrap_or(u64::MAX)
     }
+}
+
+/// The reason for refusing a removed node.
+pub(super) fn removed(node: NodeId) -> String {
+    format!("{node} was decommissioned, and is not a node of this cluster any more")
 }
 
 /// Extracts the sender's clock reading, if present.
