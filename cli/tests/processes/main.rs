@@ -15,6 +15,7 @@ mod disk;
 mod growth;
 mod harness;
 mod health;
+mod host_names;
 mod kill;
 mod large;
 mod links;

@@ -58,7 +58,7 @@ impl Connection {
         Ok((connection, Client(requests)))
     }
 
-    /// Completes the TLS handshake of an accepted socket, then starts serving one request at a time.
+    /// Completes the TLS handshake of an accepted socket, then serves one request at a time.
     pub(in crate::real) async fn serve(
         &self,
         io: TcpStream,

@@ -1,4 +1,4 @@
-//! Connections of the RPC port: addresses, TLS and HTTP/2. tonic's clients and services run on them.
+//! Connections of the RPC port: addresses, TLS and HTTP/2, on which tonic runs.
 
 mod address;
 mod connection;
@@ -9,4 +9,4 @@ mod stream;
 pub use address::{Address, AddressError};
 pub(super) use connection::{Caller, Connection};
 pub(super) use driver::Driver;
-pub(super) use stream::{channel, connect};
+pub(super) use stream::{Stream, channel, connect};

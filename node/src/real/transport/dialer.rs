@@ -118,7 +118,7 @@ impl Dialer {
     }
 }
 
-/// Opens a stream, sends this node's handshake and returns the peer's, unchecked.
+/// Connects, checks the peer's certificate and calls [`open_link`].
 pub(super) async fn dial(
     shared: &Shared,
     peer: NodeId,
@@ -129,6 +129,17 @@ pub(super) async fn dial(
     let tls = shared.tls.as_ref().map(NodeTls::connector);
     let (io, certified) = rpc::connect(address, tls.as_ref()).await?;
     shared.check_certificate(certified.as_ref(), peer)?;
+    open_link(shared, peer, io, purpose, bytes_max).await
+}
+
+/// Opens a gRPC stream, sends this node's handshake and returns the peer's, unchecked.
+pub(super) async fn open_link(
+    shared: &Shared,
+    peer: NodeId,
+    io: Box<dyn rpc::Stream>,
+    purpose: Purpose,
+    bytes_max: usize,
+) -> Result<(Link, Opened), LinkError> {
     let (connection, client) = shared.handshake(Connection::client(io)).await?;
     let (writer, chunks) = FrameWriter::new(connection.driver(), bytes_max);
     let (header, hello) = (shared.header(peer), shared.hello(peer));

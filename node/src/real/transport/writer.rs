@@ -1,9 +1,10 @@
 //! The sending side of a link: a queue of frames that tonic consumes as a stream.
 //!
-//! tonic packs all waiting frames into one HTTP/2 frame, so concurrent messages share a system call.
+//! tonic packs all waiting frames into one HTTP/2 frame, so that they share a system call.
 //!
 //! - I1. Frames are sent in queue order.
-//! - I2. A write never waits for another sender or the peer. The connection's task does large writes.
+//! - I2. A write never waits for another sender or the peer. The connection's task does large
+//!   writes.
 //! - I3. The queue is bounded in bytes. An empty queue accepts a frame of any size.
 //! - I4. Frames numbered at or above the result of [`FrameWriter::end`] are never sent. A frame
 //!   counts as possibly sent once tonic has taken its first chunk.
