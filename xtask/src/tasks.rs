@@ -33,7 +33,7 @@ macro_rules! harness {
 const CHECKS: &[Task] = &[
     task("lint", "rustfmt, shellcheck and clippy", &[
         "cargo fmt --all --check",
-        "shellcheck -x cli/benches/sysbench.sh cli/clients/migrations.sh",
+        "shellcheck -x cli/benches/sysbench.sh cli/benches/two_clusters.sh cli/clients/migrations.sh",
         "cargo clippy --workspace --all-targets --locked -- -D warnings",
     ]),
     task("doc", "API documentation, with warnings denied", &[
@@ -74,5 +74,6 @@ const BENCHMARKS: &[Task] = &[
     task("idle-ranges", "CPU and memory of idle ranges", &[BUILD, "cli/benches/idle_ranges.sh"]),
     task("many-tables", "Catalog queries with 10,000 tables", &[BUILD, "cli/benches/many_tables.sh"]),
     task("space", "Disk space after deletes", &[BUILD, "cli/benches/space.sh"]),
+    task("two-clusters", "Two builds, or plaintext and TLS: [tls:]A [tls:]B", &["cli/benches/two_clusters.sh"]),
     task("build-times", "Clean and incremental builds: CLONE [FILE...]", &["cli/benches/build_times.sh"]),
 ];
