@@ -189,6 +189,23 @@ impl From<RangeArgs> for node::real::process::RangeOptions {
     }
 }
 
+/// Audit log settings.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct AuditArgs {
+    /// The file that records logins, DDL and admin commands, or "off". [default: audit.log in the
+    /// store; off with --insecure]
+    #[arg(long, value_name = "FILE")]
+    audit_log: Option<PathBuf>,
+}
+
+impl AuditArgs {
+    /// Returns the audit log's file, if the log is on.
+    pub(crate) fn path(&self, store: &std::path::Path, insecure: bool) -> Option<PathBuf> {
+        let path = self.audit_log.clone().or_else(|| (!insecure).then(|| store.join("audit.log")));
+        path.filter(|path| path.as_os_str() != "off")
+    }
+}
+
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Demo {
     /// The number of nodes.
@@ -239,6 +256,8 @@ pub(crate) struct Start {
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
     pub sql_memory: usize,
     #[command(flatten)]
+    pub audit: AuditArgs,
+    #[command(flatten)]
     pub range_options: RangeArgs,
     /// Run without encryption or authentication. Required, because no secure mode exists yet.
     #[arg(long)]
@@ -265,6 +284,8 @@ pub(crate) struct StartSingleNode {
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
     pub sql_memory: usize,
     #[command(flatten)]
+    pub audit: AuditArgs,
+    #[command(flatten)]
     pub range_options: RangeArgs,
     /// Run without encryption or authentication. Required, because no secure mode exists yet.
     #[arg(long)]
@@ -283,9 +304,13 @@ pub(crate) struct Init {
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Sql {
-    /// The server's connection URL.
-    #[arg(long, default_value = "postgresql://root@127.0.0.1:26257/defaultdb?sslmode=disable")]
-    pub url: String,
+    /// The server's connection URL. PGHOST, PGPORT, PGUSER, PGPASSWORD and the other PG* variables
+    /// supply what it omits. [default: root on 127.0.0.1:26257, database defaultdb]
+    #[arg(long)]
+    pub url: Option<String>,
+    /// Fail instead of prompting for a password.
+    #[arg(short = 'w', long)]
+    pub no_password: bool,
     #[command(flatten)]
     pub statements: Statements,
 }

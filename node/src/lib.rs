@@ -9,6 +9,7 @@
 mod rng;
 pub mod scope;
 
+pub mod auth;
 pub mod inbound;
 pub mod liveness;
 pub mod pg;
@@ -18,3 +19,5 @@ pub mod sessions;
 
 pub mod real;
 pub mod sim;
+
+pub use sql::auth::audit;

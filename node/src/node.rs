@@ -16,6 +16,7 @@ use kv::range::bootstrap::{META_RANGE, initial_ranges};
 use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::{NodeReport, RaftMessage, RequestBody, ResponseBody, RpcRequest, RpcResponse};
 use kv::store::{OpenError, Store, StoreConfig, StoreHandle};
+use sql::auth::audit::AuditLog;
 use txn::api::BatchProtocol;
 use txn::db::{Config, Db};
 use txn::garbage::{Collector, GarbageConfig};
@@ -53,6 +54,8 @@ pub struct NodeConfig {
     pub own: NodeReport,
     /// Replica placement policy. `None` disables placement and the node's status reports.
     pub placement: Option<Policy>,
+    /// Receives logins, DDL and admin commands.
+    pub audit: AuditLog,
 }
 
 impl From<StoreConfig> for NodeConfig {
@@ -64,6 +67,7 @@ impl From<StoreConfig> for NodeConfig {
             members: Vec::new(),
             own: NodeReport::default(),
             placement: Some(Policy::default()),
+            audit: AuditLog::default(),
         }
     }
 }
@@ -77,6 +81,7 @@ pub struct Node {
     db: Db,
     inbound: Arc<dyn Inbound>,
     cancels: CancelTable,
+    audit: AuditLog,
 }
 
 struct Wiring {
@@ -173,7 +178,7 @@ impl Node {
         let cancels = CancelTable::new(env.rng.clone()).of_node(env.node_id);
         let inbound = Arc::new(Wiring { store: handle.clone(), service, cancels: cancels.clone() });
         let cancels = cancels.forwarding(env.transport.clone());
-        Ok(Node { env, store: handle, router, db, inbound, cancels })
+        Ok(Node { env, store: handle, router, db, inbound, cancels, audit: config.audit })
     }
 
     /// Returns the handler for peer messages.
@@ -184,6 +189,11 @@ impl Node {
     /// The node's SQL connections, for cancel requests.
     pub fn cancels(&self) -> &CancelTable {
         &self.cancels
+    }
+
+    /// Returns the audit log.
+    pub fn audit(&self) -> &AuditLog {
+        &self.audit
     }
 
     /// The gateway: transactions that begin on this node.

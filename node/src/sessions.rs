@@ -1,10 +1,11 @@
 //! Adapts `sql` sessions to the wire protocol, keeping the two layers independent.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use futures::future::{self, BoxFuture};
 use kv::mutant::Mutant;
+use sql::auth::audit::AuditLog;
 use sql::error::{SqlError, SqlResult};
 use sql::interrupt::Interrupt;
 pub use sql::memory::DEFAULT_NODE_BYTES;
@@ -28,6 +29,9 @@ pub const USER: &str = "root";
 /// Makes the sessions of a node's clients.
 pub struct Sessions {
     engine: Arc<SqlEngine>,
+    audit: AuditLog,
+    /// Makes counting sessions and registering a new one a single step.
+    admission: Mutex<()>,
 }
 
 impl Sessions {
@@ -36,7 +40,12 @@ impl Sessions {
         let memory = Memory::new(memory);
         let engine = SqlEngine::new(node.db().clone(), node.env().clone(), memory);
         sql::session::resume_jobs(&engine);
-        Sessions { engine }
+        Sessions { engine, audit: node.audit().clone(), admission: Mutex::default() }
+    }
+
+    /// See [`sql::session::set_initial_root_password`].
+    pub async fn set_initial_root_password(&self, password: &str) -> SqlResult<bool> {
+        Box::pin(sql::session::set_initial_root_password(&self.engine, password)).await
     }
 }
 
@@ -52,8 +61,8 @@ impl Sessions {
     /// Opens a session: 28000 for an unknown user, 3D000 for an unknown database, in PostgreSQL's
     /// order.
     async fn admit(&self, startup: Startup) -> SqlResult<NodeSession> {
-        let Startup { user, database, settings, number } = &startup;
-        let database = database.as_deref().unwrap_or(DATABASE);
+        let Startup { user, settings, number, .. } = &startup;
+        let database = startup.database_name();
         // Root can enter the initial database without any reads, so an operator can repair a broken
         // cluster.
         let (login, engine) = match user == USER {
@@ -64,11 +73,15 @@ impl Sessions {
                 (Some(login), engine)
             }
         };
-        let session = Session::new(engine, user, database, settings)?;
-        let session = session.with_number(*number);
+        let session = Session::new(engine.clone(), user, database, settings)?;
+        let session = session.with_audit(self.audit.clone());
         let session = match login {
-            Some(login) => session.of_role(login),
-            None => session,
+            Some(login) => {
+                let _counting = self.admission.lock().unwrap_or_else(PoisonError::into_inner);
+                login.check_limits(&engine, user, database)?;
+                session.with_number(*number).of_role(login)
+            }
+            None => session.with_number(*number),
         };
         let session = session.with_stored_defaults().await;
         let keepalive = watch::Sender::new(session.keepalive());

@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 use super::start::url;
 use super::{resolve, terminated};
 use crate::args::Demo;
-use crate::client::Client;
+use crate::client::{Config, connect};
 use crate::shell;
 
 /// Starts a cluster within this process, and a shell on it.
@@ -41,7 +41,7 @@ pub(crate) fn run(runtime: &Runtime, demo: Demo) -> anyhow::Result<ExitCode> {
     }
     let outcome = match urls.first() {
         Some(url) => runtime
-            .block_on(Client::connect(url))
+            .block_on(connect(Config::new(url, |_| None)?))
             .and_then(|client| shell::run(runtime, client, &demo.statements)),
         None => Ok(ExitCode::SUCCESS),
     };

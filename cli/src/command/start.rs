@@ -40,6 +40,7 @@ pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
             None => None,
         };
         let options = ProcessOptions {
+            audit_log: start.audit.path(&start.store, start.insecure),
             store: start.store,
             sql_address: resolve(&start.sql_addr).await?,
             rpc_address: resolve(&start.rpc_addr).await?,
@@ -59,6 +60,7 @@ pub(crate) fn run_alone(runtime: &Runtime, start: StartSingleNode) -> anyhow::Re
     insist_on_insecure(start.insecure)?;
     runtime.block_on(async {
         let options = ProcessOptions {
+            audit_log: start.audit.path(&start.store, start.insecure),
             store: start.store,
             sql_address: resolve(&start.sql_addr).await?,
             rpc_address: resolve(&start.rpc_addr).await?,

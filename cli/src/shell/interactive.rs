@@ -7,18 +7,18 @@ use std::process::ExitCode;
 
 use anyhow::bail;
 use reedline::{
-    ColumnarMenu, DefaultCompleter, EditCommand, Emacs, FileBackedHistory, KeyCode, KeyModifiers,
-    MenuBuilder, Prompt, PromptEditMode, PromptHistorySearch, Reedline, ReedlineEvent,
-    ReedlineMenu, Signal, ValidationResult, Validator, default_emacs_keybindings,
+    ColumnarMenu, DefaultCompleter, EditCommand, Emacs, KeyCode, KeyModifiers, MenuBuilder, Prompt,
+    PromptEditMode, PromptHistorySearch, Reedline, ReedlineEvent, ReedlineMenu, Signal,
+    ValidationResult, Validator, default_emacs_keybindings,
 };
 use tokio::runtime::Runtime;
 
 use super::highlight::SqlHighlighter;
+use super::history::FilteredHistory;
 use super::keywords::KEYWORDS;
 use super::{Settings, meta, run_statement, split};
 use crate::client::Client;
 
-const HISTORY_MAX: usize = 10_000;
 const MENU: &str = "completion";
 
 /// Reads and runs statements until the user quits.
@@ -126,7 +126,7 @@ fn editor() -> Reedline {
         .with_completer(Box::new(completer))
         .with_menu(ReedlineMenu::EngineCompleter(Box::new(ColumnarMenu::default().with_name(MENU))))
         .with_edit_mode(Box::new(Emacs::new(keys)));
-    match history_file().and_then(|path| FileBackedHistory::with_file(HISTORY_MAX, path).ok()) {
+    match history_file().and_then(FilteredHistory::open) {
         Some(history) => editor.with_history(Box::new(history)),
         None => editor,
     }

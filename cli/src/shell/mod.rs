@@ -4,6 +4,7 @@
 //! output goes to stderr. A script stops at its first error with exit status 1.
 
 mod highlight;
+mod history;
 mod interactive;
 mod interrupt;
 mod keywords;
@@ -170,7 +171,9 @@ fn run_statement(
 fn show_error(report: &Report, statement: &str) {
     eprintln!("{}: {}", report.severity, report.message);
     eprintln!("SQLSTATE: {}", report.code);
-    if let Some(position) = report.position {
+    if let Some(position) = report.position
+        && !sql_auth::redact::may_contain_password(statement)
+    {
         let before: String = statement.chars().take(position.saturating_sub(1)).collect();
         let line = before.replace("\r\n", "\n").split(['\n', '\r']).count();
         let start = before.rfind(['\n', '\r']).map_or(0, |end| end + 1);

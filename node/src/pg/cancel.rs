@@ -15,7 +15,7 @@ use kv::ids::NodeId;
 use kv::range::nodes::NODES_MAX;
 use kv::rpc::{CancelRequest, RequestBody, RpcRequest};
 use sql::interrupt::{Interrupt, Reason};
-use sql::session::{Addresses, Remote};
+use sql::session::{Addresses, Remote, TlsInfo};
 use tokio::sync::Notify;
 
 /// Length of a secret in version 3.0 of the protocol.
@@ -129,6 +129,7 @@ pub struct Signals {
 pub(super) struct CancelHandle {
     pub(super) signals: Signals,
     pub(super) addresses: Option<Addresses>,
+    pub(super) tls: Option<Arc<TlsInfo>>,
 }
 
 impl Remote for CancelHandle {
@@ -143,6 +144,10 @@ impl Remote for CancelHandle {
 
     fn addresses(&self) -> Option<Addresses> {
         self.addresses
+    }
+
+    fn tls(&self) -> Option<&TlsInfo> {
+        self.tls.as_deref()
     }
 }
 

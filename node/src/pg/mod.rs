@@ -25,10 +25,10 @@
 //!   arrived. ReadyForQuery follows the commit. Nothing commits if the client disconnects without
 //!   Sync.
 //!
-//! The stream is a TCP socket in production and an in-memory duplex in simulation.
+//! The stream is a TCP socket or a TLS session in production, and an in-memory duplex in
+//! simulation. The listener negotiates TLS, so an SSLRequest that arrives here is declined.
 //!
-//! Not supported: TLS (SSLRequest is answered with N), passwords (all clients are trusted),
-//! replication and function calls.
+//! Not supported: replication and function calls.
 
 pub mod cancel;
 pub mod codec;
@@ -39,5 +39,5 @@ mod values;
 mod wire;
 
 pub use cancel::CancelTable;
-pub use connection::{Limits, Server};
+pub use connection::{Arrival, Limits, Server};
 pub use session::{PgSession, SessionFactory, Startup};

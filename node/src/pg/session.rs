@@ -28,6 +28,13 @@ pub struct Startup {
     pub settings: Vec<(String, String)>,
 }
 
+impl Startup {
+    /// Returns the requested database, by default the initial one.
+    pub fn database_name(&self) -> &str {
+        self.database.as_deref().unwrap_or(sql::catalog::descriptor::database::FIRST_NAME)
+    }
+}
+
 /// A prepared statement's parameters and result columns.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Description {

@@ -85,6 +85,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Wire<T> {
         }
     }
 
+    /// Creates a wire whose first input was already read from `io`.
+    pub(super) fn with_input(io: T, input: BytesMut) -> Self {
+        let mut wire = Wire::new(io);
+        wire.reader.input = input;
+        wire
+    }
+
     /// Replaces the stream with the result of `change`, keeping the buffers.
     pub(super) fn map_io<U: AsyncRead + AsyncWrite + Unpin + Send>(
         self,
@@ -139,6 +146,14 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
     /// True iff the next message is here already, at least its beginning, and has this tag.
     pub(super) fn next_is(&self, tag: u8) -> bool {
         self.input.first() == Some(&tag)
+    }
+
+    /// Waits for the next message's tag without consuming it; `None` at the end of the stream.
+    pub(super) async fn next_tag(&mut self) -> io::Result<Option<u8>> {
+        if self.input.is_empty() {
+            self.fill().await?;
+        }
+        Ok(self.input.first().copied())
     }
 
     /// The body of a packet without a tag; `None` at the end of the stream.

@@ -3,21 +3,27 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kv::env::{Env, TaskScope};
 use sql::session::Addresses;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
+use super::client_socket::ClientSocket;
 use super::files::FileBudget;
-use super::keepalive::ClientSocket;
+use super::pki::NodeTls;
+use super::sql_tls::{self, ClientStream};
+use crate::auth::Authenticator;
 use crate::node::Node;
-use crate::pg::{Limits, PgSession, Server, SessionFactory};
+use crate::pg::connection::Established;
+use crate::pg::{Arrival, Limits, PgSession, Server, SessionFactory};
 use crate::scope::ScopeHandle;
 
 /// After a failure to accept (no file descriptors left, mostly) the next attempt waits this long.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// When a secure port has no socket left, handshakes older than this are closed to make room.
+const CROWDED_TIMEOUT: Duration = Duration::from_secs(3);
 /// Polling interval while shutdown waits for sessions.
 const STOP_POLL: Duration = Duration::from_millis(10);
 
@@ -30,23 +36,33 @@ pub struct SqlListener<F> {
 }
 
 impl<F: SessionFactory> SqlListener<F> {
-    /// Accepts clients from now on.
+    /// Accepts clients from now on. Without `tls`, it neither encrypts nor authenticates.
     pub fn start(
         listener: TcpListener,
         node: &Node,
         tasks: ScopeHandle,
         factory: F,
         files: FileBudget,
+        tls: Option<Arc<NodeTls>>,
     ) -> io::Result<SqlListener<F>> {
         let address = listener.local_addr()?;
         let env = node.env().clone();
         let limits = Limits { sessions: files.sessions, ..Limits::recommended() };
         let server = Server::new(factory, env.clock.clone(), env.rng.clone(), limits);
+        let authenticator =
+            tls.as_ref().map(|_| Authenticator::new(node.db().clone(), env.clone()));
+        let server = server.with_logins(authenticator, node.audit().clone());
         let server = Arc::new(server.with_cancels(node.cancels().clone()));
         let sockets = Arc::new(Semaphore::new(limits.sessions + files.sql_handshakes));
-        let doors = Acceptor { server: server.clone(), tasks, work: env.tasks.clone(), sockets };
-        doors.tasks.clone().spawn("sql.listen", Box::pin(doors.accept(listener)));
+        let (work, crowded) = (env.tasks.clone(), Arc::default());
+        let acceptor = Acceptor { server: server.clone(), tasks, work, sockets, tls, crowded };
+        acceptor.tasks.clone().spawn("sql.listen", Box::pin(acceptor.accept(listener)));
         Ok(SqlListener { server, env, address })
+    }
+
+    /// Returns the session factory.
+    pub fn factory(&self) -> &F {
+        self.server.factory()
     }
 
     /// Returns the listen address.
@@ -85,12 +101,20 @@ struct Acceptor<F> {
     /// Runs sessions.
     work: Arc<dyn TaskScope>,
     sockets: Arc<Semaphore>,
+    tls: Option<Arc<NodeTls>>,
+    /// Signalled while all sockets are in use.
+    crowded: Arc<Notify>,
 }
 
 impl<F: SessionFactory> Acceptor<F> {
     async fn accept(self, listener: TcpListener) {
         loop {
-            let Ok(permit) = self.sockets.clone().acquire_owned().await else { return };
+            let permit = tokio::time::timeout(ACCEPT_PAUSE, self.sockets.clone().acquire_owned());
+            let Ok(permit) = permit.await else {
+                self.crowded.notify_waiters();
+                continue;
+            };
+            let Ok(permit) = permit else { return };
             let accepted = tokio::select! {
                 biased;
                 () = self.server.stopped() => return,
@@ -113,15 +137,23 @@ impl<F: SessionFactory> Acceptor<F> {
 
     fn greet(&self, io: TcpStream, permit: OwnedSemaphorePermit) {
         let (server, work) = (self.server.clone(), self.work.clone());
+        let (tls, crowded) = (self.tls.clone(), self.crowded.clone());
         let greet = async move {
-            let ends = io.peer_addr().ok().zip(io.local_addr().ok());
-            let addresses = ends.map(|(client, server)| Addresses { client, server });
-            let Some(greeted) = server.greet(io, addresses).await else { return };
+            let evicted = async {
+                tokio::time::sleep(CROWDED_TIMEOUT).await;
+                crowded.notified().await;
+            };
+            let greeted = tokio::select! {
+                biased;
+                greeted = Box::pin(handshake(&server, io, tls.as_deref())) => greeted,
+                () = evicted, if tls.is_some() => None,
+            };
+            let Some(greeted) = greeted else { return };
             let serve = async move {
-                // Re-register the socket with the session's runtime.
                 let keepalive = greeted.session().keepalive();
-                let moved = greeted.map_io(|io| {
-                    Ok(ClientSocket::new(TcpStream::from_std(io.into_std()?)?, keepalive))
+                let moved = greeted.map_io(|mut stream| {
+                    sql_tls::socket_of(&mut stream).begin_session(keepalive)?;
+                    Ok(stream)
                 });
                 match moved {
                     Ok(greeted) => greeted.serve().await,
@@ -133,4 +165,24 @@ impl<F: SessionFactory> Acceptor<F> {
         };
         self.tasks.spawn("sql.greet", Box::pin(greet));
     }
+}
+
+/// Negotiates TLS and logs the client in, within one startup timeout.
+async fn handshake<F: SessionFactory>(
+    server: &Server<F>,
+    io: TcpStream,
+    tls: Option<&NodeTls>,
+) -> Option<Established<ClientStream, F::Session>> {
+    let ends = io.peer_addr().ok().zip(io.local_addr().ok());
+    let addresses = ends.map(|(client, server)| Addresses { client, server });
+    let (socket, begun) = (ClientSocket::new(io), Instant::now());
+    let (stream, arrival) = match tls {
+        None => (ClientStream::Left(socket), Arrival::default()),
+        Some(tls) => {
+            let negotiate = Box::pin(sql_tls::negotiate(socket, tls));
+            let negotiated = tokio::time::timeout(server.limits().startup, negotiate).await.ok()?;
+            negotiated.inspect_err(|error| tracing::debug!(%error, "TLS handshake failed")).ok()?
+        }
+    };
+    server.greet(stream, Arrival { addresses, elapsed: begun.elapsed(), ..arrival }).await
 }

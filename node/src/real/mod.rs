@@ -6,12 +6,13 @@
     reason = "this is where the real world's clock, threads and sockets come in"
 )]
 
+mod audit_file;
+mod client_socket;
 mod disk_reads;
 pub mod files;
 mod guard;
 pub mod http;
 pub mod inspect;
-mod keepalive;
 pub mod listener;
 mod members;
 pub mod node;
@@ -22,6 +23,7 @@ pub mod repair;
 mod rng;
 pub mod rpc;
 pub mod setup;
+mod sql_tls;
 mod tasks;
 mod time;
 pub mod transport;

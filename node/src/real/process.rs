@@ -29,7 +29,7 @@ use super::setup::{
     BUILD, MAX_OFFSET, Member, Membership, SetupError, StoreFile, StoreState, Waiting, look_around,
     wait_for_membership,
 };
-use super::{os_rng, ports};
+use super::{audit_file, os_rng, ports};
 use crate::node::{Node, NodeConfig};
 use crate::pg::SessionFactory;
 
@@ -60,6 +60,8 @@ pub struct ProcessOptions {
     pub range_options: RangeOptions,
     /// How many files it may keep open.
     pub files: FileBudget,
+    /// The audit log's file, or `None` for no audit log.
+    pub audit_log: Option<PathBuf>,
 }
 
 /// Range maintenance settings. Keep them equal on all nodes: each range follows its leaseholder's.
@@ -127,6 +129,8 @@ impl<F: SessionFactory> Process<F> {
     ) -> Result<Process<F>, ProcessError> {
         let rng = os_rng()?;
         let mut file = StoreFile::open(&options.store, &*rng)?;
+        let audit =
+            options.audit_log.as_deref().map(audit_file::open).transpose()?.unwrap_or_default();
         let tls: Option<Arc<NodeTls>> = None;
         let connector = tls.as_ref().map(NodeTls::connector);
         let mut rpc = bind(options.rpc_address).await?;
@@ -176,8 +180,14 @@ impl<F: SessionFactory> Process<F> {
         let sql = bind(options.sql_address).await?;
         let mut config = options.range_options.config();
         config.own.locality = options.locality.to_string();
+        config.audit = audit;
         let place = (node_id, membership, told);
         start(options.store, file, place, (rpc, sql, tls), config, options.files, sessions).await
+    }
+
+    /// Returns the session factory.
+    pub fn sessions(&self) -> &F {
+        self.sql.factory()
     }
 
     /// The node.
@@ -221,7 +231,9 @@ impl<F: SessionFactory> Process<F> {
     pub async fn stop(self) {
         self.sql.stop(STOP_PATIENCE).await;
         self.node.node().store().drain(DRAIN_PATIENCE).await;
+        let audit = self.node.node().audit().clone();
         self.node.stop().await;
+        audit_file::drain(&audit).await;
     }
 }
 
@@ -335,7 +347,7 @@ async fn start<F: SessionFactory>(
         max_offset: MAX_OFFSET,
         config,
         files,
-        tls,
+        tls: tls.clone(),
     };
     let node = RealNode::start(options, rpc)
         .await
@@ -345,7 +357,7 @@ async fn start<F: SessionFactory>(
     let keep_up = keep_up(node.node().clone(), node.transport(), file, membership, told, connector);
     node.tasks().spawn("members", Box::pin(keep_up));
     let factory = sessions(node.node());
-    let sql = SqlListener::start(sql, node.node(), node.tasks(), factory, files)?;
+    let sql = SqlListener::start(sql, node.node(), node.tasks(), factory, files, tls)?;
     let monitor = HealthMonitor::start(node.node().env(), node.node().store());
     Ok(Process { node, rpc: address, sql, monitor })
 }

@@ -78,7 +78,7 @@ pub enum Message {
     CopyFail(String),
     /// A legacy fast-path function call.
     FunctionCall,
-    /// A password message, which the server never requests.
+    /// A password message, which is valid only during login.
     Password,
     /// Close the connection.
     Terminate,

@@ -6,6 +6,7 @@
 pub mod backend;
 mod fields;
 pub mod frontend;
+pub mod sasl;
 pub mod startup;
 
 use bytes::{Buf, Bytes, BytesMut};

@@ -7,8 +7,8 @@ use super::fields::{Fields, violation};
 
 /// Versions of the protocol that are spoken: 3.0 and 3.2. There is no 3.1.
 pub const MINOR_MAX: u16 = 2;
-const SSL_REQUEST: u32 = 80_877_103;
-const GSSENC_REQUEST: u32 = 80_877_104;
+pub(crate) const SSL_REQUEST: u32 = 80_877_103;
+pub(crate) const GSSENC_REQUEST: u32 = 80_877_104;
 const CANCEL_REQUEST: u32 = 80_877_102;
 /// Longest key of a cancel request in version 3.2.
 const CANCEL_KEY_BYTES_MAX: usize = 256;

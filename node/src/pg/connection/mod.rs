@@ -9,6 +9,7 @@
 
 mod copy;
 mod extended;
+mod login;
 mod notify;
 mod pipeline;
 mod simple;
@@ -23,11 +24,13 @@ use std::time::Duration;
 use kv::clock::Clock;
 use kv::env::Rng;
 use kv::mutant::Mutant;
+use sql::auth::audit::AuditLog;
 use sql::error::{SqlError, SqlResult, SqlState};
-use sql::session::Addresses;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+pub use self::login::Arrival;
+use self::login::{Attempt, LoginAudit};
 use self::pipeline::Pipeline;
 use super::cancel::{CancelHandle, CancelTable, Registration, Signal};
 use super::codec::backend::{self, Severity};
@@ -35,6 +38,7 @@ use super::codec::frontend::{Format, Message};
 use super::session::{PgSession, SessionFactory};
 use super::values::ValueFormat;
 use super::wire::{Reader, Wire, WireError};
+use crate::auth::Authenticator;
 
 /// Output above this size is flushed between messages.
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
@@ -70,6 +74,9 @@ pub struct Server<F> {
     cancels: CancelTable,
     sessions: Arc<Semaphore>,
     stop: Arc<Signal>,
+    /// `None` trusts every client.
+    authenticator: Option<Authenticator>,
+    audit: LoginAudit,
 }
 
 impl<F: SessionFactory> Server<F> {
@@ -82,6 +89,8 @@ impl<F: SessionFactory> Server<F> {
             cancels: CancelTable::new(rng),
             sessions: Arc::new(Semaphore::new(limits.sessions)),
             stop: Arc::default(),
+            authenticator: None,
+            audit: LoginAudit::default(),
         }
     }
 
@@ -90,6 +99,22 @@ impl<F: SessionFactory> Server<F> {
     pub fn with_cancels(mut self, cancels: CancelTable) -> Self {
         self.cancels = cancels;
         self
+    }
+
+    /// Sets how logins are checked and where they are recorded.
+    #[must_use]
+    pub fn with_logins(self, authenticator: Option<Authenticator>, audit: AuditLog) -> Self {
+        Server { authenticator, audit: LoginAudit::new(audit), ..self }
+    }
+
+    /// Returns the session factory.
+    pub fn factory(&self) -> &F {
+        &self.factory
+    }
+
+    /// Returns the server's bounds.
+    pub fn limits(&self) -> Limits {
+        self.limits
     }
 
     /// How many sessions there are.
@@ -118,30 +143,31 @@ impl<F: SessionFactory> Server<F> {
     where
         T: AsyncRead + AsyncWrite + Unpin + Send,
     {
-        if let Some(greeted) = self.greet(io, None).await {
+        if let Some(greeted) = self.greet(io, Arrival::default()).await {
             greeted.serve().await;
         }
     }
 
     /// Runs the startup handshake. Returns `None` if no session was requested or granted.
-    pub async fn greet<T>(
-        &self,
-        io: T,
-        addresses: Option<Addresses>,
-    ) -> Option<Established<T, F::Session>>
+    pub async fn greet<T>(&self, io: T, mut arrival: Arrival) -> Option<Established<T, F::Session>>
     where
         T: AsyncRead + AsyncWrite + Unpin + Send,
     {
-        let mut wire = Wire::new(io);
-        let welcomed = self.clock.timeout(self.limits.startup, self.welcome(&mut wire)).await;
+        let mut wire = Wire::with_input(io, std::mem::take(&mut arrival.received));
+        let mut attempt = Attempt::default();
+        let limit = self.limits.startup.saturating_sub(arrival.elapsed);
+        let welcome = Box::pin(self.welcome(&mut wire, &arrival, &mut attempt));
+        let welcomed = self.clock.timeout(limit, welcome).await;
         let end = match welcomed {
             Some(Ok(Some((mut session, registration, permit)))) => {
+                self.audit.record(attempt, &arrival, Ok(registration.pid), &self.clock);
                 if let Some(interrupt) = session.interrupt() {
                     registration.signals.cancel.attach(interrupt);
                 }
                 session.reached_by(Arc::new(CancelHandle {
                     signals: registration.signals.clone(),
-                    addresses,
+                    addresses: arrival.addresses,
+                    tls: arrival.tls,
                 }));
                 // The connection may have registered after shutdown was signalled.
                 if self.stop.is_raised() {
@@ -150,14 +176,27 @@ impl<F: SessionFactory> Server<F> {
                 let clock = self.clock.clone();
                 return Some(Established { wire, session, registration, permit, clock });
             }
-            Some(Ok(None)) => return None,
+            Some(Ok(None)) => {
+                // After a cancel request, TLS clients expect an orderly close.
+                if arrival.tls.is_some() {
+                    let _ = self.clock.timeout(LAST_WORDS, wire.shutdown()).await;
+                }
+                return None;
+            }
             Some(Err(end)) => end,
+            None if self.authenticator.is_some() => {
+                let what = "canceling authentication due to timeout";
+                End::Fatal(SqlError::new(SqlState::QUERY_CANCELED, what))
+            }
             None => {
                 let what = "timed out waiting for the startup packet";
                 End::Fatal(SqlError::new(SqlState::PROTOCOL_VIOLATION, what))
             }
         };
-        part(&mut wire, end).await;
+        if let End::Fatal(error) = &end {
+            self.audit.record(attempt, &arrival, Err(error), &self.clock);
+        }
+        let _ = self.clock.timeout(LAST_WORDS, part(&mut wire, end)).await;
         None
     }
 }
@@ -251,7 +290,8 @@ impl From<std::io::Error> for End {
 /// Sends the FATAL error, if any, on a best-effort basis.
 async fn part<T: AsyncRead + AsyncWrite + Unpin + Send>(wire: &mut Wire<T>, end: End) {
     let End::Fatal(error) = end else { return };
-    tracing::debug!(%error, "connection ended");
+    // The message may quote a client's text, so it is escaped.
+    tracing::debug!(state = error.state.0, error = ?error.message, "connection ended");
     backend::error_response(&mut wire.writer.out, Severity::Fatal, &error);
     // It may be gone already.
     let _ = wire.shutdown().await;

@@ -1,10 +1,11 @@
-//! The beginning of a connection: encryption refused, version agreed on, session opened.
+//! The start of a connection: negotiates the version, authenticates and opens the session.
 
 use sql::error::{SqlError, SqlState};
 use sql::session::TxnStatus;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::login::{Arrival, Attempt, authenticate};
 use super::{End, Server, violation};
 use crate::pg::cancel::{KEY_BYTES, LONG_KEY_BYTES, Registration};
 use crate::pg::codec::backend;
@@ -19,6 +20,8 @@ impl<F: SessionFactory> Server<F> {
     pub(super) async fn welcome<T>(
         &self,
         wire: &mut Wire<T>,
+        arrival: &Arrival,
+        attempt: &mut Attempt,
     ) -> Result<Option<AdmittedSession<F::Session>>, End>
     where
         T: AsyncRead + AsyncWrite + Unpin + Send,
@@ -34,9 +37,14 @@ impl<F: SessionFactory> Server<F> {
             backend::negotiate_protocol_version(&mut wire.writer.out, agreed, &unknown);
         }
         let mut startup = read_parameters(&parameters).map_err(End::Fatal)?;
+        attempt.note("user", &startup.user);
+        attempt.note("database", startup.database_name());
+        if let Some(authenticator) = &self.authenticator {
+            authenticate(authenticator, wire, arrival, &startup, attempt).await?;
+        }
         let Ok(permit) = self.sessions.clone().try_acquire_owned() else {
-            // too_many_connections
-            let error = SqlError::new(SqlState("53300"), "sorry, too many clients already");
+            let error =
+                SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already");
             return Err(End::Fatal(error));
         };
         let key_bytes = if agreed >= 2 { LONG_KEY_BYTES } else { KEY_BYTES };

@@ -1,6 +1,8 @@
-//! TCP keepalive for SQL clients. Without it, a client whose machine dies keeps its locks for ever.
+//! A SQL client's socket. It limits the input before login, and applies TCP keepalive afterwards.
+//! Without keepalive, a client whose machine dies keeps its locks for ever.
 
-use std::io;
+use std::io::{self, IoSlice};
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -14,19 +16,39 @@ use tokio::sync::watch;
 /// The largest values that Linux accepts.
 const TIME_MAX: Duration = Duration::from_secs(32_767);
 const PROBES_MAX: u32 = 127;
+/// Input that is read before login, including the TLS handshake.
+const LOGIN_BYTES: usize = 64 << 10;
 
 /// A client's socket, whose options follow the session's settings.
 pub(super) struct ClientSocket {
     io: TcpStream,
+    /// The rest of `LOGIN_BYTES`, or `None` after login.
+    allowance: Option<usize>,
     settings: Option<watch::Receiver<Keepalive>>,
 }
 
 impl ClientSocket {
-    pub(super) fn new(io: TcpStream, mut settings: Option<watch::Receiver<Keepalive>>) -> Self {
+    pub(super) fn new(io: TcpStream) -> Self {
+        ClientSocket { io, allowance: Some(LOGIN_BYTES), settings: None }
+    }
+
+    /// Waits for the next byte without consuming it. Returns `None` at the end of the stream.
+    pub(super) async fn peek_byte(&self) -> io::Result<Option<u8>> {
+        let mut byte = [0];
+        Ok((self.io.peek(&mut byte).await? > 0).then_some(byte[0]))
+    }
+
+    /// Lifts the input limit and moves the socket to the current runtime.
+    pub(super) fn begin_session(
+        &mut self,
+        mut settings: Option<watch::Receiver<Keepalive>>,
+    ) -> io::Result<()> {
+        // A TLS stream only lends its socket, so register a duplicate and drop the original.
+        self.io = TcpStream::from_std(self.io.as_fd().try_clone_to_owned()?.into())?;
         settings.iter_mut().for_each(watch::Receiver::mark_changed);
-        let mut socket = ClientSocket { io, settings };
-        socket.follow_settings();
-        socket
+        (self.allowance, self.settings) = (None, settings);
+        self.follow_settings();
+        Ok(())
     }
 
     fn follow_settings(&mut self) {
@@ -56,7 +78,15 @@ impl AsyncRead for ClientSocket {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_read(cx, buf)
+        if self.allowance == Some(0) {
+            return Poll::Ready(Err(io::Error::other("too much input before login")));
+        }
+        let before = buf.filled().len();
+        let polled = Pin::new(&mut self.io).poll_read(cx, buf);
+        if let Some(allowance) = &mut self.allowance {
+            *allowance = allowance.saturating_sub(buf.filled().len() - before);
+        }
+        polled
     }
 }
 
@@ -69,6 +99,16 @@ impl AsyncWrite for ClientSocket {
         // The session publishes changes just before ReadyForQuery is written.
         self.follow_settings();
         Pin::new(&mut self.io).poll_write(cx, buf)
+    }
+
+    /// Lets rustls send several records with one system call.
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.follow_settings();
+        Pin::new(&mut self.io).poll_write_vectored(cx, bufs)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

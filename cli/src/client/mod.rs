@@ -1,20 +1,27 @@
 //! A simple query protocol client built on `postgres-protocol`. The shell shows command tags,
 //! notices and every error field, which drivers hide.
 
-use std::net::SocketAddr;
+mod config;
+mod connect;
+mod connection_string;
+mod password;
+mod tls;
 
-use anyhow::{Context, anyhow, bail};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use anyhow::{anyhow, bail};
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator;
 use postgres_protocol::message::backend::{ErrorFields, Message};
 use postgres_protocol::message::frontend::{self, CopyData};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio_postgres::config::{ChannelBinding, Config, Host, SslMode};
 
-const DEFAULT_PORT: u16 = 26_257;
-const DEFAULT_USER: &str = "root";
-const DEFAULT_DATABASE: &str = "defaultdb";
+pub(crate) use config::Config;
+pub(crate) use connect::connect;
+pub(crate) use password::prompt as prompt_password;
+
 /// How much of a COPY is sent at once.
 const COPY_BYTES: usize = 64 << 10;
 
@@ -69,9 +76,12 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
 
 /// A connection.
 pub(crate) struct Client {
-    stream: TcpStream,
+    stream: tls::Stream,
     input: BytesMut,
     address: SocketAddr,
+    /// The server's name and the settings, for cancel requests.
+    host: String,
+    config: Arc<Config>,
     key: (i32, i32),
     /// The database name, for the prompt.
     pub database: String,
@@ -81,77 +91,6 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Connects to the first host of a URL that answers.
-    pub(crate) async fn connect(url: &str) -> anyhow::Result<Client> {
-        let config: Config = url.parse().with_context(|| format!("cannot read the URL {url}"))?;
-        refuse_clear_text(&config)?;
-        let ports = config.get_ports();
-        let mut failure = anyhow!("the URL {url} names no host");
-        for (index, host) in config.get_hosts().iter().enumerate() {
-            let Host::Tcp(host) = host else {
-                failure = anyhow!("Unix-domain sockets are not supported");
-                continue;
-            };
-            let port = ports.get(index).or(ports.first()).copied();
-            // The parser fills in PostgreSQL's port where the URL has none.
-            let port = port.unwrap_or(DEFAULT_PORT);
-            let name = format!("{host}:{port}");
-            match TcpStream::connect((host.as_str(), port)).await {
-                Ok(stream) => return Client::start(stream, &config).await,
-                Err(error) => failure = anyhow!(error).context(format!("cannot connect to {name}")),
-            }
-        }
-        Err(failure)
-    }
-
-    async fn start(stream: TcpStream, config: &Config) -> anyhow::Result<Client> {
-        stream.set_nodelay(true)?;
-        let user = config.get_user().unwrap_or(DEFAULT_USER);
-        let database = config.get_dbname().unwrap_or(DEFAULT_DATABASE).to_owned();
-        let application = config.get_application_name().unwrap_or("meridian sql");
-        let mut parameters = vec![
-            ("user", user),
-            ("database", &database),
-            ("application_name", application),
-            ("client_encoding", "UTF8"),
-        ];
-        parameters.extend(config.get_options().map(|options| ("options", options)));
-        let mut startup = BytesMut::new();
-        frontend::startup_message(parameters, &mut startup)?;
-        let mut client = Client {
-            address: stream.peer_addr()?,
-            stream,
-            input: BytesMut::new(),
-            key: (0, 0),
-            database: database.clone(),
-            version: String::new(),
-            status: b'I',
-        };
-        client.stream.write_all(&startup).await?;
-        loop {
-            match client.message().await? {
-                Message::AuthenticationOk | Message::NoticeResponse(_) => {}
-                Message::ParameterStatus(body) => {
-                    if body.name()? == "server_version" {
-                        client.version = body.value()?.to_owned();
-                    }
-                }
-                Message::BackendKeyData(body) => {
-                    client.key = (body.process_id(), body.secret_key())
-                }
-                Message::ReadyForQuery(body) => {
-                    client.status = body.status();
-                    return Ok(client);
-                }
-                Message::ErrorResponse(body) => {
-                    let report = report(body.fields())?;
-                    bail!("{} (SQLSTATE {})", report.message, report.code);
-                }
-                _ => bail!("the server requires an unsupported authentication method"),
-            }
-        }
-    }
-
     /// Runs the statements in `text`. `data` supplies the lines of a COPY FROM STDIN, then `None`.
     pub(crate) async fn query(
         &mut self,
@@ -161,7 +100,7 @@ impl Client {
     ) -> Result<(), Failure> {
         let mut out = BytesMut::new();
         frontend::query(text, &mut out)?;
-        self.stream.write_all(&out).await?;
+        self.send(&mut out).await?;
         let mut outcome = Ok(());
         loop {
             match self.message().await? {
@@ -225,24 +164,32 @@ impl Client {
                 }
             }
             if out.len() > COPY_BYTES {
-                self.stream.write_all_buf(&mut out).await?;
+                self.send(&mut out).await?;
             }
         }
-        Ok(self.stream.write_all_buf(&mut out).await?)
+        self.send(&mut out).await
     }
 
     /// Returns a future that cancels the running statement over a separate connection.
     pub(crate) fn canceller(&self) -> impl Future<Output = anyhow::Result<()>> + use<> {
         let (address, key) = (self.address, self.key);
+        let (host, config) = (self.host.clone(), self.config.clone());
         async move {
-            let mut stream = TcpStream::connect(address).await?;
+            let socket = TcpStream::connect(address).await?;
+            let mut stream = tls::negotiate(socket, &host, &config).await?;
             let mut out = BytesMut::new();
             frontend::cancel_request(key.0, key.1, &mut out);
             stream.write_all(&out).await?;
+            stream.flush().await?;
             // The server closes the connection after reading the request.
             let _ = stream.read(&mut [0]).await?;
             Ok(())
         }
+    }
+
+    async fn send(&mut self, out: &mut BytesMut) -> anyhow::Result<()> {
+        self.stream.write_all_buf(out).await?;
+        Ok(self.stream.flush().await?)
     }
 
     async fn message(&mut self) -> anyhow::Result<Message> {
@@ -251,24 +198,13 @@ impl Client {
                 return Ok(message);
             }
             self.input.reserve(16 << 10);
-            if self.stream.read_buf(&mut self.input).await? == 0 {
-                bail!("the server has closed the connection");
+            match self.stream.read_buf(&mut self.input).await {
+                Ok(1..) => {}
+                Err(error) if error.kind() != std::io::ErrorKind::UnexpectedEof => bail!(error),
+                _ => bail!("the server has closed the connection"),
             }
         }
     }
-}
-
-/// Rejects URLs that require TLS, which the shell does not support.
-fn refuse_clear_text(config: &Config) -> anyhow::Result<()> {
-    let wanted = match (config.get_ssl_mode(), config.get_channel_binding()) {
-        (SslMode::Disable | SslMode::Prefer, ChannelBinding::Disable | ChannelBinding::Prefer) => {
-            return Ok(());
-        }
-        (SslMode::Require, _) => "sslmode=require",
-        (_, ChannelBinding::Require) => "channel_binding=require",
-        _ => "an unsupported encryption mode",
-    };
-    bail!("the URL asks for {wanted}, and this shell has no TLS: nothing was sent in the clear")
 }
 
 fn report(mut fields: ErrorFields<'_>) -> anyhow::Result<Report> {

@@ -1,0 +1,241 @@
+//! Connection settings. Each comes from the URL, else from its `PG*` variable, else a default.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+
+use super::connection_string::{self, Parameters};
+
+const DEFAULT_PORT: u16 = 26_257;
+/// The port of a URL that names a host but no port.
+const URL_PORT: u16 = 5_432;
+
+/// The parameters and their environment variables.
+const VARIABLES: [(&str, &str); 16] = [
+    ("application_name", "PGAPPNAME"),
+    ("channel_binding", "PGCHANNELBINDING"),
+    ("connect_timeout", "PGCONNECT_TIMEOUT"),
+    ("dbname", "PGDATABASE"),
+    ("host", "PGHOST"),
+    ("hostaddr", "PGHOSTADDR"),
+    ("options", "PGOPTIONS"),
+    ("passfile", "PGPASSFILE"),
+    ("password", "PGPASSWORD"),
+    ("port", "PGPORT"),
+    ("sslcert", "PGSSLCERT"),
+    ("sslkey", "PGSSLKEY"),
+    ("sslmode", "PGSSLMODE"),
+    ("sslnegotiation", "PGSSLNEGOTIATION"),
+    ("sslrootcert", "PGSSLROOTCERT"),
+    ("user", "PGUSER"),
+];
+
+/// Parameters that are accepted without effect, so that an application's URL can be reused.
+const IGNORED: &str = "keepalives keepalives_count keepalives_idle keepalives_interval \
+    keepalives_retries load_balance_hosts target_session_attrs tcp_user_timeout";
+
+/// Values of `sslmode`, weakest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum SslMode {
+    Disable,
+    Prefer,
+    Require,
+    VerifyCa,
+    VerifyFull,
+}
+
+/// Values of `channel_binding`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Binding {
+    Disable,
+    Prefer,
+    Require,
+}
+
+/// A server to try.
+#[derive(Clone)]
+pub(super) struct Server {
+    /// The name that the certificate and the password file must match.
+    pub host: String,
+    /// The name or address to dial.
+    pub address: String,
+    pub port: u16,
+}
+
+/// Validated connection settings.
+#[derive(Clone)]
+pub(crate) struct Config {
+    parameters: Parameters,
+    home: Option<PathBuf>,
+    pub(super) servers: Vec<Server>,
+    pub(super) ssl_mode: SslMode,
+    pub(super) binding: Binding,
+    /// Start TLS without an SSLRequest.
+    pub(super) is_direct: bool,
+    pub(super) timeout: Option<Duration>,
+    /// Session settings from the environment.
+    pub(super) settings: Vec<(&'static str, String)>,
+    /// Ask for a missing password on the terminal.
+    pub may_prompt: bool,
+}
+
+impl Config {
+    /// Reads a connection string, which may be empty. `variable` looks up the environment.
+    pub(crate) fn new(
+        url: &str,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> anyhow::Result<Self> {
+        let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
+        let mut parameters =
+            connection_string::parse(url).and_then(check_names).context("cannot read the URL")?;
+        let has_host = parameters.contains_key("host");
+        let has_authority =
+            connection_string::strip_scheme(url).is_some_and(|rest| !rest.contains("host="));
+        for (name, source) in VARIABLES {
+            // The environment must not redirect a URL that names its host.
+            if let Some(value) = variable(source).filter(|_| name != "hostaddr" || !has_host) {
+                parameters.entry(name.to_owned()).or_insert(value);
+            }
+        }
+        let modes = [
+            ("prefer", SslMode::Prefer),
+            ("disable", SslMode::Disable),
+            ("allow", SslMode::Prefer),
+            ("require", SslMode::Require),
+            ("verify-ca", SslMode::VerifyCa),
+            ("verify-full", SslMode::VerifyFull),
+        ];
+        let bindings = [
+            ("prefer", Binding::Prefer),
+            ("disable", Binding::Disable),
+            ("require", Binding::Require),
+        ];
+        let ssl_mode = choice(&parameters, "sslmode", &modes)?;
+        let direct =
+            choice(&parameters, "sslnegotiation", &[("postgres", false), ("direct", true)])?;
+        let seconds = parameters.get("connect_timeout").map_or(Ok(0), |text| text.trim().parse());
+        let seconds: i32 = seconds.context("invalid connect_timeout")?;
+        let settings = [("TimeZone", "PGTZ"), ("DateStyle", "PGDATESTYLE")].into_iter();
+        let port = if has_host && has_authority { URL_PORT } else { DEFAULT_PORT };
+        Ok(Config {
+            servers: servers(&parameters, port)?,
+            ssl_mode,
+            binding: choice(&parameters, "channel_binding", &bindings)?,
+            // Only an SSLRequest lets the client fall back to plaintext.
+            is_direct: direct && ssl_mode >= SslMode::Require,
+            timeout: (seconds > 0).then(|| Duration::from_secs(seconds.unsigned_abs().into())),
+            settings: settings
+                .filter_map(|(name, source)| Some((name, variable(source)?)))
+                .collect(),
+            home: variable("HOME").map(PathBuf::from),
+            parameters,
+            may_prompt: false,
+        })
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.parameters.get(name).map(String::as_str)
+    }
+
+    pub(super) fn user(&self) -> &str {
+        self.get("user").unwrap_or(node::sessions::USER)
+    }
+
+    pub(super) fn database(&self) -> &str {
+        self.get("dbname").unwrap_or(node::sessions::DATABASE)
+    }
+
+    /// Returns the file that a parameter names, or `default` in the home directory if it exists.
+    pub(super) fn file(&self, name: &str, default: &str) -> Option<PathBuf> {
+        let default = || Some(self.home.as_ref()?.join(default)).filter(|path| path.exists());
+        self.get(name).map(PathBuf::from).or_else(default)
+    }
+}
+
+fn check_names(parameters: Parameters) -> anyhow::Result<Parameters> {
+    for name in parameters.keys() {
+        let mut known = VARIABLES.iter().map(|(name, _)| *name).chain(IGNORED.split(' '));
+        // A mistyped URL reads as one long name, which may contain the password.
+        let is_word = name.chars().all(|c| c.is_ascii_alphabetic() || c == '_');
+        ensure!(is_word, "expected postgresql://... or name=value pairs");
+        ensure!(known.any(|known| known == name), "unknown parameter \"{name}\"");
+    }
+    Ok(parameters)
+}
+
+/// Reads a parameter with fixed values. The first is the default.
+fn choice<T: Copy>(parameters: &Parameters, name: &str, all: &[(&str, T)]) -> anyhow::Result<T> {
+    let given = parameters.get(name);
+    match all.iter().find(|(text, _)| given.is_none_or(|given| given == text)) {
+        Some((_, value)) => Ok(*value),
+        None => {
+            let names: Vec<_> = all.iter().map(|(text, _)| *text).collect();
+            bail!("invalid {name}: expected one of {}", names.join(", "))
+        }
+    }
+}
+
+fn servers(parameters: &Parameters, default_port: u16) -> anyhow::Result<Vec<Server>> {
+    let list = |name: &str| -> Option<Vec<&str>> {
+        Some(parameters.get(name)?.split(',').map(str::trim).collect())
+    };
+    let hosts = list("host").or_else(|| list("hostaddr")).unwrap_or_else(|| vec!["127.0.0.1"]);
+    let (addresses, ports) =
+        (list("hostaddr").unwrap_or_default(), list("port").unwrap_or_default());
+    let server = |(index, host): (usize, &str)| {
+        let port = ports.get(index).or(ports.first()).filter(|port| !port.is_empty());
+        let port = port.map_or(Ok(default_port), |port| port.parse());
+        let address = addresses.get(index).copied().filter(|address| !address.is_empty());
+        Ok(Server {
+            host: host.to_owned(),
+            address: address.unwrap_or(host).to_owned(),
+            port: port.context("invalid port in the URL or PGPORT")?,
+        })
+    };
+    hosts.into_iter().enumerate().map(server).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn target(url: &str, variables: &[(&str, &str)]) -> String {
+        let variable =
+            |name: &str| Some(variables.iter().find(|pair| pair.0 == name)?.1.to_owned());
+        let config = Config::new(url, variable).unwrap();
+        let servers = config.servers.iter().map(|at| format!("{}:{}", at.address, at.port));
+        let (servers, password) =
+            (servers.collect::<Vec<_>>(), config.get("password").unwrap_or(""));
+        format!("{}:{password}@{}/{}", config.user(), servers.join(","), config.database())
+    }
+
+    #[test]
+    fn the_url_precedes_variables_which_precede_defaults() {
+        assert_eq!(target("", &[]), "root:@127.0.0.1:26257/defaultdb");
+        assert_eq!(target("postgres://a,[::1]:7/d", &[]), "root:@a:5432,::1:7/d");
+        assert_eq!(target(r"host = a password='x \' y' dbname=d", &[]), "root:x ' y@a:26257/d");
+        let variables =
+            [("PGHOSTADDR", "::1"), ("PGPORT", "1"), ("PGUSER", "u"), ("PGPASSWORD", "p")];
+        assert_eq!(target("", &variables), "u:p@::1:1/defaultdb");
+        assert_eq!(
+            target("postgresql://v:a%3F@b/@a:2/d?keepalives=1", &variables),
+            "v:a?@b/@a:2/d"
+        );
+    }
+
+    #[test]
+    fn errors_do_not_repeat_the_password() {
+        for url in [
+            "postgresql://u:secret@a/d?sslmode=strict",
+            "postgresql://u:secret@a/d?sslcrl=x",
+            "postgresql://u:secret",
+            "postgresql://u:x?secret@a/d?sslmode=require",
+            "postgre://u:secret@a/d?sslmode=require",
+            "password='secret",
+        ] {
+            let error = format!("{:#}", Config::new(url, |_| None).err().unwrap());
+            assert!(!error.contains("secret"), "{error}");
+        }
+    }
+}

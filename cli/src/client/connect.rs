@@ -1,0 +1,173 @@
+//! Opens a connection: chooses a server, negotiates TLS and logs in.
+
+use std::sync::Arc;
+
+use anyhow::{Context, anyhow, bail, ensure};
+use bytes::BytesMut;
+use fallible_iterator::FallibleIterator;
+use postgres_protocol::authentication::sasl::{
+    ChannelBinding, SCRAM_SHA_256, SCRAM_SHA_256_PLUS, ScramSha256,
+};
+use postgres_protocol::message::backend::Message;
+use postgres_protocol::message::frontend;
+use tokio::net::TcpStream;
+
+use super::config::{Binding, Config, Server};
+use super::password::{self, Password};
+use super::{Client, report, tls};
+
+const UNBOUND: &str = "channel_binding=require, but the server does not use channel binding";
+
+/// Connects to the first server that answers.
+pub(crate) async fn connect(config: Config) -> anyhow::Result<Client> {
+    let config = Arc::new(config);
+    let mut failure = anyhow!("the URL names no host");
+    for server in &config.servers {
+        match dial(&config, server).await {
+            Ok(socket) => return log_in(socket, &config, server).await,
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+async fn dial(config: &Config, server: &Server) -> anyhow::Result<TcpStream> {
+    let Server { address, port, .. } = server;
+    ensure!(!address.starts_with('/'), "Unix-domain sockets are not supported: {address}");
+    let socket = async { Ok(TcpStream::connect((address.as_str(), *port)).await?) };
+    in_time(config, socket).await.with_context(|| format!("cannot connect to {address}:{port}"))
+}
+
+async fn in_time<T>(
+    config: &Config,
+    step: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<T> {
+    match config.timeout {
+        Some(limit) => {
+            tokio::time::timeout(limit, step).await.context("connect_timeout expired")?
+        }
+        None => step.await,
+    }
+}
+
+async fn log_in(
+    socket: TcpStream,
+    config: &Arc<Config>,
+    server: &Server,
+) -> anyhow::Result<Client> {
+    let attempt = start(socket, config, server, || password::find(config, server));
+    if let Some(client) = in_time(config, Box::pin(attempt)).await? {
+        return Ok(client);
+    }
+    let user = config.user();
+    let missing =
+        || format!("user \"{user}\" needs a password: use PGPASSWORD, ~/.pgpass or the URL");
+    let label = format!("Password for user {user}: ");
+    let typed = if config.may_prompt { super::prompt_password(&label)? } else { None };
+    let typed = Password::from(typed.with_context(missing)?.as_str());
+    // The server does not wait for a person to type, so this needs a new connection.
+    let attempt = start(dial(config, server).await?, config, server, || Some(typed));
+    in_time(config, Box::pin(attempt)).await?.with_context(missing)
+}
+
+/// Runs the startup exchange. Returns `None` if the server asks for a password and there is none.
+async fn start(
+    socket: TcpStream,
+    config: &Arc<Config>,
+    server: &Server,
+    password: impl FnOnce() -> Option<Password>,
+) -> anyhow::Result<Option<Client>> {
+    let mut client = Client {
+        address: socket.peer_addr()?,
+        stream: tls::negotiate(socket, &server.host, config).await?,
+        host: server.host.clone(),
+        config: config.clone(),
+        input: BytesMut::new(),
+        key: (0, 0),
+        database: config.database().to_owned(),
+        version: String::new(),
+        status: b'I',
+    };
+    client.send(&mut startup_message(config)?).await?;
+    match reply(&mut client).await? {
+        Message::AuthenticationOk => ensure!(config.binding != Binding::Require, UNBOUND),
+        Message::AuthenticationSasl(body) => {
+            let offers_plus = body.mechanisms().any(|name| Ok(name == SCRAM_SHA_256_PLUS))?;
+            let Some(Password { bytes, origin }) = password() else { return Ok(None) };
+            scram(&mut client, &bytes, offers_plus).await.map_err(|error| match origin {
+                Some(origin) => error.context(format!("with the password from {origin}")),
+                None => error,
+            })?;
+        }
+        _ => bail!("the server requires an unsupported authentication method"),
+    }
+    loop {
+        match reply(&mut client).await? {
+            Message::ParameterStatus(body) if body.name()? == "server_version" => {
+                client.version = body.value()?.to_owned();
+            }
+            Message::BackendKeyData(body) => client.key = (body.process_id(), body.secret_key()),
+            Message::ReadyForQuery(body) => {
+                client.status = body.status();
+                return Ok(Some(client));
+            }
+            _ => {}
+        }
+    }
+}
+
+fn startup_message(config: &Config) -> anyhow::Result<BytesMut> {
+    let mut parameters = vec![
+        ("user", config.user()),
+        ("database", config.database()),
+        ("application_name", config.get("application_name").unwrap_or("meridian sql")),
+        ("client_encoding", "UTF8"),
+    ];
+    parameters.extend(config.get("options").map(|options| ("options", options)));
+    parameters.extend(config.settings.iter().map(|(name, value)| (*name, value.as_str())));
+    let mut out = BytesMut::new();
+    frontend::startup_message(parameters, &mut out)?;
+    Ok(out)
+}
+
+/// Proves the password, and requires the server to prove that it has the verifier.
+async fn scram(client: &mut Client, password: &[u8], offers_plus: bool) -> anyhow::Result<()> {
+    let wanted = client.config.binding;
+    let data = tls::channel_binding(&client.stream).filter(|_| wanted != Binding::Disable);
+    let (mechanism, binding) = match data {
+        Some(data) if offers_plus => {
+            (SCRAM_SHA_256_PLUS, ChannelBinding::tls_server_end_point(data))
+        }
+        _ if wanted == Binding::Require => bail!(UNBOUND),
+        Some(_) => (SCRAM_SHA_256, ChannelBinding::unrequested()),
+        None => (SCRAM_SHA_256, ChannelBinding::unsupported()),
+    };
+    let (mut exchange, mut out) = (ScramSha256::new(password, binding), BytesMut::new());
+    frontend::sasl_initial_response(mechanism, exchange.message(), &mut out)?;
+    client.send(&mut out).await?;
+    let Message::AuthenticationSaslContinue(challenge) = reply(client).await? else {
+        bail!("the server sent no SCRAM challenge");
+    };
+    exchange.update(challenge.data())?;
+    frontend::sasl_response(exchange.message(), &mut out)?;
+    client.send(&mut out).await?;
+    let Message::AuthenticationSaslFinal(signature) = reply(client).await? else {
+        bail!("the server sent no SCRAM signature");
+    };
+    Ok(exchange.finish(signature.data())?)
+}
+
+/// Reads the next startup message. Skips notices and fails on an error.
+async fn reply(client: &mut Client) -> anyhow::Result<Message> {
+    loop {
+        match client.message().await? {
+            Message::NoticeResponse(_) => {}
+            Message::ErrorResponse(body) => {
+                let report = report(body.fields())?;
+                let hint = report.hint.map(|hint| format!("\nHINT: {hint}")).unwrap_or_default();
+                bail!("{} (SQLSTATE {}){hint}", report.message, report.code);
+            }
+            message => return Ok(message),
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Authenticates a connection and records the attempt.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use kv::clock::Clock;
+use sql::auth::audit::{AuditEvent, AuditLog};
+use sql::auth::rules::{Connection, Method};
+use sql::auth::scram::{self, Exchange};
+use sql::error::SqlError;
+use sql::session::{Addresses, TlsInfo};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::{End, violation};
+use crate::auth::{Authenticator, Requirement};
+use crate::pg::codec::sasl;
+use crate::pg::session::Startup;
+use crate::pg::wire::Wire;
+
+/// Failed logins that are recorded per window. Anyone can cause them, so without a limit a flood
+/// would quickly rotate other events out of the log.
+const FAILURES_RECORDED: u64 = 1_000;
+const FAILURE_WINDOW: Duration = Duration::from_secs(60);
+/// Bytes that are recorded of a name that an unauthenticated client chose.
+const NAME_BYTES: usize = 128;
+
+/// What the listener knows about a new connection.
+#[derive(Default)]
+pub struct Arrival {
+    /// The socket's endpoints.
+    pub addresses: Option<Addresses>,
+    /// The TLS session, if the connection is encrypted.
+    pub tls: Option<Arc<TlsInfo>>,
+    /// The `tls-server-end-point` data of the certificate that this connection saw.
+    pub channel_binding: Option<Vec<u8>>,
+    /// The role in the client's verified certificate.
+    pub certified_role: Option<String>,
+    /// Bytes that the listener has already read. Empty if the connection is encrypted.
+    pub received: BytesMut,
+    /// The part of the startup timeout that is already spent.
+    pub elapsed: Duration,
+}
+
+/// The audit record of a login, filled in as it proceeds.
+#[derive(Default)]
+pub(super) struct Attempt(Vec<(&'static str, String)>);
+
+impl Attempt {
+    pub(super) fn note(&mut self, field: &'static str, value: &str) {
+        self.0.push((field, value[..value.floor_char_boundary(NAME_BYTES)].to_owned()));
+    }
+}
+
+/// Runs the exchange that the rules require, up to but excluding AuthenticationOk.
+pub(super) async fn authenticate<T: AsyncRead + AsyncWrite + Unpin + Send>(
+    authenticator: &Authenticator,
+    wire: &mut Wire<T>,
+    arrival: &Arrival,
+    startup: &Startup,
+    attempt: &mut Attempt,
+) -> Result<(), End> {
+    let connection = Connection {
+        role: &startup.user,
+        database: startup.database_name(),
+        // A socket without a peer address is already closed.
+        address: arrival.addresses.ok_or(End::Gone)?.client.ip(),
+        is_encrypted: arrival.tls.is_some(),
+    };
+    let required = authenticator.requirement(&connection, arrival.certified_role.as_deref()).await;
+    let required = required.inspect_err(|error| attempt.note("reason", &error.message));
+    let credential = match required.map_err(End::Fatal)? {
+        Requirement::Password(credential) => credential,
+        Requirement::Satisfied(method) => {
+            attempt.note("method", method.name());
+            return Ok(());
+        }
+    };
+    attempt.note("method", Method::Scram.name());
+    let binding = arrival.channel_binding.as_deref();
+    sasl::offer(&mut wire.writer.out, scram::mechanisms(binding));
+    let (mechanism, first) = sasl::initial_response(response(wire).await?).map_err(End::Fatal)?;
+    let (verifier, nonce) = (credential.verifier.clone(), authenticator.nonce());
+    let exchange =
+        Exchange::begin(verifier, &mechanism, &first, binding, &nonce).map_err(End::Fatal)?;
+    attempt.note("mechanism", &mechanism);
+    sasl::challenge(&mut wire.writer.out, exchange.challenge());
+    let signature = exchange.finish(&response(wire).await?).map_err(End::Fatal)?;
+    if let Err(refusal) = authenticator.judge(&connection, &credential, signature.is_some()) {
+        attempt.note("reason", refusal.reason);
+        return Err(End::Fatal(refusal.error));
+    }
+    sasl::outcome(&mut wire.writer.out, &signature.unwrap_or_default());
+    Ok(())
+}
+
+/// Sends the pending request and reads the client's SASL response.
+async fn response<T: AsyncRead + AsyncWrite + Unpin + Send>(
+    wire: &mut Wire<T>,
+) -> Result<Bytes, End> {
+    wire.writer.flush().await;
+    // Check the tag before reading the body, because other messages may be megabytes long.
+    match wire.reader.next_tag().await? {
+        Some(b'p') => Ok(wire.reader.frame().await?.ok_or(End::Gone)?.body),
+        Some(b'X') | None => Err(End::Gone),
+        Some(_) => Err(End::Fatal(violation("expected a SASL response"))),
+    }
+}
+
+/// Writes logins to the audit log.
+#[derive(Default)]
+pub(super) struct LoginAudit {
+    log: AuditLog,
+    failures: Mutex<Failures>,
+}
+
+#[derive(Default)]
+struct Failures {
+    window_end: Duration,
+    recorded: u64,
+    omitted: u64,
+}
+
+impl LoginAudit {
+    pub(super) fn new(log: AuditLog) -> Self {
+        LoginAudit { log, failures: Mutex::default() }
+    }
+
+    /// Records a login with its session ID or error. Skips a connection that named no role.
+    pub(super) fn record(
+        &self,
+        attempt: Attempt,
+        arrival: &Arrival,
+        result: Result<u32, &SqlError>,
+        clock: &Clock,
+    ) {
+        if !self.log.is_enabled()
+            || attempt.0.is_empty()
+            || !self.admits(result.is_err(), clock.monotonic())
+        {
+            return;
+        }
+        let mut event = AuditEvent::new("login");
+        for (field, value) in attempt.0 {
+            event = event.with(field, value);
+        }
+        if let Some(addresses) = arrival.addresses {
+            event = event.with("client", addresses.client);
+        }
+        event = event.with("tls", arrival.tls.as_ref().map_or("none", |tls| tls.version));
+        self.log.record(match result {
+            Ok(session) => event.with("session", session).with("outcome", "success"),
+            Err(error) => event.with("outcome", "failure").with("sqlstate", error.state.0),
+        });
+    }
+
+    /// Applies the limit on recorded failures, and reports those that the last window omitted.
+    fn admits(&self, is_failure: bool, now: Duration) -> bool {
+        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        if now >= failures.window_end {
+            if failures.omitted > 0 {
+                self.log.record(AuditEvent::new("omitted_logins").with("count", failures.omitted));
+            }
+            *failures = Failures { window_end: now + FAILURE_WINDOW, recorded: 0, omitted: 0 };
+        }
+        if is_failure && failures.recorded == FAILURES_RECORDED {
+            failures.omitted += 1;
+            return false;
+        }
+        failures.recorded += u64::from(is_failure);
+        true
+    }
+}

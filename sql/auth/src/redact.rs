@@ -1,0 +1,194 @@
+//! Keeps role passwords out of displayed statements and errors.
+//!
+//! The text may be invalid or truncated, or may build a statement in a string. This module
+//! therefore has its own tolerant scanner, and prefers hiding too much to hiding too little.
+
+use std::borrow::Cow;
+
+use sql_values::error::SqlError;
+
+use crate::verifier;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Literal,
+    Comment,
+    Space,
+    Other,
+}
+
+/// Returns whether SQL text may contain a role's password or verifier.
+pub fn may_contain_password(text: &str) -> bool {
+    // This pass also reads the words inside literals, which covers dynamic SQL.
+    let (mut previous, mut names_role) = ("", false);
+    for word in text.split(|c| !is_word(c)).filter(|word| !word.is_empty()) {
+        if names_role && is_any(word, &["password", "identified"]) {
+            return true;
+        }
+        names_role |= begins_role_statement(previous, word);
+        previous = word;
+    }
+    // This pass skips comments, and finds statements in which one of the keywords is misspelled.
+    let (mut previous, mut in_options) = ("", false);
+    for (kind, token) in tokens(text) {
+        match kind {
+            Kind::Space | Kind::Comment => continue,
+            Kind::Literal if is_any(previous, &["password"]) => return true,
+            Kind::Literal if in_options && !is_any(previous, &["until"]) => return true,
+            _ if is_any(token, &["set", ";"]) => in_options = false,
+            _ => in_options |= begins_role_statement(previous, token),
+        }
+        previous = token;
+    }
+    text.contains(verifier::PREFIX)
+}
+
+/// Masks the literals and drops the comments of a statement that may contain a password. The time
+/// of VALID UNTIL stays.
+pub fn statement(text: &str) -> Cow<'_, str> {
+    if !may_contain_password(text) {
+        return Cow::Borrowed(text);
+    }
+    let (mut masked, mut previous) = (String::new(), "");
+    for (kind, token) in tokens(text) {
+        masked.push_str(match kind {
+            Kind::Literal if !is_any(previous, &["until"]) => "'********'",
+            Kind::Comment => " ",
+            _ => token,
+        });
+        if kind != Kind::Space {
+            previous = token;
+        }
+    }
+    Cow::Owned(masked)
+}
+
+/// Removes quoted source text from an error if `statement` or the error's context may contain a
+/// password. The position stays.
+pub fn error(mut error: SqlError, statement: &str) -> SqlError {
+    let context = error.object.as_ref().and_then(|object| object.context.as_deref());
+    let quotation = error.message.find(" at or near ");
+    let quotes_source = context.is_some() || quotation.is_some();
+    if quotes_source && context.into_iter().chain([statement]).any(may_contain_password) {
+        error.message.truncate(quotation.unwrap_or(error.message.len()));
+        if let Some(object) = &mut error.object {
+            object.context = None;
+        }
+    }
+    error
+}
+
+fn begins_role_statement(first: &str, second: &str) -> bool {
+    is_any(first, &["create", "alter"]) && is_any(second, &["role", "user", "group"])
+}
+
+fn is_any(word: &str, keywords: &[&str]) -> bool {
+    keywords.iter().any(|keyword| word.eq_ignore_ascii_case(keyword))
+}
+
+fn is_word(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_' || !c.is_ascii() && !c.is_whitespace()
+}
+
+/// Splits the whole text into tokens. An unterminated token extends to the end.
+fn tokens(mut rest: &str) -> impl Iterator<Item = (Kind, &str)> {
+    // The continuation of an `E'...'` literal on the next line has escapes too.
+    let mut has_escapes = false;
+    std::iter::from_fn(move || {
+        let first = rest.chars().next()?;
+        let (kind, length) = match rest.as_bytes() {
+            [b'e' | b'E', b'\'', ..] => {
+                has_escapes = true;
+                (Kind::Literal, quoted_end(rest, 1, true))
+            }
+            [b'u' | b'U', b'&', b'\'', ..] => (Kind::Literal, quoted_end(rest, 2, false)),
+            [b'\'', ..] => (Kind::Literal, quoted_end(rest, 0, has_escapes)),
+            [b'"', ..] => (Kind::Other, quoted_end(rest, 0, false)),
+            [b'-', b'-', ..] => (Kind::Comment, rest.find(['\n', '\r'])),
+            [b'/', b'*', ..] => (Kind::Comment, comment_end(rest.as_bytes())),
+            [b'$', ..] => match dollar_tag(rest) {
+                Some(tag) => {
+                    (Kind::Literal, rest[tag.len()..].find(tag).map(|at| at + 2 * tag.len()))
+                }
+                None => (Kind::Other, Some(1)),
+            },
+            _ if first.is_whitespace() => (Kind::Space, Some(first.len_utf8())),
+            _ if is_word(first) => (Kind::Other, rest.find(|c| !is_word(c) && c != '$')),
+            _ => (Kind::Other, Some(first.len_utf8())),
+        };
+        has_escapes &= kind != Kind::Other;
+        let (token, after) = rest.split_at(length.unwrap_or(rest.len()));
+        rest = after;
+        Some((kind, token))
+    })
+}
+
+/// Returns the end of the quoted token whose opening quote is at `open`.
+fn quoted_end(text: &str, open: usize, has_escapes: bool) -> Option<usize> {
+    let (bytes, mut at) = (text.as_bytes(), open + 1);
+    let quote = bytes[open];
+    loop {
+        at += match *bytes.get(at)? {
+            b'\\' if has_escapes => 2,
+            byte if byte != quote => 1,
+            _ if bytes.get(at + 1) == Some(&quote) => 2,
+            _ => return Some(at + 1),
+        };
+    }
+}
+
+fn comment_end(text: &[u8]) -> Option<usize> {
+    let (mut depth, mut at) = (1, 2);
+    while depth > 0 {
+        (depth, at) = match text.get(at..at + 2)? {
+            b"/*" => (depth + 1, at + 2),
+            b"*/" => (depth - 1, at + 2),
+            _ => (depth, at + 1),
+        };
+    }
+    Some(at)
+}
+
+/// Returns the `$tag$` at the start of `text`.
+fn dollar_tag(text: &str) -> Option<&str> {
+    let end = 1 + text[1..].find(|c| !is_word(c))?;
+    text[end..].starts_with('$').then(|| &text[..=end])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_spelling_or_truncation_shows_the_password() {
+        for text in [
+            "CREATE ROLE a PASSWORD 'zz''zz' LOGIN",
+            "alter/* it's /* x */ */user \"a'\" encrypted password/**/E'zz\\'zz'\n'zz\\'zz'",
+            "ALTER ROLE a$b$ PASSWORD $é$zz$$zz$é$ -- zz",
+            "ALTER ROLE a PASSWORD U&'zz'",
+            "ALTER ROLE a PASWORD 'zz'",
+            "ALTR ROLE a PASSWORD 'zz'",
+            "DO $$BEGIN EXECUTE format('ALTER ROLE a PASSWORD %L', 'zz'); END$$",
+            "SELECT 1 FROM pg_shadow WHERE passwd = 'SCRAM-SHA-256$4096:zz'",
+        ] {
+            for prefix in (0..=text.len()).filter_map(|end| text.get(..end)) {
+                assert!(!statement(prefix).contains('z'), "{}", statement(prefix));
+            }
+        }
+    }
+
+    #[test]
+    fn other_options_and_statements_stay_readable() {
+        assert_eq!(
+            statement("ALTER ROLE a PASSWORD 'zz' SUPERUSER VALID UNTIL '2030-01-01'"),
+            "ALTER ROLE a PASSWORD '********' SUPERUSER VALID UNTIL '2030-01-01'"
+        );
+        for text in [
+            "CREATE TABLE \"user\" (role text DEFAULT 'x', password text)",
+            "ALTER ROLE a SET search_path = 'x'",
+            "CREATE ROLE a VALID UNTIL 'infinity'; SELECT 'x'",
+        ] {
+            assert!(!may_contain_password(text), "{text}");
+        }
+    }
+}
