@@ -16,6 +16,7 @@
 //! | Crate | Contents |
 //! |---|---|
 //! | `sql-values` | types, values, errors; memory, work and stack limits |
+//! | `sql-auth` | password verifiers, SCRAM, access rules, redaction, audit events |
 //! | `sql-catalog` | descriptors and function metadata: data and interfaces |
 //! | `sql-functions` | function implementations |
 //! | `sql-parse` | text to syntax trees |
@@ -37,9 +38,11 @@ pub mod session;
 /// The parts of the catalog that the node and the test harness use.
 pub mod catalog {
     pub use sql_catalog::descriptor;
+    pub use sql_schema::store::roles_now;
     pub use sql_schema::{decode_table, is_readable};
 }
 
+pub use sql_auth as auth;
 pub use sql_exec::row;
 pub use sql_plan as plan;
 pub use sql_values::{error, interrupt, memory, stack, types};

@@ -9,12 +9,13 @@ use crate::source::{Source, sources};
 use crate::uses::{module_of, paths};
 
 /// The workspace crates to check.
-const CRATES: [&str; 18] = [
+const CRATES: [&str; 19] = [
     "kv",
     "txn",
     "node",
     "jepsen-style-tests",
     "sql",
+    "sql/auth",
     "sql/values",
     "sql/catalog",
     "sql/functions",

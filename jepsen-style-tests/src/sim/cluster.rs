@@ -546,6 +546,7 @@ fn live(
             ..NodeReport::default()
         },
         placement: growth.map(|growth| growth.policy.clone()),
+        audit: node::audit::AuditLog::default(),
     };
     let node = Node::start(env, config, store_engine, log)?;
     if let Some(tap) = tap {

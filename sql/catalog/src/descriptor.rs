@@ -5,6 +5,7 @@ pub mod definition;
 pub mod family;
 pub mod foreign_key;
 pub mod layout;
+pub mod logins;
 pub mod rights;
 pub mod roles;
 pub mod routine;

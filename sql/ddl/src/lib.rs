@@ -44,6 +44,7 @@ mod objects;
 
 mod cascade;
 
+pub use access::login::set_initial_root_password;
 pub use changer::SchemaChanger;
 pub use dispatch::{changes_schemas, run, runs_alone};
 pub use jobs::backfill::{complete_job, revert_job, validate_batch, write_batch};

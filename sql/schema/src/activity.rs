@@ -47,6 +47,30 @@ pub trait Remote: Send + Sync {
     fn end(&self);
     /// Returns the endpoints of a network connection.
     fn addresses(&self) -> Option<Addresses>;
+    /// Returns the TLS session of an encrypted connection.
+    fn tls(&self) -> Option<&TlsInfo>;
+}
+
+/// A TLS session, as `pg_stat_ssl` shows it.
+pub struct TlsInfo {
+    /// The protocol version.
+    pub version: &'static str,
+    /// The cipher suite's IANA name.
+    pub cipher: String,
+    /// The cipher's key length.
+    pub bits: i32,
+    /// The client's verified certificate.
+    pub client: Option<ClientCertificate>,
+}
+
+/// The identifying fields of a client certificate.
+pub struct ClientCertificate {
+    /// The subject's distinguished name.
+    pub subject: String,
+    /// The issuer's distinguished name.
+    pub issuer: String,
+    /// The serial number in decimal.
+    pub serial: String,
 }
 
 /// A session, as others see it. Times are microseconds since 2000.
@@ -124,6 +148,11 @@ impl Activities {
     pub fn find(&self, number: i32) -> Option<Activity> {
         let own = open(&self.0).get(&number)?.clone();
         Some(open(&own).clone())
+    }
+
+    /// Counts the local sessions that satisfy `condition`.
+    pub fn count(&self, condition: impl Fn(&Activity) -> bool) -> usize {
+        open(&self.0).values().filter(|own| condition(&open(own))).count()
     }
 
     /// Terminates all local sessions in `database`.

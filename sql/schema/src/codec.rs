@@ -3,6 +3,7 @@
 mod family;
 mod index;
 mod layout;
+mod logins;
 mod rights;
 mod routine;
 mod trigger;

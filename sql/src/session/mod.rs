@@ -19,6 +19,7 @@
 //!   writes (`cursor`).
 
 mod as_of;
+mod audit;
 mod buffer;
 mod control;
 mod copy_binary;
@@ -33,6 +34,7 @@ mod notify;
 mod portal;
 mod reply;
 mod retry;
+mod root_password;
 mod row_buffer;
 mod statement;
 
@@ -40,6 +42,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sql_auth::audit::AuditLog;
+use sql_auth::redact;
 use sql_catalog::function::Generator;
 use sql_ddl::SchemaChanger;
 use sql_parse::{Parsed, Script};
@@ -68,8 +72,9 @@ pub use extended::Value;
 pub use job::resume_jobs;
 pub use portal::Description;
 pub use retry::MAX_SCOPE_ATTEMPTS;
+pub use root_password::set_initial_root_password;
 pub use sql_exec::sink::{Notice, ResultSink};
-pub use sql_schema::activity::{Addresses, Remote};
+pub use sql_schema::activity::{Addresses, ClientCertificate, Remote, TlsInfo};
 pub use sql_statement::context::authority::{Login, login};
 pub use sql_statement::engine::SqlEngine;
 pub use sql_statement::notify::Notification;
@@ -127,6 +132,7 @@ pub struct Session {
     number: i32,
     /// The `pg_stat_activity` entry, if the session has a connection ID.
     activity_entry: Option<ActivityEntry>,
+    audit: audit::SessionAudit,
     settings: Settings,
     /// The stored defaults could not be read yet.
     lacks_defaults: bool,
@@ -185,6 +191,7 @@ impl Session {
             activity_entry: None,
             settings,
             lacks_defaults: false,
+            audit: audit::SessionAudit::default(),
             sequences: SessionSequences::default(),
             generator: Generator::default(),
             temporary: None,
@@ -203,6 +210,12 @@ impl Session {
             retry: RetryState::default(),
             text_len: 0,
         })
+    }
+
+    /// Records the session's DDL, role and privilege statements in `log`.
+    pub fn with_audit(mut self, log: AuditLog) -> Session {
+        self.audit.log = log;
+        self
     }
 
     /// Sets the login role.
@@ -341,6 +354,7 @@ impl Session {
     fn script(&self, text: &str) -> SqlResult<Script> {
         self.foresee_long(text)?;
         Script::read(text, &self.engine.memory.statement(usize::MAX))
+            .map_err(|error| redact::error(error, text))
     }
 
     /// Accounts for parsing and binding in advance. They cannot be interrupted, but other sessions
@@ -433,6 +447,8 @@ impl Session {
     /// Handles an error: rolls back an implicit transaction or marks a block as failed (T2 and
     /// T4 of `sql_statement::context::transaction`).
     fn failed(&mut self, error: SqlError) -> SqlError {
+        let error = redact::error(error, "");
+        self.audit.failed(&error);
         self.interrupt.set_timeout(None);
         self.settling = false;
         self.copy = None;
@@ -467,6 +483,7 @@ impl Session {
 
     /// Resets transaction-scoped state. Returns the parameter changes to report.
     fn end_transaction(&mut self, committed: bool) -> Vec<(String, String)> {
+        self.audit.end_transaction(committed);
         self.state = State::Idle;
         self.schema_locks.clear();
         self.advisory.roll_back(None);
@@ -510,7 +527,11 @@ impl Session {
         open.txn.set_commit_wait(self.settings.present().commit_wait);
         // If the commit fails, dropping these cancels the jobs in case it applied after all.
         let jobs = job::PendingJob::all(&self.engine, &mut open.jobs);
+        self.audit.may_have_committed = true;
         let result = open.commit().await;
+        self.audit.may_have_committed = result
+            .as_ref()
+            .is_err_and(|error| error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN);
         drop(commits);
         if let Ok(ts) = &result {
             self.retry.commits += 1;

@@ -16,7 +16,7 @@ use super::cursor::plpgsql;
 use super::portal::{self, check_same, current_of, gives_rows, listing};
 use super::reply::text_rows;
 use super::retry::{Attempts, CHANGE_LOCK_TIMEOUT};
-use super::{Mode, Session, Step, as_of, control};
+use super::{Mode, Session, Step, as_of, audit, control};
 
 impl Session {
     /// Runs a statement.
@@ -80,6 +80,7 @@ impl Session {
         }
         sink.text_style(self.settings.present().style);
         self.note_statement(&parsed.text);
+        audit::begin_statement(self, parsed);
         as_of::find_time(self, parsed).await?;
         self.note_side_effects(&parsed.statement);
         let mut attempts = Attempts::for_statement(self, &parsed.statement);
@@ -101,6 +102,8 @@ impl Session {
                         open.statements += 1;
                         open.end_statement();
                     }
+                    let is_committed = matches!(self.state, State::Idle);
+                    audit::end_statement(self, is_committed);
                     self.settle_locks().await;
                     return Ok(step);
                 }
@@ -109,7 +112,7 @@ impl Session {
             if !attempts.restart_statement(self, &error, true, sink).await? {
                 // Send the notices raised before the failure.
                 self.tell_notices(sink)?;
-                return Err(error);
+                return Err(sql_auth::redact::error(error, &parsed.text));
             }
             sink.discard();
             attempts.back_off(&self.engine.env).await;

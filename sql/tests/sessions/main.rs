@@ -15,6 +15,7 @@ mod indexed;
 mod jobs;
 mod locks;
 mod parameters;
+mod passwords;
 mod schema;
 mod scripts;
 mod sequences;

@@ -29,6 +29,10 @@ states! {
     INVALID_NAME = "42602";
     /// The user is not allowed to connect.
     INVALID_AUTHORIZATION_SPECIFICATION = "28000";
+    /// Password authentication failed.
+    INVALID_PASSWORD = "28P01";
+    /// The node cannot accept sessions at the moment.
+    CANNOT_CONNECT_NOW = "57P03";
     /// A write in a read-only transaction.
     READ_ONLY_SQL_TRANSACTION = "25006";
     /// The feature is not supported.
@@ -231,6 +235,8 @@ states! {
     WRONG_OBJECT_TYPE = "42809";
     /// More memory than the statement may have.
     OUT_OF_MEMORY = "53200";
+    /// A connection limit is reached.
+    TOO_MANY_CONNECTIONS = "53300";
     /// An implementation limit was exceeded.
     PROGRAM_LIMIT_EXCEEDED = "54000";
     /// More columns than a table or index may have.

@@ -5,6 +5,7 @@
 
 pub mod error;
 pub mod identifier;
+pub mod secret;
 pub mod stack;
 
 pub mod encoding;

@@ -4,14 +4,14 @@
 //!   Sessions lease it, so a revocation is in effect once it commits.
 //! - A2. With INHERIT, a role has the privileges of the roles it belongs to. It can always SET ROLE
 //!   to them. A superuser has all privileges.
-//! - A3. The bootstrap role is not stored. A client with an unknown user name connects as that
-//!   role.
+//! - A3. The bootstrap role is not stored, except for its login settings.
 //! - A4. A session views the descriptor relative to its database ([`Roles::seen_from`]). Other
 //!   databases' entries are in `elsewhere`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::database::{Database, DatabaseId};
+use super::logins::Logins;
 use super::rights::{BOOTSTRAP_ROLE, EVERYBODY, Grant, Privileges, Rights, Securable};
 use super::{ColumnId, DescriptorKind, TableDescriptor, TableId};
 
@@ -115,6 +115,8 @@ pub struct Roles {
     pub elsewhere: BTreeMap<DatabaseId, DatabaseRights>,
     /// The defaults of settings, for all roles and databases.
     pub settings: Vec<StoredSetting>,
+    /// Passwords, connection limits and access rules.
+    pub logins: Logins,
 }
 
 /// One database's privileges. Mirrors the fields of [`Roles`] with the same names.

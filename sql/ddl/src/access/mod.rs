@@ -1,6 +1,7 @@
 //! Roles, ownership and privileges.
 
 mod grant;
+pub(crate) mod login;
 pub(crate) mod owner;
 mod rights;
 mod role;

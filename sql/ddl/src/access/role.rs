@@ -1,7 +1,7 @@
 //! CREATE ROLE, ALTER ROLE, DROP ROLE.
 
 use sql_catalog::descriptor::TableDescriptor;
-use sql_catalog::descriptor::rights::Rights;
+use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights};
 use sql_catalog::descriptor::roles::{DATABASE_OWNER, Membership, ROLES, Role, RoleOptions, Roles};
 use sql_parse::{AlterRole, AlterRoleAction, CreateRole, DropRole, RoleSpec};
 use sql_schema::level::Level;
@@ -9,6 +9,7 @@ use sql_schema::store::descriptors_of;
 use sql_statement::context::authority::{denied, name_in_errors, noun};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
+use super::login::set_role_login;
 use crate::changer::{Done, Run, SchemaChanger};
 use crate::errors::notice;
 use crate::object_address::shown;
@@ -59,7 +60,7 @@ impl Run for CreateRole {
                 Ok(())
             })
             .await?;
-        Ok((Self::NAME.into(), Vec::new()))
+        Ok((Self::NAME.into(), set_role_login(changer, oid, &self.said.login).await?))
     }
 }
 
@@ -68,13 +69,30 @@ impl Run for AlterRole {
 
     async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
         let role = changer.role_of(&self.role).await?;
+        if let AlterRoleAction::Options(attributes, login) = &self.action {
+            let is_own_password = role == changer.cx.current_role.role
+                && role != DATABASE_OWNER
+                && login.password.is_some()
+                && attributes.is_empty()
+                && !login.has_limits();
+            // The bootstrap role has every attribute, and pg_dumpall restates them.
+            let is_bootstrap = role == BOOTSTRAP_ROLE && attributes.iter().all(|(_, is_on)| *is_on);
+            if is_bootstrap {
+                changer
+                    .cx
+                    .check_superuser("alter superuser roles or change superuser attribute")?;
+            }
+            if is_own_password || is_bootstrap {
+                return Ok((Self::NAME.into(), set_role_login(changer, role, login).await?));
+            }
+        }
         let table = changer.cx.roles().await?;
         let roles = table.as_ref().and_then(|table| table.roles());
         let Some(known) = roles.and_then(|roles| roles.role(role)).cloned() else {
             return Err(SqlError::unsupported("changing the role that a cluster begins with"));
         };
         let mut options = known.options;
-        if let AlterRoleAction::Options(said) = &self.action {
+        if let AlterRoleAction::Options(said, _) = &self.action {
             set_options(&mut options, said);
         }
         check_may_make_roles(changer, &options, "alter").await?;
@@ -83,7 +101,8 @@ impl Run for AlterRole {
         }
         let mut notices = Vec::new();
         match &self.action {
-            AlterRoleAction::Options(_) => {
+            AlterRoleAction::Options(_, login) => {
+                notices = set_role_login(changer, role, login).await?;
                 changer
                     .change_roles(|roles| {
                         let found = roles.roles.iter_mut().find(|known| known.oid == role);
@@ -162,6 +181,11 @@ impl Run for DropRole {
                 );
                 return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text));
             }
+            let table = changer.cx.roles().await?;
+            let known = table.as_ref().and_then(|table| table.roles()?.role(role));
+            if known.is_some_and(|known| known.options.superuser) {
+                changer.cx.check_superuser("drop superusers")?;
+            }
             // Waits for schema changes that may be giving the role something.
             let open = &mut *changer.cx.open;
             open.catalog
@@ -185,6 +209,7 @@ impl Run for DropRole {
                     !doomed.contains(&known.role) && !doomed.contains(&known.member)
                 };
                 roles.members.retain(stays);
+                roles.logins.roles.retain(|role, _| !doomed.contains(role));
                 roles
                     .settings
                     .retain(|known| known.role.is_none_or(|role| !doomed.contains(&role)));

@@ -17,6 +17,7 @@ use sql_statement::context::authority::denied;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 
+use crate::access::login::set_database_limit;
 use crate::changer::{Done, Run, SchemaChanger};
 use crate::errors::{notice, undefined_object};
 
@@ -72,6 +73,7 @@ impl Run for CreateDatabase {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
         new.id = DatabaseId(changer.cx.open.catalog.allocate(1).await?);
+        set_database_limit(changer, new.id, &self.options).await?;
         databases::put(&mut changer.cx.open.txn, &new)?;
         confine_first_zone(changer).await?;
         Ok((Self::NAME.into(), notices))
@@ -98,8 +100,8 @@ fn apply(database: &mut Database, option: &DatabaseOption) -> SqlResult<()> {
     match name.as_str() {
         "allow_connections" => database.allows_connections = truth(true)?,
         "is_template" => database.is_template = truth(false)?,
-        "connection_limit" if value.as_deref().is_none_or(|limit| limit == "-1") => {}
-        "connection_limit" => return Err(SqlError::unsupported("CONNECTION LIMIT")),
+        // The roles descriptor stores this option.
+        "connection_limit" => {}
         _ => {
             let text = format!("option \"{name}\" not recognized");
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(*position));
@@ -158,10 +160,13 @@ impl Run for DropDatabase {
         let roles = table.as_ref().and_then(|table| table.roles());
         let is_its = |setting: &StoredSetting| setting.database == Some(database.id);
         if roles.is_some_and(|roles| {
-            roles.elsewhere.contains_key(&database.id) || roles.settings.iter().any(is_its)
+            roles.elsewhere.contains_key(&database.id)
+                || roles.logins.database_limits.contains_key(&database.id)
+                || roles.settings.iter().any(is_its)
         }) {
             let forgotten = changer.change_roles(|roles| {
                 roles.settings.retain(|setting| !is_its(setting));
+                roles.logins.database_limits.remove(&database.id);
                 Ok(roles.elsewhere.remove(&database.id))
             });
             forgotten.await?;
@@ -219,6 +224,7 @@ impl Run for AlterDatabase {
             }
             AlterDatabaseAction::Options(options) => {
                 options.iter().try_for_each(|option| apply(&mut new, option))?;
+                set_database_limit(changer, old.id, options).await?;
                 if !new.allows_connections && old.id == changer.cx.session.engine.database {
                     let text = "cannot disallow connections for current database";
                     return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));

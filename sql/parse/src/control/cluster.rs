@@ -1,4 +1,4 @@
-//! SHOW CLUSTER, SHOW JOBS.
+//! SHOW CLUSTER, SHOW JOBS and `SHOW hba_rules`.
 
 use sql_values::error::SqlResult;
 
@@ -28,5 +28,15 @@ impl ShowJobs {
             return Ok(Some(ShowJobs { only: None }));
         }
         Ok(job(cursor)?.map(|id| ShowJobs { only: Some(id) }))
+    }
+}
+
+/// `SHOW hba_rules`.
+#[derive(Clone, Copy, Debug)]
+pub struct ShowHbaRules;
+
+impl ShowHbaRules {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
+        Ok((cursor.eat("hba_rules") && cursor.at_end()).then_some(ShowHbaRules))
     }
 }

@@ -44,6 +44,7 @@ macro_rules! controls {
             ShowRanges: "show";
             ShowCluster: "show";
             ShowJobs: "show";
+            ShowHbaRules: "show";
             ShowZone: "show";
             Show: "show";
             Reset: "reset";

@@ -18,6 +18,11 @@ pub struct LoginSpec {
 }
 
 impl LoginSpec {
+    /// Returns whether VALID UNTIL or CONNECTION LIMIT is specified.
+    pub fn has_limits(&self) -> bool {
+        self.valid_until.is_some() || self.connection_limit.is_some()
+    }
+
     /// Parses one option. Returns false if none is next.
     pub(super) fn parse_option(&mut self, cursor: &mut Cursor<'_>) -> SqlResult<bool> {
         let position = cursor.position();

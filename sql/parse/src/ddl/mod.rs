@@ -21,6 +21,7 @@ mod grant;
 mod identity;
 pub(crate) mod job;
 mod like;
+mod login;
 mod partition;
 mod persistence;
 mod range;
@@ -65,6 +66,7 @@ pub use grant::{
 pub use identity::{Generated, IdentityChange};
 pub use job::{CancelJob, PauseJob, ResumeJob};
 pub use like::{Like, LikePart};
+pub use login::{LoginSpec, SetHbaRules};
 pub use partition::{PartitionBound, PartitionBy, PartitionEdge, PartitionKeyPart, PartitionOf};
 pub use persistence::{CommitAction, PersistenceSpec, TEMPORARY_SCHEMA};
 pub use range::NewRange;
@@ -137,6 +139,7 @@ macro_rules! changes {
             AlterRoleSettings: "alter";
             AlterRole: "alter";
             DropRole: "drop";
+            SetHbaRules: "alter";
             DefaultPrivileges: "alter";
             Grant: "grant";
             Revoke: "revoke";

@@ -2,6 +2,7 @@
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
+use super::login::LoginSpec;
 use crate::cursor::Cursor;
 
 /// A reference to a role.
@@ -37,6 +38,8 @@ pub struct RoleOptionsSpec {
     pub within: Vec<RoleSpec>,
     /// ROLE and ADMIN: the members to add. True for ADMIN.
     pub members: Vec<(RoleSpec, bool)>,
+    /// PASSWORD, VALID UNTIL and CONNECTION LIMIT.
+    pub login: LoginSpec,
 }
 
 /// CREATE ROLE.
@@ -63,7 +66,7 @@ pub struct AlterRole {
 #[derive(Clone, Debug)]
 pub enum AlterRoleAction {
     /// Changes role attributes.
-    Options(Vec<(&'static str, bool)>),
+    Options(Vec<(&'static str, bool)>, LoginSpec),
     /// RENAME TO.
     Rename(String),
     /// ALTER GROUP … ADD USER, or DROP USER.
@@ -134,19 +137,9 @@ fn said(cursor: &mut Cursor<'_>) -> SqlResult<RoleOptionsSpec> {
             said.members.extend(roles(cursor)?.into_iter().map(|role| (role, false)));
         } else if cursor.eat("admin") {
             said.members.extend(roles(cursor)?.into_iter().map(|role| (role, true)));
-        } else if cursor.eat("password null") || cursor.eat("encrypted password null") {
-            // Roles have no passwords, so there is nothing to clear.
-        } else if cursor.is("password") || cursor.is("encrypted") {
-            return Err(SqlError::unsupported("a role's PASSWORD"));
-        } else if cursor.eat("valid until") {
-            return Err(SqlError::unsupported("VALID UNTIL of a role"));
-        } else if cursor.eat("connection limit") {
-            if cursor.number().as_deref() != Some("-1") {
-                return Err(SqlError::unsupported("CONNECTION LIMIT of a role"));
-            }
         } else if cursor.eat("sysid") {
             cursor.number().ok_or_else(|| cursor.error())?;
-        } else {
+        } else if !said.login.parse_option(cursor)? {
             return Err(cursor.error());
         }
     }
@@ -191,7 +184,7 @@ impl AlterRole {
             if !said.within.is_empty() || !said.members.is_empty() {
                 return Err(cursor.error());
             }
-            AlterRoleAction::Options(said.options)
+            AlterRoleAction::Options(said.options, said.login)
         };
         Ok(Some(AlterRole { role, action }))
     }

@@ -8,6 +8,7 @@ use sql_catalog::descriptor::roles::{
 };
 use sql_values::error::SqlResult;
 
+use super::logins::{StoredLogins, decode_logins, encode_logins};
 use super::{number_of, numbered};
 
 /// A grant.
@@ -132,6 +133,9 @@ pub(super) struct StoredRoles {
     /// Since version 17.
     #[prost(message, repeated, tag = "130")]
     settings: Vec<Setting>,
+    /// Behind the authentication gate.
+    #[prost(message, optional, tag = "131")]
+    logins: Option<StoredLogins>,
 }
 
 /// The default of a setting.
@@ -267,6 +271,7 @@ pub(super) fn encode_roles(roles: &Roles) -> StoredRoles {
         defaults: roles.defaults.iter().map(default).collect(),
         elsewhere: roles.elsewhere.iter().map(elsewhere).collect(),
         settings: roles.settings.iter().cloned().map(encode_setting).collect(),
+        logins: encode_logins(&roles.logins),
     }
 }
 
@@ -310,6 +315,7 @@ pub(super) fn decode_roles(people: StoredRoles) -> SqlResult<Roles> {
     Ok(Roles {
         here: DatabaseId::FIRST,
         settings: people.settings.into_iter().map(decode_setting).collect(),
+        logins: people.logins.map(decode_logins).unwrap_or_default(),
         elsewhere: people.elsewhere.into_iter().map(elsewhere).collect::<SqlResult<_>>()?,
         roles: people.roles.into_iter().map(role).collect(),
         members: people.members.into_iter().map(member).collect(),

@@ -2,6 +2,7 @@
 //! [`sql_parse::controls`] must implement `Run`, or the crate does not compile.
 
 mod cluster;
+mod hba_rules;
 mod jobs;
 mod maintenance;
 mod notification;

@@ -36,6 +36,9 @@ pub struct Login {
     role: u32,
     /// The role bypasses privilege checks.
     pub is_superuser: bool,
+    /// The CONNECTION LIMIT of the role and of the database.
+    role_limit: Option<u32>,
+    database_limit: Option<u32>,
 }
 
 impl Login {
@@ -49,9 +52,23 @@ impl Login {
         Ok(())
     }
 
+    /// Fails with 53300 if the role or the database has reached its limit of sessions on this node.
+    pub fn check_limits(&self, engine: &SqlEngine, role: &str, database: &str) -> SqlResult<()> {
+        let of_role = || engine.activities.count(|other| other.role == self.role);
+        let of_database = || engine.activities.count(|other| other.database.0 == engine.database);
+        let (kind, name) = match (self.role_limit, self.database_limit) {
+            _ if self.is_superuser => return Ok(()),
+            (Some(limit), _) if of_role() >= limit as usize => ("role", role),
+            (_, Some(limit)) if of_database() >= limit as usize => ("database", database),
+            _ => return Ok(()),
+        };
+        let text = format!("too many connections for {kind} \"{name}\"");
+        Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, text))
+    }
+
     /// Creates a login for background work on behalf of `role`.
     pub fn on_behalf_of(role: u32) -> Login {
-        Login { role, is_superuser: false }
+        Login { role, is_superuser: false, role_limit: None, database_limit: None }
     }
 }
 
@@ -96,7 +113,8 @@ impl LoginIdentity {
         self.role
     }
 
-    pub(crate) fn name(&self) -> &str {
+    /// Returns the name that the client logged in with.
+    pub fn name(&self) -> &str {
         &self.name
     }
 
@@ -131,7 +149,13 @@ pub async fn login(
         let text = format!("permission denied for database \"{database}\"");
         return Err(denied(text).detail("User does not have CONNECT privilege."));
     }
-    Ok((Login { role, is_superuser: authority.is_superuser }, engine))
+    let login = Login {
+        role,
+        is_superuser: authority.is_superuser,
+        role_limit: roles.logins.of_role(role).connection_limit,
+        database_limit: roles.logins.database_limits.get(&engine.database).copied(),
+    };
+    Ok((login, engine))
 }
 
 impl SessionIdentity<'_> {

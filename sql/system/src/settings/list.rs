@@ -208,6 +208,7 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("parallel_leader_participation", "on", Kind::Bool),
     known("parallel_setup_cost", "1000", COST),
     known("parallel_tuple_cost", "0.1", COST),
+    known("password_encryption", "scram-sha-256", Kind::OneOf(&["scram-sha-256"])),
     known(
         "plan_cache_mode",
         "auto",

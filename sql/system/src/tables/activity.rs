@@ -41,7 +41,7 @@ impl SystemTables<'_> {
                 ("wait_event_type", waits.map_or(Datum::Null, |(kind, _)| text(kind))),
                 ("wait_event", waits.map_or(Datum::Null, |(_, event)| text(event))),
                 ("state", text(of_it.doing.name())),
-                ("query", text(of_it.query)),
+                ("query", text(sql_auth::redact::statement(&of_it.query))),
                 ("backend_type", text("client backend")),
             ];
             rows.add(&[&known[..], &shown].concat());

@@ -10,6 +10,7 @@ pub mod operator_classes;
 mod relations;
 mod roles;
 mod routines;
+mod security;
 mod sequences;
 mod session_objects;
 mod statistics;
@@ -207,6 +208,8 @@ impl VirtualTables for SystemTables<'_> {
         }
         match table.schema.as_str() {
             "information_schema" => information_schema::rows(&mut rows, ctx)?,
+            _ if table.name == "pg_stat_ssl" => security::tls_sessions(self, &mut rows)?,
+            _ if table.name == "pg_hba_file_rules" => security::hba_rules(self, &mut rows)?,
             _ if self.statistics(&mut rows, ctx)? => {}
             _ if self.relations(&mut rows, ctx)? || self.sequences(&mut rows, ctx)? => {}
             _ => self.objects(&mut rows, ctx)?,

@@ -536,6 +536,7 @@ fn zone_labels(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
 
 fn database(rows: &mut Builder<'_>, database: &Database) {
     let rights = rows.known.database(database);
+    let limit = rows.known.roles.logins.database_limits.get(&database.id).copied();
     rows.add(&[
         ("oid", Datum::Oid(database.id.0)),
         ("datname", text(database.name.as_str())),
@@ -545,7 +546,7 @@ fn database(rows: &mut Builder<'_>, database: &Database) {
         ("datlocprovider", letter('c')),
         ("datistemplate", Datum::Bool(database.is_template)),
         ("datallowconn", Datum::Bool(database.allows_connections)),
-        ("datconnlimit", Datum::Int4(-1)),
+        ("datconnlimit", Datum::Int4(limit.map_or(-1, u32::cast_signed))),
         ("dattablespace", Datum::Oid(oids::TABLESPACE)),
         ("datcollate", text("C")),
         ("datctype", text("C")),

@@ -93,6 +93,12 @@ fn role(rows: &mut Builder<'_>, role: &Role) {
         return;
     }
     let config = config(&rows.known.roles, None, Some(role.oid));
+    let settings = rows.known.roles.logins.of_role(role.oid);
+    let password = match sql_catalog::system::is_secret(rows.table) {
+        true => settings.verifier.map_or(Datum::Null, |verifier| text(verifier.0)),
+        false => text("********"),
+    };
+    let valid_until = settings.valid_until.map_or(Datum::Null, Datum::TimestampTz);
     rows.add(&[
         ("rolconfig", config.clone()),
         ("useconfig", config),
@@ -105,7 +111,11 @@ fn role(rows: &mut Builder<'_>, role: &Role) {
         ("rolcanlogin", Datum::Bool(login)),
         ("rolreplication", Datum::Bool(replication)),
         ("rolbypassrls", Datum::Bool(bypass_rls)),
-        ("rolconnlimit", Datum::Int4(-1)),
+        ("rolconnlimit", Datum::Int4(settings.connection_limit.map_or(-1, u32::cast_signed))),
+        ("rolpassword", password.clone()),
+        ("passwd", password),
+        ("rolvaliduntil", valid_until.clone()),
+        ("valuntil", valid_until),
         ("usename", text(role.name.as_str())),
         ("usesysid", Datum::Oid(role.oid)),
         ("usecreatedb", Datum::Bool(create_db)),

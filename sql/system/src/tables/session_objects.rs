@@ -1,5 +1,6 @@
 //! `pg_prepared_statements` and `pg_cursors`.
 
+use sql_auth::redact;
 use sql_values::types::{Datum, SqlType};
 
 use super::{Builder, text};
@@ -49,7 +50,7 @@ impl SessionObjects {
             let types: Vec<Datum> = shown.types.iter().map(|ty| Datum::Oid(ty.oid())).collect();
             rows.add(&[
                 ("name", text(shown.name.as_str())),
-                ("statement", text(shown.text.as_str())),
+                ("statement", text(redact::statement(&shown.text))),
                 ("prepare_time", Datum::TimestampTz(shown.since)),
                 ("parameter_types", Datum::Array(types.into())),
                 ("from_sql", Datum::Bool(shown.from_sql)),
@@ -61,7 +62,7 @@ impl SessionObjects {
         for shown in &self.cursors {
             rows.add(&[
                 ("name", text(shown.name.as_str())),
-                ("statement", text(shown.text.as_str())),
+                ("statement", text(redact::statement(&shown.text))),
                 ("is_holdable", Datum::Bool(shown.hold)),
                 ("is_binary", Datum::Bool(shown.is_binary)),
                 ("is_scrollable", Datum::Bool(shown.scrolls)),
