@@ -52,6 +52,9 @@ const LONG_TESTS: &[Task] = &[
     task("traces", "Compare the trace hashes of two commits: OLD NEW", &["jepsen-style-tests/traces.sh"]),
     task("compare", "Compare the results of random statements", &[BUILD, harness!("compare")]),
     task("fuzz", "Malformed traffic and damaged stores", &[BUILD, harness!("fuzz")]),
+    task("handshakes", "10,000 malformed or slow SQL handshakes", &[
+        "MERIDIAN_HANDSHAKES=10000 cargo test --locked -p meridian --test processes malformed_and_slow -- --nocapture",
+    ]),
     task("shapes", "Very deep, wide and long statements", &[BUILD, harness!("shapes")]),
     task("crash", "Kill a node and verify acknowledged writes", &[BUILD, harness!("crash")]),
     task("migrations", "Random migration histories, compared with PostgreSQL", &[
