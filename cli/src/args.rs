@@ -1,11 +1,15 @@
 //! The command line.
 
+mod security;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args as ClapArgs, Parser, Subcommand};
 use node::real::process::Locality;
 use tracing::level_filters::LevelFilter;
+
+pub(crate) use self::security::{Cert, CertCommand, IssueArgs, OperatorArgs, Secret, SecurityArgs};
 
 /// A distributed SQL database that speaks PostgreSQL's protocol.
 #[derive(Debug, Parser)]
@@ -24,7 +28,8 @@ impl Args {
     pub(crate) fn log(&self) -> LevelFilter {
         let default = match self.command {
             Command::Start(_) | Command::StartSingleNode(_) => LevelFilter::INFO,
-            Command::Debug(_)
+            Command::Cert(_)
+            | Command::Debug(_)
             | Command::Demo(_)
             | Command::Init(_)
             | Command::Node(_)
@@ -46,6 +51,8 @@ pub(crate) enum Command {
     Init(Init),
     /// List, drain and decommission nodes.
     Node(Node),
+    /// Create and list certificates.
+    Cert(Cert),
     /// Open a SQL shell, or run statements.
     Sql(Sql),
     /// Inspect or repair the store of a stopped node.
@@ -97,9 +104,8 @@ pub(crate) struct Node {
     /// The RPC address of any node in the cluster.
     #[arg(long, global = true, value_name = "ADDR", default_value = "127.0.0.1:26357")]
     pub rpc_addr: String,
-    /// Run without encryption or authentication. Required, because no secure mode exists yet.
-    #[arg(long, global = true)]
-    pub insecure: bool,
+    #[command(flatten)]
+    pub operator: OperatorArgs,
     #[command(subcommand)]
     pub command: NodeCommand,
 }
@@ -108,6 +114,12 @@ pub(crate) struct Node {
 pub(crate) enum NodeCommand {
     /// Show the status of all nodes.
     Status,
+    /// Print a new join token.
+    Token {
+        /// How long the token admits nodes.
+        #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_age)]
+        ttl: Duration,
+    },
     /// Move all replicas off a node, then remove it from the cluster permanently.
     Decommission {
         #[command(flatten)]
@@ -259,9 +271,8 @@ pub(crate) struct Start {
     pub audit: AuditArgs,
     #[command(flatten)]
     pub range_options: RangeArgs,
-    /// Run without encryption or authentication. Required, because no secure mode exists yet.
-    #[arg(long)]
-    pub insecure: bool,
+    #[command(flatten)]
+    pub security: SecurityArgs,
 }
 
 #[derive(Debug, ClapArgs)]
@@ -287,9 +298,8 @@ pub(crate) struct StartSingleNode {
     pub audit: AuditArgs,
     #[command(flatten)]
     pub range_options: RangeArgs,
-    /// Run without encryption or authentication. Required, because no secure mode exists yet.
-    #[arg(long)]
-    pub insecure: bool,
+    #[command(flatten)]
+    pub security: SecurityArgs,
 }
 
 #[derive(Debug, ClapArgs)]
@@ -297,9 +307,8 @@ pub(crate) struct Init {
     /// The RPC address of any of the waiting nodes.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:26357")]
     pub rpc_addr: String,
-    /// Run without encryption or authentication. Required, because no secure mode exists yet.
-    #[arg(long)]
-    pub insecure: bool,
+    #[command(flatten)]
+    pub operator: OperatorArgs,
 }
 
 #[derive(Debug, ClapArgs)]

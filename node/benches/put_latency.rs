@@ -29,6 +29,7 @@ use kv::env::Transport;
 use kv::ids::NodeId;
 use kv::rpc::{RaftMessage, RangeRequest, RequestBody, ResponseBody, RpcRequest, RpcResponse};
 use node::inbound::Inbound;
+use node::real::setup::Access;
 use node::real::transport::{ClusterId, RealTransport, TransportConfig};
 use node::real::{RealScope, RealTime, os_rng};
 use tokio::net::TcpListener;
@@ -168,7 +169,7 @@ async fn endpoint(id: u64, scope: &RealScope) -> (Arc<RealTransport>, std::net::
     let transport = RealTransport::new(config, clock, os_rng().unwrap(), scope.handle());
     transport.register(Arc::new(Echo));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = transport.listen(listener).unwrap();
+    let address = transport.listen(listener, Access::default()).unwrap();
     (transport, address)
 }
 

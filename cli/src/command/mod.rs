@@ -1,7 +1,10 @@
 //! One module per subcommand.
 
+pub(crate) mod cert;
+mod credentials;
 pub(crate) mod debug;
 pub(crate) mod demo;
+mod first_login;
 pub(crate) mod init;
 pub(crate) mod node;
 pub(crate) mod sql;
@@ -9,7 +12,7 @@ pub(crate) mod start;
 
 use std::net::SocketAddr;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 
 /// Resolves `host:port`.
 async fn resolve(address: &str) -> anyhow::Result<SocketAddr> {
@@ -17,13 +20,6 @@ async fn resolve(address: &str) -> anyhow::Result<SocketAddr> {
         .await
         .with_context(|| format!("cannot resolve the address {address}"))?;
     found.next().with_context(|| format!("no IP address found for {address}"))
-}
-
-fn insist_on_insecure(insecure: bool) -> anyhow::Result<()> {
-    if !insecure {
-        bail!("--insecure is required: connections are not encrypted");
-    }
-    Ok(())
 }
 
 /// Completes on SIGTERM or Ctrl-C.

@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use node::real::pki::Connector;
 use node::real::rpc::Address;
-use node::real::setup::{Change, NodeInfo, change_node, check_removal, check_stop, node_infos};
+use node::real::setup::{
+    Change, NodeInfo, change_node, check_removal, check_stop, create_token, node_infos,
+};
 use tokio::runtime::Runtime;
 
-use super::insist_on_insecure;
+use super::credentials;
 use crate::args::{Node, NodeCommand};
 
 /// Interval between progress checks.
@@ -20,14 +22,18 @@ const STUCK: Duration = Duration::from_secs(5);
 
 /// Runs the subcommand.
 pub(crate) fn run(runtime: &Runtime, node: Node) -> anyhow::Result<ExitCode> {
-    insist_on_insecure(node.insecure)?;
+    let connector = credentials::for_operator(&node.operator)?;
     runtime.block_on(async {
         let address: Address = node.rpc_addr.parse()?;
-        let tls = None;
+        let tls = connector.as_ref();
         match node.command {
             NodeCommand::Status => {
                 let table = table(&node_infos(address, tls).await?);
                 std::io::stdout().write_all(table.as_bytes())?;
+            }
+            NodeCommand::Token { ttl } => {
+                let token = create_token(address, ttl, tls).await?;
+                writeln!(std::io::stdout(), "{token}")?;
             }
             NodeCommand::Decommission { number, wait } => {
                 decommission(address, number.node, wait, tls).await?

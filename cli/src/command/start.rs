@@ -13,7 +13,8 @@ use node::real::rpc::Address;
 use node::sessions::Sessions;
 use tokio::runtime::Runtime;
 
-use super::{asked_to_end, insist_on_insecure, resolve};
+use super::first_login::FirstLogin;
+use super::{asked_to_end, credentials, resolve};
 use crate::args::{Start, StartSingleNode};
 
 /// Shutdown timeout, longer than the grace period for running statements. A thread blocked on the
@@ -29,7 +30,11 @@ macro_rules! report {
 
 /// Runs a node of a cluster until it is asked to end.
 pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
-    insist_on_insecure(start.insecure)?;
+    let advertised = start.advertise_addr.as_ref().unwrap_or(&start.rpc_addr);
+    let addresses = [&start.sql_addr, advertised, &start.rpc_addr];
+    let addresses = addresses.into_iter().chain(&start.http_addr);
+    let security = credentials::for_node(&start.security, &start.store, addresses.clone())?;
+    let login = FirstLogin::new(security.as_ref(), &start.security, addresses)?;
     runtime.block_on(async {
         let mut join = BTreeSet::new();
         for address in &start.join {
@@ -40,7 +45,8 @@ pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
             None => None,
         };
         let options = ProcessOptions {
-            audit_log: start.audit.path(&start.store, start.insecure),
+            audit_log: start.audit.path(&start.store, start.security.insecure),
+            security,
             store: start.store,
             sql_address: resolve(&start.sql_addr).await?,
             rpc_address: resolve(&start.rpc_addr).await?,
@@ -51,16 +57,20 @@ pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
             files: FileBudget::acquire(1)?,
             range_options: start.range_options.into(),
         };
-        serve(options, start.http_addr.as_deref(), start.sql_memory).await
+        Box::pin(serve(options, login, start.http_addr.as_deref(), start.sql_memory)).await
     })
 }
 
 /// Runs a cluster of one node until it is asked to end.
 pub(crate) fn run_alone(runtime: &Runtime, start: StartSingleNode) -> anyhow::Result<ExitCode> {
-    insist_on_insecure(start.insecure)?;
+    let addresses = [&start.sql_addr, &start.rpc_addr];
+    let addresses = addresses.into_iter().chain(&start.http_addr);
+    let security = credentials::for_node(&start.security, &start.store, addresses.clone())?;
+    let login = FirstLogin::new(security.as_ref(), &start.security, addresses)?;
     runtime.block_on(async {
         let options = ProcessOptions {
-            audit_log: start.audit.path(&start.store, start.insecure),
+            audit_log: start.audit.path(&start.store, start.security.insecure),
+            security,
             store: start.store,
             sql_address: resolve(&start.sql_addr).await?,
             rpc_address: resolve(&start.rpc_addr).await?,
@@ -70,20 +80,30 @@ pub(crate) fn run_alone(runtime: &Runtime, start: StartSingleNode) -> anyhow::Re
             files: FileBudget::acquire(1)?,
             range_options: start.range_options.into(),
         };
-        serve(options, start.http_addr.as_deref(), start.sql_memory).await
+        Box::pin(serve(options, login, start.http_addr.as_deref(), start.sql_memory)).await
     })
 }
 
 async fn serve(
     options: ProcessOptions,
+    login: Option<FirstLogin>,
     http: Option<&str>,
     memory: usize,
 ) -> anyhow::Result<ExitCode> {
     let store = options.store.clone();
+    let security = options.security.clone();
+    let tls = security.as_ref().map(|security| security.tls.clone());
+    if let Some(tls) = &tls {
+        tokio::spawn(tls.clone().maintain());
+    }
     let health = match http {
         Some(address) => {
-            let listen =
-                Health::listen(resolve(address).await?, options.files.side_connections).await;
+            let listen = Health::listen(
+                resolve(address).await?,
+                options.files.side_connections,
+                tls.clone(),
+            )
+            .await;
             Some(listen.with_context(|| format!("cannot listen on {address}"))?)
         }
         None => None,
@@ -100,11 +120,16 @@ async fn serve(
     };
     let env = process.node().node().env();
     report!("meridian node {} is ready", env.node_id);
-    report!("  sql:   {}", url(process.sql_address()));
+    let sql = process.sql_address();
+    report!("  sql:   {}", login.as_ref().map_or_else(|| url(sql), |login| login.url(sql.port())));
     report!("  rpc:   {}", process.rpc_address());
     report!("  store: {}", store.display());
     if let Some(health) = &health {
-        report!("  http:  http://{}/health", health.address());
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        report!("  http:  {scheme}://{}/health", health.address());
+    }
+    if let Some((cluster_id, _)) = tls.and_then(|tls| tls.member()) {
+        report!("  cluster: {cluster_id:016x}");
     }
     let status = tokio::select! {
         biased;
@@ -118,6 +143,15 @@ async fn serve(
         }
         why = process.failed(health.as_ref()) => {
             report!("meridian: the store has stopped: {why}. {}", why.remedy());
+            if let Some(security) = &security
+                && let Err(error) = security.secrets.erase_if_removed(&why)
+            {
+                report!("meridian: cannot delete the keys in the store: {error}");
+            }
+            ExitCode::FAILURE
+        }
+        Some(Err(error)) = async { Some(Box::pin(login.as_ref()?.prepare(&process)).await) } => {
+            report!("meridian: cannot save root's password: {error:#}");
             ExitCode::FAILURE
         }
     };

@@ -78,7 +78,7 @@ impl Drop for Node {
 
 impl Node {
     /// Spawns a node with its log file next to the store.
-    fn spawn(mut command: Command, sql: &str, store: &Path) -> Node {
+    pub(crate) fn spawn(mut command: Command, sql: &str, store: &Path) -> Node {
         let log = store.with_extension("log");
         let stderr = File::options().create(true).append(true).open(&log).unwrap();
         let process = command.stdin(Stdio::null()).stderr(stderr).spawn().unwrap();

@@ -7,12 +7,15 @@
     reason = "processes have real ports, and take real time"
 )]
 
+mod authentication;
 mod bad_input;
+mod certificates;
 mod clients;
 mod debug;
 mod disconnect;
 mod disk;
 mod growth;
+mod handshakes;
 mod harness;
 mod health;
 mod host_names;
@@ -20,6 +23,7 @@ mod kill;
 mod large;
 mod links;
 mod locks;
+mod secure;
 mod shapes;
 mod shell;
 mod sockets;

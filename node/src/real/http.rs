@@ -21,6 +21,8 @@ use tokio::sync::watch;
 
 use super::RealScope;
 use super::guard::GuardedListener;
+use super::https::HttpsListener;
+use super::pki::NodeTls;
 
 /// Whether clients may be sent here.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,8 +44,12 @@ pub struct Health {
 
 impl Health {
     /// Starts the endpoint in the not-ready state. It has its own scope on the current runtime,
-    /// because it starts before the node.
-    pub async fn listen(address: SocketAddr, connections: usize) -> io::Result<Health> {
+    /// because it starts before the node. With `tls`, it serves only HTTPS.
+    pub async fn listen(
+        address: SocketAddr,
+        connections: usize,
+        tls: Option<Arc<NodeTls>>,
+    ) -> io::Result<Health> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
         let (readiness, state) = watch::channel(Readiness::NotReady("starting".into()));
@@ -51,7 +57,11 @@ impl Health {
         let scope = RealScope::new(Handle::current());
         let listener = GuardedListener::new(listener, scope.handle(), connections);
         let server = async move {
-            if let Err(error) = axum::serve(listener, router).await {
+            let served = match tls {
+                Some(tls) => axum::serve(HttpsListener::new(listener, tls), router).await,
+                None => axum::serve(listener, router).await,
+            };
+            if let Err(error) = served {
                 tracing::error!(%error, "the HTTP port is closed");
             }
         };

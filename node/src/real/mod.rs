@@ -12,6 +12,7 @@ mod disk_reads;
 pub mod files;
 mod guard;
 pub mod http;
+mod https;
 pub mod inspect;
 pub mod listener;
 mod members;

@@ -26,7 +26,7 @@ use super::disk_reads::DiskReads;
 use super::files::FileBudget;
 use super::pki::NodeTls;
 use super::rpc::Address;
-use super::setup::{Membership, verify_store};
+use super::setup::{Access, Membership, verify_store};
 use super::transport::{ClusterId, RealTransport, TransportConfig};
 use super::{RealScope, RealTime, WorkRuntime, os_rng};
 use crate::node::{Node, NodeConfig};
@@ -200,7 +200,7 @@ impl RealNode {
         for (peer, address) in options.members {
             transport.set_address(peer, address);
         }
-        transport.listen(listener)?;
+        transport.listen(listener, Access::member(&node))?;
         Ok(RealNode { node, transport, scope, _work: work })
     }
 

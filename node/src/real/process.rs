@@ -26,8 +26,8 @@ use super::node::{RealNode, RealOptions, StartError};
 use super::pki::NodeTls;
 use super::rpc::Address;
 use super::setup::{
-    BUILD, MAX_OFFSET, Member, Membership, SetupError, StoreFile, StoreState, Waiting, look_around,
-    wait_for_membership,
+    Access, BUILD, MAX_OFFSET, Member, Membership, Security, SetupError, StoreFile, StoreState,
+    Waiting, check_mode, look_around, wait_for_membership,
 };
 use super::{audit_file, os_rng, ports};
 use crate::node::{Node, NodeConfig};
@@ -60,6 +60,8 @@ pub struct ProcessOptions {
     pub range_options: RangeOptions,
     /// How many files it may keep open.
     pub files: FileBudget,
+    /// Certificates and tokens. `None` disables TLS and authentication.
+    pub security: Option<Security>,
     /// The audit log's file, or `None` for no audit log.
     pub audit_log: Option<PathBuf>,
 }
@@ -129,9 +131,10 @@ impl<F: SessionFactory> Process<F> {
     ) -> Result<Process<F>, ProcessError> {
         let rng = os_rng()?;
         let mut file = StoreFile::open(&options.store, &*rng)?;
+        check_mode(&mut file, options.security.as_ref(), options.join.is_some())?;
         let audit =
             options.audit_log.as_deref().map(audit_file::open).transpose()?.unwrap_or_default();
-        let tls: Option<Arc<NodeTls>> = None;
+        let tls = options.security.as_ref().map(|security| security.tls.clone());
         let connector = tls.as_ref().map(NodeTls::connector);
         let mut rpc = bind(options.rpc_address).await?;
         // Reserve the port before joining, so the cluster does not admit a node that cannot start.
@@ -167,13 +170,17 @@ impl<F: SessionFactory> Process<F> {
                     %address,
                     "waiting for the cluster, or for its creation by meridian init"
                 );
-                let waiting = Waiting { address, join, tls: tls.clone() };
+                let access = Access::waiting(audit.clone());
+                let waiting = Waiting { address, join, tls: tls.clone(), access };
                 let member = wait_for_membership(waiting, rpc, &mut file, rng).await?;
                 rpc = bind(listens).await?;
                 member
             }
         };
         membership.hear(node_id, address);
+        if let Some(security) = &options.security {
+            Box::pin(security.establish(&mut file, node_id, &membership, &told)).await?;
+        }
         drop(held);
         // Listen before serving peers: clients may connect as soon as a peer reports this node as
         // up.
@@ -251,7 +258,9 @@ pub async fn start_cluster<F: SessionFactory>(
     let mut files = BTreeMap::new();
     let mut listeners = BTreeMap::new();
     for id in (1..=nodes).map(NodeId) {
-        files.insert(id, StoreFile::open(&directory.join(id.to_string()), &*rng)?);
+        let mut file = StoreFile::open(&directory.join(id.to_string()), &*rng)?;
+        check_mode(&mut file, None, false)?;
+        files.insert(id, file);
         listeners.insert(id, bind(any_port(sql_address)).await?);
     }
     let mut membership = membership_of(directory, &files, &rng)?;

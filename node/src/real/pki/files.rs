@@ -70,10 +70,19 @@ impl CertsDir {
         }
     }
 
+    /// Writes a certificate file atomically.
+    pub fn save_certificates(
+        &self,
+        name: &str,
+        chain: &[CertificateDer<'_>],
+    ) -> Result<(), PkiError> {
+        let text: String = chain.iter().map(|der| pem("CERTIFICATE", der)).collect();
+        write(&self.certificate(name), &text, 0o644)
+    }
+
     /// Writes a certificate and then its key, each atomically.
     pub fn save(&self, name: &str, credential: &Credential) -> Result<(), PkiError> {
-        let chain: String = credential.chain.iter().map(|der| pem("CERTIFICATE", der)).collect();
-        write(&self.certificate(name), &chain, 0o644)?;
+        self.save_certificates(name, &credential.chain)?;
         let label = match credential.key {
             PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
             PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",

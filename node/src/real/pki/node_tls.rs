@@ -174,7 +174,9 @@ impl NodeTls {
     /// Binds the node's certificate, and all later ones, to its IDs.
     pub fn bind(&self, cluster_id: u64, node_id: NodeId) -> Result<(), PkiError> {
         let _updating = self.updating.lock().unwrap_or_else(PoisonError::into_inner);
-        self.member.get_or_init(|| (cluster_id, node_id));
+        if self.member.set((cluster_id, node_id)).is_err() {
+            return Ok(());
+        }
         self.reload()?;
         // The directory may be read-only. `maintain` tries again and logs the failure.
         let _ = self.renew_operator();

@@ -39,6 +39,11 @@ pub enum Peer {
 }
 
 impl Peer {
+    /// One member of one cluster.
+    pub fn node(cluster_id: u64, node_id: u64) -> Peer {
+        Peer::Node { cluster_id, node_id: NodeId(node_id) }
+    }
+
     /// Reads the identity from a certificate chain that the handshake has verified.
     pub fn of(chain: Option<&[CertificateDer<'_>]>) -> Peer {
         let Some(Ok(info)) = chain.and_then(<[_]>::first).map(CertificateInfo::parse) else {

@@ -1,5 +1,7 @@
 //! Node administration requests, which any member can serve.
 
+use std::time::Duration;
+
 use kv::clock::TimeSource;
 pub use kv::node_status::{Condition, NodeInfo};
 use kv::range::nodes::MembershipStatus;
@@ -7,7 +9,7 @@ pub use kv::rpc::Obstacles;
 use kv::rpc::{MembershipChange, NodeOperation, NodesRequest};
 use tonic::Status;
 
-use super::client::nodes;
+use super::client::{ask_token, nodes};
 use crate::real::RealTime;
 use crate::real::pki::Connector;
 use crate::real::rpc::Address;
@@ -64,6 +66,15 @@ pub async fn change_node(
     };
     let request = NodesRequest { operation: Some(operation), ..NodesRequest::default() };
     nodes(address, request, tls).await.map(drop).map_err(|why| said(address, &why))
+}
+
+/// Asks the node at `address` for a join token that lasts `ttl`.
+pub async fn create_token(
+    address: Address,
+    ttl: Duration,
+    tls: Option<&Connector>,
+) -> Result<String, AdminError> {
+    ask_token(address, ttl, tls).await.map_err(|why| said(address, &why))
 }
 
 /// Checks whether stopping `node` would make a range unavailable.

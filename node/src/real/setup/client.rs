@@ -1,6 +1,7 @@
 //! Client of the setup service, used by `init` and by waiting nodes.
 
 use std::error::Error;
+use std::io;
 use std::time::{Duration, Instant};
 
 use kv::rpc::{NodesAnswer, NodesRequest};
@@ -9,8 +10,11 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use super::Membership;
+use super::access::with_login;
 use super::proto::setup_client::SetupClient;
-use super::proto::{InitRequest, ProbeReply, ProbeRequest};
+use super::proto::{
+    EnrollReply, EnrollRequest, InitRequest, ProbeReply, ProbeRequest, TokenRequest,
+};
 use crate::real::pki::Connector;
 use crate::real::rpc::{self, Address};
 
@@ -26,6 +30,8 @@ const SERVING_TIMEOUT: Duration = Duration::from_secs(30);
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 /// PostgreSQL's SSLRequest, which a SQL port answers with a single letter.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+/// The first byte of a TLS port's answer to plaintext.
+const TLS_ALERT: u8 = 21;
 /// The status of a request that was sent to a SQL or HTTP port.
 pub(super) const WRONG_PORT: Code = Code::InvalidArgument;
 
@@ -74,7 +80,8 @@ pub(super) async fn nodes(
     tls: Option<&Connector>,
 ) -> Result<NodesAnswer, Status> {
     let mut client = connect(address, INIT_TIMEOUT, tls).await?;
-    explained(address, client.nodes(NodesRequest { pass_on: true, ..request }).await).await
+    let request = with_login(NodesRequest { pass_on: true, ..request }, tls);
+    explained(address, client.nodes(request).await, tls).await
 }
 
 /// Asks a node to create the cluster.
@@ -84,7 +91,8 @@ pub(super) async fn ask_init(
     tls: Option<&Connector>,
 ) -> Result<Membership, Status> {
     let mut client = connect(address, INIT_TIMEOUT, tls).await?;
-    let reply = explained(address, client.init(InitRequest { forwarded }).await).await?;
+    let request = with_login(InitRequest { forwarded }, tls);
+    let reply = explained(address, client.init(request).await, tls).await?;
     let membership = reply.membership.and_then(Membership::from_proto);
     membership.ok_or_else(|| Status::internal("an answer without a membership"))
 }
@@ -92,7 +100,28 @@ pub(super) async fn ask_init(
 /// Fetches a node's setup state.
 pub(super) async fn probe(address: Address, tls: Option<&Connector>) -> Result<ProbeReply, Status> {
     let mut client = connect(address, QUESTION_TIMEOUT, tls).await?;
-    explained(address, client.probe(ProbeRequest {}).await).await
+    explained(address, client.probe(ProbeRequest {}).await, tls).await
+}
+
+/// Fetches the CA from a member.
+pub(super) async fn enroll(
+    address: Address,
+    request: EnrollRequest,
+    token: &Connector,
+) -> Result<EnrollReply, Status> {
+    let mut client = connect(address, QUESTION_TIMEOUT, Some(token)).await?;
+    explained(address, client.enroll(request).await, Some(token)).await
+}
+
+/// Asks a member for a join token.
+pub(super) async fn ask_token(
+    address: Address,
+    ttl: Duration,
+    tls: Option<&Connector>,
+) -> Result<String, Status> {
+    let mut client = connect(address, INIT_TIMEOUT, tls).await?;
+    let request = with_login(TokenRequest { ttl_seconds: ttl.as_secs() }, tls);
+    Ok(explained(address, client.create_token(request).await, tls).await?.token)
 }
 
 async fn connect(
@@ -100,12 +129,31 @@ async fn connect(
     timeout: Duration,
     tls: Option<&Connector>,
 ) -> Result<SetupClient<Channel>, Status> {
-    let channel = Box::pin(rpc::channel(address, timeout, tls)).await;
-    channel.map(SetupClient::new).map_err(|error| Status::unavailable(root_cause(&error)))
+    let error = match Box::pin(rpc::channel(address, timeout, tls)).await {
+        Ok(channel) => return Ok(SetupClient::new(channel)),
+        Err(error) => error,
+    };
+    let cause = root_cause(&error).to_string();
+    // A firewall's denial comes from the operating system, and may be temporary.
+    let handshake = root_cause(&error)
+        .downcast_ref::<io::Error>()
+        .filter(|error| tls.is_some() && error.raw_os_error().is_none())
+        .map(io::Error::kind);
+    Err(match handshake {
+        Some(io::ErrorKind::PermissionDenied) => Status::permission_denied(cause),
+        Some(io::ErrorKind::Other) => {
+            wrong_port(address, tls).await.unwrap_or_else(|| Status::unavailable(cause))
+        }
+        _ => Status::unavailable(cause),
+    })
 }
 
 /// Replaces a transport error by its cause. Errors that the node itself sent pass unchanged.
-async fn explained<T>(address: Address, result: Result<Response<T>, Status>) -> Result<T, Status> {
+async fn explained<T>(
+    address: Address,
+    result: Result<Response<T>, Status>,
+    tls: Option<&Connector>,
+) -> Result<T, Status> {
     let status = match result {
         Ok(response) => return Ok(response.into_inner()),
         // An HTTP/2 server that is not a node answers 404.
@@ -113,6 +161,12 @@ async fn explained<T>(address: Address, result: Result<Response<T>, Status>) -> 
         Err(status) if status.source().is_none() => return Err(status),
         Err(status) => status,
     };
+    let message = format!("connected, but got no RPC answer ({})", root_cause(&status));
+    Err(wrong_port(address, tls).await.unwrap_or_else(|| Status::unavailable(message)))
+}
+
+/// Returns an error if the port speaks another protocol than this client.
+async fn wrong_port(address: Address, tls: Option<&Connector>) -> Option<Status> {
     let first_byte = async {
         let mut stream = address.connect().await?;
         stream.write_all(&SSL_REQUEST).await?;
@@ -121,21 +175,23 @@ async fn explained<T>(address: Address, result: Result<Response<T>, Status>) -> 
     let port = match tokio::time::timeout(IDENTIFY_TIMEOUT, first_byte).await {
         Ok(Ok(b'N' | b'S')) => "a SQL port",
         Ok(Ok(b'H')) => "an HTTP port",
-        _ => {
-            let cause = root_cause(&status);
-            return Err(Status::unavailable(format!("connected, but got no RPC answer ({cause})")));
+        Ok(Ok(TLS_ALERT)) if tls.is_none() => {
+            return Some(Status::permission_denied(
+                "the node requires TLS: give a token or --certs-dir instead of --insecure",
+            ));
         }
+        _ => return None,
     };
-    Err(Status::new(
+    Some(Status::new(
         WRONG_PORT,
         format!("this is {port}, not an RPC port: use the node's --rpc-addr"),
     ))
 }
 
 /// tonic's own message only says that there was an error.
-fn root_cause(mut error: &dyn Error) -> String {
+fn root_cause<'a>(mut error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     while let Some(deeper) = error.source() {
         error = deeper;
     }
-    error.to_string()
+    error
 }

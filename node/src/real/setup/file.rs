@@ -14,6 +14,8 @@ use super::{Membership, SetupError};
 
 const NAME: &str = "meridian.store";
 const VERSION: u8 = 1;
+/// Marks a secure store. The layout is the same, but a release without TLS refuses to open it.
+const SECURE_VERSION: u8 = 2;
 
 /// A store's bootstrap state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +34,7 @@ pub struct StoreFile {
     directory: PathBuf,
     store_id: u64,
     state: StoreState,
+    is_secure: bool,
 }
 
 impl StoreFile {
@@ -43,7 +46,8 @@ impl StoreFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let store_id = rng.next_u64().max(1);
                 let directory = directory.to_owned();
-                let mut file = StoreFile { directory, store_id, state: StoreState::Waiting };
+                let mut file =
+                    StoreFile { directory, store_id, state: StoreState::Waiting, is_secure: false };
                 file.write(StoreState::Waiting)?;
                 return Ok(file);
             }
@@ -52,7 +56,8 @@ impl StoreFile {
         let (store_id, state) = decode(&bytes).map_err(|why| {
             SetupError::Damaged(format!("{}: {why}", directory.join(NAME).display()))
         })?;
-        Ok(StoreFile { directory: directory.to_owned(), store_id, state })
+        let is_secure = bytes.first() == Some(&SECURE_VERSION);
+        Ok(StoreFile { directory: directory.to_owned(), store_id, state, is_secure })
     }
 
     /// Returns the random ID assigned at store creation.
@@ -63,6 +68,19 @@ impl StoreFile {
     /// Returns the recorded state.
     pub fn state(&self) -> &StoreState {
         &self.state
+    }
+
+    /// Whether the store must not run without TLS.
+    pub fn is_secure(&self) -> bool {
+        self.is_secure
+    }
+
+    /// Marks the store as secure, permanently. A waiting store records this only when it joins.
+    pub fn set_secure(&mut self) -> io::Result<()> {
+        if std::mem::replace(&mut self.is_secure, true) || self.state == StoreState::Waiting {
+            return Ok(());
+        }
+        self.write(self.state.clone())
     }
 
     /// Records that the store has joined a cluster.
@@ -98,7 +116,8 @@ impl StoreFile {
     fn replace(&mut self, state: StoreState) -> io::Result<()> {
         let (path, new) = (self.directory.join(NAME), self.directory.join("meridian.store.new"));
         let mut file = File::create(&new)?;
-        file.write_all(&encode(self.store_id, &state))?;
+        let version = if self.is_secure { SECURE_VERSION } else { VERSION };
+        file.write_all(&encode(version, self.store_id, &state))?;
         file.sync_all()?;
         fs::rename(&new, &path)?;
         File::open(&self.directory)?.sync_all()?;
@@ -137,7 +156,7 @@ pub(super) fn create_durably(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(synced)
 }
 
-fn encode(store_id: u64, state: &StoreState) -> Vec<u8> {
+fn encode(version: u8, store_id: u64, state: &StoreState) -> Vec<u8> {
     let (member, founded) = match state {
         StoreState::Waiting => (None, false),
         StoreState::Member(node_id, membership) => (Some((node_id, membership)), false),
@@ -150,22 +169,32 @@ fn encode(store_id: u64, state: &StoreState) -> Vec<u8> {
         founded,
     };
     let body = record.encode_to_vec();
-    let mut bytes = vec![VERSION];
-    bytes.extend(crc32fast::hash(&body).to_be_bytes());
+    let mut bytes = vec![version];
+    bytes.extend(checksum(version, &body));
     bytes.extend(body);
     bytes
 }
 
+/// A secure store's checksum also covers the version, so that damage cannot make it insecure.
+fn checksum(version: u8, body: &[u8]) -> [u8; 4] {
+    let prefix: &[u8] = if version == SECURE_VERSION { &[SECURE_VERSION] } else { &[] };
+    crc32fast::hash(&[prefix, body].concat()).to_be_bytes()
+}
+
 fn decode(bytes: &[u8]) -> Result<(u64, StoreState), String> {
     match bytes.first() {
-        Some(&VERSION) => {}
-        Some(other) => return Err(format!("version {other} is not known, only {VERSION}")),
+        Some(&(VERSION | SECURE_VERSION)) => {}
+        Some(other) => {
+            return Err(format!(
+                "version {other} is not known, only {VERSION} and {SECURE_VERSION}"
+            ));
+        }
         None => return Err("the file is empty".to_owned()),
     }
     let (Some(sum), Some(body)) = (bytes.get(1..5), bytes.get(5..)) else {
         return Err("the file is too short".to_owned());
     };
-    if crc32fast::hash(body).to_be_bytes() != sum {
+    if checksum(bytes[0], body) != sum {
         return Err("wrong checksum".to_owned());
     }
     let record = StoreRecord::decode(body).map_err(|error| error.to_string())?;

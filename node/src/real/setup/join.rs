@@ -39,7 +39,7 @@ pub(super) async fn enter(
     let mut aliases = 0;
     loop {
         let others = peers.len() - std::mem::take(&mut aliases);
-        let mut wrong_ports = 0;
+        let mut refusals = 0;
         for &peer in &peers {
             let time = RealTime::new();
             let before_ms = time.wall_ms();
@@ -47,9 +47,10 @@ pub(super) async fn enter(
                 Ok(reply) => reply,
                 Err(why) => {
                     let problem = format!("cannot reach --join address {peer}: {}", why.message());
-                    // An unreachable node may yet start, but a wrong port will never answer.
-                    wrong_ports += usize::from(why.code() == WRONG_PORT);
-                    if wrong_ports == others.max(1) {
+                    // An unreachable node may yet start, but a wrong port or token stays wrong.
+                    refusals +=
+                        usize::from(matches!(why.code(), WRONG_PORT | Code::PermissionDenied));
+                    if refusals == others.max(1) {
                         return Err(SetupError::Refused(problem));
                     }
                     let last = warned.get(&peer).filter(|(code, _)| *code == why.code());
@@ -88,7 +89,9 @@ pub(super) async fn enter(
                     membership.joined.insert(id, Member::at(own, store_id));
                     return Ok((id, membership));
                 }
-                Err(why) if why.code() == Code::FailedPrecondition => {
+                Err(why)
+                    if matches!(why.code(), Code::FailedPrecondition | Code::PermissionDenied) =>
+                {
                     return Err(SetupError::Refused(why.message().to_owned()));
                 }
                 // The peer has no quorum or is not ready.

@@ -16,9 +16,12 @@ use tonic::codegen::{BoxFuture, Service, http};
 use tonic::{Request, Response, Status};
 
 use super::Membership;
-use super::proto::setup_server::{SERVICE_NAME, Setup, SetupServer};
+use super::access::Access;
+use super::proto::setup_server::{SERVICE_NAME, SetupServer};
 use super::proto::{InitReply, InitRequest, PeerStamp, ProbeReply, ProbeRequest};
+use super::service::{SetupHandler, SetupService};
 use crate::inbound::InboundSlot;
+use crate::real::pki::NodeTls;
 
 /// The node's current view of the membership.
 pub(in crate::real) type SharedMembership = Arc<RwLock<Option<Membership>>>;
@@ -43,7 +46,7 @@ pub(in crate::real) struct MemberSetup {
 }
 
 #[tonic::async_trait]
-impl Setup for MemberSetup {
+impl SetupHandler for MemberSetup {
     async fn init(&self, _: Request<InitRequest>) -> Result<Response<InitReply>, Status> {
         Err(super::founders::exists())
     }
@@ -89,13 +92,20 @@ impl Setup for MemberSetup {
 /// here and get a version error.
 #[derive(Clone)]
 pub(in crate::real) struct VersionedSetup {
-    setup: SetupServer<MemberSetup>,
+    setup: SetupServer<SetupService<MemberSetup>>,
     protocol: u32,
 }
 
 impl VersionedSetup {
-    pub(in crate::real) fn new(setup: MemberSetup) -> Self {
-        VersionedSetup { protocol: setup.protocol, setup: SetupServer::new(setup) }
+    pub(in crate::real) fn new(
+        handler: MemberSetup,
+        access: Access,
+        tls: Option<Arc<NodeTls>>,
+    ) -> Self {
+        VersionedSetup {
+            protocol: handler.protocol,
+            setup: SetupServer::new(SetupService { handler, access, tls }),
+        }
     }
 }
 

@@ -25,6 +25,7 @@
 //! leaseholder assigns its node ID (`kv::range::nodes`). A retry after a crash returns the same ID.
 //! Advertised addresses ([`Membership::hear`]) are saved in the file for the next restart.
 
+mod access;
 mod admin;
 mod client;
 mod file;
@@ -32,6 +33,9 @@ mod founders;
 mod join;
 mod listener;
 mod member;
+mod secrets;
+mod security;
+mod service;
 mod verify;
 mod waiting;
 
@@ -39,19 +43,24 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
+use crate::real::pki::PkiError;
 use crate::real::rpc::Address;
 use kv::ids::NodeId;
 
+pub use access::Access;
 pub use admin::{
     AdminError, Change, Condition, NodeInfo, Obstacles, change_node, check_removal, check_stop,
-    node_infos,
+    create_token, node_infos,
 };
 pub use client::{InitError, init};
 pub use file::{StoreFile, StoreState};
+pub use secrets::StoreSecrets;
+pub use security::Security;
 pub use waiting::{Waiting, wait_for_membership};
 
 pub(super) use join::{look_around, members_by, who_is};
 pub(super) use member::{MemberSetup, SharedMembership, VersionedSetup};
+pub(super) use security::check_mode;
 pub(super) use verify::verify_store;
 
 /// The build version, for display.
@@ -100,6 +109,9 @@ pub enum SetupError {
     /// The directory or socket is unavailable.
     #[error(transparent)]
     Io(#[from] io::Error),
+    /// A certificate, key or token is unusable.
+    #[error(transparent)]
+    Pki(#[from] PkiError),
     /// The store's file is damaged, or from a newer version.
     #[error("{0}")]
     Damaged(String),

@@ -30,7 +30,7 @@ fn start(
     join: &BTreeSet<Address>,
 ) -> tokio::task::JoinHandle<Result<(NodeId, Membership), SetupError>> {
     let directory = directory.join(address.port().to_string());
-    let waiting = Waiting { address, join: join.clone(), tls: None };
+    let waiting = Waiting { address, join: join.clone(), tls: None, access: Access::default() };
     tokio::spawn(async move {
         let mut file = StoreFile::open(&directory, &*rng())?;
         wait_for_membership(waiting, listener, &mut file, rng()).await

@@ -10,13 +10,14 @@ use tokio::net::TcpListener;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tonic::{Request, Response, Status};
 
+use super::access::Access;
 use super::client::{WRONG_PORT, ask_init};
 use super::file::StoreFile;
 use super::founders::{Founders, exists, unreachable_peer};
 use super::join::enter;
 use super::listener::SetupListener;
-use super::proto::setup_server::Setup;
 use super::proto::{InitReply, InitRequest, ProbeReply, ProbeRequest};
+use super::service::{SetupHandler, SetupService};
 use super::{Membership, SetupError};
 use crate::real::pki::{Connector, NodeTls};
 use crate::real::rpc::Address;
@@ -29,6 +30,8 @@ pub struct Waiting {
     pub join: BTreeSet<Address>,
     /// The node's certificates. `None` disables TLS.
     pub tls: Option<Arc<NodeTls>>,
+    /// Authorizes and audits requests.
+    pub access: Access,
 }
 
 /// Waits until the cluster is created, here or by a peer, and records this store as a member of it:
@@ -39,12 +42,12 @@ pub async fn wait_for_membership(
     file: &mut StoreFile,
     rng: Arc<dyn Rng>,
 ) -> Result<(NodeId, Membership), SetupError> {
-    let Waiting { address, mut join, tls } = waiting;
+    let Waiting { address, mut join, tls, access } = waiting;
     let connector = tls.as_ref().map(NodeTls::connector);
     join.insert(address);
     let (found, mut founded) = mpsc::channel(1);
     let (join, store_id) = (Arc::new(join), file.store_id());
-    let service = Service {
+    let handler = Service {
         address,
         join: join.clone(),
         store_id,
@@ -53,6 +56,7 @@ pub async fn wait_for_membership(
         founding: Arc::default(),
         connector: connector.clone(),
     };
+    let service = SetupService { handler, access, tls: tls.clone() };
     let server = SetupListener::new(tls);
     let outcome = tokio::select! {
         biased;
@@ -123,7 +127,7 @@ impl Service {
 }
 
 #[tonic::async_trait]
-impl Setup for Service {
+impl SetupHandler for Service {
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitReply>, Status> {
         let tls = self.connector.clone();
         let founders = Founders::find(self.address, self.probe_reply(), &self.join, tls).await?;

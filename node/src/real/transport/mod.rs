@@ -67,7 +67,7 @@ use crate::inbound::{ClockGate, Inbound, InboundSlot};
 use crate::real::files::FileBudget;
 use crate::real::pki::NodeTls;
 use crate::real::rpc::Address;
-use crate::real::setup::{Membership, SharedMembership};
+use crate::real::setup::{Access, Membership, SharedMembership};
 use crate::scope::ScopeHandle;
 
 /// The identity of a cluster; drawn when it is created.
@@ -219,9 +219,9 @@ impl RealTransport {
     }
 
     /// Accepts connections of peers, until the scope stops. Returns the address that it listens on.
-    pub fn listen(&self, listener: TcpListener) -> io::Result<SocketAddr> {
+    pub fn listen(&self, listener: TcpListener, access: Access) -> io::Result<SocketAddr> {
         let address = listener.local_addr()?;
-        let serve = server::serve(self.shared.clone(), listener);
+        let serve = server::serve(self.shared.clone(), listener, access);
         self.shared.scope.spawn("transport.listen", Box::pin(serve));
         Ok(address)
     }

@@ -21,7 +21,7 @@ use super::writer::FrameWriter;
 use crate::real::PROTOCOL;
 use crate::real::guard::{self, IDLE_MAX};
 use crate::real::rpc::{Caller, Connection};
-use crate::real::setup::{MemberSetup, VersionedSetup};
+use crate::real::setup::{Access, MemberSetup, VersionedSetup};
 use crate::scope::ScopeHandle;
 
 /// Permits for requests from all peers. A request takes one per started 16 KiB and is rejected if
@@ -30,7 +30,7 @@ const PLACES: usize = 16_384;
 const PLACE_BYTES: usize = 16 << 10;
 
 /// Accepts connections until the scope stops.
-pub(super) async fn serve(shared: Arc<Shared>, listener: TcpListener) {
+pub(super) async fn serve(shared: Arc<Shared>, listener: TcpListener, access: Access) {
     let permits = |count| Arc::new(Semaphore::new(count));
     // Connections beyond these wait to be accepted.
     let greetings = permits(shared.side_connections);
@@ -38,7 +38,7 @@ pub(super) async fn serve(shared: Arc<Shared>, listener: TcpListener) {
         ordinary: Executor { scope: shared.work.clone(), places: permits(PLACES) },
         urgent: Executor { scope: shared.scope.clone(), places: permits(PLACES) },
         admin_connections: permits(shared.side_connections),
-        setup: setup_service(shared.clone()),
+        setup: setup_service(shared.clone(), access),
         shared,
     };
     loop {
@@ -56,7 +56,8 @@ pub(super) async fn serve(shared: Arc<Shared>, listener: TcpListener) {
 }
 
 /// The service for operators and joining nodes.
-fn setup_service(shared: Arc<Shared>) -> VersionedSetup {
+fn setup_service(shared: Arc<Shared>, access: Access) -> VersionedSetup {
+    let tls = shared.tls.clone();
     let setup = MemberSetup {
         node_id: shared.node_id,
         clock: shared.clock().clone(),
@@ -65,7 +66,7 @@ fn setup_service(shared: Arc<Shared>) -> VersionedSetup {
         known: shared.known.clone(),
         ask: Arc::new(move |request| shared.call_self(request)),
     };
-    VersionedSetup::new(setup)
+    VersionedSetup::new(setup, access, tls)
 }
 
 /// The threads and the capacity for one class of requests.

@@ -110,7 +110,7 @@ async fn start_with(options: Options, config: TransportConfig) -> Node {
     let ear = Arc::new(RecordingInbound::default());
     transport.register(ear.clone());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = transport.listen(listener).unwrap().into();
+    let address = transport.listen(listener, Access::default()).unwrap().into();
     Node { id, address, source, scope, transport, ear }
 }
 

@@ -1,0 +1,125 @@
+//! Sets root's first password, and tells the operator how to connect and to add nodes.
+//!
+//! Secrets are shown only on a terminal, because any other output may be a log.
+
+use std::io::{IsTerminal, Write, stderr, stdout};
+use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
+
+use node::real::pki::{CertsDir, ROOT, read_secret};
+use node::real::process::Process;
+use node::real::setup::Security;
+use node::sessions::Sessions;
+
+use super::credentials::host_of;
+use crate::args::SecurityArgs;
+
+/// Interval between attempts to set the password.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// What a secure node does and shows once it is ready.
+pub(super) struct FirstLogin {
+    security: Security,
+    /// A host in the node's certificate.
+    host: String,
+    /// The contents of `--root-password-file`.
+    supplied: Option<String>,
+}
+
+impl FirstLogin {
+    /// Returns `None` for an insecure node. URLs use the first of `addresses` that names a host.
+    pub(super) fn new<'a>(
+        security: Option<&Security>,
+        args: &SecurityArgs,
+        mut addresses: impl Iterator<Item = &'a String>,
+    ) -> anyhow::Result<Option<FirstLogin>> {
+        let host = addresses.find_map(|address| host_of(address));
+        let host = host.unwrap_or_else(|| "localhost".to_owned());
+        let supplied = args.root_password_file.as_deref().map(read_secret).transpose()?;
+        Ok(security.cloned().map(|security| FirstLogin { security, host, supplied }))
+    }
+
+    /// Sets root's password if that is due, and shows the secrets that this node has generated.
+    pub(super) async fn prepare(&self, process: &Process<Sessions>) -> anyhow::Result<()> {
+        let FirstLogin { security, supplied, .. } = self;
+        // The token comes first, because a converted cluster needs it to regain its quorum.
+        if security.secrets.pending_password()?.is_some() {
+            show_token(process, security);
+        }
+        if let Some(password) = set_root_password(process, security, supplied.as_deref()).await? {
+            show_password(security, &self.url(process.sql_address().port()), &password);
+        }
+        Ok(())
+    }
+
+    /// A URL for root that verifies the server.
+    pub(super) fn url(&self, port: u16) -> String {
+        let FirstLogin { security, host, .. } = self;
+        let ca = security.tls.options().directory.certificate(CertsDir::CA);
+        let ca = std::path::absolute(&ca).unwrap_or(ca);
+        let escape = |byte: &u8| match byte.is_ascii_alphanumeric() || b"/.-_".contains(byte) {
+            true => char::from(*byte).to_string(),
+            false => format!("%{byte:02X}"),
+        };
+        let ca: String = ca.as_os_str().as_bytes().iter().map(escape).collect();
+        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+        format!("postgresql://{ROOT}@{host}:{port}/defaultdb?sslmode=verify-full&sslrootcert={ca}")
+    }
+}
+
+/// Sets the `supplied` password, or else the one that this node generated, unless root has had a
+/// password before. Waits for a quorum. Returns the generated password if it took effect.
+async fn set_root_password(
+    process: &Process<Sessions>,
+    security: &Security,
+    supplied: Option<&str>,
+) -> anyhow::Result<Option<String>> {
+    let secrets = &security.secrets;
+    let generated = secrets.pending_password()?;
+    let Some(password) = supplied.or(generated.as_deref()) else { return Ok(None) };
+    let mut last_error = String::new();
+    let is_set = loop {
+        match process.sessions().set_initial_root_password(password).await {
+            Ok(is_set) => break is_set,
+            Err(error) if error.to_string() == last_error => {}
+            Err(error) => {
+                last_error = error.to_string();
+                tracing::warn!("cannot set root's password yet: {last_error}");
+            }
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    };
+    let is_in_effect = supplied.is_none() && is_set;
+    secrets.settle_password(is_in_effect)?;
+    Ok(generated.filter(|_| is_in_effect))
+}
+
+/// Shows the first join token, if there is one.
+fn show_token(process: &Process<Sessions>, security: &Security) {
+    let path = security.secrets.token_path();
+    let Ok(token) = read_secret(&path) else { return };
+    let join = format!("meridian start --store DIR --join {}", process.rpc_address());
+    show(
+        &format!("A join token, valid for 24 hours, is in {}", path.display()),
+        &format!("  add a node: {join} --token {token}"),
+    );
+}
+
+/// Shows the generated password.
+fn show_password(security: &Security, url: &str, password: &str) {
+    let url = url.replacen('@', &format!(":{password}@"), 1);
+    show(
+        &format!("Root's password is in {}", security.secrets.password_path().display()),
+        &format!("  password:   {password}\n  connect:    psql '{url}'"),
+    );
+}
+
+fn show(public: &str, secret: &str) {
+    // A failed write loses nothing, because the files hold the secrets.
+    let _ = writeln!(stderr(), "{public}");
+    if stderr().is_terminal() {
+        let _ = writeln!(stderr(), "{secret}");
+    } else if stdout().is_terminal() {
+        let _ = writeln!(stdout(), "{secret}");
+    }
+}

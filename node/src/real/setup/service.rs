@@ -1,0 +1,113 @@
+//! The setup service's entry points. Every call passes through [`Access`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kv::ids::NodeId;
+use kv::range::nodes::MembershipStatus;
+use kv::rpc::{NodeOperation, NodesAnswer, NodesRequest};
+use tonic::{Request, Response, Status};
+
+use super::access::{Access, Action, Right};
+use super::proto::setup_server::Setup;
+use super::proto::{
+    EnrollReply, EnrollRequest, InitReply, InitRequest, ProbeReply, ProbeRequest, TokenReply,
+    TokenRequest,
+};
+use crate::real::pki::NodeTls;
+
+type Reply<T> = Result<Response<T>, Status>;
+
+/// The calls that members and waiting nodes answer differently. They arrive authorized.
+#[tonic::async_trait]
+pub(super) trait SetupHandler: Send + Sync + 'static {
+    async fn init(&self, request: Request<InitRequest>) -> Reply<InitReply>;
+    async fn probe(&self, request: Request<ProbeRequest>) -> Reply<ProbeReply>;
+    async fn nodes(&self, request: Request<NodesRequest>) -> Reply<NodesAnswer>;
+}
+
+pub(super) struct SetupService<H> {
+    pub(super) handler: H,
+    pub(super) access: Access,
+    pub(super) tls: Option<Arc<NodeTls>>,
+}
+
+impl<H> SetupService<H> {
+    /// The TLS state and cluster ID, if this node is a member of a secure cluster.
+    fn secure_member(&self) -> Result<(&NodeTls, u64), Status> {
+        let Some(tls) = self.tls.as_deref() else {
+            return Err(Status::failed_precondition("an insecure cluster has no tokens"));
+        };
+        let waiting = || Status::unavailable("the node is not a member of a cluster yet");
+        Ok((tls, tls.member().ok_or_else(waiting)?.0))
+    }
+}
+
+#[tonic::async_trait]
+impl<H: SetupHandler> Setup for SetupService<H> {
+    async fn init(&self, request: Request<InitRequest>) -> Reply<InitReply> {
+        let right = if request.get_ref().forwarded { Right::Forward } else { Right::Administer };
+        let action = Action::new(right, "init");
+        self.access.guard(action, request, |request| self.handler.init(request)).await
+    }
+
+    async fn probe(&self, request: Request<ProbeRequest>) -> Reply<ProbeReply> {
+        let action = Action::new(Right::Probe, "probe");
+        self.access.guard(action, request, |request| self.handler.probe(request)).await
+    }
+
+    async fn nodes(&self, request: Request<NodesRequest>) -> Reply<NodesAnswer> {
+        let action = action_of(request.get_ref());
+        self.access.guard(action, request, |request| self.handler.nodes(request)).await
+    }
+
+    async fn enroll(&self, request: Request<EnrollRequest>) -> Reply<EnrollReply> {
+        let EnrollRequest { cluster_id, node_id } = *request.get_ref();
+        let serve = |_| async move {
+            let (tls, own_cluster) = self.secure_member()?;
+            if cluster_id != own_cluster {
+                return Err(Status::permission_denied("the store belongs to another cluster"));
+            }
+            self.access.check_not_removed(NodeId(node_id))?;
+            let (certificates, key) = tls.export_ca().ok_or_else(no_ca_key)?;
+            Ok(Response::new(EnrollReply { certificates, key }))
+        };
+        let action = Action::new(Right::Enroll, "enroll").on(NodeId(node_id));
+        self.access.guard(action, request, serve).await
+    }
+
+    async fn create_token(&self, request: Request<TokenRequest>) -> Reply<TokenReply> {
+        let ttl = Duration::from_secs(request.get_ref().ttl_seconds);
+        let serve = |_| async move {
+            let token = self.secure_member()?.0.create_token(ttl);
+            let token = token.map_err(|why| Status::failed_precondition(why.to_string()))?;
+            Ok(Response::new(TokenReply { token: token.ok_or_else(no_ca_key)?.reveal() }))
+        };
+        self.access.guard(Action::new(Right::Administer, "create-token"), request, serve).await
+    }
+}
+
+fn no_ca_key() -> Status {
+    Status::failed_precondition(
+        "it does not have the CA's key: issue certificates with \"meridian cert create-node\"",
+    )
+}
+
+fn action_of(request: &NodesRequest) -> Action {
+    let administer = |command, node| Action::new(Right::Administer, command).on(NodeId(node));
+    let Some(operation) = &request.operation else { return Action::new(Right::Inspect, "status") };
+    match operation {
+        NodeOperation::Join(report) => Action::new(Right::Join, "join").on(&report.address),
+        NodeOperation::Report(report) => administer("report", report.node_id),
+        NodeOperation::Stand(change) => match change.membership_status() {
+            MembershipStatus::Member => administer("recommission", change.node_id),
+            MembershipStatus::Leaving => administer("decommission", change.node_id),
+            MembershipStatus::Removed => administer("remove", change.node_id),
+        },
+        NodeOperation::Drain(node) => administer("drain", *node),
+        NodeOperation::CheckStop(_) => Action::new(Right::Inspect, "drain"),
+        NodeOperation::CheckRemoval(_) => Action::new(Right::Inspect, "decommission"),
+        NodeOperation::UpgradeStatus(()) => Action::new(Right::Inspect, "upgrade-status"),
+        NodeOperation::FinalizeUpgrade(()) => Action::new(Right::Administer, "finalize-upgrade"),
+    }
+}
