@@ -16,6 +16,7 @@ mod https;
 pub mod inspect;
 pub mod listener;
 mod members;
+pub mod migrate;
 pub mod node;
 pub mod pki;
 mod ports;
