@@ -15,6 +15,10 @@ pub(crate) use self::security::{Cert, CertCommand, IssueArgs, OperatorArgs, Secr
 #[derive(Debug, Parser)]
 #[command(version, about)]
 pub(crate) struct Args {
+    /// Read flags from this TOML file. Each flag also has a variable, such as MERIDIAN_SQL_ADDR for
+    /// --sql-addr. Flags override variables, which override the file.
+    #[arg(long, global = true, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Log level for stderr: off, error, warn, info, debug or trace. [default: info for a node,
     /// otherwise warn]
     #[arg(long, global = true, value_name = "LEVEL")]
@@ -32,6 +36,8 @@ impl Args {
             | Command::Debug(_)
             | Command::Demo(_)
             | Command::Init(_)
+            | Command::Generate(_)
+            | Command::MigrateStore(_)
             | Command::Node(_)
             | Command::Sql(_) => LevelFilter::WARN,
         };
@@ -57,6 +63,35 @@ pub(crate) enum Command {
     Sql(Sql),
     /// Inspect or repair the store of a stopped node.
     Debug(Debug),
+    /// Convert the stores of a stopped cluster from format 1.
+    MigrateStore(MigrateStore),
+    /// Write man pages or shell completions.
+    #[command(subcommand)]
+    Generate(Generate),
+}
+
+#[derive(Debug, ClapArgs)]
+pub(crate) struct MigrateStore {
+    /// The stores of a majority of the nodes, or a directory that holds them. They are only read.
+    #[arg(required = true)]
+    pub old: Vec<PathBuf>,
+    /// The directory to create: the new store, or for a cluster the parent of n1, n2 and so on.
+    pub new: PathBuf,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Generate {
+    /// Write a man page for each command.
+    Man {
+        /// The output directory. It is created if it does not exist.
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+    },
+    /// Print a completion script.
+    Completions {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
 }
 
 #[derive(Debug, ClapArgs)]

@@ -9,14 +9,13 @@
 mod args;
 mod client;
 mod command;
+mod config;
 mod library_log;
 mod shell;
 
 use std::process::ExitCode;
 
-use clap::Parser;
-
-use crate::args::{Args, Command};
+use crate::args::Command;
 
 /// mimalloc returns freed memory to the OS regardless of the thread that ran the statement, and
 /// suits allocation-heavy scans.
@@ -24,7 +23,7 @@ use crate::args::{Args, Command};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let args = Args::parse();
+    let args = config::parse();
     tracing_subscriber::fmt()
         .with_max_level(args.log())
         .with_writer(std::io::stderr)
@@ -45,6 +44,8 @@ fn main() -> ExitCode {
         Command::StartSingleNode(start) => command::start::run_alone(&runtime, start),
         Command::Init(init) => command::init::run(&runtime, init),
         Command::Node(node) => command::node::run(&runtime, node),
+        Command::MigrateStore(args) => command::migrate_store::run(&runtime, &args),
+        Command::Generate(generate) => command::generate::run(generate),
         Command::Sql(sql) => command::sql::run(&runtime, sql),
     };
     outcome.unwrap_or_else(|error| fail(&error))
