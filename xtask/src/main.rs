@@ -2,6 +2,7 @@
 
 #![expect(clippy::print_stdout, reason = "the task list is this program's output")]
 
+mod package;
 mod tasks;
 
 use std::path::Path;
@@ -20,7 +21,11 @@ fn main() -> ExitCode {
         eprintln!("unknown task \"{name}\": run `cargo xtask` to list the tasks");
         return ExitCode::from(2);
     };
-    match run(task, &args[1..]) {
+    let outcome = match name {
+        "package" => build_packages(task, &args[1..]),
+        _ => run(task, &args[1..]),
+    };
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
             eprintln!("task {name} failed: {message}");
@@ -41,6 +46,15 @@ fn list() {
 
 fn workspace_root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is inside the workspace")
+}
+
+/// Builds the binary with the task's commands, unless one was given, and packages it.
+fn build_packages(task: &Task, args: &[String]) -> Result<(), String> {
+    let options = package::Options::parse(workspace_root(), args)?;
+    if options.needs_build {
+        run(task, &[])?;
+    }
+    package::build(workspace_root(), &options).map_err(|error| error.to_string())
 }
 
 /// Runs the task's commands in order and stops at the first failure.

@@ -12,8 +12,12 @@ const fn task(name: &'static str, about: &'static str, commands: &'static [&'sta
 }
 
 /// The tasks under their headings.
-pub(crate) const GROUPS: &[(&str, &[Task])] =
-    &[("Checks", CHECKS), ("Long tests", LONG_TESTS), ("Benchmarks", BENCHMARKS)];
+pub(crate) const GROUPS: &[(&str, &[Task])] = &[
+    ("Checks", CHECKS),
+    ("Long tests", LONG_TESTS),
+    ("Benchmarks", BENCHMARKS),
+    ("Packaging", PACKAGING),
+];
 
 /// Returns the tasks of all groups.
 pub(crate) fn all() -> impl Iterator<Item = &'static Task> {
@@ -33,7 +37,7 @@ macro_rules! harness {
 const CHECKS: &[Task] = &[
     task("lint", "rustfmt, shellcheck and clippy", &[
         "cargo fmt --all --check",
-        "shellcheck -x cli/benches/sysbench.sh cli/benches/two_clusters.sh cli/clients/migrations.sh",
+        "shellcheck -x cli/packaging/debian/p* cli/benches/sysbench.sh cli/benches/two_clusters.sh cli/clients/migrations.sh",
         "cargo clippy --workspace --all-targets --locked -- -D warnings",
     ]),
     task("doc", "API documentation, with warnings denied", &[
@@ -79,4 +83,13 @@ const BENCHMARKS: &[Task] = &[
     task("space", "Disk space after deletes", &[BUILD, "cli/benches/space.sh"]),
     task("two-clusters", "Two builds, or plaintext and TLS: [tls:]A [tls:]B", &["cli/benches/two_clusters.sh"]),
     task("build-times", "Clean and incremental builds: CLONE [FILE...]", &["cli/benches/build_times.sh"]),
+];
+
+#[rustfmt::skip]
+const PACKAGING: &[Task] = &[
+    task("package", "Tarball and Debian package: [--binary FILE] [--out DIR] [--no-deb]", &[BUILD]),
+    task("check-deploy", "Compose and Kubernetes schemas (needs check-jsonschema, kubernetes-validate)", &[
+        "check-jsonschema --builtin-schema vendor.compose-spec cli/packaging/compose.yaml",
+        "kubernetes-validate --strict cli/packaging/kubernetes.yaml",
+    ]),
 ];
