@@ -1,6 +1,7 @@
 //! How descriptors are stored: a version byte, then protobuf. Tags are never reused.
 
 mod family;
+mod gates;
 mod index;
 mod layout;
 mod logins;
@@ -25,8 +26,10 @@ use sql_exec::row::{decode_datum, encode_datum};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, UserType};
 use txn::db::TxnError;
+use txn::version::NodeVersion;
 
 use family::{Relatives, decode_family, encode_family};
+pub(crate) use gates::check_writable;
 use index::{Index, StorageOption, decode_index, decode_options, encode_index, encode_options};
 use layout::{StoredLayout, decode_layout, encode_layout};
 use rights::{
@@ -42,8 +45,8 @@ use types::{
 use view::{View, decode_view, encode_view};
 
 const VERSION: u8 = 1;
-/// The version of every descriptor written. Its definitions are bound SQL, which earlier builds
-/// cannot read. Versions 1 to 16 use the same message with fewer fields.
+/// The version of descriptors that need no gate. Its definitions are bound SQL, which earlier
+/// builds cannot read. Versions 1 to 16 use the same message with fewer fields.
 const VERSION_17: u8 = 17;
 
 #[derive(Clone, PartialEq, Message)]
@@ -420,6 +423,7 @@ pub fn is_readable(bytes: &[u8]) -> bool {
 
 /// Encodes a descriptor.
 pub(crate) fn encode_table(table: &TableDescriptor) -> Bytes {
+    let version_byte = gates::gated_byte(table).unwrap_or(VERSION_17);
     let columns = table.columns.iter().map(|column| Column {
         id: column.id.0.into(),
         name: column.name.clone(),
@@ -485,7 +489,7 @@ pub(crate) fn encode_table(table: &TableDescriptor) -> Bytes {
         collation: table.collation().map(encode_collation),
         database: Some(table.database).filter(|id| *id != DatabaseId::FIRST).map(|id| id.0),
     };
-    encode_as(VERSION_17, &table)
+    encode_as(version_byte, &table)
 }
 
 /// Encodes a name record.
@@ -633,9 +637,15 @@ fn column_id(id: u32) -> SqlResult<ColumnId> {
     u16::try_from(id).map(ColumnId).map_err(|_| corrupted("a column number out of range"))
 }
 
-/// See [`encode_table`].
+/// Decodes a descriptor, unless its version is too new for `node`.
+pub(crate) fn read_table(bytes: &[u8], node: &NodeVersion) -> SqlResult<TableDescriptor> {
+    gates::check_readable(bytes, node)?;
+    decode_table(bytes)
+}
+
+/// Decodes a descriptor of any version that this build knows.
 pub fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
-    let table: Table = decode_up_to(VERSION_17, bytes)?;
+    let table: Table = decode_up_to(gates::NEWEST_BYTE, bytes)?;
     let columns = table.columns.into_iter().map(|column| {
         let ty = column.ty.unwrap_or_default();
         let ty = with_collation(

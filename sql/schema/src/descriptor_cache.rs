@@ -9,6 +9,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_values::error::SqlResult;
 use txn::rows::Row;
+use txn::version::NodeVersion;
 
 use crate::codec;
 
@@ -34,7 +35,11 @@ impl DescriptorCache {
     }
 
     /// Decodes `rows`, which must be all of the catalog's descriptors in key order.
-    pub(crate) fn tables(&self, rows: &[Row]) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    pub(crate) fn tables(
+        &self,
+        rows: &[Row],
+        node: &NodeVersion,
+    ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut ahead = known.iter().peekable();
         let same = rows.iter().map(|row| {
@@ -51,7 +56,7 @@ impl DescriptorCache {
             None => Ok(Entry {
                 key: Bytes::copy_from_slice(&row.key),
                 stored: Bytes::copy_from_slice(&row.value),
-                table: Arc::new(codec::decode_table(&row.value)?),
+                table: Arc::new(codec::read_table(&row.value, node)?),
             }),
         });
         let now = now.collect::<SqlResult<Vec<Entry>>>()?;

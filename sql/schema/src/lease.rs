@@ -258,7 +258,7 @@ impl Leases {
                 let Some(bytes) = txn.get(keys::descriptor(database, id)).await? else {
                     return Ok(None);
                 };
-                let table = codec::decode_table(&bytes).map_err(invalid)?;
+                let table = codec::read_table(&bytes, txn.version()).map_err(invalid)?;
                 if let Some(Claim { level, epoch: Some(epoch) }) = claim
                     && level.epoch(table.version) != epoch
                 {

@@ -7,6 +7,7 @@ use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_exec::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnError};
+use txn::version::NodeVersion;
 
 use crate::{MAX_TABLES, codec, keys};
 
@@ -26,7 +27,7 @@ pub async fn lock(
     let found = txn
         .get_many_for_update(&[keys::state(database, id), keys::descriptor(database, id)])
         .await?;
-    Ok(decode(&found))
+    Ok(decode(&found, txn.version()))
 }
 
 /// Reads a sequence.
@@ -35,13 +36,13 @@ pub async fn read(
     QualifiedTableId { database, id }: QualifiedTableId,
 ) -> Result<SqlResult<Option<Stored>>, TxnError> {
     let found = txn.get_many(&[keys::state(database, id), keys::descriptor(database, id)]).await?;
-    Ok(decode(&found))
+    Ok(decode(&found, txn.version()))
 }
 
-fn decode(found: &[Option<Bytes>]) -> SqlResult<Option<Stored>> {
+fn decode(found: &[Option<Bytes>], node: &NodeVersion) -> SqlResult<Option<Stored>> {
     let [state, Some(table)] = found else { return Ok(None) };
     let state = state.as_ref().map(|bytes| codec::decode_state(bytes)).transpose()?;
-    Ok(Some(Stored { table: codec::decode_table(table)?, state }))
+    Ok(Some(Stored { table: codec::read_table(table, node)?, state }))
 }
 
 /// Reads the state of every sequence.

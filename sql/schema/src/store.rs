@@ -395,7 +395,10 @@ impl TxnCatalog {
         for id in relations(txn, self.database, schema).await? {
             // Read rather than leased: the caller is about to change them.
             if self.used.get(&id).is_none_or(|used| used.is_browsed)
-                && let Some(table) = decoded(txn.get(keys::descriptor(self.database, id)).await)?
+                && let Some(table) = decoded(
+                    txn.get(keys::descriptor(self.database, id)).await,
+                    self.leases.db().version(),
+                )?
             {
                 self.enter(Used::of(table));
             }
@@ -649,6 +652,7 @@ impl TxnCatalog {
         if table.id != ROLES {
             table.database = self.database;
         }
+        codec::check_writable(old, &table, txn.version())?;
         self.check_outlives_nothing(&table)?;
         self.has_written_names = true;
         let (gone, here) = (old.map(names_of).unwrap_or_default(), names_of(&table));
@@ -735,7 +739,7 @@ impl TxnCatalog {
             used.map(|(id, used)| (keys::descriptor(self.database, *id), &used.table)).unzip();
         let mut beside = self.leases.db().begin(TxnOptions::default());
         for (table, now) in tables.into_iter().zip(beside.get_many(&keys).await.or_sql()?) {
-            let now = now.map(|bytes| codec::decode_table(&bytes)).transpose()?;
+            let now = now.map(|bytes| codec::read_table(&bytes, beside.version())).transpose()?;
             if now.is_none_or(|now| !Level::Structure.agrees(&now, table)) {
                 let text =
                     format!("could not serialize access: \"{}\" has been changed", table.name);
@@ -760,7 +764,10 @@ impl TxnCatalog {
                 // The snapshot has advanced, possibly to an earlier structure of the table.
                 let options = TxnOptions { as_of: Some(read_ts), ..TxnOptions::default() };
                 let key = keys::descriptor(self.database, table.id);
-                *absent_at = match decoded(self.leases.db().begin(options).get(key).await)? {
+                *absent_at = match decoded(
+                    self.leases.db().begin(options).get(key).await,
+                    self.leases.db().version(),
+                )? {
                     None => Some(read_ts),
                     Some(seen) if Level::Structure.agrees(&seen, table) => None,
                     Some(_) => return Err(concurrent_change()),
@@ -792,7 +799,7 @@ impl TxnCatalog {
         }
         for (id, then) in std::mem::take(&mut self.unleased_writes) {
             let key = keys::descriptor(self.database, id);
-            let now = decoded(Box::pin(txn.get(key.clone())).await)?;
+            let now = decoded(Box::pin(txn.get(key.clone())).await, self.leases.db().version())?;
             if now.is_none_or(|now| !Level::Writes.agrees(&then, &now)) {
                 return Err(concurrent_change());
             }
@@ -876,7 +883,7 @@ async fn find_name(
 pub async fn roles_now(db: &Db) -> SqlResult<Option<Roles>> {
     let mut txn = db.begin(TxnOptions::default());
     match txn.get(keys::descriptor(DatabaseId::FIRST, ROLES)).await.or_sql()? {
-        Some(bytes) => Ok(codec::decode_table(&bytes)?.roles().cloned()),
+        Some(bytes) => Ok(codec::read_table(&bytes, txn.version())?.roles().cloned()),
         None => Ok(None),
     }
 }
@@ -900,7 +907,7 @@ pub async fn descriptors_of(
 ) -> SqlResult<Vec<TableDescriptor>> {
     let (start, end) = keys::descriptors(database);
     let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
-    rows.iter().map(|row| codec::decode_table(&row.value)).collect()
+    rows.iter().map(|row| codec::read_table(&row.value, txn.version())).collect()
 }
 
 /// Lists a schema's relations from its name records.

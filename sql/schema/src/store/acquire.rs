@@ -16,6 +16,7 @@ use sql_catalog::descriptor::{Object, TableDescriptor, TableId};
 use sql_exec::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
+use txn::version::NodeVersion;
 
 use super::{TxnCatalog, Used, concurrent_change, find_name};
 use crate::deadlock::Waiter;
@@ -33,8 +34,8 @@ const LEASE_ATTEMPTS: u32 = 5;
 type Found = SqlResult<Option<Arc<TableDescriptor>>>;
 
 /// Decodes the result of reading a descriptor's key.
-pub(super) fn decoded(read: Result<Option<bytes::Bytes>, TxnError>) -> Found {
-    read.or_sql()?.map(|bytes| codec::decode_table(&bytes).map(Arc::new)).transpose()
+pub(super) fn decoded(read: Result<Option<bytes::Bytes>, TxnError>, node: &NodeVersion) -> Found {
+    read.or_sql()?.map(|bytes| codec::read_table(&bytes, node).map(Arc::new)).transpose()
 }
 
 impl TxnCatalog {
@@ -202,7 +203,10 @@ impl TxnCatalog {
         if !self.is_exclusive(id) && self.fetch_with_lease(txn, id).await? {
             return Ok(());
         }
-        match decoded(txn.get(keys::descriptor(self.database, id)).await)? {
+        match decoded(
+            txn.get(keys::descriptor(self.database, id)).await,
+            self.leases.db().version(),
+        )? {
             Some(table) => self.enter(Used { is_stale: true, ..Used::of(table) }),
             None => self.forget(id),
         }
@@ -228,7 +232,7 @@ impl TxnCatalog {
         let Some(lease) = lease else { return Ok(false) };
         let mut seen = Some(lease.table.clone());
         if txn.read_ts() < lease.start {
-            let earlier = decoded(txn.peek(key).await)?;
+            let earlier = decoded(txn.peek(key).await, self.leases.db().version())?;
             let is_usable = match &earlier {
                 Some(table) => Level::Structure.agrees(table, &lease.table),
                 // A cached plan may lead here although the name means another table in the
@@ -377,7 +381,10 @@ impl TxnCatalog {
     async fn read_committed_descriptor(&self, id: TableId) -> Found {
         let mut beside = self.leases.db().begin(TxnOptions::default());
         beside.set_lock_timeout(self.lock_timeout);
-        let table = decoded(beside.peek(keys::descriptor(self.database, id)).await)?;
+        let table = decoded(
+            beside.peek(keys::descriptor(self.database, id)).await,
+            self.leases.db().version(),
+        )?;
         if table.is_some() && closed_by(&mut beside, id).await == Ok(None) {
             self.leases.want(self.place(id));
         }

@@ -116,6 +116,9 @@ impl TxnCatalog {
             let text = format!("the catalog has more than {MAX_TABLES} tables");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
-        self.presence.as_ref().map_or(&self.leases.decoded, |known| &known.decoded).tables(&rows)
+        self.presence
+            .as_ref()
+            .map_or(&self.leases.decoded, |known| &known.decoded)
+            .tables(&rows, self.leases.db().version())
     }
 }

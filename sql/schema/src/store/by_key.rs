@@ -88,7 +88,7 @@ impl TxnCatalog {
             ids.into_iter().map(|id| keys::descriptor(self.database, id)).collect();
         let found = txn.look_at_many(&stored, RowLock::UPDATE).await.or_sql()?;
         for bytes in found.iter().flatten() {
-            self.enter_read(Arc::new(codec::decode_table(bytes)?), true);
+            self.enter_read(Arc::new(codec::read_table(bytes, txn.version())?), true);
         }
         self.browsed_keys.extend(wanted.iter().cloned());
         Ok(found.iter().any(Option::is_some))

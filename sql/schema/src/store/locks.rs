@@ -38,7 +38,7 @@ impl TxnCatalog {
     ) -> SqlResult<Option<Arc<TableDescriptor>>> {
         let key = keys::descriptor(self.database, id);
         let bytes = self.beside().as_mut().unwrap_or(txn).get(key).await.or_sql()?;
-        bytes.map(|bytes| codec::decode_table(&bytes).map(Arc::new)).transpose()
+        bytes.map(|bytes| codec::read_table(&bytes, txn.version()).map(Arc::new)).transpose()
     }
 
     /// Releases any lease on a table. If writes used it, the commit checks the descriptor (C1).

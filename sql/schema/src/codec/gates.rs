@@ -1,0 +1,86 @@
+//! Descriptor versions that need a cluster version.
+//!
+//! A descriptor is stored with the lowest version that can express it. During an upgrade, the
+//! previous binary can therefore read the result of every schema change that succeeds.
+
+use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::logins::Logins;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::version::{Gate, GateError, NodeVersion};
+
+/// A version byte, its gate, and the test for descriptors that need it.
+struct GatedVersion {
+    byte: u8,
+    gate: Gate,
+    is_needed: fn(&TableDescriptor) -> bool,
+}
+
+/// Newest first.
+const GATED_VERSIONS: &[GatedVersion] = &[GatedVersion {
+    byte: 18,
+    gate: Gate::Authentication,
+    is_needed: |table| table.roles().is_some_and(|roles| roles.logins != Logins::default()),
+}];
+
+/// The highest version byte that this build reads.
+pub(super) const NEWEST_BYTE: u8 = GATED_VERSIONS[0].byte;
+
+fn needed_by(table: &TableDescriptor) -> Option<&'static GatedVersion> {
+    GATED_VERSIONS.iter().find(|version| (version.is_needed)(table))
+}
+
+/// The version byte of a descriptor that uses a gated feature.
+pub(super) fn gated_byte(table: &TableDescriptor) -> Option<u8> {
+    needed_by(table).map(|version| version.byte)
+}
+
+/// Fails if replacing `old` by `new` needs a closed gate. A stored descriptor proves that its own
+/// gate is open, even if this node has not learned that yet.
+pub(crate) fn check_writable(
+    old: Option<&TableDescriptor>,
+    new: &TableDescriptor,
+    node: &NodeVersion,
+) -> SqlResult<()> {
+    let needed = needed_by(new).filter(|needed| old.and_then(gated_byte) < Some(needed.byte));
+    needed.map_or(Ok(()), |needed| node.require(needed.gate).map_err(refusal))
+}
+
+/// Fails if the node acts as a binary that does not know the stored version.
+pub(super) fn check_readable(stored: &[u8], node: &NodeVersion) -> SqlResult<()> {
+    let found = GATED_VERSIONS.iter().find(|version| stored.first() == Some(&version.byte));
+    found.map_or(Ok(()), |found| node.check_readable(found.gate).map_err(refusal))
+}
+
+fn refusal(error: GateError) -> SqlError {
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use sql_catalog::descriptor::roles::Roles;
+    use sql_catalog::descriptor::{DescriptorKind, TableId};
+    use txn::version::{ClusterVersion, VersionRange};
+
+    use super::super::{encode_table, read_table};
+    use super::*;
+
+    #[test]
+    fn only_descriptors_with_login_settings_need_the_new_version() {
+        let [plain, gated] = [None, Some("host all all all reject".to_owned())].map(|rules| {
+            let roles = Roles { logins: Logins { rules, ..Logins::default() }, ..Roles::default() };
+            TableDescriptor::new(TableId(1260), "", "roles", DescriptorKind::Roles(Box::new(roles)))
+        });
+        let base = ClusterVersion::BASE;
+        let previous = NodeVersion::new(VersionRange::new(base, base));
+        assert!(read_table(&encode_table(&plain), &previous).is_ok());
+        assert!(read_table(&encode_table(&gated), &previous).is_err());
+
+        let current = NodeVersion::new(VersionRange::BUILD);
+        assert!(read_table(&encode_table(&gated), &current).is_ok());
+        assert!(check_writable(None, &plain, &current).is_ok());
+        assert!(check_writable(Some(&gated), &gated, &current).is_ok());
+        assert!(check_writable(Some(&plain), &gated, &current).is_err());
+        current.activate(ClusterVersion::NEWEST);
+        assert!(check_writable(Some(&plain), &gated, &current).is_ok());
+    }
+}
