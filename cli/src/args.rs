@@ -23,6 +23,9 @@ pub(crate) struct Args {
     /// otherwise warn]
     #[arg(long, global = true, value_name = "LEVEL")]
     log: Option<LevelFilter>,
+    /// Act as an earlier binary that supports no later cluster version. For tests.
+    #[arg(long, global = true, hide = true, value_name = "VERSION", value_parser = clap::value_parser!(u32).range(1..))]
+    pub max_cluster_version: Option<u32>,
     #[command(subcommand)]
     pub command: Command,
 }
@@ -55,7 +58,7 @@ pub(crate) enum Command {
     StartSingleNode(StartSingleNode),
     /// Initialise a new cluster. Run this once, after starting its nodes with --join.
     Init(Init),
-    /// List, drain and decommission nodes.
+    /// List, drain and decommission nodes, and finalize upgrades.
     Node(Node),
     /// Create and list certificates.
     Cert(Cert),
@@ -177,6 +180,11 @@ pub(crate) enum NodeCommand {
         #[arg(long)]
         force: bool,
     },
+    /// Show the cluster version, and the nodes that prevent finalizing an upgrade.
+    UpgradeStatus,
+    /// Activate the newest cluster version once every node runs the new binary. The previous binary
+    /// cannot be used afterwards.
+    FinalizeUpgrade,
 }
 
 #[derive(Clone, Copy, Debug, ClapArgs)]

@@ -15,6 +15,8 @@ mod shell;
 
 use std::process::ExitCode;
 
+use node::real::binary::{Binary, ClusterVersion};
+
 use crate::args::Command;
 
 /// mimalloc returns freed memory to the OS regardless of the thread that ran the statement, and
@@ -32,6 +34,8 @@ fn main() -> ExitCode {
         .log_internal_errors(false)
         .init();
     library_log::install(args.log());
+    let cap = args.max_cluster_version.map(ClusterVersion);
+    Binary::new(env!("MERIDIAN_BUILD_COMMIT"), cap).install();
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&error.into()),

@@ -11,6 +11,8 @@ pub(crate) mod migrate_store;
 pub(crate) mod node;
 pub(crate) mod sql;
 pub(crate) mod start;
+mod table;
+mod upgrade;
 
 use std::net::SocketAddr;
 

@@ -12,7 +12,8 @@ use node::real::setup::{
 };
 use tokio::runtime::Runtime;
 
-use super::credentials;
+use super::table::align;
+use super::{credentials, upgrade};
 use crate::args::{Node, NodeCommand};
 
 /// Interval between progress checks.
@@ -35,6 +36,8 @@ pub(crate) fn run(runtime: &Runtime, node: Node) -> anyhow::Result<ExitCode> {
                 let token = create_token(address, ttl, tls).await?;
                 writeln!(std::io::stdout(), "{token}")?;
             }
+            NodeCommand::UpgradeStatus => upgrade::show(address, tls).await?,
+            NodeCommand::FinalizeUpgrade => upgrade::finalize(address, tls).await?,
             NodeCommand::Decommission { number, wait } => {
                 decommission(address, number.node, wait, tls).await?
             }
@@ -177,13 +180,7 @@ fn table(nodes: &[NodeInfo]) -> String {
             node.build.clone(),
         ]
     }));
-    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..head.len()).map(width).collect();
-    let line = |row: &[String; 8]| {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned() + "\n"
-    };
-    rows.iter().map(line).collect()
+    align(&rows)
 }
 
 fn size(bytes: u64) -> String {

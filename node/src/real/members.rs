@@ -68,6 +68,7 @@ pub(super) async fn keep_up(
                     take(&mut membership, &transport, changed, is_known);
                 }
                 revision = nodes.revision();
+                membership.version = membership.version.max(nodes.version());
             }
             theirs = ask_about(&there, turn, membership.cluster_id, tls) => {
                 turn += 1;

@@ -7,6 +7,7 @@
 )]
 
 mod audit_file;
+pub mod binary;
 mod client_socket;
 mod disk_reads;
 pub mod files;
@@ -36,6 +37,6 @@ pub use tasks::RealScope;
 use tasks::WorkRuntime;
 pub use time::RealTime;
 
-/// Version of the protocol between nodes. A node refuses links of any other version. Raise it when
-/// a message changes, or when replicas would apply a command differently.
+/// Version of the protocol between nodes. A node refuses links of any other version. Raising it
+/// forces all nodes to stop, so new messages and commands use a gate of `kv::version` instead.
 const PROTOCOL: u32 = 14;

@@ -19,9 +19,11 @@ use kv::log::raft_engine::RaftEngineLog;
 use kv::range::bootstrap::{IdentError, StoreIdent, bootstrap, join, read_ident};
 use kv::range::nodes::MembershipStatus;
 use kv::store::OpenError;
+use kv::version::{FINALIZE_COMMAND, NodeVersion};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 
+use super::binary::Binary;
 use super::disk_reads::DiskReads;
 use super::files::FileBudget;
 use super::pki::NodeTls;
@@ -141,6 +143,7 @@ impl RealNode {
         };
         let log = RaftEngineLog::open(options.directory.join("log"));
         let log = Arc::new(log.map_err(|error| explain(error.into()))?);
+        let supported = Binary::current().supported;
         match read_ident(&*engine)? {
             Some(ident) if ident.cluster_id != options.cluster_id => {
                 return Err(StartError::WrongCluster);
@@ -156,7 +159,9 @@ impl RealNode {
             }
             None if !options.found => return Err(StartError::Lost),
             None => {
-                let ident = StoreIdent::first(options.cluster_id, options.node_id);
+                let version = options.membership.as_ref().map(|known| known.version);
+                let ident = StoreIdent::first(options.cluster_id, options.node_id)
+                    .at_version(version.unwrap_or(supported.newest()));
                 let founders: Vec<NodeId> = match &options.membership {
                     Some(membership) => membership.members.keys().copied().collect(),
                     None => options.members.keys().copied().collect(),
@@ -182,13 +187,20 @@ impl RealNode {
             rng,
             transport: transport.clone(),
             tasks: Arc::new(work.handle().map_or(scope.handle(), |work| scope.handle().on(work))),
-            version: Default::default(),
+            version: NodeVersion::new(supported),
             mutant: None,
         };
         let config = NodeConfig { members, ..options.config };
         let node = Node::start(env, config, engine, log).map_err(explain)?;
         if let Some((task, why)) = scope.handle().unstarted() {
             return Err(StartError::Thread(task, why));
+        }
+        let active = node.env().version.active();
+        if active < supported.newest() {
+            tracing::info!(
+                "running at cluster version {active}: once every node runs this binary, run \
+                 \"{FINALIZE_COMMAND}\""
+            );
         }
         transport.register(node.inbound());
         for known in node.store().nodes().iter() {

@@ -18,6 +18,7 @@ use kv::store::StoreConfig;
 use tokio::net::TcpListener;
 use txn::garbage::GarbageConfig;
 
+use super::binary::Binary;
 use super::files::FileBudget;
 use super::http::{Health, Readiness};
 use super::listener::SqlListener;
@@ -26,8 +27,8 @@ use super::node::{RealNode, RealOptions, StartError};
 use super::pki::NodeTls;
 use super::rpc::Address;
 use super::setup::{
-    Access, BUILD, MAX_OFFSET, Member, Membership, Security, SetupError, StoreFile, StoreState,
-    Waiting, check_mode, look_around, wait_for_membership,
+    Access, MAX_OFFSET, Member, Membership, Security, SetupError, StoreFile, StoreState, Waiting,
+    check_mode, look_around, wait_for_membership,
 };
 use super::{audit_file, os_rng, ports};
 use crate::node::{Node, NodeConfig};
@@ -306,8 +307,8 @@ fn membership_of(
         let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
         let member = |file: &StoreFile| Member::at(nowhere.into(), file.store_id());
         let members = files.iter().map(|(id, file)| (*id, member(file))).collect();
-        let joined = BTreeMap::new();
-        return Ok(Membership { cluster_id: rng.next_u64().max(1), members, joined });
+        let (joined, version) = (BTreeMap::new(), Binary::current().supported.newest());
+        return Ok(Membership { cluster_id: rng.next_u64().max(1), members, joined, version });
     };
     if known.members.len() != files.len() {
         let what = format!(
@@ -342,7 +343,7 @@ async fn start<F: SessionFactory>(
     config.own = NodeReport {
         identity: file.store_id(),
         address: address.to_string(),
-        build: BUILD.into(),
+        build: Binary::current().build.clone(),
         ..config.own
     };
     let connector = tls.as_ref().map(NodeTls::connector);

@@ -12,6 +12,7 @@ use kv::keys::{self, Space};
 use kv::log::raft_engine::RaftEngineLog;
 use kv::range::bootstrap::{self, DATA_PREFIX, META_RANGE, SYSTEM_PREFIX, StoreIdent};
 use kv::range::state::RangeState;
+use kv::version::ClusterVersion;
 use sql::catalog::decode_table;
 use sql::catalog::descriptor::TableDescriptor;
 use sql::error::SqlResult;
@@ -69,6 +70,7 @@ pub(super) async fn write_stores(
 ) -> Result<()> {
     let (rng, mut files) = (os_rng()?, BTreeMap::new());
     membership.cluster_id = cluster_id;
+    membership.version = ClusterVersion::NEWEST;
     for (node, member) in &mut membership.members {
         let file = StoreFile::open(&directory(*node), &*rng)?;
         member.store_id = file.store_id();

@@ -5,8 +5,8 @@ use std::time::Duration;
 use kv::clock::TimeSource;
 pub use kv::node_status::{Condition, NodeInfo};
 use kv::range::nodes::MembershipStatus;
-pub use kv::rpc::Obstacles;
 use kv::rpc::{MembershipChange, NodeOperation, NodesRequest};
+pub use kv::rpc::{Obstacles, UpgradeStatus};
 use tonic::Status;
 
 use super::client::{ask_token, nodes};
@@ -106,6 +106,33 @@ async fn check(
         warnings: vec![format!("the node at {address} runs an older build and cannot check this")],
         ..Obstacles::default()
     }))
+}
+
+/// Asks every node for its versions, through the node at `address`.
+pub async fn upgrade_status(
+    address: Address,
+    tls: Option<&Connector>,
+) -> Result<UpgradeStatus, AdminError> {
+    upgrade(address, NodeOperation::UpgradeStatus(()), tls).await
+}
+
+/// Activates the next cluster version, if there is one. An error names the nodes that prevent it.
+pub async fn finalize_upgrade(
+    address: Address,
+    tls: Option<&Connector>,
+) -> Result<UpgradeStatus, AdminError> {
+    upgrade(address, NodeOperation::FinalizeUpgrade(()), tls).await
+}
+
+async fn upgrade(
+    address: Address,
+    operation: NodeOperation,
+    tls: Option<&Connector>,
+) -> Result<UpgradeStatus, AdminError> {
+    let request = NodesRequest { operation: Some(operation), ..NodesRequest::default() };
+    let answer = nodes(address, request, tls).await.map_err(|why| said(address, &why))?;
+    let message = "its release has no cluster versions: stop all nodes to upgrade".to_owned();
+    answer.upgrade.ok_or(AdminError { address, message })
 }
 
 fn said(address: Address, why: &Status) -> AdminError {

@@ -11,6 +11,7 @@ use prost::Message;
 
 use super::proto::StoreRecord;
 use super::{Membership, SetupError};
+use crate::real::binary::Binary;
 
 const NAME: &str = "meridian.store";
 const VERSION: u8 = 1;
@@ -56,6 +57,10 @@ impl StoreFile {
         let (store_id, state) = decode(&bytes).map_err(|why| {
             SetupError::Damaged(format!("{}: {why}", directory.join(NAME).display()))
         })?;
+        // Refuse an old binary before it opens the engine, whose recovery rewrites files.
+        if let StoreState::Member(_, known) | StoreState::Founded(_, known) = &state {
+            Binary::current().supported.check_not_newer(known.version)?;
+        }
         let is_secure = bytes.first() == Some(&SECURE_VERSION);
         Ok(StoreFile { directory: directory.to_owned(), store_id, state, is_secure })
     }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kv::version::ClusterVersion;
 use tonic::Status;
 
 use super::client::probe;
@@ -65,6 +66,19 @@ impl Founders {
             }
         }
         Ok(())
+    }
+
+    /// The newest cluster version that all members support.
+    pub(super) fn common_version(&self) -> Result<ClusterVersion, Status> {
+        let newest = self.replies.values().map(|reply| reply.newest_version).min();
+        let version = ClusterVersion::from_field(newest.unwrap_or_default());
+        match self.replies.iter().find(|(_, reply)| reply.oldest_version > version.0) {
+            None => Ok(version),
+            Some((peer, _)) => Err(Status::failed_precondition(format!(
+                "another node needs cluster version {version}, which {peer} no longer supports: \
+                 start all nodes with the same binary"
+            ))),
+        }
     }
 
     async fn store_at(&mut self, address: &str) -> Option<u64> {

@@ -6,11 +6,13 @@ use std::time::{Duration, Instant};
 use kv::clock::TimeSource;
 use kv::ids::NodeId;
 use kv::rpc::{NodeOperation, NodeReport, NodesRequest};
+use kv::version::ClusterVersion;
 use tonic::Code;
 
 use super::client::{WRONG_PORT, nodes, probe};
 use super::proto::ProbeReply;
-use super::{BUILD, MAX_OFFSET, Member, Membership, SetupError};
+use super::{MAX_OFFSET, Member, Membership, SetupError};
+use crate::real::binary::Binary;
 use crate::real::pki::Connector;
 use crate::real::rpc::Address;
 use crate::real::{PROTOCOL, RealTime};
@@ -37,6 +39,7 @@ pub(super) async fn enter(
     let peers: Vec<Address> = join.iter().copied().filter(|peer| *peer != own).collect();
     let mut warned: BTreeMap<Address, (Code, Instant)> = BTreeMap::new();
     let mut aliases = 0;
+    let binary = Binary::current();
     loop {
         let others = peers.len() - std::mem::take(&mut aliases);
         let mut refusals = 0;
@@ -67,13 +70,15 @@ pub(super) async fn enter(
                 continue;
             };
             if let Some(founder) = known.founder(store_id) {
+                binary.supported.check(known.version)?;
                 return Ok((founder, known));
             }
             check(peer, &reply, before_ms..=time.wall_ms())?;
             let newcomer = NodeReport {
                 identity: store_id,
                 address: own.to_string(),
-                build: BUILD.into(),
+                build: binary.build.clone(),
+                supported: Some(binary.supported),
                 ..NodeReport::default()
             };
             let operation = Some(NodeOperation::Join(newcomer));
@@ -81,6 +86,8 @@ pub(super) async fn enter(
                 Ok(answer) => {
                     let mut membership = known;
                     for node in &answer.nodes {
+                        let version = ClusterVersion::from_field(node.cluster_version);
+                        membership.version = membership.version.max(version);
                         if let Ok(address) = node.address.parse() {
                             membership.hear(node.id(), address);
                         }
@@ -116,8 +123,9 @@ fn check(
             ),
             theirs => format!(
                 "the node at {peer} is of build {} and speaks protocol {theirs}, this one is of \
-                 build {BUILD} and speaks {PROTOCOL}: start this node with their build",
-                reply.build
+                 build {} and speaks {PROTOCOL}: start this node with their build",
+                reply.build,
+                Binary::current().build
             ),
         };
         return Err(SetupError::Refused(what));

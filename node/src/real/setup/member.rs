@@ -21,6 +21,7 @@ use super::proto::setup_server::{SERVICE_NAME, SetupServer};
 use super::proto::{InitReply, InitRequest, PeerStamp, ProbeReply, ProbeRequest};
 use super::service::{SetupHandler, SetupService};
 use crate::inbound::InboundSlot;
+use crate::real::binary::Binary;
 use crate::real::pki::NodeTls;
 
 /// The node's current view of the membership.
@@ -66,7 +67,7 @@ impl SetupHandler for MemberSetup {
             node_id: self.node_id.0,
             clock_ms: self.clock.now_us() / 1_000,
             protocol: self.protocol,
-            build: super::BUILD.into(),
+            build: Binary::current().build.clone(),
             ..ProbeReply::default()
         }))
     }

@@ -43,14 +43,16 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
+use crate::real::binary::Binary;
 use crate::real::pki::PkiError;
 use crate::real::rpc::Address;
 use kv::ids::NodeId;
+use kv::version::{ClusterVersion, UnsupportedVersion};
 
 pub use access::Access;
 pub use admin::{
-    AdminError, Change, Condition, NodeInfo, Obstacles, change_node, check_removal, check_stop,
-    create_token, node_infos,
+    AdminError, Change, Condition, NodeInfo, Obstacles, UpgradeStatus, change_node, check_removal,
+    check_stop, create_token, finalize_upgrade, node_infos, upgrade_status,
 };
 pub use client::{InitError, init};
 pub use file::{StoreFile, StoreState};
@@ -63,8 +65,6 @@ pub(super) use member::{MemberSetup, SharedMembership, VersionedSetup};
 pub(super) use security::check_mode;
 pub(super) use verify::verify_store;
 
-/// The build version, for display.
-pub(super) const BUILD: &str = env!("CARGO_PKG_VERSION");
 /// The largest difference between two clocks of a cluster.
 pub(super) const MAX_OFFSET: Duration = Duration::from_millis(500);
 
@@ -101,6 +101,8 @@ pub struct Membership {
     pub members: BTreeMap<NodeId, Member>,
     /// Members that joined later.
     pub joined: BTreeMap<NodeId, Member>,
+    /// A version that the cluster has reached. New stores begin at this version.
+    pub version: ClusterVersion,
 }
 
 /// Why a node cannot become a member.
@@ -115,19 +117,23 @@ pub enum SetupError {
     /// The store's file is damaged, or from a newer version.
     #[error("{0}")]
     Damaged(String),
+    /// The binary does not support the cluster's version.
+    #[error(transparent)]
+    Version(#[from] UnsupportedVersion),
     /// The cluster exists, and this node is not in it, or not with this store.
     #[error("{0}")]
     Refused(String),
 }
 
 impl Membership {
-    /// Members in the order of their addresses, numbered from 1.
+    /// Members in the order of their addresses, numbered from 1, at the newest supported version.
     pub fn number(cluster_id: u64, members: BTreeMap<Address, u64>) -> Membership {
         let members = (1..)
             .zip(members)
             .map(|(id, (address, store_id))| (NodeId(id), Member::at(address, store_id)))
             .collect();
-        Membership { cluster_id, members, joined: BTreeMap::new() }
+        let version = Binary::current().supported.newest();
+        Membership { cluster_id, members, joined: BTreeMap::new(), version }
     }
 
     /// Returns each member's dial address.
@@ -169,7 +175,7 @@ impl Membership {
             members.iter().map(|(id, m)| (*id, Member::at(m.said, m.store_id))).collect()
         };
         let (members, joined) = (told(&self.members), told(&self.joined));
-        Membership { cluster_id: self.cluster_id, members, joined }
+        Membership { cluster_id: self.cluster_id, members, joined, version: self.version }
     }
 
     /// Forgets a removed node, unless it is a founder (I3).
@@ -191,7 +197,7 @@ impl Membership {
             members.iter().map(member).collect()
         };
         let (members, joined) = (list(&self.members), list(&self.joined));
-        proto::Membership { cluster_id: self.cluster_id, members, joined }
+        proto::Membership { cluster_id: self.cluster_id, members, joined, version: self.version.0 }
     }
 
     /// Decodes a membership. Returns `None` if it is invalid.
@@ -213,8 +219,9 @@ impl Membership {
             Some(members)
         };
         let (members, joined) = (list(message.members)?, list(message.joined)?);
+        let version = ClusterVersion::from_field(message.version);
         let is_whole = message.cluster_id != 0 && !members.is_empty();
-        is_whole.then_some(Membership { cluster_id: message.cluster_id, members, joined })
+        is_whole.then_some(Membership { cluster_id: message.cluster_id, members, joined, version })
     }
 }
 

@@ -19,6 +19,7 @@ use super::listener::SetupListener;
 use super::proto::{InitReply, InitRequest, ProbeReply, ProbeRequest};
 use super::service::{SetupHandler, SetupService};
 use super::{Membership, SetupError};
+use crate::real::binary::Binary;
 use crate::real::pki::{Connector, NodeTls};
 use crate::real::rpc::Address;
 
@@ -105,7 +106,9 @@ impl Service {
             return Err(exists());
         }
         founders.check_lists().await?;
+        let version = founders.common_version()?;
         let membership = Membership::number(self.rng.next_u64().max(1), founders.members);
+        let membership = Membership { version, ..membership };
         let (recorded, done) = oneshot::channel();
         let lost = || Status::internal("the membership could not be written: see the node's log");
         self.found.try_send((membership.clone(), recorded)).map_err(|_| lost())?;
@@ -117,10 +120,13 @@ impl Service {
     }
 
     fn probe_reply(&self) -> ProbeReply {
+        let supported = Binary::current().supported;
         ProbeReply {
             store_id: self.store_id,
             address: self.address.to_string(),
             join: self.join.iter().map(ToString::to_string).collect(),
+            oldest_version: supported.oldest().0,
+            newest_version: supported.newest().0,
             ..ProbeReply::default()
         }
     }
