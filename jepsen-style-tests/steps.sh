@@ -1,6 +1,7 @@
 # Steps under pgbench, of which none may fail a transaction or lose one; for scripts that have sourced nodes.sh.
 
 acknowledged=0
+stall_max=10
 heading() { printf '%-44s %8s %7s %8s\n' '' commits failed 'stall, s'; }
 # Runs a step while pgbench does, and two seconds longer. What follows its name and its command says what pgbench runs.
 step() {
@@ -21,7 +22,7 @@ step() {
     printf '%-44s %8s %7s %8s\n' "$1" "$commits" "$failed" "$stall"
     acknowledged=$((acknowledged + commits))
     [ "$failed" = 0 ] || fail "$(grep -A1 ERROR "$work/out")"
-    [ "${stall%.*}" -lt 10 ] || fail "a client has waited for too long"
+    [ "${stall%.*}" -lt "$stall_max" ] || fail "a client has waited for too long"
 }
 
 # Exactly what was acknowledged is there.

@@ -1,20 +1,26 @@
 #!/usr/bin/env bash
-# Three processes go from an earlier build to this one, node by node under pgbench, and back again. The clients are at a node that
-# stays, and try nothing again. The two builds must speak one version of the protocol (docs/storage-format.md).
+# Rolls three nodes to this build, back and forward again under pgbench, then finalizes the upgrade.
+# The clients use a node that stays up, and never retry.
 #
-# Needs a release build of meridian, one of an earlier commit, psql and pgbench 15 or later.
-#     cargo build --release -p meridian && jepsen-style-tests/upgrade.sh EARLIER_BINARY
-# Prints the longest transaction of each step. Exits with 0 if that is below ten seconds, no transaction has failed, exactly
-# those are there that were acknowledged, and what the earlier build has kept of expressions means the same to every node at every step. Takes a minute.
+#     cargo build --release -p meridian && jepsen-style-tests/upgrade.sh [EARLIER_BINARY]
+#
+# Without an argument, this build acts as the earlier one. Needs psql and pgbench 15 or later. Fails
+# if a transaction fails, is lost or takes 2 s, or if nodes read stored definitions differently.
 set -euo pipefail
-earlier=$(realpath "${1:?the binary of an earlier build}")
+earlier=${1:+$(realpath "$1")}
 . "$(dirname "$0")/nodes.sh"
 . jepsen-style-tests/steps.sh
 this=$meridian
+stall_max=2
+capped() { exec "$this" "$@" --max-cluster-version 1; }
+earlier=${earlier:-capped}
 ! cmp -s "$earlier" "$this" || fail "the two builds are the same"
 
 serves() { PGPORT=$((port + $1)) ask 'SELECT FROM pgbench_branches' >/dev/null; }
+admin() { "$this" node "$@" --insecure --rpc-addr "$first" >"$work/admin.log" 2>&1 || fail "node $*"; }
+finalize() { admin finalize-upgrade; }
 restart() {
+    admin drain "$node"
     kill -TERM "${pids[$node]}"
     wait "${pids[$node]}"
     start "$node" && await serves "$node"
@@ -46,4 +52,7 @@ meant=$'3|4|6|8|kept\n3|4|6|8|kept\n1'
 heading
 roll later "$this"
 roll earlier "$earlier"
+roll later "$this"
+step finalization finalize
+cat "$work/admin.log"
 audit

@@ -68,6 +68,7 @@ const LONG_TESTS: &[Task] = &[
     task("clients", "Drivers and ORMs against a running server: HOST PORT", &["cli/clients/run.sh"]),
     task("soak", "15 minutes of inserts with bounds on resources", &["cargo bench --locked -p meridian --bench soak"]),
     task("growth", "Add, lose and remove nodes under load", &[BUILD, "jepsen-style-tests/growth.sh"]),
+    task("upgrade", "Rolling upgrade, rollback and finalization under load", &[BUILD, "jepsen-style-tests/upgrade.sh"]),
     task("online-schema", "Schema changes under load", &[BUILD, "jepsen-style-tests/online_schema.sh"]),
     task("full-disk", "A full disk (needs root)", &[BUILD, "jepsen-style-tests/full_disk.sh"]),
     task("stalled-disk", "A stalled disk (needs root)", &[BUILD, "jepsen-style-tests/stalled_engine.sh"]),

@@ -25,6 +25,7 @@ mod large;
 mod links;
 mod locks;
 mod migrate_store;
+mod released_store;
 mod secure;
 mod shapes;
 mod shell;
@@ -33,6 +34,7 @@ mod startup;
 mod stores;
 mod under_load;
 mod unresponsive;
+mod upgrade;
 mod zones;
 
 use harness::{Cluster, Node, eventually, free, readiness, run, text};
