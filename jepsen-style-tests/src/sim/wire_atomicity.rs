@@ -60,6 +60,10 @@ const MUCH: &str = "SELECT id, part, repeat('-', 300) FROM parcel ORDER BY id, p
 const MORE: &str = "SELECT 0, k, repeat('-', 3000) FROM register \
                     UNION ALL SELECT 1, 0, CASE WHEN pg_sleep(0.1) IS NULL THEN '' ELSE '-' END \
                     UNION ALL SELECT 2, k, '' FROM list";
+/// Streams a row and later locks it. Unlike a read-only query, this fails if the row has changed.
+const LOCKING: &str = "SELECT 0, g, repeat('-', 3000) FROM tally, generate_series(1, 10) g \
+                       UNION ALL SELECT 1, 0, CASE WHEN pg_sleep(0.3) IS NULL THEN '' ELSE '-' END \
+                       UNION ALL SELECT 2, id, '' FROM (SELECT id FROM tally FOR UPDATE) locked";
 
 /// How a parcel is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,7 +163,7 @@ impl Parcels {
             };
             let Some(mut talk) = talk else { continue };
             if rng.percent(10) {
-                let text = *rng.pick(&[MUCH, MORE, MORE]);
+                let text = *rng.pick(&[MUCH, MORE, LOCKING]);
                 let look = tokio::time::timeout(OP_TIMEOUT, self.read_much(&mut talk, text)).await;
                 kept = look.is_ok_and(|is_usable| is_usable).then_some(talk);
                 continue;
@@ -258,8 +262,8 @@ impl Parcels {
         let Ok(heard) = talk.query(text).await else { return false };
         let key = |row: &Vec<Option<String>>| (number(row, 0), number(row, 1));
         let mut keys: Vec<_> = heard.rows.iter().map(key).collect();
-        if text == MORE {
-            // This query has no ORDER BY.
+        if text != MUCH {
+            // These queries have no ORDER BY.
             keys.sort_unstable();
         }
         if !keys.is_sorted_by(|one, other| one < other) {
