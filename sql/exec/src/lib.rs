@@ -46,6 +46,7 @@ mod batch_policy;
 pub mod changes;
 mod context;
 mod eval;
+pub mod scalar;
 mod spans;
 
 mod read;

@@ -7,6 +7,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
 use sql_exec::OrSql;
+use sql_parse::Parsed;
+use sql_parse::procedural::Block;
 use sql_plan::Plan;
 use sql_planner::bind::Arguments;
 use sql_schema::activity::Activities;
@@ -21,6 +23,8 @@ use txn::Env;
 use txn::db::{Db, TxnOptions};
 
 use crate::notify::Hub;
+use crate::parse_cache::ParseCache;
+use crate::sequence_queue::SequenceQueues;
 
 /// Maximum cached plans per node.
 const MAX_PLANS: usize = 4_096;
@@ -58,6 +62,9 @@ pub struct SqlEngine {
     /// When it was made, in microseconds since 2000.
     pub(crate) started: i64,
     plans: Arc<Mutex<Plans>>,
+    pub(crate) parsed_bodies: Arc<ParseCache<Block>>,
+    pub(crate) parsed_statements: Arc<ParseCache<Parsed>>,
+    pub(crate) sequence_queues: Arc<SequenceQueues>,
 }
 
 /// Adapts a node's environment for statement cancellation and yielding.
@@ -195,6 +202,9 @@ impl SqlEngine {
             activities,
             started: 0,
             plans,
+            parsed_bodies: Arc::default(),
+            parsed_statements: Arc::default(),
+            sequence_queues: Arc::default(),
         };
         Arc::new(SqlEngine { started: engine.now(), ..engine })
     }

@@ -9,6 +9,8 @@
 mod cursors;
 pub mod dry_run;
 pub mod notify;
+mod parse_cache;
+mod sequence_queue;
 pub mod sinks;
 pub mod snapshot;
 

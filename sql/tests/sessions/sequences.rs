@@ -116,3 +116,26 @@ async fn a_change_voids_what_sessions_have_kept() {
     ok(&mut one, "drop sequence s").await;
     assert!(run(&mut two, "select nextval('s')").await.is_err());
 }
+
+/// Calls that queue up behind a blocked reservation share the next one, and leave no values behind
+/// that a later call could receive out of order.
+#[tokio::test(start_paused = true)]
+async fn queued_calls_leave_no_gap_and_no_stale_values() {
+    let cluster = LocalCluster::new();
+    let (near, far) = (engine(&cluster), engine(&cluster));
+    let mut other = session(&far);
+    ok(&mut other, "create sequence s").await;
+    let next = || async { take(&mut session(&near), "select nextval('s')").await };
+    assert_eq!(next().await, [1]);
+    ok(&mut other, "begin; alter sequence s restart with 2").await;
+    let release = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        ok(&mut other, "rollback").await;
+    };
+    let calls = futures::future::join_all((0..8).map(|_| next()));
+    let mut given = futures::future::join(calls, release).await.0.concat();
+    given.sort_unstable();
+    assert_eq!(given, (2..10).collect::<Vec<_>>());
+    assert_eq!(take(&mut other, "select nextval('s')").await, [10]);
+    assert_eq!(next().await, [11]);
+}

@@ -244,7 +244,7 @@ impl<'a> StatementContext<'a> {
         identity(&self.session.identity, self.session.database, self.session.settings.present())
     }
 
-    fn view<'v>(&'v self, absent: &'v BTreeSet<Missing>) -> StatementCatalog<'v> {
+    pub(crate) fn view<'v>(&'v self, absent: &'v BTreeSet<Missing>) -> StatementCatalog<'v> {
         StatementCatalog::new(&self.open.catalog, self.identity(), absent)
     }
 
@@ -512,7 +512,7 @@ impl<'a> StatementContext<'a> {
         };
         let rights = bound.clone();
         let sequences = StatementSequences::new(
-            &engine.db,
+            engine,
             &open.catalog,
             self.session.sequences,
             open.read_only,

@@ -14,6 +14,7 @@
 //!   sequence is altered.
 //! - N4. A transaction that created, altered or restarted a sequence reserves values itself. A
 //!   separate one would block on it and must not see the change.
+//! - N5. Concurrent calls that each need one value share a reservation ([`crate::sequence_queue`]).
 //!
 //! HAZARD: deadlock detection does not see the wait for the reserving transaction. That transaction
 //! must therefore lock and wait for nothing but its sequence.
@@ -36,6 +37,9 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::Mutant;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
+
+use crate::engine::SqlEngine;
+use crate::sequence_queue::SequenceQueues;
 
 /// Maximum block size.
 const MAX_BLOCK: u64 = 1_024;
@@ -106,8 +110,8 @@ struct Taken {
     rest: Block,
     /// The last value issued.
     last: i64,
-    /// The sequence state after the reservation.
-    state: SequenceState,
+    /// The sequence's stamp after the reservation. Unused if no values remain.
+    stamp: u64,
     /// The next block's size.
     size: u64,
 }
@@ -115,6 +119,7 @@ struct Taken {
 /// The sequences of a statement.
 pub(crate) struct StatementSequences<'a> {
     pub(crate) db: &'a Db,
+    queues: &'a SequenceQueues,
     pub(crate) catalog: &'a TxnCatalog,
     pub(crate) session: &'a SessionSequences,
     pub(crate) read_only: bool,
@@ -210,7 +215,7 @@ fn set(txn: &mut Txn, request: Request) -> BoxFuture<'_, Result<SqlResult<()>, T
 
 impl<'a> StatementSequences<'a> {
     pub(crate) fn new(
-        db: &'a Db,
+        engine: &'a SqlEngine,
         catalog: &'a TxnCatalog,
         session: &'a SessionSequences,
         read_only: bool,
@@ -218,7 +223,8 @@ impl<'a> StatementSequences<'a> {
         bound: Option<Bound>,
     ) -> Self {
         StatementSequences {
-            db,
+            db: &engine.db,
+            queues: &engine.sequence_queues,
             catalog,
             session,
             read_only,
@@ -373,17 +379,37 @@ impl<'a> StatementSequences<'a> {
             return Ok(value);
         }
         let is_own = self.catalog.is_changed(id);
+        // The wait in the queue does not observe a lock timeout.
+        let mut head = match request.size == 1 && !is_own && self.lock_timeout.is_none() {
+            true => Some(self.queues.wait(request.database, id).await),
+            false => None,
+        };
+        if let Some(head) = &mut head {
+            if let Some(value) = head.reserved() {
+                self.keep(id, value, Block::EMPTY, 0);
+                return self.session.took(id, value, None).map(|()| value);
+            }
+            request.size = head.demand();
+        }
         let (mut block, state, cached) = self.step(txn, request, take).await?;
         let value = block.next().ok_or_else(|| SqlError::internal("a block without values"))?;
         let cached = cached.map(|version| Cached { block, version });
         // Values cached from an uncommitted change would outlive its rollback.
         if cached.is_none() && !is_own {
-            let mut all = self.taken();
-            let size = all.get(&id).map_or(1, |before| (before.size * 2).min(MAX_BLOCK));
-            all.insert(id, Taken { rest: block, last: value, state, size });
+            if let Some(head) = head {
+                head.share(std::mem::replace(&mut block, Block::EMPTY));
+            }
+            self.keep(id, value, block, state.stamp);
         }
         self.session.took(id, value, cached.filter(|_| !is_own))?;
         Ok(value)
+    }
+
+    /// Keeps the rest of a block for this statement, and doubles the next block's size (N2).
+    fn keep(&self, id: TableId, last: i64, rest: Block, stamp: u64) {
+        let mut all = self.taken();
+        let size = all.get(&id).map_or(1, |before| (before.size * 2).min(MAX_BLOCK));
+        all.insert(id, Taken { rest, last, stamp, size });
     }
 
     /// Takes a value from the session's cache.
@@ -453,11 +479,11 @@ impl<'a> StatementSequences<'a> {
     /// Returns unused values at statement end (N2). A failure leaves a gap.
     pub(crate) async fn give_back(&self) {
         let taken = std::mem::take(&mut *self.taken());
-        for (id, Taken { rest, last, state, .. }) in taken {
+        for (id, Taken { rest, last, stamp, .. }) in taken {
             if rest.is_empty() {
                 continue;
             }
-            let stamp = Some(state.stamp);
+            let stamp = Some(stamp);
             let request = Request { value: last, stamp, ..self.request(id) };
             let options = TxnOptions::default();
             let _ = Box::pin(self.db.run(options, move |txn| set(txn, request))).await;

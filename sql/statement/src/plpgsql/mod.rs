@@ -13,6 +13,7 @@ mod cursors;
 mod loops;
 mod raise;
 mod result;
+mod simple;
 mod statements;
 mod trigger;
 mod validation;
@@ -28,6 +29,7 @@ use sql_parse::Parsed;
 use sql_parse::procedural::{Action, Block, Rows, Step, VariableConflict};
 use sql_planner::bind::Arguments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::interrupt::Interrupt;
 use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, SqlType};
 
@@ -63,6 +65,7 @@ pub(crate) struct Interpreter<'m, 'w> {
     names: Arc<Arguments>,
     /// Statements that have been parsed, by their texts.
     parsed: BTreeMap<String, Arc<Parsed>>,
+    simple: simple::SimpleExpressions,
     /// Rows from RETURN NEXT and RETURN QUERY.
     rows: Vec<Datum>,
     /// Result column types, or `None` for a scalar result.
@@ -113,6 +116,15 @@ fn name_of(action: &Action) -> &'static str {
     }
 }
 
+/// Checks for cancellation, and yields to other tasks when the time slice is over.
+async fn pace(interrupt: &Interrupt) -> SqlResult<()> {
+    interrupt.spend(1)?;
+    if interrupt.is_due() {
+        interrupt.give_way().await?;
+    }
+    Ok(())
+}
+
 impl StatementContext<'_> {
     /// Runs a PL/pgSQL function and returns its results.
     pub(crate) async fn run_procedural(
@@ -120,7 +132,7 @@ impl StatementContext<'_> {
         routine: &RoutineDescriptor,
         call: &UserFunctionCall,
     ) -> SqlResult<Vec<Datum>> {
-        let block = Block::read(&routine.text)?;
+        let block = self.session.engine.parsed_bodies.get(&routine.text, Block::read)?;
         let types: Vec<String> = routine.inputs().map(|input| input.ty.name()).collect();
         let signature = format!("{}({})", call.function.name, types.join(","));
         let result = self.result_type(call).await?;
@@ -198,6 +210,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
             variables: Vec::new(),
             names: Arc::new(Arguments { function: name, ..Arguments::default() }),
             parsed: BTreeMap::new(),
+            simple: BTreeMap::new(),
             rows: Vec::new(),
             columns,
             result,
@@ -226,12 +239,12 @@ impl<'m, 'w> Interpreter<'m, 'w> {
 
     fn steps<'s>(&'s mut self, steps: &'s [Step]) -> BoxFuture<'s, SqlResult<Flow>> {
         Box::pin(GrowStack::new(async move {
+            // An empty loop body must also be cancellable.
+            if steps.is_empty() {
+                pace(self.cx.session.interrupt).await?;
+            }
             for step in steps {
-                let interrupt = self.cx.session.interrupt;
-                interrupt.spend(1)?;
-                if interrupt.is_due() {
-                    interrupt.give_way().await?;
-                }
+                pace(self.cx.session.interrupt).await?;
                 let outer = self.move_to(step.line, name_of(&step.action));
                 let flow =
                     self.step(&step.action).await.map_err(|error| self.frame.locate(error))?;

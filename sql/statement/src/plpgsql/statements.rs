@@ -22,16 +22,18 @@ fn more_than_one_row() -> SqlError {
 }
 
 impl Interpreter<'_, '_> {
-    /// Parses a statement once for each call of the function.
+    /// Returns a parsed statement, from the call's cache or the node's.
     pub(super) fn parsed(&mut self, text: &str) -> SqlResult<Arc<Parsed>> {
         if let Some(known) = self.parsed.get(text) {
             return Ok(known.clone());
         }
-        let mut all = sql_parse::parse(text)?;
-        let (Some(only), true) = (all.pop(), all.is_empty()) else {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "one statement was expected"));
-        };
-        let only = Arc::new(only);
+        let only = self.cx.session.engine.parsed_statements.get(text, |text| {
+            let mut all = sql_parse::parse(text)?;
+            let (Some(only), true) = (all.pop(), all.is_empty()) else {
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, "one statement was expected"));
+            };
+            Ok(only)
+        })?;
         self.parsed.insert(text.to_owned(), only.clone());
         Ok(only)
     }

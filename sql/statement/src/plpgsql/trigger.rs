@@ -92,7 +92,7 @@ impl StatementContext<'_> {
         name: &str,
         firing: &TriggerCall<'_>,
     ) -> SqlResult<Datum> {
-        let block = Block::read(&routine.text)?;
+        let block = self.session.engine.parsed_bodies.get(&routine.text, Block::read)?;
         let SqlType::Composite(row) = system::type_of_rows(firing.table)? else {
             return Err(SqlError::internal("table has no row type"));
         };

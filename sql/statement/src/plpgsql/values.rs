@@ -7,7 +7,7 @@ use sql_parse::procedural::{BoundCursor, Declared, DeclaredKind, PathItem, targe
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Array, CompositeType, Datum, Record, SqlType};
 
-use super::{FOUND, Interpreter};
+use super::{FOUND, Interpreter, simple};
 use crate::context::nested::Wanted;
 use crate::engine::Shape;
 
@@ -211,6 +211,12 @@ impl Interpreter<'_, '_> {
     }
 
     pub(super) fn place_of(&self, target: &str) -> SqlResult<AssignTarget> {
+        // A plain lower-case name needs no parsing.
+        if target.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
+            && let Some(variable) = self.variable(target)
+        {
+            return Ok(AssignTarget { variable, path: Vec::new() });
+        }
         let path = target_path(target)?;
         if let [PathItem::Name(label), PathItem::Name(name), rest @ ..] = path.as_slice()
             && let Some(variable) = self.find(|known| known.label == *label && known.name == *name)
@@ -363,7 +369,20 @@ impl Interpreter<'_, '_> {
         {
             return Ok((value, found));
         }
-        let text = format!("SELECT {text}");
+        if let Some(value) = simple::evaluate(self, text, ty)? {
+            return Ok(value);
+        }
+        // Boxed, so that the paths above do not carry a query's state.
+        Box::pin(self.query_value(text, ty)).await
+    }
+
+    /// Evaluates an expression as a query.
+    async fn query_value(
+        &mut self,
+        expression: &str,
+        ty: Option<SqlType>,
+    ) -> SqlResult<(Datum, SqlType)> {
+        let text = format!("SELECT {expression}");
         let parsed = self.parsed(&text)?;
         let shape = ty.map_or(Shape::Plain, Shape::Value);
         let mut outcome = self.run_parsed(&parsed, shape, Wanted::First(2)).await?;
@@ -376,6 +395,9 @@ impl Interpreter<'_, '_> {
                 SqlState::CARDINALITY_VIOLATION,
                 "query returned more than one row",
             ));
+        }
+        if let Some(plan) = &outcome.plan {
+            simple::remember(self, expression, ty, plan);
         }
         let value = outcome.rows.pop().and_then(|row| row.into_iter().next());
         Ok((value.unwrap_or(Datum::Null), ty.unwrap_or(*found)))
