@@ -42,6 +42,7 @@ impl Args {
             | Command::Generate(_)
             | Command::MigrateStore(_)
             | Command::Node(_)
+            | Command::Workload(_)
             | Command::Sql(_) => LevelFilter::WARN,
         };
         self.log.unwrap_or(default)
@@ -64,6 +65,8 @@ pub(crate) enum Command {
     Cert(Cert),
     /// Open a SQL shell, or run statements.
     Sql(Sql),
+    /// Load and run benchmarks, optionally beside a second server.
+    Workload(crate::workload::Workload),
     /// Inspect or repair the store of a stopped node.
     Debug(Debug),
     /// Convert the stores of a stopped cluster from format 1.

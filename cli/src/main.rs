@@ -12,6 +12,7 @@ mod command;
 mod config;
 mod library_log;
 mod shell;
+mod workload;
 
 use std::process::ExitCode;
 
@@ -50,6 +51,7 @@ fn main() -> ExitCode {
         Command::Node(node) => command::node::run(&runtime, node),
         Command::MigrateStore(args) => command::migrate_store::run(&runtime, &args),
         Command::Generate(generate) => command::generate::run(generate),
+        Command::Workload(command) => workload::run(&runtime, command),
         Command::Sql(sql) => command::sql::run(&runtime, sql),
     };
     outcome.unwrap_or_else(|error| fail(&error))

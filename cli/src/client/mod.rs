@@ -1,10 +1,11 @@
-//! A simple query protocol client built on `postgres-protocol`. The shell shows command tags,
+//! A PostgreSQL client built on `postgres-protocol`. The shell shows command tags,
 //! notices and every error field, which drivers hide.
 
 mod config;
 mod connect;
 mod connection_string;
 mod password;
+mod prepared;
 mod tls;
 
 use std::net::SocketAddr;
@@ -21,6 +22,7 @@ use tokio::net::TcpStream;
 pub(crate) use config::Config;
 pub(crate) use connect::connect;
 pub(crate) use password::prompt as prompt_password;
+pub(crate) use prepared::Parameter;
 
 /// How much of a COPY is sent at once.
 const COPY_BYTES: usize = 64 << 10;
@@ -95,11 +97,21 @@ impl Client {
     pub(crate) async fn query(
         &mut self,
         text: &str,
-        mut on_event: impl FnMut(Event) -> anyhow::Result<()>,
-        mut data: impl FnMut() -> anyhow::Result<Option<Vec<u8>>>,
+        on_event: impl FnMut(Event) -> anyhow::Result<()>,
+        data: impl FnMut() -> anyhow::Result<Option<Vec<u8>>>,
     ) -> Result<(), Failure> {
         let mut out = BytesMut::new();
         frontend::query(text, &mut out)?;
+        self.exchange(out, on_event, data).await
+    }
+
+    /// Sends messages and reads the response up to ReadyForQuery.
+    async fn exchange(
+        &mut self,
+        mut out: BytesMut,
+        mut on_event: impl FnMut(Event) -> anyhow::Result<()>,
+        mut data: impl FnMut() -> anyhow::Result<Option<Vec<u8>>>,
+    ) -> Result<(), Failure> {
         self.send(&mut out).await?;
         let mut outcome = Ok(());
         loop {

@@ -35,6 +35,7 @@ mod stores;
 mod under_load;
 mod unresponsive;
 mod upgrade;
+mod workload;
 mod zones;
 
 use harness::{Cluster, Node, eventually, free, readiness, run, text};

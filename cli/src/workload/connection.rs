@@ -1,0 +1,173 @@
+//! Connections that return whole results and cache their prepared statements.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use anyhow::Context;
+
+use super::options::Target;
+use crate::client::{self, Client, Config, Event, Failure, Parameter};
+
+/// Each COPY carries about this much, so a load of any size uses small transactions.
+const COPY_BYTES: usize = 2 << 20;
+/// Rows between two progress lines of a load.
+const PROGRESS_ROWS: u64 = 250_000;
+
+/// A result in text form. `None` is NULL.
+pub(super) type Rows = Vec<Vec<Option<String>>>;
+
+/// An error that the server reported.
+#[derive(Debug)]
+struct ServerError {
+    code: String,
+    message: String,
+}
+
+impl fmt::Display for ServerError {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{} (SQLSTATE {})", self.message, self.code)
+    }
+}
+
+impl std::error::Error for ServerError {}
+
+fn error(failure: Failure) -> anyhow::Error {
+    match failure {
+        Failure::Sql(report) => ServerError { code: report.code, message: report.message }.into(),
+        Failure::Connection(error) => error,
+    }
+}
+
+/// Returns whether the error is a serialization failure or a deadlock.
+pub(super) fn is_retryable(error: &anyhow::Error) -> bool {
+    error
+        .downcast_ref::<ServerError>()
+        .is_some_and(|error| matches!(&*error.code, "40001" | "40P01"))
+}
+
+/// A server under test.
+pub(super) struct Server {
+    /// Its name in reports, which must not show a URL's password.
+    pub label: &'static str,
+    url: Option<String>,
+    settings: String,
+}
+
+impl Server {
+    /// Returns the target, followed by the server to compare it with, if any.
+    pub(super) fn list(target: &Target, settings: &str) -> Vec<Server> {
+        let settings = format!("SET search_path = {};{settings}", target.workload.schema());
+        let server = |label, url| Server { label, url, settings: settings.clone() };
+        let peer = target.compare.clone().map(|url| server("peer", Some(url)));
+        std::iter::once(server("target", target.url.clone())).chain(peer).collect()
+    }
+
+    pub(super) async fn connect(&self) -> anyhow::Result<Connection> {
+        let mut config =
+            Config::new(self.url.as_deref().unwrap_or_default(), |name| std::env::var(name).ok())?;
+        config.may_prompt = false;
+        let client = Box::pin(client::connect(config)).await.context(self.label)?;
+        let mut connection = Connection { client, prepared: BTreeMap::new() };
+        connection.query(&self.settings).await?;
+        Ok(connection)
+    }
+}
+
+pub(super) struct Connection {
+    client: Client,
+    /// The names of prepared statements, by their text.
+    prepared: BTreeMap<String, String>,
+}
+
+fn collect(rows: &mut Rows) -> impl FnMut(Event) -> anyhow::Result<()> {
+    move |event| {
+        if let Event::Row(row) = event {
+            rows.push(row);
+        }
+        Ok(())
+    }
+}
+
+impl Connection {
+    /// Runs statements with the simple query protocol.
+    pub(super) async fn query(&mut self, text: &str) -> anyhow::Result<Rows> {
+        let mut rows = Rows::new();
+        self.client.query(text, collect(&mut rows), || Ok(None)).await.map_err(error)?;
+        Ok(rows)
+    }
+
+    /// Runs each statement in its own transaction. A statement ends at a line's final semicolon.
+    pub(super) async fn script(&mut self, script: &str) -> anyhow::Result<()> {
+        for text in script.split_terminator(";\n") {
+            let title = text.trim().lines().next().unwrap_or_default();
+            eprintln!("  {title}");
+            self.query(text).await.with_context(|| title.to_owned())?;
+        }
+        Ok(())
+    }
+
+    /// Runs a statement, preparing it at its first use.
+    pub(super) async fn execute(
+        &mut self,
+        text: &str,
+        parameters: &[Parameter<'_>],
+    ) -> anyhow::Result<Rows> {
+        if !self.prepared.contains_key(text) {
+            let name = format!("s{}", self.prepared.len());
+            self.client.prepare(&name, text).await.map_err(error)?;
+            self.prepared.insert(text.to_owned(), name);
+        }
+        let (name, mut rows) = (&self.prepared[text], Rows::new());
+        self.client.execute(name, parameters, collect(&mut rows)).await.map_err(error)?;
+        Ok(rows)
+    }
+
+    /// Returns the first value of a statement that must have one.
+    pub(super) async fn value<T: FromStr>(
+        &mut self,
+        text: &str,
+        parameters: &[Parameter<'_>],
+    ) -> anyhow::Result<T> {
+        let value = first(self.execute(text, parameters).await?);
+        value.and_then(|value| value.parse().ok()).with_context(|| format!("no value from: {text}"))
+    }
+
+    /// Ends an open or failed transaction.
+    pub(super) async fn roll_back(&mut self) -> anyhow::Result<()> {
+        if self.client.status != b'I' {
+            self.query("ROLLBACK").await?;
+        }
+        Ok(())
+    }
+
+    /// Loads rows whose fields are separated, and optionally terminated, by `|`.
+    pub(super) async fn copy(
+        &mut self,
+        table: &str,
+        rows: impl Iterator<Item = impl ToString>,
+    ) -> anyhow::Result<()> {
+        let statement = format!("COPY {table} FROM STDIN (DELIMITER '|')");
+        let (mut rows, mut data, mut count) = (rows.peekable(), Vec::new(), 0_u64);
+        while let Some(row) = rows.next() {
+            data.extend(row.to_string().trim_end_matches('|').bytes().chain([b'\n']));
+            count += 1;
+            let is_last = rows.peek().is_none();
+            if is_last || data.len() >= COPY_BYTES {
+                let mut chunks = data.chunks(64 << 10).map(<[u8]>::to_vec);
+                let copied = self.client.query(&statement, |_| Ok(()), || Ok(chunks.next())).await;
+                copied.map_err(error).with_context(|| format!("cannot load {table}"))?;
+                data.clear();
+            }
+            if is_last || count.is_multiple_of(PROGRESS_ROWS) {
+                eprintln!("  {table}: {count} rows");
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the first value of a result, unless it is missing or NULL.
+pub(super) fn first(rows: Rows) -> Option<String> {
+    rows.into_iter().flatten().next().flatten()
+}

@@ -1,0 +1,140 @@
+//! The options of `meridian workload`.
+
+use clap::{Args, Subcommand, ValueEnum, value_parser};
+
+#[derive(Debug, Args)]
+pub(crate) struct Workload {
+    #[command(subcommand)]
+    pub(super) action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Action {
+    /// Create and load a workload's tables, in the schema workload_NAME.
+    Init(Init),
+    /// Run a loaded workload and report its throughput and latency.
+    Run(Run),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum Kind {
+    /// Point reads and upserts; 100,000 rows at scale 1.
+    Kv,
+    /// The YCSB core mixes; 100,000 rows of 1 kB at scale 1.
+    Ycsb,
+    /// Transactions derived from TPC-C; one warehouse at scale 1.
+    Tpcc,
+    /// The 22 queries derived from TPC-H; about 1 GB at scale 1.
+    Tpch,
+    /// Queries as ORMs write them; 100,000 orders at scale 1.
+    Orm,
+    /// Sorts, groups and joins of a whole table; a million rows at scale 1.
+    Large,
+}
+
+impl Kind {
+    pub(super) fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    pub(super) fn schema(self) -> String {
+        format!("workload_{}", self.name())
+    }
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Target {
+    /// The workload.
+    pub workload: Kind,
+    /// The server's connection URL. Defaults as for `meridian sql`.
+    #[arg(long, value_name = "URL")]
+    pub url: Option<String>,
+    /// A second server, which receives the same work in alternation.
+    #[arg(long, value_name = "URL")]
+    pub compare: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Init {
+    #[command(flatten)]
+    pub target: Target,
+    /// The size of the data, from 0.01 to 1000.
+    #[arg(long, default_value_t = 1.0, value_parser = scale)]
+    pub scale: f64,
+    /// Drop the workload's schema first.
+    #[arg(long)]
+    pub drop: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Run {
+    #[command(flatten)]
+    pub target: Target,
+    /// Concurrent connections (kv, ycsb, tpcc).
+    #[arg(long, default_value_t = 8, value_parser = value_parser!(u32).range(1..=10_000))]
+    pub clients: u32,
+    /// Seconds of load on each server (kv, ycsb, tpcc).
+    #[arg(long, default_value_t = 30, value_parser = value_parser!(u32).range(1..))]
+    pub seconds: u32,
+    /// Percentage of operations that read (kv).
+    #[arg(long, default_value_t = 95, value_parser = value_parser!(u32).range(..=100))]
+    pub read_percent: u32,
+    /// The mix of operations (ycsb).
+    #[arg(long, default_value = "a")]
+    pub mix: Mix,
+    /// Runs of each query after its first (tpch, orm, large). [default: 20 for orm, otherwise 3]
+    #[arg(long, value_parser = value_parser!(u32).range(..=1_000_000))]
+    pub repeat: Option<u32>,
+    /// Run only these queries (tpch, orm, large).
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub queries: Vec<String>,
+    /// Cancel statements that run longer than this.
+    #[arg(long, value_name = "SECONDS")]
+    statement_timeout: Option<u16>,
+    /// The isolation level. By default, each server uses its own default.
+    #[arg(long, value_parser = ["read-committed", "repeatable-read", "serializable"])]
+    isolation: Option<String>,
+    /// The seed for random parameters.
+    #[arg(long, default_value_t = 1)]
+    pub seed: u64,
+    /// Print the report as JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+impl Run {
+    /// Returns the SET statements that each connection runs first.
+    pub(super) fn settings(&self) -> String {
+        let timeout = self.statement_timeout.map(|n| format!("SET statement_timeout = '{n}s';"));
+        let isolation = self.isolation.as_ref().map(|level| {
+            format!("SET default_transaction_isolation = '{}';", level.replace('-', " "))
+        });
+        timeout.into_iter().chain(isolation).collect()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum Mix {
+    /// 50% reads, 50% updates.
+    A,
+    /// 95% reads, 5% updates.
+    B,
+    /// Only reads.
+    C,
+    /// 95% reads of recent rows, 5% inserts.
+    D,
+    /// 95% short scans, 5% inserts.
+    E,
+    /// 50% reads, 50% read-modify-write transactions.
+    F,
+}
+
+fn scale(text: &str) -> Result<f64, &'static str> {
+    let scale = text.parse().ok().filter(|scale| (0.01..=1000.0).contains(scale));
+    scale.ok_or("expected a number from 0.01 to 1000")
+}
+
+/// Returns the size at `scale` of a table that has `rows` at scale 1.
+pub(super) fn scaled(rows: u64, scale: f64) -> u64 {
+    ((rows as f64 * scale).round() as u64).max(1)
+}

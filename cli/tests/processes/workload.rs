@@ -1,0 +1,58 @@
+//! Tests of `meridian workload`.
+
+use crate::harness::{Node, free, run, text};
+
+/// Returns the output of a command that succeeds, or everything that a failed one printed.
+fn workload(node: &Node, arguments: &str) -> Result<String, String> {
+    let line = format!("workload {arguments} --url {}", node.url());
+    let output = run(&line.split(' ').collect::<Vec<_>>());
+    let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
+    if output.status.success() { Ok(stdout) } else { Err(stdout + &stderr) }
+}
+
+fn report(node: &Node, arguments: &str) -> serde_json::Value {
+    let json = workload(node, &format!("run {arguments} --json")).expect("the run succeeds");
+    serde_json::from_str(&json).expect("the report is JSON")
+}
+
+#[test]
+fn mixes_report_the_operations_that_they_ran() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start_alone(directory.path(), &free());
+    assert!(workload(&node, "run kv").unwrap_err().contains("meridian workload init"));
+    workload(&node, "init kv --scale 0.01").unwrap();
+    assert!(workload(&node, "init kv").unwrap_err().contains("--drop"));
+    let writes = report(&node, "kv --seconds 1 --clients 1 --read-percent 0");
+    assert!(writes["target"]["operations"]["write"]["p99_ms"].as_f64().unwrap() > 0.0);
+    workload(&node, "init ycsb --scale 0.01").unwrap();
+    let inserts = report(&node, "ycsb --seconds 1 --clients 2 --mix d");
+    let inserts = inserts["target"]["operations"]["insert"]["count"].as_u64().unwrap_or(0);
+    let added = node.sql("SELECT count(*) - 1000 FROM workload_ycsb.usertable");
+    assert_eq!(added, format!("{inserts}\n"));
+}
+
+#[test]
+fn tpcc_stays_consistent_and_its_checks_find_damage() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start_alone(directory.path(), &free());
+    workload(&node, "init tpcc --scale 0.01").unwrap();
+    workload(&node, "run tpcc --seconds 2 --clients 2").unwrap();
+    node.sql("DELETE FROM workload_tpcc.order_line WHERE ol_o_id = 1 AND ol_number = 1");
+    let failure = workload(&node, "run tpcc --seconds 1 --clients 1").unwrap_err();
+    assert!(failure.contains("an order has all its lines"), "{failure}");
+}
+
+#[test]
+fn a_comparison_fails_when_answers_differ() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start_alone(directory.path(), &free());
+    node.sql("CREATE DATABASE peer");
+    let orm = format!("orm --compare {}", node.url().replace("defaultdb", "peer"));
+    workload(&node, &format!("init {orm} --scale 0.01")).unwrap();
+    let equal = report(&node, &format!("{orm} --repeat 0"));
+    assert!(equal["queries"].as_array().unwrap().len() >= 30);
+    assert!(equal["time_ratio"]["first"]["geometric_mean"].as_f64().unwrap() > 0.0);
+    node.sql("UPDATE workload_orm.orders SET status = 'pending' WHERE id = 1");
+    let failure = workload(&node, &format!("run {orm} --queries count-by-index")).unwrap_err();
+    assert!(failure.contains("answers differ in row 1"), "{failure}");
+}
