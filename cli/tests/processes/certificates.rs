@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::real::pki::{CertificateInfo, read_certificates, unix_now};
+use node::real::pki::{CertificateInfo, provider, read_certificates, unix_now};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use tempfile::tempdir;
 
@@ -24,7 +24,11 @@ fn psql(url: &str, statement: &str) -> Output {
 fn https(cluster: &SecureCluster, index: usize) -> io::Result<CertificateInfo> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(read_certificates(&cluster.ca()).unwrap());
-    let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let config = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     let client = ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap()).unwrap();
     let mut stream = StreamOwned::new(client, TcpStream::connect(cluster.http_address(index))?);
     stream.sock.set_read_timeout(Some(Duration::from_secs(60)))?;

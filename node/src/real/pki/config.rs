@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
@@ -22,6 +24,12 @@ use super::certificate::format_time;
 /// The ALPN protocol of the RPC port.
 pub(super) const RPC: &[u8] = b"h2";
 
+/// The cryptography for all TLS configurations.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but is light to build")]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
 /// A set of trusted CAs.
 #[derive(Clone, Debug)]
 pub(super) struct Trust {
@@ -36,7 +44,7 @@ impl Trust {
         for certificate in certificates {
             roots.add(certificate.clone()).map_err(|why| PkiError(explain(&why)))?;
         }
-        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+        let algorithms = provider().signature_verification_algorithms;
         Ok(Trust { roots: Arc::new(roots), algorithms, checks_host: true })
     }
 
@@ -47,7 +55,7 @@ impl Trust {
 
     /// Verifies a client's certificate if the client presents one.
     pub(super) fn clients(&self) -> Result<Arc<dyn ClientCertVerifier>, PkiError> {
-        let verifier = WebPkiClientVerifier::builder(self.roots.clone());
+        let verifier = WebPkiClientVerifier::builder_with_provider(self.roots.clone(), provider());
         verifier.allow_unauthenticated().build().map_err(PkiError::new)
     }
 
@@ -122,9 +130,12 @@ pub(super) fn server(
     trust: Option<&Trust>,
     alpn: Option<&[u8]>,
 ) -> Result<Arc<ServerConfig>, PkiError> {
+    let builder = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(PkiError::new)?;
     let builder = match trust {
-        Some(trust) => ServerConfig::builder().with_client_cert_verifier(trust.clients()?),
-        None => ServerConfig::builder().with_no_client_auth(),
+        Some(trust) => builder.with_client_cert_verifier(trust.clients()?),
+        None => builder.with_no_client_auth(),
     };
     let mut config =
         builder.with_single_cert(own.chain.clone(), own.key.clone_key()).map_err(PkiError::new)?;
@@ -139,7 +150,9 @@ pub(super) fn client(
     own: Option<&Credential>,
     trust: Trust,
 ) -> Result<Arc<ClientConfig>, PkiError> {
-    let builder = ClientConfig::builder_with_protocol_versions(&[&rustls::version::TLS13])
+    let builder = ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .map_err(PkiError::new)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(trust));
     let mut config = match own {

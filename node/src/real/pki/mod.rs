@@ -24,6 +24,7 @@ use rustls::pki_types::UnixTime;
 
 pub use authority::{Authority, CA_LIFETIME, Credential};
 pub use certificate::{CertificateInfo, end_point_hash, format_time};
+pub use config::provider;
 pub use connector::Connector;
 pub use files::{CertsDir, read_certificates, read_key, read_secret, write_secret};
 pub use node_tls::{NodeTls, SqlTls, TlsOptions};

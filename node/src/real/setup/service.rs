@@ -99,11 +99,14 @@ fn action_of(request: &NodesRequest) -> Action {
     match operation {
         NodeOperation::Join(report) => Action::new(Right::Join, "join").on(&report.address),
         NodeOperation::Report(report) => administer("report", report.node_id),
-        NodeOperation::Stand(change) => match change.membership_status() {
-            MembershipStatus::Member => administer("recommission", change.node_id),
-            MembershipStatus::Leaving => administer("decommission", change.node_id),
-            MembershipStatus::Removed => administer("remove", change.node_id),
-        },
+        NodeOperation::Stand(change) => {
+            match MembershipStatus::try_from(change.membership_status) {
+                Ok(MembershipStatus::Member) => administer("recommission", change.node_id),
+                Ok(MembershipStatus::Leaving) => administer("decommission", change.node_id),
+                Ok(MembershipStatus::Removed) => administer("remove", change.node_id),
+                Err(_) => administer("set-status", change.node_id),
+            }
+        }
         NodeOperation::Drain(node) => administer("drain", *node),
         NodeOperation::CheckStop(_) => Action::new(Right::Inspect, "drain"),
         NodeOperation::CheckRemoval(_) => Action::new(Right::Inspect, "decommission"),
