@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use bytes::BytesMut;
-use node::real::pki::{end_point_hash, read_certificates, read_key};
+use node::real::pki::{end_point_hash, provider, read_certificates, read_key};
 use postgres_protocol::message::frontend;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -67,10 +67,12 @@ fn client_config(config: &Config) -> anyhow::Result<ClientConfig> {
     let verifier = Verifier {
         roots: roots(config)?,
         checks_name: config.ssl_mode == SslMode::VerifyFull,
-        algorithms: crypto::ring::default_provider().signature_verification_algorithms,
+        algorithms: provider().signature_verification_algorithms,
     };
-    let builder =
-        ClientConfig::builder().dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    let builder = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier));
     let mut client = match config.file("sslcert", ".postgresql/postgresql.crt") {
         None => builder.with_no_client_auth(),
         Some(certificate) => {

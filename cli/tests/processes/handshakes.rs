@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures::StreamExt;
-use node::real::pki::read_certificates;
+use node::real::pki::{provider, read_certificates};
 use postgres_protocol::message::frontend;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
@@ -35,7 +35,11 @@ impl Port {
     fn of(cluster: &SecureCluster) -> Port {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(read_certificates(&cluster.ca()).unwrap());
-        let tls = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let tls = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_no_client_auth();
         let name = "localhost".try_into().unwrap();
         Port { address: cluster.sql_address(0).to_owned(), tls: Arc::new(tls), name }
     }
