@@ -14,8 +14,7 @@ fn nothing_is_sent_in_the_clear_where_encryption_is_asked_for() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("postgresql://root@{}/defaultdb", listener.local_addr().unwrap());
     for option in ["sslmode=require", "channel_binding=require", "sslmode=verify-full"] {
-        let mut shell =
-            meridian(&["sql", "--url", &format!("{url}?{operation}"), "-e", "SELECT 1"]);
+        let mut shell = meridian(&["sql", "--url", &format!("{url}?{option}"), "-e", "SELECT 1"]);
         let shell = shell.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         // This server declines TLS, and must receive nothing but the request for it.
         let (mut socket, mut received) = (listener.accept().unwrap().0, Vec::new());
@@ -24,7 +23,7 @@ fn nothing_is_sent_in_the_clear_where_encryption_is_asked_for() {
         let refused = shell.wait_with_output().unwrap();
         assert_eq!(received, b"\0\0\0\x08\x04\xd2\x16\x2f");
         assert_eq!((text(&refused.stdout).as_str(), refused.status.code()), ("", Some(1)));
-        assert!(text(&refused.stderr).contains(operation), "{}", text(&refused.stderr));
+        assert!(text(&refused.stderr).contains(option), "{}", text(&refused.stderr));
     }
 }
 
