@@ -230,7 +230,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_misses_the_activation_learns_it_and_refuses_the_previous_binary() {
-        let fixture = start(1, None, Some(Growth { founders: &NODES, ..growth_of(1) })).await;
+        let mut growth = growth_of(1);
+        growth.founders = &NODES;
+        let fixture = start(1, None, Some(growth)).await;
         let (cluster, [first, .., late]) = (&fixture.cluster, ALL);
         let store = |id| cluster.node(id).expect("the node runs").0.store().clone();
         assert!(roll_back(&fixture, first).await);
