@@ -1,9 +1,12 @@
 //! Sets root's first password, and tells the operator how to connect and to add nodes.
 //!
-//! Secrets are shown only on a terminal, because any other output may be a log.
+//! Generated secrets are printed once, on stdout, unless that would put them in the log.
 
-use std::io::{IsTerminal, Write, stderr, stdout};
+use std::fs::File;
+use std::io::{self, IsTerminal, Write, stderr, stdout};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use node::real::pki::{CertsDir, ROOT, read_secret};
@@ -24,6 +27,7 @@ pub(super) struct FirstLogin {
     host: String,
     /// The contents of `--root-password-file`.
     supplied: Option<String>,
+    prints_secrets: bool,
 }
 
 impl FirstLogin {
@@ -36,7 +40,13 @@ impl FirstLogin {
         let host = addresses.find_map(|address| host_of(address));
         let host = host.unwrap_or_else(|| "localhost".to_owned());
         let supplied = args.root_password_file.as_deref().map(read_secret).transpose()?;
-        Ok(security.cloned().map(|security| FirstLogin { security, host, supplied }))
+        let prints_secrets = !args.no_print_secrets && !stdout_is_log().unwrap_or(true);
+        Ok(security.cloned().map(|security| FirstLogin {
+            security,
+            host,
+            supplied,
+            prints_secrets,
+        }))
     }
 
     /// Sets root's password if that is due, and shows the secrets that this node has generated.
@@ -44,10 +54,11 @@ impl FirstLogin {
         let FirstLogin { security, supplied, .. } = self;
         // The token comes first, because a converted cluster needs it to regain its quorum.
         if security.secrets.pending_password()?.is_some() {
-            show_token(process, security);
+            show_token(process, security, self.prints_secrets);
         }
         if let Some(password) = set_root_password(process, security, supplied.as_deref()).await? {
-            show_password(security, &self.url(process.sql_address().port()), &password);
+            let url = self.url(process.sql_address().port());
+            show_password(security, &url, &password, self.prints_secrets);
         }
         Ok(())
     }
@@ -95,31 +106,40 @@ async fn set_root_password(
 }
 
 /// Shows the first join token, if there is one.
-fn show_token(process: &Process<Sessions>, security: &Security) {
+fn show_token(process: &Process<Sessions>, security: &Security, prints_secrets: bool) {
     let path = security.secrets.token_path();
     let Ok(token) = read_secret(&path) else { return };
     let join = format!("meridian start --store DIR --join {}", process.rpc_address());
     show(
         &format!("A join token, valid for 24 hours, is in {}", path.display()),
-        &format!("  add a node: {join} --token {token}"),
+        &format!("join token: {token}\nadd a node: {join} --token {token}"),
+        prints_secrets,
     );
 }
 
 /// Shows the generated password.
-fn show_password(security: &Security, url: &str, password: &str) {
+fn show_password(security: &Security, url: &str, password: &str, prints_secrets: bool) {
     let url = url.replacen('@', &format!(":{password}@"), 1);
     show(
         &format!("Root's password is in {}", security.secrets.password_path().display()),
-        &format!("  password:   {password}\n  connect:    psql '{url}'"),
+        &format!("root password: {password}\nurl: {url}"),
+        prints_secrets,
     );
 }
 
-fn show(public: &str, secret: &str) {
+fn show(public: &str, secret: &str, prints_secrets: bool) {
     // A failed write loses nothing, because the files hold the secrets.
     let _ = writeln!(stderr(), "{public}");
-    if stderr().is_terminal() {
-        let _ = writeln!(stderr(), "{secret}");
-    } else if stdout().is_terminal() {
+    if prints_secrets {
         let _ = writeln!(stdout(), "{secret}");
     }
+}
+
+/// Whether stdout goes to the same file, pipe or socket as the log, as with `2>&1` or journald.
+fn stdout_is_log() -> io::Result<bool> {
+    let identify = |stream: BorrowedFd<'_>| {
+        let metadata = File::from(stream.try_clone_to_owned()?).metadata()?;
+        io::Result::Ok((metadata.dev(), metadata.ino()))
+    };
+    Ok(!stdout().is_terminal() && identify(stdout().as_fd())? == identify(stderr().as_fd())?)
 }

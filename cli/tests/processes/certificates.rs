@@ -55,10 +55,14 @@ fn await_audit(cluster: &SecureCluster, parts: &[&str]) {
 fn three_commands_make_a_cluster_that_outlives_its_first_node() {
     let directory = tempdir().unwrap();
     let mut cluster = SecureCluster::start(directory.path(), 3);
-    cluster.await_log(0, "Root's password is in");
-    let (log, password, token) = (cluster.node(0).log(), cluster.password(), cluster.token());
-    let url = log.split_whitespace().find(|word| word.contains("sslmode=verify-full")).unwrap();
-    let url = format!("{url}&password={password}&channel_binding=require");
+    let printed = |label: &str| {
+        let value = |line: &str| line.strip_prefix(label).map(str::to_owned);
+        eventually(label, || cluster.stdout(0).lines().find_map(value))
+    };
+    let (password, token) = (printed("root password: "), printed("join token: "));
+    assert_eq!((&password, &token), (&cluster.password(), &cluster.token()));
+    let url = printed("url: ") + "&channel_binding=require";
+    assert!(url.contains("sslmode=verify-full"), "{url}");
     succeeds(psql(&url, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (42)"));
     assert_eq!(succeeds(psql(&cluster.url(2), "TABLE t")), "42\n");
     assert!(https(&cluster, 2).unwrap().uris[0].ends_with("/node/3"));
@@ -79,6 +83,24 @@ fn three_commands_make_a_cluster_that_outlives_its_first_node() {
     cluster.kill(0);
     cluster.join(3, 2, &succeeds(cluster.admin(1, &["token"])));
     assert!(cluster.sql(3, "TABLE t").contains("42"));
+}
+
+#[test]
+fn secrets_are_withheld_from_a_shared_log_and_on_request() {
+    let directory = tempdir().unwrap();
+    let mut cluster = SecureCluster::new(directory.path(), &[]);
+    let [log, out] = ["log", "out"].map(|extension| cluster.store(0).with_extension(extension));
+    std::os::unix::fs::symlink(log, out).unwrap();
+    cluster.spawn(0, &[]);
+    cluster.spawn(1, &["--no-print-secrets"]);
+    for index in 0..2 {
+        cluster.await_log(index, "Root's password is in");
+        cluster.node(index).signal("-TERM");
+        cluster.await_log(index, "stopping");
+    }
+    let log = cluster.node(0).log();
+    assert!(!log.contains(&cluster.token()) && !log.contains(&cluster.password()));
+    assert_eq!(cluster.stdout(1), "");
 }
 
 #[test]

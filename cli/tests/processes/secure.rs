@@ -1,5 +1,6 @@
 //! Runs secure clusters as child processes.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
@@ -50,7 +51,9 @@ impl SecureCluster {
         std::fs::write(store.with_extension("log"), "").unwrap();
         let mut command = meridian(&["start", "--sql-addr", sql, "--rpc-addr", rpc]);
         command.args(["--http-addr", http, "--store"]).arg(&store).args(&self.flags).args(flags);
-        command.stdout(std::process::Stdio::null());
+        command.stdout(
+            File::options().create(true).append(true).open(store.with_extension("out")).unwrap(),
+        );
         self.nodes[index] = Some(Node::spawn(command, sql, &store));
     }
 
@@ -69,6 +72,11 @@ impl SecureCluster {
     /// Kills a node as `kill -9` does.
     pub(crate) fn kill(&mut self, index: usize) {
         self.nodes[index] = None;
+    }
+
+    /// Everything that a node has written to stdout, in all its runs.
+    pub(crate) fn stdout(&self, index: usize) -> String {
+        std::fs::read_to_string(self.store(index).with_extension("out")).unwrap()
     }
 
     pub(crate) fn await_log(&self, index: usize, expected: &str) {
