@@ -193,8 +193,6 @@ fn size(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use node::real::pki::Connector;
-    use node::real::rpc::Address;
     use node::real::setup::Condition;
 
     use super::*;
