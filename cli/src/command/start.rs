@@ -20,6 +20,8 @@ use crate::args::{Start, StartSingleNode};
 /// Shutdown timeout, longer than the grace period for running statements. A thread blocked on the
 /// disk may never return. Abandoning it is safe because acknowledged writes are durable.
 const STOP_MAX: Duration = Duration::from_secs(15);
+/// How long a node delays reporting that it is ready while it sets root's first password.
+const PASSWORD_WAIT: Duration = Duration::from_secs(5);
 
 /// As `eprintln!`, but does not panic when stderr is a file on a full disk.
 macro_rules! report {
@@ -118,6 +120,19 @@ async fn serve(
         }
         process = Process::start(options, |node| Sessions::new(node, memory)) => process?,
     };
+    let mut prepare = Box::pin(async {
+        match &login {
+            Some(login) => login.prepare(&process).await,
+            None => Ok(()),
+        }
+    });
+    let prepared = tokio::time::timeout(PASSWORD_WAIT, &mut prepare).await;
+    let prepare = async move {
+        match prepared {
+            Ok(result) => result,
+            Err(_) => prepare.await,
+        }
+    };
     let env = process.node().node().env();
     report!("meridian node {} is ready", env.node_id);
     let sql = process.sql_address();
@@ -150,7 +165,7 @@ async fn serve(
             }
             ExitCode::FAILURE
         }
-        Some(Err(error)) = async { Some(Box::pin(login.as_ref()?.prepare(&process)).await) } => {
+        Err(error) = prepare => {
             report!("meridian: cannot save root's password: {error:#}");
             ExitCode::FAILURE
         }
