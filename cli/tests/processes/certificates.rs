@@ -12,7 +12,7 @@ use node::real::pki::{CertificateInfo, provider, read_certificates, unix_now};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use tempfile::tempdir;
 
-use crate::harness::{eventually, meridian, readiness, run};
+use crate::harness::{eventually, meridian, readiness, run, text};
 use crate::secure::{SecureCluster, cert, fails, path, sql_at, succeeds};
 
 fn psql(url: &str, statement: &str) -> Output {
@@ -79,6 +79,11 @@ fn three_commands_make_a_cluster_that_outlives_its_first_node() {
         assert_eq!(mode & 0o777, 0o600, "{name}");
     }
 
+    eventually("every range has a replica on each node", || {
+        let status = text(&cluster.admin(1, &["status"]).stdout);
+        let replicas: Vec<_> = status.lines().map(|line| line.split_whitespace().nth(3)).collect();
+        matches!(replicas[..], [_, a, b, c] if a == b && b == c).then_some(())
+    });
     succeeds(cluster.admin(1, &["drain", "1", "--wait", "60s"]));
     cluster.kill(0);
     cluster.join(3, 2, &succeeds(cluster.admin(1, &["token"])));
@@ -237,6 +242,7 @@ fn nodes_use_and_reload_certificates_from_an_operators_ca() {
     assert!(cluster.sql(1, "SELECT 6 * 7").contains("42"));
     fails(cluster.admin(0, &["token"]), "does not have the CA's key");
 
+    cluster.await_log(0, "  cluster: ");
     let log = cluster.node(0).log();
     let id = log.lines().find_map(|line| line.strip_prefix("  cluster: ")).unwrap();
     issue(1, &["--cluster-id", id, "--node-id", "2"]);
@@ -249,6 +255,23 @@ fn nodes_use_and_reload_certificates_from_an_operators_ca() {
     cluster.await_failure(2, "node.crt: the certificate expired at");
     cluster.spawn(2, &["--join", &rpc, "--certs-dir", path(&certs[1])]);
     cluster.await_failure(2, "permission denied");
+}
+
+#[test]
+fn init_needs_only_the_dialled_host_in_a_certificate() {
+    let directory = tempdir().unwrap();
+    let ca = directory.path().join("ca");
+    cert(&ca, &["create-ca"]);
+    cert(&ca, &["create-node", "localhost"]);
+    cert(&ca, &["create-client", "root"]);
+    let mut cluster = SecureCluster::new(directory.path(), &["--certs-dir", path(&ca)]);
+    let rpc = cluster.rpc_address(0).to_owned();
+    cluster.spawn(0, &["--join", &rpc]);
+    cluster.await_log(0, "waiting for the cluster");
+    let init = |address: &str| run(&["init", "--certs-dir", path(&ca), "--rpc-addr", address]);
+    fails(init(&rpc), "not valid for the host name 127.0.0.1");
+    succeeds(init(&rpc.replace("127.0.0.1", "localhost")));
+    await_audit(&cluster, &["init", "root", "success"]);
 }
 
 #[test]

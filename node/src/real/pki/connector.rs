@@ -50,11 +50,13 @@ impl Dial {
 pub struct Connector {
     current: Arc<dyn Fn() -> Option<Dial> + Send + Sync>,
     login: Option<Arc<(String, String)>>,
+    /// An operator's credentials without the host name check.
+    any_host: Option<Dial>,
 }
 
 impl Connector {
     pub(super) fn new(current: impl Fn() -> Option<Dial> + Send + Sync + 'static) -> Connector {
-        Connector { current: Arc::new(current), login: None }
+        Connector { current: Arc::new(current), login: None, any_host: None }
     }
 
     fn fixed(dial: Dial) -> Connector {
@@ -68,7 +70,16 @@ impl Connector {
         // The server would only answer with a TLS alert, which does not name the file.
         let path = directory.certificate(CertsDir::OPERATOR);
         trust.check_client(&own).map_err(|why| PkiError::at(&path, why))?;
-        Ok(Connector::fixed(Dial { config: config::client(Some(&own), trust)?, token: None }))
+        let dial =
+            |trust| config::client(Some(&own), trust).map(|config| Dial { config, token: None });
+        let any_host = Some(dial(trust.for_any_host())?);
+        Ok(Connector { any_host, ..Connector::fixed(dial(trust)?) })
+    }
+
+    /// A connector for addresses that a verified node has listed. Certificates need not name the
+    /// addresses that nodes use among themselves.
+    pub fn for_members(&self) -> Connector {
+        self.any_host.clone().map_or_else(|| self.clone(), Connector::fixed)
     }
 
     /// Verifies nodes against the CA in `directory`, and authenticates requests with a password.
