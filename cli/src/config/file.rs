@@ -41,7 +41,11 @@ impl ConfigFile {
         let source = Source { path, text: &text };
         let table = DeTable::parse(&text).map_err(|error| {
             let position = source.position(error.span().map_or(0, |span| span.start));
-            anyhow!("{position}: invalid TOML: {}", error.message())
+            let hint = match text.contains(['\u{a0}', '\u{201c}', '\u{201d}']) {
+                true => " (the file contains a no-break space or a curly quote)",
+                false => "",
+            };
+            anyhow!("{position}: invalid TOML: {}{hint}", error.message())
         })?;
         let mut file = ConfigFile::default();
         file.add_table(&source, table.get_ref(), root, &[])?;

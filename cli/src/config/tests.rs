@@ -51,6 +51,7 @@ fn errors_name_the_source_and_omit_the_value() {
         ("\n\nurl = secret", "line 3: invalid TOML"),
         ("replicas = 'secret'", "line 1: replicas: invalid value: expected 1, 3, 5, 7 or 9"),
         ("insecure = 'secret'", "insecure: expected true or false"),
+        ("log =\u{a0}'off'", "no-break space"),
         ("insecure = []", "insecure: expected one value"),
         ("locality = { zone = 'secret' }", "locality: expected a string"),
         ("gc-age = '1h'\ngc_age = '2h'", "is set twice"),
