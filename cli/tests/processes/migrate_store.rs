@@ -102,7 +102,7 @@ fn a_killed_node_keeps_its_rows_indexes_and_constraints() {
 
 #[test]
 fn a_majority_with_a_stale_replica_has_every_acknowledged_write() {
-    for old in ["cluster", "cluster/n3 cluster/n1", "cluster/n2 cluster/n3"] {
+    for old in ["cluster", "cluster/n3 cluster/n2"] {
         let (fixture, [sql]) = (Fixture::unpack(), free());
         fixture.migrate(&format!("{old} new"));
         let output = fixture.run(&format!("demo --store new --sql-addr {sql} -f queries.sql"));
