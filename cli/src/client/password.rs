@@ -38,9 +38,11 @@ pub(super) fn find(config: &Config, server: &Server) -> Option<Password> {
     let port = server.port.to_string();
     let wanted = [server.host.as_str(), &port, config.database(), config.user()];
     match read(&path).and_then(|text| look_up(&text, wanted)) {
-        Ok(found) => found.map(|(line, bytes)| Password {
-            bytes,
-            origin: Some(format!("line {line} of {}", path.display())),
+        Ok(found) => found.map(|(line, bytes)| {
+            // As in libpq, trailing blanks are part of the password. They are easy to overlook.
+            let is_padded = bytes.last().is_some_and(u8::is_ascii_whitespace);
+            let note = if is_padded { ", which ends with a blank" } else { "" };
+            Password { bytes, origin: Some(format!("line {line} of {}{note}", path.display())) }
         }),
         Err(error) => {
             eprintln!("WARNING: password file {}: {error}", path.display());
