@@ -5,7 +5,7 @@
 mod package;
 mod tasks;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use tasks::{GROUPS, Task};
@@ -44,17 +44,19 @@ fn list() {
     }
 }
 
-fn workspace_root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is inside the workspace")
+fn workspace_root() -> PathBuf {
+    // `cargo run` sets the variable. The compiled-in path is stale if the checkout has moved.
+    let own = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or(env!("CARGO_MANIFEST_DIR").into());
+    Path::new(&own).parent().expect("xtask is inside the workspace").to_owned()
 }
 
 /// Builds the binary with the task's commands, unless one was given, and packages it.
 fn build_packages(task: &Task, args: &[String]) -> Result<(), String> {
-    let options = package::Options::parse(workspace_root(), args)?;
+    let options = package::Options::parse(&workspace_root(), args)?;
     if options.needs_build {
         run(task, &[])?;
     }
-    package::build(workspace_root(), &options).map_err(|error| error.to_string())
+    package::build(&workspace_root(), &options).map_err(|error| error.to_string())
 }
 
 /// Runs the task's commands in order and stops at the first failure.
