@@ -113,9 +113,14 @@ fn a_majority_with_a_stale_replica_has_every_acknowledged_write() {
 #[test]
 fn a_node_refuses_format_1_and_names_the_command() {
     let (fixture, [sql]) = (Fixture::unpack(), free());
-    let output =
-        fixture.run(&format!("start-single-node --insecure --store single --sql-addr {sql}"));
-    assert!(text(&output.stderr).contains("meridian migrate-store"), "{}", text(&output.stderr));
+    let identity = || fs::read(fixture.path("single/meridian.store")).unwrap();
+    let before = identity();
+    for mode in ["", " --insecure", " --convert-to-secure"] {
+        let line = format!("start-single-node --store single --sql-addr {sql}{mode}");
+        let error = text(&fixture.run(&line).stderr);
+        assert!(error.contains("meridian migrate-store"), "{error}");
+        assert_eq!(identity(), before, "the old binary must still read it");
+    }
     fixture.migrate("single new");
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -99,6 +99,15 @@ pub enum StartError {
         "the store has lost its data: start the node with an empty store, and it joins as a new one"
     )]
     Lost,
+}
+
+/// Fails if the directory holds a store that this binary cannot read.
+pub(super) fn check_format(directory: &Path) -> Result<(), StartError> {
+    let data = directory.join("data");
+    if data.is_dir() {
+        read_ident(&FjallEngine::open(data)?)?;
+    }
+    Ok(())
 }
 
 /// A running node. Dropping it stops it without waiting.

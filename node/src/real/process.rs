@@ -23,7 +23,7 @@ use super::files::FileBudget;
 use super::http::{Health, Readiness};
 use super::listener::SqlListener;
 use super::members::keep_up;
-use super::node::{RealNode, RealOptions, StartError};
+use super::node::{RealNode, RealOptions, StartError, check_format};
 use super::pki::NodeTls;
 use super::rpc::Address;
 use super::setup::{
@@ -132,6 +132,11 @@ impl<F: SessionFactory> Process<F> {
     ) -> Result<Process<F>, ProcessError> {
         let rng = os_rng()?;
         let mut file = StoreFile::open(&options.store, &*rng)?;
+        if options.security.is_some() && !file.is_secure() {
+            // Converting a store that then fails to open would lock out its own binary too.
+            check_format(&options.store)
+                .map_err(|error| ProcessError::Start(options.store.clone(), error))?;
+        }
         check_mode(&mut file, options.security.as_ref(), options.join.is_some())?;
         let audit =
             options.audit_log.as_deref().map(audit_file::open).transpose()?.unwrap_or_default();
