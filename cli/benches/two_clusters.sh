@@ -69,13 +69,22 @@ median() { sort -n "$1" | sed -n "$(((rounds + 1) / 2))p"; }
 
 # compare WORKLOAD local|remote CONNECTIONS
 compare() {
-    local node=1 round cluster
+    local node=1 round cluster login=()
     [ "$2" = remote ] && node=2
     rm -f "$work"/rates.*
+    # pgbench's duration includes the logins, which are slow with SCRAM. Add their seconds.
+    for cluster in 0 1; do
+        login[cluster]=$(pgbench -n -c "$3" -t 1 -f "$work/read" "$(url "$cluster" "$node")" |
+            awk '/^initial connection time/ { print int($5 / 1000 + 0.5) }')
+    done
     for round in $(seq "$rounds"); do
         for cluster in $((round % 2)) $((1 - round % 2)); do
-            pgbench -n -c "$3" -T "$seconds" -M prepared --max-tries 0 -f "$work/$1" \
-                "$(url "$cluster" "$node")" | awk '/^tps/ { print int($3) }' >>"$work/rates.$cluster"
+            pgbench -n -c "$3" -T $((seconds + login[cluster])) -M prepared --max-tries 0 \
+                -f "$work/$1" "$(url "$cluster" "$node")" >"$work/report"
+            if ! grep -oP '^tps = \K\d+' "$work/report" >>"$work/rates.$cluster"; then
+                echo "$*: no transaction completed; raise SECONDS" >&2
+                exit 1
+            fi
         done
     done
     echo "$* $(median "$work/rates.0") $(median "$work/rates.1")" |
