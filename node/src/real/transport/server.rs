@@ -191,7 +191,12 @@ impl Acceptor {
             });
         let admitted = admitted.inspect_err(|(_, why)| {
             shared.handshakes_refused.fetch_add(1, Ordering::Relaxed);
-            tracing::warn!(from = %caller.address, why = ?why.to_string(), "link refused");
+            let from = caller.address;
+            match why {
+                LinkError::Refused(why) => tracing::warn!(%from, ?why, "link refused"),
+                // A message on another link overtook this handshake, which is common at startup.
+                LinkError::Down(why) => tracing::info!(%from, ?why, "link must be retried"),
+            }
         });
         let peer = admitted?;
         if purpose != Purpose::Raft && shared.stalled().now_or_never().is_some() {
