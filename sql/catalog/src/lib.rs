@@ -7,6 +7,7 @@ pub mod function;
 pub mod descriptor;
 pub mod partition;
 mod preload;
+pub mod statistics;
 pub mod system;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use descriptor::database::{Database, DatabaseId};
 use descriptor::roles::Roles;
 use descriptor::{TableDescriptor, TableId};
 pub use preload::CatalogPreload;
+use statistics::TableStatistics;
 
 /// A collation, with its descriptor if user-defined.
 pub type FoundCollation = (&'static NamedCollation, Option<Arc<TableDescriptor>>);
@@ -111,6 +113,10 @@ pub trait CatalogView: Send + Sync {
         Ok(all
             .into_iter()
             .find(|table: &Arc<TableDescriptor>| system::part_oids(table).contains(&oid)))
+    }
+    /// Returns a stored table's statistics if they are in memory. Never waits.
+    fn statistics(&self, _table: &TableDescriptor) -> Option<Arc<TableStatistics>> {
+        None
     }
     /// Returns the comment on a column, or on the object if `column` is zero.
     fn comment(&self, oid: u32, column: u16) -> Option<String> {
