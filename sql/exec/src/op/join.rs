@@ -93,7 +93,7 @@ impl Join {
         node: &node::Join,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
-        let node::Join { kind, left, right, equal, condition } = node;
+        let node::Join { kind, left, right, equal, condition, .. } = node;
         let build = match &mut self.build {
             Some(build) => build,
             none => none.insert(Build::read(&mut self.right, right, equal, run).await?),

@@ -49,13 +49,13 @@ async fn a_statement_beyond_its_memory_fails_with_a_hint() {
     let many = values(&many.iter().map(|row| &row[..]).collect::<Vec<_>>());
     let keys = vec![SortKey { expr: slot(0), descending: false, nulls_first: false }];
     let sort = Node::Sort(node::Sort { input: Box::new(many.clone()), keys, limit: None });
-    let join = Node::Join(node::Join {
-        kind: JoinKind::Inner,
-        left: Box::new(many.clone()),
-        right: Box::new(many.clone()),
-        equal: vec![(slot(0), slot(0))],
-        condition: None,
-    });
+    let join = Node::Join(node::Join::new(
+        JoinKind::Inner,
+        Box::new(many.clone()),
+        Box::new(many.clone()),
+        vec![(slot(0), slot(0))],
+        None,
+    ));
     let distinct = Node::Distinct(node::Distinct { input: Box::new(many.clone()), on: vec![] });
     for node in [sort, join, distinct] {
         let session = Session { memory: Pool::new(10_000), ..Session::default() };

@@ -25,7 +25,7 @@ fn join(kind: JoinKind, by_hash: bool, condition: Option<Expr>) -> Node {
         conditions.insert(0, call(EQ, slot(0), slot(2)));
     }
     let condition = (!conditions.is_empty()).then_some(Expr::And(conditions));
-    Node::Join(node::Join { kind, left, right, equal, condition })
+    Node::Join(node::Join::new(kind, left, right, equal, condition))
 }
 
 #[tokio::test(start_paused = true)]

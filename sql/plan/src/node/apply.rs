@@ -2,12 +2,12 @@
 
 use sql_values::types::SqlType;
 
-use super::{Node, joined};
+use super::{Node, Scan, joined};
 use crate::display::ExprFormatter;
 use crate::{Expr, JoinKind};
 
 /// Runs `inner` for each input row, which it reads through [`Expr::Outer`]. The general form of
-/// LATERAL and correlated subqueries. Inner, Left, Semi and Anti only.
+/// LATERAL and correlated subqueries. Inner, Left, Semi and Anti only. Keeps the input's order.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Apply {
     /// The join type.
@@ -30,12 +30,25 @@ shape! {
 }
 
 impl Apply {
+    /// Returns the inner scan if this is a lookup join, which reads for many input rows at once.
+    pub fn batched_scan(&self) -> Option<&Scan> {
+        let Node::Scan(scan) = &*self.inner else { return None };
+        let mut reads_input = |part: &Expr| matches!(part, Expr::Outer { .. });
+        let is_batched = scan.allows_batched_lookups()
+            && !scan.filter.iter().any(|filter| filter.any(&mut reads_input))
+            && !self.condition.iter().any(|condition| condition.waits() || condition.is_volatile());
+        is_batched.then_some(scan)
+    }
+
     pub(super) fn slot_types(&self) -> Vec<SqlType> {
         joined(self.kind, &self.input, &self.inner)
     }
 
     pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let mut text = format!("{} apply", self.kind.name());
+        if self.batched_scan().is_some() {
+            text.push_str(" (batched)");
+        }
         show.on(&mut text, self.condition.as_ref());
         text
     }

@@ -21,6 +21,24 @@ pub struct Join {
     pub equal: Vec<(Expr, Expr)>,
     /// The residual condition, over both sides.
     pub condition: Option<Expr>,
+    /// The algorithm.
+    pub method: JoinMethod,
+}
+
+/// The algorithm of a [`Join`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JoinMethod {
+    /// Buffers the right input: a hash join, or a nested loop without keys. Keeps no order.
+    BuildRight,
+    /// A left, semi or anti hash join that buffers the left input. Keeps no order. Neither the
+    /// inputs nor the expressions have side effects.
+    BuildLeft,
+    /// Merges inputs that ascend by the only key, a slot on each side. Keeps the left order.
+    /// Never a full join.
+    Merge {
+        /// True if no two left rows have the same key, false if no two right rows do.
+        left_is_unique: bool,
+    },
 }
 
 shape! {
@@ -39,12 +57,28 @@ shape! {
 }
 
 impl Join {
+    /// Creates a join that buffers its right input.
+    pub fn new(
+        kind: JoinKind,
+        left: Box<Node>,
+        right: Box<Node>,
+        equal: Vec<(Expr, Expr)>,
+        condition: Option<Expr>,
+    ) -> Join {
+        Join { kind, left, right, equal, condition, method: JoinMethod::BuildRight }
+    }
+
     pub(super) fn slot_types(&self) -> Vec<SqlType> {
         joined(self.kind, &self.left, &self.right)
     }
 
     pub(super) fn head(&self, show: &ExprFormatter) -> String {
         let mut text = format!("{} join", self.kind.name());
+        text.push_str(match self.method {
+            JoinMethod::BuildRight => "",
+            JoinMethod::BuildLeft => " (build left)",
+            JoinMethod::Merge { .. } => " (merge)",
+        });
         for (left, right) in &self.equal {
             let _ = write!(text, " [{} = {}]", show.expr(left), show.expr(right));
         }

@@ -73,6 +73,7 @@ use super::{Expr, JoinKind};
 use crate::display::ExprFormatter;
 
 pub use append::Choice;
+pub use join::JoinMethod;
 pub use lock_sources::LockSource;
 pub use merge::{MergeAction, MergeClause};
 pub use table_function::SetCall;

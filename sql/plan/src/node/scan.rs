@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor};
-use sql_values::types::SqlType;
+use sql_values::types::{Form, SqlType};
 
 use super::column_types;
 use crate::display::{ExprFormatter, names};
@@ -16,7 +16,8 @@ use crate::{Expr, IndexSpan, RowLock};
 pub struct Scan {
     /// The table as bound.
     pub table: Arc<TableDescriptor>,
-    /// The index to scan. A secondary index scan fetches rows from the primary index.
+    /// The index to scan. A secondary index scan fetches rows from the primary index, unless it
+    /// [is index-only](Self::is_index_only).
     pub index: IndexId,
     /// The union of these is read, in index order. Empty means the whole index.
     pub spans: Vec<IndexSpan>,
@@ -48,6 +49,39 @@ shape! {
 }
 
 impl Scan {
+    /// True if it reads a secondary index whose entries contain all its columns.
+    pub fn is_index_only(&self) -> bool {
+        self.is_covered(self.index, self.columns.iter().copied())
+    }
+
+    /// True if the scan could take `columns` from the entries of a secondary index.
+    pub fn is_covered(&self, index: IndexId, mut columns: impl Iterator<Item = ColumnId>) -> bool {
+        let table = &self.table;
+        let index = table.index(index).filter(|index| !table.holds_rows(index));
+        let Some(index) = index.filter(|_| !self.is_locking()) else { return false };
+        let Some(primary) = table.primary_for(index) else { return false };
+        columns.all(|id| {
+            index.key.iter().chain(&primary.key).any(|(key, _)| *key == id)
+                && table.position(id).is_some_and(|at| has_exact_keys(table.columns[at].ty))
+        })
+    }
+
+    /// True if the scan or a parent locks its rows.
+    pub fn is_locking(&self) -> bool {
+        self.lock.is_some() || self.looks.is_some()
+    }
+
+    /// True if the spans of several executions may be read in one request.
+    pub fn allows_batched_lookups(&self) -> bool {
+        let Some(index) = self.table.index(self.index) else { return false };
+        let is_point = |span: &IndexSpan| index.unique && span.is_point(index.key.len());
+        let mut is_simple = !self.is_locking() && !self.reverse && self.limit.is_none();
+        self.exprs(&mut |expr| is_simple = is_simple && !expr.waits() && !expr.is_volatile());
+        is_simple
+            && !self.spans.is_empty()
+            && (index.buckets == 0 || self.spans.iter().all(is_point))
+    }
+
     pub(super) fn slot_types(&self) -> Vec<SqlType> {
         column_types(&self.table, &self.columns)
     }
@@ -69,6 +103,9 @@ impl Scan {
         if let Some(limit) = limit {
             let _ = write!(text, " limit {limit}");
         }
+        if self.is_index_only() {
+            text.push_str(" index-only");
+        }
         if *reverse {
             text.push_str(" reverse");
         }
@@ -79,5 +116,16 @@ impl Scan {
             text.push_str(" look");
         }
         text
+    }
+}
+
+/// True if a key preserves the value. Keys do not distinguish 1.0 from 1.00, or -0 from 0.
+fn has_exact_keys(ty: SqlType) -> bool {
+    use Form as F;
+    match ty.form() {
+        F::Bool | F::Int2 | F::Int4 | F::Int8 | F::Uuid | F::Bytea => true,
+        F::Date | F::Time | F::Timestamp | F::TimestampTz => true,
+        F::Text => ty.text_order().is_none(),
+        _ => false,
     }
 }

@@ -274,5 +274,5 @@ pub(crate) fn pair(
     if lateral {
         return Node::Apply(node::Apply { kind, input: left, inner: right, condition });
     }
-    Node::Join(node::Join { kind, left, right, equal: Vec::new(), condition })
+    Node::Join(node::Join::new(kind, left, right, Vec::new(), condition))
 }

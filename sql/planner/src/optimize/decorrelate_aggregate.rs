@@ -68,13 +68,7 @@ fn joined(mut input: Node, exprs: Vec<&mut Expr>, rows: &Node, facts: &Facts<'_>
             }
             let left = Box::new(super::take(&mut input));
             let (right, equal) = (Box::new(groups.node), groups.equal);
-            input = Node::Join(node::Join {
-                kind: JoinKind::Left,
-                left,
-                right,
-                equal,
-                condition: None,
-            });
+            input = Node::Join(node::Join::new(JoinKind::Left, left, right, equal, None));
             Some(groups.value)
         });
     }

@@ -109,7 +109,8 @@ impl Part {
 
 impl Tree {
     fn take_apart(&mut self, node: Node, facts: &Facts<'_>) {
-        let Node::Join(node::Join { kind: JoinKind::Inner, left, right, equal, condition }) = node
+        let Node::Join(node::Join { kind: JoinKind::Inner, left, right, equal, condition, .. }) =
+            node
         else {
             let node = inner_joins(node, facts);
             let width = node.types().len();
@@ -230,13 +231,13 @@ impl Tree {
         }
         let mut whole = Part { node: left.node, slots };
         let rest = rest.iter().map(|expr| whole.own(expr)).collect();
-        whole.node = Node::Join(node::Join {
-            kind: JoinKind::Inner,
-            left: Box::new(whole.node),
-            right: Box::new(right.node),
+        whole.node = Node::Join(node::Join::new(
+            JoinKind::Inner,
+            Box::new(whole.node),
+            Box::new(right.node),
             equal,
-            condition: conjunction(rest),
-        });
+            conjunction(rest),
+        ));
         whole
     }
 }

@@ -20,7 +20,9 @@ pub(crate) fn join_by_index(node: Node, facts: &Facts<'_>) -> Node {
 
 fn rewrite(node: Node, facts: &Facts<'_>) -> Node {
     let node = super::over_inputs(node, &mut |input| rewrite(input, facts));
-    let Node::Join(node::Join { kind, left, right, equal, condition }) = node else { return node };
+    let Node::Join(node::Join { kind, left, right, equal, condition, .. }) = node else {
+        return node;
+    };
     // A subquery with SKIP LOCKED or NOWAIT must run before the left side waits for the same row.
     let locks = |node: &Node| matches!(node, Node::Scan(node::Scan { lock: Some(_), .. }));
     let right_goes_first = kind == JoinKind::Semi
@@ -48,7 +50,7 @@ fn rewrite(node: Node, facts: &Facts<'_>) -> Node {
     {
         return node;
     }
-    Node::Join(node::Join { kind, left, right, equal, condition })
+    Node::Join(node::Join::new(kind, left, right, equal, condition))
 }
 
 /// Builds an Apply that looks up the right side by index for each left row.

@@ -40,13 +40,13 @@ fn by_index(input: &Node, aggregates: &[AggregateCall], facts: &Facts<'_>) -> Op
     let each = aggregates.iter().map(|call| extreme(input, call, facts));
     let each = each.collect::<Option<Vec<Node>>>()?;
     each.into_iter().reduce(|left, right| {
-        Node::Join(node::Join {
-            kind: JoinKind::Inner,
-            left: Box::new(left),
-            right: Box::new(right),
-            equal: Vec::new(),
-            condition: None,
-        })
+        Node::Join(node::Join::new(
+            JoinKind::Inner,
+            Box::new(left),
+            Box::new(right),
+            Vec::new(),
+            None,
+        ))
     })
 }
 

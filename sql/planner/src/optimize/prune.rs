@@ -160,9 +160,7 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
             exprs.iter_mut().for_each(|expr| renumber(expr, &inner));
             (Node::Project(node::Project { input: Box::new(input), exprs }), moved)
         }
-        Node::Join(node::Join { kind, left, right, equal, condition }) => {
-            join(kind, *left, *right, equal, condition, wanted)
-        }
+        Node::Join(node) => join(node, wanted),
         Node::Apply(node::Apply { kind, input, inner, condition }) => {
             apply(kind, *input, *inner, condition, wanted)
         }
@@ -316,14 +314,8 @@ fn beside(left: &SlotMap, left_width: usize, right: &SlotMap) -> SlotMap {
     moved
 }
 
-fn join(
-    kind: JoinKind,
-    left: Node,
-    right: Node,
-    mut equal: Vec<(Expr, Expr)>,
-    mut condition: Option<Expr>,
-    wanted: &BTreeSet<usize>,
-) -> (Node, SlotMap) {
+fn join(node: node::Join, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
+    let node::Join { kind, left, right, mut equal, mut condition, method } = node;
     let width = left.types().len();
     let (mut of_left, mut of_right) = halves(wanted, width);
     for (one, other) in &equal {
@@ -335,21 +327,16 @@ fn join(
     let (more_left, more_right) = halves(&both, width);
     of_left.extend(more_left);
     of_right.extend(more_right);
-    let (left, left_moved) = prune(left, &of_left);
-    let (right, right_moved) = prune(right, &of_right);
+    let (left, left_moved) = prune(*left, &of_left);
+    let (right, right_moved) = prune(*right, &of_right);
     for (one, other) in &mut equal {
         renumber(one, &left_moved);
         renumber(other, &right_moved);
     }
     let moved = beside(&left_moved, left.types().len(), &right_moved);
     condition.iter_mut().for_each(|condition| renumber(condition, &moved));
-    let node = Node::Join(node::Join {
-        kind,
-        left: Box::new(left),
-        right: Box::new(right),
-        equal,
-        condition,
-    });
+    let (left, right) = (Box::new(left), Box::new(right));
+    let node = Node::Join(node::Join { kind, left, right, equal, condition, method });
     match kind {
         JoinKind::Semi | JoinKind::Anti => (node, left_moved),
         _ => (node, moved),

@@ -23,7 +23,7 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             push(*input, all, facts)
         }
         Node::Project(node::Project { input, exprs }) => project(*input, exprs, parts, facts),
-        Node::Join(node::Join { kind, left, right, equal, condition }) => {
+        Node::Join(node::Join { kind, left, right, equal, condition, .. }) => {
             join(kind, *left, *right, equal, condition, parts, facts)
         }
         Node::Apply(node::Apply { kind, input, inner, condition }) => {
@@ -243,7 +243,7 @@ fn join(
     }
     let left = Box::new(push(left, to_left, facts));
     let right = Box::new(push(right, into_right, facts));
-    let node = Node::Join(node::Join { kind, left, right, equal, condition: conjunction(kept) });
+    let node = Node::Join(node::Join::new(kind, left, right, equal, conjunction(kept)));
     filtered(node, above)
 }
 

@@ -24,13 +24,13 @@ pub(crate) fn decorrelate(node: Node, facts: &Facts<'_>) -> Node {
         match join {
             Some((kind, right, condition)) => {
                 joins += 1;
-                input = Node::Join(node::Join {
+                input = Node::Join(node::Join::new(
                     kind,
-                    left: Box::new(input),
-                    right: Box::new(decorrelate(right, facts)),
-                    equal: Vec::new(),
+                    Box::new(input),
+                    Box::new(decorrelate(right, facts)),
+                    Vec::new(),
                     condition,
-                });
+                ));
             }
             None => kept.push(part),
         }
@@ -62,13 +62,13 @@ fn compute_once(input: Node, parts: &mut [Expr], facts: &Facts<'_>) -> Node {
         return input;
     }
     let nothing = Node::Values(node::Values { rows: vec![Vec::new()], types: Vec::new() });
-    Node::Join(node::Join {
-        kind: JoinKind::Inner,
-        left: Box::new(input),
-        right: Box::new(Node::Project(node::Project { input: Box::new(nothing), exprs: values })),
-        equal: Vec::new(),
-        condition: None,
-    })
+    Node::Join(node::Join::new(
+        JoinKind::Inner,
+        Box::new(input),
+        Box::new(Node::Project(node::Project { input: Box::new(nothing), exprs: values })),
+        Vec::new(),
+        None,
+    ))
 }
 
 /// A node with only its first slots.
