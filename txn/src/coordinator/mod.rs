@@ -84,6 +84,7 @@ pub use deadline::CommitDeadline;
 pub use error::{BodyError, TxnError};
 pub use flush::Suspended;
 pub use isolation::Isolation;
+use read::SpanPage;
 pub use row_lock::RowLock;
 pub use session::SessionLocks;
 pub(crate) use session::shown as list_locks;
@@ -463,6 +464,22 @@ impl Txn {
             self.ensure_writes()?;
         }
         self.span(span, order, limit, lock, None).await
+    }
+
+    /// Reads the start of each span, ascending, batching the requests by range. Returns about `limit`
+    /// rows of each, or fewer, and the part of the span that remains unread. At least one span
+    /// makes progress.
+    pub async fn scan_spans(
+        &mut self,
+        spans: &[std::ops::Range<Bytes>],
+        limit: usize,
+    ) -> Result<Vec<SpanPage>, TxnError> {
+        self.ensure_open()?;
+        self.ensure_goes_on()?;
+        self.see_until(self.pinned);
+        let spans = spans.iter().map(|span| bound(span.start.clone())..bound(span.end.clone()));
+        let read = self.read_spans(spans.collect(), limit).await;
+        self.settle(read)
     }
 
     /// Returns candidate rows for a caller that will lock and reread some of them. Takes no locks

@@ -37,6 +37,12 @@ use crate::rows::{Rows, RowsBuilder};
 /// Rows that one request asks for at most.
 const PAGE_ROWS: usize = 10_000;
 
+/// A multi-span read sends no more requests once it has this many bytes.
+const SPANS_BYTES: usize = 4 << 20;
+
+/// The first rows of a span, and its unread remainder.
+pub(super) type SpanPage = (Rows, Option<Range<Bytes>>);
+
 /// The result of a multi-key read.
 pub(super) struct KeysRead {
     /// In the order of the keys.
@@ -328,6 +334,70 @@ impl Txn {
             }
         }
         Ok(rows.finish())
+    }
+
+    /// Reads one page of each span. The spans may overlap and be in any order.
+    pub(super) async fn read_spans(
+        &mut self,
+        spans: Vec<Range<Bytes>>,
+        limit: usize,
+    ) -> Result<Vec<SpanPage>, TxnError> {
+        let unread = |span: Range<Bytes>| Some(span).filter(|span| span.start < span.end);
+        let mut pages: Vec<_> =
+            spans.iter().map(|span| (Rows::default(), unread(span.clone()))).collect();
+        let mut order: Vec<usize> = (0..spans.len()).filter(|at| pages[*at].1.is_some()).collect();
+        order.sort_by_key(|at| &spans[*at].start);
+        if order.iter().any(|at| self.has_in_flight(&spans[*at].start, &spans[*at].end)) {
+            self.land().await?;
+        }
+        let starts: Vec<Bytes> = order.iter().map(|at| spans[*at].start.clone()).collect();
+        let limit = limit.clamp(1, PAGE_ROWS) as u32;
+        let clip = |at: usize, range: &RangeDescriptor| Span {
+            start: spans[at].start.clone(),
+            end: (&spans[at].end).min(&range.end).clone(),
+        };
+        let (mut done, mut bytes) = (0, 0);
+        while done < order.len() && bytes < SPANS_BYTES {
+            // An empty resume key means "complete", so a span from the empty key must go first.
+            let count = if starts[done].is_empty() { 1 } else { self.chunk(&starts[done..]).len() };
+            let chunk = &order[done..done + count];
+            let scans = |range: &RangeDescriptor| {
+                let here = chunk.iter().take_while(|at| range.contains_key(&spans[**at].start));
+                let scan = |span| Scan { span, limit, lock: false, mode: None, reverse: false };
+                here.map(|at| RequestKind::Scan(scan(clip(*at, range)))).collect()
+            };
+            let (responses, range) = self.read(ReadTarget::Key(&starts[done]), None, scans).await?;
+            done += responses.len();
+            for (&at, response) in chunk.iter().zip(responses) {
+                let Span { start, mut end } = clip(at, &range);
+                match &response.resume {
+                    resume if resume.is_empty() => {}
+                    // The response was full before this scan.
+                    resume if *resume == start && at != chunk[0] => continue,
+                    resume if start < *resume && *resume <= end => end = resume.clone(),
+                    _ => {
+                        return Err(TxnError::Invalid("a scan resumes outside of its span".into()));
+                    }
+                }
+                let found = rows_of(response)?;
+                self.certainty.scanned_rows += found.len();
+                // The limit also applies to buffered writes.
+                let excess =
+                    self.buffer.range(&start, &end, self.last_visible()).nth(limit as usize);
+                let end = excess.map_or(&end, |(key, _)| key).clone();
+                let mut rows = RowsBuilder::default();
+                let found = match found.last_key().is_some_and(|last| last >= &end[..]) {
+                    true => found.iter().take_while(|(key, _)| *key < &end[..]).collect(),
+                    false => found,
+                };
+                let written = self.buffer.range(&start, &end, self.last_visible());
+                merge(&mut rows, found, written, usize::MAX, |a, b| a < b);
+                self.note_read((start, end.clone()), None, std::iter::empty());
+                pages[at] = (rows.finish(), unread(end..spans[at].end.clone()));
+                bytes += pages[at].0.bytes();
+            }
+        }
+        Ok(pages)
     }
 
     /// Sends the reads from `read_on` (at least one) to the range of `at`, waiting and refreshing

@@ -179,7 +179,7 @@ pub(super) struct Evaluation<'a> {
     pub(super) reads: Vec<(Bytes, Bytes)>,
     /// Bytes of keys and values in the answers so far.
     pub(super) answer_bytes: usize,
-    /// The highest timestamp that a get of this batch has to be refreshed to; zero if none.
+    /// The highest timestamp that a read of this batch has to be refreshed to; zero if none.
     pub(super) refresh_ts: Timestamp,
     pub(super) effects: Vec<Effect>,
 }

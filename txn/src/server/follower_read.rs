@@ -41,10 +41,13 @@ impl ServerState {
         let mut bytes = 0;
         for one in &request.requests {
             let Some(kind) = &one.kind else { return Ok(None) };
-            if let RequestKind::Get(get) = kind
-                && bytes >= MAX_ANSWER_BYTES
-            {
-                answers.push(Response { resume: get.key.clone(), ..Response::default() });
+            let start = match kind {
+                RequestKind::Get(get) => Some(&get.key),
+                RequestKind::Scan(scan) if !scan.reverse => Some(&scan.span.start),
+                _ => None,
+            };
+            if let Some(start) = start.filter(|_| bytes >= MAX_ANSWER_BYTES) {
+                answers.push(Response { resume: start.clone(), ..Response::default() });
                 continue;
             }
             if let RequestKind::Changes(changes) = kind {

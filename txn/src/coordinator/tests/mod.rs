@@ -19,4 +19,5 @@ mod large;
 mod lifetimes;
 mod reads;
 mod server;
+mod span_batches;
 mod waits;

@@ -7,7 +7,7 @@ use crate::api::{Get, Response};
 use crate::server::evaluation::{Evaluation, Mode, Stop};
 use crate::server::plan::Plan;
 
-/// Response size beyond which a batch's remaining gets are returned for resending.
+/// Response size beyond which a batch's remaining reads are returned for resending.
 pub(in crate::server) const MAX_ANSWER_BYTES: usize = 4 << 20;
 
 impl Command for Get {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use kv::keys;
 use kv::mutant::Mutant;
 
+use super::get::MAX_ANSWER_BYTES;
 use super::{BatchContext, Command};
 use crate::api::{Response, Scan, WaitPolicy};
 use crate::mvcc::{Order, Uncertainty};
@@ -38,6 +39,9 @@ impl Command for Scan {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         let txn = evaluation.txn()?;
+        if evaluation.answer_bytes >= MAX_ANSWER_BYTES && !self.reverse {
+            return Ok(Response { resume: self.span.start.clone(), ..Response::default() });
+        }
         let limit = rows_limit(self);
         let (start, end) = (&self.span.start, &self.span.end);
         let mode = Mode::of_read(self.lock, self.mode);
@@ -69,7 +73,13 @@ impl Command for Scan {
                 outcome.rows.retain(|key| !skipped.contains(key));
             }
         }
+        // One refresh serves all scans of a batch.
+        if let Some(ts) = outcome.uncertain.filter(|_| !self.lock) {
+            evaluation.refresh_ts = evaluation.refresh_ts.max(ts);
+            return Ok(Response::default());
+        }
         evaluation.no_move(&outcome)?;
+        evaluation.answer_bytes += outcome.bytes;
         if mode.or(look).is_some_and(|mode| mode.policy == WaitPolicy::Skip) {
             // Skipped rows do not count as read.
             let read = |(key, _): (&[u8], _)| (Bytes::copy_from_slice(key), keys::successor(key));
