@@ -1,5 +1,7 @@
 //! Point reads, and row lookups for secondary index entries.
 
+mod entries;
+mod lookups;
 mod matching;
 
 use bytes::Bytes;
@@ -10,11 +12,13 @@ use sql_values::types::{Datum, SqlType};
 use txn::db::Isolation;
 use txn::rows::Rows;
 
+pub(crate) use self::entries::{EntryDecoder, index_of};
+pub(crate) use self::lookups::{FIRST_LOOKUPS, LookupQueue, next_count};
 pub(crate) use self::matching::{Candidates, Matcher};
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
 use crate::errors::{OrSql, of_table};
-use crate::row::{Projection, Row};
+use crate::row::{self, Projection, Row};
 pub(crate) use crate::spans::{Keys, inputs, keys};
 use crate::store;
 
@@ -85,6 +89,10 @@ pub(crate) async fn points(keys: Vec<Bytes>, how: ReadMode, run: &mut Run<'_>) -
 async fn many(keys: &[Bytes], how: ReadMode, run: &mut Run<'_>) -> SqlResult<Vec<Option<Bytes>>> {
     match how {
         ReadMode::Locked(lock) => run.txn.get_many_locked(keys, store::txn_lock(lock)).await,
+        // A single key can take the local fast path.
+        ReadMode::Plain if matches!(keys, [key] if key.len() <= row::KEY_LEN_MAX) => {
+            run.txn.get(keys[0].clone()).await.map(|value| vec![value])
+        }
         ReadMode::Plain => run.txn.get_many(keys).await,
         ReadMode::Looking(lock) => run.txn.look_at_many(keys, store::txn_lock(lock)).await,
     }

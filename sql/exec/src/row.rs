@@ -20,6 +20,7 @@
 //! - I5: decoding never panics and never allocates more than the input could fill.
 
 mod buckets;
+mod entry;
 mod key;
 mod ordered;
 mod value;
@@ -29,6 +30,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 pub use buckets::in_buckets;
+pub(crate) use entry::EntryLayout;
 pub use key::{decode_key_datum, encode_key_datum};
 pub(crate) use ordered::steps;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};

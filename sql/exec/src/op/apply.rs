@@ -11,6 +11,9 @@ use crate::context::Run;
 use crate::direct;
 use crate::row::Row;
 
+/// The outer rows of the first batch. The number doubles, so that a LIMIT above wastes little work.
+const FIRST_ROWS: usize = 8;
+
 /// An outer row and how far its inner rows were read.
 struct Current {
     row: Row,
@@ -57,11 +60,13 @@ pub(crate) struct Apply {
     input: Input,
     current: Option<Current>,
     types: Vec<SqlType>,
+    /// The number of outer rows read so far.
+    outer_rows: usize,
 }
 
 impl Apply {
     pub(super) fn open(node: &node::Apply) -> Self {
-        Apply { input: Input::new(&node.input), current: None, types: Vec::new() }
+        Apply { input: Input::new(&node.input), current: None, types: Vec::new(), outer_rows: 0 }
     }
 
     pub(super) async fn next(
@@ -81,11 +86,13 @@ impl Apply {
         let singly = pace.reads_singly(input)
             || pace.reads_singly(inner)
             || pace.evaluates_singly(condition);
-        while builder.wants_more(singly) {
+        let enough = FIRST_ROWS.max(2 * self.outer_rows);
+        while builder.wants_more(singly || self.current.is_none() && self.outer_rows >= enough) {
             let Some(current) = &mut self.current else {
                 let Some(row) = self.input.next(input, run).await? else {
                     break;
                 };
+                self.outer_rows += 1;
                 let rows = Vec::new().into_iter();
                 self.current =
                     Some(Current { row, inner: Inner::open(inner, run), rows, found: false });

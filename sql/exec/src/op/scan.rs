@@ -1,8 +1,8 @@
 //! Scans stored tables through the primary index, or through a secondary index with row lookups.
 //!
-//! - S0. A page costs one or two requests regardless of its size, because point reads and row
-//!   lookups are batched.
-//! - S1. Pages grow from 16 (or 128) to 4,096 entries while they stay under 4 MiB. Without a
+//! - S0. A page costs one or two requests regardless of its size, because point reads, short
+//!   spans and row lookups are batched. An index-only scan needs no row lookups.
+//! - S1. Pages grow from 16, 32 or 128 to 4,096 entries while they stay under 4 MiB. Without a
 //!   filter, a page never exceeds the remaining limit.
 //! - S2. A locking scan locks the rows that it yields. [`Matcher::of`] says when it also locks
 //!   those that its filter drops.
@@ -25,8 +25,9 @@ use self::merge::Merge;
 use crate::batch::{Batch, MAX_ROWS};
 use crate::context::Run;
 use crate::errors::{OrSql, of_table};
-use crate::read::{self, Candidates, Keys, Matcher, ReadMode};
-use crate::row::Row;
+use crate::read::{
+    self, Candidates, EntryDecoder, Keys, LookupQueue, Matcher, ReadMode, next_count,
+};
 use crate::store;
 
 /// Entries of the first page.
@@ -35,8 +36,6 @@ const FIRST_PAGE: usize = 16;
 const FIRST_PAGE_OF_RANGE: usize = 128;
 /// Maximum number of entries per page.
 const LAST_PAGE: usize = 4 * MAX_ROWS;
-/// Target page size in bytes.
-const PAGE_BYTES: usize = 4 << 20;
 
 /// A scan that is being run.
 #[derive(Default)]
@@ -62,8 +61,9 @@ struct ScanState {
     rows: Rows,
     /// Rows that are still wanted.
     left: u64,
-    /// Values for columns that a stored row lacks.
-    missing: Option<Row>,
+    /// Replaces `keys` if several spans are read together.
+    queue: Option<LookupQueue>,
+    decoder: EntryDecoder,
 }
 
 impl Scan {
@@ -80,14 +80,18 @@ impl Scan {
     }
 
     async fn next_of(&mut self, node: &node::Scan, run: &mut Run<'_>) -> SqlResult<Option<Batch>> {
-        let node::Scan { table, index, spans, columns, filter, limit, reverse, .. } = node;
+        let node::Scan { table, spans, filter, limit, reverse, .. } = node;
         let how = ReadMode::of(node, run);
-        let index = table.index(*index);
-        let index = index.ok_or_else(|| SqlError::internal("no such index"))?;
+        let index = read::index_of(node)?;
         let started = match &mut self.started {
             Some(started) => started,
             none => {
                 let mut keys = read::keys(table, index, spans, run).await?;
+                let is_span = |keys: &Keys| matches!(keys, Keys::Span(..));
+                let mut queue = None;
+                if keys.len() > 1 && keys.iter().all(is_span) && node.allows_batched_lookups() {
+                    queue.insert(LookupQueue::new(true)).extend(0, std::mem::take(&mut keys));
+                }
                 if !reverse {
                     keys.reverse();
                 }
@@ -98,6 +102,8 @@ impl Scan {
                         usize::try_from(left).unwrap_or(usize::MAX).clamp(1, FIRST_PAGE)
                     }
                     ReadMode::Plain if is_range_of_small_rows(node) => FIRST_PAGE_OF_RANGE,
+                    // One request serves a typical page of results.
+                    ReadMode::Plain if filter.is_none() && limit.is_some() => 2 * FIRST_PAGE,
                     ReadMode::Plain | ReadMode::Looking(_) => FIRST_PAGE,
                 };
                 none.insert(ScanState {
@@ -110,11 +116,11 @@ impl Scan {
                     read: Rows::default(),
                     rows: Rows::default(),
                     left,
-                    missing: None,
+                    queue,
+                    decoder: EntryDecoder::new(node),
                 })
             }
         };
-        let types = node.types();
         while started.left > 0 {
             let exact = filter.is_none();
             let matcher = Matcher::of(node, run);
@@ -139,13 +145,10 @@ impl Scan {
                     started.fetch = 1;
                 }
                 let entries = started.read.take(started.fetch);
-                started.rows = read::rows_of(table, index, entries, how, run).await?;
+                started.rows = started.decoder.fetch(node, entries, how, run).await?;
                 started.fetch = next_count(started.fetch, &started.rows, MAX_ROWS);
             }
-            let missing = started.missing.get_or_insert_with(|| {
-                columns.iter().map(|column| store::missing(table, *column)).collect()
-            });
-            let batch = read::batch(&mut started.rows, (table, columns), &types, missing, run)?;
+            let batch = started.decoder.batch(node, &mut started.rows, run)?;
             let Some(batch) = batch else { continue };
             let batch = match filter {
                 Some(filter) => run.select(filter, batch).await?,
@@ -170,14 +173,6 @@ fn is_range_of_small_rows(scan: &node::Scan) -> bool {
             column.ty.typlen() > 0
                 || column.ty.is_text() && (0..=MAX_LENGTH).contains(&column.ty.typmod())
         })
-}
-
-/// Returns the next request size, given that a request for `count` rows returned `rows`.
-fn next_count(count: usize, rows: &Rows, most: usize) -> usize {
-    match rows.bytes() {
-        bytes if bytes < PAGE_BYTES / 2 => (count * 2).min(most),
-        bytes => (rows.len() * PAGE_BYTES / bytes).clamp(1, most),
-    }
 }
 
 /// Reads a page from one end of a span. Also returns the rest of the span, if it may have entries.
@@ -219,6 +214,12 @@ impl ScanState {
         let most = if matches!(how, ReadMode::Locked(_)) { MAX_ROWS } else { LAST_PAGE };
         let wanted = if exact { usize::try_from(self.left).unwrap_or(usize::MAX) } else { most };
         let page = self.page.min(wanted).min(most);
+        if let Some(queue) = &mut self.queue {
+            run.step().await?;
+            let read = Box::pin(queue.next(page.max(4 * FIRST_PAGE), run)).await?;
+            self.page = (page * 2).min(LAST_PAGE);
+            return Ok(read.map(|(entries, _)| entries));
+        }
         if let Some(merge) = &mut self.merge {
             let rows = Box::pin(merge.page(page, how, run)).await?;
             self.page = next_count(self.page, &rows, LAST_PAGE);

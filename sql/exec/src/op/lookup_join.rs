@@ -1,0 +1,161 @@
+//! Lookup join: an Apply over an index scan that reads for many outer rows in each request.
+//!
+//! The rows and their order are those of the row-by-row Apply. Groups of outer rows start small and
+//! grow, so that a LIMIT above causes few needless reads. Memory does not depend on the number of
+//! matches.
+
+use sql_plan::{Expr, JoinKind, node};
+use sql_values::error::SqlResult;
+use sql_values::types::Datum;
+use txn::rows::Rows;
+
+use super::Op;
+use super::join_output::{JoinOutput, holds_for};
+use crate::batch::{Batch, MAX_ROWS};
+use crate::context::Run;
+use crate::errors::of_table;
+use crate::read::{self, EntryDecoder, FIRST_LOOKUPS, LookupQueue, ReadMode};
+
+/// The entries that a semi or anti join first tries for each row, if a condition may reject them.
+const FIRST_CANDIDATES: usize = 8;
+
+/// A lookup join that is being run.
+pub(crate) struct LookupJoin {
+    input: Op,
+    /// Outer rows that are in no group yet.
+    waiting: Option<Batch>,
+    /// The current group of outer rows.
+    output: Option<JoinOutput>,
+    inner: InnerRows,
+}
+
+/// The reads for a group of outer rows.
+struct InnerRows {
+    needs_one_match: bool,
+    queue: LookupQueue,
+    decoder: EntryDecoder,
+    /// The number of entries whose rows are fetched at once.
+    fetch: usize,
+    /// Fetched rows, and the outer row of each.
+    rows: Rows,
+    owners: Vec<u32>,
+}
+
+impl LookupJoin {
+    pub(super) fn open(node: &node::Apply, scan: &node::Scan) -> Self {
+        let needs_one_match = matches!(node.kind, JoinKind::Semi | JoinKind::Anti);
+        let inner = InnerRows {
+            needs_one_match,
+            queue: LookupQueue::new(!needs_one_match),
+            decoder: EntryDecoder::new(scan),
+            fetch: 2 * FIRST_LOOKUPS,
+            rows: Rows::default(),
+            owners: Vec::new(),
+        };
+        LookupJoin { input: Op::open(&node.input), waiting: None, output: None, inner }
+    }
+
+    pub(super) async fn next(
+        &mut self,
+        node: &node::Apply,
+        scan: &node::Scan,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Option<Batch>> {
+        loop {
+            run.step().await?;
+            let batch = match &mut self.output {
+                Some(output) if output.has_pairs() => {
+                    output.next(node.condition.as_ref(), run).await?
+                }
+                Some(output) if !output.is_complete() => {
+                    let read = self.inner.read(scan, output, run).await;
+                    read.map_err(|error| of_table(error, &scan.table.name))?;
+                    continue;
+                }
+                Some(_) => self.output.take().map_or(Ok(None), JoinOutput::finish)?,
+                None => {
+                    if self.waiting.is_none() {
+                        self.waiting = self.input.next(&node.input, run).await?;
+                    }
+                    let Some(outer) = self.waiting.take() else { return Ok(None) };
+                    self.start_group(outer, node, scan, run).await?;
+                    continue;
+                }
+            };
+            if batch.is_some() {
+                return Ok(batch);
+            }
+        }
+    }
+
+    /// Queues the lookups for the first rows of `outer`.
+    async fn start_group(
+        &mut self,
+        outer: Batch,
+        node: &node::Apply,
+        scan: &node::Scan,
+        run: &mut Run<'_>,
+    ) -> SqlResult<()> {
+        let mut slots = Vec::new();
+        for expr in scan.spans.iter().flat_map(|span| span.exprs()) {
+            expr.look(&mut |part, _| {
+                if let Expr::Outer { level: 0, slot, .. } = part {
+                    slots.push(*slot);
+                }
+            });
+        }
+        let queue = &mut self.inner.queue;
+        if self.inner.needs_one_match {
+            let may_reject = scan.filter.is_some() || node.condition.is_some();
+            queue.set_entries_per_span(if may_reject { FIRST_CANDIDATES } else { 1 });
+        }
+        let (index, scratch) = (read::index_of(scan)?, run.shared.pool.scratch());
+        let mut row = vec![Datum::Null; outer.types().len()];
+        let mut count = 0;
+        while count < outer.len() && !queue.is_full() {
+            for slot in &slots {
+                row[*slot] = outer.datum(*slot, count)?;
+            }
+            run.outer.push(row);
+            let keys = read::keys(&scan.table, index, &scan.spans, run).await;
+            row = run.outer.pop().unwrap_or_default();
+            run.shared.pool.set_scratch(scratch);
+            queue.extend(count as u32, keys?);
+            count += 1;
+        }
+        run.ctx.eval.interrupt.spend(count as u32)?;
+        self.waiting = outer.slice(count, outer.len());
+        self.output = outer.slice(0, count).map(|group| JoinOutput::new(node.kind, group));
+        Ok(())
+    }
+}
+
+impl InnerRows {
+    /// Gives `output` its next candidate pairs, or completes it.
+    async fn read(
+        &mut self,
+        scan: &node::Scan,
+        output: &mut JoinOutput,
+        run: &mut Run<'_>,
+    ) -> SqlResult<()> {
+        if self.rows.is_empty() {
+            if self.needs_one_match {
+                self.queue.cancel(output.found());
+            }
+            let Some((entries, owners)) = self.queue.next(self.fetch, run).await? else {
+                return output.complete(&scan.types(), run);
+            };
+            self.rows = self.decoder.fetch(scan, entries, ReadMode::Plain, run).await?;
+            self.fetch = read::next_count(self.fetch, &self.rows, MAX_ROWS);
+            self.owners = owners;
+        }
+        let Some(batch) = self.decoder.batch(scan, &mut self.rows, run)? else { return Ok(()) };
+        let passes = match &scan.filter {
+            Some(filter) => holds_for(filter, &batch, run).await?,
+            None => vec![true; batch.len()],
+        };
+        let pairs = self.owners.drain(..batch.len()).zip(0..);
+        output.add(batch, pairs.filter(|(_, row)| passes[*row as usize]));
+        Ok(())
+    }
+}

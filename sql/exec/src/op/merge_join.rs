@@ -1,0 +1,124 @@
+//! Merge join of two inputs that ascend by one key. The key is unique on one side, so the join
+//! holds only one batch of each input. The output has the order of the left input.
+
+use std::cmp::Ordering;
+
+use sql_plan::{Expr, JoinKind, Node, node};
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::Datum;
+
+use super::Op;
+use super::join_output::JoinOutput;
+use crate::batch::Batch;
+use crate::context::Run;
+
+/// A position in an input.
+struct Cursor {
+    /// `None` after the last batch.
+    input: Option<Op>,
+    batch: Option<Batch>,
+    keys: Vec<Datum>,
+    at: usize,
+}
+
+impl Cursor {
+    fn new(node: &Node) -> Self {
+        Cursor { input: Some(Op::open(node)), batch: None, keys: Vec::new(), at: 0 }
+    }
+
+    /// Returns the batch with the current row, or `None` at the end.
+    async fn fill(
+        &mut self,
+        node: &Node,
+        slot: usize,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Option<Batch>> {
+        if let Some(input) = self.input.as_mut().filter(|_| self.at == self.keys.len()) {
+            (self.batch, self.at) = (input.next(node, run).await?, 0);
+            self.keys.clear();
+            match &self.batch {
+                Some(batch) => {
+                    for row in 0..batch.len() {
+                        self.keys.push(batch.datum(slot, row)?);
+                    }
+                }
+                None => self.input = None,
+            }
+        }
+        Ok(self.batch.clone())
+    }
+}
+
+/// A merge join that is being run.
+pub(crate) struct MergeJoin {
+    left: Cursor,
+    right: Cursor,
+    left_is_unique: bool,
+    output: Option<JoinOutput>,
+}
+
+impl MergeJoin {
+    pub(super) fn open(node: &node::Join, left_is_unique: bool) -> Self {
+        let (left, right) = (Cursor::new(&node.left), Cursor::new(&node.right));
+        MergeJoin { left, right, left_is_unique, output: None }
+    }
+
+    pub(super) async fn next(
+        &mut self,
+        node: &node::Join,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Option<Batch>> {
+        let [(Expr::Slot(left_key, _), Expr::Slot(right_key, _))] = node.equal[..] else {
+            return Err(SqlError::internal("a merge join needs one pair of key slots"));
+        };
+        let needs_match = matches!(node.kind, JoinKind::Inner | JoinKind::Semi);
+        let MergeJoin { left, right, .. } = self;
+        loop {
+            run.step().await?;
+            let batch = match &mut self.output {
+                Some(output) if output.has_pairs() => {
+                    output.next(node.condition.as_ref(), run).await?
+                }
+                Some(output) if !output.is_complete() => {
+                    match right.fill(&node.right, right_key, run).await? {
+                        Some(batch) => output.add(batch, merge(left, right, self.left_is_unique)),
+                        None => left.at = left.keys.len(),
+                    }
+                    if left.at == left.keys.len() {
+                        output.complete(&node.right.types(), run)?;
+                    }
+                    continue;
+                }
+                Some(_) => self.output.take().map_or(Ok(None), JoinOutput::finish)?,
+                None if needs_match && right.input.is_none() => return Ok(None),
+                None => {
+                    let Some(batch) = left.fill(&node.left, left_key, run).await? else {
+                        return Ok(None);
+                    };
+                    self.output = Some(JoinOutput::new(node.kind, batch));
+                    continue;
+                }
+            };
+            if batch.is_some() {
+                return Ok(batch);
+            }
+        }
+    }
+}
+
+/// Advances until one of the batches ends, and returns the pairs of rows with equal keys.
+fn merge(left: &mut Cursor, right: &mut Cursor, left_is_unique: bool) -> Vec<(u32, u32)> {
+    let mut pairs = Vec::new();
+    while let (Some(one), Some(other)) = (left.keys.get(left.at), right.keys.get(right.at)) {
+        match one.compare(other) {
+            _ if one.is_null() => left.at += 1,
+            Ordering::Less => left.at += 1,
+            Ordering::Greater => right.at += 1,
+            Ordering::Equal => {
+                pairs.push((left.at as u32, right.at as u32));
+                if left_is_unique { right.at += 1 } else { left.at += 1 }
+            }
+        }
+    }
+    pairs
+}

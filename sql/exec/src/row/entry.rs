@@ -1,0 +1,61 @@
+//! Decodes columns from secondary index entries.
+
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, SqlType};
+
+use super::{VALUE_VERSION, corrupted, decode_key_datum, index_prefix, key_column, primary};
+
+/// The positions of some columns in the entries of a secondary index.
+pub(crate) struct EntryLayout {
+    /// The length of the index prefix and the bucket.
+    start: usize,
+    /// The index columns and then the primary key, up to the last one that is wanted.
+    fields: Vec<Field>,
+    index_columns: usize,
+}
+
+struct Field {
+    ty: SqlType,
+    descending: bool,
+    /// The output slots that take its value.
+    slots: Vec<usize>,
+}
+
+impl EntryLayout {
+    /// The index and the primary key must together contain all `columns`.
+    pub(crate) fn new(
+        table: &TableDescriptor,
+        index: &IndexDescriptor,
+        columns: &[ColumnId],
+    ) -> SqlResult<Self> {
+        let mut open: Vec<usize> = (0..columns.len()).collect();
+        let mut fields = Vec::new();
+        for part in [index, primary(table, index)?] {
+            for (at, (id, _)) in part.key.iter().enumerate() {
+                if !open.is_empty() {
+                    let (ty, descending) = key_column(table, part, at)?;
+                    let slots = open.extract_if(.., |slot| columns[*slot] == *id).collect();
+                    fields.push(Field { ty, descending, slots });
+                }
+            }
+        }
+        let start = index_prefix(table.place(), index.id).len() + usize::from(index.buckets > 0);
+        Ok(EntryLayout { start, fields, index_columns: index.key.len() })
+    }
+
+    pub(crate) fn decode(&self, key: &[u8], value: &[u8], out: &mut [Datum]) -> SqlResult<()> {
+        let (Some(mut rest), [VALUE_VERSION, pointer @ ..]) = (key.get(self.start..), value) else {
+            return Err(corrupted("an index entry is malformed"));
+        };
+        for (at, field) in self.fields.iter().enumerate() {
+            // A unique entry has its primary key in the value.
+            if at == self.index_columns && rest.is_empty() {
+                rest = pointer;
+            }
+            let datum = decode_key_datum(&mut rest, field.ty, field.descending)?;
+            field.slots.iter().for_each(|slot| out[*slot] = datum.clone());
+        }
+        Ok(())
+    }
+}
