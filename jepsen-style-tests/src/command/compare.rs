@@ -43,6 +43,10 @@ pub(crate) struct Compare {
     /// Explain each query, and favour queries with new plan shapes.
     #[arg(long, conflicts_with = "expressions")]
     steer: bool,
+    /// A setting for the tested session, such as debug_plan_without=real_statistics, which plans
+    /// with random statistics. May be repeated.
+    #[arg(long, value_name = "NAME=VALUE", conflicts_with = "expressions")]
+    set: Vec<String>,
     /// Print how often each construct was used.
     #[arg(long)]
     constructs: bool,
@@ -70,6 +74,7 @@ pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
         ours: format!("host={host} port={port} user=root dbname=defaultdb"),
         theirs: compare.postgres.clone(),
         is_steered: compare.steer,
+        settings: compare.set.clone(),
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let began = Instant::now();

@@ -70,6 +70,8 @@ pub struct Run {
     pub theirs: Option<String>,
     /// Whether new plan shapes guide generation (S4).
     pub is_steered: bool,
+    /// `name=value` settings for the tested session, but not for the reference.
+    pub settings: Vec<String>,
 }
 
 /// A statement on which the servers disagree.

@@ -84,6 +84,13 @@ impl Pair {
     /// Connects to both. Pairs of different numbers have tables of their own.
     pub(super) async fn connect(run: &Run, number: u64) -> anyhow::Result<Pair> {
         let ours = Session::connect(&run.ours).await?;
+        for setting in &run.settings {
+            let (name, value) = setting
+                .split_once('=')
+                .ok_or_else(|| anyhow::anyhow!("the setting {setting:?} must be NAME=VALUE"))?;
+            let [name, value] = [name, value].map(|text| text.replace('\'', "''"));
+            ours.must(&format!("SELECT set_config('{name}', '{value}', false)")).await?;
+        }
         let theirs = Session::connect(run.theirs.as_ref().unwrap_or(&run.ours)).await?;
         // On one server both have the same tables, under two names.
         let names = [format!("compared{number}"), format!("plain{number}")];
