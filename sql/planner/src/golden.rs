@@ -1,5 +1,7 @@
 //! Golden files of plans.
 
+use sql_catalog::CatalogView;
+use sql_plan::Node;
 use sql_testing::TestCatalog;
 use sql_values::error::SqlResult;
 use sql_values::types::SqlType;
@@ -41,6 +43,11 @@ pub(crate) fn outcome(text: &str, raw: bool) -> SqlResult<Vec<String>> {
         let types = plan.root.types();
         let outputs: Vec<SqlType> = plan.columns.iter().map(|c| c.ty).collect();
         assert_eq!(types, outputs, "plan types differ from the result columns of {text}");
+        let is_analyzed = |node: &Node| matches!(node, Node::Scan(scan) if catalog.statistics(&scan.table).is_some());
+        if plan.root.contains(&is_analyzed) {
+            let estimate = crate::estimates(&plan, &catalog, functions).of(&plan.root).unwrap();
+            lines.push(format!("rows: {}", estimate.rows));
+        }
         lines.extend(sql_plan::explain::explain(&plan, functions));
     }
     Ok(lines)
@@ -68,7 +75,7 @@ fn described(text: &str, raw: bool) -> String {
 fn golden_plans() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../testdata/plan");
     let write = std::env::var("MERIDIAN_GOLDEN").is_ok_and(|value| value == "write");
-    let files = ["bind_errors", "bind_select", "bind_write", "optimize"];
+    let files = ["bind_errors", "bind_select", "bind_write", "optimize", "costs"];
     let mut failures = Vec::new();
     for name in files {
         let path = format!("{folder}/{name}.txt");

@@ -1,7 +1,7 @@
 //! Turns syntax trees into executable plans.
 //!
 //! ```text
-//!  Query ─▶ bind (names, types, overloads, casts) ─▶ Plan ─▶ optimize (rules) ─▶ Plan
+//!  Query ─▶ bind (names, types, overloads, casts) ─▶ Plan ─▶ optimize (rules, costs) ─▶ Plan
 //!            ▲
 //!            └ Environment: catalog, functions, parameter types
 //! ```
@@ -21,6 +21,8 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use bind::{Environment, QueryDescription, Writable};
+use optimize::StatisticsSource;
+pub use optimize::{Estimate, Estimates, estimates};
 
 /// Binds and optimizes a query.
 pub fn plan(query: &Query, environment: &Environment<'_>) -> SqlResult<Plan> {
@@ -36,6 +38,10 @@ pub enum DisabledOptimization {
     Rules,
     /// Use batch operators even for single rows.
     DirectOperators,
+    /// Plan as if no table had statistics.
+    Statistics,
+    /// Use random statistics, which depend only on the statement and its tables.
+    RealStatistics,
 }
 
 /// Like [`plan`], with one optimization disabled.
@@ -46,6 +52,15 @@ pub fn plan_without(
 ) -> SqlResult<Plan> {
     match what {
         DisabledOptimization::Rules => bind::bind(query, environment),
+        DisabledOptimization::Statistics | DisabledOptimization::RealStatistics => {
+            let mut plan = bind::bind(query, environment)?;
+            let source = match what {
+                DisabledOptimization::Statistics => StatisticsSource::Defaults,
+                _ => StatisticsSource::Random(plan.root.size() as u64),
+            };
+            optimize::optimize_with(&mut plan, source, environment)?;
+            Ok(plan)
+        }
         DisabledOptimization::DirectOperators => {
             let mut plan = plan(query, environment)?;
             plan.in_batches = true;

@@ -1,15 +1,20 @@
 //! A fixed catalog for planner and executor tests. This crate is a test-only dependency.
 
+mod shop;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::*;
+use sql_catalog::statistics::TableStatistics;
 use sql_values::error::SqlResult;
 use sql_values::types::SqlType;
 
 /// A catalog that never changes.
 pub struct TestCatalog {
     tables: Vec<Arc<TableDescriptor>>,
+    statistics: BTreeMap<TableId, Arc<TableStatistics>>,
 }
 
 /// Describes a table: columns with types (`!` after a name is NOT NULL), then keys.
@@ -79,7 +84,7 @@ impl TableBuilder {
 }
 
 impl TestCatalog {
-    /// Creates the pgbench tables, three test tables and two system tables.
+    /// Creates the pgbench tables, three test tables, two system tables and the shop's tables.
     pub fn new() -> Self {
         let public =
             |id, name, columns: &[(&str, &str)]| TableBuilder::new(id, "public", name, columns);
@@ -160,7 +165,13 @@ impl TestCatalog {
                     &[("oid!", "oid"), ("nspname!", "name")],
                 ),
             ];
-        TestCatalog { tables: makers.into_iter().map(|maker| Arc::new(maker.table)).collect() }
+        let mut tables: Vec<_> = makers.into_iter().map(|maker| Arc::new(maker.table)).collect();
+        let mut statistics = BTreeMap::new();
+        for (table, collected) in shop::tables() {
+            statistics.insert(table.id, Arc::new(collected));
+            tables.push(Arc::new(table));
+        }
+        TestCatalog { tables, statistics }
     }
 }
 
@@ -188,6 +199,10 @@ impl CatalogView for TestCatalog {
 
     fn tables(&self, schema: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
         Ok(self.tables.iter().filter(|table| table.schema == schema).cloned().collect())
+    }
+
+    fn statistics(&self, table: &TableDescriptor) -> Option<Arc<TableStatistics>> {
+        self.statistics.get(&table.id).cloned()
     }
 
     fn search_path(&self) -> Vec<String> {

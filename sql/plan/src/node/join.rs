@@ -28,7 +28,8 @@ pub struct Join {
 /// The algorithm of a [`Join`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinMethod {
-    /// Buffers the right input: a hash join, or a nested loop without keys. Keeps no order.
+    /// Buffers the right input: a hash join, or a nested loop without keys. Keeps the left order,
+    /// except in a full join.
     BuildRight,
     /// A left, semi or anti hash join that buffers the left input. Keeps no order. Neither the
     /// inputs nor the expressions have side effects.

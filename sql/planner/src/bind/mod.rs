@@ -94,7 +94,7 @@ pub(crate) use collate::KEY;
 pub use definition::{BoundDefinition, ConstantMode, Usage, bind_definition, with_object_names};
 pub use deparse::explicit_expression;
 pub(crate) use deparse::{deparse_expression, deparse_view};
-pub(crate) use fold::fold_call;
+pub(crate) use fold::{constant_cast, fold_call};
 pub(crate) use implication::implies;
 pub use inline::statements_of;
 pub use lock::first_lock;

@@ -1,21 +1,35 @@
-//! Chooses how one scan reads its table: by one index, or by a union of several.
+//! Chooses how one scan reads its table: by one index, or by a union or intersection of several.
 //!
-//! There are no statistics. An index that any condition restricts is preferred to a table scan: at
-//! worst it costs a second read for each row, whereas a needless table scan has no bound.
+//! Without column statistics, the shape of the conditions ranks the indexes ([`Score`]). With them,
+//! cost does. A restricted index is given up only if the table is known to be large and another way
+//! is clearly cheaper: at worst the index costs a second read for each row, whereas a needless table
+//! scan has no bound and conflicts with every writer.
 
 use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::{IndexDescriptor, IndexId};
-use sql_plan::{Expr, IndexSpan, KeyBound, Node, Pattern, SortKey, node};
+use sql_plan::{Expr, IndexSpan, KeyBound, Node, Pattern, node};
 use sql_values::types::{Datum, SqlType};
 
 use super::constraint::{KeyColumn, is_repeatable};
+use super::cost::{self, Cost};
+use super::demand::{Demand, SlotSet};
 use super::facts::{Facts, conjunction, conjuncts, conjuncts_of, filtered};
 use super::span::{SpanSet, spans_of};
 use super::subquery::refers_out;
+use super::{index_intersection, scan_cost, selectivity};
 
 /// An OR with more arms is not divided among indexes.
 const MAX_UNION_ARMS: usize = 1_000;
+
+/// The most ORs of one scan whose unions are compared by cost.
+const MAX_UNIONS: usize = 4;
+/// Without statistics, the largest LIMIT for which fetching rows in index order is worthwhile.
+const MAX_ORDERED_FETCHES: f64 = 10_000.0;
+/// The statistics of a smaller table say little about what it will contain.
+const MIN_COSTED_ROWS: f64 = 100.0;
+/// The factor by which a riskier way must be cheaper than a restricted index.
+const CLEAR_MARGIN: f64 = 1.5;
 
 /// How well an index fits. Greater is better, and earlier fields count first.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,10 +98,12 @@ struct Path {
     score: Score,
     index: IndexId,
     found: SpanSet,
+    /// True if it yields the demanded order.
+    is_ordered: bool,
 }
 
-/// Returns the best index for the conditions, and for the first rows in `order` if there is one.
-fn best(scan: &node::Scan, parts: &[Expr], order: &[SortKey], facts: &Facts<'_>) -> Option<Path> {
+/// Returns a path for each index. The first has the best score.
+fn paths(scan: &node::Scan, parts: &[Expr], demand: Demand<'_>, facts: &Facts<'_>) -> Vec<Path> {
     let node::Scan { table, columns, .. } = scan;
     let parts = [parts, &super::computed::implied(table, columns, parts, facts)].concat();
     let paths = table.indexes.iter().map(|index| {
@@ -98,15 +114,78 @@ fn best(scan: &node::Scan, parts: &[Expr], order: &[SortKey], facts: &Facts<'_>)
         });
         let found = spans_of(&key.collect::<Vec<_>>(), &parts, facts);
         let widest = found.spans.iter().map(|span| Score::of(span, index)).min();
+        let is_ordered = demand.order.is_empty()
+            || super::limit::direction(table, index, &found.spans, columns, demand.order).is_some();
         let score = Score {
-            sorted: !order.is_empty()
-                && super::limit::direction(table, index, &found.spans, columns, order).is_some(),
+            sorted: is_ordered
+                && !demand.order.is_empty()
+                && demand.rows.is_some_and(|rows| rows <= MAX_ORDERED_FETCHES),
             primary: index.id == table.primary_id(),
             ..widest.unwrap_or_default()
         };
-        Path { score, index: index.id, found }
+        Path { score, index: index.id, found, is_ordered }
     });
-    paths.reduce(|best, path| if path.score > best.score { path } else { best })
+    let mut paths: Vec<Path> = paths.collect();
+    paths.sort_by_key(|path| std::cmp::Reverse(path.score));
+    paths
+}
+
+/// Returns the best path for all rows that satisfy the conditions.
+fn best(scan: &node::Scan, parts: &[Expr], facts: &Facts<'_>) -> Option<Path> {
+    let demand = Demand::all_rows(SlotSet::ALL);
+    let paths = paths(scan, parts, demand, facts);
+    let at = cheapest(scan, parts, &paths, demand, facts).map_or(0, |(at, _)| at);
+    paths.into_iter().nth(at)
+}
+
+/// Returns the position and cost of the cheapest path, or `None` if the score decides.
+fn cheapest(
+    scan: &node::Scan,
+    parts: &[Expr],
+    paths: &[Path],
+    demand: Demand<'_>,
+    facts: &Facts<'_>,
+) -> Option<(usize, f64)> {
+    let [favorite, _, ..] = paths else { return None };
+    // The path of a locking scan under a limit decides which rows it locks.
+    if favorite.score.point || scan.is_locking() && demand.rows.is_some() {
+        return None;
+    }
+    let table = facts.table(&scan.table);
+    if !table.is_analyzed || table.rows < MIN_COSTED_ROWS {
+        return None;
+    }
+    let share = selectivity::filter(parts, &mut scan_cost::columns(scan, facts), facts);
+    let rows = cost::clamp_rows(table.rows * share);
+    let restricted = || paths.iter().filter(|path| !path.found.spans.is_empty());
+    // A parameter may have a rare value, however common the average one is.
+    let is_known = || {
+        let mut values = restricted().flat_map(|path| &path.found.spans).flat_map(IndexSpan::exprs);
+        values.all(|value| selectivity::constant(value, facts).is_some())
+    };
+    let price = |path: &Path| {
+        let gives_order = path.is_ordered && !demand.order.is_empty();
+        let margin = match path.found.spans.is_empty() {
+            false => 1.0,
+            true if !path.score.primary && !gives_order => return None,
+            true if restricted().next().is_none() || path.index == favorite.index => 1.0,
+            true if scan.is_locking() || !table.is_large() => return None,
+            true if path.score.sorted && !restricted().any(|other| other.is_ordered) => {
+                CLEAR_MARGIN
+            }
+            true if demand.rows.is_none() && is_known() => CLEAR_MARGIN,
+            true if !path.is_ordered && is_known() => CLEAR_MARGIN,
+            true => return None,
+        };
+        let rest = parts.iter().zip(&path.found.enforced).filter(|(_, enforced)| !**enforced);
+        let slots = rest.map(|(part, _)| part).fold(demand.slots, SlotSet::with);
+        let read = scan_cost::of_spans(scan, path.index, &path.found.spans, slots, facts);
+        let read = Cost { rows: rows.min(read.rows), ..read };
+        let cost = if path.is_ordered { read } else { read.sorted(demand.rows) };
+        Some(margin * cost.up_to(cost::fraction(demand.rows, cost.rows)))
+    };
+    let priced = paths.iter().enumerate().filter_map(|(at, path)| Some((at, price(path)?)));
+    priced.min_by(|a, b| a.1.total_cmp(&b.1))
 }
 
 fn conditions(scan: &node::Scan) -> Vec<Expr> {
@@ -114,21 +193,43 @@ fn conditions(scan: &node::Scan) -> Vec<Expr> {
 }
 
 /// Sets the index and spans but keeps the whole filter, so that the choice can be made again.
-pub(super) fn tentative(mut scan: node::Scan, order: &[SortKey], facts: &Facts<'_>) -> Node {
-    if let Some(path) = best(&scan, &conditions(&scan), order, facts) {
+pub(super) fn tentative(mut scan: node::Scan, facts: &Facts<'_>) -> Node {
+    if let Some(path) = best(&scan, &conditions(&scan), facts) {
         (scan.index, scan.spans) = (path.index, path.found.spans);
     }
     Node::Scan(scan)
 }
 
 /// Makes the final choice, and removes the conditions that the spans enforce.
-pub(super) fn settled(scan: node::Scan, order: &[SortKey], facts: &Facts<'_>) -> Node {
+pub(super) fn settled(scan: node::Scan, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
     let parts = conditions(&scan);
-    let Some(path) = best(&scan, &parts, order, facts) else { return Node::Scan(scan) };
+    let paths = paths(&scan, &parts, demand, facts);
+    let (at, price) = cheapest(&scan, &parts, &paths, demand, facts).unzip();
+    if let Some(price) =
+        price.filter(|_| !parts.iter().any(|part| part.waits() || part.is_volatile()))
+    {
+        let restricted = paths.iter().filter(|path| path.score.is_restricted());
+        let spans: Vec<_> = restricted.map(|path| (path.index, &path.found.spans[..])).collect();
+        if spans.len() > 1
+            && let Some(node) =
+                index_intersection::cheaper_than(price / CLEAR_MARGIN, &scan, &spans, facts)
+        {
+            return node;
+        }
+    }
+    let Some(path) = paths.into_iter().nth(at.unwrap_or(0)) else { return Node::Scan(scan) };
     let score = path.score;
-    if !score.is_selective() && parts.iter().all(is_repeatable) {
-        let mut unions = (0..parts.len()).filter_map(|at| union(&scan, &parts, at, score, facts));
-        if let Some(union) = unions.next() {
+    if (price.is_some() || !score.is_selective()) && parts.iter().all(is_repeatable) {
+        let has_no_path = !score.is_restricted() && !score.sorted;
+        let is_better = |union: &Node| match price {
+            Some(price) if !has_no_path => {
+                super::estimate::profile(union, demand.slots, facts).cost.total() < price
+            }
+            _ => true,
+        };
+        let allows_wide = has_no_path || price.is_some();
+        let unions = (0..parts.len()).filter_map(|at| union(&scan, &parts, at, allows_wide, facts));
+        if let Some(union) = unions.take(MAX_UNIONS).find(is_better) {
             return union;
         }
         // A pattern parameter decides at run time between its index and a table scan.
@@ -175,24 +276,23 @@ fn is_true(condition: Expr) -> Expr {
     Expr::Coalesce(vec![condition, Expr::Const(Datum::Bool(false), SqlType::Bool)], SqlType::Bool)
 }
 
-/// Reads the arms of the OR at `at` by different indexes, if that beats the score of one index.
-/// Each scan excludes the rows of the scans before it.
+/// Reads the arms of the OR at `at` by different indexes. Each scan excludes the rows of the
+/// scans before it. With `allows_wide`, a single bound is enough for an arm.
 fn union(
     scan: &node::Scan,
     parts: &[Expr],
     at: usize,
-    single: Score,
+    allows_wide: bool,
     facts: &Facts<'_>,
 ) -> Option<Node> {
     let Expr::Or(arms) = &parts[at] else { return None };
     if arms.len() > MAX_UNION_ARMS {
         return None;
     }
-    let has_no_path = !single.is_restricted() && !single.sorted;
     let mut groups: BTreeMap<IndexId, Vec<Expr>> = BTreeMap::new();
     for arm in arms {
-        let Path { score, index, .. } = best(scan, conjuncts_of(arm), &[], facts)?;
-        if !(score.is_selective() || has_no_path && score.is_restricted()) {
+        let Path { score, index, .. } = best(scan, conjuncts_of(arm), facts)?;
+        if !(score.is_selective() || allows_wide && score.is_restricted()) {
             return None;
         }
         groups.entry(index).or_default().push(arm.clone());
@@ -205,7 +305,7 @@ fn union(
     for group in groups.into_values() {
         let group = if let [only] = group.as_slice() { only.clone() } else { Expr::Or(group) };
         let parts = [&others[..], conjuncts_of(&group)].concat();
-        let path = best(scan, &parts, &[], facts)?;
+        let path = best(scan, &parts, facts)?;
         inputs.push(read_by(scan.clone(), parts, path));
         others.push(Expr::Not(Box::new(is_true(group))));
     }

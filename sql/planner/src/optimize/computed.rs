@@ -35,7 +35,7 @@ fn computed(
         if is_due || !column.is_some_and(|column| column.hidden && column.generated.is_some()) {
             continue;
         }
-        let Facts { functions, catalog } = *facts;
+        let Facts { functions, catalog, .. } = *facts;
         let environment = Environment {
             catalog,
             functions,

@@ -23,8 +23,12 @@ use sql_plan::{AggregateCall, Expr, JoinKind, Node, SubqueryKind, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
+use super::demand::SlotSet;
 use super::facts::{Facts, conjuncts};
 use super::subquery::{beside, free, refers_out};
+
+/// With more outer rows, the subquery becomes a join, whose method is then chosen by cost.
+const MAX_LOOKUPS: f64 = 1_000.0;
 
 /// Applies the rule from the inputs up.
 pub(crate) fn join_groups(node: Node, facts: &Facts<'_>) -> Node {
@@ -89,11 +93,10 @@ fn replace(expr: &mut Expr, by: &mut dyn FnMut(&Expr) -> Option<Expr>) {
 /// Returns whether there are few outer rows and an index finds their inner rows.
 fn is_looked_up(subquery: &Expr, rows: &Node, facts: &Facts<'_>) -> bool {
     let Expr::Subquery { plan, .. } = subquery else { return false };
-    let mut inner = super::index_selection::choose(
-        super::pushdown::push((**plan).clone(), Vec::new(), facts),
-        facts,
-    );
-    super::lookup::is_narrow(rows) && has_lookup(&mut inner)
+    let count = || super::estimate::profile(rows, SlotSet::ALL, facts).cost.rows;
+    super::lookup::is_narrow(rows)
+        && count() <= MAX_LOOKUPS
+        && has_lookup(&mut super::narrowed(plan, Vec::new(), facts))
 }
 
 /// Returns whether a scan uses an outer value as an index key.

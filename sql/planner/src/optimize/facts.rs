@@ -1,21 +1,38 @@
 //! Expression analysis shared by the optimizer rules.
 
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::OnceLock;
 
 use sql_catalog::CatalogView;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::{Function, ParamType};
 pub(crate) use sql_plan::conjuncts;
 use sql_plan::{Expr, Node, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 
+use super::statistics::{self, StatisticsSource, TableProfile};
 use crate::bind::Functions;
 
-/// The function registry and catalog that analysis consults.
+/// Limits the alternative plans that are tried for one statement, in plan and expression nodes.
+const PLANNING_BUDGET: usize = 200_000;
+/// The least that one alternative takes from the budget.
+const MIN_ALTERNATIVE: usize = 20;
+
+/// What the optimizer knows while it plans one statement.
 pub(crate) struct Facts<'a> {
     pub(crate) functions: &'static Functions,
     pub(crate) catalog: &'a dyn CatalogView,
+    /// True if reading a CTE may lock rows or call a volatile function.
+    pub(super) has_volatile_cte: bool,
+    /// The estimated row counts of the CTEs planned so far.
+    pub(super) cte_rows: RefCell<Vec<f64>>,
+    source: StatisticsSource,
+    /// Statistics are read once, so that all rules see the same ones.
+    tables: RefCell<BTreeMap<TableId, Rc<TableProfile>>>,
+    budget: Cell<usize>,
 }
 
 /// A comparison.
@@ -44,7 +61,56 @@ impl Comparison {
 /// Comparison functions by OID. Cached globally, because the registry is the same process-wide.
 static COMPARISONS: OnceLock<BTreeMap<u32, Comparison>> = OnceLock::new();
 
-impl Facts<'_> {
+impl<'a> Facts<'a> {
+    pub(super) fn new(
+        functions: &'static Functions,
+        catalog: &'a dyn CatalogView,
+        source: StatisticsSource,
+    ) -> Self {
+        Facts {
+            functions,
+            catalog,
+            has_volatile_cte: false,
+            cte_rows: RefCell::default(),
+            source,
+            tables: RefCell::default(),
+            budget: Cell::new(PLANNING_BUDGET),
+        }
+    }
+
+    /// Returns the assumed contents of a stored table.
+    pub(super) fn table(&self, table: &TableDescriptor) -> Rc<TableProfile> {
+        let load = || {
+            let found = match self.source {
+                StatisticsSource::Defaults => None,
+                StatisticsSource::Random(seed) => statistics::random(table, seed),
+                StatisticsSource::Catalog => self.catalog.statistics(table),
+            };
+            Rc::new(TableProfile::new(table, found))
+        };
+        self.tables.borrow_mut().entry(table.id).or_insert_with(load).clone()
+    }
+
+    /// Charges an alternative of this size to the planning budget. False if too little is left.
+    pub(super) fn spend(&self, size: usize) -> bool {
+        let rest = self.budget.get().checked_sub(size.max(MIN_ALTERNATIVE));
+        rest.inspect(|rest| self.budget.set(*rest)).is_some()
+    }
+
+    /// Returns the slot that an expression reads, also under a cast that keeps values distinct.
+    pub(super) fn plain_slot(&self, expr: &Expr) -> Option<usize> {
+        let input = match expr {
+            Expr::Cast { input, ty: SqlType::Text, .. }
+                if matches!(input.ty(), SqlType::Varchar(_)) =>
+            {
+                input
+            }
+            Expr::Call { function, args, .. } if self.widens(function, args) => &args[0],
+            expr => expr,
+        };
+        if let Expr::Slot(slot, _) = input { Some(*slot) } else { None }
+    }
+
     /// Returns the comparison that `function` implements.
     pub(crate) fn comparison(&self, function: &Function) -> Option<Comparison> {
         let all = COMPARISONS.get_or_init(|| {
@@ -291,4 +357,17 @@ pub(crate) fn to_inner(mut expr: Expr, width: usize) -> Expr {
         true
     });
     expr
+}
+
+/// Adjusts a plan's references to outer rows for its use as the inner plan of an Apply.
+pub(super) fn add_outer_level(mut node: Node) -> Node {
+    node.change(0, &mut |expr, depth| {
+        if let Expr::Outer { level, .. } = expr
+            && *level >= depth
+        {
+            *level += 1;
+        }
+        true
+    });
+    node
 }

@@ -1,5 +1,5 @@
-//! Inner join ordering. Avoids cross products where a join condition exists, and puts small inputs
-//! first so that the rest can be looked up by index.
+//! Orders inner joins that are not ordered by cost (see [`is_reorderable`]). Avoids cross products
+//! where a join condition exists, and puts small inputs first so that the rest can be looked up.
 //!
 //! ```text
 //!  FROM a, c, b WHERE a.x = b.x AND b.y = c.y          Inner join on b.y = c.y
@@ -16,8 +16,6 @@
 //!
 //! - J1. The rows and slot layout are preserved; the row order may change.
 //! - J2. A tree that is already well ordered is unchanged.
-//!
-//! There are no size statistics, so the written order decides among orders without a cross product.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,12 +25,16 @@ use sql_values::types::SqlType;
 
 use super::facts::{Facts, conjunction, conjuncts};
 use super::lookup::few;
+use super::properties::is_reorderable;
 
 /// Applies the rule to every tree of inner joins, after predicate pushdown.
 pub(crate) fn inner_joins(node: Node, facts: &Facts<'_>) -> Node {
     sql_values::stack::grow_stack(|| {
         if !is_inner(&node) {
             return super::over_inputs(node, &mut |input| inner_joins(input, facts));
+        }
+        if is_reorderable(&node, facts) {
+            return node;
         }
         let types = node.types();
         let mut tree = Tree::default();

@@ -1,31 +1,56 @@
 //! Limit pushdown and sort elimination: scans stop early, sorts keep only the top N rows, and a
-//! sort is removed if an index provides its order.
+//! sort is removed if an index or an earlier sort provides its order, also through joins.
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
-use sql_plan::{Expr, IndexSpan, KeyValues, Node, SortKey, node};
+use sql_plan::node::{self, JoinMethod};
+use sql_plan::{Expr, IndexSpan, JoinKind, KeyValues, Node, SortKey};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
+use super::facts::Facts;
+use super::properties::is_reorderable;
+
 /// Applies the rule from the top down, removing sorts before pushing limits.
-pub(crate) fn bound(node: Node) -> Node {
-    let node = match node {
-        Node::Sort(node::Sort { mut input, keys, limit }) => {
-            if ordered(&mut input, &keys) {
-                *input
-            } else {
-                Node::Sort(node::Sort { input, keys, limit })
-            }
-        }
-        node => node,
-    };
-    let mut node = super::over_inputs(node, &mut |input| bound(input));
-    if let Node::Limit(node::Limit { input, limit: Some(limit), offset, ties }) = &mut node
-        && ties.is_empty()
-        && let Some(rows) = total(limit, offset.as_ref())
+pub(crate) fn bound(mut node: Node, facts: &Facts<'_>) -> Node {
+    while let Node::Sort(sort) = &mut node
+        && let Some(is_backward) = needs_reversal(&sort.input, &sort.keys, facts)
     {
-        tell(input, rows);
+        node = super::take(&mut sort.input);
+        if is_backward {
+            reverse(&mut node);
+        }
+    }
+    let mut node = super::over_inputs(node, &mut |input| bound(input, facts));
+    if let Node::Limit(limit) = &mut node
+        && limit.ties.is_empty()
+        && let Some(rows) = total_expr(limit, facts)
+    {
+        tell(&mut limit.input, &rows);
     }
     node
+}
+
+/// Returns an expression for LIMIT plus OFFSET, or for NULL (no bound) where the sum is too large.
+pub(super) fn total_expr(node: &node::Limit, facts: &Facts<'_>) -> Option<Expr> {
+    const INT8_PLUS: u32 = 463;
+    const INT8_LESS: u32 = 469;
+    let number = |rows| Expr::Const(Datum::Int8(rows), SqlType::Int8);
+    let limit = node.limit.as_ref().filter(|limit| node::Filter::is_one_time(limit))?;
+    if let Some(rows) = total(limit, node.offset.as_ref()) {
+        return Some(number(i64::try_from(rows).unwrap_or(i64::MAX)));
+    }
+    let Some(offset) = &node.offset else { return Some(limit.clone()) };
+    let call =
+        |oid, args, ty| Some(Expr::Call { function: facts.functions.function(oid)?, args, ty });
+    let is_small =
+        |rows: &Expr| call(INT8_LESS, vec![rows.clone(), number(i32::MAX.into())], SqlType::Bool);
+    let sum = call(INT8_PLUS, vec![limit.clone(), offset.clone()], SqlType::Int8)?;
+    let branches = vec![(Expr::And(vec![is_small(limit)?, is_small(offset)?]), sum)];
+    node::Filter::is_one_time(offset).then_some(Expr::Case {
+        branches,
+        otherwise: None,
+        ty: SqlType::Int8,
+    })
 }
 
 /// Returns LIMIT plus OFFSET, if both are constant.
@@ -42,16 +67,13 @@ pub(super) fn total(limit: &Expr, offset: Option<&Expr>) -> Option<u64> {
 }
 
 /// Pushes a row limit into a node.
-fn tell(node: &mut Node, rows: u64) {
+fn tell(node: &mut Node, rows: &Expr) {
     grow_stack(|| match node {
         Node::Project(node::Project { input, .. }) => tell(input, rows),
         Node::Scan(node::Scan { limit, .. }) => {
-            *limit = Some(limit.map_or(rows, |before| before.min(rows)))
+            *limit = limit.iter().copied().chain(total(rows, None)).min();
         }
-        Node::Sort(node::Sort { limit, .. }) => {
-            let rows = i64::try_from(rows).unwrap_or(i64::MAX);
-            *limit = Some(Expr::Const(Datum::Int8(rows), SqlType::Int8));
-        }
+        Node::Sort(node::Sort { limit, .. }) => *limit = Some(rows.clone()),
         Node::Append(node::Append { inputs, .. }) => {
             inputs.iter_mut().for_each(|input| tell(input, rows))
         }
@@ -59,24 +81,47 @@ fn tell(node: &mut Node, rows: u64) {
     });
 }
 
-/// Returns whether the node can provide this order, reversing its scan if needed.
-fn ordered(node: &mut Node, keys: &[SortKey]) -> bool {
-    grow_stack(|| ordered_here(node, keys))
+/// Returns whether the node's first scan must be reversed for the node to have this order, or
+/// `None` if only a sort can provide it.
+pub(super) fn needs_reversal(node: &Node, keys: &[SortKey], facts: &Facts<'_>) -> Option<bool> {
+    grow_stack(|| match node {
+        Node::Project(node::Project { input, exprs }) => {
+            needs_reversal(input, &through(exprs, keys)?, facts)
+        }
+        Node::Filter(node::Filter { input, .. }) => needs_reversal(input, keys, facts),
+        Node::Scan(node::Scan { table, index, spans, columns, reverse, .. }) => {
+            Some(direction(table, table.index(*index)?, spans, columns, keys)? != *reverse)
+        }
+        Node::Sort(sort) => {
+            let are_slots = keys.iter().all(|key| matches!(key.expr, Expr::Slot(..)));
+            (are_slots && sort.keys.starts_with(keys)).then_some(false)
+        }
+        // A reversal would select other rows.
+        Node::Limit(limit) => needs_reversal(&limit.input, keys, facts).filter(|needs| !needs),
+        Node::Join(join) if join.kind == JoinKind::Full || join.method == JoinMethod::BuildLeft => {
+            None
+        }
+        Node::Join(node::Join { left: input, .. }) | Node::Apply(node::Apply { input, .. })
+            if is_reorderable(node, facts) && reads_only(input, keys) =>
+        {
+            needs_reversal(input, keys, facts)
+        }
+        _ => None,
+    })
 }
 
-fn ordered_here(node: &mut Node, keys: &[SortKey]) -> bool {
-    match node {
-        Node::Project(node::Project { input, exprs }) => {
-            through(exprs, keys).is_some_and(|keys| ordered(input, &keys))
-        }
-        Node::Filter(node::Filter { input, .. }) => ordered(input, keys),
-        Node::Scan(node::Scan { table, index, spans, columns, reverse, .. }) => {
-            let Some(index) = table.index(*index) else { return false };
-            let Some(turned) = direction(table, index, spans, columns, keys) else { return false };
-            *reverse = turned;
-            true
-        }
-        _ => false,
+/// True if the keys are slots of a join's left input.
+pub(super) fn reads_only(left: &Node, keys: &[SortKey]) -> bool {
+    let width = left.types().len();
+    keys.iter().all(|key| matches!(key.expr, Expr::Slot(slot, _) if slot < width))
+}
+
+/// Reverses the scan that determines a node's order.
+fn reverse(node: &mut Node) {
+    if let Node::Scan(scan) = node {
+        scan.reverse = !scan.reverse;
+    } else if let Some((input, _)) = node.inputs_mut().into_iter().next() {
+        grow_stack(|| reverse(input));
     }
 }
 

@@ -1,11 +1,13 @@
-//! Index nested-loop joins. If one side has few rows, each looks up the other side by index, which
-//! a hash join would read in full.
+//! Lookup joins for plans that are not ordered by cost (see [`is_reorderable`]). If one side has few
+//! rows, each looks up the other side by index, which a hash join would read in full.
 
 use sql_plan::{Expr, IndexSpan, JoinKind, KeyValues, Node, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
-use super::facts::{Facts, conjuncts, to_inner};
+use super::demand::SlotSet;
+use super::facts::{Facts, add_outer_level, conjuncts, to_inner};
+use super::properties::is_reorderable;
 
 /// Maximum row count of a small join input.
 const FEW: usize = 32;
@@ -13,7 +15,8 @@ const FEW: usize = 32;
 /// Turns eligible joins into an Apply. Final index selection must follow.
 pub(crate) fn join_by_index(node: Node, facts: &Facts<'_>) -> Node {
     match node {
-        Node::Join(_) => rewrite(super::index_selection::choose_tentatively(node, facts), facts),
+        Node::Join(_) if is_reorderable(&node, facts) => node,
+        Node::Join(_) => rewrite(super::physical::choose_tentatively(node, facts), facts),
         node => super::over_inputs(node, &mut |input| join_by_index(input, facts)),
     }
 }
@@ -29,14 +32,15 @@ fn rewrite(node: Node, facts: &Facts<'_>) -> Node {
         && left.contains(&locks)
         && right.contains(&locks)
         && is_narrow(&right);
-    if few(&left).is_some()
+    if (few(&left).is_some() || is_far_smaller(&left, &right, facts))
         && !right_goes_first
         && kind != JoinKind::Full
         && let Some(node) = looked_up(kind, &left, &right, &equal, condition.as_ref(), facts)
     {
         return node;
     }
-    let better = few(&left).is_none() && (few(&right).is_some() || is_locked(&left));
+    let better = few(&left).is_none()
+        && (few(&right).is_some() || is_locked(&left) || is_far_smaller(&right, &left, facts));
     if better
         && kind == JoinKind::Inner
         && let Some(node) = exchanged(&left, &right, &equal, condition.as_ref(), facts)
@@ -53,6 +57,14 @@ fn rewrite(node: Node, facts: &Facts<'_>) -> Node {
     Node::Join(node::Join::new(kind, left, right, equal, condition))
 }
 
+/// True if statistics show that requests for each outer row cost less than reading `inner`.
+fn is_far_smaller(outer: &Node, inner: &Node, facts: &Facts<'_>) -> bool {
+    let cost = |node| super::estimate::profile(node, SlotSet::ALL, facts).cost;
+    matches!(inner, Node::Scan(scan) if facts.table(&scan.table).is_large())
+        && facts.spend(outer.size())
+        && cost(outer).rows * 2.0 * super::cost::ROUND_TRIP < cost(inner).total()
+}
+
 /// Builds an Apply that looks up the right side by index for each left row.
 fn looked_up(
     kind: JoinKind,
@@ -65,16 +77,7 @@ fn looked_up(
     if equal.is_empty() && condition.is_none() || !is_table(right) {
         return None;
     }
-    let mut inner = right.clone();
-    // The left row adds a correlation level.
-    inner.change(0, &mut |expr, depth| {
-        if let Expr::Outer { level, .. } = expr
-            && *level >= depth
-        {
-            *level += 1;
-        }
-        true
-    });
+    let inner = add_outer_level(right.clone());
     let width = left.types().len();
     let mut parts = Vec::new();
     for (one, other) in equal {
@@ -87,7 +90,7 @@ fn looked_up(
     parts.extend(condition.cloned().map(conjuncts).unwrap_or_default());
     let parts = parts.into_iter().map(|part| to_inner(part, width)).collect();
     let inner = super::pushdown::push(inner, parts, facts);
-    let inner = super::index_selection::choose_tentatively(inner, facts);
+    let inner = super::physical::choose_tentatively(inner, facts);
     // Ranges of several left rows could each cover most of the index.
     if !is_by_index(&inner, equal.is_empty() && few(left) == Some(1)) {
         return None;

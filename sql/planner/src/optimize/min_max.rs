@@ -95,7 +95,7 @@ fn extreme(input: &Node, call: &AggregateCall, facts: &Facts<'_>) -> Option<Node
         offset: None,
         ties: Vec::new(),
     });
-    let tried = super::limit::bound(super::index_selection::choose(first.clone(), facts));
+    let tried = super::limit::bound(super::physical::choose(first.clone(), facts), facts);
     let Node::Limit(node::Limit { input: rows, .. }) = tried else { return None };
     if matches!(*rows, Node::Sort(_)) {
         return None;

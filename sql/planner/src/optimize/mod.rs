@@ -1,30 +1,44 @@
-//! The rule-based optimizer. Each rule preserves the plan's meaning and is explained in its own
-//! file.
+//! The optimizer: rewrite rules, then cost-based choices (`physical`). Each step preserves the
+//! plan's meaning and is explained in its own file.
 
 mod access_path;
 mod computed;
 mod constraint;
+mod cost;
 mod decorrelate_aggregate;
 mod defer;
+mod demand;
 mod disjunction;
+mod early_limit;
 mod effects;
+mod estimate;
 mod facts;
-mod index_selection;
+mod index_intersection;
+mod join_graph;
+mod join_lookup;
 mod join_order;
+mod join_plan;
+mod join_search;
 mod late_locking;
 mod limit;
 mod lock_sources;
 mod lookup;
 mod memoize;
+mod merge_join;
 mod merge_projections;
 mod min_max;
 mod one_time;
 mod partition;
+mod physical;
 mod postpone_effects;
+mod properties;
 mod prune;
 mod pushdown;
+mod scan_cost;
+mod selectivity;
 mod simplify;
 mod span;
+mod statistics;
 mod subquery;
 mod unmapped;
 mod with;
@@ -34,12 +48,26 @@ use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 
 use crate::bind::Environment;
+use demand::SlotSet;
+pub use estimate::{Estimate, Estimates, estimates};
 use facts::Facts;
+pub(crate) use statistics::StatisticsSource;
 
 /// Applies all rules, to the plan and to the plans within it.
 pub(crate) fn optimize(plan: &mut Plan, environment: &Environment<'_>) -> SqlResult<()> {
-    let facts = Facts { functions: environment.functions, catalog: environment.catalog };
+    optimize_with(plan, StatisticsSource::Catalog, environment)
+}
+
+/// Like [`optimize`], with a choice of statistics.
+pub(crate) fn optimize_with(
+    plan: &mut Plan,
+    source: StatisticsSource,
+    environment: &Environment<'_>,
+) -> SqlResult<()> {
+    let mut facts = Facts::new(environment.functions, environment.catalog, source);
     with::inline(plan);
+    facts.has_volatile_cte =
+        plan.ctes.iter().any(|cte| !cte.is_modification() && !with::is_free(cte));
     for cte in &mut plan.ctes {
         simplify::constants(cte, &facts)?;
     }
@@ -47,6 +75,8 @@ pub(crate) fn optimize(plan: &mut Plan, environment: &Environment<'_>) -> SqlRes
     grow_stack(|| {
         for cte in &mut plan.ctes {
             *cte = whole(take(cte), &facts);
+            let rows = estimate::profile(cte, SlotSet::ALL, &facts).cost.rows;
+            facts.cte_rows.borrow_mut().push(rows);
         }
         plan.root = whole(take(&mut plan.root), &facts);
         plan.ctes.iter_mut().chain([&mut plan.root]).for_each(memoize::once);
@@ -66,8 +96,9 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let node = computed::read_columns(node, facts);
     let node = late_locking::locks(node, facts);
     let node = lookup::join_by_index(node, facts);
-    let node = lock_sources::lift(index_selection::choose(node, facts));
-    let node = limit::bound(postpone_effects::last(node));
+    let node = lock_sources::lift(physical::choose(node, facts));
+    let mut node = limit::bound(postpone_effects::last(node), facts);
+    merge_join::choose(&mut node, facts);
     let node = merge_projections::projections(one_time::filters(node));
     merge_projections::projections(prune::columns(node))
 }
@@ -97,7 +128,7 @@ fn in_expr(expr: &mut Expr, facts: &Facts<'_>) {
 
 /// Returns a copy of `node` with `parts` pushed down and indexes tentatively chosen.
 fn narrowed(node: &Node, parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
-    index_selection::choose_tentatively(pushdown::push(node.clone(), parts, facts), facts)
+    physical::choose_tentatively(pushdown::push(node.clone(), parts, facts), facts)
 }
 
 /// Takes the node, leaving an empty placeholder.

@@ -78,7 +78,7 @@ fn spans_of(choice: &Choice, parts: &[Expr], facts: &Facts<'_>) -> Option<Vec<In
         slots.push(match &part.of {
             KeySource::Column(id) => table.position(*id)?,
             KeySource::Expression(text) => {
-                let Facts { functions, catalog } = *facts;
+                let Facts { functions, catalog, .. } = *facts;
                 let environment = Environment {
                     catalog,
                     functions,

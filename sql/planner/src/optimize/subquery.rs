@@ -122,16 +122,28 @@ fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Nod
     }
 }
 
-/// Strips projections, sorts and DISTINCT from a plan that is only tested for emptiness.
+/// Strips projections, sorts, DISTINCT and LIMIT from a plan that is only tested for emptiness.
 pub(super) fn rows_only(plan: &Node) -> &Node {
     let mut plan = plan;
-    while let Node::Project(node::Project { input, .. })
-    | Node::Sort(node::Sort { input, limit: None, .. })
-    | Node::Distinct(node::Distinct { input, .. }) = plan
-    {
-        plan = input;
+    loop {
+        plan = match plan {
+            Node::Project(node::Project { input, .. })
+            | Node::Sort(node::Sort { input, limit: None, .. })
+            | Node::Distinct(node::Distinct { input, .. }) => input,
+            Node::Limit(node::Limit {
+                input,
+                limit: Some(Expr::Const(rows, _)),
+                offset: None,
+                ..
+            }) if rows.as_i64() > Some(0)
+                && input.is_correlated()
+                && super::with::is_free(input) =>
+            {
+                input
+            }
+            _ => return plan,
+        };
     }
-    plan
 }
 
 /// Splits a plan into its uncorrelated part and its correlated filter conditions. Returns `None` if

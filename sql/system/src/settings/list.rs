@@ -138,7 +138,11 @@ pub(super) const KNOWN: &[SettingDef] = &[
     // Ignored: deadlock detection does not wait for this timeout.
     known("deadlock_timeout", "1s", Kind::Amount(Unit::Time, 1)),
     // Meridian-specific: disables optimizations without changing results.
-    known("debug_plan_without", "nothing", Kind::OneOf(&["nothing", "rules", "direct_operators"])),
+    known(
+        "debug_plan_without",
+        "nothing",
+        Kind::OneOf(&["nothing", "rules", "direct_operators", "statistics", "real_statistics"]),
+    ),
     known("default_statistics_target", "100", Kind::Integer(1, 10_000)),
     known("default_table_access_method", "heap", Kind::Name("Table access method", &["heap"])),
     known("default_tablespace", "", Kind::Name("Tablespace", &["", "pg_default"])),

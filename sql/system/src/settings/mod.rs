@@ -346,6 +346,8 @@ impl Settings {
             without: match self.get("debug_plan_without").as_deref() {
                 Some("rules") => Some(DisabledOptimization::Rules),
                 Some("direct_operators") => Some(DisabledOptimization::DirectOperators),
+                Some("statistics") => Some(DisabledOptimization::Statistics),
+                Some("real_statistics") => Some(DisabledOptimization::RealStatistics),
                 _ => None,
             },
             modes: Modes {

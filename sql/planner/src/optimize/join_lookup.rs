@@ -1,0 +1,108 @@
+//! Plans a relation as the inner side of a lookup join, with join predicates as index conditions.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use sql_plan::{Expr, Node};
+use sql_values::stack::grow_stack;
+
+use super::cost::Cost;
+use super::demand::Demand;
+use super::estimate::profile;
+use super::facts::{Facts, add_outer_level, to_inner};
+use super::join_graph::{Graph, Planner, Predicate, Relation};
+
+/// The plan of a relation for one outer row, which it reads by the graph's slot numbers.
+pub(super) struct Lookup {
+    pub(super) node: Node,
+    pub(super) cost: Cost,
+    /// The predicates that it enforces.
+    pub(super) predicates: Vec<usize>,
+    pub(super) is_batched: bool,
+}
+
+/// The lookups planned so far, by relation and predicates.
+pub(super) struct Lookups {
+    planner: Planner,
+    known: BTreeMap<(usize, Vec<usize>), Option<Rc<Lookup>>>,
+}
+
+impl Lookups {
+    pub(super) fn new(planner: Planner) -> Self {
+        Lookups { planner, known: BTreeMap::new() }
+    }
+
+    /// Returns a lookup by some of the predicates `on`, if an index supports one.
+    pub(super) fn get(
+        &mut self,
+        graph: &Graph,
+        relation: usize,
+        on: &[usize],
+        facts: &Facts<'_>,
+    ) -> Option<Rc<Lookup>> {
+        let target = &graph.relations[relation];
+        let useful = on.iter().filter(|at| may_use_index(target, &graph.predicates[**at]));
+        let entry = self.known.entry((relation, useful.copied().collect()));
+        entry.or_insert_with_key(|(_, on)| plan(graph, target, on, self.planner, facts)).clone()
+    }
+}
+
+fn may_use_index(relation: &Relation, predicate: &Predicate) -> bool {
+    let is_indexed = |slot: usize| match &relation.source {
+        Some(Node::Scan(scan)) => {
+            let mut keys = scan.table.indexes.iter().flat_map(|index| &index.key);
+            keys.any(|(id, _)| *id == scan.columns[slot - relation.slots.start])
+        }
+        _ => true,
+    };
+    let mut own = predicate.expr.slots().into_iter().filter(|slot| relation.slots.contains(slot));
+    own.any(is_indexed) && !predicate.expr.waits()
+}
+
+fn plan(
+    graph: &Graph,
+    relation: &Relation,
+    on: &[usize],
+    planner: Planner,
+    facts: &Facts<'_>,
+) -> Option<Rc<Lookup>> {
+    let source = relation.source.as_ref().filter(|_| !on.is_empty())?;
+    let recurses = |node: &Node| matches!(node, Node::WorkTableScan(_) | Node::RecursiveUnion(_));
+    let size: usize = on.iter().map(|at| graph.predicates[*at].expr.size()).sum();
+    if !facts.spend(source.size() + size) || source.contains(&recurses) {
+        return None;
+    }
+    let width = graph.types.len();
+    let parts = on.iter().map(|at| {
+        let mut expr = graph.predicates[*at].expr.clone();
+        expr.map_slots(&mut |slot, ty| match relation.slots.contains(&slot) {
+            true => Expr::Slot(width + slot - relation.slots.start, ty),
+            false => Expr::Slot(slot, ty),
+        });
+        to_inner(expr, width)
+    });
+    let node = super::pushdown::push(add_outer_level(source.clone()), parts.collect(), facts);
+    let node = planner(node, Demand::all_rows(relation.needed), facts);
+    if !seeks_by_outer_row(&node, 0) {
+        return None;
+    }
+    let cost = profile(&node, relation.needed, facts).cost;
+    let is_batched = matches!(&node, Node::Scan(scan) if scan.allows_batched_lookups());
+    Some(Rc::new(Lookup { node, cost, predicates: on.to_vec(), is_batched }))
+}
+
+/// True if the spans of a scan depend on the outer row at this level.
+fn seeks_by_outer_row(node: &Node, outer: usize) -> bool {
+    let mut found = false;
+    if let Node::Scan(scan) = node {
+        for expr in scan.spans.iter().flat_map(|span| span.exprs()) {
+            expr.look(&mut |part, depth| {
+                found |= matches!(part, Expr::Outer { level, .. } if *level == outer + depth);
+            });
+        }
+    }
+    node.inputs(&mut |input, more| {
+        found = found || grow_stack(|| seeks_by_outer_row(input, outer + more));
+    });
+    found
+}

@@ -1,0 +1,191 @@
+//! Replaces a tree of joins by its cheapest plan. Under a LIMIT, the plan that is best for all rows
+//! competes with one that yields the first rows early, in the requested order.
+
+use std::rc::Rc;
+
+use sql_plan::{Expr, JoinKind, Node, SortKey, node};
+use sql_values::stack::grow_stack;
+
+use super::cost::{self, Cost};
+use super::demand::Demand;
+use super::estimate::profile;
+use super::facts::{Facts, conjunction, conjuncts, conjuncts_of, filtered};
+use super::join_graph::{Graph, Planner};
+use super::join_lookup::Lookups;
+use super::join_search::{Candidate, Method, Search};
+use super::limit::needs_reversal;
+use super::subquery::{beside, refers_out};
+use super::unmapped;
+
+/// Plans a tree of joins. The result has the same rows and slots.
+pub(super) fn best(root: Node, demand: Demand<'_>, planner: Planner, facts: &Facts<'_>) -> Node {
+    let mut graph = Graph::new(root, demand.slots, planner, facts);
+    let chosen = choose(&mut graph, demand, planner, facts);
+    let Built { node, slots } = build(&mut graph, &chosen, facts);
+    let node = filtered(node, graph.constants);
+    if slots == graph.output {
+        return node;
+    }
+    let exprs =
+        graph.output.iter().map(|slot| unmapped::slot(position(&slots, *slot), graph.types[*slot]));
+    Node::Project(node::Project { input: Box::new(node), exprs: exprs.collect() })
+}
+
+fn choose(
+    graph: &mut Graph,
+    demand: Demand<'_>,
+    planner: Planner,
+    facts: &Facts<'_>,
+) -> Rc<Candidate> {
+    let lookups = Lookups::new(planner);
+    let mut search = Search { graph, facts, lookups, fraction: 1.0, driver: None };
+    let whole = search.best();
+    let fraction = cost::fraction(demand.rows, whole.cost.rows);
+    if fraction >= 1.0 {
+        return whole;
+    }
+    search.fraction = fraction;
+    if demand.order.is_empty() {
+        let early = search.best();
+        return if early.cost.up_to(fraction) < whole.cost.up_to(fraction) { early } else { whole };
+    }
+    let Some((at, node, cost)) = driver(graph, demand.order, fraction, planner, facts) else {
+        return whole;
+    };
+    search.driver = Some((at, cost));
+    let early = search.best();
+    if early.cost.up_to(fraction) >= whole.cost.sorted(demand.rows).total() {
+        return whole;
+    }
+    graph.relations[at].node = node;
+    early
+}
+
+/// Plans the relation that has all keys of an order so that it yields its rows in that order.
+fn driver(
+    graph: &Graph,
+    order: &[SortKey],
+    fraction: f64,
+    planner: Planner,
+    facts: &Facts<'_>,
+) -> Option<(usize, Node, Cost)> {
+    let slot_of = |key: &SortKey| match key.expr {
+        Expr::Slot(slot, _) => graph.output.get(slot).copied(),
+        _ => None,
+    };
+    let at = graph.relation_of(slot_of(order.first()?)?);
+    let relation = Some(&graph.relations[at]).filter(|one| one.kind == JoinKind::Inner)?;
+    let own = |key: &SortKey| {
+        let slot = slot_of(key).filter(|slot| relation.slots.contains(slot))?;
+        Some(SortKey { expr: Expr::Slot(slot - relation.slots.start, key.expr.ty()), ..*key })
+    };
+    let keys: Vec<SortKey> = order.iter().map(own).collect::<Option<_>>()?;
+    let source = relation.source.as_ref().filter(|source| facts.spend(source.size()))?;
+    let rows = Some(relation.cost.rows * fraction);
+    let mut node =
+        planner(source.clone(), Demand { order: &keys, rows, slots: relation.needed }, facts);
+    if needs_reversal(&node, &keys, facts).is_none() {
+        node = Node::Sort(node::Sort { input: Box::new(node), keys, limit: None });
+    }
+    let cost = profile(&node, relation.needed, facts).cost;
+    Some((at, node, cost))
+}
+
+/// A plan, and the graph's slot for each of its slots.
+struct Built {
+    node: Node,
+    slots: Vec<usize>,
+}
+
+fn position(slots: &[usize], slot: usize) -> Option<usize> {
+    slots.iter().position(|own| *own == slot)
+}
+
+/// Renumbers an expression over the graph's row for a plan that yields `slots`.
+fn over(expr: &Expr, slots: &[usize]) -> Expr {
+    let mut expr = expr.clone();
+    expr.map_slots(&mut |slot, ty| unmapped::slot(position(slots, slot), ty));
+    expr
+}
+
+fn build(graph: &mut Graph, candidate: &Candidate, facts: &Facts<'_>) -> Built {
+    let Some((left, right, method)) = &candidate.join else {
+        let relation = &mut graph.relations[candidate.set.trailing_zeros() as usize];
+        let slots = relation.slots.clone().collect();
+        return Built { node: super::take(&mut relation.node), slots };
+    };
+    let (left_set, right_set) = (left.set, right.set);
+    let [left, right] = [left, right].map(|side| grow_stack(|| build(graph, side, facts)));
+    let kind = graph.dependent(right_set).map_or(JoinKind::Inner, |at| graph.relations[at].kind);
+    let edge = graph.edge(left_set, right_set);
+    let both = [&left.slots[..], &right.slots[..]].concat();
+    let key = |at: &usize| graph.predicates[*at].key(left_set, right_set);
+    let keys = edge.on.iter().filter_map(key);
+    let condition_without = |is_enforced: &dyn Fn(&usize) -> bool| {
+        let rest = edge.on.iter().filter(|at| !is_enforced(at));
+        conjunction(rest.map(|at| over(&graph.predicates[*at].expr, &both)).collect())
+    };
+    let mut input = Box::new(left.node);
+    let node = match method {
+        Method::Hash(method) => Node::Join(node::Join {
+            kind,
+            left: input,
+            right: Box::new(right.node),
+            equal: keys.map(|(a, b)| (over(a, &left.slots), over(b, &right.slots))).collect(),
+            condition: condition_without(&|at| key(at).is_some()),
+            method: *method,
+        }),
+        Method::Lookup(lookup) => {
+            if graph.dependent(left_set).is_some() {
+                let on = keys.map(|(key, _)| over(key, &left.slots)).collect();
+                input = Box::new(Node::Distinct(node::Distinct { input, on }));
+            }
+            let mut inner = Box::new(lookup.node.clone());
+            inner.change(1, &mut |expr, depth| {
+                if let Some((slot, ty)) = sql_plan::walk::own_slot(expr, depth) {
+                    *expr = unmapped::slot(position(&left.slots, slot), ty);
+                    expr.lift(depth);
+                }
+                true
+            });
+            let condition = condition_without(&|at| lookup.predicates.contains(at));
+            batched(node::Apply { kind, input, inner, condition }, facts)
+        }
+    };
+    let slots = if matches!(kind, JoinKind::Semi | JoinKind::Anti) { left.slots } else { both };
+    let after = edge.after.iter().map(|at| over(&graph.predicates[*at].expr, &slots));
+    Built { node: filtered(node, after.collect()), slots }
+}
+
+/// Turns the filter of a lookup into a join condition where batching requires it: if it depends on
+/// the outer row, or if it could fail for a row after a semi or anti join's first match.
+pub(super) fn batched(mut apply: node::Apply, facts: &Facts<'_>) -> Node {
+    let stops_early = matches!(apply.kind, JoinKind::Semi | JoinKind::Anti);
+    let must_move = |part: &Expr| {
+        refers_out(part)
+            || node::Filter::is_one_time(part)
+            || stops_early && !facts.never_fails(part)
+    };
+    if let Node::Scan(scan) = &mut *apply.inner
+        && scan.allows_batched_lookups()
+        && let Some(filter) = scan.filter.take_if(|all| conjuncts_of(all).iter().any(must_move))
+    {
+        let mut parts = conjuncts(beside(filter, apply.input.types().len()));
+        parts.extend(apply.condition.take().into_iter().flat_map(conjuncts));
+        apply.condition = conjunction(parts);
+    }
+    Node::Apply(apply)
+}
+
+/// Exchanges the inputs of an inner or full join, and restores the order of the slots.
+pub(super) fn commuted(mut join: node::Join) -> Node {
+    let (types, width) = (join.types(), join.left.types().len());
+    let moved = |slot: usize, ty| Expr::Slot((slot + types.len() - width) % types.len(), ty);
+    std::mem::swap(&mut join.left, &mut join.right);
+    join.equal.iter_mut().for_each(|(left, right)| std::mem::swap(left, right));
+    if let Some(condition) = &mut join.condition {
+        condition.map_slots(&mut |slot, ty| moved(slot, ty));
+    }
+    let exprs = types.iter().enumerate().map(|(slot, ty)| moved(slot, *ty)).collect();
+    Node::Project(node::Project { input: Box::new(Node::Join(join)), exprs })
+}

@@ -1,0 +1,223 @@
+//! Searches a join graph for the cheapest order and methods: by dynamic programming over all
+//! connected sets of relations if there are few, and otherwise greedily.
+
+use std::rc::Rc;
+
+use sql_plan::JoinKind;
+use sql_plan::node::JoinMethod;
+
+use super::cost::{self, Cost};
+use super::facts::Facts;
+use super::join_graph::{Edge, Graph, Set, is_subset};
+use super::join_lookup::{Lookup, Lookups};
+
+/// The most relations for dynamic programming, which examines 3^n pairs of sets.
+const MAX_EXHAUSTIVE: usize = 8;
+/// The number of first relations that the greedy search tries.
+const GREEDY_STARTS: usize = 4;
+/// Added for a departure from the written order, so that small inputs keep their row order.
+const REORDERING: f64 = 5.0;
+
+/// A plan for a set of relations.
+pub(super) struct Candidate {
+    pub(super) set: Set,
+    pub(super) cost: Cost,
+    /// The last join. `None` for a single relation.
+    pub(super) join: Option<(Rc<Candidate>, Rc<Candidate>, Method)>,
+}
+
+pub(super) enum Method {
+    Hash(JoinMethod),
+    /// If the left side is a semi join's subquery, its distinct keys look up the other side.
+    Lookup(Rc<Lookup>),
+}
+
+pub(super) struct Search<'a> {
+    pub(super) graph: &'a Graph,
+    pub(super) facts: &'a Facts<'a>,
+    pub(super) lookups: Lookups,
+    /// The part of the result that will be read.
+    pub(super) fraction: f64,
+    /// The relation whose order the result must keep, and the cost of reading it in that order.
+    pub(super) driver: Option<(usize, Cost)>,
+}
+
+impl Search<'_> {
+    pub(super) fn best(&mut self) -> Rc<Candidate> {
+        let count = self.graph.relations.len();
+        let is_small = count <= MAX_EXHAUSTIVE
+            && self.facts.spend((1 << count) * self.graph.predicates.len().max(1));
+        is_small.then(|| self.exhaustive()).flatten().unwrap_or_else(|| self.greedy())
+    }
+
+    fn relation(&self, at: usize) -> Rc<Candidate> {
+        let ordered = self.driver.filter(|(driver, _)| *driver == at);
+        let cost = ordered.map_or(self.graph.relations[at].cost, |(_, cost)| cost);
+        Rc::new(Candidate { set: 1 << at, cost, join: None })
+    }
+
+    fn has_driver(&self, set: Set) -> bool {
+        self.driver.is_some_and(|(at, _)| is_subset(1 << at, set))
+    }
+
+    /// Returns the cost by which plans for one set are compared.
+    fn price(&self, candidate: &Candidate) -> f64 {
+        let is_buffered = self.driver.is_some() && !self.has_driver(candidate.set);
+        candidate.cost.up_to(if is_buffered { 1.0 } else { self.fraction })
+    }
+
+    /// Returns `None` if the predicates leave no way without a cross product.
+    fn exhaustive(&mut self) -> Option<Rc<Candidate>> {
+        let mut best: Vec<Option<Rc<Candidate>>> = vec![None];
+        let mut found = Vec::new();
+        for set in 1..1usize << self.graph.relations.len() {
+            if set.is_power_of_two() {
+                best.push(Some(self.relation(set.trailing_zeros() as usize)));
+                continue;
+            }
+            let mut part = (set - 1) & set;
+            while part > 0 {
+                if let (Some(left), Some(right)) = (&best[part], &best[set ^ part]) {
+                    self.joins(left, right, false, &mut found);
+                }
+                part = (part - 1) & set;
+            }
+            // Estimates differ between orders. The largest has assumed the least independence.
+            let rows = found.iter().map(|one: &Candidate| one.cost.rows).fold(1.0, f64::max);
+            let cheapest = found.drain(..).min_by(|a, b| self.price(a).total_cmp(&self.price(b)));
+            best.push(
+                cheapest.map(|one| Rc::new(Candidate { cost: Cost { rows, ..one.cost }, ..one })),
+            );
+        }
+        best.pop().flatten()
+    }
+
+    fn greedy(&mut self) -> Rc<Candidate> {
+        let all: Vec<_> = (0..self.graph.relations.len()).map(|at| self.relation(at)).collect();
+        let mut starts = all.clone();
+        starts.retain(|one| match self.driver {
+            Some(_) => self.has_driver(one.set),
+            None => self.graph.dependent(one.set).is_none(),
+        });
+        starts.sort_by(|a, b| self.outlook(a).total_cmp(&self.outlook(b)));
+        starts.truncate(if self.facts.spend(all.len().pow(2)) { GREEDY_STARTS } else { 1 });
+        let plans: Vec<_> = starts.into_iter().map(|start| self.extend(start, &all)).collect();
+        let best = plans.into_iter().min_by(|a, b| self.price(a).total_cmp(&self.price(b)));
+        best.expect("the first relation is independent")
+    }
+
+    /// Ranks plans for different sets by their cost and that of one more lookup for each row.
+    fn outlook(&self, candidate: &Candidate) -> f64 {
+        self.price(candidate) + candidate.cost.rows * self.fraction * cost::FETCH
+    }
+
+    /// Adds the most promising relation until none is left.
+    fn extend(&mut self, mut joined: Rc<Candidate>, all: &[Rc<Candidate>]) -> Rc<Candidate> {
+        for _ in 1..all.len() {
+            let mut found = Vec::new();
+            for allow_product in [false, true] {
+                for next in all.iter().filter(|next| !is_subset(next.set, joined.set)) {
+                    self.joins(&joined, next, allow_product, &mut found);
+                    self.joins(next, &joined, allow_product, &mut found);
+                }
+                if !found.is_empty() {
+                    break;
+                }
+            }
+            let best = found.into_iter().min_by(|a, b| self.outlook(a).total_cmp(&self.outlook(b)));
+            joined = Rc::new(best.expect("the first missing relation requires only earlier ones"));
+        }
+        joined
+    }
+
+    /// Adds the valid ways to join `left` with `right`.
+    fn joins(
+        &mut self,
+        left: &Rc<Candidate>,
+        right: &Rc<Candidate>,
+        allow_product: bool,
+        found: &mut Vec<Candidate>,
+    ) {
+        let graph = self.graph;
+        if self.has_driver(right.set) {
+            return;
+        }
+        if let Some(subquery) = graph.dependent(left.set) {
+            return found.extend(self.reversed_semi_join(subquery, left, right));
+        }
+        let kind = match graph.dependent(right.set).map(|at| &graph.relations[at]) {
+            Some(relation) if !is_subset(relation.requires, left.set) => return,
+            Some(relation) => relation.kind,
+            None => JoinKind::Inner,
+        };
+        let edge = graph.edge(left.set, right.set);
+        let is_product = kind == JoinKind::Inner && edge.on.is_empty();
+        if is_product
+            && !allow_product
+            && !(graph.is_isolated(left.set) && graph.is_isolated(right.set))
+        {
+            return;
+        }
+        let (matching, kept) = graph.selectivity(&edge, left.set, right.set);
+        let rows = matching.rows(kind, left.cost.rows, right.cost.rows);
+        let mut add = |method, cost: Cost| {
+            found.push(candidate(left, right, method, cost.streaming(0.0, rows * kept)));
+        };
+        let has_keys =
+            edge.on.iter().any(|at| graph.predicates[*at].key(left.set, right.set).is_some());
+        add(Method::Hash(JoinMethod::BuildRight), left.cost.hash_join(right.cost, has_keys, rows));
+        if kind != JoinKind::Inner && has_keys && !self.has_driver(left.set) {
+            add(Method::Hash(JoinMethod::BuildLeft), left.cost.build_left_join(right.cost, rows));
+        }
+        if let Some(lookup) = self.lookup(right.set, &edge) {
+            let cost = left.cost.apply(kind, lookup.cost, lookup.is_batched, rows);
+            add(Method::Lookup(lookup), cost);
+        }
+    }
+
+    fn lookup(&mut self, set: Set, edge: &Edge) -> Option<Rc<Lookup>> {
+        let relation = set.is_power_of_two().then_some(set.trailing_zeros() as usize)?;
+        self.lookups.get(self.graph, relation, &edge.on, self.facts)
+    }
+
+    /// If a semi join has only equalities, each distinct key of its subquery finds different rows.
+    fn reversed_semi_join(
+        &mut self,
+        subquery: usize,
+        left: &Rc<Candidate>,
+        right: &Rc<Candidate>,
+    ) -> Option<Candidate> {
+        let graph = self.graph;
+        let relation = &graph.relations[subquery];
+        if relation.kind != JoinKind::Semi
+            || relation.requires != right.set
+            || graph.dependent(right.set).is_some()
+        {
+            return None;
+        }
+        let edge = graph.edge(left.set, right.set);
+        if !edge.on.iter().all(|at| graph.predicates[*at].key(left.set, right.set).is_some()) {
+            return None;
+        }
+        let lookup = self.lookup(right.set, &edge)?;
+        let (matching, kept) = graph.selectivity(&edge, right.set, left.set);
+        let rows = matching.rows(JoinKind::Semi, right.cost.rows, left.cost.rows) * kept;
+        let keys = left.cost.streaming(cost::HASH_ROW, left.cost.rows);
+        let cost = keys.apply(JoinKind::Inner, lookup.cost, lookup.is_batched, rows);
+        Some(candidate(left, right, Method::Lookup(lookup), cost))
+    }
+}
+
+fn candidate(
+    left: &Rc<Candidate>,
+    right: &Rc<Candidate>,
+    method: Method,
+    mut cost: Cost,
+) -> Candidate {
+    let is_as_written = left.set >> right.set.trailing_zeros() == 0
+        && !matches!(method, Method::Hash(JoinMethod::BuildLeft));
+    if !is_as_written {
+        cost.startup += REORDERING;
+    }
+    Candidate { set: left.set | right.set, cost, join: Some((left.clone(), right.clone(), method)) }
+}

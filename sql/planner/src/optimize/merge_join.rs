@@ -1,0 +1,52 @@
+//! Replaces a large hash join by a merge join if both inputs already ascend by its key.
+
+use sql_plan::node::{self, JoinMethod};
+use sql_plan::{Expr, JoinKind, Node, SortKey};
+use sql_values::stack::grow_stack;
+use sql_values::types::Form;
+
+use super::demand::SlotSet;
+use super::facts::Facts;
+use super::limit::needs_reversal;
+use super::properties::{is_reorderable, is_unique};
+
+/// A smaller hash table is as fast as a merge.
+const MIN_BUILD_ROWS: f64 = 2_000.0;
+
+/// Applies the rule. The directions of scans must be final.
+pub(super) fn choose(node: &mut Node, facts: &Facts<'_>) {
+    for (input, _) in node.inputs_mut() {
+        grow_stack(|| choose(input, facts));
+    }
+    if let Node::Join(join) = &*node
+        && let Some(method) = method(join, facts)
+        && is_reorderable(node, facts)
+        && let Node::Join(join) = node
+    {
+        join.method = method;
+    }
+}
+
+fn method(join: &node::Join, facts: &Facts<'_>) -> Option<JoinMethod> {
+    use Form as F;
+    let [(Expr::Slot(left, ty), Expr::Slot(right, right_ty))] = join.equal[..] else { return None };
+    let ascends = |input, slot| {
+        let key = SortKey { expr: Expr::Slot(slot, ty), descending: false, nulls_first: false };
+        needs_reversal(input, &[key], facts) == Some(false)
+    };
+    let build = if join.method == JoinMethod::BuildLeft { &join.left } else { &join.right };
+    let applies = join.kind != JoinKind::Full
+        && ty == right_ty
+        && matches!(ty.form(), F::Int2 | F::Int4 | F::Int8 | F::Uuid | F::Date | F::Text)
+        && ty.text_order().is_none()
+        && !join.condition.iter().any(Expr::waits)
+        && ascends(&join.right, right)
+        && ascends(&join.left, left)
+        && super::estimate::profile(build, SlotSet::ALL, facts).cost.rows >= MIN_BUILD_ROWS;
+    if !applies {
+        return None;
+    }
+    let left_is_unique = !is_unique(&join.right, &[right], facts);
+    (!left_is_unique || is_unique(&join.left, &[left], facts))
+        .then_some(JoinMethod::Merge { left_is_unique })
+}

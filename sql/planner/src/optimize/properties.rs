@@ -1,0 +1,103 @@
+//! Proves properties of plans from their structure and from keys, never from statistics.
+
+use sql_catalog::descriptor::ColumnId;
+use sql_catalog::function::Volatility;
+use sql_plan::{Expr, JoinKind, KeyValues, Node, node};
+use sql_values::stack::grow_stack;
+
+use super::constraint::{ColumnConstraint, KeyColumn};
+use super::facts::{Facts, conjuncts_of};
+
+/// The most joins in a plan whose joins are ordered by cost. A set of inputs is a 64-bit mask.
+const MAX_JOINS: usize = 63;
+
+/// True if the plan's joins may be ordered and implemented by cost. They may not if the plan locks
+/// rows or is volatile, since the choice would be visible, or if it reads system tables, whose cost
+/// lies in loading descriptors.
+pub(super) fn is_reorderable(node: &Node, facts: &Facts<'_>) -> bool {
+    let mut joins = 0;
+    check(node, &mut joins, facts)
+}
+
+fn check(node: &Node, joins: &mut usize, facts: &Facts<'_>) -> bool {
+    *joins += usize::from(matches!(node, Node::Join(_) | Node::Apply(_)));
+    let mut allowed = match node {
+        _ if *joins > MAX_JOINS => false,
+        Node::Scan(scan) => !scan.is_locking(),
+        Node::VirtualScan(_) | Node::LockRows(_) | Node::LockSources(_) | Node::Sample(_) => false,
+        Node::CteScan(_) => !facts.has_volatile_cte,
+        Node::TableFunction(node) => {
+            node.calls.iter().all(|call| call.function.volatility != Volatility::Volatile)
+        }
+        node => !node.is_modification(),
+    };
+    grow_stack(|| {
+        node.inputs(&mut |input, _| allowed = allowed && check(input, joins, facts));
+        node.exprs(&mut |expr| allowed = allowed && !expr.is_volatile());
+        allowed && node.subplans().into_iter().all(|plan| is_reorderable(plan, facts))
+    })
+}
+
+/// True if no two rows have the same non-NULL values in `slots`. Without slots, the node has at
+/// most one row.
+pub(super) fn is_unique(node: &Node, slots: &[usize], facts: &Facts<'_>) -> bool {
+    grow_stack(|| match node {
+        Node::Scan(scan) => {
+            let is_given = |(id, _): &(ColumnId, bool)| {
+                let slot = scan.columns.iter().position(|known| known == id);
+                slot.is_some_and(|slot| slots.contains(&slot) || has_one_value(scan, slot, facts))
+            };
+            scan.table.indexes.iter().any(|index| index.unique && index.key.iter().all(is_given))
+        }
+        Node::Project(node::Project { input, exprs }) => {
+            let below = slots.iter().filter_map(|slot| facts.plain_slot(exprs.get(*slot)?));
+            is_unique(input, &below.collect::<Vec<_>>(), facts)
+        }
+        Node::Aggregate(node::Aggregate { keys, sets, .. }) => {
+            sets.is_empty() && (0..keys.len()).all(|slot| slots.contains(&slot))
+        }
+        Node::Limit(node::Limit { limit: Some(Expr::Const(rows, _)), ties, .. })
+            if ties.is_empty() && rows.as_i64() == Some(1) =>
+        {
+            true
+        }
+        Node::Filter(node::Filter { input, .. })
+        | Node::Sort(node::Sort { input, .. })
+        | Node::Limit(node::Limit { input, .. })
+        | Node::Distinct(node::Distinct { input, .. })
+        | Node::Join(node::Join { kind: JoinKind::Semi | JoinKind::Anti, left: input, .. }) => {
+            is_unique(input, slots, facts)
+        }
+        node => extended_input(node, facts).is_some_and(|input| is_unique(input, slots, facts)),
+    })
+}
+
+fn has_one_value(scan: &node::Scan, slot: usize, facts: &Facts<'_>) -> bool {
+    let column = KeyColumn { slot, ty: scan.types()[slot], is_partition_key: false };
+    scan.filter.iter().flat_map(conjuncts_of).any(|part| {
+        let found = column.constraint(part, facts);
+        matches!(found, Some((ColumnConstraint::Values(KeyValues::One(_)), _)))
+    })
+}
+
+/// Returns the left input of a join that yields each left row exactly once.
+pub(super) fn extended_input<'n>(node: &'n Node, facts: &Facts<'_>) -> Option<&'n Node> {
+    match node {
+        Node::Join(node::Join { kind: JoinKind::Left, left, right, equal, .. }) => {
+            let keys: Vec<_> = equal.iter().filter_map(|(_, key)| facts.plain_slot(key)).collect();
+            is_unique(right, &keys, facts).then_some(left)
+        }
+        Node::Apply(node::Apply { kind: JoinKind::Left, input, inner, .. }) => {
+            is_unique(inner, &[], facts).then_some(input)
+        }
+        Node::Apply(node::Apply { kind: JoinKind::Inner, input, inner, condition: None }) => {
+            let mut inner = &**inner;
+            while let Node::Project(project) = inner {
+                inner = &project.input;
+            }
+            matches!(inner, Node::Aggregate(all) if all.keys.is_empty() && all.sets.is_empty())
+                .then_some(input)
+        }
+        _ => None,
+    }
+}

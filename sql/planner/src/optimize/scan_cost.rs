@@ -1,0 +1,97 @@
+//! Estimates the rows and cost of reading spans of an index.
+
+use sql_catalog::descriptor::{IndexDescriptor, IndexId};
+use sql_plan::{Expr, IndexSpan, node};
+
+use super::cost::{self, Cost, clamp_rows};
+use super::demand::SlotSet;
+use super::facts::{Facts, conjuncts_of};
+use super::selectivity::{self, of_bounds, of_values, value_count};
+use super::statistics::Column;
+
+/// Describes a scan's slots before any condition applies.
+pub(super) fn columns(scan: &node::Scan, facts: &Facts<'_>) -> Vec<Column> {
+    let profile = facts.table(&scan.table);
+    scan.columns.iter().map(|id| profile.column(&scan.table, *id)).collect()
+}
+
+/// Returns the selectivity of a span, and the key columns as it restricts them.
+fn of_span(
+    scan: &node::Scan,
+    index: &IndexDescriptor,
+    span: &IndexSpan,
+    facts: &Facts<'_>,
+) -> (f64, Vec<Column>) {
+    let profile = facts.table(&scan.table);
+    let used = index.key.iter().take(span.prefix.len() + usize::from(!span.bounds.is_empty()));
+    let mut key: Vec<Column> = used.map(|(id, _)| profile.column(&scan.table, *id)).collect();
+    let shares = key.iter_mut().enumerate().map(|(at, column)| match span.prefix.get(at) {
+        Some(values) => of_values(column, values, facts),
+        None => of_bounds(column, &span.bounds, facts),
+    });
+    (shares.product(), key)
+}
+
+/// Returns the cost of reading `slots` for all entries in the spans, without a filter.
+pub(super) fn of_spans(
+    scan: &node::Scan,
+    index: IndexId,
+    spans: &[IndexSpan],
+    slots: SlotSet,
+    facts: &Facts<'_>,
+) -> Cost {
+    let rows = facts.table(&scan.table).rows;
+    let Some(index) = scan.table.index(index) else { return Cost::new(rows, 0.0, 0.0) };
+    let (mut entries, mut seeks) =
+        if spans.is_empty() { (rows, cost::FULL_SCAN) } else { (0.0, 0.0) };
+    let mut requests = 1.0;
+    for span in spans {
+        let keys: f64 = span.prefix.iter().map(value_count).product();
+        if index.unique && span.equalities() == index.key.len() {
+            entries += keys;
+            seeks += keys * cost::FETCH;
+            continue;
+        }
+        entries += rows * of_span(scan, index, span, facts).0;
+        seeks += keys * cost::SEEK;
+        if span.prefix.len() < index.key.len() {
+            requests += keys * f64::from(index.buckets);
+        }
+    }
+    let needed = scan.columns.iter().enumerate().filter(|(slot, _)| slots.contains(*slot));
+    let per_entry = if scan.table.holds_rows(index) {
+        cost::SCAN_ROW
+    } else if scan.is_covered(index.id, needed.map(|(_, id)| *id)) {
+        cost::SCAN_ENTRY
+    } else {
+        requests += 1.0;
+        cost::SCAN_ENTRY + cost::FETCH
+    };
+    let entries = clamp_rows(entries.min(rows));
+    Cost::new(entries, requests * cost::ROUND_TRIP, seeks + entries * per_entry)
+}
+
+/// Returns the cost of a scan's reads, the selectivity of its filter, and its columns.
+pub(super) fn of_scan(
+    scan: &node::Scan,
+    slots: SlotSet,
+    facts: &Facts<'_>,
+) -> (Cost, f64, Vec<Column>) {
+    let slots = scan.filter.iter().fold(slots, SlotSet::with);
+    let cost = of_spans(scan, scan.index, &scan.spans, slots, facts);
+    let mut columns = columns(scan, facts);
+    let mut in_spans = Vec::new();
+    if let (Some(index), Some(span)) = (scan.table.index(scan.index), scan.spans.first()) {
+        for ((id, _), column) in index.key.iter().zip(of_span(scan, index, span, facts).1) {
+            let Some(slot) = scan.columns.iter().position(|known| known == id) else { continue };
+            in_spans.push(slot);
+            if scan.spans.len() == 1 {
+                columns[slot] = column;
+            }
+        }
+    }
+    // The filter may repeat the conditions of the spans.
+    let is_new = |part: &&Expr| !part.slots().iter().all(|slot| in_spans.contains(slot));
+    let parts = scan.filter.iter().flat_map(conjuncts_of).filter(is_new);
+    (cost, selectivity::filter(parts, &mut columns, facts), columns)
+}

@@ -1,0 +1,241 @@
+//! What the optimizer assumes about tables and columns: statistics, completed by keys and defaults.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, TableId};
+use sql_catalog::statistics::{ColumnStatistics, TableStatistics};
+use sql_values::types::datetime::DAY;
+use sql_values::types::{Datum, Form, SqlType};
+
+use super::cost::clamp_rows;
+
+/// The assumed size of a table without statistics.
+pub(super) const DEFAULT_ROWS: f64 = 1_000.0;
+/// The assumed number of values of a column without statistics or an index.
+const DEFAULT_DISTINCT: f64 = 100.0;
+/// The assumed number of rows for each value of an index's first column.
+const DEFAULT_ROWS_PER_KEY: f64 = 10.0;
+const DEFAULT_NULL_FRACTION: f64 = 0.05;
+const LARGE_TABLE_ROWS: f64 = 10_000.0;
+const DEFAULT_WIDTH: u32 = 32;
+
+/// Where the optimizer takes statistics from.
+#[derive(Clone, Copy)]
+pub(crate) enum StatisticsSource {
+    Catalog,
+    Defaults,
+    /// Invented from a seed.
+    Random(u64),
+}
+
+/// The assumed contents of a stored table.
+pub(super) struct TableProfile {
+    pub(super) rows: f64,
+    /// True if column statistics exist.
+    pub(super) is_analyzed: bool,
+    /// In the table's column order.
+    columns: Vec<Column>,
+}
+
+impl TableProfile {
+    pub(super) fn new(table: &TableDescriptor, found: Option<Arc<TableStatistics>>) -> Self {
+        let rows = found.as_ref().map_or(DEFAULT_ROWS, |found| clamp_rows(found.rows));
+        let column = |column| Column::of_table(table, column, rows, found.as_ref());
+        let columns: Vec<Column> = table.columns.iter().map(column).collect();
+        let is_analyzed = columns.iter().any(|column| column.statistics.is_some());
+        TableProfile { rows, is_analyzed, columns }
+    }
+
+    /// True if the table is known to be large enough for speed to outweigh conflicts and growth.
+    pub(super) fn is_large(&self) -> bool {
+        self.rows >= LARGE_TABLE_ROWS
+    }
+
+    pub(super) fn column(&self, table: &TableDescriptor, id: ColumnId) -> Column {
+        let found = table.position(id).and_then(|at| self.columns.get(at));
+        found.cloned().unwrap_or_else(|| Column::computed(SqlType::Unknown, self.rows))
+    }
+}
+
+/// The assumed distribution of a slot's values.
+#[derive(Clone)]
+pub(super) struct Column {
+    pub(super) ty: SqlType,
+    /// The number of values that the rows are drawn from, at least one. Conditions on other
+    /// columns do not reduce it, so it may exceed the row count.
+    pub(super) distinct: f64,
+    /// True if `distinct` is a default.
+    pub(super) is_guess: bool,
+    pub(super) null_fraction: f64,
+    /// The table that the values come from, and its row count.
+    pub(super) source: Option<(TableId, f64)>,
+    statistics: Option<(Arc<TableStatistics>, ColumnId)>,
+}
+
+impl Column {
+    /// Describes values that come from no table.
+    pub(super) fn computed(ty: SqlType, distinct: f64) -> Column {
+        let distinct = if ty.form() == Form::Bool { 2.0 } else { clamp_rows(distinct) };
+        Column { ty, distinct, is_guess: true, null_fraction: 0.0, source: None, statistics: None }
+    }
+
+    fn of_table(
+        table: &TableDescriptor,
+        column: &ColumnDescriptor,
+        rows: f64,
+        all: Option<&Arc<TableStatistics>>,
+    ) -> Column {
+        let found = all.and_then(|all| all.column(column.id, column.ty));
+        let indexes = || {
+            let all = table.indexes.iter();
+            all.filter(|index| index.key.first().is_some_and(|(id, _)| *id == column.id))
+        };
+        let null_fraction = match found {
+            _ if column.not_null => 0.0,
+            Some(found) => probability(found.null_fraction),
+            None => DEFAULT_NULL_FRACTION,
+        };
+        let known = match found {
+            _ if indexes().any(|index| index.unique && index.key.len() == 1) => {
+                Some(rows * (1.0 - null_fraction))
+            }
+            Some(found) if found.distinct > 0.0 => Some(found.distinct),
+            Some(found) if found.distinct < 0.0 => Some(-found.distinct * rows),
+            _ => None,
+        };
+        let default = indexes().next().map_or(DEFAULT_DISTINCT, |_| rows / DEFAULT_ROWS_PER_KEY);
+        Column {
+            is_guess: known.is_none(),
+            null_fraction,
+            source: Some((table.id, rows)),
+            statistics: found.and(all).map(|all| (all.clone(), column.id)),
+            ..Column::computed(column.ty, known.unwrap_or(default).min(rows))
+        }
+    }
+
+    /// Adds the values of another partition or UNION arm. Nearly unique values are taken to differ
+    /// between the two, and others to repeat.
+    pub(super) fn append(&mut self, other: &Column) {
+        let rows = other.source.map_or(other.distinct, |(_, rows)| rows);
+        self.distinct = match other.distinct * 2.0 > rows {
+            true => self.distinct + other.distinct,
+            false => self.distinct.max(other.distinct),
+        };
+        self.source = self.source.map(|(id, own)| (id, own + rows));
+        self.forget_frequencies();
+    }
+
+    /// Drops the frequencies, which no longer apply after a restriction or grouping.
+    pub(super) fn forget_frequencies(&mut self) {
+        self.statistics = None;
+    }
+
+    fn statistics(&self) -> Option<&ColumnStatistics> {
+        self.statistics.as_ref().and_then(|(all, id)| all.column(*id, self.ty))
+    }
+
+    pub(super) fn width(&self) -> u32 {
+        let fixed = u32::try_from(self.ty.typlen()).ok();
+        fixed.or(self.statistics().map(|found| found.average_width)).unwrap_or(DEFAULT_WIDTH)
+    }
+
+    /// Returns the fraction of rows that equal a value, which may be unknown.
+    pub(super) fn equal(&self, value: Option<&Datum>) -> f64 {
+        let average = (1.0 - self.null_fraction) / self.distinct;
+        let (Some(value), Some(found)) = (value, self.statistics()) else { return average };
+        for (common, frequency) in &found.common {
+            match compare(self.ty, common, value) {
+                Some(Ordering::Equal) => return probability(*frequency),
+                Some(_) => {}
+                None => return average,
+            }
+        }
+        let others = (self.distinct - found.common.len() as f64).max(1.0);
+        (self.uncommon(found) / others).min(average)
+    }
+
+    /// Returns the fraction of rows that the histogram describes.
+    fn uncommon(&self, found: &ColumnStatistics) -> f64 {
+        let common: f64 = found.common.iter().map(|(_, frequency)| frequency).sum();
+        probability(1.0 - self.null_fraction - common)
+    }
+
+    /// Returns the fraction of rows below a value, or up to it if `inclusive`.
+    pub(super) fn below(&self, value: &Datum, inclusive: bool) -> Option<f64> {
+        let found = self.statistics()?;
+        let is_below = |order: Ordering| order.is_lt() || inclusive && order.is_eq();
+        let mut common = 0.0;
+        for (known, frequency) in &found.common {
+            if is_below(compare(self.ty, known, value)?) {
+                common += frequency;
+            }
+        }
+        let bounds = &found.histogram;
+        if bounds.len() < 2 {
+            return (!found.common.is_empty()).then(|| common + self.uncommon(found) / 2.0);
+        }
+        compare(self.ty, &bounds[0], value)?;
+        let share =
+            match bounds.partition_point(|at| compare(self.ty, at, value).is_some_and(is_below)) {
+                0 => 0.0,
+                end if end == bounds.len() => 1.0,
+                end => {
+                    let within = interpolate(&bounds[end - 1], value, &bounds[end]).unwrap_or(0.5);
+                    ((end - 1) as f64 + within) / (bounds.len() - 1) as f64
+                }
+            };
+        Some(probability(common + share * self.uncommon(found)))
+    }
+}
+
+/// Clamps a number to the unit interval. NaN becomes zero.
+pub(super) fn probability(value: f64) -> f64 {
+    if value > 0.0 { value.min(1.0) } else { 0.0 }
+}
+
+fn compare(ty: SqlType, known: &Datum, value: &Datum) -> Option<Ordering> {
+    if std::mem::discriminant(known) == std::mem::discriminant(value) {
+        return Some(ty.compare(known, value));
+    }
+    magnitude(known)?.partial_cmp(&magnitude(value)?)
+}
+
+fn interpolate(low: &Datum, value: &Datum, high: &Datum) -> Option<f64> {
+    let low = magnitude(low)?;
+    Some(probability((magnitude(value)? - low) / (magnitude(high)? - low)))
+}
+
+/// Places numbers and times on a scale on which related types are comparable.
+fn magnitude(value: &Datum) -> Option<f64> {
+    match value {
+        Datum::Numeric(number) => Some(number.to_f64()),
+        Datum::Date(days) => Some(f64::from(*days) * DAY as f64),
+        Datum::Time(time) | Datum::Timestamp(time) | Datum::TimestampTz(time) => Some(*time as f64),
+        value => value.as_f64(),
+    }
+}
+
+/// Invents statistics that depend only on the seed and the table, to vary plans in tests.
+pub(super) fn random(table: &TableDescriptor, seed: u64) -> Option<Arc<TableStatistics>> {
+    let mut state = seed << 32 | u64::from(table.id.0);
+    let mut below = |end: u32| {
+        state = (state ^ state >> 29).wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(1);
+        ((state >> 32) % u64::from(end)) as i32
+    };
+    let digits = below(9);
+    let columns = table.columns.iter().map(|column| {
+        let count = if column.ty.form() == Form::Int4 { below(5) } else { 0 };
+        ColumnStatistics {
+            id: column.id,
+            ty: column.ty,
+            null_fraction: f64::from(below(5)).powi(2) / 16.0,
+            average_width: DEFAULT_WIDTH,
+            distinct: 10f64.powi(below(7)),
+            common: (0..count).map(|at| (Datum::Int4(at), f64::from(below(50)) / 100.0)).collect(),
+            histogram: (0..count).map(|at| Datum::Int4(at * 10 + below(10))).collect(),
+        }
+    });
+    let (rows, columns) = (10f64.powi(digits - 1) - 1.0, columns.collect());
+    (digits > 0).then(|| Arc::new(TableStatistics { rows, columns }))
+}
