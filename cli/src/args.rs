@@ -247,6 +247,17 @@ impl From<RangeArgs> for node::real::process::RangeOptions {
     }
 }
 
+/// The resources that all statements on a node share.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct SqlLimits {
+    /// The memory limit for all statements on this node together, such as 512MiB or 2GB.
+    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
+    pub sql_memory: usize,
+    /// The limit for the temporary files in the store, which large sorts, joins and aggregates use.
+    #[arg(long, value_name = "SIZE", default_value = "32GiB", value_parser = parse_size)]
+    pub sql_temp_storage: usize,
+}
+
 /// Audit log settings.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct AuditArgs {
@@ -309,10 +320,8 @@ pub(crate) struct Start {
     /// locations, and ALTER TABLE ... CONFIGURE ZONE can refer to them.
     #[arg(long, value_name = "TIER=PLACE,...", default_value = "")]
     pub locality: Locality,
-    /// The memory limit for all statements on this node together, such as 512MiB or 2GB. The
-    /// work_mem setting limits each statement.
-    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
-    pub sql_memory: usize,
+    #[command(flatten)]
+    pub sql_limits: SqlLimits,
     #[command(flatten)]
     pub audit: AuditArgs,
     #[command(flatten)]
@@ -336,10 +345,8 @@ pub(crate) struct StartSingleNode {
     /// disabled]
     #[arg(long, value_name = "ADDR")]
     pub http_addr: Option<String>,
-    /// The memory limit for all statements on this node together, such as 512MiB or 2GB. The
-    /// work_mem setting limits each statement.
-    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
-    pub sql_memory: usize,
+    #[command(flatten)]
+    pub sql_limits: SqlLimits,
     #[command(flatten)]
     pub audit: AuditArgs,
     #[command(flatten)]

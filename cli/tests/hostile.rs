@@ -50,13 +50,17 @@ const ENDLESS: [&str; 10] = [
 const MANY_ROWS: usize = 6;
 
 /// Statements that exceed the memory limit and must quickly fail with 53200.
-const GREEDY: [&str; 6] = [
+const GREEDY: [&str; 4] = [
     "SELECT length(repeat('abcdefghij', 100000000))",
     "SELECT array_agg(g) FROM generate_series(1, 100000000) g",
-    "SELECT g FROM generate_series(1, 100000000) g ORDER BY -g",
-    "SELECT g, count(*) FROM generate_series(1, 100000000) g GROUP BY g",
     "SELECT string_agg(repeat('x', 100000), ',') FROM generate_series(1, 100000)",
     "SELECT string_to_array(repeat('x,', 20000000), ',')",
+];
+
+/// Statements that spill, and must fail with 53400 at the quota for temporary files.
+const SPILLING: [&str; 2] = [
+    "SELECT g FROM generate_series(1, 100000000) g ORDER BY -g",
+    "SELECT g, count(*) FROM generate_series(1, 100000000) g GROUP BY g",
 ];
 
 /// A startup packet, and then a query.
@@ -98,7 +102,8 @@ fn resident_kib(node: &Node) -> u64 {
 #[test]
 fn unbounded_statements_do_not_harm_other_sessions() {
     let directory = tempfile::tempdir().unwrap();
-    let node = Node::start_alone(directory.path(), &free());
+    let ([sql, rpc], quota) = (free(), ["--sql-temp-storage", "16MiB"]);
+    let node = Node::start_or_join(&directory.path().join("store"), &sql, &rpc, None, &quota);
     node.sql("CREATE TABLE t (a int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
@@ -119,15 +124,17 @@ fn unbounded_statements_do_not_harm_other_sessions() {
             assert!(error.as_db_error().unwrap().message().contains("timeout"), "{text}");
             hostile.batch_execute("SELECT 1").await.unwrap();
         }
-        for text in GREEDY {
+        let greedy = GREEDY.map(|text| (text, SqlState::OUT_OF_MEMORY));
+        let spilling = SPILLING.map(|text| (text, SqlState::CONFIGURATION_LIMIT_EXCEEDED));
+        for (text, state) in greedy.into_iter().chain(spilling) {
             let error = client(&node).await.query(text, &[]).await.unwrap_err();
-            assert_eq!(error.code(), Some(&SqlState::OUT_OF_MEMORY), "{text}");
+            assert_eq!(error.code(), Some(&state), "{text}");
             assert!(error.as_db_error().unwrap().hint().is_some(), "{text}");
         }
 
         // All of them at once, several of each.
         let mut running = Vec::new();
-        for text in [ENDLESS, ENDLESS].concat().into_iter().chain(GREEDY) {
+        for text in [ENDLESS, ENDLESS].concat().into_iter().chain(GREEDY).chain(SPILLING) {
             let hostile = client(&node).await;
             let token = hostile.cancel_token();
             running.push((token, tokio::spawn(async move { hostile.query(text, &[]).await })));

@@ -8,8 +8,7 @@ use kv::mutant::Mutant;
 use sql::auth::audit::AuditLog;
 use sql::error::{SqlError, SqlResult};
 use sql::interrupt::Interrupt;
-pub use sql::memory::DEFAULT_NODE_BYTES;
-use sql::memory::Memory;
+pub use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::plan::OutputColumn;
 use sql::session::{
     CopyFormat, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine, TxnStatus, Value,
@@ -35,9 +34,8 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Creates a session factory for `node`. All statements share a budget of `memory` bytes.
-    pub fn new(node: &Node, memory: usize) -> Self {
-        let memory = Memory::new(memory);
+    /// Creates a session factory for `node`. All statements share the budget `memory`.
+    pub fn new(node: &Node, memory: Memory) -> Self {
         let engine = SqlEngine::new(node.db().clone(), node.env().clone(), memory);
         sql::session::resume_jobs(&engine);
         Sessions { engine, audit: node.audit().clone(), admission: Mutex::default() }

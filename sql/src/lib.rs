@@ -45,4 +45,4 @@ pub mod catalog {
 pub use sql_auth as auth;
 pub use sql_exec::row;
 pub use sql_plan as plan;
-pub use sql_values::{error, interrupt, memory, stack, types};
+pub use sql_values::{error, interrupt, memory, stack, temp, types};

@@ -5,7 +5,8 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use node::real::process::start_cluster;
-use node::sessions::{DEFAULT_NODE_BYTES, Sessions};
+use node::real::temp_files;
+use node::sessions::{DEFAULT_NODE_BYTES, Memory, Sessions};
 use tokio::runtime::Runtime;
 
 use super::start::url;
@@ -30,7 +31,9 @@ pub(crate) fn run(runtime: &Runtime, demo: Demo) -> anyhow::Result<ExitCode> {
         let sql_address = resolve(&demo.sql_addr).await?;
         anyhow::Ok(
             start_cluster(directory, demo.nodes, sql_address, &demo.range_options.into(), |node| {
-                Sessions::new(node, DEFAULT_NODE_BYTES)
+                let store = directory.join(node.env().node_id.to_string());
+                let temp = temp_files::open(&store, temp_files::DEFAULT_QUOTA);
+                Sessions::new(node, Memory::with_temp(DEFAULT_NODE_BYTES, temp))
             })
             .await?,
         )

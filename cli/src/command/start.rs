@@ -10,12 +10,13 @@ use node::real::files::FileBudget;
 use node::real::http::{Health, Readiness};
 use node::real::process::{Locality, Process, ProcessOptions};
 use node::real::rpc::Address;
-use node::sessions::Sessions;
+use node::real::temp_files;
+use node::sessions::{Memory, Sessions};
 use tokio::runtime::Runtime;
 
 use super::first_login::FirstLogin;
 use super::{asked_to_end, credentials, resolve};
-use crate::args::{Start, StartSingleNode};
+use crate::args::{SqlLimits, Start, StartSingleNode};
 
 /// Shutdown timeout, longer than the grace period for running statements. A thread blocked on the
 /// disk may never return. Abandoning it is safe because acknowledged writes are durable.
@@ -59,7 +60,7 @@ pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
             files: FileBudget::acquire(1)?,
             range_options: start.range_options.into(),
         };
-        Box::pin(serve(options, login, start.http_addr.as_deref(), start.sql_memory)).await
+        Box::pin(serve(options, login, start.http_addr.as_deref(), start.sql_limits)).await
     })
 }
 
@@ -82,7 +83,7 @@ pub(crate) fn run_alone(runtime: &Runtime, start: StartSingleNode) -> anyhow::Re
             files: FileBudget::acquire(1)?,
             range_options: start.range_options.into(),
         };
-        Box::pin(serve(options, login, start.http_addr.as_deref(), start.sql_memory)).await
+        Box::pin(serve(options, login, start.http_addr.as_deref(), start.sql_limits)).await
     })
 }
 
@@ -90,7 +91,7 @@ async fn serve(
     options: ProcessOptions,
     login: Option<FirstLogin>,
     http: Option<&str>,
-    memory: usize,
+    limits: SqlLimits,
 ) -> anyhow::Result<ExitCode> {
     let store = options.store.clone();
     let security = options.security.clone();
@@ -110,6 +111,10 @@ async fn serve(
         }
         None => None,
     };
+    let memory = || {
+        let temp = temp_files::open(&store, limits.sql_temp_storage as u64);
+        Memory::with_temp(limits.sql_memory, temp)
+    };
     // Handle signals during startup too, so that a node waiting for its cluster exits cleanly.
     let mut end = std::pin::pin!(asked_to_end());
     let process = tokio::select! {
@@ -118,7 +123,7 @@ async fn serve(
             ended?;
             return Ok(ExitCode::SUCCESS);
         }
-        process = Process::start(options, |node| Sessions::new(node, memory)) => process?,
+        process = Process::start(options, |node| Sessions::new(node, memory())) => process?,
     };
     let mut prepare = Box::pin(async {
         match &login {

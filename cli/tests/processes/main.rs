@@ -30,6 +30,7 @@ mod secure;
 mod shapes;
 mod shell;
 mod sockets;
+mod spill;
 mod startup;
 mod stores;
 mod under_load;

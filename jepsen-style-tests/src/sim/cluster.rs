@@ -21,7 +21,7 @@ use kv::store::OpenError;
 use kv::version::{ClusterVersion, NodeVersion, UnsupportedVersion, VersionRange};
 use node::node::{Node, NodeConfig};
 use node::pg::{Limits, Server};
-use node::sessions::{DEFAULT_NODE_BYTES, Sessions};
+use node::sessions::{DEFAULT_NODE_BYTES, Memory, Sessions};
 use node::sim::{LinkProfile, SimNetwork, SimScope, SimTime, SimTransport, TraceSink};
 use tokio::io::DuplexStream;
 use tokio::sync::oneshot;
@@ -554,7 +554,11 @@ fn live(
     }
     transport.register(node.inbound());
     let (rng, limits) = (node.env().rng.clone(), Limits::recommended());
-    let server =
-        Arc::new(Server::new(Sessions::new(&node, DEFAULT_NODE_BYTES), clock, rng, limits));
+    let server = Arc::new(Server::new(
+        Sessions::new(&node, Memory::new(DEFAULT_NODE_BYTES)),
+        clock,
+        rng,
+        limits,
+    ));
     Ok(Incarnation { node, scope, engine, server, drained: Arc::default() })
 }

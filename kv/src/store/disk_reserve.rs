@@ -41,9 +41,16 @@ const RESERVE_MIN: u64 = 256 << 20;
 /// Maximum reserve: a few seconds of writes.
 const RESERVE_MAX: u64 = 1 << 30;
 
+impl DiskSpace {
+    /// Returns the free space below which the store rejects row writes.
+    pub fn reserve(self) -> u64 {
+        (self.total / RESERVE_PART).clamp(RESERVE_MIN, RESERVE_MAX)
+    }
+}
+
 /// Classifies free space, given the previous status.
 fn room_on(space: DiskSpace, before: DiskStatus) -> DiskStatus {
-    let reserve = (space.total / RESERVE_PART).clamp(RESERVE_MIN, RESERVE_MAX);
+    let reserve = space.reserve();
     let by = |free| match free {
         _ if free < reserve / 4 => DiskStatus::Out,
         _ if free < reserve => DiskStatus::Short,

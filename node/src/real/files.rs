@@ -47,7 +47,7 @@ impl FileBudget {
 
     fn within(limit: usize) -> FileBudget {
         let limit = limit.clamp(SMALLEST, WANTED);
-        // For the Raft log, journals, compactions, and ten sockets for each peer.
+        // For the Raft log, journals, compactions, temporary files, and ten sockets for each peer.
         let reserve = (limit / 4).max(128);
         let tables = (limit / 8).min(900);
         let sql_handshakes = (limit / 32).min(256);

@@ -28,6 +28,7 @@ pub mod rpc;
 pub mod setup;
 mod sql_tls;
 mod tasks;
+pub mod temp_files;
 mod time;
 pub mod transport;
 

@@ -434,7 +434,7 @@ pub trait WindowRows {
     /// A row of the frame, counted from its beginning or from its end.
     fn in_frame(&self, nth: usize, from_end: bool) -> Option<usize>;
     /// The value of an argument for a row.
-    fn argument(&self, row: usize, argument: usize) -> &Datum;
+    fn argument(&self, row: usize, argument: usize) -> Datum;
 }
 
 /// A window function's state for one partition, called for each row in order.

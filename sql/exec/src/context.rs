@@ -24,6 +24,7 @@ use crate::materialized::Materialized;
 use crate::pending::{BufferedWrites, Pending};
 use crate::result_cache::SubqueryResult;
 use crate::row::Row;
+use crate::spill::Spool;
 
 /// Projection and filter hints for a virtual table. The table may ignore them, because the scan
 /// still applies its filter.
@@ -228,11 +229,9 @@ pub(crate) struct Shared {
     /// Opens subqueries.
     pub(crate) open: OpenSubplan,
     /// Rows of the WITH queries that have been run.
-    pub(crate) ctes: Vec<Arc<Vec<Row>>>,
-    /// Memory reserved for `ctes`.
-    pub(crate) ctes_held: Vec<Reservation>,
+    pub(crate) ctes: Vec<Spool>,
     /// The working tables of recursive queries, by query number.
-    pub(crate) rounds: BTreeMap<usize, Arc<Vec<Row>>>,
+    pub(crate) rounds: BTreeMap<usize, Arc<Spool>>,
     /// Results of uncorrelated subqueries, by plan address.
     pub(crate) answers: BTreeMap<usize, SubqueryResult>,
     /// Whether each subquery is correlated, by plan address.
@@ -266,7 +265,6 @@ impl Shared {
         Shared {
             open,
             ctes: Vec::new(),
-            ctes_held: Vec::new(),
             rounds: BTreeMap::new(),
             answers: BTreeMap::new(),
             correlated: BTreeMap::new(),

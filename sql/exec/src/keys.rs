@@ -1,17 +1,14 @@
-//! Hash tables for joins, grouping and DISTINCT.
+//! A hash table for keys that are looked up one at a time.
 
 use std::cmp::Ordering;
 use std::hash::Hasher;
 
 use hashbrown::HashTable;
-use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::memory::{Reservation, row_bytes};
 use sql_values::types::{Datum, SqlType};
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
-use crate::batch;
-use crate::batch::{Batch, NONE};
 use crate::row::Row;
 
 /// A set of keys, numbered from zero in insertion order. Equality follows each type's ordering, and
@@ -26,11 +23,6 @@ pub(crate) struct KeyTable {
 impl KeyTable {
     pub(crate) fn new(types: Vec<SqlType>) -> Self {
         KeyTable { types, keys: Vec::new(), index: HashTable::new() }
-    }
-
-    /// Returns the keys in insertion order.
-    pub(crate) fn into_keys(self) -> Vec<Row> {
-        self.keys
     }
 
     /// Returns a key's number, if it is present.
@@ -67,88 +59,6 @@ impl KeyTable {
         }
         state.finish()
     }
-}
-
-/// Numbers the keys of whole batches from zero, in insertion order. Skips keys that contain NULL.
-pub(crate) enum KeyIndex {
-    /// Keys of a single integer column.
-    Integers(HashTable<(i64, u32)>),
-    /// All other keys.
-    Any(KeyTable),
-}
-
-/// Memory per integer key, including the table's spare capacity.
-const INTEGER_KEY_BYTES: usize = 2 * size_of::<(i64, u32)>();
-
-impl KeyIndex {
-    /// Creates an index for a join's equality pairs.
-    pub(crate) fn of_pairs(equal: &[(Expr, Expr)]) -> Self {
-        let is_integer = |(a, b): &(Expr, Expr)| batch::is_integer(a.ty()) && a.ty() == b.ty();
-        match equal {
-            [pair] if is_integer(pair) => KeyIndex::Integers(HashTable::new()),
-            _ => KeyIndex::Any(KeyTable::new(equal.iter().map(|(_, side)| side.ty()).collect())),
-        }
-    }
-
-    /// Returns each row's key number, or [`NONE`] if the key contains NULL. Inserts new keys and
-    /// charges them to `held`.
-    pub(crate) fn insert(&mut self, keys: &Batch, held: &mut Reservation) -> SqlResult<Vec<u32>> {
-        let mut numbers = Vec::with_capacity(keys.len());
-        match self {
-            KeyIndex::Integers(index) => {
-                let before = index.len();
-                for key in keys.integers(0)? {
-                    let Some(key) = key else {
-                        numbers.push(NONE);
-                        continue;
-                    };
-                    let next = index.len() as u32;
-                    let entry = index.entry(
-                        hash_integer(key),
-                        |entry| entry.0 == key,
-                        |entry| hash_integer(entry.0),
-                    );
-                    numbers.push(entry.or_insert((key, next)).get().1);
-                }
-                held.grow((index.len() - before) * INTEGER_KEY_BYTES)?;
-            }
-            KeyIndex::Any(table) => {
-                for at in 0..keys.len() {
-                    let key = keys.row(at)?;
-                    let has_null = key.iter().any(Datum::is_null);
-                    numbers.push(if has_null { NONE } else { table.insert(key, held)?.0 as u32 });
-                }
-            }
-        }
-        Ok(numbers)
-    }
-
-    /// Returns each row's key number, or [`NONE`] if the key is absent.
-    pub(crate) fn find(&self, keys: &Batch) -> SqlResult<Vec<u32>> {
-        let mut numbers = Vec::with_capacity(keys.len());
-        match self {
-            KeyIndex::Integers(index) => {
-                let find = |key| index.find(hash_integer(key), |entry| entry.0 == key);
-                let number = |key: Option<i64>| key.and_then(find).map_or(NONE, |entry| entry.1);
-                numbers.extend(keys.integers(0)?.into_iter().map(number));
-            }
-            KeyIndex::Any(table) => {
-                for at in 0..keys.len() {
-                    let key = keys.row(at)?;
-                    let found =
-                        if key.iter().any(Datum::is_null) { None } else { table.find(&key) };
-                    numbers.push(found.map_or(NONE, |number| number as u32));
-                }
-            }
-        }
-        Ok(numbers)
-    }
-}
-
-/// Hashes by folded multiplication, so that every key bit affects the bits that the table uses.
-fn hash_integer(key: i64) -> u64 {
-    let product = u128::from(key as u64 ^ 0x2d35_8dcc_aa6c_78a5) * 0x9e37_79b9_7f4a_7c15;
-    (product >> 64) as u64 ^ product as u64
 }
 
 /// A buffering hasher that hashes short keys, the common case, in one call.

@@ -17,23 +17,29 @@
 //! - X2. A statement sees the transaction as of the statement's start. Its writes become visible to
 //!   later statements when it completes, and are discarded if it fails.
 //! - X3. Memory that grows with the data is charged to the statement ([`sql_values::memory`]),
-//!   which fails with 53200 at its limit. CPU work is also metered and can be cancelled
-//!   ([`sql_values::interrupt`]).
+//!   which spills what it can ([`spill`]) and otherwise fails with 53200 at its limit. CPU work is
+//!   also metered and can be cancelled ([`sql_values::interrupt`]).
 //! - X4. Queries read on demand. Statements that write run to completion before an [`Execution`]
 //!   returns their first row.
 //! - X5. The same plan over the same data gives the same rows in the same order.
 //!
-//! Not implemented: spilling to disk, merge joins, streaming aggregation and index-only scans.
+//! Not implemented: streaming aggregation.
 
 pub mod sink;
 
+mod decimal;
 mod errors;
 pub mod row;
 
 pub mod store;
 
 mod batch;
+mod key_encoder;
+mod key_index;
 mod keys;
+mod spill;
+
+mod accumulators;
 
 mod pending;
 
@@ -72,7 +78,7 @@ pub use context::{
 };
 use context::{Run, Shared};
 pub use errors::{OrSql, from_txn};
-use op::{Input, Op, open_subplan};
+use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
 pub use row::Row;
 
@@ -354,20 +360,22 @@ async fn run_ctes(plan: &Plan, run: &mut Run<'_>) -> SqlResult<()> {
     // CALL is planned as a WITH query without a reader.
     let is_call = matches!(&plan.root, Node::Values(values) if values.rows.is_empty());
     for (index, node) in plan.ctes.iter().enumerate() {
-        let mut held = run.shared.pool.reserve();
+        let mut rows = spill::Spool::new(&node.types(), &run.shared.pool);
         let is_lazy = !is_call
             && run.shared.pace.reads_singly(node)
             && !node.contains(&Node::is_modification);
-        let rows = if is_lazy {
+        if is_lazy {
             let node = Box::new(sql_values::stack::grow_stack(|| node.clone()));
             let op = Some(open_subplan(&node));
             run.shared.lazy_ctes.insert(index, context::LazyCte { node, op });
-            Vec::new()
         } else {
-            Input::new(node).collect(node, run, &mut held).await?
-        };
-        run.shared.ctes.push(std::sync::Arc::new(rows));
-        run.shared.ctes_held.push(held);
+            let mut op = Op::open(node);
+            while let Some(batch) = op.next(node, run).await? {
+                rows.push(batch)?;
+            }
+            rows.flush()?;
+        }
+        run.shared.ctes.push(rows);
     }
     Ok(())
 }

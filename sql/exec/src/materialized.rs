@@ -26,7 +26,7 @@ pub(crate) struct Materialized {
 
 impl Materialized {
     pub(crate) fn new(pool: &Pool) -> Self {
-        let bytes_max = (pool.limit() / PART).min(BYTES_MAX);
+        let bytes_max = (pool.buffer_limit() / PART).min(BYTES_MAX);
         Materialized { answers: BTreeMap::new(), held: pool.reserve(), bytes_max }
     }
 

@@ -251,7 +251,7 @@ impl Pending {
     pub(crate) async fn write_through(&mut self, pool: &Pool, txn: &mut Txn) -> SqlResult<()> {
         let (keys, bytes) = txn.room();
         // Also respect the statement's memory limit, however small.
-        let is_large = self.held.bytes() > pool.limit() / KEPT_PART;
+        let is_large = self.held.bytes() > pool.buffer_limit() / KEPT_PART;
         if self.entries.len() <= keys && self.bytes <= bytes && !is_large {
             return Ok(());
         }

@@ -77,8 +77,8 @@ fn neighbour(rows: &dyn WindowRows, sign: i64, has_offset: bool) -> Datum {
         },
     };
     match usize::try_from(at as i64 + sign * offset) {
-        Ok(there) if there < rows.count() => rows.argument(there, 0).clone(),
-        _ => rows.argument(at, 2).clone(),
+        Ok(there) if there < rows.count() => rows.argument(there, 0),
+        _ => rows.argument(at, 2),
     }
 }
 
@@ -100,7 +100,7 @@ fn lead_by() -> WindowFn {
 
 fn of_frame(rows: &dyn WindowRows, nth: usize, from_end: bool) -> Datum {
     let row = rows.in_frame(nth, from_end);
-    row.map_or(Datum::Null, |row| rows.argument(row, 0).clone())
+    row.map_or(Datum::Null, |row| rows.argument(row, 0))
 }
 
 fn first_value() -> WindowFn {

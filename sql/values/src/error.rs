@@ -237,6 +237,12 @@ states! {
     OUT_OF_MEMORY = "53200";
     /// A connection limit is reached.
     TOO_MANY_CONNECTIONS = "53300";
+    /// The disk has no room.
+    DISK_FULL = "53100";
+    /// A limit that the operator has set was exceeded.
+    CONFIGURATION_LIMIT_EXCEEDED = "53400";
+    /// A file cannot be read or written.
+    IO_ERROR = "58030";
     /// An implementation limit was exceeded.
     PROGRAM_LIMIT_EXCEEDED = "54000";
     /// More columns than a table or index may have.

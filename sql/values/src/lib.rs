@@ -10,6 +10,7 @@ pub mod stack;
 
 pub mod encoding;
 pub mod interrupt;
+pub mod temp;
 pub mod types;
 pub mod unsupported;
 

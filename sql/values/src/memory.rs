@@ -6,28 +6,40 @@
 //! ```
 //!
 //! - M1. Everything that grows with data or arguments is accounted for: retained rows and computed
-//!   values. Exceeding a limit fails with 53200 and a hint. Spilling to disk is not implemented.
+//!   values. Exceeding a limit fails with 53200 and a hint.
 //! - M2. A function charges a value as *scratch* before creating it. An operator that retains the
 //!   value reserves memory for it. After each row, scratch returns to its previous level (see
 //!   [`Pool::scratch`]).
 //! - M3. A statement takes node memory in multiples of [`GRANT_BYTES`], and none while it stays
 //!   within [`FREE_BYTES`], so point reads never touch the shared counter.
 //! - M4. Syntax trees are charged by token count (`parse`) to the node only, not to `work_mem`.
+//! - M5. An operator spills to temporary files above `work_mem`, and earlier if the statement or
+//!   the node has used half of its limit. The other half is for memory that cannot spill, and for
+//!   the copies that growing tables and buffers briefly make.
 //!
 //! Not counted: allocator overhead, cached plans (which have their own limit), connection buffers
 //! and transaction buffers.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::temp::{TempFile, TempSpace};
 use crate::types::Datum;
 
-/// Default memory limit per statement (`work_mem`).
+/// The default of `work_mem`.
 pub const DEFAULT_STATEMENT_BYTES: usize = 64 << 20;
 /// Default memory limit for all statements on a node.
 pub const DEFAULT_NODE_BYTES: usize = 1 << 30;
 
+/// Beyond `work_mem`, a statement may hold the node's budget divided by this number.
+const STATEMENT_PART: usize = 4;
+/// The least memory for a statement's values and caches, however small `work_mem` is.
+const LEAST_STATEMENT_BYTES: usize = 16 << 20;
+/// When memory is short, each operator may keep the node's budget divided by this number.
+const ALLOWANCE_PART: usize = 256;
+/// An operator always spills above this size, because Arrow's offsets have 31 bits.
+const OPERATOR_BYTES_MAX: usize = 1 << 30;
 /// Bytes that a statement may use without charging the node.
 const FREE_BYTES: usize = 256 << 10;
 /// Granularity of grants from the node.
@@ -42,12 +54,18 @@ pub struct Memory(Arc<Node>);
 struct Node {
     used: AtomicUsize,
     limit: usize,
+    temp: TempSpace,
 }
 
 impl Memory {
-    /// Creates a budget of `limit` bytes.
+    /// Creates a budget of `limit` bytes, with simulated temporary files.
     pub fn new(limit: usize) -> Self {
-        Memory(Arc::new(Node { used: AtomicUsize::new(0), limit }))
+        Memory::with_temp(limit, TempSpace::in_memory())
+    }
+
+    /// Creates a budget of `limit` bytes whose statements spill to `temp`.
+    pub fn with_temp(limit: usize, temp: TempSpace) -> Self {
+        Memory(Arc::new(Node { used: AtomicUsize::new(0), limit, temp }))
     }
 
     /// Bytes that statements have taken.
@@ -55,9 +73,10 @@ impl Memory {
         self.0.used.load(Ordering::Relaxed)
     }
 
-    /// Creates a statement's pool, limited to `limit` bytes.
-    pub fn statement(&self, limit: usize) -> Pool {
-        Pool::make(limit, Some(self.clone()))
+    /// Creates a statement's pool, whose operators each spill above `work_mem` bytes.
+    pub fn statement(&self, work_mem: usize) -> Pool {
+        let share = (self.0.limit / STATEMENT_PART).max(LEAST_STATEMENT_BYTES);
+        Pool::make(work_mem, work_mem.saturating_add(share), Some(self.clone()))
     }
 
     fn take(&self, bytes: usize) -> SqlResult<()> {
@@ -88,21 +107,26 @@ struct Statement {
     scratch: AtomicUsize,
     /// Bytes granted by the node.
     granted: AtomicUsize,
+    /// Bytes written to temporary files.
+    spilled: AtomicU64,
+    work_mem: usize,
     limit: usize,
     node: Option<Memory>,
 }
 
 impl Pool {
-    /// Creates a pool without a node budget.
+    /// Creates a pool without a node budget. Its operators never spill.
     pub fn new(limit: usize) -> Self {
-        Self::make(limit, None)
+        Self::make(limit, limit, None)
     }
 
-    fn make(limit: usize, node: Option<Memory>) -> Self {
+    fn make(work_mem: usize, limit: usize, node: Option<Memory>) -> Self {
         Pool(Arc::new(Statement {
             held: AtomicUsize::new(0),
             scratch: AtomicUsize::new(0),
             granted: AtomicUsize::new(0),
+            spilled: AtomicU64::new(0),
+            work_mem,
             limit,
             node,
         }))
@@ -113,9 +137,44 @@ impl Pool {
         Reservation { pool: self.clone(), held: 0 }
     }
 
-    /// Returns the statement's limit in bytes.
-    pub fn limit(&self) -> usize {
-        self.0.limit
+    /// Returns the size from which the statement's caches and write buffers derive their limits.
+    pub fn buffer_limit(&self) -> usize {
+        self.0.work_mem.max(LEAST_STATEMENT_BYTES).min(self.0.limit)
+    }
+
+    /// True if an operator that holds `bytes` should move them to a temporary file (M5).
+    pub fn should_spill(&self, bytes: usize) -> bool {
+        self.0.node.is_some() && bytes > self.0.work_mem || self.must_spill(bytes)
+    }
+
+    /// Like [`Pool::should_spill`], but ignores `work_mem`.
+    pub fn must_spill(&self, bytes: usize) -> bool {
+        let Some(node) = &self.0.node else { return false };
+        bytes > self.spill_allowance()
+            && (bytes > OPERATOR_BYTES_MAX
+                || self.0.held.load(Ordering::Relaxed) > self.0.work_mem.max(self.0.limit / 2)
+                || node.used() > node.0.limit / 2)
+    }
+
+    /// Returns the bytes that an operator may keep even when memory is short.
+    pub fn spill_allowance(&self) -> usize {
+        let share = self.0.node.as_ref().map_or(0, |node| node.0.limit / ALLOWANCE_PART);
+        share.clamp(FREE_BYTES, LEAST_STATEMENT_BYTES)
+    }
+
+    /// Creates a temporary file.
+    pub fn temp_file(&self) -> SqlResult<TempFile> {
+        self.0.node.as_ref().ok_or_else(|| self.exceeded())?.0.temp.create()
+    }
+
+    /// Records a write to a temporary file.
+    pub fn count_spilled(&self, bytes: usize) {
+        self.0.spilled.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Returns the bytes that the statement has written to temporary files.
+    pub fn spilled_bytes(&self) -> u64 {
+        self.0.spilled.load(Ordering::Relaxed)
     }
 
     /// Returns the bytes held by values being computed.
@@ -153,12 +212,28 @@ impl Pool {
         }
     }
 
+    /// Returns unused grants to the node, except for one.
+    fn release_grants(&self) {
+        let statement = &*self.0;
+        let needed = statement.held.load(Ordering::Relaxed) + self.scratch() + GRANT_BYTES;
+        let spare = statement.granted.load(Ordering::Relaxed).saturating_sub(needed);
+        if spare >= GRANT_BYTES
+            && let Some(node) = &statement.node
+        {
+            let spare = spare - spare % GRANT_BYTES;
+            statement.granted.fetch_sub(spare, Ordering::Relaxed);
+            node.give_back(spare);
+        }
+    }
+
     #[cold]
     fn exceeded(&self) -> SqlError {
         let limit = self.0.limit;
         SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
-            .detail(format!("The statement needs more than its {limit} bytes (work_mem)."))
-            .hint("Read fewer rows at a time, add an index that gives them in order, or raise work_mem.")
+            .detail(format!(
+                "The statement needs more than {limit} bytes that cannot spill to disk."
+            ))
+            .hint("Build smaller values, or raise --sql-memory or work_mem.")
     }
 }
 
@@ -202,6 +277,17 @@ impl Reservation {
         let bytes = bytes.min(self.held);
         self.pool.0.held.fetch_sub(bytes, Ordering::Relaxed);
         self.held -= bytes;
+        self.pool.release_grants();
+    }
+
+    /// Grows or shrinks the reservation to `bytes`.
+    pub fn set(&mut self, bytes: usize) -> SqlResult<()> {
+        self.resize(self.held, bytes)
+    }
+
+    /// Moves all reserved bytes to a new reservation.
+    pub fn take(&mut self) -> Reservation {
+        Reservation { pool: self.pool.clone(), held: std::mem::take(&mut self.held) }
     }
 
     /// Adjusts the reservation for an object whose size changed.

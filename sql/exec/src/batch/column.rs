@@ -10,7 +10,8 @@
 //! | date | Int32 | days since 2000-01-01, not Arrow's Date32, whose epoch is another |
 //! | time, timestamp, timestamptz | Int64 | microseconds as the datum has them, infinities included |
 //! | oid, regclass and its kin | UInt32 | |
-//! | numeric, interval, uuid, packed types, arrays, records | Binary | as values lie in rows |
+//! | numeric | Decimal128 | if all values of the array fit 38 digits and have one display scale |
+//! | other numerics, interval, uuid, packed types, arrays, records | Binary | as values lie in rows |
 
 use std::sync::Arc;
 
@@ -18,13 +19,19 @@ use arrow_array::builder::{
     ArrayBuilder, BinaryBuilder, BooleanBuilder, PrimitiveBuilder, StringBuilder,
 };
 use arrow_array::cast::AsArray;
-use arrow_array::types::{Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, UInt32Type};
-use arrow_array::{Array, ArrayRef};
+use arrow_array::types::{
+    Decimal128Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, UInt32Type,
+};
+use arrow_array::{Array, ArrayRef, BinaryArray, Int64Array, new_null_array};
+use arrow_buffer::ScalarBuffer;
+use arrow_schema::DataType;
 use bytes::Bytes;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, Form, SqlType};
 
-use crate::row::{Value, decode_passing, encode_passing};
+use super::arrow_bug;
+use crate::decimal::{Decimal, PRECISION};
+use crate::row::{Encoded, decode_datum, decode_passing, encode_passing};
 
 /// The physical representation of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +45,8 @@ pub(crate) enum Layout {
     UInt32,
     Utf8,
     Binary,
+    /// Decimal128, or like `Encoded`.
+    Numeric,
     Encoded,
 }
 
@@ -52,8 +61,8 @@ pub(crate) fn layout(ty: SqlType) -> Layout {
         Form::Oid => Layout::UInt32,
         Form::Text | Form::Padded => Layout::Utf8,
         Form::Bytea => Layout::Binary,
-        Form::Numeric
-        | Form::Interval
+        Form::Numeric => Layout::Numeric,
+        Form::Interval
         | Form::Uuid
         | Form::Packed
         | Form::Enum
@@ -65,6 +74,33 @@ pub(crate) fn layout(ty: SqlType) -> Layout {
     }
 }
 
+/// Returns the Arrow type of a column without values.
+pub(crate) fn data_type(ty: SqlType) -> DataType {
+    match layout(ty) {
+        Layout::Bool => DataType::Boolean,
+        Layout::Int16 => DataType::Int16,
+        Layout::Int32 => DataType::Int32,
+        Layout::Int64 => DataType::Int64,
+        Layout::Float32 => DataType::Float32,
+        Layout::Float64 => DataType::Float64,
+        Layout::UInt32 => DataType::UInt32,
+        Layout::Utf8 => DataType::Utf8,
+        Layout::Numeric => decimal_type(0),
+        Layout::Binary | Layout::Encoded => DataType::Binary,
+    }
+}
+
+pub(crate) fn decimal_type(scale: u8) -> DataType {
+    DataType::Decimal128(PRECISION, scale as i8)
+}
+
+/// True if the type is stored as integers that preserve its ordering.
+pub(crate) fn is_integer(ty: SqlType) -> bool {
+    matches!(layout(ty), Layout::Int16 | Layout::Int32 | Layout::Int64 | Layout::UInt32)
+}
+
+/// A finished column with more bytes than this gives up its spare capacity.
+const SHRINK_BYTES: usize = 16 << 10;
 /// Initial column capacity, enough for most batches of subqueries and short statements.
 const FEW: usize = 16;
 
@@ -78,6 +114,8 @@ enum Builder {
     UInt32(PrimitiveBuilder<UInt32Type>),
     Utf8(StringBuilder),
     Binary(BinaryBuilder),
+    /// Numerics and their common scale, which the first value sets.
+    Decimal(PrimitiveBuilder<Decimal128Type>, Option<u8>),
     Encoded(BinaryBuilder),
 }
 
@@ -100,6 +138,7 @@ impl ColumnBuilder {
             Layout::UInt32 => Builder::UInt32(PrimitiveBuilder::with_capacity(FEW)),
             Layout::Utf8 => Builder::Utf8(StringBuilder::with_capacity(FEW, FEW)),
             Layout::Binary => Builder::Binary(BinaryBuilder::with_capacity(FEW, FEW)),
+            Layout::Numeric => Builder::Decimal(PrimitiveBuilder::with_capacity(FEW), None),
             Layout::Encoded => Builder::Encoded(BinaryBuilder::with_capacity(FEW, FEW)),
         };
         ColumnBuilder { ty, form: ty.form(), builder }
@@ -128,6 +167,12 @@ impl ColumnBuilder {
             (Builder::UInt32(column), Datum::Oid(value), _) => column.append_value(*value),
             (Builder::Utf8(column), Datum::Text(value), _) => column.append_value(value),
             (Builder::Binary(column), Datum::Bytea(value), _) => column.append_value(value),
+            (Builder::Decimal(..), Datum::Numeric(number), _)
+                if let Some(decimal) = Decimal::from_numeric(number) =>
+            {
+                self.push_decimal(decimal)?;
+            }
+            (Builder::Decimal(..), ..) => self.push_as_binary(datum)?,
             (Builder::Encoded(column), value, _) => column.append_value(encode_passing(value)?),
             (_, other, _) => {
                 let ty = self.ty;
@@ -137,24 +182,64 @@ impl ColumnBuilder {
         Ok(())
     }
 
-    /// Like [`ColumnBuilder::push`], for a value borrowed from a stored row.
-    pub(crate) fn push_value(&mut self, value: &Value<'_>) -> SqlResult<()> {
-        match (&mut self.builder, value) {
-            // The column was narrower when the row was written.
-            (Builder::Int32(_), Value::Datum(narrow @ Datum::Int2(_)))
-            | (Builder::Int64(_), Value::Datum(narrow @ (Datum::Int2(_) | Datum::Int4(_)))) => {
-                return self.push(&self.ty.adopt(narrow.clone()));
-            }
-            (_, Value::Datum(datum)) => return self.push(datum),
-            (_, Value::Null) => self.push_null(),
-            (Builder::Utf8(column), Value::Text(text)) => column.append_value(text),
-            (Builder::Binary(column), Value::Bytea(bytes)) => column.append_value(bytes),
-            (_, Value::Text(_) | Value::Bytea(_)) => {
-                let ty = self.ty;
-                return Err(SqlError::internal(format!("a string in a slot of type {ty:?}")));
+    /// Adds a value to a numeric column.
+    #[inline]
+    pub(crate) fn push_decimal(&mut self, decimal: Decimal) -> SqlResult<()> {
+        if let Builder::Decimal(column, scale) = &mut self.builder
+            && *scale.get_or_insert(decimal.scale) == decimal.scale
+        {
+            column.append_value(decimal.value);
+            return Ok(());
+        }
+        self.push_as_binary(&Datum::Numeric(decimal.to_numeric()))
+    }
+
+    /// Adds a numeric that Decimal128 cannot hold beside the earlier ones, and re-encodes those.
+    fn push_as_binary(&mut self, datum: &Datum) -> SqlResult<()> {
+        if matches!(self.builder, Builder::Decimal(..)) {
+            let earlier = self.finish();
+            self.builder = Builder::Encoded(BinaryBuilder::with_capacity(FEW, FEW));
+            (0..earlier.len()).try_for_each(|row| self.push_from(&earlier, row))?;
+        }
+        self.push(datum)
+    }
+
+    /// Copies a value from another column of the same SQL type.
+    fn push_from(&mut self, column: &ArrayRef, row: usize) -> SqlResult<()> {
+        if self.form == Form::Numeric && column.is_valid(row) {
+            match Decimals::of(column) {
+                Some(Decimals::Scaled(values, scale)) => {
+                    return self.push_decimal(Decimal { value: values[row], scale });
+                }
+                Some(Decimals::Encoded(values)) => {
+                    return self.push_encoded(Encoded(values.value(row)));
+                }
+                None => {}
             }
         }
-        Ok(())
+        self.push(&read(column, self.ty, row)?)
+    }
+
+    /// Like [`ColumnBuilder::push`], for a value in a stored row.
+    #[inline]
+    pub(crate) fn push_encoded(&mut self, value: Encoded<'_>) -> SqlResult<()> {
+        let pushed = match &mut self.builder {
+            Builder::Int32(column) => {
+                value.integer().and_then(|v| v.try_into().ok()).map(|v| column.append_value(v))
+            }
+            Builder::Int64(column) => value.integer().map(|v| column.append_value(v)),
+            Builder::Utf8(column) => value.text().map(|text| column.append_value(text)),
+            Builder::Binary(column) => value.bytea().map(|bytes| column.append_value(bytes)),
+            Builder::Encoded(column) => value.is_flat().then(|| column.append_value(value.0)),
+            Builder::Decimal(..) if let Some(decimal) = value.decimal() => {
+                return self.push_decimal(decimal);
+            }
+            _ => None,
+        };
+        match pushed {
+            Some(()) => Ok(()),
+            None => self.push(&decode_datum(value.0)?),
+        }
     }
 
     /// Number of values.
@@ -167,6 +252,7 @@ impl ColumnBuilder {
             Builder::Float32(column) => column.len(),
             Builder::Float64(column) => column.len(),
             Builder::UInt32(column) => column.len(),
+            Builder::Decimal(column, _) => column.len(),
             Builder::Utf8(column) => column.len(),
             Builder::Binary(column) | Builder::Encoded(column) => column.len(),
         }
@@ -181,13 +267,14 @@ impl ColumnBuilder {
             Builder::Float32(column) => column.append_null(),
             Builder::Float64(column) => column.append_null(),
             Builder::UInt32(column) => column.append_null(),
+            Builder::Decimal(column, _) => column.append_null(),
             Builder::Utf8(column) => column.append_null(),
             Builder::Binary(column) | Builder::Encoded(column) => column.append_null(),
         }
     }
 
     pub(crate) fn finish(&mut self) -> ArrayRef {
-        match &mut self.builder {
+        let mut column: ArrayRef = match &mut self.builder {
             Builder::Bool(column) => Arc::new(column.finish()),
             Builder::Int16(column) => Arc::new(column.finish()),
             Builder::Int32(column) => Arc::new(column.finish()),
@@ -197,7 +284,14 @@ impl ColumnBuilder {
             Builder::UInt32(column) => Arc::new(column.finish()),
             Builder::Utf8(column) => Arc::new(column.finish()),
             Builder::Binary(column) | Builder::Encoded(column) => Arc::new(column.finish()),
+            Builder::Decimal(column, scale) => {
+                Arc::new(column.finish().with_data_type(decimal_type(scale.unwrap_or(0))))
+            }
+        };
+        if variable_bytes(&column) > SHRINK_BYTES {
+            column.shrink_to_fit();
         }
+        column
     }
 }
 
@@ -229,6 +323,121 @@ pub(crate) fn read(column: &ArrayRef, ty: SqlType, row: usize) -> SqlResult<Datu
         Layout::Binary => {
             Datum::Bytea(Bytes::copy_from_slice(column.as_binary::<i32>().value(row)))
         }
-        Layout::Encoded => ty.adopt(decode_passing(column.as_binary::<i32>().value(row))?),
+        Layout::Numeric if let Some(Decimals::Scaled(values, scale)) = Decimals::of(column) => {
+            Datum::Numeric(Decimal { value: values[row], scale }.to_numeric())
+        }
+        Layout::Numeric | Layout::Encoded => {
+            ty.adopt(decode_passing(column.as_binary::<i32>().value(row))?)
+        }
     })
+}
+
+/// A numeric column in either of its representations.
+#[derive(Clone, Copy)]
+pub(crate) enum Decimals<'a> {
+    Scaled(&'a [i128], u8),
+    Encoded(&'a BinaryArray),
+}
+
+impl<'a> Decimals<'a> {
+    pub(crate) fn of(column: &'a ArrayRef) -> Option<Self> {
+        match column.as_primitive_opt::<Decimal128Type>() {
+            Some(column) => Some(Decimals::Scaled(column.values(), column.scale() as u8)),
+            None => column.as_binary_opt().map(Decimals::Encoded),
+        }
+    }
+
+    /// Returns a value if it fits a [`Decimal`]. The result for a NULL is unspecified.
+    #[inline]
+    pub(crate) fn get(self, row: usize) -> Option<Decimal> {
+        match self {
+            Decimals::Scaled(values, scale) => Some(Decimal { value: values[row], scale }),
+            Decimals::Encoded(values) => Encoded(values.value(row)).decimal(),
+        }
+    }
+}
+
+/// Widens a column that is stored as integers. The values of NULLs are unspecified.
+pub(crate) fn integers(column: &ArrayRef) -> Option<ScalarBuffer<i64>> {
+    fn widen<T: Copy + Into<i64>>(values: &[T]) -> ScalarBuffer<i64> {
+        values.iter().map(|value| (*value).into()).collect()
+    }
+    Some(match column.data_type() {
+        DataType::Int16 => widen(column.as_primitive::<Int16Type>().values()),
+        DataType::Int32 => widen(column.as_primitive::<Int32Type>().values()),
+        DataType::UInt32 => widen(column.as_primitive::<UInt32Type>().values()),
+        DataType::Int64 => column.as_primitive::<Int64Type>().values().clone(),
+        _ => return None,
+    })
+}
+
+/// The inverse of [`integers`]. The values must fit the type.
+pub(crate) fn from_integers(ty: SqlType, values: Int64Array) -> ArrayRef {
+    match layout(ty) {
+        Layout::Int16 => Arc::new(values.unary::<_, Int16Type>(|value| value as i16)),
+        Layout::Int32 => Arc::new(values.unary::<_, Int32Type>(|value| value as i32)),
+        Layout::UInt32 => Arc::new(values.unary::<_, UInt32Type>(|value| value as u32)),
+        _ => Arc::new(values),
+    }
+}
+
+/// Widens a column of floats.
+pub(crate) fn floats(column: &ArrayRef) -> Option<ScalarBuffer<f64>> {
+    Some(match column.as_primitive_opt::<Float32Type>() {
+        Some(short) => short.values().iter().map(|value| f64::from(*value)).collect(),
+        None => column.as_primitive_opt::<Float64Type>()?.values().clone(),
+    })
+}
+
+/// Returns the offsets of a column of variable-length values.
+pub(crate) fn offsets(column: &ArrayRef) -> Option<&[i32]> {
+    match column.data_type() {
+        DataType::Utf8 => Some(column.as_string::<i32>().value_offsets()),
+        DataType::Binary => Some(column.as_binary::<i32>().value_offsets()),
+        _ => None,
+    }
+}
+
+/// Returns the size of a column's variable-length values.
+pub(crate) fn variable_bytes(column: &ArrayRef) -> usize {
+    offsets(column).map_or(0, |offsets| (offsets[column.len()] - offsets[0]) as usize)
+}
+
+pub(crate) fn nulls(ty: SqlType, len: usize) -> ArrayRef {
+    new_null_array(&data_type(ty), len)
+}
+
+/// Returns the arrays if they have one Arrow type, as Arrow's kernels require.
+fn uniform(parts: &[ArrayRef]) -> Option<Vec<&dyn Array>> {
+    let first = parts.first()?.data_type();
+    parts.iter().map(|part| (part.data_type() == first).then_some(part.as_ref())).collect()
+}
+
+/// Concatenates columns of type `ty`.
+pub(crate) fn concat(ty: SqlType, parts: &[ArrayRef]) -> SqlResult<ArrayRef> {
+    if let [only] = parts {
+        return Ok(Arc::clone(only));
+    }
+    if let Some(parts) = uniform(parts) {
+        return arrow_select::concat::concat(&parts).map_err(arrow_bug);
+    }
+    let mut builder = ColumnBuilder::new(ty);
+    for part in parts {
+        (0..part.len()).try_for_each(|row| builder.push_from(part, row))?;
+    }
+    Ok(builder.finish())
+}
+
+/// Gathers values from columns of type `ty`. Each place is a column's number and a row.
+pub(crate) fn interleave(
+    ty: SqlType,
+    parts: &[ArrayRef],
+    places: &[(usize, usize)],
+) -> SqlResult<ArrayRef> {
+    if let Some(parts) = uniform(parts) {
+        return arrow_select::interleave::interleave(&parts, places).map_err(arrow_bug);
+    }
+    let mut builder = ColumnBuilder::new(ty);
+    places.iter().try_for_each(|(part, row)| builder.push_from(&parts[*part], *row))?;
+    Ok(builder.finish())
 }

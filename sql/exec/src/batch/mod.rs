@@ -1,8 +1,9 @@
 //! Columnar batches of rows, passed between operators.
 //!
 //! - B1. A batch has 1 to [`MAX_ROWS`] rows. A stream ends with `None`, never with an empty batch.
-//! - B2. A column's Arrow type depends only on the slot's SQL type (see [`column`]). A value of
-//!   another type is reported as an internal error, not converted.
+//!   Only the result of a [`RowBuffer`], which stays inside its operator, may have any size.
+//! - B2. A column's Arrow type depends only on the slot's SQL type, except for `numeric` (see
+//!   [`column`]). A value of another type is reported as an internal error, not converted.
 //! - B3a. A batch is full when it reaches the row limit or the byte limit. Memory beyond a small
 //!   allowance is reserved before values are copied in, and is held while any part of the batch
 //!   lives.
@@ -14,17 +15,18 @@ mod gather;
 #[cfg(test)]
 mod tests;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use arrow_array::{Array, ArrayRef, BooleanArray};
+use arrow_buffer::BooleanBuffer;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation, heap_bytes};
 use sql_values::types::{Datum, SqlType};
 
-use crate::row::Row;
-use crate::row::{Projection, Value};
+use crate::row::{Projection, Row};
 use column::ColumnBuilder;
-pub(crate) use gather::{NONE, RowBuffer, is_integer};
+pub(crate) use gather::{NONE, RowBuffer};
 
 /// Maximum number of rows in a batch.
 pub const MAX_ROWS: usize = 1_024;
@@ -73,6 +75,20 @@ impl Batch {
         (0..self.columns.len()).map(|slot| self.datum(slot, row)).collect()
     }
 
+    /// Replaces `values` with some slots of one row.
+    pub(crate) fn read_into(
+        &self,
+        row: usize,
+        slots: Range<usize>,
+        values: &mut Row,
+    ) -> SqlResult<()> {
+        values.clear();
+        for slot in slots {
+            values.push(self.datum(slot, row)?);
+        }
+        Ok(())
+    }
+
     /// Every row.
     pub fn rows(&self) -> SqlResult<Vec<Row>> {
         (0..self.len).map(|row| self.row(row)).collect()
@@ -90,6 +106,61 @@ impl Batch {
         // `values` may share columns with this batch.
         let held = vec![Arc::new(held)].into_iter().chain(self.held.clone()).collect();
         Batch { len: self.len, types: values.types, columns: values.columns, held }
+    }
+
+    pub(crate) fn columns(&self) -> &[ArrayRef] {
+        &self.columns
+    }
+
+    /// Appends a column.
+    pub(crate) fn with_column(mut self, ty: SqlType, column: ArrayRef) -> Batch {
+        self.types.push(ty);
+        self.columns.push(column);
+        self
+    }
+
+    /// Appends the columns of `other`, which has the same row count.
+    pub(crate) fn zip(mut self, other: Batch) -> Batch {
+        self.types.extend(other.types);
+        self.columns.extend(other.columns);
+        self.held.extend(other.held);
+        self
+    }
+
+    /// Keeps the first `width` columns.
+    pub(crate) fn truncate(mut self, width: usize) -> Batch {
+        self.types.truncate(width);
+        self.columns.truncate(width);
+        self
+    }
+
+    /// Splits off the last column.
+    pub(crate) fn split_last(self) -> (Batch, Batch) {
+        let width = self.types.len() - 1;
+        let last = self.project(width..width + 1);
+        (self.truncate(width), last)
+    }
+
+    /// Returns a range of the columns.
+    pub(crate) fn project(&self, slots: Range<usize>) -> Batch {
+        let (types, columns) = (self.types[slots.clone()].to_vec(), self.columns[slots].to_vec());
+        Batch { len: self.len, types, columns, held: self.held.clone() }
+    }
+
+    /// Relabels the slots. The inputs of a union may differ in modifiers and collations.
+    pub(crate) fn with_types(mut self, types: &[SqlType]) -> SqlResult<Batch> {
+        let is_alike = |(a, b): (&SqlType, &SqlType)| column::layout(*a) == column::layout(*b);
+        if types.len() != self.types.len() || !types.iter().zip(&self.types).all(is_alike) {
+            return Err(SqlError::internal(format!("rows of {:?} in {types:?}", self.types)));
+        }
+        self.types.copy_from_slice(types);
+        Ok(self)
+    }
+
+    /// Calls `keep` for each row in order, and returns the rows that it accepts, if any.
+    pub(crate) fn retain(self, keep: impl FnMut(usize) -> bool) -> SqlResult<Option<Batch>> {
+        let keep = BooleanBuffer::collect_bool(self.len, keep);
+        self.filter(&BooleanArray::new(keep, None))
     }
 
     /// Returns the rows for which `keep` is true, if any.
@@ -111,9 +182,11 @@ impl Batch {
     pub(crate) fn slice(&self, start: usize, len: usize) -> Option<Batch> {
         let start = start.min(self.len);
         let len = len.min(self.len - start);
+        if len == 0 || len == self.len {
+            return (len > 0).then(|| self.clone());
+        }
         let columns = self.columns.iter().map(|column| column.slice(start, len)).collect();
-        let held = self.held.clone();
-        (len > 0).then(|| Batch { len, types: self.types.clone(), columns, held })
+        Some(Batch { len, types: self.types.clone(), columns, held: self.held.clone() })
     }
 }
 
@@ -161,15 +234,15 @@ impl BatchBuilder {
             return Err(SqlError::internal(format!("{given} columns for {wanted} slots")));
         }
         self.len += 1;
+        let mut found = 0;
         columns.each(stored, &mut |at, value| {
-            self.count(match value {
-                Value::Null => 0,
-                Value::Text(text) => text.len(),
-                Value::Bytea(bytes) => bytes.len(),
-                Value::Datum(datum) => heap_bytes(datum),
-            })?;
-            self.columns[at].push_value(value)
+            found += 1;
+            self.count(value.0.len())?;
+            self.columns[at].push_encoded(value)
         })?;
+        if found == self.columns.len() {
+            return Ok(());
+        }
         for (column, missing) in self.columns.iter_mut().zip(missing) {
             if column.len() < self.len {
                 column.push(missing)?;
@@ -179,6 +252,7 @@ impl BatchBuilder {
     }
 
     /// Accounts for `bytes` of values before they are copied in.
+    #[inline]
     fn count(&mut self, bytes: usize) -> SqlResult<()> {
         self.bytes += bytes;
         if self.bytes > self.reserved.max(RESERVED_BYTES) {

@@ -1,39 +1,58 @@
 //! Vectorized expression evaluation.
 //!
-//! - K1. Arrow kernels are used only where they agree with the row evaluator: comparisons of
-//!   integers, text, dates and times (whose physical order is their SQL order), integer arithmetic
-//!   and boolean logic. Floats are excluded because Arrow orders zeros and NaNs differently from
-//!   PostgreSQL.
-//! - K2. A kernel may process rows that short-circuit evaluation would skip. After any error, the
-//!   whole expression is re-evaluated row by row, which reports the first real error, if any.
-//! - K3. Operands of AND and OR that have no kernel are evaluated only for rows still undecided.
+//! - K1. A kernel gives the same result as its scalar function, or declines the batch.
+//! - K2. If anything fails or declines, the whole expression is re-evaluated row by row, which
+//!   reports the first real error, if any. Volatile expressions are only evaluated row by row.
+//! - K3. Each subexpression has a mask of the rows for which short-circuit evaluation would reach
+//!   it. Its results for other rows are unspecified. Subexpressions without a kernel are evaluated
+//!   row by row, for the rows in the mask only.
+//!
+//! An intermediate result has one value per row, or a single value that stands for all rows.
 
-use arrow_arith::{boolean, numeric};
+mod kernel;
+mod operands;
+#[cfg(test)]
+mod tests;
+mod text;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use arrow_arith::boolean;
 use arrow_array::cast::AsArray;
-use arrow_array::{Array, ArrayRef, BooleanArray, Datum as ArrowDatum, Scalar, UInt32Array};
-use arrow_ord::cmp;
-use sql_catalog::function::Kernel;
+use arrow_array::{Array, ArrayRef, BooleanArray, UInt32Array};
+use arrow_buffer::BooleanBuffer;
 use sql_plan::Expr;
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Pool, heap_bytes};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
-use std::sync::Arc;
 
+use self::kernel::VectorKernel;
 use super::Evaluator;
-use crate::batch::column::{self, ColumnBuilder, Layout};
-use crate::batch::{Batch, arrow_bug};
+use crate::batch::column::{self, ColumnBuilder};
+use crate::batch::{Batch, FULL_BYTES, arrow_bug};
 use crate::context::Run;
+use crate::result_cache::{ResultCache, identity};
 
-#[cfg(test)]
-mod tests;
+/// Rows that a kernel processes per work unit.
+const VECTOR_ROWS: u32 = 64;
+/// Smaller batches are faster row by row.
+const MIN_ROWS: usize = 4;
+/// Longer IN lists are faster with a hash table.
+const MAX_COMPARED_ITEMS: usize = 16;
 
 impl Run<'_> {
     /// Evaluates an expression for every row of a batch.
     pub(crate) async fn eval_batch(&mut self, expr: &Expr, batch: &Batch) -> SqlResult<ArrayRef> {
-        if !expr.waits() && (!self.ctx.routines.has_changed_settings() || has_kernels(expr)) {
+        if let Expr::Slot(slot, _) = expr {
+            return slot_of(batch, *slot);
+        }
+        if !self.ctx.routines.has_changed_settings() && !self.may_wait(expr) {
+            let (local, calls) = (BTreeMap::new(), BTreeMap::new());
+            let answers = ResultCache::new(&self.shared.answers, &local, &calls);
             let sets = Some(&self.shared.value_sets);
-            let evaluator = Evaluator { sets, ..Evaluator::new(self.ctx, &self.outer) };
+            let evaluator = Evaluator { answers, sets, ..Evaluator::new(self.ctx, &self.outer) };
             return evaluator.eval_batch(expr, batch);
         }
         let pool = self.shared.pool.clone();
@@ -47,6 +66,17 @@ impl Run<'_> {
         Ok(builder.finish())
     }
 
+    /// Like [`Expr::waits`], but ignores uncorrelated subqueries that have already run.
+    fn may_wait(&self, expr: &Expr) -> bool {
+        let mut waits = expr.asks_sequence();
+        expr.look(&mut |part, depth| {
+            if let (Expr::Subquery { kind, plan, .. }, 0) = (part, depth) {
+                waits |= !self.shared.answers.contains_key(&identity(kind, plan));
+            }
+        });
+        waits
+    }
+
     /// The rows of a batch for which a condition is true.
     pub(crate) async fn select(
         &mut self,
@@ -54,50 +84,9 @@ impl Run<'_> {
         batch: Batch,
     ) -> SqlResult<Option<Batch>> {
         let keep = self.eval_batch(condition, &batch).await?;
-        let keep = keep.as_boolean_opt();
-        let keep = keep.ok_or_else(|| SqlError::internal("condition is not a boolean"))?;
-        batch.filter(keep)
+        batch.filter(booleans(&keep)?)
     }
 }
-
-/// True for comparison kernels.
-fn is_order(kernel: Kernel) -> bool {
-    match kernel {
-        Kernel::Equal | Kernel::NotEqual => true,
-        Kernel::Less | Kernel::LessEqual | Kernel::Greater | Kernel::GreaterEqual => true,
-        Kernel::Add | Kernel::Subtract | Kernel::Multiply | Kernel::Divide => false,
-    }
-}
-
-/// Applies a kernel to whole arrays.
-fn run(
-    kernel: Kernel,
-    left: &dyn ArrowDatum,
-    right: &dyn ArrowDatum,
-) -> Result<ArrayRef, arrow_schema::ArrowError> {
-    let order: BooleanArray = match kernel {
-        Kernel::Equal => cmp::eq(left, right)?,
-        Kernel::NotEqual => cmp::neq(left, right)?,
-        Kernel::Less => cmp::lt(left, right)?,
-        Kernel::LessEqual => cmp::lt_eq(left, right)?,
-        Kernel::Greater => cmp::gt(left, right)?,
-        Kernel::GreaterEqual => cmp::gt_eq(left, right)?,
-        Kernel::Add => return numeric::add(left, right),
-        Kernel::Subtract => return numeric::sub(left, right),
-        Kernel::Multiply => return numeric::mul(left, right),
-        Kernel::Divide => return numeric::div(left, right),
-    };
-    Ok(Arc::new(order))
-}
-
-fn compute(kernel: Kernel, left: &Vector, right: &Vector) -> SqlResult<Vector> {
-    let both_same = matches!((left, right), (Vector::Same(_), Vector::Same(_)));
-    let result = run(kernel, left.datum().as_ref(), right.datum().as_ref()).map_err(arrow_bug)?;
-    Ok(if both_same { Vector::Same(result) } else { Vector::Each(result) })
-}
-
-/// Rows that a kernel processes per work unit.
-const VECTOR_ROWS: u32 = 64;
 
 /// Accounts for a column under construction as scratch memory, releasing each row's temporaries
 /// (M2 of [`sql_values::memory`]).
@@ -124,102 +113,127 @@ impl<'a> ColumnMemory<'a> {
     }
 }
 
-/// Values for all rows.
-enum Vector {
-    /// One value per row.
-    Each(ArrayRef),
-    /// A scalar, stored as a one-element array.
-    Same(ArrayRef),
-}
-
 impl Evaluator<'_> {
-    /// Evaluates an expression without subqueries for every row of a batch.
+    /// Evaluates an expression that need not wait for every row of a batch.
     pub(crate) fn eval_batch(&self, expr: &Expr, batch: &Batch) -> SqlResult<ArrayRef> {
-        self.ctx.eval.interrupt.spend(1 + batch.len() as u32 / VECTOR_ROWS)?;
-        if has_kernels(expr)
-            && let Ok(vector) = self.vector(expr, batch)
-        {
-            return vector.spread(batch.len());
+        let pool = self.ctx.eval.memory;
+        if batch.len() >= MIN_ROWS && !expr.is_volatile() {
+            let scratch = pool.scratch();
+            let all = BooleanBuffer::new_set(batch.len());
+            let values = self.vector(expr, batch, &all);
+            pool.set_scratch(scratch);
+            if let Ok(values) = values.and_then(|values| spread(values, batch.len())) {
+                pool.add_scratch(column::variable_bytes(&values))?;
+                return Ok(values);
+            }
         }
-        self.eval_rows(expr, batch, None)
+        self.eval_rows(expr, batch, None, pool.buffer_limit())
     }
 
-    /// Evaluates an expression that satisfies [`has_kernels`]. May fail even where the row
+    /// Evaluates a non-volatile expression for the rows in `mask`. May fail even where the row
     /// evaluator would not.
-    fn vector(&self, expr: &Expr, batch: &Batch) -> SqlResult<Vector> {
-        grow_stack(|| self.vector_here(expr, batch))
+    fn vector(&self, expr: &Expr, batch: &Batch, mask: &BooleanBuffer) -> SqlResult<ArrayRef> {
+        match expr {
+            Expr::Slot(slot, _) => slot_of(batch, *slot),
+            _ if mask.count_set_bits() == 0 => Ok(column::nulls(expr.ty(), 1)),
+            _ => grow_stack(|| self.vector_here(expr, batch, mask)),
+        }
     }
 
-    fn vector_here(&self, expr: &Expr, batch: &Batch) -> SqlResult<Vector> {
-        Ok(Vector::Each(match expr {
-            Expr::Slot(slot, _) => {
-                let column = batch.column(*slot).cloned();
-                column.ok_or_else(|| SqlError::internal(format!("no slot {slot}")))?
-            }
-            Expr::Const(..) | Expr::Param(..) | Expr::Outer { .. } => {
-                let mut builder = ColumnBuilder::new(expr.ty());
-                builder.push(&self.value(expr, &[])?)?;
-                return Ok(Vector::Same(builder.finish()));
-            }
-            Expr::Call { function, args, .. } => match (function.kernel, args.as_slice()) {
-                (Some(kernel), [left, right]) => {
-                    let (left, right) = (self.vector(left, batch)?, self.vector(right, batch)?);
-                    return compute(kernel, &left, &right);
+    fn vector_here(&self, expr: &Expr, batch: &Batch, mask: &BooleanBuffer) -> SqlResult<ArrayRef> {
+        self.ctx.eval.interrupt.spend(1 + batch.len() as u32 / VECTOR_ROWS)?;
+        let truth = |part: &Expr, mask: &BooleanBuffer| {
+            spread(self.vector(part, batch, mask)?, batch.len())
+        };
+        match expr {
+            Expr::Call { function, args, ty } if let Some(kernel) = VectorKernel::of(function) => {
+                let args = args.iter().map(|arg| self.vector(arg, batch, mask));
+                match kernel.apply(&args.collect::<SqlResult<Vec<_>>>()?, *ty, mask) {
+                    Some(values) => Ok(values),
+                    None if kernel == VectorKernel::Like || kernel == VectorKernel::NotLike => {
+                        self.eval_rows(expr, batch, Some(mask), FULL_BYTES)
+                    }
+                    None => Err(declined()),
                 }
-                _ => return Err(no_kernel()),
-            },
+            }
+            Expr::Cast { input, ty, .. } if is_relabeling(input.ty(), *ty) => {
+                self.vector(input, batch, mask)
+            }
             Expr::Not(input) => {
-                let input = self.vector(input, batch)?.spread(batch.len())?;
-                Arc::new(boolean::not(booleans(&input)?).map_err(arrow_bug)?)
+                let input = self.vector(input, batch, mask)?;
+                Ok(Arc::new(boolean::not(booleans(&input)?).map_err(arrow_bug)?))
             }
             Expr::IsNull(input) => {
-                let input = self.vector(input, batch)?.spread(batch.len())?;
-                Arc::new(boolean::is_null(&input).map_err(arrow_bug)?)
+                let input = self.vector(input, batch, mask)?;
+                Ok(Arc::new(boolean::is_null(&input).map_err(arrow_bug)?))
             }
-            Expr::And(parts) => self.logic(parts, true, batch)?,
-            Expr::Or(parts) => self.logic(parts, false, batch)?,
-            _ => return Err(no_kernel()),
-        }))
-    }
-
-    /// AND or OR.
-    fn logic(&self, parts: &[Expr], and: bool, batch: &Batch) -> SqlResult<ArrayRef> {
-        let mut result = BooleanArray::from(vec![and; batch.len()]);
-        for part in parts {
-            let part = if has_kernels(part) {
-                self.vector(part, batch)?.spread(batch.len())?
-            } else {
-                self.eval_rows(part, batch, Some((&result, !and)))?
-            };
-            let part = booleans(&part)?;
-            let combined = match and {
-                true => boolean::and_kleene(&result, part),
-                false => boolean::or_kleene(&result, part),
-            };
-            result = combined.map_err(arrow_bug)?;
+            Expr::And(parts) => connect(parts, true, mask, truth),
+            Expr::Or(parts) => connect(parts, false, mask, truth),
+            Expr::InList { input, list, equals }
+                if list.len() <= MAX_COMPARED_ITEMS
+                    && let Some(kernel) = VectorKernel::of(equals) =>
+            {
+                let input = self.vector(input, batch, mask)?;
+                connect(list, false, mask, |item, mask| {
+                    let args = [Arc::clone(&input), self.vector(item, batch, mask)?];
+                    spread(
+                        kernel.apply(&args, SqlType::Bool, mask).ok_or_else(declined)?,
+                        mask.len(),
+                    )
+                })
+            }
+            Expr::Case { branches, otherwise, ty } => {
+                let (mut open, mut choices) = (mask.clone(), Vec::new());
+                for (condition, result) in branches {
+                    let chosen = &open & &rows_with(booleans(&truth(condition, &open)?)?, true);
+                    open = &open ^ &chosen;
+                    choices.push((self.vector(result, batch, &chosen)?, chosen));
+                }
+                if let Some(result) = otherwise {
+                    choices.push((self.vector(result, batch, &open)?, open));
+                }
+                choose(choices, *ty, batch.len())
+            }
+            Expr::Coalesce(parts, ty) => {
+                let (mut open, mut choices) = (mask.clone(), Vec::new());
+                for part in parts {
+                    let values = spread(self.vector(part, batch, &open)?, batch.len())?;
+                    let chosen = values.nulls().map_or(open.clone(), |nulls| &open & nulls.inner());
+                    open = &open ^ &chosen;
+                    choices.push((values, chosen));
+                }
+                choose(choices, *ty, batch.len())
+            }
+            _ if expr.slots().is_empty() => {
+                let mut builder = ColumnBuilder::new(expr.ty());
+                builder.push(&self.value(expr, &[])?)?;
+                Ok(builder.finish())
+            }
+            _ => self.eval_rows(expr, batch, Some(mask), 2 * FULL_BYTES),
         }
-        Ok(Arc::new(result))
     }
 
-    /// Evaluates row by row, decoding only the referenced slots. Rows whose entry in `decided`
-    /// equals the given value are left NULL.
+    /// Evaluates row by row, decoding only the referenced slots. Rows outside `mask` are left NULL.
+    /// Fails if rows remain when the values exceed `max_bytes`: `op::parts` then uses fewer rows.
     fn eval_rows(
         &self,
         expr: &Expr,
         batch: &Batch,
-        decided: Option<(&BooleanArray, bool)>,
+        mask: Option<&BooleanBuffer>,
+        max_bytes: usize,
     ) -> SqlResult<ArrayRef> {
         let slots = expr.slots();
         let mut row = vec![Datum::Null; batch.types().len()];
         let mut made = ColumnMemory::new(self.ctx.eval.memory);
         let mut builder = ColumnBuilder::new(expr.ty());
         for at in 0..batch.len() {
-            if let Some((decided, value)) = decided
-                && decided.is_valid(at)
-                && decided.value(at) == value
-            {
+            if mask.is_some_and(|mask| !mask.value(at)) {
                 builder.push(&Datum::Null)?;
                 continue;
+            }
+            if made.bytes > max_bytes.min(i32::MAX as usize / 2) {
+                return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
+                    .detail(format!("The values of one batch exceed {max_bytes} bytes.")));
             }
             for &slot in &slots {
                 let datum = batch.datum(slot, at)?;
@@ -235,60 +249,76 @@ impl Evaluator<'_> {
     }
 }
 
-/// True iff [`Evaluator::vector`] is worth a try.
-pub(super) fn has_kernels(expr: &Expr) -> bool {
-    match expr {
-        Expr::Slot(..) | Expr::Const(..) | Expr::Param(..) | Expr::Outer { .. } => true,
-        Expr::Call { function, args, ty } => {
-            let same =
-                matches!(args.as_slice(), [left, right] if comparable(left.ty(), right.ty()));
-            let known = match function.kernel {
-                Some(kernel) if is_order(kernel) => *ty == SqlType::Bool,
-                Some(_) => args.iter().all(|arg| arg.ty() == *ty),
-                None => false,
-            };
-            same && known && grow_stack(|| args.iter().all(has_kernels))
-        }
-        Expr::Not(input) | Expr::IsNull(input) => grow_stack(|| has_kernels(input)),
-        Expr::And(parts) | Expr::Or(parts) => grow_stack(|| parts.first().is_some_and(has_kernels)),
-        _ => false,
-    }
+/// True if a cast leaves every value unchanged.
+fn is_relabeling(from: SqlType, to: SqlType) -> bool {
+    matches!(
+        (from, to),
+        (SqlType::Text | SqlType::Varchar(_), SqlType::Text | SqlType::Varchar(None))
+            | (SqlType::Char(_), SqlType::Char(None))
+            | (SqlType::Numeric(_), SqlType::Numeric(None))
+    )
 }
 
-/// True if both types have the same layout, and its physical order is PostgreSQL's order.
-fn comparable(left: SqlType, right: SqlType) -> bool {
-    let layout = column::layout(left);
-    let plain = matches!(
-        layout,
-        Layout::Int16 | Layout::Int32 | Layout::Int64 | Layout::UInt32 | Layout::Utf8
-    );
-    plain && layout == column::layout(right)
+/// Evaluates AND or OR. Each operand's mask has the rows that earlier ones left undecided.
+fn connect(
+    parts: &[Expr],
+    is_and: bool,
+    mask: &BooleanBuffer,
+    evaluate: impl Fn(&Expr, &BooleanBuffer) -> SqlResult<ArrayRef>,
+) -> SqlResult<ArrayRef> {
+    let combine = if is_and { boolean::and_kleene } else { boolean::or_kleene };
+    let mut result = BooleanArray::new(if is_and { mask.clone() } else { !mask }, None);
+    for part in parts {
+        let open = !&rows_with(&result, !is_and);
+        if open.count_set_bits() == 0 {
+            break;
+        }
+        result = combine(&result, booleans(&evaluate(part, &open)?)?).map_err(arrow_bug)?;
+    }
+    Ok(Arc::new(result))
 }
 
-impl Vector {
-    fn datum(&self) -> Box<dyn ArrowDatum> {
-        match self {
-            Vector::Each(array) => Box::new(Arc::clone(array)),
-            Vector::Same(array) => Box::new(Scalar::new(Arc::clone(array))),
-        }
-    }
+/// Returns the mask of the rows that have the given truth value.
+fn rows_with(values: &BooleanArray, value: bool) -> BooleanBuffer {
+    let rows = if value { values.values().clone() } else { !values.values() };
+    values.nulls().map(|nulls| &rows & nulls.inner()).unwrap_or(rows)
+}
 
-    /// Converts to an array of `len` values, broadcasting a scalar.
-    fn spread(self, len: usize) -> SqlResult<ArrayRef> {
-        match self {
-            Vector::Each(array) => Ok(array),
-            Vector::Same(array) => {
-                let zeros = UInt32Array::from(vec![0; len]);
-                arrow_select::take::take(&array, &zeros, None).map_err(arrow_bug)
-            }
-        }
+/// Takes each row's value from the choice whose mask has the row. Other rows are NULL.
+fn choose(choices: Vec<(ArrayRef, BooleanBuffer)>, ty: SqlType, len: usize) -> SqlResult<ArrayRef> {
+    let (mut parts, mut places) = (vec![column::nulls(ty, 1)], vec![(0, 0); len]);
+    for (values, rows) in choices.into_iter().filter(|(_, rows)| rows.count_set_bits() > 0) {
+        check_broadcast(&values, len)?;
+        let last = values.len() - 1;
+        rows.set_indices().for_each(|row| places[row] = (parts.len(), row.min(last)));
+        parts.push(values);
     }
+    column::interleave(ty, &parts, &places)
+}
+
+/// Converts to an array of `len` values, broadcasting a single value.
+fn spread(values: ArrayRef, len: usize) -> SqlResult<ArrayRef> {
+    if values.len() == len {
+        return Ok(values);
+    }
+    check_broadcast(&values, len)?;
+    arrow_select::take::take(&values, &UInt32Array::from(vec![0; len]), None).map_err(arrow_bug)
+}
+
+/// Leaves copies of a long value to the row evaluator, which reserves memory for each.
+fn check_broadcast(values: &ArrayRef, len: usize) -> SqlResult<()> {
+    let is_large = values.len() < len && column::variable_bytes(values) * len > FULL_BYTES;
+    if is_large { Err(declined()) } else { Ok(()) }
+}
+
+fn slot_of(batch: &Batch, slot: usize) -> SqlResult<ArrayRef> {
+    batch.column(slot).cloned().ok_or_else(|| SqlError::internal(format!("no slot {slot}")))
 }
 
 fn booleans(array: &ArrayRef) -> SqlResult<&BooleanArray> {
-    array.as_boolean_opt().ok_or_else(|| SqlError::internal("logical operand is not a boolean"))
+    array.as_boolean_opt().ok_or_else(|| SqlError::internal("condition is not a boolean"))
 }
 
-fn no_kernel() -> SqlError {
-    SqlError::internal("an expression without a kernel")
+fn declined() -> SqlError {
+    SqlError::internal("a kernel declined its input")
 }

@@ -1,47 +1,40 @@
 //! GROUP BY and aggregates, by hash. Groups come in the order in which they were first seen.
+//!
+//! A full table takes no more groups. Rows of other groups go to partitions, and each partition is
+//! aggregated in the same way. A group's rows are thus added in one pass, in their input order.
 
-use sql_catalog::function::{Accumulator, Body};
+mod call;
+mod table;
+
+use std::sync::Arc;
+
+use arrow_array::Int32Array;
 use sql_plan::{AggregateCall, Expr, node};
-use sql_values::error::{SqlError, SqlResult};
-use sql_values::memory::{Reservation, heap_bytes, row_bytes};
-use sql_values::types::{Datum, SqlType};
+use sql_values::error::SqlResult;
+use sql_values::memory::Pool;
+use sql_values::types::SqlType;
 
+use self::table::{GroupTable, Groups, key_types};
 use super::Op;
-use super::arguments::each_row;
 use super::parts::Parts;
-use super::sort::{Keyed, sort};
-use super::user_aggregate::State;
-use crate::keys::KeyTable;
-
-use crate::batch::{Batch, next_batch};
+use crate::batch::{Batch, MAX_ROWS, NONE};
 use crate::context::Run;
-use crate::row::Row;
-
-/// Approximate size of an empty accumulator.
-const ACCUMULATOR_BYTES: usize = 128;
-
-/// One aggregate of one group.
-struct AggregateState {
-    /// `None` for a user-defined aggregate. Its functions are asynchronous, so its input is
-    /// buffered and processed at the end.
-    accumulator: Option<Box<dyn Accumulator>>,
-    strict: bool,
-    /// Arguments seen so far (DISTINCT).
-    seen: Option<KeyTable>,
-    /// Arguments that wait to be fed in order (ORDER BY).
-    waiting: Vec<Keyed>,
-}
+use crate::spill::{Partition, Sorter, Threshold};
 
 /// Reads its input to the end before its first row.
 pub(crate) struct Aggregate {
-    input: Op,
-    parts: Parts,
-    done: Option<(std::vec::IntoIter<Row>, Reservation)>,
+    input: Option<Op>,
+    /// The groups of the first pass, which precede all others.
+    first: Option<Groups>,
+    waiting: Vec<Partition>,
+    /// The groups of all later passes.
+    later: Option<Box<Sorter>>,
 }
 
 impl Aggregate {
     pub(super) fn open(node: &node::Aggregate) -> Self {
-        Aggregate { input: Op::open(&node.input), parts: Parts::new(), done: None }
+        let input = Some(Op::open(&node.input));
+        Aggregate { input, first: None, waiting: Vec::new(), later: None }
     }
 
     pub(super) async fn next(
@@ -49,193 +42,105 @@ impl Aggregate {
         node: &node::Aggregate,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
-        if self.done.is_none() {
-            let mut held = run.shared.pool.reserve();
-            let rows = self.read(node, run, &mut held).await?;
-            self.done = Some((rows.into_iter(), held));
+        if let Some(input) = self.input.take() {
+            self.first = Some(Box::pin(self.read(input, node, run)).await?);
         }
-        match &mut self.done {
-            Some((rows, _)) => next_batch(&node.types(), rows, &run.shared.pool),
-            None => Ok(None),
+        if let Some(groups) = &mut self.first
+            && let Some(batch) = groups.next(node, run).await?
+        {
+            return Ok(Some(batch));
         }
+        self.first = None;
+        if !self.waiting.is_empty() {
+            self.later = Some(Box::pin(self.read_partitions(node, run)).await?);
+        }
+        let Some(later) = &mut self.later else { return Ok(None) };
+        Ok(later.next(&run.ctx.eval).await?.map(|batch| batch.split_last().0))
     }
 
     async fn read(
         &mut self,
+        mut input: Op,
         node: &node::Aggregate,
         run: &mut Run<'_>,
-        held: &mut Reservation,
-    ) -> SqlResult<Vec<Row>> {
-        let node::Aggregate { input, keys, sets, aggregates: calls } = node;
-        let mut types: Vec<SqlType> = keys.iter().map(Expr::ty).collect();
-        types.extend((!sets.is_empty()).then_some(SqlType::Int4));
-        let mut table = KeyTable::new(types);
-        let mut groups: Vec<Vec<AggregateState>> = Vec::new();
+    ) -> SqlResult<Groups> {
+        let (pool, sets) = (run.ctx.eval.memory, &node.sets);
+        let mut table = GroupTable::new(node, threshold(node), 0, pool)?;
         // An empty grouping set always yields one group, even for empty input.
-        let empty = sets.iter().enumerate().filter(|(_, set)| set.is_empty());
-        let empty = empty.map(|(number, _)| key_in(sets, number, &vec![Datum::Null; keys.len()]));
-        for key in empty.chain((sets.is_empty() && keys.is_empty()).then(Row::new)) {
-            table.insert(key, held)?;
-            groups.push(start(calls, held)?);
+        if !sets.is_empty() {
+            let nulls = Batch::nulls(&key_types(node)[..node.keys.len()], 1);
+            if let Some(keys) = expand(&nulls, sets, pool)?.retain(|set| sets[set].is_empty())? {
+                table.create(keys, run)?;
+            }
+        } else if node.keys.is_empty() {
+            table.create(Batch::nulls(&[], 1), run)?;
         }
-        let pool = run.shared.pool.clone();
-        let scratch = pool.scratch();
-        let per_row = sets.len().max(1);
-        while let Some(batch) = self.input.next(input, run).await? {
-            run.ctx.eval.interrupt.spend((batch.len() * per_row) as u32)?;
-            // Each row's group numbers, one per grouping set.
-            let mut numbers = Vec::new();
-            while !keys.is_empty()
-                && let Some(part) =
-                    self.parts.next(&batch, numbers.len() / per_row, keys.iter(), run).await?
+        let step = MAX_ROWS.div_ceil(sets.len().max(1));
+        let (mut parts, scratch) = (Parts::new(), pool.scratch());
+        while let Some(batch) = input.next(&node.input, run).await? {
+            let mut done = 0;
+            while let Some(rows) = batch.slice(done, step)
+                && let Some(part) = parts.next(&rows, 0, node.keys.iter(), run).await?
             {
-                for at in 0..part.rows.len() {
-                    let key = part.values.row(at)?;
-                    for set in 0..per_row {
-                        let key = match sets.is_empty() {
-                            true => key.clone(),
-                            false => key_in(sets, set, &key),
-                        };
-                        let (number, is_new) = table.insert(key, held)?;
-                        if is_new {
-                            groups.push(start(calls, held)?);
-                        }
-                        numbers.push(number);
-                    }
-                }
+                done += part.rows.len();
+                let keys = match sets.is_empty() {
+                    true => part.values,
+                    false => expand(&part.values, sets, pool)?,
+                };
+                table.add(node, part.rows, keys, run).await?;
                 pool.set_scratch(scratch);
             }
-            if keys.is_empty() {
-                numbers = (0..batch.len()).flat_map(|_| 0..per_row).collect();
-            }
-            for (at, call) in calls.iter().enumerate() {
-                feed(call, at, &batch, (&numbers, per_row), &mut groups, run, held).await?;
-            }
-            run.step().await?;
         }
-        held.grow(groups.len() * size_of::<Row>())?;
-        let mut rows = Vec::with_capacity(groups.len());
-        for (mut row, group) in table.into_keys().into_iter().zip(groups) {
-            run.step().await?;
-            let set = row.split_off(keys.len());
-            for (call, running) in calls.iter().zip(group) {
-                row.push(running.finish(call, run, held).await?);
-            }
-            row.extend(set);
-            rows.push(row);
-        }
-        Ok(rows)
+        drop(input);
+        table.finish(&mut self.waiting, run).await
     }
-}
 
-/// Returns `key` with the columns outside the grouping set nulled and the set's number appended.
-fn key_in(sets: &[Vec<usize>], number: usize, key: &[Datum]) -> Row {
-    let mut row = vec![Datum::Null; key.len()];
-    for &place in &sets[number] {
-        row[place] = key[place].clone();
-    }
-    row.push(Datum::Int4(number as i32 + 1));
-    row
-}
-
-fn start(calls: &[AggregateCall], held: &mut Reservation) -> SqlResult<Vec<AggregateState>> {
-    held.grow(calls.len() * (ACCUMULATOR_BYTES + size_of::<AggregateState>()))?;
-    let start = |call: &AggregateCall| {
-        let function = call.function;
-        let accumulator = match function.body {
-            Body::Aggregate(make) | Body::OrderedSet(make) => Some(make()),
-            Body::UserAggregate(_) => None,
-            _ => return Err(SqlError::internal(format!("{} is not an aggregate", function.name))),
-        };
-        let seen = call.distinct.then(|| KeyTable::new(call.args.iter().map(Expr::ty).collect()));
-        Ok(AggregateState { accumulator, strict: function.strict, seen, waiting: Vec::new() })
-    };
-    calls.iter().map(start).collect()
-}
-
-/// Feeds a batch to one aggregate. Each row belongs to `per_row` groups.
-async fn feed(
-    call: &AggregateCall,
-    at: usize,
-    batch: &Batch,
-    (numbers, per_row): (&[usize], usize),
-    groups: &mut [Vec<AggregateState>],
-    run: &mut Run<'_>,
-    held: &mut Reservation,
-) -> SqlResult<()> {
-    let mut take = |row: usize, mut args: Row, run: &Run<'_>| {
-        let order = args.split_off(call.args.len());
-        let numbers = &numbers[row * per_row..(row + 1) * per_row];
-        let Some((last, others)) = numbers.split_last() else { return Ok(()) };
-        for group in others {
-            groups[*group][at].feed(args.clone(), order.clone(), run, held)?;
-        }
-        groups[*last][at].feed(args, order, run, held)
-    };
-    each_row(call, batch, run, &mut take).await
-}
-
-impl AggregateState {
-    /// Adds one row's arguments. `order` is its sort key, if the aggregate has ORDER BY.
-    fn feed(
+    async fn read_partitions(
         &mut self,
-        args: Row,
-        order: Row,
-        run: &Run<'_>,
-        held: &mut Reservation,
-    ) -> SqlResult<()> {
-        if self.strict && args.iter().any(Datum::is_null) {
-            return Ok(());
-        }
-        if let Some(seen) = &mut self.seen
-            && !seen.insert(args.clone(), held)?.1
-        {
-            return Ok(());
-        }
-        if !order.is_empty() || self.accumulator.is_none() {
-            held.grow(row_bytes(&order) + row_bytes(&args))?;
-            self.waiting.push((order, args));
-            return Ok(());
-        }
-        self.add(&args, run, held)
-    }
-
-    /// Feeds the accumulator and accounts for the growth of its state.
-    fn add(&mut self, args: &[Datum], run: &Run<'_>, held: &mut Reservation) -> SqlResult<()> {
-        let Some(accumulator) = &mut self.accumulator else { return Ok(()) };
-        let before = accumulator.held();
-        accumulator.add(&run.ctx.eval, args)?;
-        held.resize(before, accumulator.held())
-    }
-
-    /// Returns the result and releases the aggregate's memory.
-    async fn finish(
-        mut self,
-        call: &AggregateCall,
+        node: &node::Aggregate,
         run: &mut Run<'_>,
-        held: &mut Reservation,
-    ) -> SqlResult<Datum> {
-        let waiting = sort(std::mem::take(&mut self.waiting), &call.order, run).await?;
-        if let Some(fold) = &call.fold {
-            let mut state = State::start(fold, run).await?;
-            for (key, args) in waiting {
-                state.add(fold, &args, run).await?;
-                held.shrink(row_bytes(&key) + row_bytes(&args));
+    ) -> SqlResult<Box<Sorter>> {
+        let (pool, width) = (run.ctx.eval.memory, node.input.types().len());
+        let mut output = Box::new(Sorter::by_row_number(&node.types(), pool)?);
+        while let Some(Partition { rows, depth }) = self.waiting.pop() {
+            let mut table = GroupTable::new(node, Threshold::WorkMem, depth, pool)?;
+            let mut cursor = 0;
+            while let Some(batch) = rows.next(&mut cursor)? {
+                let keys = batch.project(width..batch.types().len());
+                table.add(node, batch.truncate(width), keys, run).await?;
             }
-            return state.value(fold, run).await;
+            drop(rows);
+            let mut groups = table.finish(&mut self.waiting, run).await?;
+            while let Some(batch) = groups.next(node, run).await? {
+                output.push(batch, &run.ctx.eval).await?;
+            }
         }
-        for (key, args) in waiting {
-            run.ctx.eval.interrupt.spend(1)?;
-            self.add(&args, run, held)?;
-            held.shrink(row_bytes(&key) + row_bytes(&args));
-        }
-        let Some(mut accumulator) = self.accumulator.take() else {
-            return Err(SqlError::internal("an aggregate without its functions"));
-        };
-        let (before, scratch) = (accumulator.held(), run.shared.pool.scratch());
-        let value = accumulator.finish(&run.ctx.eval)?;
-        run.shared.pool.set_scratch(scratch);
-        held.resize(before, heap_bytes(&value))?;
-        Ok(value)
+        Ok(output)
     }
+}
+
+/// A spilled row's arguments are evaluated later, and once for each of its grouping sets.
+fn threshold(node: &node::Aggregate) -> Threshold {
+    let is_volatile = |call: &AggregateCall| {
+        let order = call.order.iter().map(|key| &key.expr);
+        call.args.iter().chain(&call.filter).chain(order).any(Expr::is_volatile)
+    };
+    match node.aggregates.iter().any(is_volatile) {
+        false => Threshold::WorkMem,
+        true if node.sets.len() > 1 => Threshold::Never,
+        true => Threshold::Shortage,
+    }
+}
+
+/// Repeats each key for every grouping set, with NULLs outside the set and the set's number.
+fn expand(keys: &Batch, sets: &[Vec<usize>], pool: &Pool) -> SqlResult<Batch> {
+    let pairs = || (0..keys.len() as u32).flat_map(|row| (0..sets.len()).map(move |at| (row, at)));
+    let mut expanded = Batch::nulls(&[], keys.len() * sets.len());
+    for slot in 0..keys.types().len() {
+        let rows = pairs().map(|(row, set)| if sets[set].contains(&slot) { row } else { NONE });
+        expanded =
+            expanded.zip(keys.project(slot..slot + 1).take(&rows.collect::<Vec<_>>(), pool)?);
+    }
+    let numbers = Int32Array::from_iter_values(pairs().map(|(_, set)| set as i32 + 1));
+    Ok(expanded.with_column(SqlType::Int4, Arc::new(numbers)))
 }

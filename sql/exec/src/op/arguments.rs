@@ -2,49 +2,53 @@
 
 use arrow_array::Array;
 use arrow_array::cast::AsArray;
-use sql_plan::AggregateCall;
+use sql_plan::{AggregateCall, Expr};
 use sql_values::error::{SqlError, SqlResult};
 
 use super::parts::Parts;
 use crate::batch::Batch;
 use crate::context::Run;
-use crate::row::Row;
 
-/// Calls `take` for each row that passes the call's FILTER, with the row's index and its arguments
-/// followed by its sort keys. Arguments are not evaluated for other rows.
-pub(super) async fn each_row(
-    call: &AggregateCall,
-    batch: &Batch,
-    run: &mut Run<'_>,
-    take: &mut (dyn FnMut(usize, Row, &Run<'_>) -> SqlResult<()> + Send),
-) -> SqlResult<()> {
-    let mut batch = batch.clone();
-    let mut rows: Option<Vec<usize>> = None;
-    if let Some(filter) = &call.filter {
-        let passes = run.eval_batch(filter, &batch).await?;
-        let passes = passes.as_boolean_opt();
-        let passes = passes.ok_or_else(|| SqlError::internal("filter is not a boolean"))?;
-        let is_in = |row: &usize| passes.is_valid(*row) && passes.value(*row);
-        rows = Some((0..batch.len()).filter(is_in).collect());
-        let Some(rest) = batch.filter(passes)? else { return Ok(()) };
-        batch = rest;
+/// Evaluates a call's arguments and sort keys, only for the rows that pass its FILTER.
+pub(super) struct Arguments<'c> {
+    exprs: Vec<&'c Expr>,
+    /// The rows that pass, and their positions in the input batch.
+    batch: Option<Batch>,
+    rows: Vec<usize>,
+    parts: Parts,
+    done: usize,
+    scratch: usize,
+}
+
+impl<'c> Arguments<'c> {
+    pub(super) async fn of(
+        call: &'c AggregateCall,
+        batch: &Batch,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Self> {
+        let scratch = run.shared.pool.scratch();
+        let mut rows: Vec<usize> = (0..batch.len()).collect();
+        let batch = match &call.filter {
+            Some(filter) => {
+                let passes = run.eval_batch(filter, batch).await?;
+                let passes = passes.as_boolean_opt();
+                let passes = passes.ok_or_else(|| SqlError::internal("filter is not a boolean"))?;
+                rows.retain(|row| passes.is_valid(*row) && passes.value(*row));
+                batch.clone().filter(passes)?
+            }
+            None => Some(batch.clone()),
+        };
+        let exprs = call.args.iter().chain(call.order.iter().map(|key| &key.expr)).collect();
+        Ok(Arguments { exprs, batch, rows, parts: Parts::new(), done: 0, scratch })
     }
-    let number = |place: usize| rows.as_ref().map_or(place, |rows| rows[place]);
-    let exprs = || call.args.iter().chain(call.order.iter().map(|order| &order.expr));
-    if exprs().next().is_none() {
-        // No arguments, as in count(*).
-        return (0..batch.len()).try_for_each(|place| take(number(place), Row::new(), run));
+
+    /// Returns the positions of the next rows, and their arguments followed by their sort keys.
+    pub(super) async fn next(&mut self, run: &mut Run<'_>) -> SqlResult<Option<(&[usize], Batch)>> {
+        run.shared.pool.set_scratch(self.scratch);
+        let (Some(batch), start) = (&self.batch, self.done) else { return Ok(None) };
+        let part = self.parts.next(batch, start, self.exprs.iter().copied(), run).await?;
+        let Some(part) = part else { return Ok(None) };
+        self.done += part.rows.len();
+        Ok(Some((&self.rows[start..self.done], part.values)))
     }
-    let pool = run.shared.pool.clone();
-    let scratch = pool.scratch();
-    let mut parts = Parts::new();
-    let mut done = 0;
-    while let Some(part) = parts.next(&batch, done, exprs(), run).await? {
-        for place in 0..part.rows.len() {
-            take(number(done + place), part.values.row(place)?, run)?;
-        }
-        done += part.rows.len();
-        pool.set_scratch(scratch);
-    }
-    Ok(())
 }

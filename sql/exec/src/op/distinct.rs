@@ -2,22 +2,29 @@
 
 use sql_plan::{Expr, node};
 use sql_values::error::SqlResult;
-use sql_values::memory::Reservation;
 
-use super::input::Input;
-use crate::batch::{Batch, BatchBuilder};
+use super::Op;
+use super::input::streaming_threshold;
+use super::parts::Parts;
+use crate::batch::Batch;
 use crate::context::Run;
-use crate::keys::KeyTable;
+use crate::spill::{KeyFilter, Rule};
 
 /// The keys seen so far.
 pub(crate) struct Distinct {
-    input: Input,
-    seen: Option<(KeyTable, Reservation)>,
+    /// `None` after its last row.
+    input: Option<Op>,
+    /// A batch, and how many of its rows are done.
+    rest: Option<(Batch, usize)>,
+    parts: Parts,
+    /// The filter, and the number of its slots that precede the computed keys.
+    filter: Option<(KeyFilter, usize)>,
 }
 
 impl Distinct {
     pub(super) fn open(node: &node::Distinct) -> Self {
-        Distinct { input: Input::new(&node.input), seen: None }
+        let input = Some(Op::open(&node.input));
+        Distinct { input, rest: None, parts: Parts::new(), filter: None }
     }
 
     pub(super) async fn next(
@@ -26,23 +33,37 @@ impl Distinct {
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
         let node::Distinct { input, on } = node;
-        let types = input.types();
-        let (seen, held) = self.seen.get_or_insert_with(|| {
-            let whole = on.is_empty();
-            let keys = if whole { types.clone() } else { on.iter().map(Expr::ty).collect() };
-            (KeyTable::new(keys), run.shared.pool.reserve())
-        });
-        let mut builder = BatchBuilder::new(&types, &run.shared.pool);
-        let singly = run.shared.pace.reads_singly(input);
-        while builder.wants_more(singly) {
-            let Some(row) = self.input.next(input, run).await? else {
-                break;
+        let (filter, width) = match &mut self.filter {
+            Some(filter) => filter,
+            none => {
+                let mut types = input.types();
+                let width = types.len();
+                types.extend(on.iter().map(Expr::ty));
+                let key = if on.is_empty() { 0..width } else { width..types.len() };
+                let (threshold, pool) = (streaming_threshold(input, on, run), &run.shared.pool);
+                none.insert((KeyFilter::new(Rule::DISTINCT, types, key, threshold, pool)?, width))
+            }
+        };
+        let scratch = run.shared.pool.scratch();
+        while let Some(op) = &mut self.input {
+            let Some((batch, done)) = &mut self.rest else {
+                match op.next(input, run).await? {
+                    Some(batch) => self.rest = Some((batch, 0)),
+                    None => self.input = None,
+                }
+                continue;
             };
-            let key = if on.is_empty() { row.clone() } else { run.eval_all(on, &row).await? };
-            if seen.insert(key, held)?.1 {
-                builder.push(&row)?;
+            let Some(part) = self.parts.next(batch, *done, on.iter(), run).await? else {
+                self.rest = None;
+                continue;
+            };
+            *done += part.rows.len();
+            let kept = filter.push(part.rows.zip(part.values), &run.ctx.eval).await?;
+            run.shared.pool.set_scratch(scratch);
+            if let Some(kept) = kept {
+                return Ok(Some(kept.truncate(*width)));
             }
         }
-        Ok(builder.finish())
+        Ok(filter.drain(&run.ctx.eval).await?.map(|kept| kept.truncate(*width)))
     }
 }

@@ -1,13 +1,13 @@
 //! Reading an input row by row.
 
-use sql_plan::Node;
+use sql_plan::{Expr, Node};
 use sql_values::error::SqlResult;
-use sql_values::memory::Reservation;
 
 use super::Op;
 use crate::batch::Batch;
 use crate::context::Run;
 use crate::row::Row;
+use crate::spill::Threshold;
 
 /// An input and the batch of it that is being read.
 pub(crate) struct Input {
@@ -63,19 +63,18 @@ impl Input {
         self.at += 1;
         Ok(self.batch.as_ref().and_then(|batch| batch.slice(self.at - 1, 1)))
     }
+}
 
-    /// Collects the remaining rows and charges them to `held`.
-    pub(crate) async fn collect(
-        &mut self,
-        node: &Node,
-        run: &mut Run<'_>,
-        held: &mut Reservation,
-    ) -> SqlResult<Vec<Row>> {
-        let mut rows = Vec::new();
-        while let Some(row) = self.next(node, run).await? {
-            held.grow_row(&row)?;
-            rows.push(row);
-        }
-        Ok(rows)
+/// Returns the spill threshold of an operator that streams `input` and evaluates `exprs` for its
+/// rows. Once it spills, it reads rows that its consumer may never request.
+pub(super) fn streaming_threshold(input: &Node, exprs: &[Expr], run: &Run<'_>) -> Threshold {
+    let locks = |node: &Node| match node {
+        Node::Scan(scan) => scan.lock.is_some() || scan.looks.is_some(),
+        _ => matches!(node, Node::LockRows(_) | Node::LockSources(_)),
+    };
+    let pace = run.shared.pace;
+    match pace.reads_singly(input) || pace.evaluates_singly(exprs) || input.contains(&locks) {
+        true => Threshold::Shortage,
+        false => Threshold::WorkMem,
     }
 }

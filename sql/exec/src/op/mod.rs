@@ -7,7 +7,7 @@
 //! - O1. An operator is used only with the node that it was opened for.
 //! - O2. An operator is not called again after it ends or fails.
 //! - O3. Buffered rows and batches of long values are charged to the statement's memory (see
-//!   [`sql_values::memory`]). Nothing spills to disk: a statement that exceeds its limit fails.
+//!   [`sql_values::memory`]). Operators that buffer their input spill it ([`crate::spill`]).
 //! - O4. Output order depends only on the plan and the data. Hash tables are read in insertion
 //!   order.
 
@@ -36,7 +36,6 @@ mod scan;
 mod setop;
 mod sort;
 mod table_function;
-mod top_n;
 mod user_aggregate;
 mod values;
 mod virtual_scan;

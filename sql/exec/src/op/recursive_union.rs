@@ -4,48 +4,29 @@ use std::sync::Arc;
 
 use sql_plan::node;
 use sql_values::error::SqlResult;
-use sql_values::memory::Reservation;
 use sql_values::types::SqlType;
 
 use super::Op;
-use crate::batch::{Batch, BatchBuilder};
+use crate::batch::Batch;
 use crate::context::Run;
-use crate::keys::KeyTable;
-use crate::row::Row;
-
-/// Rows and their memory reservation.
-#[derive(Default)]
-struct ReservedRows {
-    rows: Vec<Row>,
-    held: Option<Reservation>,
-}
+use crate::spill::{KeyFilter, Rule, Spool, Threshold};
 
 /// The state of a running recursive query.
 pub(crate) struct RecursiveUnion {
     op: Op,
-    /// True while the non-recursive term runs.
-    is_first: bool,
-    /// The working table.
-    last: Arc<Vec<Row>>,
-    last_held: Option<Reservation>,
+    /// The working table. `None` while the non-recursive term runs.
+    last: Option<Arc<Spool>>,
     /// The rows added by the current iteration.
-    added: ReservedRows,
-    /// All rows so far, for duplicate elimination under UNION.
-    seen: Option<(KeyTable, Reservation)>,
+    added: Option<Spool>,
+    /// The keys of all rows so far, for UNION. Every iteration probes them, so they never spill.
+    seen: Option<KeyFilter>,
     types: Vec<SqlType>,
 }
 
 impl RecursiveUnion {
     pub(super) fn open(node: &node::RecursiveUnion) -> Self {
-        RecursiveUnion {
-            op: Op::open(&node.base),
-            is_first: true,
-            last: Arc::default(),
-            last_held: None,
-            added: ReservedRows::default(),
-            seen: None,
-            types: node.base.types(),
-        }
+        let (op, types) = (Op::open(&node.base), node.base.types());
+        RecursiveUnion { op, last: None, added: None, seen: None, types }
     }
 
     pub(super) async fn next(
@@ -53,41 +34,38 @@ impl RecursiveUnion {
         node: &node::RecursiveUnion,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
-        let pool = run.shared.pool.clone();
+        let pool = run.ctx.eval.memory;
+        if node.distinct && self.seen.is_none() {
+            let (types, key) = (self.types.clone(), 0..self.types.len());
+            self.seen = Some(KeyFilter::new(Rule::DISTINCT, types, key, Threshold::Never, pool)?);
+        }
         loop {
-            let round = if self.is_first { &node.base } else { &node.step };
-            // Set on every call, because copies of this plan share the number and may be
-            // interleaved.
-            run.shared.rounds.insert(node.number, Arc::clone(&self.last));
+            let mut round = &node.base;
+            if let Some(last) = &self.last {
+                // Set on every call, because copies of this plan share the number and may be
+                // interleaved.
+                run.shared.rounds.insert(node.number, Arc::clone(last));
+                round = &node.step;
+            }
             let Some(batch) = self.op.next(round, run).await? else {
-                let ReservedRows { rows, held } = std::mem::take(&mut self.added);
-                if rows.is_empty() {
+                let Some(mut added) = self.added.take() else {
                     run.shared.rounds.remove(&node.number);
                     return Ok(None);
-                }
-                (self.last, self.last_held) = (Arc::new(rows), held);
-                self.is_first = false;
+                };
+                added.flush()?;
+                self.last = Some(Arc::new(added));
                 self.op = Op::open(&node.step);
                 continue;
             };
-            let mut builder = BatchBuilder::new(&self.types, &pool);
-            let held = self.added.held.get_or_insert_with(|| pool.reserve());
-            for row in batch.rows()? {
-                run.ctx.eval.interrupt.spend(1)?;
-                if node.distinct {
-                    let (seen, held) = self
-                        .seen
-                        .get_or_insert_with(|| (KeyTable::new(self.types.clone()), pool.reserve()));
-                    if !seen.insert(row.clone(), held)?.1 {
-                        continue;
-                    }
-                }
-                held.grow_row(&row)?;
-                builder.push(&row)?;
-                self.added.rows.push(row);
-            }
-            if let Some(batch) = builder.finish() {
-                return Ok(Some(batch));
+            let new = match &mut self.seen {
+                Some(seen) => seen.push(batch, &run.ctx.eval).await?,
+                None => Some(batch.with_types(&self.types)?),
+            };
+            if let Some(new) = new {
+                self.added
+                    .get_or_insert_with(|| Spool::new(&self.types, pool))
+                    .push(new.clone())?;
+                return Ok(Some(new));
             }
         }
     }

@@ -2,30 +2,23 @@
 
 use sql_plan::node;
 use sql_values::error::SqlResult;
-use sql_values::memory::Reservation;
 
-use super::input::Input;
-use crate::batch::{Batch, BatchBuilder};
+use super::Op;
+use super::input::streaming_threshold;
+use crate::batch::Batch;
 use crate::context::Run;
-use crate::keys::KeyTable;
-
-/// How often a row occurs in the right input, and whether it has been emitted.
-#[derive(Default)]
-struct Count {
-    right: u64,
-    given: bool,
-}
+use crate::spill::{KeyFilter, Rule};
 
 /// Reads the right input to the end, then the left.
 pub(crate) struct SetOp {
-    left: Input,
-    right: Input,
-    counts: Option<(KeyTable, Vec<Count>, Reservation)>,
+    /// `None` after its last row.
+    left: Option<Op>,
+    filter: Option<KeyFilter>,
 }
 
 impl SetOp {
     pub(super) fn open(node: &node::SetOp) -> Self {
-        SetOp { left: Input::new(&node.left), right: Input::new(&node.right), counts: None }
+        SetOp { left: Some(Op::open(&node.left)), filter: None }
     }
 
     pub(super) async fn next(
@@ -33,51 +26,29 @@ impl SetOp {
         node: &node::SetOp,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
-        let node::SetOp { left, right, except, all } = node;
-        let types = left.types();
-        if self.counts.is_none() {
-            let mut table = KeyTable::new(types.clone());
-            let mut counts: Vec<Count> = Vec::new();
-            let mut held = run.shared.pool.reserve();
-            while let Some(row) = self.right.next(right, run).await? {
-                let (number, is_new) = table.insert(row, &mut held)?;
-                if is_new {
-                    counts.push(Count::default());
+        let filter = match &mut self.filter {
+            Some(filter) => filter,
+            none => {
+                let (rule, types) =
+                    (Rule { except: node.except, all: node.all }, node.left.types());
+                let (key, threshold) = (0..types.len(), streaming_threshold(&node.left, &[], run));
+                let filter =
+                    none.insert(KeyFilter::new(rule, types, key, threshold, &run.shared.pool)?);
+                let mut right = Op::open(&node.right);
+                while let Some(batch) = right.next(&node.right, run).await? {
+                    filter.push_right(batch, &run.ctx.eval).await?;
                 }
-                counts[number].right += 1;
+                filter
             }
-            self.counts = Some((table, counts, held));
-        }
-        let mut builder = BatchBuilder::new(&types, &run.shared.pool);
-        let Some((table, counts, held)) = &mut self.counts else {
-            return Ok(None);
         };
-        while !builder.is_full() {
-            let Some(row) = self.left.next(left, run).await? else {
-                break;
-            };
-            let give = if *all {
-                // Each right row matches at most one left row.
-                match table.find(&row) {
-                    Some(number) if counts[number].right > 0 => {
-                        counts[number].right -= 1;
-                        !*except
-                    }
-                    _ => *except,
-                }
-            } else {
-                let (number, is_new) = table.insert(row.clone(), held)?;
-                if is_new {
-                    counts.push(Count::default());
-                }
-                let count = &mut counts[number];
-                let is_right = (count.right > 0) != *except;
-                is_right && !std::mem::replace(&mut count.given, true)
-            };
-            if give {
-                builder.push(&row)?;
+        while let Some(left) = &mut self.left
+            && let Some(batch) = left.next(&node.left, run).await?
+        {
+            if let Some(kept) = filter.push(batch, &run.ctx.eval).await? {
+                return Ok(Some(kept));
             }
         }
-        Ok(builder.finish())
+        self.left = None;
+        filter.drain(&run.ctx.eval).await
     }
 }

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use sql_plan::node;
 use sql_values::error::{SqlError, SqlResult};
 
-use crate::batch::{Batch, next_batch};
+use crate::batch::Batch;
 use crate::context::Run;
-use crate::row::Row;
+use crate::spill::Spool;
 
 /// A cursor over the previous iteration's rows.
 #[derive(Default)]
 pub(crate) struct WorkTableScan {
-    rows: Option<Arc<Vec<Row>>>,
-    at: usize,
+    rows: Option<Arc<Spool>>,
+    block: usize,
 }
 
 impl WorkTableScan {
@@ -31,9 +31,6 @@ impl WorkTableScan {
         }
         let rows = self.rows.as_ref();
         let rows = rows.ok_or_else(|| SqlError::internal("working table is not available"))?;
-        let mut rest = rows[self.at..].iter().cloned();
-        let batch = next_batch(&node.types, &mut rest, &run.shared.pool)?;
-        self.at += batch.as_ref().map_or(0, Batch::len);
-        Ok(batch)
+        rows.next(&mut self.block)?.map(|batch| batch.with_types(&node.types)).transpose()
     }
 }

@@ -1,6 +1,8 @@
 //! Row value encoding. Each column has a number and a type tag, so a reader can skip unknown
 //! columns without the schema.
 
+mod encoded;
+
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -10,6 +12,7 @@ use sql_values::types::{
     Array, Bound, Datum, Dimension, Form, Numeric, Range, Record, SqlType, TypeId,
 };
 
+pub(crate) use self::encoded::Encoded;
 use super::{VALUE_VERSION, corrupted};
 
 /// Maximum nesting depth of stored arrays and records.
@@ -70,7 +73,7 @@ pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
 pub fn decode_columns(bytes: &[u8], wanted: &[ColumnId]) -> SqlResult<Vec<Option<Datum>>> {
     let mut out = vec![None; wanted.len()];
     Projection::new(wanted).each(bytes, &mut |at, value| {
-        out[at] = Some(value.to_datum());
+        out[at] = Some(decode_datum(value.0)?);
         Ok(())
     })?;
     Ok(out)
@@ -81,12 +84,15 @@ pub(crate) struct Projection<'c> {
     columns: &'c [ColumnId],
     /// True if `columns` contains a duplicate.
     twice: bool,
+    /// One bit for each requested ID modulo 64, to reject most other columns without a search.
+    mask: u64,
 }
 
 impl<'c> Projection<'c> {
     pub(crate) fn new(columns: &'c [ColumnId]) -> Self {
         let is_again = |(at, column): (usize, &ColumnId)| columns[..at].contains(column);
-        Projection { columns, twice: columns.iter().enumerate().any(is_again) }
+        let mask = columns.iter().fold(0, |mask, column| mask | 1 << (column.0 % 64));
+        Projection { columns, twice: columns.iter().enumerate().any(is_again), mask }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -98,7 +104,7 @@ impl<'c> Projection<'c> {
     pub(crate) fn each<'b>(
         &self,
         bytes: &'b [u8],
-        show: &mut impl FnMut(usize, &Value<'b>) -> SqlResult<()>,
+        show: &mut impl FnMut(usize, Encoded<'b>) -> SqlResult<()>,
     ) -> SqlResult<()> {
         let mut rest = bytes;
         let version = rest.try_get_u8().map_err(|_| corrupted("a row is empty"))?;
@@ -111,23 +117,28 @@ impl<'c> Projection<'c> {
         while !rest.is_empty() && (left > 0 || self.twice) {
             let id = u16::try_from(get_varint(&mut rest)?)
                 .map_err(|_| corrupted("a row has a column number out of range"))?;
+            let start = rest;
+            match encoded::skip(rest) {
+                Some(after) => rest = after,
+                None => drop(get_datum(&mut rest, DEPTH_MAX)?),
+            }
+            if self.mask & 1 << (id % 64) == 0 {
+                continue;
+            }
             let is_it = |column: &ColumnId| column.0 == id;
             let at = match self.columns.get(likely).is_some_and(is_it) {
                 true => Some(likely),
                 false => self.columns.iter().position(is_it),
             };
-            let Some(at) = at else {
-                skip_datum(&mut rest, DEPTH_MAX)?;
-                continue;
-            };
+            let Some(at) = at else { continue };
             likely = at + 1;
             left = left.saturating_sub(1);
-            let value = get_value(&mut rest, DEPTH_MAX)?;
-            show(at, &value)?;
+            let value = Encoded(&start[..start.len() - rest.len()]);
+            show(at, value)?;
             if self.twice {
                 for (again, column) in self.columns.iter().enumerate() {
                     if again != at && is_it(column) {
-                        show(again, &value)?;
+                        show(again, value)?;
                     }
                 }
             }
@@ -171,26 +182,6 @@ pub fn decode_wanted(
 pub(crate) fn missing(table: &TableDescriptor, column: ColumnId) -> Datum {
     let column = table.position(column).map(|position| &table.columns[position]);
     column.and_then(|column| column.missing.clone()).unwrap_or(Datum::Null)
-}
-
-/// A decoded value that borrows strings from the stored row.
-pub(crate) enum Value<'b> {
-    Null,
-    Text(&'b str),
-    Bytea(&'b [u8]),
-    /// A value of any other type.
-    Datum(Datum),
-}
-
-impl Value<'_> {
-    fn to_datum(&self) -> Datum {
-        match self {
-            Value::Null => Datum::Null,
-            Value::Text(text) => Datum::Text(Arc::from(*text)),
-            Value::Bytea(bytes) => Datum::Bytea(Bytes::copy_from_slice(bytes)),
-            Value::Datum(datum) => datum.clone(),
-        }
-    }
 }
 
 /// Encodes a single datum in the row format.
@@ -389,7 +380,15 @@ fn short<E>(_: E) -> SqlError {
     corrupted("a row is cut short")
 }
 
+#[inline]
 fn get_varint(rest: &mut &[u8]) -> SqlResult<u64> {
+    let Some((value, after)) = encoded::varint(rest) else { return get_long_varint(rest) };
+    *rest = after;
+    Ok(value)
+}
+
+#[cold]
+fn get_long_varint(rest: &mut &[u8]) -> SqlResult<u64> {
     let mut out = 0u64;
     for shift in (0..64).step_by(7) {
         let byte = rest.try_get_u8().map_err(short)?;
@@ -435,15 +434,8 @@ fn get_numeric(rest: &mut &[u8]) -> SqlResult<Numeric> {
 }
 
 fn get_datum(rest: &mut &[u8], left: u8) -> SqlResult<Datum> {
-    match get_value(rest, left)? {
-        Value::Datum(datum) => Ok(datum),
-        value => Ok(value.to_datum()),
-    }
-}
-
-fn get_value<'b>(rest: &mut &'b [u8], left: u8) -> SqlResult<Value<'b>> {
-    Ok(Value::Datum(match rest.try_get_u8().map_err(short)? {
-        NULL => return Ok(Value::Null),
+    Ok(match rest.try_get_u8().map_err(short)? {
+        NULL => Datum::Null,
         FALSE => Datum::Bool(false),
         TRUE => Datum::Bool(true),
         INT2 => Datum::Int2(get_fitting(rest)?),
@@ -455,9 +447,9 @@ fn get_value<'b>(rest: &mut &'b [u8], left: u8) -> SqlResult<Value<'b>> {
         TEXT => {
             let text = std::str::from_utf8(get_bytes(rest)?)
                 .map_err(|_| corrupted("a row has text that is not UTF-8"))?;
-            return Ok(Value::Text(text));
+            Datum::text(text)
         }
-        BYTEA => return Ok(Value::Bytea(get_bytes(rest)?)),
+        BYTEA => Datum::Bytea(Bytes::copy_from_slice(get_bytes(rest)?)),
         DATE => Datum::Date(get_fitting(rest)?),
         TIME => Datum::Time(get_signed(rest)?),
         TIMESTAMP => Datum::Timestamp(get_signed(rest)?),
@@ -514,45 +506,7 @@ fn get_value<'b>(rest: &mut &'b [u8], left: u8) -> SqlResult<Value<'b>> {
             }
         }
         _ => return Err(corrupted("a row has an unknown tag")),
-    }))
-}
-
-/// Skips a datum. Common types are neither decoded nor validated.
-fn skip_datum(rest: &mut &[u8], left: u8) -> SqlResult<()> {
-    let start = *rest;
-    let fixed = match rest.try_get_u8().map_err(short)? {
-        NULL | FALSE | TRUE => 0,
-        FLOAT4 | OID => 4,
-        FLOAT8 => 8,
-        UUID => 16,
-        INT2 | INT4 | INT8 | DATE | TIME | TIMESTAMP | TIMESTAMPTZ => {
-            get_varint(rest)?;
-            0
-        }
-        INTERVAL => {
-            for _ in 0..3 {
-                get_varint(rest)?;
-            }
-            0
-        }
-        TEXT | BYTEA => {
-            get_bytes(rest)?;
-            0
-        }
-        PACKED => {
-            get_varint(rest)?;
-            get_bytes(rest)?;
-            0
-        }
-        // Arrays, records and numerics are rare enough to decode and discard.
-        _ => {
-            *rest = start;
-            get_datum(rest, left)?;
-            0
-        }
-    };
-    *rest = rest.get(fixed..).ok_or(()).map_err(short)?;
-    Ok(())
+    })
 }
 
 fn get_values(rest: &mut &[u8], left: u8) -> SqlResult<Vec<Datum>> {

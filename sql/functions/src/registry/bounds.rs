@@ -129,8 +129,8 @@ impl WindowRows for OneRow<'_> {
     fn in_frame(&self, nth: usize, _: bool) -> Option<usize> {
         (nth == 0).then_some(0)
     }
-    fn argument(&self, _: usize, argument: usize) -> &Datum {
-        self.0.get(argument).unwrap_or(&Datum::Null)
+    fn argument(&self, _: usize, argument: usize) -> Datum {
+        self.0.get(argument).cloned().unwrap_or(Datum::Null)
     }
 }
 

@@ -137,6 +137,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     reported("DateStyle", "ISO, MDY", Kind::DateStyle),
     // Ignored: deadlock detection does not wait for this timeout.
     known("deadlock_timeout", "1s", Kind::Amount(Unit::Time, 1)),
+    // Meridian-specific: operators use temporary files even for a few rows.
+    known("debug_force_spill", "off", Kind::Bool),
     // Meridian-specific: disables optimizations without changing results.
     known(
         "debug_plan_without",

@@ -27,9 +27,6 @@ pub use assignments::{Assignment, Assignments, REPLICATION_ROLE};
 pub use keepalive::Keepalive;
 pub use value::{level_name, level_named};
 
-/// Minimum statement memory regardless of `work_mem`, which can be tiny in PostgreSQL because its
-/// operators spill to disk.
-const LEAST_STATEMENT_BYTES: usize = 16 << 20;
 /// Maximum custom settings (`app.user`) per session.
 const MAX_CUSTOM: usize = 1_000;
 /// Longest value of a setting.
@@ -86,7 +83,7 @@ pub struct ParsedSettings {
     pub temporary: Option<Arc<str>>,
     /// Incremented when temporary objects are created or dropped, which can change name resolution.
     pub shadows: u64,
-    /// Bytes that a statement may hold.
+    /// Bytes that an operator may hold before it spills.
     pub work_mem: usize,
     /// How long a statement may take.
     pub statement_timeout: Option<Duration>,
@@ -331,7 +328,7 @@ impl Settings {
             search_path: self.search_path().into(),
             temporary: self.present.temporary.clone(),
             shadows: self.present.shadows,
-            work_mem: self.bytes("work_mem").max(LEAST_STATEMENT_BYTES),
+            work_mem: if self.is_on("debug_force_spill") { 0 } else { self.bytes("work_mem") },
             statement_timeout: self.time("statement_timeout"),
             lock_timeout: self.time("lock_timeout"),
             idle_in_transaction_timeout: self.time("idle_in_transaction_session_timeout"),
@@ -654,7 +651,7 @@ mod tests {
         assert_eq!(settings.get("app.user").unwrap(), "7");
         assert_eq!(state(settings.set("work_mem", Some("63kB"), false)), "22023");
         settings.set("work_mem", Some("1 MB"), false).unwrap();
-        assert_eq!(settings.present().work_mem, LEAST_STATEMENT_BYTES);
+        assert_eq!(settings.present().work_mem, 1 << 20);
         settings.set("work_mem", Some("100000"), false).unwrap();
         assert_eq!(settings.present().work_mem, 100_000 << 10);
         settings.set("statement_timeout", Some("2s"), false).unwrap();

@@ -11,9 +11,12 @@ use super::*;
 use crate::batch::BatchBuilder;
 use crate::batch::column;
 use crate::row::Row;
+use crate::tests::columns::{batch_of, samples};
 use crate::tests::support::Session;
 
-const TYPES: [SqlType; 12] = [
+const TYPES: [SqlType; 14] = [
+    SqlType::Numeric(None),
+    SqlType::Char(None),
     SqlType::Int4,
     SqlType::Bool,
     SqlType::Int8,
@@ -65,7 +68,11 @@ impl ExprGenerator {
             SqlType::Timestamp(_) => Datum::Timestamp(self.number(i64::MIN, i64::MAX)),
             SqlType::TimestampTz(_) => Datum::TimestampTz(self.number(i64::MIN, i64::MAX)),
             SqlType::Oid => Datum::Oid(self.number(0, u32::MAX.into()) as u32),
-            other => panic!("no values of {other:?}"),
+            other => {
+                let mut values = samples(other);
+                // The leading samples are the ordinary ones.
+                values.swap_remove(self.below(1 + self.below(values.len() as u64)) as usize)
+            }
         }
     }
 
@@ -90,11 +97,19 @@ impl ExprGenerator {
         }
         let any = TYPES[self.below(TYPES.len() as u64) as usize];
         if ty == SqlType::Bool {
-            match self.below(6) {
+            match self.below(8) {
                 0 => return Expr::And(some(ty)),
                 1 => return Expr::Or(some(ty)),
                 2 => return Expr::Not(Box::new(self.expr(ty, depth))),
                 3 => return Expr::IsNull(Box::new(self.expr(any, depth))),
+                4 => {
+                    let operators = registry().operators("=");
+                    let mut equals =
+                        operators.iter().filter_map(|op| registry().function_of(op).ok());
+                    let equals = equals.find(|f| f.args == [ParamType::Exact(any); 2]).unwrap();
+                    let input = Box::new(self.expr(any, depth));
+                    return Expr::InList { input, list: some(any), equals };
+                }
                 _ => {}
             }
         }
@@ -137,7 +152,7 @@ fn a_batch_is_what_its_rows_are() {
     let (mut failed, mut vectors) = (0, 0);
     for seed in 0..1_500 {
         let maker = ExprGenerator { rng: TestRng::new(seed) };
-        let rows: Vec<Row> = (0..1 + maker.below(9))
+        let rows: Vec<Row> = (0..MIN_ROWS as u64 + maker.below(6))
             .map(|_| TYPES.iter().map(|ty| maker.datum(*ty)).collect())
             .collect();
         let mut builder = BatchBuilder::new(&TYPES, &Pool::new(usize::MAX));
@@ -151,7 +166,8 @@ fn a_batch_is_what_its_rows_are() {
             (0..rows.len()).map(|row| column::read(&column, ty, row)).collect::<SqlResult<Vec<_>>>()
         });
         failed += u32::from(expected.is_err());
-        vectors += u32::from(expected.is_ok() && has_kernels(&expr));
+        vectors +=
+            u32::from(evaluator.vector(&expr, &batch, &BooleanBuffer::new_set(rows.len())).is_ok());
         // Compare as text, because NaN is not equal to itself.
         assert_eq!(
             format!("{found:?}"),
@@ -161,6 +177,50 @@ fn a_batch_is_what_its_rows_are() {
     }
     assert!((30..700).contains(&failed), "{failed} expressions failed");
     assert!(vectors > 300, "{vectors} expressions were computed by kernels");
+}
+
+#[test]
+fn every_kernel_matches_its_scalar_function() {
+    let session = Session::default();
+    let context = session.context();
+    let evaluator = Evaluator::new(&context, &[]);
+    let exact = |param: &ParamType| match param {
+        ParamType::Exact(ty) => *ty,
+        other => panic!("a kernel for {other:?}"),
+    };
+    let mut kernels = 0;
+    for function in registry().all_functions() {
+        let Some(kernel) = VectorKernel::of(function) else { continue };
+        let types: Vec<SqlType> = function.args.iter().map(exact).collect();
+        let mut calls = vec![Row::new()];
+        for values in types.iter().map(|ty| samples(*ty)) {
+            let longer = values
+                .chunks(1)
+                .flat_map(|v| calls.iter().map(move |args| [args.as_slice(), v].concat()));
+            calls = longer.collect();
+        }
+        let (ty, mut computed) = (exact(&function.result), 0);
+        for (number, args) in calls.iter().enumerate() {
+            // One argument is a column, and the others are single values.
+            let array = |at: usize| {
+                let values = [Datum::Null, args[at].clone()];
+                let values = &values[usize::from(at != number % args.len())..];
+                batch_of(types[at], values).columns()[0].clone()
+            };
+            let arrays: Vec<ArrayRef> = (0..args.len()).map(array).collect();
+            let Some(result) = kernel.apply(&arrays, ty, &BooleanBuffer::new_set(2)) else {
+                continue;
+            };
+            let found = column::read(&result, ty, result.len() - 1);
+            let expected = evaluator.apply(function, args);
+            assert_eq!(format!("{found:?}"), format!("{expected:?}"), "{function:?} of {args:?}");
+            assert!(result.is_null(0), "{function:?} of NULL");
+            computed += result.len() - result.null_count();
+        }
+        assert!(computed > 0, "{function:?} declines everything");
+        kernels += 1;
+    }
+    assert!(kernels > 150, "{kernels} kernels");
 }
 
 #[test]

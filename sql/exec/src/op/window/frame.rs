@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use arrow_buffer::BooleanBufferBuilder;
 use sql_catalog::function::{Body, EvalContext};
 use sql_plan::{Frame, FrameBound, FrameExclusion, FrameOffset, FrameUnit, SortKey};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -64,24 +65,33 @@ pub(super) struct RowPosition<'a> {
     pub(super) at: usize,
     /// The index of the row's peer group.
     pub(super) group: usize,
-    /// The first row of each group, and the number of rows.
-    pub(super) groups: &'a [usize],
+    /// The row's peers.
+    pub(super) peers: Range<usize>,
+    pub(super) groups: PeerGroups<'a>,
 }
 
-impl RowPosition<'_> {
-    /// Returns the number of rows in the partition.
-    pub(super) fn count(&self) -> usize {
-        self.groups.last().copied().unwrap_or(0)
+/// The boundaries of a partition's peer groups.
+#[derive(Clone, Copy)]
+pub(super) struct PeerGroups<'a> {
+    /// Whether each row starts a group. The partition's rows begin at `base`.
+    pub(super) starts: &'a BooleanBufferBuilder,
+    pub(super) base: usize,
+    /// The number of rows in the partition.
+    pub(super) count: usize,
+}
+
+impl PeerGroups<'_> {
+    /// Returns the end of the group that contains `row`.
+    pub(super) fn end_of(self, row: usize) -> usize {
+        (row + 1..self.count).find(|row| self.starts.get_bit(self.base + row)).unwrap_or(self.count)
     }
 
-    /// Returns a group's first row, or the row count for a group past the end.
-    fn start_of(&self, group: usize) -> usize {
-        self.groups.get(group).copied().unwrap_or(self.count())
-    }
-
-    /// The row's peers.
-    pub(super) fn peers(&self) -> Range<usize> {
-        self.start_of(self.group)..self.start_of(self.group + 1)
+    /// Advances a group's index and first row to the group `target`, and returns that row.
+    fn seek(self, group: &mut usize, row: &mut usize, target: usize) -> usize {
+        while *group < target && *row < self.count {
+            (*group, *row) = (*group + 1, self.end_of(*row));
+        }
+        *row
     }
 }
 
@@ -113,21 +123,24 @@ pub(super) async fn offsets(frame: &Frame, run: &mut Run<'_>) -> SqlResult<Offse
 pub(super) struct Frames {
     start: usize,
     end: usize,
+    /// In a GROUPS frame, the indexes of the groups that begin at `start` and `end`.
+    start_group: usize,
+    end_group: usize,
 }
 
 impl Frames {
     /// Returns the current row's frame. `value` returns a row's sort key.
-    pub(super) fn of<'v>(
+    pub(super) fn of(
         &mut self,
         frame: &Frame,
         offsets: &Offsets,
         place: &RowPosition<'_>,
         order: &[SortKey],
-        value: &dyn Fn(usize) -> &'v Datum,
+        value: &mut dyn FnMut(usize) -> SqlResult<Datum>,
         ctx: &EvalContext<'_>,
     ) -> SqlResult<Rows> {
-        let count = place.count();
-        let peers = place.peers();
+        let count = place.groups.count;
+        let peers = &place.peers;
         let [start_offset, end_offset] = offsets;
         let start = match (&frame.start, frame.unit) {
             (FrameBound::Unbounded, _) => 0,
@@ -136,13 +149,18 @@ impl Frames {
             (FrameBound::Preceding(by) | FrameBound::Following(by), FrameUnit::Range) => {
                 let back = matches!(frame.start, FrameBound::Preceding(_));
                 let search = Search::new(by, start_offset, back, false, order, ctx)?;
-                while self.start < count && search.is_before(value(self.start), value(place.at))? {
+                while self.start < count
+                    && search.is_before(&value(self.start)?, &value(place.at)?)?
+                {
                     self.start += 1;
                 }
                 self.start
             }
             (bound, FrameUnit::Rows) => moved(place.at, bound, start_offset)?.unwrap_or(0),
-            (bound, _) => place.start_of(moved(place.group, bound, start_offset)?.unwrap_or(0)),
+            (bound, _) => {
+                let first = moved(place.group, bound, start_offset)?.unwrap_or(0);
+                place.groups.seek(&mut self.start_group, &mut self.start, first)
+            }
         };
         let end = match (&frame.end, frame.unit) {
             (FrameBound::Unbounded, _) => count,
@@ -151,7 +169,7 @@ impl Frames {
             (FrameBound::Preceding(by) | FrameBound::Following(by), FrameUnit::Range) => {
                 let back = matches!(frame.end, FrameBound::Preceding(_));
                 let search = Search::new(by, end_offset, back, true, order, ctx)?;
-                while self.end < count && search.is_before(value(self.end), value(place.at))? {
+                while self.end < count && search.is_before(&value(self.end)?, &value(place.at)?)? {
                     self.end += 1;
                 }
                 self.end
@@ -159,12 +177,13 @@ impl Frames {
             (bound, FrameUnit::Rows) => {
                 moved(place.at, bound, end_offset)?.map_or(0, |last| last.saturating_add(1))
             }
-            (bound, _) => moved(place.group, bound, end_offset)?
-                .map_or(0, |last| place.start_of(last.saturating_add(1))),
+            (bound, _) => moved(place.group, bound, end_offset)?.map_or(0, |last| {
+                place.groups.seek(&mut self.end_group, &mut self.end, last.saturating_add(1))
+            }),
         };
         let start = start.min(count);
         let run = start..end.min(count).max(start);
-        Ok(Rows::new(run, frame.exclude, place.at, &peers))
+        Ok(Rows::new(run, frame.exclude, place.at, peers))
     }
 }
 

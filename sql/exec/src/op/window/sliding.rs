@@ -13,7 +13,7 @@ use sql_values::memory::{Reservation, heap_bytes};
 use sql_values::types::Datum;
 
 use super::frame::Rows;
-use crate::row::Row;
+use super::segment::{CallSlots, RowReader};
 
 /// An aggregate that follows the frames of a partition's rows.
 pub(super) struct Sliding {
@@ -31,11 +31,12 @@ impl Sliding {
         Sliding { make, loses, running: None, last: None }
     }
 
-    /// Aggregates a frame. `args` returns a row's arguments, or `None` if the row is filtered out.
-    pub(super) fn value<'a>(
+    /// Aggregates a frame.
+    pub(super) fn value(
         &mut self,
         rows: &Rows,
-        args: &dyn Fn(usize) -> Option<&'a Row>,
+        reader: &mut RowReader,
+        call: &CallSlots,
         ctx: &EvalContext<'_>,
         held: &mut Reservation,
     ) -> SqlResult<Datum> {
@@ -44,15 +45,18 @@ impl Sliding {
         {
             return Ok(value.clone());
         }
-        let before = self.held();
-        if !self.follow(rows, args, ctx)? {
+        let mut before = self.held();
+        if !self.follow(rows, reader, call, ctx)? {
             let mut anew = (self.make)();
             if self.loses {
                 anew.slide();
             }
-            for args in rows.iter().filter_map(args) {
+            for row in rows.iter() {
                 ctx.interrupt.spend(1)?;
-                anew.add(ctx, args)?;
+                if let Some(args) = reader.args(call, row)? {
+                    anew.add(ctx, args)?;
+                    held.resize(std::mem::replace(&mut before, anew.held()), anew.held())?;
+                }
             }
             self.running = Some((anew, rows.run().unwrap_or_default()));
         }
@@ -73,10 +77,11 @@ impl Sliding {
     }
 
     /// Updates the accumulator incrementally. Returns false if the frame must be recomputed.
-    fn follow<'a>(
+    fn follow(
         &mut self,
         rows: &Rows,
-        args: &dyn Fn(usize) -> Option<&'a Row>,
+        reader: &mut RowReader,
+        call: &CallSlots,
         ctx: &EvalContext<'_>,
     ) -> SqlResult<bool> {
         let (Some(run), Some((accumulator, inside))) = (rows.run(), &mut self.running) else {
@@ -88,7 +93,7 @@ impl Sliding {
         }
         for gone in inside.start..run.start {
             ctx.interrupt.spend(1)?;
-            if let Some(args) = args(gone)
+            if let Some(args) = reader.args(call, gone)?
                 && !accumulator.remove(ctx, args)?
             {
                 return Ok(false);
@@ -96,7 +101,7 @@ impl Sliding {
         }
         for new in inside.end..run.end {
             ctx.interrupt.spend(1)?;
-            if let Some(args) = args(new) {
+            if let Some(args) = reader.args(call, new)? {
                 accumulator.add(ctx, args)?;
             }
         }

@@ -1,0 +1,289 @@
+//! Vectorized equivalents of built-in functions (K1 of `eval::vector`).
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use arrow_array::cast::AsArray;
+use arrow_array::types::{Decimal128Type, Float64Type, Int32Type, Int64Type};
+use arrow_array::{Array, ArrayRef, Datum as ArrowDatum, Scalar};
+use arrow_buffer::{BooleanBuffer, ScalarBuffer};
+use arrow_ord::cmp;
+use sql_catalog::function::{Body, Function, Kernel};
+use sql_values::types::datetime::{DAY, civil_from_days};
+use sql_values::types::{Datum, Form, SqlType};
+
+use super::operands::Operands;
+use super::text;
+use crate::batch::column::{self, ColumnBuilder, Decimals};
+use crate::decimal::Decimal;
+
+/// How the operands of a binary operator are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Family {
+    /// Values of one type, whose physical order is their SQL order.
+    Physical,
+    Integer,
+    Float,
+    Numeric,
+    /// `character`, without its trailing spaces.
+    Padded,
+    /// A date and a timestamp without time zone, in either order.
+    Local,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum VectorKernel {
+    Compare(Family, Kernel),
+    Arithmetic(Family, Kernel),
+    Remainder,
+    /// A cast between integer types.
+    ToInteger,
+    /// A cast from an integer.
+    ToNumeric,
+    /// A cast from `character` to `text`.
+    Unpad,
+    Like,
+    NotLike,
+    Substring,
+    /// `extract` from a date.
+    Extract,
+}
+
+impl VectorKernel {
+    /// Returns a built-in function's kernel. PostgreSQL names the functions of operators by type
+    /// and operation. Overloaded functions are identified by OID.
+    pub(super) fn of(function: &Function) -> Option<VectorKernel> {
+        use VectorKernel as V;
+        let name = function.name;
+        let after = |prefix| Some(name.strip_prefix(prefix)?.trim_start_matches(['2', '4', '8']));
+        let between = |prefix, suffix| name.strip_prefix(prefix)?.strip_suffix(suffix);
+        let (family, operation) = match (name, function.oid) {
+            _ if !matches!(function.body, Body::Scalar(_)) => return None,
+            ("int4" | "int8", 313 | 480 | 481 | 754) => return Some(V::ToInteger),
+            ("numeric", 1740 | 1781 | 1782) => return Some(V::ToNumeric),
+            ("text", 401) => return Some(V::Unpad),
+            ("substr" | "substring", 877 | 936) => return Some(V::Substring),
+            ("extract", 6199) => return Some(V::Extract),
+            ("textlike" | "bpcharlike", _) => return Some(V::Like),
+            ("textnlike" | "bpcharnlike", _) => return Some(V::NotLike),
+            ("int2mod" | "int4mod" | "int8mod", _) => return Some(V::Remainder),
+            _ if let Some(kernel) = function.kernel.filter(|kernel| accepts(*kernel).is_some()) => {
+                return Some(V::Compare(Family::Physical, kernel));
+            }
+            _ if let Some(operation) = after("int") => (Family::Integer, operation),
+            _ if let Some(operation) = after("float") => (Family::Float, operation),
+            _ if let Some(operation) = after("numeric_") => (Family::Numeric, operation),
+            _ if let Some(operation) = after("bpchar") => (Family::Padded, operation),
+            _ => {
+                (Family::Local, between("date_", "_timestamp").or(between("timestamp_", "_date"))?)
+            }
+        };
+        Some(match operation {
+            "eq" => V::Compare(family, Kernel::Equal),
+            "ne" => V::Compare(family, Kernel::NotEqual),
+            "lt" => V::Compare(family, Kernel::Less),
+            "le" => V::Compare(family, Kernel::LessEqual),
+            "gt" => V::Compare(family, Kernel::Greater),
+            "ge" => V::Compare(family, Kernel::GreaterEqual),
+            // `real` rounds differently from `double precision`.
+            _ if name.starts_with("float4") => return None,
+            "pl" | "add" => V::Arithmetic(family, Kernel::Add),
+            "mi" | "sub" => V::Arithmetic(family, Kernel::Subtract),
+            "mul" => V::Arithmetic(family, Kernel::Multiply),
+            "div" if family != Family::Numeric => V::Arithmetic(family, Kernel::Divide),
+            _ => return None,
+        })
+    }
+
+    /// Computes results of type `ty` for the rows in `mask`. Declines with `None`, as it does
+    /// whenever the scalar function would fail.
+    pub(super) fn apply(
+        self,
+        args: &[ArrayRef],
+        ty: SqlType,
+        mask: &BooleanBuffer,
+    ) -> Option<ArrayRef> {
+        if args.iter().any(|arg| arg.len() == 1 && arg.is_null(0)) {
+            return Some(column::nulls(ty, 1));
+        }
+        let (a, b) = (args.first()?, args.last()?);
+        let rows = &Operands::new(args, mask)?;
+        match self {
+            VectorKernel::Compare(family, kernel) => compare(family, kernel, a, b, rows),
+            VectorKernel::Arithmetic(family, kernel) => match (family, kernel) {
+                (Family::Integer, Kernel::Add) => integers(a, b, ty, rows, i64::checked_add),
+                (Family::Integer, Kernel::Subtract) => integers(a, b, ty, rows, i64::checked_sub),
+                (Family::Integer, Kernel::Multiply) => integers(a, b, ty, rows, i64::checked_mul),
+                (Family::Integer, Kernel::Divide) => integers(a, b, ty, rows, i64::checked_div),
+                (Family::Numeric, Kernel::Add) => decimals(a, b, rows, Decimal::checked_add),
+                (Family::Numeric, Kernel::Subtract) => decimals(a, b, rows, Decimal::checked_sub),
+                (Family::Numeric, Kernel::Multiply) => decimals(a, b, rows, Decimal::checked_mul),
+                _ => floats(kernel, a, b, rows),
+            },
+            VectorKernel::Remainder => integers(a, b, ty, rows, i64::checked_rem),
+            VectorKernel::ToInteger => integers(a, b, ty, rows, |value, _| Some(value)),
+            VectorKernel::ToNumeric => {
+                let values = column::integers(a)?;
+                scaled(rows, 0, |row, _| Some(values[row].into()))
+            }
+            VectorKernel::Unpad => text::map(a, text::unpadded),
+            VectorKernel::Like => text::like(args, false, rows),
+            VectorKernel::NotLike => text::like(args, true, rows),
+            VectorKernel::Substring => text::substring(args),
+            VectorKernel::Extract => extract(text::single(a)?, b, rows),
+        }
+    }
+}
+
+/// Returns whether a comparison holds for a lesser, an equal and a greater left operand.
+fn accepts(kernel: Kernel) -> Option<[bool; 3]> {
+    Some(match kernel {
+        Kernel::Equal => [false, true, false],
+        Kernel::NotEqual => [true, false, true],
+        Kernel::Less => [true, false, false],
+        Kernel::LessEqual => [true, true, false],
+        Kernel::Greater => [false, false, true],
+        Kernel::GreaterEqual => [false, true, true],
+        Kernel::Add | Kernel::Subtract | Kernel::Multiply | Kernel::Divide => return None,
+    })
+}
+
+fn compare(
+    family: Family,
+    kernel: Kernel,
+    a: &ArrayRef,
+    b: &ArrayRef,
+    rows: &Operands,
+) -> Option<ArrayRef> {
+    let accepts = accepts(kernel)?;
+    let holds = |order: Ordering| Some(accepts[(order as i8 + 1) as usize]);
+    match family {
+        Family::Physical => compare_physical(kernel, a, b),
+        Family::Integer | Family::Local => {
+            let read = if family == Family::Local { local_micros } else { column::integers };
+            let (a, b) = (read(a)?, read(b)?);
+            rows.test(|i, j| holds(a[i].cmp(&b[j])))
+        }
+        Family::Float => {
+            let (a, b) = (column::floats(a)?, column::floats(b)?);
+            let nan_last = |i: usize, j: usize| a[i].is_nan().cmp(&b[j].is_nan());
+            rows.test(|i, j| holds(a[i].partial_cmp(&b[j]).unwrap_or_else(|| nan_last(i, j))))
+        }
+        Family::Numeric => {
+            let (a, b) = (Decimals::of(a)?, Decimals::of(b)?);
+            rows.test(|i, j| holds(a.get(i)?.compare(b.get(j)?)))
+        }
+        Family::Padded => {
+            let (a, b) = (a.as_string_opt::<i32>()?, b.as_string_opt::<i32>()?);
+            rows.test(|i, j| holds(text::unpadded(a.value(i)).cmp(text::unpadded(b.value(j)))))
+        }
+    }
+}
+
+fn compare_physical(kernel: Kernel, a: &ArrayRef, b: &ArrayRef) -> Option<ArrayRef> {
+    let datum = |values: &ArrayRef| -> Box<dyn ArrowDatum> {
+        let values = Arc::clone(values);
+        if values.len() == 1 { Box::new(Scalar::new(values)) } else { Box::new(values) }
+    };
+    let compare = match kernel {
+        Kernel::Equal => cmp::eq,
+        Kernel::NotEqual => cmp::neq,
+        Kernel::Less => cmp::lt,
+        Kernel::LessEqual => cmp::lt_eq,
+        Kernel::Greater => cmp::gt,
+        Kernel::GreaterEqual => cmp::gt_eq,
+        _ => return None,
+    };
+    Some(Arc::new(compare(&*datum(a), &*datum(b)).ok()?))
+}
+
+/// Reads dates or timestamps as microseconds. Finite dates stay between the infinities.
+fn local_micros(values: &ArrayRef) -> Option<ScalarBuffer<i64>> {
+    let Some(dates) = values.as_primitive_opt::<Int32Type>() else {
+        return column::integers(values);
+    };
+    let micros = |days: &i32| match *days {
+        i32::MIN => i64::MIN,
+        i32::MAX => i64::MAX,
+        days => i64::from(days).saturating_mul(DAY).clamp(i64::MIN + 1, i64::MAX - 1),
+    };
+    Some(dates.values().iter().map(micros).collect())
+}
+
+fn integers(
+    a: &ArrayRef,
+    b: &ArrayRef,
+    ty: SqlType,
+    rows: &Operands,
+    compute: impl Fn(i64, i64) -> Option<i64>,
+) -> Option<ArrayRef> {
+    let range = match ty.form() {
+        Form::Int2 => i16::MIN.into()..=i16::MAX.into(),
+        Form::Int4 => i32::MIN.into()..=i32::MAX.into(),
+        Form::Int8 => i64::MIN..=i64::MAX,
+        _ => return None,
+    };
+    let (a, b) = (column::integers(a)?, column::integers(b)?);
+    let values = rows.map::<Int64Type>(|i, j| compute(a[i], b[j]).filter(|v| range.contains(v)))?;
+    Some(column::from_integers(ty, values))
+}
+
+/// Declines infinities, NaN and underflow.
+fn floats(kernel: Kernel, a: &ArrayRef, b: &ArrayRef, rows: &Operands) -> Option<ArrayRef> {
+    let (a, b) = (column::floats(a)?, column::floats(b)?);
+    let values = rows.map::<Float64Type>(|i, j| {
+        let (a, b) = (a[i], b[j]);
+        let (value, may_be_zero) = match kernel {
+            Kernel::Add => (a + b, true),
+            Kernel::Subtract => (a - b, true),
+            Kernel::Multiply => (a * b, a == 0.0 || b == 0.0),
+            _ => (a / b, a == 0.0),
+        };
+        (value.is_finite() && (may_be_zero || value != 0.0)).then_some(value)
+    })?;
+    Some(Arc::new(values))
+}
+
+fn decimals(
+    a: &ArrayRef,
+    b: &ArrayRef,
+    rows: &Operands,
+    compute: impl Fn(Decimal, Decimal) -> Option<Decimal>,
+) -> Option<ArrayRef> {
+    let (a, b) = (Decimals::of(a)?, Decimals::of(b)?);
+    if let (Decimals::Scaled(a, a_scale), Decimals::Scaled(b, b_scale)) = (a, b) {
+        let compute = |a: i128, b: i128| {
+            compute(Decimal { value: a, scale: a_scale }, Decimal { value: b, scale: b_scale })
+        };
+        // The result's scale depends only on the operands' scales.
+        return scaled(rows, compute(0, 0)?.scale, |i, j| Some(compute(a[i], b[j])?.value));
+    }
+    let mut builder = ColumnBuilder::new(SqlType::Numeric(None));
+    for (row, is_needed) in rows.rows.iter().enumerate() {
+        let (i, j) = rows.indexes(row);
+        match is_needed {
+            true => builder.push_decimal(compute(a.get(i)?, b.get(j)?)?).ok()?,
+            false => builder.push(&Datum::Null).ok()?,
+        }
+    }
+    Some(builder.finish())
+}
+
+fn scaled(
+    rows: &Operands,
+    scale: u8,
+    compute: impl Fn(usize, usize) -> Option<i128>,
+) -> Option<ArrayRef> {
+    Some(Arc::new(rows.map::<Decimal128Type>(compute)?.with_data_type(column::decimal_type(scale))))
+}
+
+/// Extracts the year, month or day. Declines infinities and dates before the common era.
+fn extract(field: &str, dates: &ArrayRef, rows: &Operands) -> Option<ArrayRef> {
+    let field =
+        ["year", "month", "day"].iter().position(|name| name.eq_ignore_ascii_case(field))?;
+    let dates = dates.as_primitive_opt::<Int32Type>()?.values();
+    scaled(rows, 0, |_, row| {
+        let (year, month, day) = civil_from_days(dates[row].into());
+        (year > 0 && dates[row] != i32::MAX).then_some([year, month, day][field].into())
+    })
+}

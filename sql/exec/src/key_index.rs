@@ -1,0 +1,134 @@
+//! The hash table of joins, grouping and DISTINCT, which works on whole columns.
+
+use arrow_array::Array;
+use arrow_buffer::{NullBuffer, ScalarBuffer};
+use arrow_row::Rows;
+use hashbrown::HashTable;
+use sql_catalog::function::EvalContext;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::memory::{Pool, Reservation};
+use sql_values::types::SqlType;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::batch::{Batch, NONE, column};
+use crate::key_encoder::KeyEncoder;
+
+/// The keys of a batch, encoded by the [`KeyIndex`] that looks them up.
+pub(crate) enum Keys {
+    /// One column that is stored as integers, or no column.
+    Integers(ScalarBuffer<i64>, Option<NullBuffer>),
+    Rows(Rows),
+}
+
+impl Keys {
+    /// Returns a row's hash, which depends only on its key.
+    pub(crate) fn hash(&self, row: usize) -> u64 {
+        match self {
+            Keys::Integers(_, Some(nulls)) if nulls.is_null(row) => 0,
+            Keys::Integers(values, _) => mix(values[row] as u64),
+            Keys::Rows(rows) => xxh3_64(rows.row(row).data()),
+        }
+    }
+}
+
+/// Numbers distinct keys from zero, in insertion order. NULL equals NULL.
+pub(crate) struct KeyIndex {
+    /// Each key's integer value, or the hash of its encoding, and its number.
+    table: HashTable<(u64, u32)>,
+    /// The encoded keys by number, unless the keys are integers.
+    encoded: Option<(KeyEncoder, Rows)>,
+    /// The number of the integer key NULL.
+    null: u32,
+    len: usize,
+    held: Reservation,
+}
+
+impl KeyIndex {
+    pub(crate) fn new(types: &[SqlType], pool: &Pool) -> SqlResult<KeyIndex> {
+        let mut encoded = None;
+        if types.len() > 1 || !types.iter().all(|ty| column::is_integer(*ty)) {
+            let encoder = KeyEncoder::for_equality(types)?;
+            let rows = encoder.empty();
+            encoded = Some((encoder, rows));
+        }
+        Ok(KeyIndex { table: HashTable::new(), encoded, null: NONE, len: 0, held: pool.reserve() })
+    }
+
+    /// Number of keys.
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.held.bytes()
+    }
+
+    /// Encodes a batch that consists of the key columns.
+    pub(crate) fn encode(&self, keys: &Batch, ctx: &EvalContext<'_>) -> SqlResult<Keys> {
+        Ok(match (&self.encoded, keys.column(0)) {
+            (Some((encoder, _)), _) => Keys::Rows(encoder.encode(keys.columns(), ctx)?),
+            (None, Some(only)) => {
+                let values = column::integers(only);
+                let values = values.ok_or_else(|| SqlError::internal("key is not an integer"))?;
+                Keys::Integers(values, only.nulls().cloned())
+            }
+            (None, None) => Keys::Integers(vec![0; keys.len()].into(), None),
+        })
+    }
+
+    /// Returns each row's key number, or [`NONE`] if the key is absent. Adds absent keys while the
+    /// index has fewer than `capacity`.
+    pub(crate) fn number(&mut self, keys: &Keys, capacity: usize) -> SqlResult<Vec<u32>> {
+        let KeyIndex { table, encoded, null, len, held } = self;
+        let mut next = || {
+            (*len < capacity).then(|| {
+                *len += 1;
+                *len as u32 - 1
+            })
+        };
+        let numbers = match (keys, &mut *encoded) {
+            (Keys::Integers(values, nulls), None) => {
+                let number = |(row, value): (usize, &i64)| {
+                    if nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) {
+                        if *null == NONE {
+                            *null = next().unwrap_or(NONE);
+                        }
+                        return *null;
+                    }
+                    let key = *value as u64;
+                    if let Some(entry) = table.find(mix(key), |entry| entry.0 == key) {
+                        return entry.1;
+                    }
+                    let Some(number) = next() else { return NONE };
+                    table.insert_unique(mix(key), (key, number), |entry| mix(entry.0));
+                    number
+                };
+                values.iter().enumerate().map(number).collect()
+            }
+            (Keys::Rows(keys), Some((_, known))) => {
+                let number = |key: arrow_row::Row<'_>| {
+                    let hash = xxh3_64(key.data());
+                    let is_key = |at: &(u64, u32)| at.0 == hash && known.row(at.1 as usize) == key;
+                    if let Some(entry) = table.find(hash, is_key) {
+                        return entry.1;
+                    }
+                    let Some(number) = next() else { return NONE };
+                    table.insert_unique(hash, (hash, number), |entry| entry.0);
+                    known.push(key);
+                    number
+                };
+                keys.iter().map(number).collect()
+            }
+            _ => return Err(SqlError::internal("keys belong to another index")),
+        };
+        held.set(table.allocation_size() + encoded.as_ref().map_or(0, |(_, known)| known.size()))?;
+        Ok(numbers)
+    }
+}
+
+/// Hashes by folded multiplication, so that every bit of `key` affects every bit of the result.
+#[inline]
+pub(crate) fn mix(key: u64) -> u64 {
+    let product = u128::from(key ^ 0x2d35_8dcc_aa6c_78a5) * 0x9e37_79b9_7f4a_7c15;
+    (product >> 64) as u64 ^ product as u64
+}

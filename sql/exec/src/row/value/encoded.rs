@@ -1,0 +1,80 @@
+//! Reads encoded values of the common types without allocating.
+
+use super::{
+    BYTEA, DATE, FALSE, FLOAT4, FLOAT8, INT2, INT4, INT8, INTERVAL, NULL, NUMERIC, OID, PACKED,
+    TEXT, TIME, TIMESTAMP, TIMESTAMPTZ, TRUE, UUID,
+};
+use crate::decimal::Decimal;
+
+/// One datum in the row format. An accessor returns `None` for another type or for damaged bytes,
+/// which the full decoder then reports.
+#[derive(Clone, Copy)]
+pub(crate) struct Encoded<'b>(pub(crate) &'b [u8]);
+
+impl<'b> Encoded<'b> {
+    /// Reads an integer, date or time.
+    #[inline]
+    pub(crate) fn integer(self) -> Option<i64> {
+        let [INT2 | INT4 | INT8 | DATE | TIME | TIMESTAMP | TIMESTAMPTZ, rest @ ..] = self.0 else {
+            return None;
+        };
+        let (value, _) = varint(rest)?;
+        Some((value >> 1) as i64 ^ -((value & 1) as i64))
+    }
+
+    #[inline]
+    pub(crate) fn text(self) -> Option<&'b str> {
+        std::str::from_utf8(varint(self.0.strip_prefix(&[TEXT])?)?.1).ok()
+    }
+
+    #[inline]
+    pub(crate) fn bytea(self) -> Option<&'b [u8]> {
+        Some(varint(self.0.strip_prefix(&[BYTEA])?)?.1)
+    }
+
+    #[inline]
+    pub(crate) fn decimal(self) -> Option<Decimal> {
+        let [NUMERIC, sign @ (0 | 0x40), 0, w0, w1, 0, scale, 0..0x80, digits @ ..] = self.0 else {
+            return None;
+        };
+        let digits = digits.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
+        Decimal::from_digits(*sign != 0, digits, i16::from_be_bytes([*w0, *w1]), (*scale).into())
+    }
+
+    /// True if the stored bytes are also the value's encoding in a column.
+    #[inline]
+    pub(crate) fn is_flat(self) -> bool {
+        matches!(self.0, [NUMERIC | INTERVAL | UUID | PACKED, ..])
+    }
+}
+
+/// Splits off a varint of up to 63 bits.
+#[inline]
+pub(super) fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
+    let mut value = 0;
+    for (at, byte) in bytes.iter().take(9).enumerate() {
+        value |= u64::from(byte & 0x7f) << (7 * at);
+        if *byte < 0x80 {
+            return Some((value, &bytes[at + 1..]));
+        }
+    }
+    None
+}
+
+/// Returns the bytes after the first datum, if that has a common type.
+#[inline]
+pub(super) fn skip(bytes: &[u8]) -> Option<&[u8]> {
+    let (tag, rest) = bytes.split_first()?;
+    let (len, rest) = match *tag {
+        NULL | FALSE | TRUE => (0, rest),
+        FLOAT4 | OID => (4, rest),
+        FLOAT8 => (8, rest),
+        UUID => (16, rest),
+        INT2 | INT4 | INT8 | DATE | TIME | TIMESTAMP | TIMESTAMPTZ => (0, varint(rest)?.1),
+        TEXT | BYTEA => varint(rest)?,
+        PACKED => varint(varint(rest)?.1)?,
+        NUMERIC => varint(rest.get(6..)?).map(|(digits, rest)| (2 * digits, rest))?,
+        _ => return None,
+    };
+    rest.get(usize::try_from(len).ok()?..)
+}

@@ -1,0 +1,138 @@
+//! Merges sorted runs.
+
+use std::ops::Range;
+
+use arrow_row::Rows;
+use sql_catalog::function::EvalContext;
+use sql_values::error::SqlResult;
+use sql_values::memory::Reservation;
+
+use super::spool::{BLOCK_BYTES, Spool};
+use crate::batch::{Batch, MAX_ROWS, column};
+use crate::key_encoder::KeyEncoder;
+
+/// The columns that rows are sorted by.
+pub(super) struct Order {
+    pub(super) slots: Vec<usize>,
+    pub(super) encoder: KeyEncoder,
+}
+
+impl Order {
+    pub(super) fn keys(&self, batch: &Batch, ctx: &EvalContext<'_>) -> SqlResult<Rows> {
+        let columns: Vec<_> = self.slots.iter().map(|at| batch.columns()[*at].clone()).collect();
+        self.encoder.encode(&columns, ctx)
+    }
+}
+
+/// The current block of a run, and the next row in it.
+struct Cursor {
+    batch: Batch,
+    keys: Rows,
+    widths: Vec<u32>,
+    row: usize,
+    /// The run's remaining blocks.
+    rest: Range<usize>,
+    _held: Reservation,
+}
+
+impl Cursor {
+    fn open(
+        mut blocks: Range<usize>,
+        spool: &Spool,
+        order: &Order,
+        ctx: &EvalContext<'_>,
+    ) -> SqlResult<Option<Cursor>> {
+        let Some(block) = blocks.next() else { return Ok(None) };
+        let Some(batch) = spool.read(block)? else { return Ok(None) };
+        let keys = order.keys(&batch, ctx)?;
+        let mut held = ctx.memory.reserve();
+        // A larger batch has its own reservation.
+        held.grow(keys.size() + batch.data_bytes().min(BLOCK_BYTES))?;
+        Ok(Some(Cursor { widths: batch.widths(), batch, keys, row: 0, rest: blocks, _held: held }))
+    }
+}
+
+/// A stable merge: of equal rows, that of the earlier run comes first.
+pub(super) struct Merge {
+    cursors: Vec<Cursor>,
+    /// A min-heap of the cursors that have rows left.
+    heap: Vec<usize>,
+}
+
+impl Merge {
+    /// Opens runs, each given as a range of the spool's blocks.
+    pub(super) fn open(
+        runs: &[Range<usize>],
+        spool: &Spool,
+        order: &Order,
+        ctx: &EvalContext<'_>,
+    ) -> SqlResult<Merge> {
+        let mut cursors = Vec::new();
+        for run in runs {
+            cursors.extend(Cursor::open(run.clone(), spool, order, ctx)?);
+        }
+        let mut merge = Merge { heap: (0..cursors.len()).collect(), cursors };
+        (0..merge.heap.len()).rev().for_each(|at| merge.sift_down(at));
+        Ok(merge)
+    }
+
+    fn sift_down(&mut self, mut at: usize) {
+        let Merge { cursors, heap } = self;
+        let key = |run: usize| (cursors[run].keys.row(cursors[run].row), run);
+        loop {
+            let mut child = 2 * at + 1;
+            if child + 1 < heap.len() && key(heap[child + 1]) < key(heap[child]) {
+                child += 1;
+            }
+            if child >= heap.len() || key(heap[at]) < key(heap[child]) {
+                return;
+            }
+            heap.swap(at, child);
+            at = child;
+        }
+    }
+
+    /// Returns the next rows, or `None` at the end.
+    pub(super) fn next(
+        &mut self,
+        spool: &Spool,
+        order: &Order,
+        ctx: &EvalContext<'_>,
+    ) -> SqlResult<Option<Batch>> {
+        let mut sources: Vec<Batch> = Vec::new();
+        // For each run, the position of its current block in `sources`.
+        let mut source_of = vec![None; self.cursors.len()];
+        let (mut places, mut bytes) = (Vec::new(), 0);
+        while places.len() < MAX_ROWS
+            && bytes < BLOCK_BYTES
+            && let Some(&run) = self.heap.first()
+        {
+            let cursor = &mut self.cursors[run];
+            let source = *source_of[run].get_or_insert_with(|| {
+                sources.push(cursor.batch.clone());
+                sources.len() - 1
+            });
+            places.push((source, cursor.row));
+            bytes += cursor.widths[cursor.row] as usize;
+            cursor.row += 1;
+            if cursor.row == cursor.batch.len() {
+                source_of[run] = None;
+                match Cursor::open(cursor.rest.clone(), spool, order, ctx)? {
+                    Some(next) => *cursor = next,
+                    None => _ = self.heap.swap_remove(0),
+                }
+            }
+            self.sift_down(0);
+        }
+        if places.is_empty() {
+            return Ok(None);
+        }
+        let mut columns = Vec::new();
+        for (slot, ty) in spool.types().iter().enumerate() {
+            let parts: Vec<_> = sources.iter().map(|batch| batch.columns()[slot].clone()).collect();
+            columns.push(column::interleave(*ty, &parts, &places)?);
+        }
+        Batch::of_columns(places.len(), spool.types().to_vec(), columns, bytes, ctx.memory)
+            .map(Some)
+    }
+}
