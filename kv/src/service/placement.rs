@@ -145,7 +145,7 @@ impl<P: Protocol> Service<P> {
             let most = policy.lease_moves_among(hosts.len(), views.len());
             for lease in plan_leases(&hosts, views.iter().copied(), &resting, most) {
                 last.has_planned = true;
-                let rest = if lease.why == LeaseMoveReason::Levels { REST } else { RETRY };
+                let rest = if lease.why == LeaseMoveReason::Preferred { RETRY } else { REST };
                 rested.insert(lease.range, now + rest);
                 let Some(range) = directory.of(lease.range).cloned() else { continue };
                 let service = self.clone();
