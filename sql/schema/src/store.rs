@@ -649,7 +649,10 @@ impl TxnCatalog {
         old: Option<&TableDescriptor>,
         mut table: TableDescriptor,
     ) -> SqlResult<()> {
-        if table.id != ROLES {
+        if table.id == ROLES {
+            // An intent would block every login and privilege check while the transaction is open.
+            txn.withhold_until_commit(&keys::descriptor(self.database, ROLES));
+        } else {
             table.database = self.database;
         }
         codec::check_writable(old, &table, txn.version())?;

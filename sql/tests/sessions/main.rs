@@ -14,6 +14,7 @@ mod enums;
 mod indexed;
 mod jobs;
 mod locks;
+mod logins;
 mod parameters;
 mod passwords;
 mod schema;

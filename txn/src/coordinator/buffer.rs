@@ -7,6 +7,7 @@
 //! - B3. Sent writes leave the buffer with their undo entries, and the intents keep them while a
 //!   savepoint may need them. Rolling back sent writes marks their sequence numbers as ignored
 //!   everywhere, since the writes may also arrive late.
+//! - B4. Writes of a withheld key stay in the buffer, with their undo entries, until the commit.
 
 use std::collections::BTreeMap;
 
@@ -47,6 +48,8 @@ pub(crate) struct WriteBuffer {
     entries: BTreeMap<Bytes, Entry>,
     undo: Vec<(Bytes, Option<Entry>)>,
     marks: Vec<Mark>,
+    /// The few keys that a flush skips (B4).
+    withheld: Vec<Bytes>,
     next_mark: u32,
     sequence: u32,
     /// Number of the last write that may have been sent.
@@ -63,6 +66,7 @@ impl WriteBuffer {
             entries: BTreeMap::new(),
             undo: Vec::new(),
             marks: Vec::new(),
+            withheld: Vec::new(),
             next_mark: 0,
             sequence: 0,
             sent: 0,
@@ -156,6 +160,23 @@ impl WriteBuffer {
         self.marks.last().map_or(0, |mark| mark.sequence)
     }
 
+    /// Excludes a key from [`WriteBuffer::send`] and [`WriteBuffer::forget`] (B4).
+    pub(crate) fn withhold(&mut self, key: &Bytes) {
+        if !self.is_withheld(key) {
+            self.withheld.push(key.clone());
+        }
+    }
+
+    pub(crate) fn is_withheld(&self, key: &Bytes) -> bool {
+        self.withheld.contains(key)
+    }
+
+    /// Forgets all savepoints and lets every write be sent.
+    pub(crate) fn prepare_commit(&mut self) {
+        self.release_all();
+        self.withheld.clear();
+    }
+
     /// Returns the current writes and those a rollback may restore, ordered by key and sequence
     /// number, and marks them as possibly sent.
     pub(crate) fn send(&mut self) -> Vec<Put> {
@@ -167,16 +188,27 @@ impl WriteBuffer {
             sequence: entry.sequence,
         };
         let mut puts: Vec<Put> = undone.chain(&self.entries).map(put).collect();
+        puts.retain(|put| !self.is_withheld(&put.key));
         puts.sort_unstable_by(|a, b| (&a.key, a.sequence).cmp(&(&b.key, b.sequence)));
         puts
     }
 
-    /// Drops all writes, which are now intents or in flight. Keeps the savepoints.
+    /// Drops the sent writes, which are now intents or in flight. Keeps the savepoints.
     pub(crate) fn forget(&mut self) {
-        self.entries.clear();
-        self.undo.clear();
-        self.marks.iter_mut().for_each(|mark| mark.undo_len = 0);
-        self.bytes = 0;
+        let withheld = self.withheld.iter().filter_map(|key| self.entries.remove_entry(key));
+        self.entries = withheld.collect();
+        let kept: Vec<usize> =
+            (0..self.undo.len()).filter(|at| self.is_withheld(&self.undo[*at].0)).collect();
+        let new_position = |old: usize| kept.partition_point(|at| *at < old);
+        self.undo.retain(|(key, _)| self.withheld.contains(key));
+        self.marks.iter_mut().for_each(|mark| mark.undo_len = new_position(mark.undo_len));
+        let keys = self.entries.keys().chain(self.undo.iter().map(|(key, _)| key));
+        self.bytes = keys.map(Bytes::len).sum();
+        let undone = self.undo.iter_mut().filter_map(|(_, old)| old.as_mut());
+        for entry in self.entries.values_mut().chain(undone) {
+            entry.previous = entry.previous.map(new_position);
+            self.bytes += entry.size();
+        }
     }
 
     /// Buffers a write. On `TooLarge` nothing has changed.
@@ -361,6 +393,29 @@ mod tests {
         assert_eq!(buffer.rollback_to(outer), Ok(Some(SequenceRange { first: 2, last: 7 })));
         buffer.release(outer).expect("live");
         assert_eq!(buffer.kept(), 0);
+    }
+
+    #[test]
+    fn a_withheld_key_keeps_its_savepoint_states_across_a_flush() {
+        let mut buffer = WriteBuffer::new(100, 1_000);
+        buffer.withhold(&"w".into());
+        let savepoints = ["1", "2"].map(|value| {
+            let savepoint = buffer.savepoint().expect("within bounds");
+            put(&mut buffer, "a", value);
+            put(&mut buffer, "w", value);
+            savepoint
+        });
+        assert_eq!(buffer.send().iter().map(|put| put.sequence).collect::<Vec<_>>(), [1, 3]);
+        buffer.forget();
+        assert_eq!(show(&buffer), "w=2@4");
+        assert_eq!(buffer.get_until(&"w".into(), 2), Some(&Some("1".into())));
+        buffer.rollback_to(savepoints[1]).expect("live");
+        assert_eq!(show(&buffer), "w=1@2");
+        buffer.rollback_to(savepoints[0]).expect("live");
+        assert_eq!((buffer.len(), buffer.bytes()), (0, 0));
+        put(&mut buffer, "w", "3");
+        buffer.prepare_commit();
+        assert_eq!(buffer.send().len(), 1);
     }
 
     #[test]

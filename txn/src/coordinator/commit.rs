@@ -123,7 +123,7 @@ impl Txn {
             self.state.anchor_at(first, &self.sender.env);
         }
         // The writes are final (G6), so savepoints are no longer needed.
-        self.buffer.release_all();
+        self.buffer.prepare_commit();
         let mut keys = self.held_keys(true);
         keys.insert(self.state.meta.anchor.clone());
         if !self.flushed

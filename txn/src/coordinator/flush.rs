@@ -40,6 +40,12 @@ impl Txn {
         self.settle(sent)
     }
 
+    /// Exempts `key` from all flushes, so that its readers meet no intent before the commit. Meant
+    /// for a few keys whose writers exclude each other by other means. Call before writing it.
+    pub fn withhold_until_commit(&mut self, key: &Bytes) {
+        self.buffer.withhold(key);
+    }
+
     /// Returns the flush threshold of [`Txn::make_room`] in keys and bytes.
     pub fn room(&self) -> (usize, usize) {
         let config = &self.sender.config;
@@ -149,7 +155,8 @@ impl Txn {
     pub(super) fn cover_buffered(&mut self) -> Vec<Bytes> {
         let Some(first) = self.buffer.first_written().cloned() else { return Vec::new() };
         self.hold(&first);
-        let keys: Vec<Bytes> = self.buffer.iter().map(|(key, ..)| key.clone()).collect();
+        let keys = self.buffer.iter().map(|(key, ..)| key.clone());
+        let keys: Vec<Bytes> = keys.filter(|key| !self.buffer.is_withheld(key)).collect();
         self.laid.cover(&keys, &self.sender.config);
         keys
     }
