@@ -77,8 +77,10 @@ step 'another primary key' ask 'ALTER TABLE crate DROP CONSTRAINT crate_pkey, AD
 
 whole='count(*), sum(weight), sum(id::bigint * (weight + 1))'
 by_index="SELECT $whole FROM crate WHERE weight BETWEEN 0 AND 1000000"
-ask "EXPLAIN $by_index" | grep -q by_weight || fail 'the index is not used'
-table=$(ask "SELECT $whole FROM crate WHERE size = '7'") index=$(ask "$by_index")
+# The condition matches every row, so with statistics the planner would scan the table.
+use_index='SET debug_plan_without = statistics;'
+ask "$use_index EXPLAIN $by_index" | grep -q by_weight || fail 'the index is not used'
+table=$(ask "SELECT $whole FROM crate WHERE size = '7'") index=$(ask "$use_index $by_index")
 echo "$acknowledged updates acknowledged; rows, updates and a checksum: $table in the table, $index in the index"
 [ "$table" = "$index" ] && [ "${table%|*}" = "$rows|$acknowledged" ] || fail 'they differ'
 [ "$(ask 'SELECT count(*) FROM crate WHERE rack NOT IN (SELECT id FROM rack)')" = 0 ] || fail 'rows refer to nothing'

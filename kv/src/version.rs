@@ -42,6 +42,7 @@ macro_rules! gates {
 
 gates! {
     Authentication = 2, "passwords and authentication rules";
+    Statistics = 2, "stored table statistics";
 }
 
 /// The command that activates a new version, for messages.

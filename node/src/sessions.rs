@@ -38,6 +38,7 @@ impl Sessions {
     pub fn new(node: &Node, memory: Memory) -> Self {
         let engine = SqlEngine::new(node.db().clone(), node.env().clone(), memory);
         sql::session::resume_jobs(&engine);
+        engine.start_statistics();
         Sessions { engine, audit: node.audit().clone(), admission: Mutex::default() }
     }
 

@@ -20,7 +20,7 @@ use crate::coordinator::cleanup::Unresolved;
 pub use crate::coordinator::config::{Config, TxnOptions};
 use crate::coordinator::sender::Sender;
 pub use crate::coordinator::{
-    BodyError, CommitDeadline, Isolation, LockWaitObserver, Released, RowLock, Savepoint,
+    BodyError, CommitDeadline, Isolation, LockWaitObserver, ReadLog, Released, RowLock, Savepoint,
     SessionLocks, Suspended, Txn, TxnError,
 };
 use crate::coordinator::{list_locks, report_wait};

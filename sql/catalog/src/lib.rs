@@ -20,7 +20,7 @@ use descriptor::database::{Database, DatabaseId};
 use descriptor::roles::Roles;
 use descriptor::{TableDescriptor, TableId};
 pub use preload::CatalogPreload;
-use statistics::TableStatistics;
+use statistics::{StatisticsStamp, TableStatistics};
 
 /// A collation, with its descriptor if user-defined.
 pub type FoundCollation = (&'static NamedCollation, Option<Arc<TableDescriptor>>);
@@ -117,6 +117,10 @@ pub trait CatalogView: Send + Sync {
     /// Returns a stored table's statistics if they are in memory. Never waits.
     fn statistics(&self, _table: &TableDescriptor) -> Option<Arc<TableStatistics>> {
         None
+    }
+    /// Identifies the answers that [`Self::statistics`] has given so far.
+    fn statistics_used(&self) -> Vec<StatisticsStamp> {
+        Vec::new()
     }
     /// Returns the comment on a column, or on the object if `column` is zero.
     fn comment(&self, oid: u32, column: u16) -> Option<String> {

@@ -3,7 +3,7 @@
 
 use sql_values::types::{Datum, SqlType};
 
-use crate::descriptor::ColumnId;
+use crate::descriptor::{ColumnId, TableId};
 
 /// The statistics of one stored table. Each partition has its own.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -39,5 +39,45 @@ impl TableStatistics {
     /// Returns a column's statistics, unless its type has changed since they were collected.
     pub fn column(&self, id: ColumnId, ty: SqlType) -> Option<&ColumnStatistics> {
         self.columns.iter().find(|column| column.id == id && column.ty == ty)
+    }
+}
+
+/// Identifies the statistics from which a plan was built.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StatisticsStamp {
+    /// The table.
+    pub table: TableId,
+    /// Differs for each analysis of the table.
+    pub analysis: Option<u64>,
+    /// The estimated number of rows, if known.
+    pub rows: Option<u64>,
+}
+
+impl StatisticsStamp {
+    /// True if both come from the same analysis and the table has neither doubled nor halved.
+    pub fn is_close_to(&self, other: &StatisticsStamp) -> bool {
+        /// Keeps the plans of a nearly empty table from being rebuilt at every change.
+        const SLACK_ROWS: u64 = 20;
+        self.analysis == other.analysis
+            && match (self.rows, other.rows) {
+                (Some(a), Some(b)) => a.abs_diff(b) <= a.min(b).max(SLACK_ROWS),
+                (a, b) => a == b,
+            }
+    }
+}
+
+/// Counts the rows written to a table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RowChanges {
+    /// Rows inserted minus rows deleted.
+    pub growth: i64,
+    /// Rows inserted, updated or deleted.
+    pub modified: u64,
+}
+
+impl std::ops::AddAssign for RowChanges {
+    fn add_assign(&mut self, other: RowChanges) {
+        self.growth = self.growth.saturating_add(other.growth);
+        self.modified = self.modified.saturating_add(other.modified);
     }
 }

@@ -81,7 +81,9 @@ pub(crate) async fn clear_table(
             .begin_change_at(&mut open.txn, changer.cx.schema_locks, table.id, Level::Writes)
             .await?;
     }
-    clear(changer, row::table_span(table.place())).await
+    clear(changer, row::table_span(table.place())).await?;
+    let open = &mut *changer.cx.open;
+    Box::pin(open.catalog.statistics.truncate(&mut open.txn, table)).await
 }
 
 /// Reads a batch of rows and returns the resume key.

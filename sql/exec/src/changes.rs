@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sql_catalog::descriptor::trigger::{Event, TriggerDescriptor};
 use sql_catalog::descriptor::{ColumnId, Deferral, TableDescriptor, TableId};
+use sql_catalog::statistics::RowChanges;
 use sql_plan::TransitionLayout;
 use sql_values::error::SqlResult;
 use sql_values::memory::{Pool, Reservation, row_bytes};
@@ -133,13 +134,20 @@ struct Inner {
     held: Reservation,
     calls: TriggerQueue,
     calls_held: Reservation,
+    counts: BTreeMap<TableId, RowChanges>,
 }
 
 impl ChangeLog {
     /// Creates an empty log whose memory is charged to `pool`.
     pub fn new(pool: &Pool) -> Self {
         let (changes, calls) = (BTreeMap::new(), TriggerQueue::default());
-        let inner = Inner { changes, held: pool.reserve(), calls, calls_held: pool.reserve() };
+        let inner = Inner {
+            changes,
+            held: pool.reserve(),
+            calls,
+            calls_held: pool.reserve(),
+            counts: BTreeMap::new(),
+        };
         ChangeLog { inner: Mutex::new(inner), is_replica: false }
     }
 
@@ -163,6 +171,16 @@ impl ChangeLog {
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts written rows for the table's statistics. `growth` is the change in its row count.
+    pub(crate) fn count(&self, table: TableId, modified: u64, growth: i64) {
+        *self.inner().counts.entry(table).or_default() += RowChanges { growth, modified };
+    }
+
+    /// Takes the counts of written rows.
+    pub fn take_counts(&self) -> BTreeMap<TableId, RowChanges> {
+        std::mem::take(&mut self.inner().counts)
     }
 
     /// Marks an event as started on a table. Returns false if it was already started.
@@ -213,7 +231,7 @@ impl ChangeLog {
 
     /// Returns the key changes, grouped by constraint, and the queued trigger calls.
     pub fn into_parts(self) -> (impl Iterator<Item = ConstraintChanges>, TriggerQueue) {
-        let Inner { changes, held, mut calls, calls_held } =
+        let Inner { changes, held, mut calls, calls_held, .. } =
             self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
         calls.held = (calls_held.bytes() > 0).then_some(calls_held);
         let held = Arc::new(held);

@@ -22,6 +22,7 @@ use crate::changes::{ChangeLog, TriggerCall};
 use crate::lookup_cache::{LookupCache, RowIndex, ValueSet};
 use crate::materialized::Materialized;
 use crate::pending::{BufferedWrites, Pending};
+use crate::profile::{Measurement, Profile};
 use crate::result_cache::SubqueryResult;
 use crate::row::Row;
 use crate::spill::Spool;
@@ -255,6 +256,8 @@ pub(crate) struct Shared {
     pub(crate) pending: Pending,
     /// Number of updates and deletes skipped because the statement had already written the row.
     pub(crate) repeated_writes: u64,
+    /// Set for EXPLAIN ANALYZE.
+    pub(crate) profile: Option<Box<Profile>>,
     /// Memory reserved for the fields above.
     pub(crate) held: Reservation,
 }
@@ -277,6 +280,7 @@ impl Shared {
             pace: BatchPolicy::BATCHES,
             writes: true,
             repeated_writes: 0,
+            profile: None,
             pending: Pending::new(&pool),
             held,
             pool,
@@ -300,6 +304,26 @@ pub(crate) struct Run<'a> {
 const STEP: u32 = 16;
 
 impl Run<'_> {
+    /// Starts measuring a call of a node, if the execution has a profile.
+    #[inline]
+    pub(crate) fn begin_measuring(&mut self) -> Option<Box<Measurement>> {
+        Some(self.shared.profile.as_ref()?.begin(self.txn, &self.shared.pool))
+    }
+
+    /// Records a call that started `loops` executions of `node` and returned `rows` rows.
+    #[inline]
+    pub(crate) fn end_measuring(
+        &mut self,
+        measurement: Option<Box<Measurement>>,
+        node: &Node,
+        loops: usize,
+        rows: usize,
+    ) {
+        if let (Some(measurement), Some(profile)) = (measurement, &mut self.shared.profile) {
+            profile.end(*measurement, node, (loops, rows), self.txn, &self.shared.pool);
+        }
+    }
+
     /// Checks for cancellation and periodically yields to other tasks. Called between units of
     /// work.
     pub(crate) async fn step(&mut self) -> SqlResult<()> {

@@ -61,14 +61,16 @@ pub(crate) async fn rows(root: &Node, run: &mut Run<'_>) -> SqlResult<(Vec<Row>,
     let Ok(input) = input_of(root) else {
         return Ok((chain(root, run).await?.into_iter().collect(), None));
     };
+    let measurement = run.begin_measuring();
     let mut written = WriteResult::new(run);
     run.begin_write(root).await?;
     if let Some(row) = chain(input, run).await? {
         written.write_all(root, vec![row], run).await.map_err(|(_, error)| error)?;
     }
     run.end_write(root).await?;
-    let affected = written.affected;
-    Ok((written.returned().collect(), Some(affected)))
+    let rows: Vec<Row> = written.returned().collect();
+    run.end_measuring(measurement, root, 1, rows.len());
+    Ok((rows, Some(written.affected)))
 }
 
 /// Runs a direct write plan once per parameter list, as a single statement. Returns the number of
@@ -122,40 +124,36 @@ pub(crate) async fn write_each(
 pub(crate) async fn chain(node: &Node, run: &mut Run<'_>) -> SqlResult<Option<Row>> {
     let mut steps = Vec::new();
     let mut source = node;
-    loop {
-        match source {
+    let mut measurement = run.begin_measuring();
+    let mut row = loop {
+        let input = match source {
             Node::Filter(node::Filter { input, .. })
-            | Node::Project(node::Project { input, .. }) => {
-                steps.push(source);
-                source = input;
-            }
+            | Node::Project(node::Project { input, .. }) => &**input,
             Node::Append(append) => match read::inputs(append, run).await?.as_slice() {
-                [at] => source = &append.inputs[*at],
-                [] => return Ok(None),
+                [at] => &append.inputs[*at],
+                [] => break None,
                 _ => return Err(SqlError::internal("a chain over several tables")),
             },
-            _ => break,
-        }
-    }
-    let mut row = match source {
-        Node::Values(node::Values { rows, .. }) => match rows.as_slice() {
-            [exprs] => run.eval_all(exprs, &[]).await?,
-            _ => return Err(SqlError::internal("a chain over several rows")),
-        },
-        Node::Scan(scan) => match point_row(scan, run).await? {
-            Some(row) => row,
-            None => return Ok(None),
-        },
-        _ => return Err(SqlError::internal("a chain over many rows")),
+            Node::Values(node::Values { rows, .. }) => match rows.as_slice() {
+                [exprs] => break Some(run.eval_all(exprs, &[]).await?),
+                _ => return Err(SqlError::internal("a chain over several rows")),
+            },
+            Node::Scan(scan) => break point_row(scan, run).await?,
+            _ => return Err(SqlError::internal("a chain over many rows")),
+        };
+        steps.push((source, measurement));
+        (source, measurement) = (input, run.begin_measuring());
     };
-    for step in steps.into_iter().rev() {
-        match step {
-            Node::Filter(node::Filter { predicate, .. }) if !run.holds(predicate, &row).await? => {
-                return Ok(None);
+    run.end_measuring(measurement, source, 1, row.is_some().into());
+    for (step, measurement) in steps.into_iter().rev() {
+        row = match (step, row) {
+            (Node::Filter(filter), Some(row)) => {
+                run.holds(&filter.predicate, &row).await?.then_some(row)
             }
-            Node::Project(node::Project { exprs, .. }) => row = run.eval_all(exprs, &row).await?,
-            _ => {}
-        }
+            (Node::Project(project), Some(row)) => Some(run.eval_all(&project.exprs, &row).await?),
+            (_, row) => row,
+        };
+        run.end_measuring(measurement, step, 1, row.is_some().into());
     }
-    Ok(Some(row))
+    Ok(row)
 }

@@ -49,6 +49,8 @@ mod result_cache;
 
 mod batch_policy;
 
+pub mod profile;
+
 pub mod changes;
 mod context;
 mod eval;
@@ -107,6 +109,25 @@ pub async fn run(
         }
         let_leave(txn, sink).await?;
     }
+}
+
+/// Runs a statement to completion for EXPLAIN ANALYZE, and discards its rows.
+pub async fn run_profiled(
+    plan: &Plan,
+    txn: &mut Txn,
+    ctx: &ExecContext<'_>,
+    profile: &mut profile::Profile,
+) -> SqlResult<u64> {
+    let mut execution = Execution::new(plan, ctx.eval.memory);
+    execution.shared.profile = Some(Box::new(std::mem::take(profile)));
+    let mut result = Ok(());
+    while result.is_ok() && !execution.is_done() {
+        result = execution.next(plan, txn, ctx).await.map(drop);
+    }
+    // An error may have left a measurement open.
+    txn.replace_read_log(None);
+    *profile = *execution.shared.profile.take().unwrap_or_default();
+    result.map(|()| execution.affected())
 }
 
 /// Flushes the sink if it is full. Resolves read uncertainty before the first flush, because the
@@ -366,6 +387,9 @@ async fn run_ctes(plan: &Plan, run: &mut Run<'_>) -> SqlResult<()> {
             && !node.contains(&Node::is_modification);
         if is_lazy {
             let node = Box::new(sql_values::stack::grow_stack(|| node.clone()));
+            if let Some(profile) = &mut run.shared.profile {
+                profile.note_copy(&node, &plan.ctes[index]);
+            }
             let op = Some(open_subplan(&node));
             run.shared.lazy_ctes.insert(index, context::LazyCte { node, op });
         } else {

@@ -51,6 +51,7 @@ mod ddl;
 
 mod control;
 mod copy;
+mod explain;
 mod portal;
 
 mod definition;
@@ -139,9 +140,7 @@ fn statement(
         }
         "explain" => {
             cursor.index = 1;
-            let (analyze, verbose) = utility::explain(&mut cursor)?;
-            let query = Box::new(query::parse(source, cursor.rest(), end)?);
-            Ok(Statement::Explain { analyze, verbose, query })
+            explain::parse(&mut cursor)
         }
         "create" | "alter" | "drop" | "truncate" | "refresh" | "comment" | "do" | "grant"
         | "revoke" | "reassign" | "pause" | "resume" | "cancel" => {

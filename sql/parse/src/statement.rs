@@ -61,14 +61,12 @@ pub struct Name {
 pub enum Statement {
     /// SELECT, VALUES, TABLE, INSERT, UPDATE, DELETE: goes to the binder.
     Query(Box<Query>),
-    /// EXPLAIN of a query.
+    /// EXPLAIN.
     Explain {
-        /// ANALYZE.
-        analyze: bool,
-        /// VERBOSE.
-        verbose: bool,
-        /// The query.
-        query: Box<Query>,
+        /// What to show.
+        options: ExplainOptions,
+        /// A query or EXECUTE.
+        statement: Box<Statement>,
     },
     /// COPY.
     Copy(Copy),
@@ -247,4 +245,34 @@ pub enum FetchDirection {
     Absolute(i64),
     /// The single row at this offset from the current row.
     RelativeRow(i64),
+}
+
+/// The options of EXPLAIN, with their defaults applied.
+#[derive(Clone, Copy, Debug)]
+pub struct ExplainOptions {
+    /// Run the statement and show what it did.
+    pub analyze: bool,
+    /// Show output columns and schemas.
+    pub verbose: bool,
+    /// Show estimates.
+    pub costs: bool,
+    /// With `analyze`, measure the time of each node.
+    pub timing: bool,
+    /// Show the planning and execution times.
+    pub summary: bool,
+    /// With `analyze`, show the reads of each node.
+    pub buffers: bool,
+    /// The layout.
+    pub format: ExplainFormat,
+}
+
+/// The layouts of EXPLAIN.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExplainFormat {
+    /// PostgreSQL's text layout.
+    Text,
+    /// PostgreSQL's JSON layout.
+    Json,
+    /// One line per operator, with numbered slots.
+    Legacy,
 }

@@ -28,7 +28,7 @@ const FEATURES: [(&str, &str); 7] = [
     ("… xmlelement|xmlexists|xmlforest|xmlparse|xmlpi|xmlroot|xmlserialize|xmltable (", "XML"),
     ("create … table … of", "a table of a type"),
     ("alter table … of", "a table of a type"),
-    ("explain … create|declare|execute|refresh", "EXPLAIN of anything but a query"),
+    ("explain … create|declare|refresh", "EXPLAIN of anything but a query"),
     ("… tablesample … repeatable ( _ +|-|*|/|::|(", "an expression in REPEATABLE"),
     ("create … rule … do", "CREATE RULE"),
     ("alter type … attribute … , add|alter|drop attribute", "ALTER TYPE with several actions"),

@@ -1,5 +1,5 @@
-//! EXPLAIN output: one indented line per operator ([`super::node`]). Input slots print as `#n`,
-//! outer slots as `^level#n`.
+//! EXPLAIN's legacy layout: one indented line per operator ([`super::node`]). Input slots print as
+//! `#n`, outer slots as `^level#n`.
 
 use sql_catalog::function::Registry;
 use sql_values::stack::grow_stack;

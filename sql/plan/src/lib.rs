@@ -33,6 +33,7 @@ use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
 use sql_catalog::function::Body;
+use sql_catalog::statistics::StatisticsStamp;
 use sql_values::types::SqlType;
 
 pub use domain::DomainConstraints;
@@ -68,6 +69,8 @@ pub struct Plan {
     pub looks_up: CatalogPreload,
     /// Forces batch execution, even for a single-row plan.
     pub in_batches: bool,
+    /// The statistics that the planner consulted. A cached plan is rebuilt when they change.
+    pub statistics: Vec<StatisticsStamp>,
 }
 
 /// Grows the stack, because the trees are as deep as the statement's nesting.
@@ -115,6 +118,7 @@ impl Plan {
             writes: false,
             looks_up,
             in_batches: false,
+            statistics: Vec::new(),
         }
     }
 }

@@ -23,14 +23,15 @@
 //! | `t` + schema oid | heartbeat of a temporary schema's session |
 //! | `l` + table id + holder | schema lease; the holder is random per node incarnation |
 //! | `y` + a random number | a transaction waits for a schema lock or a lease (`deadlock`) |
+//! | `w` + table id + 1 or 2 | row count or column distributions (`statistics`) |
 //! | `f` + name | database |
 //! | `p` + database id + holder | a node has sessions in a database |
-//! | `e` + database id + kind + … | `d`, `n`, `s`, `o`, `u`, `v`, `c` outside the first database |
+//! | `e` + database id + kind + … | `d`, `n`, `s`, `o`, `u`, `v`, `c`, `w` of other databases |
 //!
 //! IDs are big-endian, so scans return them in order.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
 use sql_catalog::function::AdvisoryKey;
@@ -356,6 +357,16 @@ pub(crate) fn used_in(key: &[u8]) -> Option<(TableId, ColumnId)> {
     let table = rest_of(key)?.get(4..8)?.try_into().ok()?;
     let column = rest_of(key)?.get(8..)?.try_into().ok()?;
     Some((TableId(u32::from_be_bytes(table)), ColumnId(u16::from_be_bytes(column))))
+}
+
+/// Returns the key of a table's row count.
+pub(crate) fn table_statistics(table: QualifiedTableId) -> Bytes {
+    own(table.database, b'w', &[&table.id.0.to_be_bytes(), &[1]])
+}
+
+/// Returns the key of a table's column distributions.
+pub(crate) fn column_statistics(table: QualifiedTableId) -> Bytes {
+    own(table.database, b'w', &[&table.id.0.to_be_bytes(), &[2]])
 }
 
 /// Returns a comment's key.

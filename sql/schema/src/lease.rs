@@ -57,6 +57,7 @@ use crate::keys;
 use crate::lease_state::{Held, Lease, LeaseRecord, Taken, epoch_of};
 use crate::level::Level;
 use crate::schema_lock_state::{HeldLock, closed_by, held_schema_locks};
+use crate::statistics::Statistics;
 
 /// Lease duration, which bounds a change's wait for a dead or partitioned node.
 const DURATION: Duration = Duration::from_secs(10);
@@ -107,6 +108,7 @@ pub struct Leases {
     state: Mutex<State>,
     /// Cache of decoded descriptors.
     pub(crate) decoded: DescriptorCache,
+    statistics: Arc<Statistics>,
 }
 
 impl Leases {
@@ -114,11 +116,17 @@ impl Leases {
     pub fn new(db: Db, env: Env, sweep: Sweep) -> Arc<Self> {
         let holder = env.rng.next_u64();
         let (state, decoded) = (Mutex::default(), DescriptorCache::default());
-        Arc::new(Leases { db, env, holder, ids: Ids::default(), sweep, state, decoded })
+        let statistics = Arc::new(Statistics::new(db.clone(), env.clone()));
+        Arc::new(Leases { db, env, holder, ids: Ids::default(), sweep, state, decoded, statistics })
     }
 
     pub(crate) fn db(&self) -> &Db {
         &self.db
+    }
+
+    /// Returns the node's table statistics.
+    pub fn statistics(&self) -> &Arc<Statistics> {
+        &self.statistics
     }
 
     /// Returns the node's ID allocator.
@@ -218,6 +226,8 @@ impl Leases {
         if !self.state().busy.insert(table.id) {
             return;
         }
+        // This read usually ends before the lease's write, so even the first plan has statistics.
+        self.statistics.prefetch(table);
         let leases = self.clone();
         let task = async move {
             leases.take_or_renew(table, claim).await;

@@ -48,6 +48,7 @@ mod ids;
 pub mod level;
 pub mod links;
 pub mod sequence;
+pub mod statistics;
 
 mod lease_state;
 mod schema_lock_state;

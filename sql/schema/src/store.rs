@@ -38,6 +38,7 @@ use crate::lease_state::Lease;
 use crate::level::Level;
 use crate::presence::Presence;
 use crate::schema_lock::{self, SchemaLockGuard};
+use crate::statistics::TxnStatistics;
 use crate::{MAX_TABLES, codec, databases, keys, links, pending_drops};
 use acquire::decoded;
 use browse::Loaded;
@@ -143,6 +144,8 @@ impl SchemaLocks {
 
 /// The catalog state of one transaction attempt.
 pub struct TxnCatalog {
+    /// Table statistics, including the effects of this transaction.
+    pub statistics: TxnStatistics,
     leases: Arc<Leases>,
     database: DatabaseId,
     /// `None` in the first database.
@@ -194,6 +197,7 @@ impl TxnCatalog {
     pub(crate) fn new(leases: Arc<Leases>, database: DatabaseId) -> Self {
         TxnCatalog {
             holder: Holder::new(leases.clone()),
+            statistics: TxnStatistics::new(leases.statistics().clone(), database),
             leases,
             database,
             presence: None,
@@ -244,6 +248,7 @@ impl TxnCatalog {
     pub fn fork(&self) -> TxnCatalog {
         TxnCatalog {
             leases: self.leases.clone(),
+            statistics: self.statistics.clone(),
             database: self.database,
             presence: self.presence.clone(),
             databases: None,
@@ -275,6 +280,7 @@ impl TxnCatalog {
 
     /// Merges a fork back, so that the commit depends on its descriptors too (C1).
     pub fn join(&mut self, mut other: TxnCatalog) {
+        std::mem::swap(&mut self.statistics, &mut other.statistics);
         for (id, used) in std::mem::take(&mut other.used) {
             let protection =
                 |used: &Used| (used.leases().count(), !used.is_browsed, used.is_in_use);
@@ -709,6 +715,7 @@ impl TxnCatalog {
             txn.delete(keys::build(table.id, index.id)).or_sql()?;
         }
         links::write(txn, Some(table), None)?;
+        self.statistics.drop_table(txn, table)?;
         txn.delete(keys::descriptor(self.database, table.id)).or_sql()?;
         match table.sequence() {
             Some(_) => txn.delete(keys::state(self.database, table.id)).or_sql()?,
@@ -834,6 +841,7 @@ impl TxnCatalog {
         let pending_drops = std::mem::take(&mut self.pending_drops);
         let Some(at) = committed else { return };
         self.leases.relied_on_at(at);
+        self.statistics.committed(at);
         for prefix in pending_drops {
             pending_drops::clear(&self.leases, prefix);
         }

@@ -13,6 +13,7 @@ use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
 use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId, collation_name};
+use sql_catalog::statistics::{StatisticsStamp, TableStatistics};
 use sql_catalog::{CatalogView, system};
 use sql_functions as func;
 use sql_parse::{CurrentNames, Name};
@@ -48,6 +49,9 @@ pub struct Identity<'a> {
 /// Tables by schema and name.
 type ByName<'a> = BTreeMap<(&'a str, &'a str), &'a Arc<TableDescriptor>>;
 
+/// The statistics given to the planner, which must not change while it plans a statement.
+type UsedStatistics = BTreeMap<TableId, (StatisticsStamp, Option<Arc<TableStatistics>>)>;
+
 /// A borrowed view of the catalog for one statement.
 pub struct StatementCatalog<'a> {
     catalog: &'a TxnCatalog,
@@ -63,6 +67,7 @@ pub struct StatementCatalog<'a> {
     missing: Mutex<BTreeSet<Missing>>,
     /// A name was found in another schema than the first.
     is_shadowable: AtomicBool,
+    statistics: Mutex<UsedStatistics>,
 }
 
 impl<'a> StatementCatalog<'a> {
@@ -83,6 +88,7 @@ impl<'a> StatementCatalog<'a> {
             absent,
             missing,
             is_shadowable,
+            statistics: Mutex::default(),
         }
     }
 
@@ -390,6 +396,19 @@ impl CatalogView for StatementCatalog<'_> {
             self.miss(Missing::Whole);
         }
         Ok(found)
+    }
+
+    fn statistics(&self, table: &TableDescriptor) -> Option<Arc<TableStatistics>> {
+        if !crate::statistics::has_rows(table) {
+            return None;
+        }
+        let mut used = self.statistics.lock().unwrap_or_else(PoisonError::into_inner);
+        used.entry(table.id).or_insert_with(|| self.catalog.statistics.of(table)).1.clone()
+    }
+
+    fn statistics_used(&self) -> Vec<StatisticsStamp> {
+        let used = self.statistics.lock().unwrap_or_else(PoisonError::into_inner);
+        used.values().map(|(stamp, _)| *stamp).collect()
     }
 
     fn comment(&self, oid: u32, column: u16) -> Option<String> {

@@ -28,6 +28,7 @@ mod copy_lines;
 mod copy_out;
 mod cursor;
 mod defaults;
+mod explain;
 mod extended;
 mod job;
 mod notify;

@@ -23,7 +23,7 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
 
-use super::reply::{text_column, unknown_cursor, unknown_statement};
+use super::reply::{unknown_cursor, unknown_statement};
 use super::retry::Attempts;
 use super::row_buffer::{KEPT_BYTES_MAX, RowBuffer, Scroll};
 use super::{ResultSink, Session, as_of, control};
@@ -221,6 +221,7 @@ pub(super) async fn plan_of(
 ) -> SqlResult<Arc<Plan>> {
     if let Some(plan) = prepared.plan(cx.session.settings.present())
         && cx.is_current(&plan).await?
+        && cx.open.catalog.statistics.are_current(&plan.statistics)
         && cx.resolves_alike(&plan).await?
     {
         return Ok(plan);
@@ -268,7 +269,9 @@ impl Session {
                 let plan = self.plan_ahead(inner, &query.text, &types).await?;
                 (plan.parameters.clone(), None)
             }
-            Statement::Explain { query, .. } => {
+            Statement::Explain { statement: inner, .. }
+                if let Statement::Query(query) = &**inner =>
+            {
                 let plan = self.plan_ahead(query, text, &types).await?;
                 (plan.parameters.clone(), columns_of_control(statement))
             }
@@ -592,7 +595,7 @@ pub(super) fn gives_rows(query: &Query, columns: &[OutputColumn]) -> bool {
 pub(super) fn columns_of_control(statement: &Statement) -> Option<Vec<OutputColumn>> {
     match statement {
         Statement::Control(control) => control::columns(control),
-        Statement::Explain { .. } => Some(vec![text_column("QUERY PLAN")]),
+        Statement::Explain { options, .. } => Some(vec![sql_statement::explain::column(options)]),
         _ => None,
     }
 }

@@ -10,13 +10,11 @@ use sql_statement::context::authority::SessionIdentity;
 use sql_statement::context::transaction::{OpenTxn, State};
 use sql_statement::context::{SessionContext, StatementContext};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::SqlType;
 
 use super::cursor::plpgsql;
 use super::portal::{self, check_same, current_of, gives_rows, listing};
-use super::reply::text_rows;
 use super::retry::{Attempts, CHANGE_LOCK_TIMEOUT};
-use super::{Mode, Session, Step, as_of, audit, control};
+use super::{Mode, Session, Step, as_of, audit, control, explain};
 
 impl Session {
     /// Runs a statement.
@@ -251,10 +249,9 @@ impl Session {
                     _ => return Err(SqlError::unsupported("EXECUTE of this statement")),
                 }
             }
-            Statement::Explain { analyze, query, .. } => {
-                let explain = self.explain(query, &parsed.text, mode.types, *analyze);
-                let lines = Box::pin(explain).await?;
-                text_rows(sink, "QUERY PLAN", &lines)?;
+            Statement::Explain { options, statement } => {
+                Box::pin(explain::run(self, options, (statement, &parsed.text), mode, sink))
+                    .await?;
                 "EXPLAIN".into()
             }
             Statement::Copy(copy) => {
@@ -377,22 +374,6 @@ impl Session {
         }
         plpgsql::publish_cursors(self)
     }
-
-    async fn explain(
-        &mut self,
-        query: &Query,
-        text: &str,
-        types: &[SqlType],
-        analyze: bool,
-    ) -> SqlResult<Vec<String>> {
-        if analyze {
-            return Err(SqlError::unsupported("EXPLAIN ANALYZE"));
-        }
-        let mut cx = self.statement_context()?;
-        let plan = cx.plan(query, text, types).await?;
-        cx.check_needs(&plan).await?;
-        Ok(sql_plan::explain::explain(&plan, sql_functions::registry()))
-    }
 }
 
 /// True for DDL. DO is dispatched like DDL, but only runs queries.
@@ -405,6 +386,8 @@ fn streams_rows(statement: &Statement) -> bool {
     match statement {
         Statement::Query(_) | Statement::Execute { .. } | Statement::DeclareCursor(_) => true,
         Statement::Copy(copy) => !copy.from,
+        // It must read as the statement itself would.
+        Statement::Explain { options, .. } => options.analyze,
         _ => false,
     }
 }

@@ -16,7 +16,7 @@ use sql_schema::databases;
 use sql_schema::lease::Leases;
 use sql_schema::presence::{Presence, Presences};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::interrupt::Scheduler;
+use sql_values::interrupt::{Interrupt, Scheduler};
 use sql_values::memory::Memory;
 use sql_values::types::{DateOrder, SqlType};
 use txn::Env;
@@ -207,6 +207,12 @@ impl SqlEngine {
             sequence_queues: Arc::default(),
         };
         Arc::new(SqlEngine { started: engine.now(), ..engine })
+    }
+
+    /// Lets the node load and refresh table statistics in the background.
+    pub fn start_statistics(&self) {
+        let interrupt = Interrupt::new(InterruptEnv(self.env.clone()));
+        self.leases.statistics().start(self.memory.clone(), interrupt);
     }
 
     /// Returns a handle for the named database, which blocks DROP DATABASE without FORCE. Fails

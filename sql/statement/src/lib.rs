@@ -8,6 +8,7 @@
 
 mod cursors;
 pub mod dry_run;
+pub mod explain;
 pub mod notify;
 mod parse_cache;
 mod sequence_queue;

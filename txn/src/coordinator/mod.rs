@@ -58,6 +58,7 @@ mod isolation;
 mod parallel_commit;
 mod pipeline;
 mod read;
+mod read_log;
 mod refresh;
 mod row_lock;
 mod running;
@@ -85,6 +86,7 @@ pub use error::{BodyError, TxnError};
 pub use flush::Suspended;
 pub use isolation::Isolation;
 use read::SpanPage;
+pub use read_log::ReadLog;
 pub use row_lock::RowLock;
 pub use session::SessionLocks;
 pub(crate) use session::shown as list_locks;
@@ -150,6 +152,7 @@ pub struct Txn {
     /// Locks are replicated.
     replicates: bool,
     certainty: Certainty,
+    read_log: Option<Box<ReadLog>>,
     /// The last error failed only the current statement.
     survives: bool,
     /// Locks are being released.
@@ -211,6 +214,7 @@ impl Txn {
             relies: false,
             replicates: false,
             certainty: Certainty::default(),
+            read_log: None,
             survives: false,
             releasing: None,
             erased: Vec::new(),

@@ -27,6 +27,7 @@ use kv::range::descriptor::RangeDescriptor;
 use super::Txn;
 use super::error::TxnError;
 use super::heartbeat::{Heartbeater, aborted_error};
+use super::read_log::ReadLog;
 use super::row_lock::RowLock;
 use super::sender::{Backoff, request};
 use super::wait::LockWait;
@@ -108,6 +109,9 @@ impl Txn {
             return None;
         }
         self.note_read((key.clone(), successor(key)), None, std::iter::empty());
+        if let Some(log) = &mut self.read_log {
+            log.note_fast_read(&self.sender, key, sight.value.as_ref());
+        }
         Some(sight.value)
     }
 
@@ -461,6 +465,9 @@ impl Txn {
                 if !self.has_its_intents() {
                     Box::pin(self.show_life(deadline)).await?;
                 }
+                if let Some(log) = &mut self.read_log {
+                    log.note_batch(range.range_id, &responses);
+                }
                 return Ok((responses, range));
             };
             if error.kind != ErrorKind::RetryAt as i32
@@ -472,6 +479,11 @@ impl Txn {
             moves += 1;
             self.refresh_reads(Timestamp::from_raw(error.retry_ts), deadline).await?;
         }
+    }
+
+    /// Counts subsequent reads in `log`, and returns the previous log. `None` stops the counting.
+    pub fn replace_read_log(&mut self, log: Option<Box<ReadLog>>) -> Option<Box<ReadLog>> {
+        std::mem::replace(&mut self.read_log, log)
     }
 
     /// Reads one key without adding it to the read set.

@@ -27,6 +27,8 @@ pub(crate) struct LookupJoin {
     /// The current group of outer rows.
     output: Option<JoinOutput>,
     inner: InnerRows,
+    /// The size of the current group until its first read, for EXPLAIN ANALYZE.
+    new_lookups: usize,
 }
 
 /// The reads for a group of outer rows.
@@ -52,7 +54,13 @@ impl LookupJoin {
             rows: Rows::default(),
             owners: Vec::new(),
         };
-        LookupJoin { input: Op::open(&node.input), waiting: None, output: None, inner }
+        LookupJoin {
+            input: Op::open(&node.input),
+            waiting: None,
+            output: None,
+            inner,
+            new_lookups: 0,
+        }
     }
 
     pub(super) async fn next(
@@ -68,8 +76,11 @@ impl LookupJoin {
                     output.next(node.condition.as_ref(), run).await?
                 }
                 Some(output) if !output.is_complete() => {
+                    let measurement = run.begin_measuring();
                     let read = self.inner.read(scan, output, run).await;
-                    read.map_err(|error| of_table(error, &scan.table.name))?;
+                    let rows = read.map_err(|error| of_table(error, &scan.table.name))?;
+                    let loops = std::mem::take(&mut self.new_lookups);
+                    run.end_measuring(measurement, &node.inner, loops, rows);
                     continue;
                 }
                 Some(_) => self.output.take().map_or(Ok(None), JoinOutput::finish)?,
@@ -124,6 +135,7 @@ impl LookupJoin {
             count += 1;
         }
         run.ctx.eval.interrupt.spend(count as u32)?;
+        self.new_lookups = count;
         self.waiting = outer.slice(count, outer.len());
         self.output = outer.slice(0, count).map(|group| JoinOutput::new(node.kind, group));
         Ok(())
@@ -131,31 +143,31 @@ impl LookupJoin {
 }
 
 impl InnerRows {
-    /// Gives `output` its next candidate pairs, or completes it.
+    /// Gives `output` its next candidate pairs, or completes it. Returns the number of pairs.
     async fn read(
         &mut self,
         scan: &node::Scan,
         output: &mut JoinOutput,
         run: &mut Run<'_>,
-    ) -> SqlResult<()> {
+    ) -> SqlResult<usize> {
         if self.rows.is_empty() {
             if self.needs_one_match {
                 self.queue.cancel(output.found());
             }
             let Some((entries, owners)) = self.queue.next(self.fetch, run).await? else {
-                return output.complete(&scan.types(), run);
+                return output.complete(&scan.types(), run).map(|()| 0);
             };
             self.rows = self.decoder.fetch(scan, entries, ReadMode::Plain, run).await?;
             self.fetch = read::next_count(self.fetch, &self.rows, MAX_ROWS);
             self.owners = owners;
         }
-        let Some(batch) = self.decoder.batch(scan, &mut self.rows, run)? else { return Ok(()) };
+        let Some(batch) = self.decoder.batch(scan, &mut self.rows, run)? else { return Ok(0) };
         let passes = match &scan.filter {
             Some(filter) => holds_for(filter, &batch, run).await?,
             None => vec![true; batch.len()],
         };
         let pairs = self.owners.drain(..batch.len()).zip(0..);
         output.add(batch, pairs.filter(|(_, row)| passes[*row as usize]));
-        Ok(())
+        Ok(passes.iter().filter(|passes| **passes).count())
     }
 }

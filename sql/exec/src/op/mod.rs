@@ -52,18 +52,17 @@ use crate::batch::Batch;
 use crate::context::{Run, Subplan};
 pub(crate) use input::Input;
 
-/// Generates `Op` and its dispatch from a list of nodes and operators. `whole` marks an operator
+/// Generates `Operator` and its dispatch from a list of nodes and operators. `whole` marks one
 /// that serves several node types and receives the whole `Node`.
 macro_rules! operators {
     ($($node:ident: $op:ty $(, $whole:ident)?;)*) => {
-        /// The state of a node that is being run.
         #[allow(clippy::enum_variant_names, reason = "they are the nodes' names")]
-        pub(crate) enum Op { $($node(Box<$op>)),* }
+        enum Operator { $($node(Box<$op>)),* }
 
-        impl Op {
-            fn open_here(node: &Node) -> Op {
+        impl Operator {
+            fn open_here(node: &Node) -> Self {
                 match node {
-                    $(Node::$node(own) => Op::$node(Box::new(<$op>::open(own!(node, own $(, $whole)?)))),)*
+                    $(Node::$node(own) => Self::$node(Box::new(<$op>::open(own!(node, own $(, $whole)?)))),)*
                 }
             }
 
@@ -73,7 +72,7 @@ macro_rules! operators {
                 run: &mut Run<'_>,
             ) -> SqlResult<Option<Batch>> {
                 match (self, node) {
-                    $((Op::$node(op), Node::$node(own)) => op.next(own!(node, own $(, $whole)?), run).await,)*
+                    $((Self::$node(op), Node::$node(own)) => op.next(own!(node, own $(, $whole)?), run).await,)*
                     _ => Err(SqlError::internal("operator does not match its plan node")),
                 }
             }
@@ -120,6 +119,12 @@ operators! {
     Merge: Write, whole;
 }
 
+/// The state of a node that is being run.
+pub(crate) struct Op {
+    operator: Operator,
+    is_started: bool,
+}
+
 /// Begins to run a subquery's plan.
 pub(crate) fn open_subplan(node: &Node) -> Box<dyn Subplan> {
     Box::new(Op::open(node))
@@ -138,13 +143,16 @@ impl Subplan for Op {
 impl Op {
     /// Creates the initial state for a node.
     pub(crate) fn open(node: &Node) -> Op {
-        grow_stack(|| Op::open_here(node))
+        Op { operator: grow_stack(|| Operator::open_here(node)), is_started: false }
     }
 
     /// Returns the number of rows written, for a write operator.
     pub(crate) fn affected(&self) -> Option<u64> {
-        match self {
-            Op::Insert(op) | Op::Update(op) | Op::Delete(op) | Op::Merge(op) => Some(op.affected()),
+        match &self.operator {
+            Operator::Insert(op)
+            | Operator::Update(op)
+            | Operator::Delete(op)
+            | Operator::Merge(op) => Some(op.affected()),
             _ => None,
         }
     }
@@ -159,7 +167,13 @@ impl Op {
             run.step().await?;
             // Release temporaries afterwards. The returned batch has its own reservation.
             let scratch = run.shared.pool.scratch();
-            let batch = self.next_here(node, run).await;
+            let measurement = run.begin_measuring();
+            let batch = self.operator.next_here(node, run).await;
+            if measurement.is_some() {
+                let is_first = !std::mem::replace(&mut self.is_started, true);
+                let rows = batch.iter().flatten().map(Batch::len).sum();
+                run.end_measuring(measurement, node, is_first.into(), rows);
+            }
             run.shared.pool.set_scratch(scratch);
             batch
         })

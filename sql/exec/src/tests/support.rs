@@ -160,6 +160,7 @@ pub(crate) fn plan(root: Node) -> Plan {
         writes,
         looks_up: sql_catalog::CatalogPreload::Nothing,
         in_batches: false,
+        statistics: Vec::new(),
     }
 }
 

@@ -42,6 +42,10 @@ pub(crate) async fn try_delete_range(
     let Some(count) = count_rows(run, rows.clone()).await? else { return Ok(false) };
     run.shared.pending.drop_entries();
     run.txn.delete_spans(std::iter::once(rows).chain(others)).or_sql()?;
+    if let Node::Delete(Delete { table, .. }) = node {
+        let uncounted = count.saturating_sub(written.affected);
+        run.ctx.changes.count(table.id, uncounted, -(uncounted as i64));
+    }
     written.affected = count;
     Ok(true)
 }

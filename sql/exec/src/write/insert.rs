@@ -70,6 +70,7 @@ impl Run<'_> {
             }
             self.shared.pending.set(entry.key, Some(entry.value))?;
         }
+        self.ctx.changes.count(table.id, 1, 1);
         self.check_demands(table, &row, &rules.demands).await?;
         self.after((table, rules), None, Some(&row)).await?;
         Ok(Some(row))

@@ -78,6 +78,7 @@ impl Run<'_> {
         table: &TableDescriptor,
         row: &[Datum],
     ) -> SqlResult<()> {
+        self.ctx.changes.count(table.id, 1, -1);
         let forgets =
             table.layout.transition.is_some() && self.txn.mutation(Mutant::NextFormKeepsRow);
         for (position, index) in table.maintained().enumerate() {
@@ -153,6 +154,7 @@ impl Run<'_> {
             }
             self.shared.pending.set(after.key, Some(after.value))?;
         }
+        self.ctx.changes.count(table.id, 1, 0);
         self.check_demands(table, new, &rules.demands).await?;
         self.after((table, rules), Some(old), Some(new)).await
     }

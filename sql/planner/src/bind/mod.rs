@@ -424,6 +424,7 @@ impl<'a> Binder<'a> {
             writes: self.writes,
             looks_up: self.looks_up,
             in_batches: false,
+            statistics: Vec::new(),
         })
     }
 

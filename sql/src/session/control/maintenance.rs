@@ -3,26 +3,40 @@
 use sql_ddl::SchemaChanger;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Analyze, Checkpoint, Cluster, LockTable, Name, Reindex, Vacuum};
-use sql_statement::context::undefined;
+use sql_statement::context::{statistics, undefined};
 use sql_values::error::{SqlResult, SqlState};
 
 use super::{Run, Tag};
 use crate::session::Session;
 
 impl Run for Vacuum {
-    async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
-        // There is nothing to vacuum, and there are no statistics yet.
+    async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
+        // Garbage collection is continuous, so there is nothing to vacuum.
         session.forbid_transaction("VACUUM")?;
-        check_tables(session, &self.tables).await?;
+        match self.analyze {
+            true => analyze(session, &self.tables, sink).await?,
+            false => check_tables(session, &self.tables).await?,
+        }
         Ok("VACUUM".into())
     }
 }
 
 impl Run for Analyze {
-    async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
-        check_tables(session, &self.tables).await?;
+    async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
+        analyze(session, &self.tables, sink).await?;
         Ok("ANALYZE".into())
     }
+}
+
+async fn analyze(
+    session: &mut Session,
+    tables: &[Name],
+    sink: &mut dyn ResultSink,
+) -> SqlResult<()> {
+    session.find_schema_of_user().await?;
+    session.begin_statement(None).await?;
+    let warnings = Box::pin(statistics::analyze(&mut session.statement_context()?, tables)).await?;
+    warnings.into_iter().try_for_each(|warning| session.notify(warning, sink))
 }
 
 impl Run for Reindex {

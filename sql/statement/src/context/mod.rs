@@ -7,11 +7,13 @@ pub mod advisory;
 pub mod authority;
 mod constraints;
 mod descriptors;
+pub mod explain;
 pub mod nested;
 mod redact;
 pub mod routines;
 pub mod sequences;
 pub mod set_config;
+pub mod statistics;
 mod table_locks;
 pub mod transaction;
 mod triggers;
@@ -68,6 +70,8 @@ enum RunMode<'j> {
     Fetch(&'j mut Execution, usize),
     /// Once for each list of parameters.
     Each(&'j [Row]),
+    /// To completion without output, for EXPLAIN ANALYZE.
+    Profile(&'j mut exec::profile::Profile),
     /// Without output, to collect the descriptors that it needs and that are not loaded.
     Dry(&'j mut BTreeSet<Missing>),
 }
@@ -290,6 +294,7 @@ impl<'a> StatementContext<'a> {
                 .zip(parameters)
                 .any(|(old, new)| old.is_other_version_of(*new))
             && self.is_current(&plan).await?
+            && self.open.catalog.statistics.are_current(&plan.statistics)
             && self.resolves_alike(&plan).await?
         {
             let shows_names = self.load_names(&plan, names_objects).await?;
@@ -386,6 +391,11 @@ impl<'a> StatementContext<'a> {
             Shape::WithKeys => sql_planner::plan_with_keys(query, environment),
             Shape::As(types) => sql_planner::plan_as(query, types, environment),
             Shape::Value(ty) => sql_planner::plan_value(query, *ty, environment),
+        };
+        let plan = |environment: &Environment<'_>| {
+            let mut plan = plan(environment)?;
+            plan.statistics = environment.catalog.statistics_used();
+            Ok(plan)
         };
         let mut attempts = 0;
         loop {
@@ -490,6 +500,10 @@ impl<'a> StatementContext<'a> {
             true => Box::pin(all_states(&engine.db, &open.catalog, &mut open.txn)).await?,
             false => BTreeMap::new(),
         };
+        let analyses = match plan.looks_up >= CatalogPreload::Objects {
+            true => Box::pin(statistics::load(open, plan, params, &engine.memory)).await?,
+            false => BTreeMap::new(),
+        };
         let reads_locks = plan.tables.iter().any(|(id, _)| *id == system::LOCKS);
         let locks = match reads_locks {
             true => engine.db.locks(keys::all_advisory()).await.or_sql()?,
@@ -505,6 +519,7 @@ impl<'a> StatementContext<'a> {
         let tables = SystemTables {
             settings,
             states,
+            analyses,
             locks,
             session: open.shown.clone(),
             activities: &engine.activities,
@@ -595,6 +610,7 @@ impl<'a> StatementContext<'a> {
             open.join(*inner, &engine.memory)?;
         }
         if plan.writes && done.is_ok() {
+            open.catalog.statistics.count(changes.take_counts());
             open.constraints.take(changes);
         }
         done
@@ -888,6 +904,9 @@ async fn run_as(
             Ok(RunResult::Count(exec::run(plan, txn, context, &mut named).await?))
         }
         RunMode::Run(sink) => Ok(RunResult::Count(exec::run(plan, txn, context, sink).await?)),
+        RunMode::Profile(profile) => {
+            Box::pin(exec::run_profiled(plan, txn, context, profile)).await.map(RunResult::Count)
+        }
         RunMode::Fetch(execution, max) => {
             let mut rows = execution.next_chunk(plan, txn, context, max).await?;
             for row in &mut rows {

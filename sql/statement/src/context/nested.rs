@@ -17,7 +17,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
 
-use super::{StatementContext, set_config};
+use super::{StatementContext, explain, set_config};
 use crate::engine::Shape;
 
 /// Rows that are fetched at a time.
@@ -85,8 +85,10 @@ pub(crate) async fn run(
     (types, params): (&[SqlType], &[Datum]),
     wanted: Wanted,
 ) -> SqlResult<Outcome> {
-    let Statement::Query(query) = &statement.statement else {
-        return Box::pin(run_utility(cx, statement)).await;
+    let query = match &statement.statement {
+        Statement::Query(query) => query,
+        Statement::Explain { .. } => return Box::pin(run_explain(cx, statement, types)).await,
+        _ => return Box::pin(run_utility(cx, statement)).await,
     };
     if statement.as_of.is_some() {
         return Err(SqlError::unsupported("AS OF SYSTEM TIME in a function"));
@@ -198,6 +200,32 @@ fn with_position(
     };
     let mut state = cx.open.call_state.lock();
     Ok(Some([params, state.cursors.get(&name)?.key(&name, table)?].concat()))
+}
+
+/// Runs EXPLAIN without ANALYZE, which functions use to estimate row counts.
+async fn run_explain(
+    cx: &mut StatementContext<'_>,
+    parsed: &Parsed,
+    types: &[SqlType],
+) -> SqlResult<Outcome> {
+    let Statement::Explain { options, statement } = &parsed.statement else {
+        return Err(refusal(parsed));
+    };
+    let (Statement::Query(query), false) = (&**statement, options.analyze) else {
+        return Err(SqlError::unsupported("EXPLAIN ANALYZE or EXPLAIN EXECUTE in a function"));
+    };
+    let settings = set_config::current(cx).await?;
+    let cx = &mut set_config::using(cx, settings.as_deref());
+    let clock = &cx.session.engine.env.clock;
+    let started = clock.monotonic();
+    let plan = cx.plan(query, &parsed.text, types).await?;
+    let planning_time = clock.monotonic().saturating_sub(started);
+    let values = explain::explain(cx, &plan, &[], options, planning_time).await?;
+    let rows: Vec<Row> = values.into_iter().map(|value| vec![value]).collect();
+    let (column, mut held) = (crate::explain::column(options), cx.memory().reserve());
+    rows.iter().try_for_each(|row| held.grow_row(row))?;
+    let columns = vec![(column.name, column.ty)];
+    Ok(Outcome { plan: None, columns, count: rows.len() as u64, rows, held })
 }
 
 async fn run_utility(cx: &mut StatementContext<'_>, statement: &Parsed) -> SqlResult<Outcome> {

@@ -17,6 +17,7 @@ use sql_exec::{BufferedWrites, OrSql};
 use sql_parse::{AsOf, IsolationLevel};
 use sql_plan::Plan;
 use sql_schema::jobs::JobKey;
+use sql_schema::statistics::TxnStatistics;
 use sql_schema::store::TxnCatalog;
 use sql_system::settings::{Assignment, Assignments, Modes, Saved};
 use sql_system::tables::SessionObjects;
@@ -74,6 +75,7 @@ const STABLE_AFTER_RESTARTS: u32 = 3;
 struct Mark {
     name: String,
     savepoint: Savepoint,
+    statistics: TxnStatistics,
     constraints: Constraints,
     read_only: bool,
     /// The number of queued notification actions.
@@ -428,6 +430,7 @@ impl OpenTxn {
         self.savepoints.push(Mark {
             name: name.to_owned(),
             savepoint: self.txn.savepoint().or_sql()?,
+            statistics: self.catalog.statistics.clone(),
             constraints: self.constraints.clone(),
             read_only: self.read_only,
             notes: self.notes.len(),
@@ -466,6 +469,7 @@ impl OpenTxn {
         self.txn.rollback_to(self.savepoints[at].savepoint).or_sql()?;
         self.savepoints.truncate(at + 1);
         self.catalog.forget_read();
+        self.catalog.statistics = self.savepoints[at].statistics.clone();
         self.constraints = self.savepoints[at].constraints.clone();
         self.read_only = self.savepoints[at].read_only;
         self.notes.truncate(self.savepoints[at].notes);

@@ -174,6 +174,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("enable_sort", "on", Kind::Bool),
     known("enable_tidscan", "on", Kind::Bool),
     known("escape_string_warning", "on", Kind::Bool),
+    // Meridian-specific: the layout of EXPLAIN in text format.
+    known("explain_format", "text", Kind::OneOf(&["text", "legacy"])),
     known("extra_float_digits", "1", Kind::Integer(-15, 3)),
     known("force_parallel_mode", "off", Kind::Switch(&["regress"])),
     known("from_collapse_limit", "8", Kind::Integer(1, i32::MAX as i64)),

@@ -2,6 +2,7 @@
 //! types, functions and operators.
 
 mod activity;
+mod column_statistics;
 mod dependencies;
 mod information_schema;
 mod lookup;
@@ -25,6 +26,7 @@ use sql_catalog::function::EvalContext;
 use sql_catalog::system::{is_virtual_schema, tables};
 use sql_exec::{Row, ScanHints, VirtualTables};
 use sql_schema::activity::Activities;
+use sql_schema::statistics::{Record, Summary};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, Form, UserType};
 use txn::db::LockInfo;
@@ -39,6 +41,8 @@ pub struct SystemTables<'a> {
     pub settings: &'a Settings,
     /// Sequence states, if the statement reads [`sql_catalog::system::SEQUENCES`].
     pub states: BTreeMap<TableId, SequenceState>,
+    /// The table statistics that the statement reads.
+    pub analyses: BTreeMap<TableId, Record>,
     /// Advisory locks, if the statement reads [`sql_catalog::system::LOCKS`].
     pub locks: Vec<LockInfo>,
     /// Session state for [`sql_catalog::system::PREPARED`] or [`sql_catalog::system::CURSORS`], if
@@ -100,6 +104,7 @@ fn all_types(ctx: &EvalContext<'_>) -> SqlResult<Vec<UserType>> {
 struct Builder<'t> {
     table: &'t TableDescriptor,
     wanted: &'t ScanHints,
+    analyses: &'t BTreeMap<TableId, Record>,
     rows: Vec<Row>,
     /// The schemas with their oids.
     schemas: BTreeMap<String, u32>,
@@ -113,6 +118,11 @@ impl Builder<'_> {
     /// The oid of the schema that a table is in.
     fn schema_of(&self, table: &TableDescriptor) -> Datum {
         Datum::Oid(self.schemas.get(&table.schema).copied().unwrap_or_default())
+    }
+
+    /// Returns a table's size, as far as it is known.
+    fn summary(&self, table: &TableDescriptor) -> Summary {
+        self.analyses.get(&table.id).map(|record| record.summary).unwrap_or_default()
     }
 
     /// Returns a table's parents.
@@ -198,6 +208,7 @@ impl VirtualTables for SystemTables<'_> {
         let mut rows = Builder {
             table,
             wanted,
+            analyses: &self.analyses,
             rows: Vec::new(),
             schemas: ctx.catalog.schemas().into_iter().collect(),
             families: BTreeMap::new(),
@@ -210,6 +221,7 @@ impl VirtualTables for SystemTables<'_> {
             "information_schema" => information_schema::rows(&mut rows, ctx)?,
             _ if table.name == "pg_stat_ssl" => security::tls_sessions(self, &mut rows)?,
             _ if table.name == "pg_hba_file_rules" => security::hba_rules(self, &mut rows)?,
+            _ if table.name == "pg_stats" => column_statistics::rows(self, &mut rows, ctx)?,
             _ if self.statistics(&mut rows, ctx)? => {}
             _ if self.relations(&mut rows, ctx)? || self.sequences(&mut rows, ctx)? => {}
             _ => self.objects(&mut rows, ctx)?,

@@ -19,6 +19,9 @@ use sql_values::types::{Datum, NAME_MAX, SqlType, TypeId, UserType, cut_bytes};
 use super::operator_classes::{class_named, class_of};
 use super::{Builder, SystemTables, letter, lookup, oids, text};
 
+/// PostgreSQL's page size, the unit of `relpages`.
+const PAGE_BYTES: u64 = 8_192;
+
 /// The types of a table's rows, and of arrays of them.
 pub(super) fn row_types(rows: &mut Builder<'_>, table: &TableDescriptor) {
     let element = row_type(table);
@@ -203,6 +206,12 @@ fn class(rows: &mut Builder<'_>, table: &TableDescriptor) {
         () if table.is_partitioned() => 'p',
         () => 'r',
     };
+    let summary = rows.summary(table);
+    let (tuples, pages) = match summary.analyzed_rows {
+        _ if is_sequence => (1.0, 1),
+        Some(count) => (count as f32, summary.bytes.div_ceil(PAGE_BYTES)),
+        None => (-1.0, 0),
+    };
     rows.add(&[
         ("oid", Datum::Oid(table.id.0)),
         ("relname", text(table.name.as_str())),
@@ -225,8 +234,8 @@ fn class(rows: &mut Builder<'_>, table: &TableDescriptor) {
             }),
         ),
         ("relfilenode", Datum::Oid(table.id.0)),
-        ("reltuples", Datum::Float4(if is_sequence { 1.0 } else { -1.0 })),
-        ("relpages", Datum::Int4(i32::from(is_sequence))),
+        ("reltuples", Datum::Float4(tuples)),
+        ("relpages", Datum::Int4(i32::try_from(pages).unwrap_or(i32::MAX))),
         ("relhasindex", Datum::Bool(named_indexes(table).next().is_some())),
         ("relpersistence", persistence(table)),
         ("reloptions", options(table)),
@@ -264,6 +273,7 @@ fn index_classes(rows: &mut Builder<'_>, table: &TableDescriptor, ctx: &EvalCont
             ("relowner", Datum::Oid(table.rights.own.owner)),
             ("relam", Datum::Oid(if index.is_hash { oids::HASH } else { oids::BTREE })),
             ("relfilenode", Datum::Oid(index.oid)),
+            ("reltuples", Datum::Float4(rows.summary(table).analyzed_rows.unwrap_or(0) as f32)),
             ("relpersistence", persistence(table)),
             ("relkind", letter(if table.is_partitioned() { 'I' } else { 'i' })),
             ("relispartition", Datum::Bool(index.parent.is_some())),

@@ -1,5 +1,5 @@
-//! The `pg_stat_…` and `pg_statio_…` views. Each object has a row, but counters are untracked and
-//! NULL.
+//! The `pg_stat_…` and `pg_statio_…` views. Each object has a row, but its counters are NULL unless
+//! table statistics provide them.
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::function::EvalContext;
@@ -9,6 +9,9 @@ use sql_values::types::Datum;
 
 use super::relations::named_indexes;
 use super::{Builder, SystemTables, all_tables, text};
+
+/// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
+const EPOCH_MS: i64 = 946_684_800_000;
 
 impl SystemTables<'_> {
     /// Fills a statistics view. Returns false for other tables.
@@ -72,7 +75,19 @@ fn relation(rows: &mut Builder<'_>, table: &TableDescriptor, kind: &str) {
     ];
     match (kind, table.sequence().is_some()) {
         ("sequences", true) => rows.add(&own),
-        ("tables", false) if !is_view(table) => rows.add(&own),
+        ("tables", false) if !is_view(table) => {
+            let summary = rows.summary(table);
+            let time = |unix_ms: Option<u64>| {
+                unix_ms.map_or(Datum::Null, |ms| Datum::TimestampTz((ms as i64 - EPOCH_MS) * 1_000))
+            };
+            let more = [
+                ("n_live_tup", Datum::Int8(summary.rows() as i64)),
+                ("n_mod_since_analyze", Datum::Int8(summary.modified as i64)),
+                ("last_analyze", time(summary.manual_ms)),
+                ("last_autoanalyze", time(summary.automatic_ms)),
+            ];
+            rows.add(&[&own[..], &more].concat());
+        }
         ("indexes", false) => {
             for index in named_indexes(table) {
                 let more = [

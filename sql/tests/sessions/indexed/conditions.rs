@@ -28,7 +28,7 @@ impl Pair {
     /// Also checks that every scan has spans. Returns the plan.
     async fn indexed(&mut self, query: &str) -> String {
         self.same(query).await;
-        let plan = ok(&mut self.optimized, &format!("explain {query}")).await;
+        let plan = ok(&mut self.optimized, &format!("explain (format legacy) {query}")).await;
         let is_full_scan = |line: &String| line.contains("Scan ") && !line.contains(") [");
         assert!(!plan.iter().any(is_full_scan), "{query}: {plan:#?}");
         plan.join("\n")

@@ -1,0 +1,87 @@
+//! EXPLAIN and its options.
+
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sqlparser::tokenizer::Token;
+
+use crate::control::set_value;
+use crate::cursor::Cursor;
+use crate::query;
+use crate::statement::{ExplainFormat, ExplainOptions, Statement};
+
+/// Parses the rest of an EXPLAIN statement.
+pub(crate) fn parse(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
+    let options = options(cursor)?;
+    let statement = match cursor.eat("execute") {
+        true => query::execute(cursor)?,
+        false => {
+            Statement::Query(Box::new(query::parse(cursor.source, cursor.rest(), cursor.end)?))
+        }
+    };
+    Ok(Statement::Explain { options, statement: Box::new(statement) })
+}
+
+fn options(cursor: &mut Cursor<'_>) -> SqlResult<ExplainOptions> {
+    let (mut analyze, mut verbose, mut costs) = (false, false, true);
+    let (mut timing, mut summary, mut buffers, mut format) =
+        (true, None, true, ExplainFormat::Text);
+    let has_list = matches!(cursor.peek(), Some(Token::LParen))
+        && cursor.tokens.get(cursor.index + 1).is_none_or(|next| next.token != Token::LParen)
+        && !["select", "with", "values", "table"].iter().any(|word| cursor.is_at(1, word));
+    if has_list {
+        cursor.index += 1;
+        let list = cursor.list(|cursor| {
+            let name = cursor.ident()?;
+            Ok(match cursor.peek() {
+                Some(Token::Comma | Token::RParen) => (name, "on".to_owned()),
+                _ => (name, set_value(cursor)?.to_ascii_lowercase()),
+            })
+        })?;
+        cursor.expect_token(&Token::RParen)?;
+        for (name, value) in list {
+            match name.as_str() {
+                "analyze" | "analyse" => analyze = boolean(&name, &value)?,
+                "verbose" => verbose = boolean(&name, &value)?,
+                "costs" => costs = boolean(&name, &value)?,
+                "timing" => timing = boolean(&name, &value)?,
+                "summary" => summary = Some(boolean(&name, &value)?),
+                "buffers" => buffers = boolean(&name, &value)?,
+                "format" => format = format_named(&value)?,
+                // These ask for sections that Meridian's plans do not have.
+                "settings" | "wal" | "generic_plan" | "memory" | "serialize" => {}
+                _ => {
+                    let text = format!("unrecognized EXPLAIN option \"{name}\"");
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+                }
+            }
+        }
+    } else {
+        analyze = cursor.eat("analyze") || cursor.eat("analyse");
+        verbose = cursor.eat("verbose");
+    }
+    if analyze && format == ExplainFormat::Legacy {
+        return Err(SqlError::unsupported("EXPLAIN (ANALYZE, FORMAT legacy)"));
+    }
+    let summary = summary.unwrap_or(analyze);
+    Ok(ExplainOptions { analyze, verbose, costs, timing, summary, buffers, format })
+}
+
+fn boolean(name: &str, value: &str) -> SqlResult<bool> {
+    match value {
+        "on" | "true" | "1" => Ok(true),
+        "off" | "false" | "0" => Ok(false),
+        _ => Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("{name} requires a Boolean value"))),
+    }
+}
+
+fn format_named(name: &str) -> SqlResult<ExplainFormat> {
+    match name {
+        "text" => Ok(ExplainFormat::Text),
+        "json" => Ok(ExplainFormat::Json),
+        "legacy" => Ok(ExplainFormat::Legacy),
+        "xml" | "yaml" => Err(SqlError::unsupported(format!("EXPLAIN (FORMAT {name})"))),
+        _ => {
+            let text = format!("unrecognized value for EXPLAIN option \"format\": \"{name}\"");
+            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text))
+        }
+    }
+}

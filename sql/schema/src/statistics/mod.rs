@@ -1,0 +1,25 @@
+//! Table statistics: their collection, storage, caching and automatic refresh.
+//!
+//! Statistics are stored beside the descriptor, so that new ones need no schema change.
+//!
+//! - A1. Planning reads only the node's cache. A missing or old entry is loaded in the background.
+//! - A2. Each analysis or truncation starts a new epoch. A record never replaces one of a later
+//!   epoch, and changes that committed before an epoch are not counted in it.
+//! - A3. An automatic analysis reads at a timestamp that is normally closed, so it takes no locks
+//!   and pushes no writer.
+//! - A4. A node on which no statement runs finishes its queued work and then sends no requests.
+//! - A5. Until the cluster version allows stored statistics, each node keeps its own in memory.
+
+mod cache;
+mod distribution;
+mod record;
+mod refresh;
+mod sample;
+mod service;
+mod storage;
+mod transaction;
+
+pub use record::{Record, Summary};
+pub use sample::{DEFAULT_TARGET, Sampler, has_rows};
+pub use service::Statistics;
+pub use transaction::TxnStatistics;

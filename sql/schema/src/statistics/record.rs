@@ -1,0 +1,180 @@
+//! The stored form of a table's statistics.
+
+use bytes::Bytes;
+use prost::Message;
+use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
+use sql_catalog::statistics::{ColumnStatistics, RowChanges};
+use sql_exec::row::{decode_datum, encode_datum};
+use sql_values::error::SqlResult;
+use txn::Timestamp;
+
+use crate::codec;
+
+/// Smaller tables are not analyzed automatically, and fewer changes never cause a refresh.
+pub(super) const MIN_ROWS: u64 = 500;
+
+/// A table's size and the state of its refresh. Nodes poll it, so it is small.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct Summary {
+    /// The raw timestamp of the last analysis or truncation (A2 of `statistics`).
+    #[prost(uint64, tag = "1")]
+    pub(super) epoch: u64,
+    /// The rows that the last analysis counted. `None` before it, and after a truncation.
+    #[prost(uint64, optional, tag = "2")]
+    pub analyzed_rows: Option<u64>,
+    /// The size of those rows.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// Rows inserted minus rows deleted in this epoch.
+    #[prost(sint64, tag = "4")]
+    pub(super) growth: i64,
+    /// Rows inserted, updated or deleted in this epoch.
+    #[prost(uint64, tag = "5")]
+    pub modified: u64,
+    /// The descriptor version that was analyzed.
+    #[prost(uint64, tag = "6")]
+    pub(super) table_version: u64,
+    /// No node starts an automatic analysis before this Unix time in milliseconds.
+    #[prost(uint64, tag = "7")]
+    pub(super) not_before_ms: u64,
+    /// The Unix time of the last ANALYZE in milliseconds.
+    #[prost(uint64, optional, tag = "8")]
+    pub manual_ms: Option<u64>,
+    /// The Unix time of the last automatic analysis in milliseconds.
+    #[prost(uint64, optional, tag = "9")]
+    pub automatic_ms: Option<u64>,
+}
+
+impl Summary {
+    /// Estimates the current number of rows.
+    pub fn rows(&self) -> u64 {
+        self.analyzed_rows.unwrap_or(0).saturating_add_signed(self.growth)
+    }
+
+    pub(super) fn with(mut self, changes: RowChanges) -> Summary {
+        self.growth = self.growth.saturating_add(changes.growth);
+        self.modified = self.modified.saturating_add(changes.modified);
+        self
+    }
+
+    /// True if the table was never analyzed, or a tenth of it has changed since.
+    pub(super) fn is_stale(&self) -> bool {
+        self.analyzed_rows.is_none_or(|rows| self.modified >= MIN_ROWS + rows / 10)
+    }
+}
+
+/// A table's statistics. The default describes a table about which nothing is known.
+#[derive(Clone, Default)]
+pub struct Record {
+    /// The table's size.
+    pub summary: Summary,
+    /// The encoded distributions; empty unless the table was analyzed.
+    pub(super) columns: Bytes,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct StoredColumns {
+    #[prost(message, repeated, tag = "1")]
+    columns: Vec<StoredColumn>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct StoredColumn {
+    /// The ID under which rows store the column. An online rewrite changes it.
+    #[prost(uint32, tag = "1")]
+    stored_id: u32,
+    #[prost(uint32, tag = "2")]
+    type_oid: u32,
+    #[prost(sint32, tag = "3")]
+    type_modifier: i32,
+    #[prost(double, tag = "4")]
+    null_fraction: f64,
+    #[prost(uint32, tag = "5")]
+    average_width: u32,
+    #[prost(double, tag = "6")]
+    distinct: f64,
+    #[prost(bytes = "bytes", repeated, tag = "7")]
+    common: Vec<Bytes>,
+    #[prost(double, repeated, tag = "8")]
+    frequencies: Vec<f64>,
+    #[prost(bytes = "bytes", repeated, tag = "9")]
+    histogram: Vec<Bytes>,
+}
+
+impl Record {
+    /// Encodes the result of an analysis.
+    pub(super) fn analyzed(
+        table: &TableDescriptor,
+        rows: u64,
+        bytes: u64,
+        columns: &[ColumnStatistics],
+    ) -> SqlResult<Record> {
+        let encode = |column: &ColumnStatistics| {
+            let common = column.common.iter().map(|(value, _)| encode_datum(value));
+            Ok(StoredColumn {
+                stored_id: table.layout.stored(column.id).0.into(),
+                type_oid: column.ty.oid(),
+                type_modifier: column.ty.typmod(),
+                null_fraction: column.null_fraction,
+                average_width: column.average_width,
+                distinct: column.distinct,
+                common: common.collect::<SqlResult<_>>()?,
+                frequencies: column.common.iter().map(|(_, frequency)| *frequency).collect(),
+                histogram: column.histogram.iter().map(encode_datum).collect::<SqlResult<_>>()?,
+            })
+        };
+        let columns = columns.iter().map(encode).collect::<SqlResult<_>>()?;
+        let summary = Summary {
+            analyzed_rows: Some(rows),
+            bytes,
+            table_version: table.version,
+            ..Summary::default()
+        };
+        Ok(Record { summary, columns: codec::encode(&StoredColumns { columns }) })
+    }
+
+    /// Returns this record as the successor of `old`, in an epoch that starts at `at`.
+    pub(super) fn succeeding(&self, old: &Summary, at: Timestamp) -> Record {
+        let summary = Summary {
+            epoch: at.raw().max(old.epoch.saturating_add(1)),
+            manual_ms: self.summary.manual_ms.or(old.manual_ms),
+            automatic_ms: self.summary.automatic_ms.or(old.automatic_ms),
+            ..self.summary
+        };
+        Record { summary, columns: self.columns.clone() }
+    }
+
+    /// Returns `other` if it is of a later epoch, and otherwise this record.
+    pub(super) fn or_newer(self, other: Record) -> Record {
+        if other.summary.epoch > self.summary.epoch { other } else { self }
+    }
+
+    /// Decodes the distributions of the columns that still have the type that was analyzed.
+    /// Unreadable statistics count as missing, since no result depends on them.
+    pub fn columns(&self, table: &TableDescriptor) -> Vec<ColumnStatistics> {
+        let stored = codec::decode::<StoredColumns>(&self.columns).unwrap_or_default().columns;
+        let decode = |column: &ColumnDescriptor| {
+            let (id, ty) = (column.id, column.ty);
+            let wanted = (u32::from(table.layout.stored(id).0), ty.oid(), ty.typmod());
+            let stored = stored.iter().find(|stored| {
+                (stored.stored_id, stored.type_oid, stored.type_modifier) == wanted
+            })?;
+            let values = |encoded: &[Bytes]| -> Option<Vec<_>> {
+                encoded.iter().map(|value| Some(ty.adopt(decode_datum(value).ok()?))).collect()
+            };
+            let histogram = values(&stored.histogram)?;
+            let common = values(&stored.common)?.into_iter();
+            // A new collation may order the bounds differently.
+            histogram.is_sorted_by(|a, b| ty.compare(a, b).is_le()).then(|| ColumnStatistics {
+                id,
+                ty,
+                null_fraction: stored.null_fraction,
+                average_width: stored.average_width,
+                distinct: stored.distinct,
+                common: common.zip(stored.frequencies.iter().copied()).collect(),
+                histogram,
+            })
+        };
+        table.columns.iter().filter_map(decode).collect()
+    }
+}

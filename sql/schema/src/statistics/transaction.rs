@@ -1,0 +1,193 @@
+//! A transaction's view of statistics: the node's cache, overlaid with its own uncommitted changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::statistics::{RowChanges, StatisticsStamp, TableStatistics};
+use sql_exec::OrSql;
+use sql_values::error::SqlResult;
+use sql_values::memory::Reservation;
+use txn::Timestamp;
+use txn::db::Txn;
+use txn::version::Gate;
+
+use super::cache::Committed;
+use super::record::{MIN_ROWS, Record, Summary};
+use super::sample::{Sampler, has_rows};
+use super::service::Statistics;
+use super::storage;
+use crate::keys;
+
+#[derive(Clone, Default)]
+struct Uncommitted {
+    /// Set by ANALYZE and TRUNCATE.
+    record: Option<Arc<Record>>,
+    /// The changes since then.
+    changes: RowChanges,
+    is_dropped: bool,
+}
+
+/// The statistics that a transaction sees. A savepoint keeps a copy.
+#[derive(Clone)]
+pub struct TxnStatistics {
+    node: Arc<Statistics>,
+    database: DatabaseId,
+    tables: BTreeMap<TableId, Uncommitted>,
+}
+
+impl TxnStatistics {
+    pub(crate) fn new(node: Arc<Statistics>, database: DatabaseId) -> Self {
+        TxnStatistics { node, database, tables: BTreeMap::new() }
+    }
+
+    /// Counts the rows that a statement has written.
+    pub fn count(&mut self, changes: BTreeMap<TableId, RowChanges>) {
+        for (id, changes) in changes {
+            self.tables.entry(id).or_default().changes += changes;
+        }
+    }
+
+    fn own_record(&self, id: TableId) -> Option<&Record> {
+        self.tables.get(&id)?.record.as_deref()
+    }
+
+    /// Applies the transaction's changes to a committed summary.
+    fn overlay(&self, id: TableId, committed: Summary) -> Summary {
+        let Some(own) = self.tables.get(&id) else { return committed };
+        own.record.as_ref().map_or(committed, |record| record.summary).with(own.changes)
+    }
+
+    fn stamp(&self, table: TableId, committed: Summary) -> StatisticsStamp {
+        let summary = self.overlay(table, committed);
+        let analysis = summary.analyzed_rows.map(|_| summary.epoch);
+        let is_known = analysis.is_some() || self.node.is_started() && summary.rows() >= MIN_ROWS;
+        StatisticsStamp { table, analysis, rows: is_known.then(|| summary.rows()) }
+    }
+
+    /// Returns a table's statistics for the planner, without waiting.
+    pub(crate) fn of(
+        &self,
+        table: &TableDescriptor,
+    ) -> (StatisticsStamp, Option<Arc<TableStatistics>>) {
+        self.node.use_entry(table.place(), |entry| {
+            entry.is_wanted = true;
+            let stamp = self.stamp(table.id, entry.summary());
+            let decode = |rows: u64| match (self.own_record(table.id), rows as f64) {
+                (Some(own), rows) => {
+                    Arc::new(TableStatistics { rows, columns: own.columns(table) })
+                }
+                (None, rows) => entry.decode(table, rows),
+            };
+            (stamp, stamp.rows.map(decode))
+        })
+    }
+
+    /// True if a plan that was built from these statistics is still appropriate.
+    pub fn are_current(&self, stamps: &[StatisticsStamp]) -> bool {
+        stamps.iter().all(|stamp| {
+            let table = self.database.place(stamp.table);
+            let committed = self.node.use_entry(table, |entry| entry.summary());
+            stamp.is_close_to(&self.stamp(stamp.table, committed))
+        })
+    }
+
+    /// Analyzes a table as the transaction sees it. The result commits with the transaction.
+    pub async fn analyze(
+        &mut self,
+        txn: &mut Txn,
+        table: &TableDescriptor,
+        sampler: Sampler<'_>,
+    ) -> SqlResult<()> {
+        let record = sampler.analyze(txn, table).await?;
+        self.replace(txn, table.place(), record).await
+    }
+
+    /// Resets the statistics of a table whose rows the transaction has deleted.
+    pub async fn truncate(&mut self, txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
+        self.replace(txn, table.place(), Record::default()).await
+    }
+
+    async fn replace(
+        &mut self,
+        txn: &mut Txn,
+        table: QualifiedTableId,
+        record: Record,
+    ) -> SqlResult<()> {
+        let stored = storage::summary(txn, table).await?;
+        let mut record = record.succeeding(&stored, self.node.env.clock.now());
+        let cached = self.node.cache.lock().record(table.id).summary;
+        record.summary.epoch = record.summary.epoch.max(cached.epoch.saturating_add(1));
+        // Truncating a table without statistics stores none.
+        if stored != Summary::default()
+            || record.summary.analyzed_rows.or(cached.analyzed_rows).is_some()
+        {
+            storage::write(txn, table, &stored, &record).or_sql()?;
+            txn.make_room().await.or_sql()?;
+        }
+        let own = Uncommitted { record: Some(Arc::new(record)), ..Uncommitted::default() };
+        self.tables.insert(table.id, own);
+        Ok(())
+    }
+
+    /// Deletes the statistics of a table that the transaction drops.
+    pub(crate) fn drop_table(&mut self, txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
+        self.tables.insert(table.id, Uncommitted { is_dropped: true, ..Uncommitted::default() });
+        // Another node may learn of the new cluster version first, so ask what may be read.
+        if has_rows(table) && txn.version().check_readable(Gate::Statistics).is_ok() {
+            txn.delete(keys::table_statistics(table.place())).or_sql()?;
+            txn.delete(keys::column_statistics(table.place())).or_sql()?;
+        }
+        Ok(())
+    }
+
+    /// Hands the changes to the node after the commit.
+    pub(crate) fn committed(&mut self, at: Timestamp) {
+        for (id, own) in std::mem::take(&mut self.tables) {
+            let table = self.database.place(id);
+            if own.is_dropped {
+                self.node.cache.lock().remove(id);
+                continue;
+            }
+            let mut latest = at;
+            if let Some(record) = own.record {
+                // The changes follow the record, though the commit timestamp may precede its epoch.
+                latest = latest.max(Timestamp::from_raw(record.summary.epoch).next());
+                self.node.cache.lock().install(table, Arc::unwrap_or_clone(record));
+            }
+            let committed = Committed { changes: own.changes, latest };
+            self.node.use_entry(table, |entry| entry.pending.add(committed));
+        }
+    }
+
+    /// Reads the latest statistics for a system table. The commit does not depend on them.
+    /// Distributions are present only for the tables in `with_columns`.
+    pub async fn read(
+        &self,
+        txn: &mut Txn,
+        tables: &[QualifiedTableId],
+        with_columns: &BTreeSet<TableId>,
+        held: &mut Reservation,
+    ) -> SqlResult<BTreeMap<TableId, Record>> {
+        let mut records = BTreeMap::new();
+        for (&table, summary) in tables.iter().zip(storage::summaries(txn, tables).await?) {
+            let cached = self.node.cache.lock().record(table.id);
+            let mut record = match self.own_record(table.id) {
+                Some(own) => own.clone(),
+                None if with_columns.contains(&table.id) => {
+                    let record = storage::complete(txn, table, summary, cached).await.or_sql()?;
+                    held.grow(record.columns.len())?;
+                    record
+                }
+                None => Record { summary, ..Record::default() }.or_newer(cached),
+            };
+            if let Some(entry) = self.node.cache.lock().get(table.id) {
+                record.summary = entry.with_changes(record.summary);
+            }
+            record.summary = self.overlay(table.id, record.summary);
+            records.insert(table.id, record);
+        }
+        Ok(records)
+    }
+}

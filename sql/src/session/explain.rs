@@ -1,0 +1,58 @@
+//! EXPLAIN of a query or of EXECUTE.
+
+use sql_exec::sink::ResultSink;
+use sql_parse::{ExplainOptions, Statement};
+use sql_statement::context::explain::explain;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use super::portal::{current_of, listing};
+use super::{Mode, Session};
+
+/// Sends the plan of `statement`. `text` is the whole EXPLAIN statement.
+pub(super) async fn run(
+    session: &mut Session,
+    options: &ExplainOptions,
+    (statement, text): (&Statement, &str),
+    mode: Mode<'_>,
+    sink: &mut dyn ResultSink,
+) -> SqlResult<()> {
+    let call = match statement {
+        Statement::Execute { name, arguments } => {
+            Some(session.prepared_call(name, arguments).await?)
+        }
+        _ => None,
+    };
+    let (statement, text, types, params) = match &call {
+        Some((prepared, params)) => {
+            (prepared.statement(), prepared.text(), &prepared.types[..], &params[..])
+        }
+        None => (Some(statement), text, mode.types, mode.params),
+    };
+    let Some(Statement::Query(query)) = statement else {
+        return Err(SqlError::unsupported("EXPLAIN of anything but a query"));
+    };
+    session.ensure_open();
+    session.note_whole(mode.last && call.is_none());
+    let started = session.engine.env.clock.monotonic();
+    let plan = session.statement_context()?.plan(query, text, types).await?;
+    let planning_time = session.engine.env.clock.monotonic().saturating_sub(started);
+    let positioned = match options.analyze {
+        true => current_of::with_position(session, query, &plan, params)?,
+        false => None,
+    };
+    let params = positioned.as_deref().unwrap_or(params);
+    if options.analyze {
+        if plan.parameters.len() > params.len() {
+            let text = format!("there is no parameter ${}", params.len() + 1);
+            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, text));
+        }
+        if plan.writes {
+            session.read_ahead().await?;
+        }
+        listing::capture(session, &plan);
+    }
+    let rows =
+        explain(&mut session.statement_context()?, &plan, params, options, planning_time).await?;
+    sink.columns(&[sql_statement::explain::column(options)])?;
+    rows.into_iter().try_for_each(|row| sink.row(&[row]))
+}

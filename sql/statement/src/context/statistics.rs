@@ -1,0 +1,168 @@
+//! Runs ANALYZE, and loads the statistics that a query of system tables shows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_parse::Name;
+use sql_plan::{Expr, Node, Plan};
+use sql_schema::statistics::{DEFAULT_TARGET, Record, Sampler, has_rows};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::Memory;
+use sql_values::stack::grow_stack;
+use sql_values::types::Datum;
+
+use super::transaction::OpenTxn;
+use super::{StatementContext, undefined};
+
+/// The columns of system tables that show a table's summary.
+const SUMMARY_COLUMNS: [&str; 6] = [
+    "reltuples",
+    "relpages",
+    "n_live_tup",
+    "n_mod_since_analyze",
+    "last_analyze",
+    "last_autoanalyze",
+];
+
+/// Analyzes the named tables with their partitions and children, or else all tables that the role
+/// may analyze. Returns warnings about the tables that it skipped.
+pub async fn analyze(cx: &mut StatementContext<'_>, names: &[Name]) -> SqlResult<Vec<SqlError>> {
+    let mut warnings = Vec::new();
+    let target = cx.session.settings.get("default_statistics_target");
+    let target = target.and_then(|target| target.parse().ok()).unwrap_or(DEFAULT_TARGET);
+    let engine = cx.session.engine;
+    let sampler = Sampler { target, memory: &engine.memory, interrupt: cx.session.interrupt };
+    for table in tables_to_analyze(cx, names, &mut warnings).await? {
+        let OpenTxn { txn, catalog, .. } = &mut *cx.open;
+        if txn.has_only_read() {
+            match Box::pin(engine.leases.statistics().analyze(table.place(), sampler)).await {
+                Err(error) if error.state == SqlState::LOCK_NOT_AVAILABLE => {
+                    warnings.push(skipped(&table, "lock not available"));
+                }
+                result => result?,
+            }
+        } else if let Some(table) = catalog.table_by_id(txn, table.id).await? {
+            // Another transaction would miss this one's writes, or wait for them.
+            Box::pin(catalog.statistics.analyze(txn, &table, sampler)).await?;
+        }
+    }
+    Ok(warnings)
+}
+
+async fn tables_to_analyze(
+    cx: &mut StatementContext<'_>,
+    names: &[Name],
+    warnings: &mut Vec<SqlError>,
+) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    let role = cx.current_role().await?.bound;
+    let roles = if role.is_some() { cx.roles().await? } else { None };
+    let database = roles.as_ref().and_then(|roles| roles.roles()).map(|roles| &roles.database);
+    let may_analyze = |table: &TableDescriptor| {
+        let mut owners = database.into_iter().chain([&table.rights.own]);
+        role.as_ref().is_none_or(|role| owners.any(|rights| role.owns(rights)))
+    };
+    if names.is_empty() {
+        cx.open.catalog.browse(&mut cx.open.txn).await?;
+        let own_schema = cx.session.settings.present().temporary.as_deref();
+        let tables = cx.open.catalog.known().filter(|table| {
+            let is_visible = !table.is_temporary() || own_schema == Some(table.schema.as_str());
+            has_rows(table) && is_visible && may_analyze(table)
+        });
+        return Ok(tables.cloned().collect());
+    }
+    let mut unvisited = Vec::new();
+    for name in names {
+        let table = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
+        if !may_analyze(&table) {
+            warnings.push(skipped(&table, "only table or database owner can analyze it"));
+        } else if table.is_stored() {
+            unvisited.push(table);
+        } else if !table.is_virtual() {
+            warnings.push(skipped(&table, "cannot analyze non-tables or special system tables"));
+        }
+    }
+    let mut tables = BTreeMap::new();
+    while let Some(table) = unvisited.pop() {
+        if tables.insert(table.id, table.clone()).is_none() {
+            for child in &table.family.children {
+                unvisited.extend(cx.open.catalog.table_by_id(&mut cx.open.txn, child.table).await?);
+            }
+        }
+    }
+    Ok(tables.into_values().filter(|table| has_rows(table)).collect())
+}
+
+fn skipped(table: &TableDescriptor, reason: &str) -> SqlError {
+    SqlError::new(SqlState::WARNING, format!("skipping \"{}\" --- {reason}", table.name))
+}
+
+/// The statistics that a plan reads through system tables.
+#[derive(Default)]
+struct Shown {
+    summaries: bool,
+    /// The names of the tables whose distributions it reads. `None` stands for all tables.
+    distributions: BTreeSet<Option<Arc<str>>>,
+}
+
+impl Shown {
+    fn add(&mut self, node: &Node, params: &[Datum]) {
+        if let Node::VirtualScan(scan) = node {
+            let column = |slot: usize| {
+                let at = scan.columns.get(slot).and_then(|id| scan.table.position(*id));
+                at.map_or("", |at| scan.table.columns[at].name.as_str())
+            };
+            self.summaries |=
+                (0..scan.columns.len()).any(|slot| SUMMARY_COLUMNS.contains(&column(slot)));
+            if scan.table.name == "pg_stats" {
+                let name = scan.equalities().into_iter().find_map(|(slot, value)| {
+                    let value = match value {
+                        Expr::Const(value, _) => value,
+                        Expr::Param(at, _) => params.get(*at)?,
+                        _ => return None,
+                    };
+                    let Datum::Text(name) = value else { return None };
+                    (column(slot) == "tablename").then(|| name.clone())
+                });
+                self.distributions.insert(name);
+            }
+        }
+        grow_stack(|| {
+            node.inputs(&mut |input, _| self.add(input, params));
+            node.subplans().into_iter().for_each(|plan| self.add(plan, params));
+        });
+    }
+}
+
+/// Reads the statistics of the loaded descriptors, if the plan shows any. `memory` limits their
+/// size.
+pub(super) async fn load(
+    open: &mut OpenTxn,
+    plan: &Plan,
+    params: &[Datum],
+    memory: &Memory,
+) -> SqlResult<BTreeMap<TableId, Record>> {
+    let mut shown = Shown::default();
+    plan.ctes.iter().chain([&plan.root]).for_each(|node| shown.add(node, params));
+    let OpenTxn { txn, catalog, .. } = open;
+    let (mut tables, mut with_columns) = (Vec::new(), BTreeSet::new());
+    for table in catalog.known().filter(|table| has_rows(table)) {
+        if shown
+            .distributions
+            .iter()
+            .any(|name| name.as_deref().is_none_or(|name| name == table.name))
+        {
+            with_columns.insert(table.id);
+        } else if !shown.summaries {
+            continue;
+        }
+        tables.push(table.place());
+    }
+    if tables.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    catalog
+        .statistics
+        .read(txn, &tables, &with_columns, &mut memory.statement(usize::MAX).reserve())
+        .await
+}

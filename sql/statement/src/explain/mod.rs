@@ -1,0 +1,43 @@
+//! EXPLAIN output in PostgreSQL's layouts.
+//!
+//! `describe` translates a plan into a tree of steps with PostgreSQL's names, which `text` and
+//! `json` print. The legacy layout is [`sql_plan::explain`].
+
+mod describe;
+mod expr;
+mod json;
+mod step;
+mod text;
+
+use std::time::Duration;
+
+use sql_exec::profile::Profile;
+use sql_parse::{ExplainFormat, ExplainOptions};
+use sql_plan::{OutputColumn, Plan};
+use sql_planner::Estimates;
+use sql_values::stack::grow_stack;
+use sql_values::types::{Datum, SqlType};
+
+/// Returns the result column of EXPLAIN.
+pub fn column(options: &ExplainOptions) -> OutputColumn {
+    let is_json = options.format == ExplainFormat::Json;
+    OutputColumn::new("QUERY PLAN", if is_json { SqlType::Json } else { SqlType::Text })
+}
+
+/// Returns the value of each result row. `summary` has the labelled times that follow the plan.
+pub(crate) fn render(
+    plan: &Plan,
+    estimates: &Estimates,
+    profile: &Profile,
+    summary: &[(&str, Duration)],
+    options: &ExplainOptions,
+) -> Vec<Datum> {
+    // Dropping the tree recurses too.
+    grow_stack(|| {
+        let root = describe::describe(plan, estimates, profile, options);
+        match options.format {
+            ExplainFormat::Json => vec![Datum::json(&json::document(&root, summary, options))],
+            _ => text::lines(&root, summary, options).into_iter().map(Datum::text).collect(),
+        }
+    })
+}

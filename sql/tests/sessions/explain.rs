@@ -1,0 +1,58 @@
+//! Tests the counters of EXPLAIN ANALYZE. `testdata/logic/explain.slt` covers the layouts.
+
+use sql::session::Session;
+use sql::types::SqlType;
+use txn::testing::LocalCluster;
+
+use super::told::Told;
+use super::{engine, ok, session, text};
+
+/// Returns the value at a path of a JSON plan, or -1 if there is none.
+async fn number(session: &mut Session, plan: &str, path: &str) -> f64 {
+    let query = format!("select coalesce($${plan}$$::json #>> '{{0,{path}}}', '-1')");
+    ok(session, &query).await[0].parse().expect("a number")
+}
+
+#[tokio::test(start_paused = true)]
+async fn reads_and_spills_belong_to_the_node_that_made_them() {
+    let mut one = session(&engine(&LocalCluster::new()));
+    ok(&mut one, "create table t (id int primary key, body text)").await;
+    ok(
+        &mut one,
+        "insert into t select g, repeat(md5(g::text), 10) from generate_series(1, 1500) g",
+    )
+    .await;
+    ok(&mut one, "alter table t split at values (500), (1000)").await;
+    ok(&mut one, "set work_mem = '64kB'").await;
+    let explain =
+        "explain (analyze, format json) select * from t where id % $1 > 0 order by body offset 1";
+    one.parse("", explain, &[]).await.expect("parses");
+    let columns = one.describe_statement("").expect("exists").columns.expect("has rows");
+    assert_eq!(columns[0].ty, SqlType::Json);
+    one.bind("", "", &[text("3")]).await.expect("binds");
+    let mut told = Told::default();
+    one.execute("", 0, true, &mut told).await.expect("runs");
+    one.sync().await.expect("commits");
+    let plan = &told.lines[0];
+    for (path, expected) in [
+        ("Plan,Actual Rows", 999.0..=999.0),
+        ("Plan,Disk Usage", -1.0..=-1.0),
+        ("Plan,Plans,0,Disk Usage", 100.0..=3_000.0),
+        ("Plan,Plans,0,Read Keys", -1.0..=-1.0),
+        ("Plan,Plans,0,Plans,0,Actual Rows", 1_000.0..=1_000.0),
+        ("Plan,Plans,0,Plans,0,Read Ranges", 3.0..=3.0),
+        ("Plan,Plans,0,Plans,0,Read Keys", 1_500.0..=1_500.0),
+        ("Plan,Plans,0,Plans,0,Read Bytes", 480_000.0..=550_000.0),
+    ] {
+        assert!(expected.contains(&number(&mut one, plan, path).await), "{path}: {plan}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn times_follow_the_injected_clock() {
+    let mut one = session(&engine(&LocalCluster::new()));
+    let lines = ok(&mut one, "explain analyze select pg_sleep(2)").await;
+    assert!(lines[0].starts_with("Result  (cost="), "{lines:?}");
+    assert!(lines[0].ends_with(") (actual time=2000.000..2000.000 rows=1 loops=1)"), "{lines:?}");
+    assert_eq!(lines[1..], ["Planning Time: 0.000 ms", "Execution Time: 2000.000 ms", "EXPLAIN"]);
+}

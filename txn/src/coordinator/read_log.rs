@@ -1,0 +1,57 @@
+//! Counts a transaction's reads, for EXPLAIN ANALYZE.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use futures::FutureExt;
+
+use super::sender::Sender;
+use crate::api::Response;
+
+/// What a transaction has read from ranges. See [`crate::db::Txn::replace_read_log`].
+#[derive(Clone, Debug, Default)]
+pub struct ReadLog {
+    /// The IDs of the ranges that answered.
+    pub ranges: BTreeSet<u64>,
+    /// The number of successful batches, local or remote.
+    pub requests: u64,
+    /// The number of keys returned.
+    pub keys: u64,
+    /// The size of those keys and their values.
+    pub bytes: u64,
+}
+
+impl ReadLog {
+    /// Adds the reads of another log.
+    pub fn add(&mut self, other: &ReadLog) {
+        self.ranges.extend(&other.ranges);
+        self.requests += other.requests;
+        self.keys += other.keys;
+        self.bytes += other.bytes;
+    }
+
+    pub(super) fn note_batch(&mut self, range: u64, responses: &[Response]) {
+        self.ranges.insert(range);
+        self.requests += 1;
+        for rows in responses.iter().filter_map(|response| response.clone().into_rows()) {
+            rows.iter().for_each(|(key, value)| self.note_row(key, value));
+        }
+    }
+
+    /// The fast path bypasses routing, so its range is counted only if the route is cached.
+    pub(super) fn note_fast_read(&mut self, sender: &Sender, key: &Bytes, value: Option<&Bytes>) {
+        let deadline = sender.deadline_in(sender.config.op_timeout);
+        if let Some(Ok(range)) = sender.lookup(key, deadline).now_or_never() {
+            self.ranges.insert(range.range_id);
+        }
+        self.requests += 1;
+        if let Some(value) = value {
+            self.note_row(key, value);
+        }
+    }
+
+    fn note_row(&mut self, key: &[u8], value: &[u8]) {
+        self.keys += 1;
+        self.bytes += (key.len() + value.len()) as u64;
+    }
+}
