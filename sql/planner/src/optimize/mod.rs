@@ -91,14 +91,18 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let mut node = defer::subqueries(pushdown::push(node, Vec::new(), facts));
     inner_plans(&mut node, facts);
     let node = effects::calls_last(node);
-    let node = join_order::inner_joins(node, facts);
+    let is_join = |node: &Node| matches!(node, Node::Join(_));
+    let has_joins = node.contains(&is_join);
+    let node = if has_joins { join_order::inner_joins(node, facts) } else { node };
     let node = min_max::first_and_last(node, facts);
     let node = computed::read_columns(node, facts);
     let node = late_locking::locks(node, facts);
-    let node = lookup::join_by_index(node, facts);
+    let node = if has_joins { lookup::join_by_index(node, facts) } else { node };
     let node = lock_sources::lift(physical::choose(node, facts));
     let mut node = limit::bound(postpone_effects::last(node), facts);
-    merge_join::choose(&mut node, facts);
+    if node.contains(&is_join) {
+        merge_join::choose(&mut node, facts);
+    }
     let node = merge_projections::projections(one_time::filters(node));
     merge_projections::projections(prune::columns(node))
 }
