@@ -46,6 +46,7 @@ mod unsupported;
 mod relation;
 
 mod script;
+pub mod template;
 
 mod ddl;
 

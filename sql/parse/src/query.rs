@@ -8,7 +8,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::cursor::Cursor;
 use super::source::Source;
-use super::statement::{Expression, Parsed, Query, QueryKind, Statement};
+use super::statement::{Expression, Parsed, Query, QueryKind, SharedTree, Statement};
 
 /// Parses EXECUTE, after its keyword.
 pub(crate) fn execute(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
@@ -55,7 +55,8 @@ pub(crate) fn parse(
             });
         }
     };
-    Ok(Query { kind, ast, source_map: source.source_map.clone() })
+    let ast = SharedTree(ast.into());
+    Ok(Query { kind, ast, source_map: source.source_map.clone(), literals: None })
 }
 
 /// Parses CALL as a SELECT from the procedure, which yields at most one row.

@@ -59,6 +59,16 @@ impl Script {
         }
     }
 
+    pub(crate) fn of(parsed: Parsed) -> Script {
+        Script { parsed: [parsed].into(), ..Script::empty() }
+    }
+
+    /// Parses a short text that is known to have one statement.
+    pub fn read_one(text: &str) -> SqlResult<Parsed> {
+        let first = Script::read(text, &Pool::new(usize::MAX))?.next();
+        first.ok_or_else(|| SqlError::internal("the text has no statement"))?
+    }
+
     /// Parses any number of statements, skipping empty ones, and charges their trees to `pool`. An
     /// error in any statement fails the whole text.
     ///

@@ -2,7 +2,9 @@
 //! with unresolved names. Unquoted identifiers are lowercased and truncated to 63 bytes.
 
 use std::fmt;
+use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 
 use sql_values::memory::Reservation;
 use sql_values::stack::Tree;
@@ -119,9 +121,45 @@ pub struct Query {
     /// The kind of the outermost statement.
     pub kind: QueryKind,
     /// The tree.
-    pub ast: Tree<ast::Statement>,
+    pub ast: SharedTree,
     /// The source map.
     pub source_map: Arc<SourceMap>,
+    /// Set if the tree is a template's, with parameters in place of these literals.
+    pub literals: Option<Arc<Literals>>,
+}
+
+/// A statement's syntax tree. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct SharedTree(pub(crate) Arc<Tree<ast::Statement>>);
+
+impl Deref for SharedTree {
+    type Target = ast::Statement;
+
+    fn deref(&self) -> &ast::Statement {
+        &self.0
+    }
+}
+
+/// What distinguishes a statement from the others with its template.
+#[derive(Debug)]
+pub struct Literals {
+    /// The client's whole text, to which error positions refer.
+    pub source: String,
+    /// The template's text.
+    pub template: String,
+    /// The values of the template's parameters.
+    pub values: Vec<Literal>,
+    /// Counts the template's statements that found no shared plan.
+    pub misses: Arc<AtomicU32>,
+}
+
+/// A literal that a template replaces with a parameter.
+#[derive(Debug)]
+pub enum Literal {
+    /// A number as written, with its sign.
+    Number(String),
+    /// A string's contents.
+    String(String),
 }
 
 /// An expression's syntax tree and source positions.

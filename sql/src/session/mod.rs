@@ -322,7 +322,7 @@ impl Session {
         // As in PostgreSQL, a simple query ends the unnamed statement and portal.
         self.statements.remove("");
         self.portals.remove("");
-        match self.script(text) {
+        match self.engine.shared_script(text).map_or_else(|| self.script(text), Ok) {
             Ok(script) if script.is_empty() => {
                 sink.empty()?;
                 return Ok(Step::Done);

@@ -1,14 +1,15 @@
 //! State shared by a node's sessions.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
 use sql_exec::OrSql;
-use sql_parse::Parsed;
 use sql_parse::procedural::Block;
+use sql_parse::template::{SplitText, Template};
+use sql_parse::{Parsed, Script};
 use sql_plan::Plan;
 use sql_planner::bind::Arguments;
 use sql_schema::activity::Activities;
@@ -64,6 +65,7 @@ pub struct SqlEngine {
     plans: Arc<Mutex<Plans>>,
     pub(crate) parsed_bodies: Arc<ParseCache<Block>>,
     pub(crate) parsed_statements: Arc<ParseCache<Parsed>>,
+    templates: Arc<ParseCache<OnceLock<Option<Box<Template>>>>>,
     pub(crate) sequence_queues: Arc<SequenceQueues>,
 }
 
@@ -118,6 +120,8 @@ pub enum Shape {
     As(Vec<SqlType>),
     /// One value of this type ([`sql_planner::plan_value`]).
     Value(SqlType),
+    /// The verified plan of a template ([`sql_planner::template::plan`]).
+    Template(sql_planner::template::Sharing),
 }
 
 /// An LRU cache of plans.
@@ -150,10 +154,10 @@ impl PlanKey {
 impl Plans {
     fn get(&mut self, key: &PlanKey) -> Option<Arc<Plan>> {
         let kept = self.by_key.get_mut(key)?;
-        self.by_use.remove(&kept.used);
+        let key = self.by_use.remove(&kept.used).unwrap_or_else(|| key.clone());
         self.clock += 1;
         kept.used = self.clock;
-        self.by_use.insert(self.clock, key.clone());
+        self.by_use.insert(self.clock, key);
         Some(kept.plan.clone())
     }
 
@@ -204,6 +208,7 @@ impl SqlEngine {
             plans,
             parsed_bodies: Arc::default(),
             parsed_statements: Arc::default(),
+            templates: Arc::default(),
             sequence_queues: Arc::default(),
         };
         Arc::new(SqlEngine { started: engine.now(), ..engine })
@@ -247,6 +252,25 @@ impl SqlEngine {
     pub fn now(&self) -> i64 {
         let unix = i64::try_from(self.env.clock.now_us()).unwrap_or(i64::MAX);
         unix.saturating_sub(EPOCH_MS * 1_000)
+    }
+
+    /// Returns a simple query without parsing it, if an earlier one differed only in literals.
+    pub fn shared_script(&self, text: &str) -> Option<Script> {
+        let split = SplitText::new(text)?;
+        let mut is_new = false;
+        let entry = self.templates.get(split.template(), |_| {
+            is_new = true;
+            Ok(OnceLock::new())
+        });
+        // A statement that runs only once does not pay for a template.
+        let entry = entry.ok().filter(|_| !is_new)?;
+        let template = entry.get_or_init(|| split.parse().map(Box::new)).as_ref()?;
+        Some(split.into_script(template))
+    }
+
+    /// Counts the cached plans.
+    pub fn cached_plans(&self) -> usize {
+        self.plans.lock().unwrap_or_else(PoisonError::into_inner).by_key.len()
     }
 
     /// Looks up a cached plan.

@@ -23,6 +23,7 @@ mod scripts;
 mod sequences;
 mod snapshots;
 mod statistics;
+mod templates;
 mod temporary;
 mod told;
 mod transitions;

@@ -9,6 +9,7 @@ mod constraints;
 mod descriptors;
 pub mod explain;
 pub mod nested;
+mod plan_cache;
 mod redact;
 pub mod routines;
 pub mod sequences;
@@ -50,7 +51,7 @@ use sql_values::types::{Datum, SqlType};
 use txn::Mutant;
 use txn::db::Txn;
 
-use crate::engine::{PlanKey, Shape, SqlEngine};
+use crate::engine::{Shape, SqlEngine};
 use crate::notify::{Listening, NotifyActions};
 use crate::sinks::{Collected, Named, append_names};
 use advisory::{SessionAdvisory, StatementAdvisory};
@@ -259,6 +260,9 @@ impl<'a> StatementContext<'a> {
         text: &str,
         parameters: &[SqlType],
     ) -> SqlResult<Arc<Plan>> {
+        if let Some(literals) = &query.literals {
+            return Box::pin(plan_cache::plan_with_literals(self, query, literals, text)).await;
+        }
         self.plan_shaped(query, text, parameters, Shape::Plain).await.map(|(plan, _)| plan)
     }
 
@@ -276,27 +280,9 @@ impl<'a> StatementContext<'a> {
             (Shape::Plain, Some(what)) => Shape::Without(what),
             (shape, _) => shape,
         };
-        let key = PlanKey {
-            database: self.session.engine.database,
-            text: text.to_owned(),
-            search_path: present.search_path.clone(),
-            shadows: present.shadows,
-            dates: present.style.order,
-            shape: shape.clone(),
-            parameters: parameters.to_vec(),
-            arguments: self.arguments.clone(),
-        };
+        let key = plan_cache::key(self, text, parameters, shape.clone());
         let names_objects = has_names(text);
-        if let Some(plan) = self.session.engine.cached(&key)
-            && !plan
-                .parameters
-                .iter()
-                .zip(parameters)
-                .any(|(old, new)| old.is_other_version_of(*new))
-            && self.is_current(&plan).await?
-            && self.open.catalog.statistics.are_current(&plan.statistics)
-            && self.resolves_alike(&plan).await?
-        {
+        if let Some(plan) = plan_cache::find(self, &key).await? {
             let shows_names = self.load_names(&plan, names_objects).await?;
             return Ok((plan, !shows_names));
         }
@@ -388,6 +374,7 @@ impl<'a> StatementContext<'a> {
         let plan = |environment: &Environment<'_>| match shape {
             Shape::Plain => sql_planner::plan(query, environment),
             Shape::Without(what) => sql_planner::plan_without(query, *what, environment),
+            Shape::Template(_) => Err(SqlError::internal("a template needs its literals")),
             Shape::WithKeys => sql_planner::plan_with_keys(query, environment),
             Shape::As(types) => sql_planner::plan_as(query, types, environment),
             Shape::Value(ty) => sql_planner::plan_value(query, *ty, environment),

@@ -1,0 +1,136 @@
+//! Finds a statement's plan in the node's cache, by its text or by its template.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use sql_parse::{Literals, Query, Script, Statement};
+use sql_plan::Plan;
+use sql_planner::bind::{Environment, literal_type};
+use sql_planner::template::{self, Sharing};
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::SqlType;
+
+use super::{StatementContext, descriptors};
+use crate::engine::{PlanKey, Shape};
+
+/// A template without a shared plan is tried at doubling intervals of up to this many statements.
+const MAX_RETRY_INTERVAL: u32 = 1_024;
+
+pub(super) fn key(
+    cx: &StatementContext<'_>,
+    text: &str,
+    parameters: &[SqlType],
+    shape: Shape,
+) -> PlanKey {
+    let present = cx.session.settings.present();
+    PlanKey {
+        database: cx.session.engine.database,
+        text: text.to_owned(),
+        search_path: present.search_path.clone(),
+        shadows: present.shadows,
+        dates: present.style.order,
+        shape,
+        parameters: parameters.to_vec(),
+        arguments: cx.arguments.clone(),
+    }
+}
+
+/// Returns the cached plan if it is valid for this transaction and role.
+pub(super) async fn find(
+    cx: &mut StatementContext<'_>,
+    key: &PlanKey,
+) -> SqlResult<Option<Arc<Plan>>> {
+    let Some(plan) = cx.session.engine.cached(key) else { return Ok(None) };
+    let has_other_types =
+        plan.parameters.iter().zip(&key.parameters).any(|(old, new)| old.is_other_version_of(*new));
+    let is_valid = !has_other_types
+        && cx.is_current(&plan).await?
+        && cx.open.catalog.statistics.are_current(&plan.statistics)
+        && cx.resolves_alike(&plan).await?;
+    Ok(is_valid.then_some(plan))
+}
+
+/// Plans a query that has the syntax tree of its template. The result has no parameters.
+pub(super) async fn plan_with_literals(
+    cx: &mut StatementContext<'_>,
+    query: &Query,
+    literals: &Literals,
+    text: &str,
+) -> SqlResult<Arc<Plan>> {
+    let types = literals.values.iter().map(literal_type).collect::<SqlResult<Vec<_>>>()?;
+    let mut key = key(cx, &literals.template, &types, Shape::Plain);
+    if cx.session.settings.present().without.is_some() {
+        return Box::pin(plan_original(cx, query, literals, None)).await;
+    }
+    for sharing in [Sharing::Optimized, Sharing::Bound] {
+        key.shape = Shape::Template(sharing);
+        if let Some(shared) = find(cx, &key).await? {
+            return match instantiate(cx, &shared, sharing, query, text).await? {
+                Some(plan) => Ok(plan),
+                None => Box::pin(plan_original(cx, query, literals, None)).await,
+            };
+        }
+    }
+    Box::pin(plan_original(cx, query, literals, Some(key))).await
+}
+
+async fn instantiate(
+    cx: &mut StatementContext<'_>,
+    shared: &Plan,
+    sharing: Sharing,
+    query: &Query,
+    text: &str,
+) -> SqlResult<Option<Arc<Plan>>> {
+    // A statement that repeats with the same values is optimized once.
+    let own_key = (sharing == Sharing::Bound).then(|| key(cx, text, &[], Shape::Plain));
+    if let Some(key) = &own_key
+        && let Some(plan) = find(cx, key).await?
+    {
+        return Ok(Some(plan));
+    }
+    let instance = |environment: &Environment<'_>| {
+        Ok(template::instantiate(shared, sharing, query, environment).map(|mut plan| {
+            plan.statistics = environment.catalog.statistics_used();
+            Arc::new(plan)
+        }))
+    };
+    let plan = cx.bind_with(&[], instance).await?;
+    if let (Some(key), Some(plan)) = (own_key, &plan)
+        && !cx.open.catalog.is_changing()
+    {
+        cx.session.engine.keep(key, plan.clone());
+    }
+    Ok(plan)
+}
+
+/// Plans a query from its own text. With `template_key`, also tries to cache its template's plan.
+async fn plan_original(
+    cx: &mut StatementContext<'_>,
+    query: &Query,
+    literals: &Literals,
+    template_key: Option<PlanKey>,
+) -> SqlResult<Arc<Plan>> {
+    let parsed = Script::read_one(&literals.source)?;
+    let Statement::Query(original) = &parsed.statement else {
+        return Err(SqlError::internal("a statement differs from its template"));
+    };
+    let (plan, is_reusable) = cx.plan_shaped(original, &parsed.text, &[], Shape::Plain).await?;
+    let is_reusable = is_reusable && !cx.open.catalog.is_changing();
+    let Some(key) = template_key.filter(|_| is_reusable) else { return Ok(plan) };
+    let misses = literals.misses.fetch_add(1, Ordering::Relaxed) % MAX_RETRY_INTERVAL;
+    if !(misses + 1).is_power_of_two() {
+        return Ok(plan);
+    }
+    let share = |environment: &Environment<'_>| {
+        Ok(template::plan(query, original, environment).map(|(mut shared, sharing)| {
+            shared.statistics = environment.catalog.statistics_used();
+            (Arc::new(shared), sharing)
+        }))
+    };
+    let (shared, is_shadowable) = descriptors::bind(cx, &key.parameters, false, share).await?;
+    if let Some((shared, sharing)) = shared.filter(|_| !is_shadowable) {
+        literals.misses.store(0, Ordering::Relaxed);
+        cx.session.engine.keep(PlanKey { shape: Shape::Template(sharing), ..key }, shared);
+    }
+    Ok(plan)
+}
