@@ -419,4 +419,20 @@ mutants! {
     OldBinaryOpensStore "old-binary-opens-store" Keys 10;
     /// A node keeps the active version only in memory (breaks V3 of `kv::version`).
     ActiveVersionUnsaved "active-version-unsaved" Keys 10;
+    /// A chunk is cached although it has newer writes (breaks C1 of `server::column_cache`).
+    StaleChunkCached "stale-chunk-cached" Keys 10;
+    /// A chunk serves a read below its validity (breaks C1 of `server::column_cache`).
+    ChunkServesOlderRead "chunk-serves-older-read" Keys 10;
+    /// A write leaves its chunk in the cache (breaks C2 of `server::column_cache`).
+    ChunkSurvivesWrite "chunk-survives-write" Keys 10;
+    /// A range tombstone leaves its chunks in the cache (breaks C2 of `server::column_cache`).
+    ChunkSurvivesRangeTombstone "chunk-survives-range-tombstone" Keys 10;
+    /// A chunk is used under a later lease (breaks C3 of `server::column_cache`).
+    ChunkSurvivesLease "chunk-survives-lease" Keys 10;
+    /// A read of cached chunks skips the timestamp cache (breaks K1 of `server::chunk_reader`).
+    CachedReadUntracked "cached-read-untracked" Keys 10;
+    /// A scan returns results from before a refresh (breaks S2 of `coordinator::scan_stream`).
+    ReadAheadSurvivesRefresh "read-ahead-survives-refresh" Keys 10;
+    /// A processed scan misses buffered writes (breaks S2 of `coordinator::scan_stream`).
+    PushdownSkipsOwnWrites "pushdown-skips-own-writes" Keys 10;
 }

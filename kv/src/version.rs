@@ -43,6 +43,7 @@ macro_rules! gates {
 gates! {
     Authentication = 2, "passwords and authentication rules";
     Statistics = 2, "stored table statistics";
+    ScanPushdown = 2, "scan pushdown and the column cache";
 }
 
 /// The command that activates a new version, for messages.

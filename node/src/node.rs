@@ -140,6 +140,7 @@ impl Node {
         let router = Router::new(env.clone(), &handle, meta);
         let ranges = Arc::new(handle.clone());
         let server = Server::new(env.clone(), ranges, Arc::new(router.clone()), config.txn.memory);
+        server.set_scan_processor(sql::scan_processor());
         let db = Db::new(env.clone(), Arc::new(router.clone()), config.txn)
             .beside(server.local_server());
         let service =

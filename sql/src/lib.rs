@@ -46,3 +46,8 @@ pub use sql_auth as auth;
 pub use sql_exec::row;
 pub use sql_plan as plan;
 pub use sql_values::{error, interrupt, memory, stack, temp, types};
+
+/// Creates the processor that runs pushed-down scans in a node's transaction server.
+pub fn scan_processor() -> std::sync::Arc<dyn txn::processor::ScanProcessor> {
+    sql_exec::scan_processor(sql_functions::registry())
+}

@@ -114,7 +114,11 @@ struct Runner {
 impl Runner {
     fn new() -> Runner {
         let cluster = LocalCluster::new();
-        let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
+        cluster.server().set_scan_processor(sql::scan_processor());
+        // With tiny chunks, even the scripts' small tables are scanned by pushdown.
+        let mut config = Config::default();
+        config.memory.chunk_rows = 9;
+        let db = Db::new(cluster.env.clone(), cluster.clone(), config);
         let engine = SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES));
         Runner { engine, sessions: BTreeMap::new(), current: "main".into() }
     }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use kv::api::{MAX_BATCH_BYTES, Protocol};
 use kv::clock::Timestamp;
 
+use crate::processor::Processed;
 pub use crate::rows::Row;
 use crate::rows::Rows;
 
@@ -251,7 +252,7 @@ macro_rules! requests {
 }
 
 requests! {
-    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 20";
+    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 20, 21";
     /// Reads a key.
     ("1") Get(Get): Get;
     /// Reads a span, ascending or descending.
@@ -292,6 +293,8 @@ requests! {
     ("17", boxed) Recover(Box<Recover>): Recover;
     /// Lists lock holders and waiters in a span. In-memory only.
     ("20") ShowLocks(ShowLocks): ShowLocks;
+    /// Runs a program over the rows of a span. Must be alone in its batch.
+    ("21", boxed) ProcessScan(Box<ProcessScan>): ProcessScan;
 }
 
 /// PostgreSQL's row lock strengths, strongest first.
@@ -457,6 +460,26 @@ pub struct Scan {
     /// From the last key to the first.
     #[prost(bool, tag = "5")]
     pub reverse: bool,
+}
+
+/// Runs a program over a prefix of a span ([`crate::processor`]). Never waits for locks.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ProcessScan {
+    /// The span.
+    #[prost(message, required, tag = "1")]
+    pub span: Span,
+    /// The input of the node's scan processor.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub program: Bytes,
+    /// The most rows per chunk.
+    #[prost(uint32, tag = "3")]
+    pub chunk_rows: u32,
+    /// The most chunks to read.
+    #[prost(uint32, tag = "4")]
+    pub max_chunks: u32,
+    /// The server may stop once this many rows have passed the program's filter.
+    #[prost(uint64, optional, tag = "5")]
+    pub limit: Option<u64>,
 }
 
 /// Writes a key.
@@ -823,6 +846,9 @@ pub struct Response {
     /// The result of `ShowLocks`.
     #[prost(message, repeated, tag = "20")]
     pub locks: Vec<LockInfo>,
+    /// The result of `ProcessScan`.
+    #[prost(message, optional, boxed, tag = "21")]
+    pub processed: Option<Box<Processed>>,
 }
 
 impl Response {

@@ -2,8 +2,8 @@
 //!
 //! The modules in reading order, each using only those before it:
 //!
-//! - Mutexes that act as thread switch points in tests: `sync`.
-//! - Messages between gateways and leaseholders: [`rows`], [`api`].
+//! - Mutexes that act as thread switch points in tests (`sync`), and cancellable tasks (`task`).
+//! - Messages between gateways and leaseholders: [`rows`], [`processor`], [`api`].
 //! - The events that the simulator checks: [`observer`].
 //! - A leaseholder's in-memory state ([`concurrency`]: latches, locks, the timestamp cache) and
 //!   stored state ([`mvcc`]: versions, intents, records).
@@ -21,8 +21,11 @@
 //! restarts otherwise. No uncommitted data was read, and B's write is above A's.
 
 mod sync;
+mod task;
 
 pub mod rows;
+
+pub mod processor;
 
 pub mod api;
 

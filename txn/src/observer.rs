@@ -7,7 +7,8 @@ use kv::clock::Timestamp;
 use kv::env::{Env, Event};
 use kv::range::descriptor::RangeDescriptor;
 
-use crate::api::{BatchRequest, Response, TxnMeta};
+use crate::api::{BatchRequest, Response, Span, TxnMeta};
+use crate::rows::Rows;
 
 /// A step of a transaction.
 pub enum TxnEvent {
@@ -25,6 +26,19 @@ pub enum TxnEvent {
         key: Bytes,
         /// The value that it returned.
         value: Option<Bytes>,
+    },
+    /// A replica read the input of a processed scan.
+    ChunksRead {
+        /// The reader.
+        txn: TxnMeta,
+        /// The span that the chunks cover.
+        span: Span,
+        /// The rows that their columns are decoded from.
+        rows: Rows,
+        /// They came from the column cache.
+        is_cached: bool,
+        /// They were read at a closed timestamp, without latches.
+        is_closed: bool,
     },
     /// The gateway started to release the locks of the transaction with this id.
     Abandoned(Bytes),

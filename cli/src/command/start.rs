@@ -88,11 +88,12 @@ pub(crate) fn run_alone(runtime: &Runtime, start: StartSingleNode) -> anyhow::Re
 }
 
 async fn serve(
-    options: ProcessOptions,
+    mut options: ProcessOptions,
     login: Option<FirstLogin>,
     http: Option<&str>,
     limits: SqlLimits,
 ) -> anyhow::Result<ExitCode> {
+    options.range_options.column_cache_bytes = limits.sql_memory / 4;
     let store = options.store.clone();
     let security = options.security.clone();
     let tls = security.as_ref().map(|security| security.tls.clone());

@@ -25,6 +25,18 @@ pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Chec
             check_rows(model, txn, txn.read_ts, (key, &end), row.as_slice())?;
             note_read(model, txn_id(&txn.id), txn.read_ts, (key, &end));
         }
+        TxnEvent::ChunksRead { txn, span, rows, is_cached, is_closed } => {
+            let (span, rows) = ((&span.start[..], &span.end[..]), Vec::from_iter(rows.iter()));
+            let rule = if *is_cached { "C1 of server::column_cache: " } else { "" };
+            check_rows(model, txn, txn.read_ts, span, &rows)
+                .map_err(|why| format!("{rule}{why}"))?;
+            if !is_closed {
+                note_read(model, txn_id(&txn.id), txn.read_ts, span);
+            }
+            if *is_cached {
+                model.reach(node, Path::CachedChunkRead);
+            }
+        }
         TxnEvent::ReadPast(request, responses) => {
             let txn = request.txn.as_ref().ok_or("a read has no transaction")?;
             let batch = Batch {

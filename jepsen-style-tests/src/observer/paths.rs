@@ -34,6 +34,7 @@ paths! {
     SupportedLeaseTakenOver "supported lease taken over",
     FellAsleep "range fell asleep",
     FollowerRead "follower read at a closed timestamp",
+    CachedChunkRead "read from the column cache",
     Split "range split",
     MergePrepared "merge prepared",
     FreezeProposed "freeze proposed",

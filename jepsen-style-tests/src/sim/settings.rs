@@ -128,6 +128,12 @@ pub(super) fn txn_config(seed: u64) -> Config {
     if rng.below(2) == 0 {
         config.memory.dead_keys = 2 + rng.below(4) as usize;
     }
+    let chunks = SeedRng::stream(seed, "column cache", 0);
+    if chunks.below(2) == 0 {
+        // Push short scans down, and evict chunks on some seeds.
+        config.memory.chunk_rows = 2 + chunks.below(7) as u32;
+        config.memory.column_bytes = 8 << (10 + chunks.below(8));
+    }
     let looks = SeedRng::stream(seed, "looks for intents", 0);
     if looks.below(2) == 0 {
         // Check often whether a range is free of intents.

@@ -26,7 +26,7 @@ pub struct BatchOp {
 
 impl BatchOp {
     /// Returns the end key if this operation writes a span entry.
-    pub(crate) fn span_end(&self) -> Option<Bytes> {
+    pub fn span_end(&self) -> Option<Bytes> {
         let stored = self.value.as_ref().filter(|_| self.space == Space::Erased as u32)?;
         SpanEntry::of(self.key.clone(), Bytes::new(), stored.clone()).map(|entry| entry.end)
     }

@@ -78,13 +78,22 @@ pub struct RangeOptions {
     pub garbage_age: Duration,
     /// Replica placement policy.
     pub placement: Policy,
+    /// Capacity of this node's column cache.
+    pub column_cache_bytes: usize,
 }
 
 impl Default for RangeOptions {
     fn default() -> Self {
         let StoreConfig { range_bytes_max, range_requests_max, .. } = StoreConfig::recommended();
         let (garbage_age, placement) = (GarbageConfig::default().age, Policy::default());
-        RangeOptions { range_bytes_max, range_requests_max, garbage_age, placement }
+        let column_cache_bytes = txn::concurrency::CacheConfig::default().column_bytes;
+        RangeOptions {
+            range_bytes_max,
+            range_requests_max,
+            garbage_age,
+            placement,
+            column_cache_bytes,
+        }
     }
 }
 
@@ -94,7 +103,11 @@ impl RangeOptions {
         let recommended = StoreConfig::recommended();
         let store = StoreConfig { range_bytes_max, range_requests_max, ..recommended };
         let garbage = GarbageConfig::with_age(self.garbage_age);
-        NodeConfig { garbage, placement: Some(self.placement.clone()), ..store.into() }
+        let mut txn = txn::db::Config::default();
+        txn.memory.column_bytes = self.column_cache_bytes;
+        txn.memory.scan_tasks =
+            std::thread::available_parallelism().map_or(2, |cores| cores.get().clamp(2, 8));
+        NodeConfig { txn, garbage, placement: Some(self.placement.clone()), ..store.into() }
     }
 }
 

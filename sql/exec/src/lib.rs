@@ -57,6 +57,7 @@ mod eval;
 pub mod scalar;
 mod spans;
 
+mod pushdown;
 mod read;
 mod write;
 
@@ -82,6 +83,7 @@ use context::{Run, Shared};
 pub use errors::{OrSql, from_txn};
 use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
+pub use pushdown::scan_processor;
 pub use row::Row;
 
 /// Runs a statement to completion and streams its rows to the sink. The session sends the column

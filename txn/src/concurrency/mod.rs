@@ -28,6 +28,9 @@ pub use watchers::{Wake, Watch, Watchers};
 
 use crate::api::MAX_ONE_PHASE_WRITES;
 
+/// The default and maximum number of rows in a chunk of a processed scan.
+pub const CHUNK_ROWS: u32 = 1_024;
+
 /// Settings for a leaseholder's in-memory caches.
 #[derive(Clone, Copy, Debug)]
 pub struct CacheConfig {
@@ -39,6 +42,12 @@ pub struct CacheConfig {
     /// Number of reads after which a range is checked for intents. If it has none, later reads skip
     /// the intent lookup.
     pub reads_unlooked: u64,
+    /// Capacity of the column cache.
+    pub column_bytes: usize,
+    /// Rows per chunk in the processed scans that this node requests.
+    pub chunk_rows: u32,
+    /// Tasks that one processed scan request runs at a time.
+    pub scan_tasks: usize,
 }
 
 impl Default for CacheConfig {
@@ -47,6 +56,9 @@ impl Default for CacheConfig {
             read_spans: 3 * MAX_ONE_PHASE_WRITES / 2,
             dead_keys: 32,
             reads_unlooked: 1_000,
+            column_bytes: 256 << 20,
+            chunk_rows: CHUNK_ROWS,
+            scan_tasks: 4,
         }
     }
 }

@@ -10,7 +10,7 @@
 //!    outgrows it sends intents early (`flush`) without waiting (`pipeline`), and then tracks only
 //!    their spans.
 //! 2. `read` queries leaseholders range by range and overlays the buffer. Locking reads lock and
-//!    wait at the leaseholder (`wait`).
+//!    wait at the leaseholder (`wait`). `scan_stream` has leaseholders compute on long scans.
 //! 3. `refresh` advances the read timestamp when a server requires it, after checking that the read
 //!    set (`spans`) is unchanged. `certainty` avoids this for read-only work.
 //! 4. `delete_span` deletes whole spans, as a transaction's only write.
@@ -62,6 +62,7 @@ mod read_log;
 mod refresh;
 mod row_lock;
 mod running;
+mod scan_stream;
 pub(crate) mod sender;
 mod session;
 mod spans;
@@ -88,6 +89,7 @@ pub use isolation::Isolation;
 use read::SpanPage;
 pub use read_log::ReadLog;
 pub use row_lock::RowLock;
+pub use scan_stream::ScanStream;
 pub use session::SessionLocks;
 pub(crate) use session::shown as list_locks;
 pub(crate) use state::new_id;

@@ -7,6 +7,7 @@ use futures::FutureExt;
 
 use super::sender::Sender;
 use crate::api::Response;
+use crate::processor::ScanPiece;
 
 /// What a transaction has read from ranges. See [`crate::db::Txn::replace_read_log`].
 #[derive(Clone, Debug, Default)]
@@ -15,10 +16,14 @@ pub struct ReadLog {
     pub ranges: BTreeSet<u64>,
     /// The number of successful batches, local or remote.
     pub requests: u64,
-    /// The number of keys returned.
+    /// The number of keys read.
     pub keys: u64,
-    /// The size of those keys and their values.
+    /// The size of the returned keys, values and outputs of processed scans.
     pub bytes: u64,
+    /// The number of rows that processed scans read. They also count as `keys`.
+    pub processed_rows: u64,
+    /// How many of them came from a column cache.
+    pub cached_rows: u64,
 }
 
 impl ReadLog {
@@ -28,6 +33,15 @@ impl ReadLog {
         self.requests += other.requests;
         self.keys += other.keys;
         self.bytes += other.bytes;
+        self.processed_rows += other.processed_rows;
+        self.cached_rows += other.cached_rows;
+    }
+
+    pub(super) fn note_piece(&mut self, piece: &ScanPiece) {
+        self.keys += u64::from(piece.rows);
+        self.bytes += piece.output.bytes() as u64;
+        self.processed_rows += u64::from(piece.rows);
+        self.cached_rows += u64::from(piece.cached_rows);
     }
 
     pub(super) fn note_batch(&mut self, range: u64, responses: &[Response]) {

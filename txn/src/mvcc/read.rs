@@ -106,6 +106,11 @@ pub struct Outcome {
     pub own_sequence: u32,
     /// Long runs of deleted keys that the scan found.
     pub dead: Vec<DeadSpan>,
+    /// The read met an intent, or a version or range tombstone above its timestamp. Otherwise a
+    /// read of this snapshot at any later timestamp has the same result.
+    pub has_later_writes: bool,
+    /// Replaces `MAX_BYTES`.
+    max_bytes: Option<usize>,
 }
 
 impl Outcome {
@@ -116,7 +121,7 @@ impl Outcome {
 
     fn is_full(&self, limit: usize) -> bool {
         self.rows.len() + self.newer.len() >= limit
-            || self.bytes >= MAX_BYTES
+            || self.bytes >= self.max_bytes.unwrap_or(MAX_BYTES)
             || self.conflicts.len() >= MAX_CONFLICTS
     }
 }
@@ -260,10 +265,22 @@ impl Reader<'_> {
         order: Order,
         limit: usize,
     ) -> Result<Outcome, EngineError> {
+        self.scan_within(start, end, order, limit, None)
+    }
+
+    /// Like [`Reader::scan`], but stops once the result has `max_bytes`, if given.
+    pub fn scan_within(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        order: Order,
+        limit: usize,
+        max_bytes: Option<usize>,
+    ) -> Result<Outcome, EngineError> {
         if layout::is_key(start, end) {
             return self.get(&Bytes::copy_from_slice(start));
         }
-        let mut outcome = Outcome::default();
+        let mut outcome = Outcome { max_bytes, ..Outcome::default() };
         let range_tombstones = RangeTombstones::over(self.snapshot, start, end)?;
         // The unread remainder of the span.
         let (mut from, mut to) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
@@ -301,7 +318,9 @@ impl Reader<'_> {
                     false => run.end(None, self.dead_min, &mut dead),
                 }
                 buffer.push(key, stored);
-                if buffer.entries.len() < size {
+                if buffer.entries.len() < size
+                    && buffer.bytes.len() < max_bytes.unwrap_or(MAX_BYTES)
+                {
                     return Ok(ControlFlow::Continue(()));
                 }
                 size = (size * 2).min(BATCH_SIZE);
@@ -442,6 +461,7 @@ impl Reader<'_> {
         outcome: &mut Outcome,
     ) -> Result<Option<Bytes>, EngineError> {
         if let Some(intent) = intent {
+            outcome.has_later_writes = true;
             if intent.txn.id == *self.txn_id {
                 if let Some((sequence, value)) = intent.visible_at(self.sequence, self.ignored) {
                     outcome.own_sequence = sequence;
@@ -468,6 +488,7 @@ impl Reader<'_> {
         if last.ts <= self.read_ts {
             return Ok(newest.value.filter(|_| is_live));
         }
+        outcome.has_later_writes = true;
         let mut uncertain = self.is_uncertain(last).then_some(last.ts);
         if self.locking && is_live {
             outcome.newer.push(key.clone());

@@ -30,10 +30,13 @@
 //!
 //! Most local point reads bypass these steps ([`fast_read`]). Follower reads skip most of them and
 //! need no lease ([`follower_read`]). A scan may latch only part of its span ([`bounded_scan`]).
+//! A [`processed_scan`] latches its span piece by piece, and computes without latches.
 
 mod backpressure;
 mod batch;
 mod bounded_scan;
+mod chunk_reader;
+mod column_cache;
 mod command;
 mod evaluation;
 mod fast_read;
@@ -45,6 +48,7 @@ mod markers;
 mod observed;
 mod plan;
 mod prefetch;
+mod processed_scan;
 mod propose;
 mod quarantine;
 mod read;
@@ -60,7 +64,7 @@ mod watch;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -79,6 +83,7 @@ use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::{RangeError, RangeErrorReason};
 use prost::Message;
 
+use self::column_cache::ColumnCache;
 use self::evaluation::{Evaluation, Stop, committed_answers};
 use self::finished::FinishedTxns;
 use self::intents::Intents;
@@ -96,6 +101,7 @@ use crate::concurrency::{
     TimestampCache, Waits, Watchers,
 };
 use crate::mvcc::Finished;
+use crate::processor::ScanProcessor;
 use crate::sync::Mutex;
 
 /// Maximum encoded batch size. A larger batch would not fit in one command.
@@ -131,6 +137,10 @@ struct ServerState {
     watchers: Watchers,
     reads: TimestampCache,
     dead: DeadSpans,
+    columns: ColumnCache,
+    processor: OnceLock<Arc<dyn ScanProcessor>>,
+    /// See [`CacheConfig::scan_tasks`].
+    scan_tasks: usize,
     intents: Intents,
     /// Minimum run of deleted keys recorded in `dead`.
     dead_min: usize,
@@ -175,6 +185,7 @@ impl Server {
         memory: CacheConfig,
     ) -> Arc<Server> {
         let is_silent = env.mutation(Mutant::ReadsForgotten);
+        let columns = ColumnCache::new(memory.column_bytes, env.tasks.observer().is_some());
         Arc::new(Server(Arc::new_cyclic(|own| ServerState {
             own: own.clone(),
             env,
@@ -189,6 +200,9 @@ impl Server {
             watchers: Watchers::default(),
             reads: TimestampCache::new(memory.read_spans).silent(is_silent),
             dead: DeadSpans::default(),
+            columns,
+            processor: OnceLock::new(),
+            scan_tasks: memory.scan_tasks,
             intents: Intents::new(memory.reads_unlooked),
             dead_min: memory.dead_keys,
             markers: Markers::new(),
@@ -197,6 +211,11 @@ impl Server {
             unread: UnloadedRanges::default(),
             sweeps: Mutex::default(),
         })))
+    }
+
+    /// Registers the scan processor, unless there is one. Without it, processed scans are declined.
+    pub fn set_scan_processor(&self, processor: Arc<dyn ScanProcessor>) {
+        self.0.processor.get_or_init(|| processor);
     }
 
     /// Returns the direct-call interface for local gateways.
@@ -256,6 +275,9 @@ impl RangeObserver for Server {
 
     fn on_event(&self, event: &RangeEvent) {
         let inner = &self.0;
+        if !inner.env.mutation(Mutant::ChunkSurvivesLease) {
+            inner.columns.end_epoch(event);
+        }
         match event {
             RangeEvent::LeaseAcquired { descriptor, lease, summary } => {
                 let (start, end) = (&descriptor.start, &descriptor.end);
@@ -394,6 +416,9 @@ impl ServerState {
                 message,
                 ..BatchError::default()
             }),
+            Ok(_) if let Some(scan) = processed_scan::sole_request(request) => {
+                Ok(Box::pin(processed_scan::serve(self, range, (request, &txn), scan)).await?)
+            }
             Ok(plan) => match self.look_back(range, request, &plan)? {
                 Some(responses) => Ok(responses),
                 None => self.attempts(range, request, &txn, &plan, &mut attempt).await?,

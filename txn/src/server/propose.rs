@@ -87,6 +87,16 @@ impl ServerState {
         if !self.env.mutation(Mutant::DeadSpansStay) {
             self.dead.revive(batch.ops.iter().filter(is_written).map(|op| &op.key));
         }
+        if !self.env.mutation(Mutant::ChunkSurvivesWrite) {
+            self.columns.invalidate_keys(batch.ops.iter().filter(is_written).map(|op| &op.key));
+        }
+        for op in &batch.ops {
+            if let Some(end) = op.span_end()
+                && !self.env.mutation(Mutant::ChunkSurvivesRangeTombstone)
+            {
+                self.columns.invalidate_span(&op.key, &end);
+            }
+        }
         let is_committed =
             |op: &&BatchOp| [Space::Data as u32, Space::Erased as u32].contains(&op.space);
         let watchers = self.watchers.of(batch.ops.iter().filter(is_committed).map(|op| &op.key));

@@ -2,8 +2,11 @@
 //!
 //! A full table takes no more groups. Rows of other groups go to partitions, and each partition is
 //! aggregated in the same way. A group's rows are thus added in one pass, in their input order.
+//!
+//! Over a long scan, the replicas compute partial aggregates and this operator merges them.
 
 mod call;
+mod source;
 mod table;
 
 use std::sync::Arc;
@@ -14,16 +17,21 @@ use sql_values::error::SqlResult;
 use sql_values::memory::Pool;
 use sql_values::types::SqlType;
 
+use self::source::Source;
 use self::table::{GroupTable, Groups, key_types};
 use super::Op;
 use super::parts::Parts;
 use crate::batch::{Batch, MAX_ROWS, NONE};
 use crate::context::Run;
+use crate::eval::Evaluator;
+use crate::pushdown::SplitAggregate;
 use crate::spill::{Partition, Sorter, Threshold};
 
 /// Reads its input to the end before its first row.
 pub(crate) struct Aggregate {
     input: Option<Op>,
+    /// Set if the groups are merged from partial aggregates.
+    split: Option<Arc<SplitAggregate>>,
     /// The groups of the first pass, which precede all others.
     first: Option<Groups>,
     waiting: Vec<Partition>,
@@ -34,7 +42,7 @@ pub(crate) struct Aggregate {
 impl Aggregate {
     pub(super) fn open(node: &node::Aggregate) -> Self {
         let input = Some(Op::open(&node.input));
-        Aggregate { input, first: None, waiting: Vec::new(), later: None }
+        Aggregate { input, split: None, first: None, waiting: Vec::new(), later: None }
     }
 
     pub(super) async fn next(
@@ -43,8 +51,22 @@ impl Aggregate {
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
         if let Some(input) = self.input.take() {
-            self.first = Some(Box::pin(self.read(input, node, run)).await?);
+            let source = Source::open(input, node, run).await?;
+            let split = source.split.clone();
+            let node = split.as_ref().map_or(node, |split| &split.merge);
+            self.first = Some(Box::pin(self.read(source, node, run)).await?);
+            self.split = split;
         }
+        let Some(split) = self.split.clone() else { return self.next_groups(node, run).await };
+        let merged = self.next_groups(&split.merge, run).await?;
+        merged.map(|merged| split.finish(&merged, &Evaluator::new(run.ctx, &[]))).transpose()
+    }
+
+    async fn next_groups(
+        &mut self,
+        node: &node::Aggregate,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Option<Batch>> {
         if let Some(groups) = &mut self.first
             && let Some(batch) = groups.next(node, run).await?
         {
@@ -60,7 +82,7 @@ impl Aggregate {
 
     async fn read(
         &mut self,
-        mut input: Op,
+        mut input: Source<'_>,
         node: &node::Aggregate,
         run: &mut Run<'_>,
     ) -> SqlResult<Groups> {
@@ -77,7 +99,7 @@ impl Aggregate {
         }
         let step = MAX_ROWS.div_ceil(sets.len().max(1));
         let (mut parts, scratch) = (Parts::new(), pool.scratch());
-        while let Some(batch) = input.next(&node.input, run).await? {
+        while let Some(batch) = input.next(run).await? {
             let mut done = 0;
             while let Some(rows) = batch.slice(done, step)
                 && let Some(part) = parts.next(&rows, 0, node.keys.iter(), run).await?

@@ -146,6 +146,13 @@ impl Op {
         Op { operator: grow_stack(|| Operator::open_here(node)), is_started: false }
     }
 
+    fn as_scan(&mut self) -> Option<&mut scan::Scan> {
+        match &mut self.operator {
+            Operator::Scan(scan) => Some(scan),
+            _ => None,
+        }
+    }
+
     /// Returns the number of rows written, for a write operator.
     pub(crate) fn affected(&self) -> Option<u64> {
         match &self.operator {

@@ -9,6 +9,7 @@
 //! - S3. A reverse scan reads spans from last to first, each from its end, so it can stop early
 //!   too.
 //! - S4. The buckets of a hash-sharded index are merged, so its entries arrive in column order.
+//! - S5. Between pages, a long scan may leave part of a span to [`crate::pushdown`].
 
 mod merge;
 
@@ -25,6 +26,7 @@ use self::merge::Merge;
 use crate::batch::{Batch, MAX_ROWS};
 use crate::context::Run;
 use crate::errors::{OrSql, of_table};
+use crate::pushdown::{PushedScan, Step};
 use crate::read::{
     self, Candidates, EntryDecoder, Keys, LookupQueue, Matcher, ReadMode, next_count,
 };
@@ -64,11 +66,21 @@ struct ScanState {
     /// Replaces `keys` if several spans are read together.
     queue: Option<LookupQueue>,
     decoder: EntryDecoder,
+    pushed: Option<PushedScan>,
 }
 
 impl Scan {
     pub(super) fn open(_: &node::Scan) -> Self {
         Self::default()
+    }
+
+    /// Returns the pushdown state, once the scan has started.
+    pub(super) fn pushed(&mut self) -> Option<&mut PushedScan> {
+        self.started.as_mut()?.pushed.as_mut()
+    }
+
+    pub(super) fn has_span_left(&self) -> bool {
+        self.started.as_ref().is_some_and(|state| matches!(state.keys.last(), Some(Keys::Span(..))))
     }
 
     pub(super) async fn next(
@@ -107,6 +119,7 @@ impl Scan {
                     ReadMode::Plain | ReadMode::Looking(_) => FIRST_PAGE,
                 };
                 none.insert(ScanState {
+                    pushed: PushedScan::new(node, &keys, run),
                     keys,
                     merge: None,
                     candidates: None,
@@ -134,10 +147,26 @@ impl Scan {
                 return Ok(None);
             }
             if started.read.is_empty() && started.rows.is_empty() {
+                if let Some(pushed) = started.pushed.as_mut().filter(|pushed| pushed.is_due())
+                    && started.merge.is_none()
+                {
+                    match Box::pin(pushed.step(node, &mut started.keys, started.left, run)).await? {
+                        Step::Rows(batch) => {
+                            let wanted = started.left.min(batch.len() as u64);
+                            started.left -= wanted;
+                            return Ok(batch.slice(0, wanted as usize));
+                        }
+                        Step::Continue => continue,
+                        Step::Page => {}
+                    }
+                }
                 let Some(page) = started.page(how.of_entries(table, index), exact, run).await?
                 else {
                     return Ok(None);
                 };
+                if let Some(pushed) = &mut started.pushed {
+                    pushed.note_page(page.len());
+                }
                 started.read = page;
             }
             if started.rows.is_empty() {

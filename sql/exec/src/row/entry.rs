@@ -9,10 +9,10 @@ use super::{VALUE_VERSION, corrupted, decode_key_datum, index_prefix, key_column
 /// The positions of some columns in the entries of a secondary index.
 pub(crate) struct EntryLayout {
     /// The length of the index prefix and the bucket.
-    start: usize,
+    pub(crate) start: usize,
     /// The index columns and then the primary key, up to the last one that is wanted.
     fields: Vec<Field>,
-    index_columns: usize,
+    pub(crate) index_columns: usize,
 }
 
 struct Field {
@@ -42,6 +42,23 @@ impl EntryLayout {
         }
         let start = index_prefix(table.place(), index.id).len() + usize::from(index.buckets > 0);
         Ok(EntryLayout { start, fields, index_columns: index.key.len() })
+    }
+
+    /// Creates a layout that decodes the last of `fields` into slot 0.
+    pub(crate) fn of_last(
+        start: usize,
+        index_columns: usize,
+        fields: impl Iterator<Item = (SqlType, bool)>,
+    ) -> Option<Self> {
+        let field = |(ty, descending)| Field { ty, descending, slots: Vec::new() };
+        let mut fields: Vec<Field> = fields.map(field).collect();
+        fields.last_mut()?.slots.push(0);
+        Some(EntryLayout { start, fields, index_columns })
+    }
+
+    /// Returns each field's type, and whether it descends.
+    pub(crate) fn fields(&self) -> impl Iterator<Item = (SqlType, bool)> {
+        self.fields.iter().map(|field| (field.ty, field.descending))
     }
 
     pub(crate) fn decode(&self, key: &[u8], value: &[u8], out: &mut [Datum]) -> SqlResult<()> {

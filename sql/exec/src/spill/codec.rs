@@ -1,5 +1,6 @@
-//! The encoding of a batch in a temporary file: each column's Arrow buffers, then a checksum. Only
-//! the process that wrote a file reads it, so the format has no version.
+//! The encoding of a batch in a temporary file: each column's Arrow buffers, then a checksum.
+//! Pushed-down scans also send it between nodes, so a change needs a new
+//! `pushdown::program::VERSION`.
 
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, make_array};
@@ -16,7 +17,7 @@ use crate::decimal::PRECISION;
 /// Marks a Binary column. Other columns start with their decimal scale, or with zero.
 const BINARY: i8 = -1;
 
-pub(super) fn encode(batch: &Batch) -> Vec<u8> {
+pub(crate) fn encode(batch: &Batch) -> Vec<u8> {
     let mut out = Vec::with_capacity(batch.data_bytes());
     for values in batch.columns() {
         out.put_i8(match values.data_type() {
@@ -50,7 +51,7 @@ pub(super) fn encode(batch: &Batch) -> Vec<u8> {
 }
 
 /// Decodes columns of `len` rows. Returns `None` if the bytes are damaged.
-pub(super) fn decode(bytes: &[u8], types: &[SqlType], len: usize) -> Option<Vec<ArrayRef>> {
+pub(crate) fn decode(bytes: &[u8], types: &[SqlType], len: usize) -> Option<Vec<ArrayRef>> {
     let (mut rest, checksum) = bytes.split_last_chunk()?;
     if xxh3_64(rest) != u64::from_le_bytes(*checksum) {
         return None;

@@ -8,7 +8,7 @@
 //! - S3. Each file belongs to one [`Spool`] and is deleted with it, also after an error or a
 //!   cancellation.
 
-mod codec;
+pub(crate) mod codec;
 mod key_filter;
 mod merge;
 mod partitions;

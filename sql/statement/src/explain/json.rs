@@ -78,6 +78,10 @@ impl Writer {
             let names = ["Read Ranges", "Read Requests", "Read Keys", "Read Bytes"];
             names.into_iter().zip(counts).for_each(|(name, count)| self.plain(name, count));
         }
+        if step.actual.reads.processed_rows > 0 && options.buffers {
+            self.plain("Pushdown Rows", step.actual.reads.processed_rows);
+            self.plain("Pushdown Cached Rows", step.actual.reads.cached_rows);
+        }
         if step.actual.spilled_bytes > 0 {
             self.plain("Disk Usage", step.actual.spilled_bytes.div_ceil(1_024));
         }

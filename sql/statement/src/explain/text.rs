@@ -47,6 +47,10 @@ fn print(step: &Step, mut indent: usize, options: &ExplainOptions, lines: &mut V
             &format!("Reads: ranges={ranges} requests={requests} keys={keys} bytes={bytes}"),
         );
     }
+    let (rows, cached) = (step.actual.reads.processed_rows, step.actual.reads.cached_rows);
+    if rows > 0 && options.buffers {
+        line(indent, &format!("Pushdown: rows={rows} cached={cached}"));
+    }
     if step.actual.spilled_bytes > 0 {
         line(indent, &format!("Disk Usage: {}kB", step.actual.spilled_bytes.div_ceil(1_024)));
     }

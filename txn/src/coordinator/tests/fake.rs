@@ -163,6 +163,7 @@ pub(super) fn word(request: &Request) -> &'static str {
         RequestKind::QueryTxn(_) => "query",
         RequestKind::CollectTxn(_) => "collect",
         RequestKind::DeleteSpan(_) => "erase",
+        RequestKind::ProcessScan(_) => "process",
         RequestKind::ShowLocks(_) => "show",
         RequestKind::Changes(_) => "changes",
         RequestKind::Stage(_) => "stage",

@@ -165,6 +165,7 @@ impl State {
             | RequestKind::Stage(_)
             | RequestKind::QueryWrites(_)
             | RequestKind::Recover(_)
+            | RequestKind::ProcessScan(_)
             | RequestKind::ShowLocks(_) => {
                 unreachable!("a coordinator never pushes")
             }

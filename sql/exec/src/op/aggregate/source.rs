@@ -1,0 +1,85 @@
+//! The input of an aggregation: its child's rows, or partial aggregates of a long scan.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use sql_plan::{Node, node};
+use sql_values::error::{SqlResult, SqlState};
+
+use crate::batch::Batch;
+use crate::context::Run;
+use crate::eval::Evaluator;
+use crate::op::Op;
+use crate::pushdown::SplitAggregate;
+
+pub(super) struct Source<'n> {
+    node: &'n Node,
+    /// `None` after the child's last batch.
+    input: Option<Op>,
+    /// If set, the source yields partial rows.
+    pub(super) split: Option<Arc<SplitAggregate>>,
+    /// Rows that were read from the child, as a stack.
+    rows: Vec<Batch>,
+    partials: VecDeque<Batch>,
+}
+
+impl<'n> Source<'n> {
+    /// Reads a scan's first batch, and pushes the aggregation down if more may follow.
+    pub(super) async fn open(
+        input: Op,
+        node: &'n node::Aggregate,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Self> {
+        let (rows, partials) = (Vec::new(), VecDeque::new());
+        let mut source =
+            Source { node: &node.input, input: Some(input), split: None, rows, partials };
+        if let Node::Scan(scan) = source.node {
+            source.read(run).await?;
+            let input = source.input.as_mut().and_then(Op::as_scan);
+            let pushed = input.filter(|input| input.has_span_left()).and_then(|it| it.pushed());
+            source.split =
+                pushed.and_then(|pushed| pushed.aggregate(scan, node, run)).map(Arc::new);
+        }
+        Ok(source)
+    }
+
+    async fn read(&mut self, run: &mut Run<'_>) -> SqlResult<()> {
+        let Some(input) = &mut self.input else { return Ok(()) };
+        let batch = input.next(self.node, run).await?;
+        if let Some(pushed) = input.as_scan().and_then(|scan| scan.pushed()) {
+            self.partials.extend(pushed.take_partials());
+        }
+        match batch {
+            Some(rows) if self.partials.is_empty() => self.rows.push(rows),
+            Some(_) => {}
+            None => self.input = None,
+        }
+        Ok(())
+    }
+
+    pub(super) async fn next(&mut self, run: &mut Run<'_>) -> SqlResult<Option<Batch>> {
+        while self.partials.is_empty() {
+            let Some(rows) = self.rows.pop() else {
+                if self.input.is_none() {
+                    break;
+                }
+                self.read(run).await?;
+                continue;
+            };
+            let Some(split) = &self.split else { return Ok(Some(rows)) };
+            run.step().await?;
+            let scratch = run.shared.pool.scratch();
+            match split.partial_rows(&rows, &Evaluator::new(run.ctx, &[])) {
+                // Long computed values may fit if there are fewer of them.
+                Err(error) if error.state == SqlState::OUT_OF_MEMORY && rows.len() > 1 => {
+                    let half = rows.len() / 2;
+                    self.rows.extend(rows.slice(half, rows.len()));
+                    self.rows.extend(rows.slice(0, half));
+                }
+                partials => self.partials.extend(partials?),
+            }
+            run.shared.pool.set_scratch(scratch);
+        }
+        Ok(self.partials.pop_front())
+    }
+}

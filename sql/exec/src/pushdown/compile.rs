@@ -1,0 +1,56 @@
+//! Builds the program of a scan.
+
+use bytes::Bytes;
+use prost::Message;
+use sql_plan::{Expr, node};
+use sql_values::types::SqlType;
+
+use super::columns;
+use super::expr::WireExpr;
+use super::program::{VERSION, WireProgram};
+use super::split::SplitAggregate;
+use crate::eval::Evaluator;
+
+/// Every request carries its program, so larger ones stay at the gateway.
+const MAX_PROGRAM_BYTES: usize = 64 << 10;
+
+pub(super) struct Compiled {
+    pub(super) program: Bytes,
+    /// The types of the output.
+    pub(super) types: Vec<SqlType>,
+    /// The program applies the scan's whole filter, not just its leading conditions.
+    pub(super) is_filtered: bool,
+    pub(super) is_aggregated: bool,
+}
+
+/// Returns `None` if the scan, or the aggregate over it, must run at the gateway.
+pub(super) fn compile(
+    scan: &node::Scan,
+    aggregate: Option<&SplitAggregate>,
+    evaluator: &Evaluator<'_>,
+) -> Option<Compiled> {
+    let types = scan.types();
+    let columns = scan.columns.iter().zip(&types).map(|(id, ty)| columns::describe(scan, *id, *ty));
+    let conditions = match &scan.filter {
+        Some(Expr::And(parts)) => parts.as_slice(),
+        filter => filter.as_slice(),
+    };
+    let mut program = WireProgram {
+        version: VERSION,
+        columns: columns.collect::<Option<_>>()?,
+        filter: conditions.iter().map_while(|part| WireExpr::of(part, evaluator)).collect(),
+        aggregation: aggregate.map(|aggregate| aggregate.wire.clone()),
+    };
+    // AND goes on after a NULL, so dropping such a row early would skip a volatile call.
+    if program.encoded_len() > MAX_PROGRAM_BYTES || conditions.iter().any(Expr::is_volatile) {
+        program.filter.clear();
+    }
+    let is_filtered = program.filter.len() == conditions.len();
+    let fits = program.encoded_len() <= MAX_PROGRAM_BYTES;
+    (fits && (is_filtered || aggregate.is_none())).then(|| Compiled {
+        program: program.encode_to_vec().into(),
+        types: aggregate.map_or(types, |aggregate| aggregate.partial.types()),
+        is_filtered,
+        is_aggregated: aggregate.is_some(),
+    })
+}

@@ -1,0 +1,23 @@
+//! Runs filters, column projections and partial aggregates where the rows are stored
+//! ([`txn::processor`], `docs/internals/pushdown.md`).
+//!
+//! - D1. A program needs no catalog or session. It has only built-in types, immutable built-in
+//!   functions, and constants that the gateway has evaluated.
+//! - D2. A program that fails or exceeds its budget declines. The gateway then evaluates those rows
+//!   itself, so errors and cancellation behave as they do without pushdown.
+//! - D3. Results arrive in key order, and only aggregates that merge exactly are split. Neither the
+//!   rows nor their order depend on chunk or range boundaries.
+
+mod columns;
+mod compile;
+mod expr;
+mod output;
+mod partial;
+mod processor;
+mod program;
+mod scan;
+mod split;
+
+pub use processor::scan_processor;
+pub(crate) use scan::{PushedScan, Step};
+pub(crate) use split::SplitAggregate;

@@ -1,0 +1,204 @@
+//! Runs programs at the replica.
+
+use std::sync::Arc;
+
+use arrow_array::{Array, ArrayRef};
+use bytes::Bytes;
+use prost::Message;
+use sql_catalog::CatalogView;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::function::{EvalContext, NoSession, Registry};
+use sql_plan::Expr;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::interrupt::Interrupt;
+use sql_values::memory::Pool;
+use sql_values::types::TextStyle;
+use txn::processor::{Column, ScanOutput, ScanProcessor, ScanProgram, ScanTask};
+use txn::rows::Rows;
+
+use super::columns::{self, InputColumn};
+use super::expr::resolve_all;
+use super::output::Batches;
+use super::partial::{PartialGroups, test};
+use super::program::{Aggregation, VERSION, WireProgram};
+use crate::batch::{Batch, MAX_ROWS};
+use crate::changes::ChangeLog;
+use crate::context::{ExecContext, NoAdvisoryLocks, NoRoutines, NoSequences, NoVirtualTables};
+use crate::eval::Evaluator;
+use crate::lookup_cache::{LookupCache, ValueSet};
+
+/// The work units that one chunk may take. The task cannot yield or be cancelled meanwhile.
+const CHUNK_WORK: u32 = 64 * MAX_ROWS as u32;
+/// The memory that one task may use.
+const TASK_BYTES: usize = 8 << 20;
+
+const _: () = assert!(txn::concurrency::CHUNK_ROWS as usize <= MAX_ROWS, "a chunk is one batch");
+
+/// Creates the processor that a node registers with its transaction server.
+pub fn scan_processor(functions: &'static Registry) -> Arc<dyn ScanProcessor> {
+    Arc::new(Processor(functions))
+}
+
+struct Processor(&'static Registry);
+
+impl ScanProcessor for Processor {
+    fn prepare(&self, program: &Bytes) -> Option<Arc<dyn ScanProgram>> {
+        let wire = WireProgram::decode(program.clone()).ok().filter(|it| it.version == VERSION)?;
+        let conditions = resolve_all(&wire.filter, self.0)?;
+        Some(Arc::new(Program {
+            functions: self.0,
+            columns: wire.columns.iter().map(InputColumn::resolve).collect::<Option<_>>()?,
+            column_keys: wire.columns,
+            filter: (!conditions.is_empty()).then_some(Expr::And(conditions)),
+            aggregation: match wire.aggregation {
+                Some(aggregation) => Some(aggregation.resolve(self.0)?),
+                None => None,
+            },
+        }))
+    }
+}
+
+struct Program {
+    functions: &'static Registry,
+    columns: Vec<InputColumn>,
+    column_keys: Vec<Bytes>,
+    filter: Option<Expr>,
+    aggregation: Option<Aggregation>,
+}
+
+impl ScanProgram for Program {
+    fn column_keys(&self) -> &[Bytes] {
+        &self.column_keys
+    }
+
+    fn decode(&self, rows: &Rows, positions: &[usize]) -> Option<Vec<Column>> {
+        let wanted: Vec<_> = positions.iter().map(|at| &self.columns[*at]).collect();
+        let column = |mut values: ArrayRef| {
+            values.shrink_to_fit();
+            Column { bytes: values.get_array_memory_size(), values: Arc::new(values) }
+        };
+        let arrays = columns::decode(&wanted, rows, &Pool::new(TASK_BYTES))?;
+        Some(arrays.into_iter().map(column).collect())
+    }
+
+    fn start(&self) -> Option<Box<dyn ScanTask + '_>> {
+        let pool = Pool::new(TASK_BYTES);
+        let groups = self.aggregation.as_ref().map(|it| PartialGroups::new(it, &pool));
+        let groups = groups.transpose().ok()?;
+        let context = TaskContext { functions: self.functions, pool, sets: LookupCache::new() };
+        Some(Box::new(Task { program: self, context, groups, output: Batches::default() }))
+    }
+}
+
+struct Task<'a> {
+    program: &'a Program,
+    context: TaskContext,
+    groups: Option<PartialGroups<'a>>,
+    output: Batches,
+}
+
+impl ScanTask for Task<'_> {
+    fn push(&mut self, rows: usize, columns: &[Column]) -> Option<()> {
+        let mut batch = Batch::nulls(&[], rows);
+        for (input, column) in self.program.columns.iter().zip(columns) {
+            batch = batch.with_column(input.ty, column.values.downcast_ref::<ArrayRef>()?.clone());
+        }
+        self.context.run(|evaluator| {
+            if let Some(filter) = &self.program.filter {
+                let passes = test(filter, &batch, evaluator)?;
+                let Some(matching) = batch.filter(&passes)? else { return Ok(()) };
+                batch = matching;
+            }
+            self.output.matched += batch.len();
+            match &mut self.groups {
+                Some(groups) => groups.add(&batch, evaluator)?,
+                None => self.output.batches.push(batch),
+            }
+            Ok(())
+        })
+    }
+
+    fn finish(self: Box<Self>) -> Option<Arc<dyn ScanOutput>> {
+        let Task { context, groups, mut output, .. } = *self;
+        if let Some(groups) = groups {
+            output.batches = context.run(|evaluator| groups.finish(&evaluator.ctx.eval))?;
+        }
+        Some(Arc::new(output))
+    }
+}
+
+struct TaskContext {
+    functions: &'static Registry,
+    pool: Pool,
+    sets: LookupCache<ValueSet>,
+}
+
+impl TaskContext {
+    /// Runs one bounded step, without a session. Any error declines (D2 of `pushdown`).
+    fn run<T>(&self, step: impl FnOnce(&Evaluator<'_>) -> SqlResult<T>) -> Option<T> {
+        self.pool.set_scratch(0);
+        let ctx = ExecContext {
+            eval: EvalContext {
+                statement_time: 0,
+                transaction_time: 0,
+                clock: &|| 0,
+                random: &|| 0,
+                time_zone: "UTC",
+                style: TextStyle::DEFAULT,
+                catalog: &NoCatalog,
+                functions: self.functions,
+                session: &NoSession,
+                backend_pid: 0,
+                interrupt: &Interrupt::bounded(CHUNK_WORK),
+                memory: &self.pool,
+            },
+            params: &[],
+            virtual_tables: &NoVirtualTables,
+            sequences: &NoSequences,
+            locks: &NoAdvisoryLocks,
+            routines: &NoRoutines,
+            changes: &ChangeLog::new(&self.pool),
+            may_repeat: false,
+        };
+        let mut evaluator = Evaluator::new(&ctx, &[]);
+        evaluator.sets = Some(&self.sets);
+        step(&evaluator).ok()
+    }
+}
+
+/// Fails every lookup, so that a function that needs the catalog runs at the gateway.
+struct NoCatalog;
+
+fn no_catalog<T>() -> SqlResult<T> {
+    Err(SqlError::internal("a pushed-down expression cannot read the catalog"))
+}
+
+impl CatalogView for NoCatalog {
+    fn version(&self) -> u64 {
+        0
+    }
+
+    fn table(&self, _: Option<&str>, _: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        no_catalog()
+    }
+
+    fn table_by_id(&self, _: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        no_catalog()
+    }
+
+    fn tables(&self, _: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+        no_catalog()
+    }
+
+    fn search_path(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn database(&self) -> &str {
+        ""
+    }
+
+    fn user(&self) -> &str {
+        ""
+    }
+}

@@ -1,0 +1,185 @@
+//! Decides when a scan is pushed down, and receives its results.
+//!
+//! A scan begins with ordinary pages, so a short one neither builds a program nor reads a whole
+//! chunk. It returns to ordinary pages wherever the stream stops, for longer each time that pushing
+//! down achieves nothing.
+
+use std::collections::VecDeque;
+
+use sql_plan::node;
+use sql_values::error::SqlResult;
+use sql_values::memory::Reservation;
+use txn::db::ScanStream;
+
+use super::compile::{Compiled, compile};
+use super::output::Batches;
+use super::split::SplitAggregate;
+use crate::batch::Batch;
+use crate::context::Run;
+use crate::errors::OrSql;
+use crate::eval::Evaluator;
+use crate::spans::Keys;
+
+/// The chunk size under `scan_pushdown = always`, which tests with small tables use.
+const TINY_CHUNK_ROWS: u32 = 5;
+/// A scan without a limit is pushed down after this fraction of a chunk.
+const SHORT_SCAN_DIVISOR: u32 = 10;
+/// A stream reads ahead once its consumer has taken this many outputs.
+const READ_AHEAD_AFTER: usize = 2;
+
+/// What the scan operator does next.
+pub(crate) enum Step {
+    /// Return rows that have passed the filter.
+    Rows(Batch),
+    /// Ask again.
+    Continue,
+    /// Read an ordinary page.
+    Page,
+}
+
+/// The pushdown state of one execution of a scan.
+pub(crate) struct PushedScan {
+    chunk_rows: u32,
+    /// The rows that ordinary pages must read before the next attempt.
+    wait_rows: usize,
+    /// The value of `wait_rows` after the last attempt.
+    backoff: usize,
+    compiled: Option<Compiled>,
+    stream: Option<Box<Stream>>,
+    /// Received rows.
+    rows: VecDeque<Batch>,
+    /// Received partial aggregates.
+    partials: Vec<Batch>,
+}
+
+struct Stream {
+    results: ScanStream,
+    outputs: usize,
+    /// Memory for reading ahead.
+    held: Reservation,
+}
+
+impl PushedScan {
+    /// Returns `None` if the scan only reads ordinary pages.
+    pub(crate) fn new(scan: &node::Scan, keys: &[Keys], run: &Run<'_>) -> Option<PushedScan> {
+        let is_possible = keys.iter().any(|keys| matches!(keys, Keys::Span(..)))
+            && !scan.is_locking()
+            && !scan.reverse
+            && !run.shared.pace.has_effects()
+            && (scan.table.holds_rows(scan.table.index(scan.index)?) || scan.is_index_only());
+        if !is_possible {
+            return None;
+        }
+        let rows = ScanStream::chunk_rows(run.txn);
+        let (chunk_rows, wait_rows) = match &*run.ctx.eval.session.setting("scan_pushdown")? {
+            "always" => (TINY_CHUNK_ROWS, 0),
+            "on" if scan.limit.is_some() => (rows, rows),
+            "on" => (rows, rows / SHORT_SCAN_DIVISOR),
+            _ => return None,
+        };
+        Some(PushedScan {
+            chunk_rows,
+            wait_rows: wait_rows as usize,
+            backoff: 0,
+            compiled: None,
+            stream: None,
+            rows: VecDeque::new(),
+            partials: Vec::new(),
+        })
+    }
+
+    /// Counts the rows of an ordinary page.
+    pub(crate) fn note_page(&mut self, rows: usize) {
+        self.wait_rows = self.wait_rows.saturating_sub(rows);
+    }
+
+    /// True if [`Self::step`] should precede the next ordinary page.
+    pub(crate) fn is_due(&self) -> bool {
+        self.wait_rows == 0
+    }
+
+    /// Aggregates the rest of the scan at the replicas, if possible. The scan then returns batches
+    /// without columns in place of aggregated rows: see [`Self::take_partials`].
+    pub(crate) fn aggregate(
+        &mut self,
+        scan: &node::Scan,
+        node: &node::Aggregate,
+        run: &Run<'_>,
+    ) -> Option<SplitAggregate> {
+        let is_filtered = self.compiled.as_ref().is_none_or(|compiled| compiled.is_filtered);
+        if scan.limit.is_some() || !is_filtered {
+            return None;
+        }
+        let evaluator = Evaluator::new(run.ctx, &run.outer);
+        let split = SplitAggregate::of(node, &evaluator)?;
+        self.compiled = Some(compile(scan, Some(&split), &evaluator)?);
+        (self.stream, self.wait_rows) = (None, 0);
+        Some(split)
+    }
+
+    /// Returns the partial rows that the last batch stands for, or none if it was an ordinary one.
+    pub(crate) fn take_partials(&mut self) -> Vec<Batch> {
+        std::mem::take(&mut self.partials)
+    }
+
+    /// Advances through the last span of `keys`. `left` is the number of rows still wanted.
+    pub(crate) async fn step(
+        &mut self,
+        scan: &node::Scan,
+        keys: &mut Vec<Keys>,
+        left: u64,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Step> {
+        run.step().await?;
+        if self.compiled.is_none() && matches!(keys.last(), Some(Keys::Span(..))) {
+            self.compiled = compile(scan, None, &Evaluator::new(run.ctx, &run.outer));
+            self.wait_rows = if self.compiled.is_some() { 0 } else { usize::MAX };
+        }
+        let Some(compiled) = &self.compiled else { return Ok(Step::Page) };
+        if let Some(rows) = self.rows.pop_front() {
+            return Ok(match scan.filter.as_ref().filter(|_| !compiled.is_filtered) {
+                Some(filter) => run.select(filter, rows).await?.map_or(Step::Continue, Step::Rows),
+                None => Step::Rows(rows),
+            });
+        }
+        let Some(Keys::Span(start, end)) = keys.last_mut() else { return Ok(Step::Page) };
+        let pool = run.ctx.eval.memory;
+        let stream = self.stream.get_or_insert_with(|| {
+            let span = (start.clone(), end.clone());
+            let results = ScanStream::new(span, compiled.program.clone(), self.chunk_rows);
+            Box::new(Stream { results, outputs: 0, held: pool.reserve() })
+        });
+        if stream.outputs == READ_AHEAD_AFTER
+            && scan.limit.is_none()
+            // This is true whenever the statement or the node is short of memory.
+            && !pool.must_spill(pool.spill_allowance() + 1)
+            && stream.held.grow(ScanStream::READ_AHEAD_BYTES).is_ok()
+        {
+            stream.results.allow_read_ahead();
+        }
+        let limit = scan.limit.filter(|_| compiled.is_filtered).map(|_| left);
+        let Some(output) = stream.results.next(run.txn, limit).await.or_sql()? else {
+            let was_useful = stream.outputs >= READ_AHEAD_AFTER;
+            let longer = self.backoff.saturating_mul(2).max(self.chunk_rows as usize);
+            self.backoff = if was_useful { self.chunk_rows as usize } else { longer };
+            (self.stream, self.wait_rows) = (None, self.backoff);
+            return Ok(Step::Page);
+        };
+        stream.outputs += 1;
+        match stream.results.resume_key() {
+            Some(key) => *start = key.clone(),
+            None => {
+                keys.pop();
+                self.stream = None;
+            }
+        }
+        run.ctx.eval.interrupt.spend(self.chunk_rows)?;
+        let Batches { matched, batches } = Batches::receive(&output, &compiled.types, pool)?;
+        if compiled.is_aggregated && matched > 0 {
+            self.partials = batches;
+            return Ok(Step::Rows(Batch::nulls(&[], matched)));
+        }
+        self.rows.extend(batches);
+        Ok(Step::Continue)
+    }
+}

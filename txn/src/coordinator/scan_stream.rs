@@ -1,0 +1,280 @@
+//! The gateway's side of a processed scan ([`crate::processor`]).
+//!
+//! The first requests are small and sequential. A long scan then reads several ranges at once, each
+//! in a task that pauses while its results wait for the consumer.
+//!
+//! - S1. Pieces are returned in key order without gaps. Each enters the read set when it is
+//!   returned, so reading ahead adds nothing to the read set.
+//! - S2. A piece is returned only if it was read at the transaction's current snapshot, and the
+//!   transaction has no visible write in its span. Otherwise it is discarded.
+//! - S3. The stream stops at anything unusual, and the caller continues with an ordinary scan. That
+//!   scan waits for locks, refreshes and merges buffered writes.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv::api::SendError;
+use kv::mutant::Mutant;
+use kv::range::descriptor::RangeDescriptor;
+use kv::version::Gate;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+
+use super::error::TxnError;
+use super::sender::{Sender, request};
+use super::{Txn, bound};
+use crate::api::{BatchRequest, ProcessScan, RequestKind, Span, TxnMeta};
+use crate::processor::{Output, Processed, ScanPiece};
+use crate::task::spawn_owned;
+
+/// Each request may read this many times the chunks of the previous one, up to `MAX_CHUNKS`.
+const GROWTH: u32 = 4;
+const MAX_CHUNKS: u32 = 256;
+/// Ranges that one scan reads at a time.
+const PARALLEL_RANGES: usize = 4;
+/// A range's task pauses when its unconsumed responses reach this size or number.
+const QUEUE_BYTES: usize = 1 << 20;
+const QUEUE_RESPONSES: usize = 64;
+
+/// Runs a program over a span, in ascending key order. Dropping it cancels its requests.
+pub struct ScanStream {
+    /// The next request, whose span is the part that has not been returned yet.
+    scan: ProcessScan,
+    may_read_ahead: bool,
+    reading: Option<Reading>,
+}
+
+/// The requests and results that belong to one snapshot.
+struct Reading {
+    /// Covers the keys that have not been requested yet.
+    requester: Requester,
+    ranges: VecDeque<RangeTask>,
+    pieces: VecDeque<ScanPiece>,
+    is_declined: bool,
+}
+
+struct RangeTask {
+    end: Bytes,
+    replies: mpsc::Receiver<(Reply, OwnedSemaphorePermit)>,
+    _cancel_on_drop: oneshot::Receiver<()>,
+}
+
+/// A response with the ID of its range.
+type Reply = Result<(u64, Processed), SendError>;
+
+#[derive(Clone)]
+struct Requester {
+    sender: Sender,
+    /// The transaction's state, without requests.
+    batch: BatchRequest,
+    scan: ProcessScan,
+    deadline: Duration,
+}
+
+impl ScanStream {
+    /// The typical memory of a stream that reads ahead of a slow consumer.
+    pub const READ_AHEAD_BYTES: usize = 4 * PARALLEL_RANGES * QUEUE_BYTES;
+
+    /// Returns the configured number of rows per chunk.
+    pub fn chunk_rows(txn: &Txn) -> u32 {
+        txn.sender.config.memory.chunk_rows
+    }
+
+    /// Creates a stream over a half-open span. Sends nothing.
+    pub fn new((start, end): (Bytes, Bytes), program: Bytes, chunk_rows: u32) -> Self {
+        let span = Span { start: bound(start), end: bound(end) };
+        let scan = ProcessScan { span, program, chunk_rows, max_chunks: 1, limit: None };
+        ScanStream { scan, may_read_ahead: false, reading: None }
+    }
+
+    /// Lets the stream read several ranges in the background.
+    pub fn allow_read_ahead(&mut self) {
+        self.may_read_ahead = true;
+    }
+
+    /// Returns the first key that no returned output covers, or `None` at the end of the span.
+    pub fn resume_key(&self) -> Option<&Bytes> {
+        Some(&self.scan.span.start).filter(|start| **start < self.scan.span.end)
+    }
+
+    /// Returns the next output, or `None` if the stream has stopped (S3). `limit` is the number of
+    /// matching rows that the caller still wants. The output may have more.
+    pub async fn next(
+        &mut self,
+        txn: &mut Txn,
+        limit: Option<u64>,
+    ) -> Result<Option<Output>, TxnError> {
+        txn.ensure_open()?;
+        txn.ensure_goes_on()?;
+        txn.see_until(txn.pinned);
+        // A transaction with intents would have to prove that it still has them (R3 of `read`).
+        if txn.flushed || txn.flight.is_some() || !txn.version().is_active(Gate::ScanPushdown) {
+            return Ok(None);
+        }
+        let output = self.advance(txn, limit).await;
+        txn.settle(output)
+    }
+
+    async fn advance(
+        &mut self,
+        txn: &mut Txn,
+        limit: Option<u64>,
+    ) -> Result<Option<Output>, TxnError> {
+        while let Some(start) = self.resume_key().cloned() {
+            if txn.must_end_uncertainty() {
+                Box::pin(txn.end_uncertainty()).await?;
+            }
+            self.reading.take_if(|reading| {
+                !reading.is_at(&txn.state.meta) && !txn.mutation(Mutant::ReadAheadSurvivesRefresh)
+            });
+            let reading = self.reading.get_or_insert_with(|| Reading::new(txn, self.scan.clone()));
+            if let Some(piece) = reading.pieces.pop_front() {
+                if first_own_write(txn, &start, &piece.end).is_some() {
+                    break;
+                }
+                txn.note_read((start, piece.end.clone()), None, std::iter::empty());
+                if let Some(log) = &mut txn.read_log {
+                    log.note_piece(&piece);
+                }
+                self.scan.span.start = piece.end;
+                return Ok(Some(piece.output));
+            }
+            reading.requester.scan.limit = limit;
+            let reply = txn.unless_aborted(reading.receive(&start, self.may_read_ahead)).await?;
+            let Some(reply) = reply else { break };
+            let (range, processed) = reply.map_err(TxnError::from_send)?;
+            if let Some(log) = &mut txn.read_log {
+                log.note_batch(range, &[]);
+            }
+            // If these rows make the scan long, the transaction moves before they are returned.
+            // Reading them again from the cache is cheaper than refreshing them.
+            let rows = processed.pieces.iter().map(|piece| piece.rows as usize);
+            txn.certainty.scanned_rows += rows.sum::<usize>();
+            (reading.pieces, reading.is_declined) =
+                (processed.pieces.into(), processed.is_declined);
+        }
+        self.reading = None;
+        Ok(None)
+    }
+}
+
+fn first_own_write<'t>(txn: &'t Txn, start: &Bytes, end: &Bytes) -> Option<&'t Bytes> {
+    let (key, _) = txn.buffer.range(start, end, txn.last_visible()).next()?;
+    (!txn.mutation(Mutant::PushdownSkipsOwnWrites)).then_some(key)
+}
+
+impl Reading {
+    fn new(txn: &Txn, mut scan: ProcessScan) -> Self {
+        if let Some(key) = first_own_write(txn, &scan.span.start, &scan.span.end) {
+            scan.span.end = key.clone();
+        }
+        let requester = Requester {
+            sender: txn.sender.clone(),
+            batch: txn.state.fixed_batch(Vec::new()),
+            scan,
+            deadline: txn.deadline.unwrap_or(Duration::MAX),
+        };
+        Reading { requester, ranges: VecDeque::new(), pieces: VecDeque::new(), is_declined: false }
+    }
+
+    fn is_at(&self, now: &TxnMeta) -> bool {
+        self.requester.batch.txn.as_ref().is_some_and(|then| {
+            (&then.id, then.read_ts, then.global_limit) == (&now.id, now.read_ts, now.global_limit)
+        })
+    }
+
+    /// Returns the reply that begins at `position`, or `None` if the stream stops there.
+    async fn receive(&mut self, position: &Bytes, may_read_ahead: bool) -> Option<Reply> {
+        let requester = &mut self.requester;
+        if self.is_declined || *position >= requester.scan.span.end {
+            return None;
+        }
+        if !may_read_ahead {
+            return Some(requester.fetch().await);
+        }
+        if self.ranges.front().is_some_and(|range| range.end <= *position) {
+            self.ranges.pop_front();
+        }
+        while self.ranges.len() < PARALLEL_RANGES && !requester.is_done() {
+            let span = &requester.scan.span;
+            let end = match requester.sender.lookup(&span.start, requester.op_deadline()).await {
+                Ok(range) => range.end.min(span.end.clone()),
+                Err(error) => return Some(Err(error)),
+            };
+            self.ranges.push_back(RangeTask::spawn(requester.clone(), end.clone()));
+            requester.scan.span.start = end;
+        }
+        let replies = &mut self.ranges.front_mut()?.replies;
+        match replies.try_recv() {
+            // The range may have recovered since this failure.
+            Ok((Err(_), _)) => None,
+            Ok((reply, _)) => Some(reply),
+            Err(_) => Some(replies.recv().await?.0),
+        }
+    }
+}
+
+impl RangeTask {
+    fn spawn(mut requester: Requester, end: Bytes) -> Self {
+        requester.scan.span.end = end.clone();
+        let env = requester.sender.env.clone();
+        let (queue, replies) = mpsc::channel(QUEUE_RESPONSES);
+        let room = Arc::new(Semaphore::new(QUEUE_BYTES));
+        let work = async move {
+            // Taking and dropping one permit waits until the queue is not full.
+            while !requester.is_done() && room.acquire().await.is_ok() {
+                let reply = requester.fetch().await;
+                let goes_on = reply.as_ref().is_ok_and(|(_, processed)| !processed.is_declined);
+                let pieces = reply.as_ref().map_or(&[][..], |(_, processed)| &processed.pieces);
+                let bytes: usize = pieces.iter().map(|piece| piece.output.bytes()).sum();
+                let permits = bytes.min(QUEUE_BYTES) as u32;
+                let Ok(permit) = room.clone().acquire_many_owned(permits).await else { return };
+                if queue.send((reply, permit)).await.is_err() || !goes_on {
+                    return;
+                }
+            }
+        };
+        RangeTask { end, replies, _cancel_on_drop: spawn_owned(&env, "scan-range", work) }
+    }
+}
+
+impl Requester {
+    fn is_done(&self) -> bool {
+        self.scan.span.start >= self.scan.span.end
+    }
+
+    fn op_deadline(&self) -> Duration {
+        self.sender.deadline_in(self.sender.config.op_timeout).min(self.deadline)
+    }
+
+    /// Sends one request, and advances the span past its pieces.
+    async fn fetch(&mut self) -> Reply {
+        let mut range_id = 0;
+        let batch = |range: &RangeDescriptor| {
+            range_id = range.range_id;
+            let mut scan = Box::new(self.scan.clone());
+            scan.span.end = (&scan.span.end).min(&range.end).clone();
+            let requests = vec![request(RequestKind::ProcessScan(scan))];
+            Arc::new(BatchRequest { requests, ..self.batch.clone() })
+        };
+        let (start, deadline) = (&self.scan.span.start, self.op_deadline());
+        let mut answer = self.sender.send_to_range_of(start, batch, true, deadline).await?;
+        let processed = answer.response.responses.pop().and_then(|response| response.processed);
+        let mut processed = *processed.unwrap_or_default();
+        processed.is_declined |= processed.pieces.is_empty();
+        let span = &mut self.scan.span;
+        for piece in &processed.pieces {
+            if piece.end <= span.start || span.end < piece.end {
+                return Err(SendError::Invalid("a scan resumes outside of its span".into()));
+            }
+            span.start = piece.end.clone();
+        }
+        // The read set keeps the keys, which must not keep the whole response alive.
+        for piece in &mut processed.pieces {
+            piece.end = Bytes::copy_from_slice(&piece.end);
+        }
+        self.scan.max_chunks = (self.scan.max_chunks * GROWTH).min(MAX_CHUNKS);
+        Ok((range_id, processed))
+    }
+}

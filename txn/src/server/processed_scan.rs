@@ -1,0 +1,166 @@
+//! Runs a [`ScanProgram`] over a span of one range.
+//!
+//! The request reads chunks in key order ([`super::chunk_reader`]) and passes groups of them to
+//! parallel tasks. Those decode the missing columns and run the program.
+//!
+//! - P1. Tasks hold no latch, snapshot or evaluation slot, and they yield after each chunk.
+//! - P2. A request is bounded in chunks, time and response size. The server keeps nothing between
+//!   requests, so the gateway can resend one to any later leaseholder.
+//! - P3. Dropping the request cancels its tasks.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, FutureExt};
+use kv::clock::Timestamp;
+use kv::ids::RangeId;
+use kv::rpc::RangeError;
+
+use super::ServerState;
+use super::chunk_reader::{CHUNK_BYTES, ChunkReader};
+use super::column_cache::{Chunk, Lookup};
+use crate::api::{BatchRequest, ProcessScan, Request, RequestKind, Response, TxnMeta};
+use crate::processor::{Column, Output, Processed, ScanPiece, ScanProgram};
+use crate::task::spawn_owned;
+
+/// The most chunks per task.
+const GROUP_CHUNKS: usize = 16;
+/// A request starts no more tasks once its results have this size, or after `MAX_TIME`.
+const TARGET_BYTES: usize = 1 << 20;
+const MAX_TIME: Duration = Duration::from_millis(100);
+/// Results beyond this size are discarded.
+const MAX_BYTES: usize = 8 << 20;
+
+/// Returns the batch's only request, if that is a processed scan.
+pub(super) fn sole_request(request: &BatchRequest) -> Option<&ProcessScan> {
+    match &request.requests[..] {
+        [Request { kind: Some(RequestKind::ProcessScan(scan)) }] => Some(scan),
+        _ => None,
+    }
+}
+
+/// Serves a validated request.
+pub(super) async fn serve(
+    server: &Arc<ServerState>,
+    range: RangeId,
+    (request, txn): (&BatchRequest, &TxnMeta),
+    scan: &ProcessScan,
+) -> Result<Vec<Response>, RangeError> {
+    let processed = match server.processor.get().and_then(|it| it.prepare(&scan.program)) {
+        Some(program) => {
+            let lookup = Lookup {
+                read_ts: Timestamp::from_raw(txn.read_ts),
+                max_rows: scan.chunk_rows as usize,
+                columns: program.column_keys(),
+            };
+            let reader = ChunkReader { server, range, request, txn, lookup };
+            process(server, &reader, &program, scan).await?
+        }
+        None => Processed { pieces: Vec::new(), is_declined: true },
+    };
+    Ok(vec![Response { processed: Some(Box::new(processed)), ..Response::default() }])
+}
+
+/// A piece and its number of matching rows, or `None` if the program declined.
+type Computed = Option<(ScanPiece, usize)>;
+
+async fn process(
+    server: &Arc<ServerState>,
+    reader: &ChunkReader<'_>,
+    program: &Arc<dyn ScanProgram>,
+    scan: &ProcessScan,
+) -> Result<Processed, RangeError> {
+    let deadline = server.env.clock.monotonic() + MAX_TIME;
+    let (mut next, end) = (scan.span.start.clone(), &scan.span.end);
+    let mut chunks_left = scan.max_chunks as usize;
+    let mut unassigned: VecDeque<Chunk> = VecDeque::new();
+    let mut tasks: VecDeque<BoxFuture<'static, Computed>> = VecDeque::new();
+    let mut result = Processed::default();
+    let (mut bytes, mut matched, mut is_blocked, mut is_late) = (0, 0, false, false);
+    loop {
+        while tasks.len() < server.scan_tasks && bytes < TARGET_BYTES && !is_late {
+            let (mut group, mut group_bytes) = (Vec::new(), 0);
+            while group.len() < GROUP_CHUNKS && group_bytes < CHUNK_BYTES && !is_late {
+                if unassigned.is_empty() && chunks_left > 0 {
+                    unassigned.extend(reader.step((&next, end), chunks_left).await?);
+                    is_blocked = unassigned.is_empty();
+                    next = unassigned.back().map_or(end, |last| &last.end).clone();
+                    chunks_left =
+                        if next < *end { chunks_left.saturating_sub(unassigned.len()) } else { 0 };
+                }
+                let Some(chunk) = unassigned.pop_front() else { break };
+                if !chunk.is_hit {
+                    server.env.tasks.give_way().await;
+                }
+                group_bytes += chunk.rows.bytes();
+                group_bytes += chunk.columns.iter().flatten().map(|it| it.bytes).sum::<usize>();
+                group.push(chunk);
+                is_late = server.env.clock.monotonic() >= deadline;
+            }
+            if group.is_empty() {
+                break;
+            }
+            let work = compute(server.clone(), program.clone(), group);
+            let is_alone = tasks.is_empty() && unassigned.is_empty() && chunks_left == 0;
+            tasks.push_back(match is_alone {
+                true => work.boxed(),
+                false => spawn_owned(&server.env, "scan-task", work).map(|it| it.ok()?).boxed(),
+            });
+        }
+        let Some(task) = tasks.pop_front() else {
+            return Ok(Processed { is_declined: is_blocked, ..result });
+        };
+        let Some((piece, piece_matched)) = task.await else {
+            return Ok(Processed { is_declined: true, ..result });
+        };
+        bytes += piece.end.len() + piece.output.bytes();
+        if bytes > MAX_BYTES {
+            return Ok(Processed { is_declined: result.pieces.is_empty(), ..result });
+        }
+        result.pieces.push(piece);
+        matched += piece_matched as u64;
+        if scan.limit.is_some_and(|limit| matched >= limit) {
+            return Ok(result);
+        }
+    }
+}
+
+async fn compute(
+    server: Arc<ServerState>,
+    program: Arc<dyn ScanProgram>,
+    chunks: Vec<Chunk>,
+) -> Computed {
+    let mut task = program.start()?;
+    let mut piece = ScanPiece { end: chunks.last()?.end.clone(), ..ScanPiece::default() };
+    for chunk in chunks.into_iter().filter(|chunk| chunk.len > 0) {
+        if piece.rows > 0 {
+            server.env.tasks.give_way().await;
+        }
+        let len = chunk.len;
+        piece.rows += len as u32;
+        piece.cached_rows += if chunk.is_hit { len as u32 } else { 0 };
+        task.push(len, &complete_columns(&server, &*program, chunk)?)?;
+    }
+    let output = task.finish()?;
+    let matched = output.matched_rows();
+    Some((ScanPiece { output: Output::new(output), ..piece }, matched))
+}
+
+/// Decodes and caches the columns that a chunk lacks, and returns all of its columns.
+fn complete_columns(
+    server: &ServerState,
+    program: &dyn ScanProgram,
+    Chunk { mut columns, rows, id, .. }: Chunk,
+) -> Option<Vec<Column>> {
+    let missing: Vec<usize> = (0..columns.len()).filter(|at| columns[*at].is_none()).collect();
+    if !missing.is_empty() {
+        for (&at, column) in missing.iter().zip(program.decode(&rows, &missing)?) {
+            if let Some(id) = id {
+                server.columns.add_column(id, &program.column_keys()[at], &column);
+            }
+            columns[at] = Some(column);
+        }
+    }
+    columns.into_iter().collect()
+}
