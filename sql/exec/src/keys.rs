@@ -25,6 +25,12 @@ impl KeyTable {
         KeyTable { types, keys: Vec::new(), index: HashTable::new() }
     }
 
+    /// Returns the table's size, without the heap data that its keys share with their sources.
+    pub(crate) fn own_bytes(&self) -> usize {
+        let key = size_of::<Row>() + self.types.len() * size_of::<Datum>();
+        self.keys.len() * key + self.index.allocation_size()
+    }
+
     /// Returns a key's number, if it is present.
     pub(crate) fn find(&self, key: &[Datum]) -> Option<usize> {
         let hash = self.hash(key);

@@ -234,9 +234,10 @@ impl BatchBuilder {
             return Err(SqlError::internal(format!("{given} columns for {wanted} slots")));
         }
         self.len += 1;
+        // The number of leading columns that are known to have their value.
         let mut found = 0;
         columns.each(stored, &mut |at, value| {
-            found += 1;
+            found += usize::from(at == found);
             self.count(value.0.len())?;
             self.columns[at].push_encoded(value)
         })?;

@@ -71,7 +71,10 @@ impl Run<'_> {
             let answer = answer?;
             if lasts {
                 self.shared.held.grow(match &answer {
-                    SubqueryResult::Rows(rows) => row_bytes(&rows.values),
+                    SubqueryResult::Rows(rows) => {
+                        let keys = rows.set.as_ref().map_or(0, |set| set.own_bytes());
+                        row_bytes(&rows.values) + keys
+                    }
                     SubqueryResult::Value(value) => datum_bytes(value),
                 })?;
                 self.shared.answers.insert(id, answer);

@@ -1,8 +1,8 @@
 //! Reads encoded values of the common types without allocating.
 
 use super::{
-    BYTEA, DATE, FALSE, FLOAT4, FLOAT8, INT2, INT4, INT8, INTERVAL, NULL, NUMERIC, OID, PACKED,
-    TEXT, TIME, TIMESTAMP, TIMESTAMPTZ, TRUE, UUID,
+    ARRAY, BYTEA, DATE, FALSE, FLOAT4, FLOAT8, INT2, INT4, INT8, INTERVAL, NULL, NUMERIC, OID,
+    PACKED, TEXT, TIME, TIMESTAMP, TIMESTAMPTZ, TRUE, UUID,
 };
 use crate::decimal::Decimal;
 
@@ -64,6 +64,13 @@ pub(super) fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
 /// Returns the bytes after the first datum, if that has a common type.
 #[inline]
 pub(super) fn skip(bytes: &[u8]) -> Option<&[u8]> {
+    let [ARRAY, rest @ ..] = bytes else { return skip_scalar(bytes) };
+    let (count, rest) = varint(rest)?;
+    (0..count).try_fold(rest, |rest, _| skip_scalar(rest))
+}
+
+#[inline]
+fn skip_scalar(bytes: &[u8]) -> Option<&[u8]> {
     let (tag, rest) = bytes.split_first()?;
     let (len, rest) = match *tag {
         NULL | FALSE | TRUE => (0, rest),
@@ -74,6 +81,7 @@ pub(super) fn skip(bytes: &[u8]) -> Option<&[u8]> {
         TEXT | BYTEA => varint(rest)?,
         PACKED => varint(varint(rest)?.1)?,
         NUMERIC => varint(rest.get(6..)?).map(|(digits, rest)| (2 * digits, rest))?,
+        INTERVAL => (0, varint(varint(varint(rest)?.1)?.1)?.1),
         _ => return None,
     };
     rest.get(usize::try_from(len).ok()?..)
