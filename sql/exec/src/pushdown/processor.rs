@@ -12,7 +12,7 @@ use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
-use sql_values::types::TextStyle;
+use sql_values::types::{SqlType, TextStyle};
 use txn::processor::{Column, ScanOutput, ScanProcessor, ScanProgram, ScanTask};
 use txn::rows::Rows;
 
@@ -187,6 +187,10 @@ impl CatalogView for NoCatalog {
     }
 
     fn tables(&self, _: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+        no_catalog()
+    }
+
+    fn type_named(&self, _: &str) -> SqlResult<SqlType> {
         no_catalog()
     }
 
