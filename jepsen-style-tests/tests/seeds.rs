@@ -106,6 +106,29 @@ fn the_observer_names_the_rule_that_a_mutant_breaks() {
     }
 }
 
+#[test]
+fn the_scan_drill_passes_and_finds_each_pushdown_mutant() {
+    let complaints = |seed, mutant| {
+        let options = SeedOptions { seed, mutant, parts: Parts::ScanDrill, ..Default::default() };
+        run_seed(&options).complaints
+    };
+    for seed in 1..=3 {
+        assert_eq!(complaints(seed, None), Vec::<String>::new(), "seed {seed}");
+    }
+    for mutant in [
+        Mutant::StaleChunkCached,
+        Mutant::ChunkServesOlderRead,
+        Mutant::ChunkSurvivesWrite,
+        Mutant::ChunkSurvivesRangeTombstone,
+        Mutant::ChunkSurvivesLease,
+        Mutant::CachedReadUntracked,
+        Mutant::ReadAheadSurvivesRefresh,
+        Mutant::PushdownSkipsOwnWrites,
+    ] {
+        assert!((1..=3).any(|seed| !complaints(seed, Some(mutant)).is_empty()), "{mutant:?}");
+    }
+}
+
 /// Mutants of different kinds that any seed finds. `sim --mutants` tests all in an optimised build.
 const QUICK: [Mutant; 5] = [
     Mutant::IntentsPassedOver,

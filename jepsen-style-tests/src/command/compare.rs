@@ -47,6 +47,10 @@ pub(crate) struct Compare {
     /// with random statistics. May be repeated.
     #[arg(long, value_name = "NAME=VALUE", conflicts_with = "expressions")]
     set: Vec<String>,
+    /// Push all scans down in tiny chunks, split the tables into tiny ranges, and rewrite rows
+    /// while the queries run.
+    #[arg(long, conflicts_with = "expressions")]
+    pushdown: bool,
     /// Print how often each construct was used.
     #[arg(long)]
     constructs: bool,
@@ -75,6 +79,7 @@ pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
         theirs: compare.postgres.clone(),
         is_steered: compare.steer,
         settings: compare.set.clone(),
+        has_churn: compare.pushdown,
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let began = Instant::now();

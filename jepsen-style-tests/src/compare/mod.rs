@@ -22,6 +22,7 @@
 //! `--first` starts from the initial tables of its *world*: a schema with its own sessions. Several
 //! worlds run concurrently.
 
+mod churn;
 pub mod expressions;
 mod grammar;
 pub mod migrations;
@@ -72,6 +73,8 @@ pub struct Run {
     pub is_steered: bool,
     /// `name=value` settings for the tested session, but not for the reference.
     pub settings: Vec<String>,
+    /// Whether the tested session pushes all scans down, with tiny ranges and concurrent writes.
+    pub has_churn: bool,
 }
 
 /// A statement on which the servers disagree.

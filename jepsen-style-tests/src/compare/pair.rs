@@ -3,6 +3,7 @@
 use kv::env::Rng;
 
 use super::Run;
+use super::churn::Churn;
 use super::grammar::{Grammar, Table};
 use super::oracle::{self, Oracle, PARTED_BY};
 use super::rules;
@@ -37,6 +38,7 @@ fn is_tied_in_error(text: &str, theirs: &Response) -> bool {
 pub(super) struct Pair {
     ours: Session,
     theirs: Session,
+    churn: Option<Churn>,
     /// The schema of each.
     names: [String; 2],
     tables: Vec<Table>,
@@ -94,7 +96,11 @@ impl Pair {
         let theirs = Session::connect(run.theirs.as_ref().unwrap_or(&run.ours)).await?;
         // On one server both have the same tables, under two names.
         let names = [format!("compared{number}"), format!("plain{number}")];
-        Ok(Pair { ours, theirs, names, tables: Vec::new() })
+        let churn = match run.has_churn {
+            true => Some(Churn::connect(run, &ours, &theirs).await?),
+            false => None,
+        };
+        Ok(Pair { ours, theirs, churn, names, tables: Vec::new() })
     }
 
     /// New tables for both.
@@ -114,6 +120,9 @@ impl Pair {
         }
         if let Some(setting) = oracle.setting() {
             self.theirs.must(setting).await?;
+        }
+        if let Some(churn) = &self.churn {
+            churn.prepare(&self.names[0]).await?;
         }
         self.tables = tables;
         Ok(())
@@ -142,7 +151,11 @@ impl Pair {
             // Check the original text, as the prepared form ends differently.
             let order = statement.order.as_ref();
             let is_ordered = order.is_some_and(|order| tree.to_string().ends_with(order));
-            let (ours, theirs) = self.both(&text).await;
+            let write = async { self.churn.as_ref()?.write(&self.tables).await };
+            let (failure, (ours, theirs)) = tokio::join!(write, self.both(&text));
+            if let Some(failure) = failure {
+                return Verdict::Different(format!("a concurrent write failed: {failure}"));
+            }
             return match (&ours, &theirs) {
                 // The unpartitioned query lacks the predicate that may have failed.
                 (Response::Refused(state, _), _)

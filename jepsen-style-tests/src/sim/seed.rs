@@ -78,6 +78,8 @@ pub enum Parts {
     All,
     /// Only the drills.
     Drills,
+    /// Only the drill for scan pushdown and the column cache.
+    ScanDrill,
     /// Only the workloads, without the observer, to show a violation's effect on clients.
     Unobserved,
 }
@@ -120,7 +122,8 @@ impl SeedOptions {
     fn has_drills(&self) -> bool {
         let is_whole =
             self.workloads.is_none() && self.faults.is_none() && self.duration == DURATION;
-        self.parts == Parts::Drills || self.parts == Parts::All && is_whole
+        matches!(self.parts, Parts::Drills | Parts::ScanDrill)
+            || self.parts == Parts::All && is_whole
     }
 
     fn chosen_workloads(&self) -> Vec<Workload> {
@@ -283,7 +286,11 @@ async fn run_part(
     let growth = (options.grows && !is_drills).then(|| settings::growth_of(seed));
     let observer = Observer::new(options.mutant, MAX_OFFSET);
     let attached = (options.parts != Parts::Unobserved).then(|| observer.clone());
-    let version = settings::first_version(seed, is_drills);
+    let only_scans = options.parts == Parts::ScanDrill;
+    let version = match only_scans {
+        true => kv::version::ClusterVersion::NEWEST,
+        false => settings::first_version(seed, is_drills),
+    };
     let cluster =
         Cluster::start_observed(seed, options.mutant, sink.clone(), growth, attached, version)
             .await;
@@ -294,7 +301,7 @@ async fn run_part(
     let cluster = Rc::new(cluster);
     disks.extend(ALL.map(|node| Arc::downgrade(&cluster.disk(node))));
     let result = if is_drills {
-        let drills = Box::pin(drills::run(cluster.clone(), observer.clone()));
+        let drills = Box::pin(drills::run(cluster.clone(), observer.clone(), only_scans));
         let result = observer.guard(drills).await.flatten();
         result.map(|()| None).map_err(|violation| format!("{violation}; replay with --drills"))
     } else {

@@ -18,6 +18,7 @@ mod locks;
 mod logins;
 mod parameters;
 mod passwords;
+mod pushdown;
 mod schema;
 mod scripts;
 mod sequences;
@@ -42,6 +43,7 @@ use txn::testing::LocalCluster;
 use told::Told;
 
 fn db(cluster: &Arc<LocalCluster>) -> Db {
+    cluster.server().set_scan_processor(sql::scan_processor());
     Db::new(cluster.env.clone(), cluster.clone(), Config::default())
 }
 

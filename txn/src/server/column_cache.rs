@@ -281,3 +281,62 @@ impl ColumnCache {
         self.state().remove_overlapping(start, Excluded(end));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    const EPOCH: Epoch = Epoch { range: RangeId(1), lease_sequence: 1, generation: 1 };
+    const LOOKUP: Lookup<'static> = Lookup { read_ts: Timestamp::ZERO, max_rows: 4, columns: &[] };
+
+    fn key(number: u8) -> Bytes {
+        vec![number].into()
+    }
+
+    fn add(cache: &ColumnCache, start: u8, end: u8, is_small: bool) -> ChunkId {
+        let (columns, rows) = (Vec::new(), Rows::default());
+        let mut chunk = Chunk { end: key(end), len: 1, columns, rows, id: None, is_hit: false };
+        cache.register(&key(start), &mut chunk, is_small, LOOKUP, EPOCH);
+        chunk.id.unwrap()
+    }
+
+    fn starts(cache: &ColumnCache) -> Vec<u8> {
+        cache.state().by_start.keys().map(|start| start[0]).collect()
+    }
+
+    #[test]
+    fn invalidation_removes_exactly_the_overlapping_chunks() {
+        let cache = ColumnCache::new(usize::MAX, false);
+        for start in [0, 10, 20, 30, 40] {
+            add(&cache, start, start + 10, start == 20);
+        }
+        let all = (&key(0), &key(99));
+        assert!(cache.get(all, LOOKUP, Epoch { generation: 2, ..EPOCH }).is_empty());
+        cache.invalidate_keys([key(10), key(50)].iter());
+        assert_eq!(starts(&cache), [0, 20, 30, 40]);
+        assert_eq!(cache.get(all, LOOKUP, EPOCH).len(), 1, "hits end at the gap");
+        assert_eq!(cache.gap_end((&key(10), &key(99)), LOOKUP.max_rows), key(30));
+        add(&cache, 10, 25, false);
+        cache.invalidate_span(&key(39), &key(40));
+        assert_eq!(starts(&cache), [0, 10, 40]);
+    }
+
+    #[test]
+    fn the_size_is_bounded_and_late_columns_are_dropped() {
+        let cache = ColumnCache::new(20_000, false);
+        let column = Column { values: Arc::new(()), bytes: 4_000 };
+        for start in 0..100 {
+            cache.add_column(add(&cache, start, start + 1, false), &key(0), &column);
+            assert!(cache.state().bytes <= 20_000);
+        }
+        assert_eq!(starts(&cache).len(), 4);
+        let old = add(&cache, 0, 100, false);
+        cache.invalidate_keys([key(5)].iter());
+        assert_eq!(cache.state().bytes, 0);
+        add(&cache, 0, 100, false);
+        cache.add_column(old, &key(0), &column);
+        assert!(cache.state().bytes < column.bytes);
+    }
+}

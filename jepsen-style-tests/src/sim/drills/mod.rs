@@ -7,6 +7,7 @@
 mod fault_free;
 mod fixture;
 mod leases;
+mod scans;
 mod stalled_write;
 mod steps;
 mod upgrade;
@@ -35,10 +36,15 @@ enum Drill {
     StalledWrite(ConcurrentEvent),
     Calm,
     Upgrade(upgrade::Race),
+    Scans,
 }
 
 /// Runs every drill once, in the seed's order. An error names a drill that failed.
-pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<(), String> {
+pub(super) async fn run(
+    cluster: Rc<Cluster>,
+    observer: Observer,
+    only_scans: bool,
+) -> Result<(), String> {
     use Drill::*;
     let fixture = Fixture::new(cluster, observer);
     let mut drills = vec![
@@ -55,8 +61,13 @@ pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<(), 
     ];
     drills.extend(steps::aims(&fixture.rng).into_iter().map(AtStep));
     fixture.rng.shuffle(&mut drills);
-    // The upgrade comes last, so that the other drills run with mixed binaries.
+    // The upgrade comes late, so that the drills above run with mixed binaries.
     drills.push(Upgrade(upgrade::Race::of_seed(fixture.cluster.seed)));
+    if only_scans {
+        drills.clear();
+    }
+    // Pushdown needs the newest version.
+    drills.push(Scans);
     if fixture.rng.percent(50) {
         for node in NODES {
             let error_ms =
@@ -79,6 +90,7 @@ pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<(), 
                 StalledWrite(meanwhile) => stalled_write::run(&fixture, meanwhile).await?,
                 Calm => fault_free::run(&fixture).await?,
                 Upgrade(race) => Box::pin(upgrade::run(&fixture, race)).await?,
+                Scans => Box::pin(scans::run(&fixture)).await.map_err(|why| format!("{why:#}"))?,
             }
             fixture.recover().await
         };

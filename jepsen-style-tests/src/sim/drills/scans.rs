@@ -1,0 +1,200 @@
+//! The scan drill: pushed-down scans around each event that must invalidate cached chunks.
+//!
+//! The drill checks row counts, and the observer checks the rows of every chunk.
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use kv::ids::NodeId;
+use kv::keys::successor;
+use node::node::Node;
+use txn::db::{ScanStream, Txn, TxnError, TxnOptions};
+
+use super::fixture::{Fixture, LEFT, RIGHT, key};
+
+/// An SQL scan program of version 1, without columns or a filter. It accepts any rows.
+const PROGRAM: Bytes = Bytes::from_static(&[0x08, 1]);
+const CHUNK_ROWS: u32 = 3;
+/// The initial rows in each of the two ranges.
+const ROWS: u64 = 20;
+
+/// The drill's keys lie next to the boundary of the ranges, where no other drill writes.
+fn left(number: u64) -> Bytes {
+    key(LEFT, &format!("~{number:02}"))
+}
+
+fn right(number: u64) -> Bytes {
+    key(RIGHT, &format!("!{number:02}"))
+}
+
+fn end() -> Bytes {
+    right(99)
+}
+
+/// A scan of the drill's keys that counts its rows.
+struct Count {
+    stream: ScanStream,
+    rows: u64,
+}
+
+impl Count {
+    fn starting_at(start: Bytes, rows: u64) -> Count {
+        let mut stream = ScanStream::new((start, end()), PROGRAM, CHUNK_ROWS);
+        stream.allow_read_ahead();
+        Count { stream, rows }
+    }
+
+    /// Reads the first piece.
+    async fn begin(txn: &mut Txn) -> Result<Count> {
+        let mut count = Count::starting_at(left(0), 0);
+        count.step(txn).await?;
+        Ok(count)
+    }
+
+    /// Reads a piece or, where the stream stops, one row. Returns false at the end.
+    async fn step(&mut self, txn: &mut Txn) -> Result<bool> {
+        let Some(start) = self.stream.resume_key().cloned() else { return Ok(false) };
+        txn.replace_read_log(Some(Box::default()));
+        if self.stream.next(txn, None).await?.is_some() {
+            self.rows += txn.replace_read_log(None).map_or(0, |log| log.processed_rows);
+            return Ok(true);
+        }
+        let Some(row) = txn.scan(start, end(), 1).await?.pop() else { return Ok(false) };
+        *self = Count::starting_at(successor(&row.key), self.rows + 1);
+        Ok(true)
+    }
+
+    async fn finish(mut self, txn: &mut Txn, expected: u64) -> Result<()> {
+        while self.step(txn).await? {}
+        ensure!(self.rows == expected, "a scan counted {} of {expected} rows", self.rows);
+        Ok(())
+    }
+}
+
+async fn expect_rows(txn: &mut Txn, expected: u64) -> Result<()> {
+    Count::begin(txn).await?.finish(txn, expected).await
+}
+
+struct Drill<'a> {
+    fixture: &'a Fixture,
+    gateway: Node,
+    /// The committed rows.
+    rows: u64,
+}
+
+pub(super) async fn run(fixture: &Fixture) -> Result<()> {
+    let holder = fixture.range(RIGHT).1;
+    let [gateway, other] = fixture.others(holder);
+    let (gateway, _) = fixture.cluster.node(gateway).context("the gateway is down")?;
+    let mut drill = Drill { fixture, gateway, rows: 0 };
+    drill.insert((0..ROWS).flat_map(|at| [left(2 * at), right(2 * at)]).collect()).await?;
+    drill.check().await?;
+    drill.older_reader().await.context("older reader")?;
+    drill.older_writer().await.context("older writer")?;
+    drill.own_write().await.context("own write")?;
+    drill.refresh().await.context("refresh")?;
+    drill.lease_round_trip(other, holder).await.context("lease transfer")?;
+    drill.range_tombstone().await.context("range tombstone")?;
+    drill.split_and_merge().await.context("split and merge")?;
+    drill.crash(holder).await.context("crash")
+}
+
+impl Drill<'_> {
+    fn begin(&self) -> Txn {
+        let mut txn = self.gateway.db().begin(TxnOptions::default());
+        txn.require_stable_snapshot();
+        txn
+    }
+
+    async fn write(&self, change: impl Fn(&mut Txn) -> Result<(), TxnError>) -> Result<()> {
+        let db = self.gateway.db();
+        db.run(TxnOptions::default(), |txn| Box::pin(std::future::ready(change(txn)))).await?;
+        // Let the intents be resolved.
+        self.fixture.pause(100, 200).await;
+        Ok(())
+    }
+
+    async fn insert(&mut self, keys: Vec<Bytes>) -> Result<()> {
+        self.rows += keys.len() as u64;
+        self.write(|txn| keys.iter().try_for_each(|key| txn.put(key.clone(), key.clone()))).await
+    }
+
+    /// Counts the committed rows, which also fills the cache.
+    async fn check(&self) -> Result<()> {
+        expect_rows(&mut self.begin(), self.rows).await
+    }
+
+    async fn older_reader(&mut self) -> Result<()> {
+        let (mut older, before) = (self.begin(), self.rows);
+        expect_rows(&mut older, before).await?;
+        self.insert(vec![right(1)]).await?;
+        expect_rows(&mut older, before).await?;
+        self.check().await?;
+        expect_rows(&mut older, before).await
+    }
+
+    async fn older_writer(&self) -> Result<()> {
+        let mut writer = self.gateway.db().begin(TxnOptions::default());
+        self.fixture.pause(20, 30).await;
+        let mut reader = self.begin();
+        expect_rows(&mut reader, self.rows).await?;
+        writer.put(right(20), Bytes::new())?;
+        let is_below = writer.commit().await.is_ok_and(|ts| ts <= reader.read_ts());
+        ensure!(!is_below, "a write committed below a scan of its key");
+        Ok(())
+    }
+
+    async fn own_write(&self) -> Result<()> {
+        let mut txn = self.begin();
+        let count = Count::begin(&mut txn).await?;
+        txn.put(right(3), Bytes::new())?;
+        count.finish(&mut txn, self.rows + 1).await?;
+        expect_rows(&mut txn, self.rows + 1).await
+    }
+
+    /// A write to keys that were only read ahead does not prevent a refresh, and becomes visible.
+    async fn refresh(&mut self) -> Result<()> {
+        let mut txn = self.begin();
+        let count = Count::begin(&mut txn).await?;
+        self.insert(vec![right(5)]).await?;
+        txn.catch_up().await?;
+        count.finish(&mut txn, self.rows).await
+    }
+
+    async fn lease_round_trip(&mut self, other: NodeId, holder: NodeId) -> Result<()> {
+        self.transfer(other).await;
+        self.insert(vec![right(7)]).await?;
+        self.transfer(holder).await;
+        self.check().await
+    }
+
+    async fn transfer(&self, to: NodeId) {
+        // A refused transfer only makes the drill weaker.
+        let _ = self.gateway.router().give_lease(&self.fixture.range(RIGHT).0, to).await;
+        self.fixture.pause(300, 500).await;
+    }
+
+    async fn range_tombstone(&mut self) -> Result<()> {
+        self.write(|txn| txn.delete_spans([(right(30), end())])).await?;
+        self.rows -= ROWS - 15;
+        self.check().await
+    }
+
+    async fn split_and_merge(&mut self) -> Result<()> {
+        let (mut txn, before) = (self.begin(), self.rows);
+        let count = Count::begin(&mut txn).await?;
+        self.gateway.router().split(right(10)).await?;
+        self.insert(vec![right(11)]).await?;
+        count.finish(&mut txn, before).await?;
+        self.check().await?;
+        let _ = self.gateway.router().merge(right(0)).await;
+        self.insert(vec![right(13)]).await?;
+        self.check().await
+    }
+
+    async fn crash(&self, holder: NodeId) -> Result<()> {
+        let mut txn = self.begin();
+        let count = Count::begin(&mut txn).await?;
+        self.fixture.cluster.crash(holder).await;
+        count.finish(&mut txn, self.rows).await
+    }
+}

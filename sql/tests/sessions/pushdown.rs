@@ -1,0 +1,152 @@
+//! Scan pushdown and the column cache.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sql::session::Session;
+use txn::api::RequestKind;
+use txn::testing::LocalCluster;
+
+use super::{engine, ok, run, session, state};
+
+/// Returns two sessions, and a table `t` with the keys 1 to `rows`.
+async fn numbers(rows: usize) -> (Arc<LocalCluster>, Session, Session) {
+    let cluster = LocalCluster::new();
+    let engine = engine(&cluster);
+    let mut client = session(&engine);
+    ok(&mut client, "create table t (k int primary key, v int, s text)").await;
+    let insert =
+        format!("insert into t select g, g % 7, 's' || g from generate_series(1, {rows}) g");
+    ok(&mut client, &insert).await;
+    (cluster, client, session(&engine))
+}
+
+/// Runs a query, and returns the rows pushed down, the cached rows and the bytes returned.
+async fn counters(client: &mut Session, query: &str) -> [usize; 3] {
+    let plan = ok(client, &format!("explain (analyze, buffers) {query}")).await.join(" ");
+    ["Pushdown: rows=", "cached=", "bytes="].map(|name| {
+        let value = plan.split_once(name).and_then(|(_, rest)| rest.split(' ').next());
+        value.map_or(0, |value| value.parse().expect("a number"))
+    })
+}
+
+/// Checks that a query has the same rows or error without pushdown, and with a cold and warm cache.
+async fn check(client: &mut Session, query: &str) {
+    let mut results = Vec::new();
+    for mode in ["off", "always", "always"] {
+        ok(client, &format!("set scan_pushdown = {mode}")).await;
+        results.push(run(client, query).await.map_err(|error| error.state.0));
+    }
+    assert!(results.iter().all(|result| *result == results[0]), "{query}: {results:?}");
+    assert!(matches!(results[0], Ok(_) | Err("22012" | "22003")), "{query}: {results:?}");
+}
+
+fn requests(cluster: &LocalCluster) -> usize {
+    let requests = cluster.sent().into_iter().flat_map(|batch| batch.requests);
+    requests.filter(|request| matches!(request.kind, Some(RequestKind::ProcessScan(_)))).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn queries_share_columns_and_a_write_invalidates_one_chunk() {
+    let (_, mut client, _) = numbers(4_000).await;
+    let [rows, _, bytes] = counters(&mut client, "select sum(v), max(s) from t").await;
+    assert!(rows > 3_900 && bytes < 4_000, "{rows} rows, {bytes} bytes");
+    for query in ["select count(*) from t", "select v, count(*) from t group by v"] {
+        assert_eq!(counters(&mut client, query).await[..2], [rows, rows], "{query}");
+    }
+    ok(&mut client, "update t set v = 100 where k = 2500").await;
+    assert_eq!(counters(&mut client, "select max(v) from t").await[..2], [rows, rows - 1_024]);
+    assert_eq!(ok(&mut client, "select max(v) from t").await[0], "100");
+    let [rows, _, bytes] = counters(&mut client, "select * from t where s like '%999'").await;
+    assert!(rows > 3_000 && bytes < 20_000, "{rows} rows, {bytes} bytes");
+    for short in ["table t limit 500", "select sum(v) from t where k < 10", "table t for share"] {
+        assert_eq!(counters(&mut client, short).await[0], 0, "{short}");
+    }
+    ok(&mut client, "set scan_pushdown = off").await;
+    assert_eq!(counters(&mut client, "select count(*) from t").await[0], 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn results_and_errors_do_not_depend_on_pushdown() {
+    let (_, mut client, _) = numbers(1).await;
+    let setup = "create type mood as enum ('sad', 'ok');
+        create table m (k int primary key, i smallint, b bigint, n numeric, f float8, c char(3),
+            e mood, at timestamptz, a int[], j jsonb);
+        insert into m select g, nullif(g % 5, 0), 9223372036854775807 - g, round(g % 3, g % 4),
+            1e16 / g ^ 9, g % 4, case when g % 2 = 0 then 'ok'::mood end,
+            '2024-01-01Z'::timestamptz + g * interval '1 hour', array[g % 3],
+            jsonb_build_object('x', g % 3)
+        from generate_series(1, 60) g;
+        create index on m (i desc, b);
+        set timezone = 'Asia/Tokyo'";
+    ok(&mut client, setup).await;
+    for query in [
+        "table m",
+        "select count(*), count(i), sum(i), avg(i), sum(b), avg(b), sum(n), avg(n) from m",
+        "select min(n), max(n), min(c), max(at), max(a), max(f), bool_and(k < 60) from m",
+        "select sum(f), avg(f) from m",
+        "select n, c, count(*) filter (where k > 50), avg(k) filter (where k > 50) from m group by 1, 2",
+        "select j ->> 'x', sum(case when i in (1, 2) then k end) from m group by 1",
+        "select e, count(*), count(distinct i) from m group by e",
+        "select count(*), sum(k), avg(n) from m where f < 0",
+        "select i, max(b) from m where i > 1 group by i",
+        "select k from m where n > 0 and e = 'ok' and k % 3 = any (a)",
+        "select k from m where extract(hour from at) = 3 or at::text like '%05:00:00+09'",
+        "select k from m where at < now() and coalesce(i, 9) is distinct from greatest(n, 1) limit 7",
+        "select (select sum(x.k) from m x where x.f > m.f) from m where k < 9",
+        "select count(*) from m where 1 / (k - 55) < 9",
+        "select sum(b + 2 * (k / 59) * k) from m",
+        "select k from m where 1 / (k - 55) < 9 limit 3",
+    ] {
+        check(&mut client, query).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cached_columns_follow_schema_changes() {
+    let (_, mut client, _) = numbers(30).await;
+    for change in [
+        "begin; alter table t add d int default 1",
+        "rollback; alter table t add d int default 2",
+        "alter table t alter v type bigint",
+        "alter table t alter v type text using v + 1",
+        "alter table t drop s, add s numeric default 1.5",
+        "begin; delete from t where k % 9 = 0; insert into t (k) values (0), (99)",
+        "rollback",
+        "truncate t",
+    ] {
+        ok(&mut client, change).await;
+        check(&mut client, "table t").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cached_scans_prevent_write_skew() {
+    let (_, mut one, mut other) = numbers(200).await;
+    ok(&mut one, "select max(v) from t").await;
+    for (client, key) in [(&mut one, 150), (&mut other, 160)] {
+        ok(client, "begin").await;
+        assert!(counters(client, "select max(v) from t").await[1] > 100);
+        ok(client, &format!("update t set v = 50 where k = {key}")).await;
+    }
+    ok(&mut other, "commit").await;
+    assert_eq!(state(&mut one, "commit").await, "40001");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_cursor_pauses_its_scan_and_closing_it_ends_the_scan() {
+    let (cluster, mut client, _) = numbers(1).await;
+    let load = "insert into t select g, 0, repeat('x', 50000) from generate_series(2, 300) g";
+    ok(&mut client, load).await;
+    ok(&mut client, "set scan_pushdown = always").await;
+    let before = requests(&cluster);
+    ok(&mut client, "begin; declare c no scroll cursor for table t; move 40 in c").await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let paused = requests(&cluster);
+    ok(&mut client, "commit").await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(requests(&cluster), paused);
+    assert_eq!(counters(&mut client, "table t").await[0], 300);
+    let (partial, whole) = (paused - before, requests(&cluster) - paused);
+    assert!(2 < partial && partial < whole, "{partial} of {whole} requests");
+}
