@@ -80,7 +80,7 @@ async fn operators_spill_before_the_node_runs_out_of_memory() {
 
 #[tokio::test(start_paused = true)]
 async fn joins_of_every_kind_spill_with_skewed_keys_and_without_keys() {
-    let input = |text: &str| planned(text).unwrap().root;
+    let input = |text: &str| planned(text).unwrap().root.clone();
     // Key 0 has several blocks of rows. Only some of them satisfy the condition.
     let large =
         input("SELECT nullif(g * (g % 5 = 0)::int, 10), g % 2000 FROM generate_series(1, 3000) g");
