@@ -240,6 +240,17 @@ impl TimestampCache {
 
     /// Returns the latest read in a span. Reads before `since` may be missed.
     pub fn max_of_span(&self, start: &Bytes, end: &Bytes, since: Timestamp) -> Mark {
+        self.bound_of_span(start, end, since, usize::MAX)
+    }
+
+    /// Returns an upper bound of [`TimestampCache::max_of_span`], visiting at most `budget` points.
+    pub fn bound_of_span(
+        &self,
+        start: &Bytes,
+        end: &Bytes,
+        since: Timestamp,
+        budget: usize,
+    ) -> Mark {
         let (start, end) = (Key::new(start), Key::new(end));
         let spans = self.spans();
         let mut max = Read::new(spans.low_water, None);
@@ -247,7 +258,12 @@ impl TimestampCache {
         drop(spans);
         for points in self.points.each(ShardSet::ALL) {
             max.merge(&Read::new(points.low_water, None));
-            if points.latest >= since {
+            if points.latest < since {
+                continue;
+            }
+            if points.keys.len() > budget / SHARDS {
+                max.merge(&Read::new(points.latest, None));
+            } else {
                 points.within(&start, &end).for_each(|point| max.merge(&point.read));
             }
         }
@@ -369,6 +385,9 @@ mod tests {
                 let found = |since| cache.max_of_span(&key(low), &key(high), since);
                 assert_eq!(found(Timestamp::ZERO), whole.mark(), "seed {seed}");
                 assert_eq!(found(whole.ts), whole.mark(), "seed {seed}");
+                let bound = cache.bound_of_span(&key(low), &key(high), whole.ts, SHARDS);
+                let covers = bound.0 >= whole.ts && bound.1.is_none();
+                assert!(covers || bound == whole.mark(), "seed {seed}");
             }
         }
     }

@@ -17,6 +17,8 @@ use crate::mvcc::intent;
 
 /// Requests between yields: about a millisecond of work.
 const SLICE: usize = 512;
+/// Beyond this many cached point reads per write, looking up each key is cheaper than a pass.
+const POINTS_PER_WRITE: usize = 8;
 
 impl Evaluation<'_> {
     /// Evaluates the batch.
@@ -74,7 +76,8 @@ impl Evaluation<'_> {
         self.ahead = Window::over(&self.eval.snapshot, written)?;
         let Window { start, end, is_free, is_unread, .. } = &mut self.ahead;
         if start < end {
-            let (read, reader) = self.server.reads.max_of_span(start, end, self.write_ts);
+            let budget = POINTS_PER_WRITE * requests.len();
+            let (read, reader) = self.server.reads.bound_of_span(start, end, self.write_ts, budget);
             let own =
                 reader.is_some() && reader.as_ref() == self.request.txn.as_ref().map(|t| &t.id);
             *is_unread = read < self.write_ts || (own && read <= self.write_ts);
