@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Runs stock sysbench (default options, 100,000 rows) on one node, alternating with PostgreSQL.
+# Runs stock sysbench (100,000 rows; 1 and 8 threads) on one node, alternating with PostgreSQL.
 # Then runs it on three processes, and checks that a dump of that database restores to equal rows.
-# Usage: sysbench.sh [ROUNDS]. Needs a release build, sysbench and PostgreSQL 15.
+# Usage: sysbench.sh [ROUNDS] [SECONDS]. Needs a release build, sysbench and PostgreSQL 15.
 set -euo pipefail
 rounds=${1:-3}
+seconds=${2:-10}
 # shellcheck source=cli/benches/servers.sh
 source "$(dirname "$0")/servers.sh"
 
@@ -16,7 +17,10 @@ bench() {
 }
 
 # Prints transactions per second.
-rate() { bench "$1" "$2" run | awk -F'[( ]+' '/transactions:/ { print $4 }'; }
+rate() {
+    bench "$1" "$2" --threads="${3:-1}" --time="$seconds" run |
+        awk -F'[( ]+' '/transactions:/ { print $4 }'
+}
 
 checksum() { psql -X "$1" -c 'COPY (SELECT * FROM sbtest1 ORDER BY id) TO STDOUT' | cksum; }
 
@@ -24,11 +28,14 @@ start_one
 for server in postgres meridian; do bench "$server" oltp_read_write prepare >/dev/null; done
 rest
 for test in oltp_read_only oltp_read_write; do
-    for _ in $(seq "$rounds"); do
-        for server in postgres meridian; do rate "$server" "$test" >>"$work/$test.$server"; done
+    for threads in 1 8; do
+        rates=$work/$test.$threads
+        for _ in $(seq "$rounds"); do
+            for server in postgres meridian; do rate "$server" "$test" "$threads" >>"$rates.$server"; done
+        done
+        echo "$test $threads $(median <"$rates.meridian") $(median <"$rates.postgres")" |
+            awk '{ printf "%s, %s threads: %s tps, PostgreSQL %s tps, ratio %.2f\n", $1, $2, $3, $4, $3 / $4 }'
     done
-    echo "$test $(median <"$work/$test.meridian") $(median <"$work/$test.postgres")" |
-        awk '{ printf "%s, one node: %s tps, PostgreSQL %s tps, ratio %.2f\n", $1, $2, $3, $2 / $3 }'
 done
 stop_nodes
 

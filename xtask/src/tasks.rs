@@ -37,7 +37,7 @@ macro_rules! harness {
 const CHECKS: &[Task] = &[
     task("lint", "rustfmt, shellcheck and clippy", &[
         "cargo fmt --all --check",
-        "shellcheck -x cli/packaging/debian/p* cli/benches/sysbench.sh cli/benches/two_clusters.sh cli/clients/migrations.sh",
+        "shellcheck -x cli/benches/workloads.sh cli/packaging/debian/p* cli/benches/sysbench.sh cli/benches/two_clusters.sh cli/clients/migrations.sh",
         "cargo clippy --workspace --all-targets --locked -- -D warnings",
     ]),
     task("doc", "API documentation, with warnings denied", &[
@@ -78,6 +78,7 @@ const LONG_TESTS: &[Task] = &[
 const BENCHMARKS: &[Task] = &[
     task("pgbench", "pgbench, compared with PostgreSQL", &[BUILD, "cli/benches/side_by_side.sh"]),
     task("sysbench", "Stock sysbench, compared with PostgreSQL", &[BUILD, "cli/benches/sysbench.sh"]),
+    task("workloads", "Built-in workloads, compared with PostgreSQL: [NAME:SCALE...]", &[BUILD, "cli/benches/workloads.sh"]),
     task("queries", "Query shapes, compared with PostgreSQL", &[BUILD, "cli/benches/shapes_side_by_side.sh"]),
     task("idle-ranges", "CPU and memory of idle ranges", &[BUILD, "cli/benches/idle_ranges.sh"]),
     task("many-tables", "Catalog queries with 10,000 tables", &[BUILD, "cli/benches/many_tables.sh"]),
