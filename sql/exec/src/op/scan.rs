@@ -36,6 +36,8 @@ use crate::store;
 const FIRST_PAGE: usize = 16;
 /// First page size for a primary key range with both bounds, which is usually read to its end.
 const FIRST_PAGE_OF_RANGE: usize = 128;
+/// More spans than this are read in batches, which rules out pushdown.
+const MAX_SEPARATE_SPANS: usize = 4;
 /// Maximum number of entries per page.
 const LAST_PAGE: usize = 4 * MAX_ROWS;
 
@@ -101,7 +103,9 @@ impl Scan {
                 let mut keys = read::keys(table, index, spans, run).await?;
                 let is_span = |keys: &Keys| matches!(keys, Keys::Span(..));
                 let mut queue = None;
-                if keys.len() > 1 && keys.iter().all(is_span) && node.allows_batched_lookups() {
+                let may_push_down = table.holds_rows(index) || node.is_index_only();
+                let few = if may_push_down { MAX_SEPARATE_SPANS } else { 1 };
+                if keys.len() > few && keys.iter().all(is_span) && node.allows_batched_lookups() {
                     queue.insert(LookupQueue::new(true)).extend(0, std::mem::take(&mut keys));
                 }
                 if !reverse {

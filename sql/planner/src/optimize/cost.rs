@@ -12,6 +12,8 @@ pub(super) const FETCH: f64 = 5.0;
 pub(super) const SCAN_ROW: f64 = 0.7;
 /// Reading the next entry of a secondary index.
 pub(super) const SCAN_ENTRY: f64 = 0.6;
+/// Reading a row of a long scan, which the column cache usually has.
+pub(super) const CACHED_ROW: f64 = 0.1;
 /// Added for reading a whole index, which conflicts with every writer and grows with the table.
 pub(super) const FULL_SCAN: f64 = 2_500.0;
 /// Evaluating one operator, comparing two rows, or passing a row on.

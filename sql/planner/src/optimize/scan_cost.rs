@@ -9,6 +9,9 @@ use super::facts::{Facts, conjuncts_of};
 use super::selectivity::{self, of_bounds, of_values, value_count};
 use super::statistics::Column;
 
+/// The rows of each span that are assumed to miss the column cache.
+const UNCACHED_ROWS: f64 = 1_000.0;
+
 /// Describes a scan's slots before any condition applies.
 pub(super) fn columns(scan: &node::Scan, facts: &Facts<'_>) -> Vec<Column> {
     let profile = facts.table(&scan.table);
@@ -32,7 +35,7 @@ fn of_span(
     (shares.product(), key)
 }
 
-/// Returns the cost of reading `slots` for all entries in the spans, without a filter.
+/// Returns the cost of reading `slots` for all entries in the spans, without a filter or the cache.
 pub(super) fn of_spans(
     scan: &node::Scan,
     index: IndexId,
@@ -78,7 +81,14 @@ pub(super) fn of_scan(
     facts: &Facts<'_>,
 ) -> (Cost, f64, Vec<Column>) {
     let slots = scan.filter.iter().fold(slots, SlotSet::with);
-    let cost = of_spans(scan, scan.index, &scan.spans, slots, facts);
+    let mut cost = of_spans(scan, scan.index, &scan.spans, slots, facts);
+    let is_one_range = scan.spans.len() <= 1
+        && !scan.spans.iter().flat_map(|span| &span.prefix).any(|key| key.is_multiple());
+    if is_one_range && !scan.is_locking() && !scan.reverse {
+        let uncached =
+            if scan.index == scan.table.primary_id() { cost::SCAN_ROW } else { cost::SCAN_ENTRY };
+        cost.run -= (cost.rows - UNCACHED_ROWS).max(0.0) * (uncached - cost::CACHED_ROW);
+    }
     let mut columns = columns(scan, facts);
     let mut in_spans = Vec::new();
     if let (Some(index), Some(span)) = (scan.table.index(scan.index), scan.spans.first()) {
