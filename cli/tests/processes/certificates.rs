@@ -15,9 +15,16 @@ use tempfile::tempdir;
 use crate::harness::{eventually, meridian, readiness, run, text};
 use crate::secure::{SecureCluster, cert, fails, path, sql_at, succeeds};
 
-fn psql(url: &str, statement: &str) -> Output {
-    let output = Command::new("psql").args(["-XAtw", "-c", statement, url]).output();
-    output.expect("this test needs psql")
+/// CI installs psql. Without it, these tests use Meridian's shell.
+fn has_psql() -> bool {
+    Command::new("psql").arg("--version").output().is_ok()
+}
+
+fn client(url: &str, statement: &str) -> Output {
+    if !has_psql() {
+        return run(&["sql", "--url", url, "-e", statement]);
+    }
+    Command::new("psql").args(["-XAtw", "-c", statement, url]).output().expect("psql starts")
 }
 
 /// Fetches `/health` over verified TLS, and returns the node's certificate.
@@ -63,8 +70,8 @@ fn three_commands_make_a_cluster_that_outlives_its_first_node() {
     assert_eq!((&password, &token), (&cluster.password(), &cluster.token()));
     let url = printed("url: ") + "&channel_binding=require";
     assert!(url.contains("sslmode=verify-full"), "{url}");
-    succeeds(psql(&url, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (42)"));
-    assert_eq!(succeeds(psql(&cluster.url(2), "TABLE t")), "42\n");
+    succeeds(client(&url, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (42)"));
+    assert_eq!(succeeds(client(&cluster.url(2), "TABLE t")), "42\n");
     assert!(https(&cluster, 2).unwrap().uris[0].ends_with("/node/3"));
     assert_eq!(readiness(cluster.http_address(2)), None, "the HTTP port answered in plaintext");
 
@@ -123,9 +130,13 @@ fn wrong_and_expired_credentials_are_refused() {
     cert(&foreign, &["create-client", "root"]);
 
     let (url, token) = (cluster.url(0), cluster.token());
-    let with = |options: &str| psql(&format!("{url}&{options}"), "SELECT 1");
-    fails(with(&format!("sslrootcert={}/ca.crt", path(&foreign))), "certificate verify failed");
-    fails(with("host=other.invalid&hostaddr=127.0.0.1"), "does not match host name");
+    let with = |options: &str| client(&format!("{url}&{options}"), "SELECT 1");
+    let (wrong_ca, wrong_name) = match has_psql() {
+        true => ("certificate verify failed", "does not match host name"),
+        false => ("invalid peer certificate", "not valid for name"),
+    };
+    fails(with(&format!("sslrootcert={}/ca.crt", path(&foreign))), wrong_ca);
+    fails(with("host=other.invalid&hostaddr=127.0.0.1"), wrong_name);
 
     let rpc = cluster.rpc_address(0).to_owned();
     let status = |flags: &[&str]| run(&[&["node", "status", "--rpc-addr", &rpc], flags].concat());

@@ -1,6 +1,6 @@
 //! `meridian migrate-store` on stores written by the binary of commit c98f518.
 //!
-//! `stores.tar.xz` holds a single node (`single`) and three nodes (`cluster`). Both ran:
+//! `stores.tar.gz` holds a single node (`single`) and three nodes (`cluster`). Both ran:
 //!
 //! 1. `setup.sql`. Then `cluster/n3` was killed, so it lacks everything below.
 //! 2. Twenty single-row inserts into `acknowledged`.
@@ -29,9 +29,9 @@ struct Fixture(TempDir);
 impl Fixture {
     fn unpack() -> Fixture {
         let fixture = Fixture(tempfile::tempdir().unwrap());
-        fs::copy(format!("{FILES}/stores.tar.xz"), fixture.path("archive")).unwrap();
+        fs::copy(format!("{FILES}/stores.tar.gz"), fixture.path("archive")).unwrap();
         fs::write(fixture.path("queries.sql"), read("queries.sql")).unwrap();
-        let tar = Command::new("tar").args(["-xJf", "archive"]).current_dir(&fixture.0).status();
+        let tar = Command::new("tar").args(["-xzf", "archive"]).current_dir(&fixture.0).status();
         assert!(tar.unwrap().success());
         fixture
     }
