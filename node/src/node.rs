@@ -79,6 +79,7 @@ pub struct Node {
     store: StoreHandle,
     router: Router,
     db: Db,
+    limit_cache: Arc<dyn Fn(usize) + Send + Sync>,
     inbound: Arc<dyn Inbound>,
     cancels: CancelTable,
     audit: AuditLog,
@@ -141,6 +142,7 @@ impl Node {
         let ranges = Arc::new(handle.clone());
         let server = Server::new(env.clone(), ranges, Arc::new(router.clone()), config.txn.memory);
         server.set_scan_processor(sql::scan_processor());
+        let limit_cache = Arc::new(server.column_cache_limiter());
         let db = Db::new(env.clone(), Arc::new(router.clone()), config.txn)
             .beside(server.local_server());
         let service =
@@ -179,7 +181,22 @@ impl Node {
         let cancels = CancelTable::new(env.rng.clone()).of_node(env.node_id);
         let inbound = Arc::new(Wiring { store: handle.clone(), service, cancels: cancels.clone() });
         let cancels = cancels.forwarding(env.transport.clone());
-        Ok(Node { env, store: handle, router, db, inbound, cancels, audit: config.audit })
+        Ok(Node {
+            env,
+            store: handle,
+            router,
+            db,
+            limit_cache,
+            inbound,
+            cancels,
+            audit: config.audit,
+        })
+    }
+
+    /// Makes the column cache use only memory that statements leave free.
+    pub(crate) fn charge_cache_to(&self, memory: &sql::memory::Memory) {
+        let limit = self.limit_cache.clone();
+        memory.share_with_cache(move |bytes| limit(bytes));
     }
 
     /// Returns the handler for peer messages.

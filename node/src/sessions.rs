@@ -8,7 +8,7 @@ use kv::mutant::Mutant;
 use sql::auth::audit::AuditLog;
 use sql::error::{SqlError, SqlResult};
 use sql::interrupt::Interrupt;
-pub use sql::memory::{DEFAULT_NODE_BYTES, Memory};
+pub use sql::memory::{CACHE_PART, DEFAULT_NODE_BYTES, Memory};
 use sql::plan::OutputColumn;
 use sql::session::{
     CopyFormat, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine, TxnStatus, Value,
@@ -36,6 +36,7 @@ pub struct Sessions {
 impl Sessions {
     /// Creates a session factory for `node`. All statements share the budget `memory`.
     pub fn new(node: &Node, memory: Memory) -> Self {
+        node.charge_cache_to(&memory);
         let engine = SqlEngine::new(node.db().clone(), node.env().clone(), memory);
         sql::session::resume_jobs(&engine);
         engine.start_statistics();

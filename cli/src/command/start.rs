@@ -11,7 +11,7 @@ use node::real::http::{Health, Readiness};
 use node::real::process::{Locality, Process, ProcessOptions};
 use node::real::rpc::Address;
 use node::real::temp_files;
-use node::sessions::{Memory, Sessions};
+use node::sessions::{CACHE_PART, Memory, Sessions};
 use tokio::runtime::Runtime;
 
 use super::first_login::FirstLogin;
@@ -93,7 +93,7 @@ async fn serve(
     http: Option<&str>,
     limits: SqlLimits,
 ) -> anyhow::Result<ExitCode> {
-    options.range_options.column_cache_bytes = limits.sql_memory / 4;
+    options.range_options.column_cache_bytes = limits.sql_memory / CACHE_PART;
     let store = options.store.clone();
     let security = options.security.clone();
     let tls = security.as_ref().map(|security| security.tls.clone());

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use sql::memory::Memory;
 use sql::session::Session;
 use txn::api::RequestKind;
 use txn::testing::LocalCluster;
@@ -64,6 +65,20 @@ async fn queries_share_columns_and_a_write_invalidates_one_chunk() {
     }
     ok(&mut client, "set scan_pushdown = off").await;
     assert_eq!(counters(&mut client, "select count(*) from t").await[0], 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_cache_yields_its_memory_to_statements() {
+    let (cluster, mut client, _) = numbers(200).await;
+    let memory = Memory::new(8 << 20);
+    memory.share_with_cache(cluster.server().column_cache_limiter());
+    let mut is_cached = async || counters(&mut client, "select max(v) from t").await[1] > 0;
+    assert_eq!([is_cached().await, is_cached().await], [false, true]);
+    let mut held = memory.statement(usize::MAX).reserve();
+    held.grow(8 << 20).unwrap();
+    assert_eq!([is_cached().await, is_cached().await], [false, false]);
+    drop(held);
+    assert_eq!([is_cached().await, is_cached().await], [false, true]);
 }
 
 #[tokio::test(start_paused = true)]

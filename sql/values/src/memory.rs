@@ -16,12 +16,14 @@
 //! - M5. An operator spills to temporary files above `work_mem`, and earlier if the statement or
 //!   the node has used half of its limit. The other half is for memory that cannot spill, and for
 //!   the copies that growing tables and buffers briefly make.
+//! - M6. The column cache may use a quarter of the node's budget. It shrinks when statements need
+//!   that memory, so it never makes one spill or fail.
 //!
 //! Not counted: allocator overhead, cached plans (which have their own limit), connection buffers
 //! and transaction buffers.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::temp::{TempFile, TempSpace};
@@ -31,6 +33,9 @@ use crate::types::Datum;
 pub const DEFAULT_STATEMENT_BYTES: usize = 64 << 20;
 /// Default memory limit for all statements on a node.
 pub const DEFAULT_NODE_BYTES: usize = 1 << 30;
+
+/// The column cache may use the node's budget divided by this number.
+pub const CACHE_PART: usize = 4;
 
 /// Beyond `work_mem`, a statement may hold the node's budget divided by this number.
 const STATEMENT_PART: usize = 4;
@@ -55,6 +60,7 @@ struct Node {
     used: AtomicUsize,
     limit: usize,
     temp: TempSpace,
+    resize_cache: Mutex<Box<dyn Fn(usize) + Send>>,
 }
 
 impl Memory {
@@ -65,7 +71,24 @@ impl Memory {
 
     /// Creates a budget of `limit` bytes whose statements spill to `temp`.
     pub fn with_temp(limit: usize, temp: TempSpace) -> Self {
-        Memory(Arc::new(Node { used: AtomicUsize::new(0), limit, temp }))
+        let used = AtomicUsize::new(0);
+        Memory(Arc::new(Node { used, limit, temp, resize_cache: Mutex::new(Box::new(|_| {})) }))
+    }
+
+    /// Calls `resize` with the bytes that the cache may use, now and whenever that changes (M6).
+    pub fn share_with_cache(&self, resize: impl Fn(usize) + Send + 'static) {
+        *self.0.resize_cache.lock().unwrap_or_else(PoisonError::into_inner) = Box::new(resize);
+        self.adjust_cache(usize::MAX);
+    }
+
+    /// `peak` is the larger of the used bytes before and after a change.
+    fn adjust_cache(&self, peak: usize) {
+        let (limit, share) = (self.0.limit, self.0.limit / CACHE_PART);
+        if peak > limit - share {
+            // The lock ensures that the last call has the latest value.
+            let resize = self.0.resize_cache.lock().unwrap_or_else(PoisonError::into_inner);
+            resize(share.min(limit.saturating_sub(self.used())));
+        }
     }
 
     /// Bytes that statements have taken.
@@ -82,6 +105,7 @@ impl Memory {
     fn take(&self, bytes: usize) -> SqlResult<()> {
         let used = self.0.used.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
         if used <= self.0.limit {
+            self.adjust_cache(used);
             return Ok(());
         }
         self.give_back(bytes);
@@ -92,7 +116,7 @@ impl Memory {
     }
 
     fn give_back(&self, bytes: usize) {
-        self.0.used.fetch_sub(bytes, Ordering::Relaxed);
+        self.adjust_cache(self.0.used.fetch_sub(bytes, Ordering::Relaxed));
     }
 }
 

@@ -96,6 +96,8 @@ struct State {
     by_start: BTreeMap<Bytes, Entry>,
     starts: BTreeMap<ChunkId, Bytes>,
     bytes: usize,
+    /// A limit below the capacity, while the node needs the memory.
+    limit: Option<usize>,
     /// The source of IDs and of eviction choices.
     counter: u64,
 }
@@ -137,7 +139,7 @@ impl State {
     }
 
     fn evict_to(&mut self, capacity: usize) {
-        while self.bytes > capacity {
+        while self.bytes > capacity.min(self.limit.unwrap_or(capacity)) {
             self.counter += 1;
             let from = ChunkId(xxh3_64(&self.counter.to_le_bytes()));
             let victim = self.starts.range(from..).next().or(self.starts.first_key_value());
@@ -161,6 +163,12 @@ impl ColumnCache {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("no panic under the column cache's lock")
+    }
+
+    pub(super) fn set_limit(&self, bytes: usize) {
+        let mut state = self.state();
+        state.limit = Some(bytes);
+        state.evict_to(self.capacity);
     }
 
     /// Predicts where the result of [`Self::get`] ends, so that the caller can latch it.

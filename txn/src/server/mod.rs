@@ -218,6 +218,17 @@ impl Server {
         self.0.processor.get_or_init(|| processor);
     }
 
+    /// Returns a function that limits the column cache to a number of bytes, within its capacity.
+    /// It does not keep the server alive.
+    pub fn column_cache_limiter(&self) -> impl Fn(usize) + Send + Sync + use<> {
+        let server = self.0.own.clone();
+        move |bytes| {
+            if let Some(server) = server.upgrade() {
+                server.columns.set_limit(bytes);
+            }
+        }
+    }
+
     /// Returns the direct-call interface for local gateways.
     pub fn local_server(&self) -> Weak<dyn LocalServer> {
         let inner: Arc<dyn LocalServer> = self.0.clone();
