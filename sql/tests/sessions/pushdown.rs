@@ -60,7 +60,11 @@ async fn queries_share_columns_and_a_write_invalidates_one_chunk() {
     assert_eq!(ok(&mut client, "select max(v) from t").await[0], "100");
     let [rows, _, bytes] = counters(&mut client, "select * from t where s like '%999'").await;
     assert!(rows > 3_000 && bytes < 20_000, "{rows} rows, {bytes} bytes");
-    for short in ["table t limit 500", "select sum(v) from t where k < 10", "table t for share"] {
+    for short in [
+        "select * from t limit 500",
+        "select sum(v) from t where k < 10",
+        "select * from t for share",
+    ] {
         assert_eq!(counters(&mut client, short).await[0], 0, "{short}");
     }
     ok(&mut client, "set scan_pushdown = off").await;
@@ -155,13 +159,13 @@ async fn an_idle_cursor_pauses_its_scan_and_closing_it_ends_the_scan() {
     ok(&mut client, load).await;
     ok(&mut client, "set scan_pushdown = always").await;
     let before = requests(&cluster);
-    ok(&mut client, "begin; declare c no scroll cursor for table t; move 40 in c").await;
+    ok(&mut client, "begin; declare c no scroll cursor for select * from t; move 40 in c").await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     let paused = requests(&cluster);
     ok(&mut client, "commit").await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(requests(&cluster), paused);
-    assert_eq!(counters(&mut client, "table t").await[0], 300);
+    assert_eq!(counters(&mut client, "select * from t").await[0], 300);
     let (partial, whole) = (paused - before, requests(&cluster) - paused);
     assert!(2 < partial && partial < whole, "{partial} of {whole} requests");
 }
