@@ -42,7 +42,8 @@ async fn reads_and_spills_belong_to_the_node_that_made_them() {
         ("Plan,Plans,0,Plans,0,Actual Rows", 1_000.0..=1_000.0),
         ("Plan,Plans,0,Plans,0,Read Ranges", 3.0..=3.0),
         ("Plan,Plans,0,Plans,0,Read Keys", 1_500.0..=1_500.0),
-        ("Plan,Plans,0,Plans,0,Read Bytes", 480_000.0..=550_000.0),
+        // The filter runs at the replica, which returns about 1,000 bodies of 320 bytes.
+        ("Plan,Plans,0,Plans,0,Read Bytes", 320_000.0..=400_000.0),
     ] {
         assert!(expected.contains(&number(&mut one, plan, path).await), "{path}: {plan}");
     }
