@@ -74,7 +74,7 @@ async fn what_is_kept_is_counted() {
         format!("SELECT string_agg(g::text, ',') FROM {MANY} g"),
         format!("SELECT count(DISTINCT g) FROM {MANY} g"),
         format!("SELECT string_agg(g::text, ',' ORDER BY g) FROM {MANY} g"),
-        format!("SELECT 1 FROM u FULL JOIN {MANY} g ON u.k = g"),
+        format!("SELECT 1 FROM {MANY} h FULL JOIN {MANY} g ON h = g"),
         format!("SELECT 0 INTERSECT SELECT g FROM {MANY} g"),
         format!("SELECT g FROM {MANY} g EXCEPT SELECT 0"),
         format!("WITH w AS (SELECT g FROM {MANY} g) SELECT 1 FROM w, w v"),
