@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql::memory::Memory;
-use sql::session::Session;
+use sql::session::{Session, SqlEngine};
 use txn::api::RequestKind;
+use txn::db::{Config, Db};
 use txn::testing::LocalCluster;
+use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 
 use super::{engine, ok, run, session, state};
 
@@ -168,4 +170,17 @@ async fn an_idle_cursor_pauses_its_scan_and_closing_it_ends_the_scan() {
     assert_eq!(counters(&mut client, "select * from t").await[0], 300);
     let (partial, whole) = (paused - before, requests(&cluster) - paused);
     assert!(2 < partial && partial < whole, "{partial} of {whole} requests");
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_pushed_down_before_the_upgrade_is_finalized() {
+    let (cluster, ..) = numbers(200).await;
+    let env = txn::Env { version: NodeVersion::new(VersionRange::BUILD), ..cluster.env.clone() };
+    let db = Db::new(env.clone(), cluster.clone(), Config::default());
+    let mut client = session(&SqlEngine::new(db, env.clone(), Memory::new(64 << 20)));
+    for is_finalized in [false, true] {
+        assert_eq!(ok(&mut client, "select sum(k) from t").await[0], "20100");
+        assert_eq!(requests(&cluster) > 0, is_finalized);
+        env.version.activate(ClusterVersion::NEWEST);
+    }
 }

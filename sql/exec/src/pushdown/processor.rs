@@ -28,7 +28,7 @@ use crate::eval::Evaluator;
 use crate::lookup_cache::{LookupCache, ValueSet};
 
 /// The work units that one chunk may take. The task cannot yield or be cancelled meanwhile.
-const CHUNK_WORK: u32 = 64 * MAX_ROWS as u32;
+const CHUNK_WORK: u32 = 16 * MAX_ROWS as u32;
 /// The memory that one task may use.
 const TASK_BYTES: usize = 8 << 20;
 
