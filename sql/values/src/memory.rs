@@ -13,9 +13,9 @@
 //! - M3. A statement takes node memory in multiples of [`GRANT_BYTES`], and none while it stays
 //!   within [`FREE_BYTES`], so point reads never touch the shared counter.
 //! - M4. Syntax trees are charged by token count (`parse`) to the node only, not to `work_mem`.
-//! - M5. An operator spills to temporary files above `work_mem`, and earlier if the statement or
-//!   the node has used half of its limit. The other half is for memory that cannot spill, and for
-//!   the copies that growing tables and buffers briefly make.
+//! - M5. An operator spills to temporary files above `work_mem`, and earlier if the statement has
+//!   used half of its limit or the node a third. The rest is for memory that cannot spill, and for
+//!   the copies that briefly double a growing table or buffer.
 //! - M6. The column cache may use a quarter of the node's budget. It shrinks when statements need
 //!   that memory, so it never makes one spill or fail.
 //!
@@ -177,7 +177,7 @@ impl Pool {
         bytes > self.spill_allowance()
             && (bytes > OPERATOR_BYTES_MAX
                 || self.0.held.load(Ordering::Relaxed) > self.0.work_mem.max(self.0.limit / 2)
-                || node.used() > node.0.limit / 2)
+                || node.used() > node.0.limit / 3)
     }
 
     /// Returns the bytes that an operator may keep even when memory is short.
