@@ -209,10 +209,10 @@ pub(super) fn settled(scan: node::Scan, demand: Demand<'_>, facts: &Facts<'_>) -
         price.filter(|_| !parts.iter().any(|part| part.waits() || part.is_volatile()))
     {
         let restricted = paths.iter().filter(|path| path.score.is_restricted());
-        let spans: Vec<_> = restricted.map(|path| (path.index, &path.found.spans[..])).collect();
+        let spans: Vec<_> = restricted.map(|path| (path.index, &path.found)).collect();
         if spans.len() > 1
             && let Some(node) =
-                index_intersection::cheaper_than(price / CLEAR_MARGIN, &scan, &spans, facts)
+                index_intersection::cheaper_than(price / CLEAR_MARGIN, &scan, &parts, &spans, facts)
         {
             return node;
         }

@@ -5,7 +5,7 @@
 //!    Semi join on the primary key
 //!      Scan t by t_a, index-only
 //!      Scan t by t_b, index-only
-//!    Scan t [= primary key], with the whole filter
+//!    Scan t [= primary key], with the remaining conditions
 //! ```
 
 use sql_catalog::descriptor::IndexId;
@@ -13,20 +13,22 @@ use sql_plan::{Expr, IndexSpan, JoinKind, KeyValues, Node, node};
 
 use super::cost::{self, Cost};
 use super::demand::SlotSet;
-use super::facts::Facts;
+use super::facts::{Facts, conjunction};
 use super::scan_cost::of_spans;
+use super::span::SpanSet;
 
 /// Returns the intersection of the two most selective paths if it costs less than `limit`.
 pub(super) fn cheaper_than(
     limit: f64,
     scan: &node::Scan,
-    paths: &[(IndexId, &[IndexSpan])],
+    parts: &[Expr],
+    paths: &[(IndexId, &SpanSet)],
     facts: &Facts<'_>,
 ) -> Option<Node> {
     let key: Vec<_> = scan.table.primary()?.key.iter().map(|(id, _)| *id).collect();
     let usable = paths.iter().filter(|(index, _)| scan.is_covered(*index, key.iter().copied()));
     let mut costed: Vec<_> = usable
-        .map(|&(index, spans)| (of_spans(scan, index, spans, SlotSet::NONE, facts), index, spans))
+        .map(|&(index, set)| (of_spans(scan, index, &set.spans, SlotSet::NONE, facts), index, set))
         .collect();
     costed.sort_by(|a, b| a.0.rows.total_cmp(&b.0.rows));
     let (small, others) = costed.split_first()?;
@@ -43,15 +45,17 @@ pub(super) fn cheaper_than(
     if cost.total() >= limit || scan.filter.iter().any(super::subquery::refers_out) {
         return None;
     }
-    let [left, right] = [large, small].map(|&(_, index, spans)| {
-        let (spans, columns) = (spans.to_vec(), key.clone());
+    let [left, right] = [large, small].map(|&(_, index, set)| {
+        let (spans, columns) = (set.spans.clone(), key.clone());
         Box::new(Node::Scan(node::Scan { index, spans, columns, filter: None, ..scan.clone() }))
     });
     let slots = left.types().into_iter().enumerate();
     let equal = slots.clone().map(|(at, ty)| (Expr::Slot(at, ty), Expr::Slot(at, ty))).collect();
     let prefix = slots.map(|(slot, ty)| KeyValues::One(Expr::Outer { level: 0, slot, ty }));
     let spans = vec![IndexSpan { prefix: prefix.collect(), bounds: Vec::new() }];
-    let rows = node::Scan { index: scan.table.primary_id(), spans, ..scan.clone() };
+    let rest = (0..parts.len()).filter(|at| !small.2.enforced[*at] && !large.2.enforced[*at]);
+    let filter = conjunction(rest.map(|at| parts[at].clone()).collect());
+    let rows = node::Scan { index: scan.table.primary_id(), spans, filter, ..scan.clone() };
     let input = Box::new(Node::Apply(node::Apply {
         kind: JoinKind::Inner,
         input: Box::new(Node::Join(node::Join::new(JoinKind::Semi, left, right, equal, None))),
