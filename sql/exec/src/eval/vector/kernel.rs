@@ -40,6 +40,8 @@ pub(super) enum VectorKernel {
     ToInteger,
     /// A cast from an integer.
     ToNumeric,
+    /// A cast from `numeric` to `bigint`, for values that need no rounding.
+    FromNumeric,
     /// A cast from `character` to `text`.
     Unpad,
     Like,
@@ -61,6 +63,7 @@ impl VectorKernel {
             _ if !matches!(function.body, Body::Scalar(_)) => return None,
             ("int4" | "int8", 313 | 480 | 481 | 754) => return Some(V::ToInteger),
             ("numeric", 1740 | 1781 | 1782) => return Some(V::ToNumeric),
+            ("int8", 1779) => return Some(V::FromNumeric),
             ("text", 401) => return Some(V::Unpad),
             ("substr" | "substring", 877 | 936) => return Some(V::Substring),
             ("extract", 6199) => return Some(V::Extract),
@@ -125,6 +128,10 @@ impl VectorKernel {
             VectorKernel::ToNumeric => {
                 let values = column::integers(a)?;
                 scaled(rows, 0, |row, _| Some(values[row].into()))
+            }
+            VectorKernel::FromNumeric => {
+                let Decimals::Scaled(values, 0) = Decimals::of(a)? else { return None };
+                Some(Arc::new(rows.map::<Int64Type>(|row, _| i64::try_from(values[row]).ok())?))
             }
             VectorKernel::Unpad => text::map(a, text::unpadded),
             VectorKernel::Like => text::like(args, false, rows),
