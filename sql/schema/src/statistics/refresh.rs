@@ -92,6 +92,8 @@ impl Refresher {
                 due.push((table, entry.publishing));
             }
         }
+        // Small tables should not wait for the scan of a large one.
+        due.sort_by_key(|(table, _)| cache.get(table.id).map(|entry| entry.summary().rows()));
         Some(due)
     }
 
