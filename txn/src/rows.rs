@@ -4,7 +4,7 @@
 //! Each row consists of the key length and value length (little-endian `u32`), the key and the
 //! value.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 const HEAD: usize = 8;
 
@@ -84,6 +84,15 @@ impl Rows {
         // The remainder keeps the same last row at a smaller offset.
         self.last -= end;
         Rows { packed: self.packed.split_to(end), len: count, last }
+    }
+
+    /// Returns the value of the last row if that has `key`, without allocating.
+    pub(crate) fn into_value(mut self, key: &[u8]) -> Option<Bytes> {
+        if self.last_key() != Some(key) {
+            return None;
+        }
+        self.packed.advance(self.last + HEAD + key.len());
+        Some(self.packed)
     }
 
     /// Returns individual rows that share the buffer.
@@ -204,6 +213,8 @@ mod tests {
         assert_eq!((rows.len(), rows.last_key()), (3, Some(&b"d"[..])));
         let shown: Vec<_> = rows.iter().collect();
         assert_eq!(shown, [(&b"a"[..], &b"one"[..]), (b"", b""), (b"d", b"4")]);
+        assert_eq!(rows.clone().into_value(b"d"), Some(Bytes::from("4")));
+        assert_eq!(rows.clone().into_value(b"e"), None);
         let mut rest = rows.clone();
         let first = rest.take(2);
         assert_eq!((first.len(), first.last_key()), (2, Some(&b""[..])));

@@ -12,7 +12,6 @@
 //! may advance during or after the peek. A caller that needs one consistent state compares
 //! [`Txn::read_ts`] before and after.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,18 +126,27 @@ impl Txn {
         if keys.iter().any(|key| self.is_in_flight(key)) {
             self.land().await?;
         }
-        let is_known = |key: &&Bytes| {
+        let is_known = |key: &Bytes| {
             let is_buffered = self.buffer.get_until(key, self.last_visible()).is_some();
             let is_nowhere = key.len() > MAX_KEY_BYTES;
-            is_nowhere || is_buffered && (lock.is_none() || self.locks.contains_key(*key))
+            is_nowhere || is_buffered && (lock.is_none() || self.locks.contains_key(key))
         };
-        let asked: BTreeSet<&Bytes> = keys.iter().filter(|key| !is_known(key)).collect();
-        let asked: Vec<Bytes> = asked.into_iter().cloned().collect();
+        let mut order: Vec<usize> = (0..keys.len()).filter(|at| !is_known(&keys[*at])).collect();
+        order.sort_by_key(|at| &keys[*at]);
+        // The distinct keys in order, and the position of each given key among them.
+        let mut asked: Vec<Bytes> = Vec::with_capacity(order.len());
+        let mut positions: Vec<Option<usize>> = vec![None; keys.len()];
+        for at in order {
+            if asked.last() != Some(&keys[at]) {
+                asked.push(keys[at].clone());
+            }
+            positions[at] = Some(asked.len() - 1);
+        }
         let more = asked.iter().filter(|key| !self.locks.contains_key(*key)).count();
         if lock.is_some() && self.locks.len() + more > self.sender.config.max_locks {
             return Err(TxnError::TooLarge);
         }
-        let mut found = BTreeMap::new();
+        let mut found: Vec<Option<Bytes>> = Vec::with_capacity(asked.len());
         let mut own = Vec::new();
         let mut rest = asked.as_slice();
         while let Some(first) = rest.first() {
@@ -154,6 +162,7 @@ impl Txn {
                 }
                 read += 1;
                 if response.skipped {
+                    found.push(None);
                     continue;
                 }
                 if look.is_none() {
@@ -163,18 +172,21 @@ impl Txn {
                 if response.own_sequence > 0 {
                     own.push((key.clone(), response.own_sequence));
                 }
-                found.extend(value_of(response, key)?.map(|value| (key.clone(), value)));
+                found.push(value_of(response, key)?);
             }
             if read == 0 {
                 return Err(TxnError::Invalid("read batch returned no results".into()));
             }
             rest = &rest[read..];
         }
-        let value = |key: &Bytes| match self.buffer.get_until(key, self.last_visible()) {
+        let value = |(key, at): (&Bytes, Option<usize>)| match self
+            .buffer
+            .get_until(key, self.last_visible())
+        {
             Some(buffered) => buffered.clone(),
-            None => found.get(key).cloned(),
+            None => found[at?].clone(),
         };
-        Ok(KeysRead { values: keys.iter().map(value).collect(), own })
+        Ok(KeysRead { values: keys.iter().zip(positions).map(value).collect(), own })
     }
 
     /// Returns whether the transaction's intents cannot have been removed yet (R3).
@@ -541,8 +553,7 @@ impl Txn {
 
 /// The value of a key in the answer to its get.
 fn value_of(response: Response, key: &Bytes) -> Result<Option<Bytes>, TxnError> {
-    let mut found = rows_of(response)?.to_vec().into_iter();
-    Ok(found.find(|row| row.key == *key).map(|row| row.value))
+    Ok(rows_of(response)?.into_value(key))
 }
 
 fn rows_of(response: Response) -> Result<Rows, TxnError> {
