@@ -1,6 +1,6 @@
 //! LIMIT and OFFSET.
 
-use sql_plan::{Expr, SortKey, node};
+use sql_plan::{Expr, Node, SortKey, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
@@ -36,6 +36,13 @@ impl Limit {
                 bound(limit.as_ref(), "LIMIT", run).await?.unwrap_or(u64::MAX),
             ),
         };
+        if skip > 0
+            && self.left.is_none()
+            && let (Node::Scan(node), Some(scan)) = (&**input, self.op.as_scan())
+            && scan.try_skip(node, skip)
+        {
+            skip = 0;
+        }
         let mut result = None;
         // Stop reading the input once the limit is reached.
         while result.is_none() && (give > 0 || self.last.is_some()) {

@@ -45,6 +45,8 @@ const LAST_PAGE: usize = 4 * MAX_ROWS;
 #[derive(Default)]
 pub(crate) struct Scan {
     started: Option<ScanState>,
+    /// The number of index entries still to be dropped without fetching their rows.
+    skip: u64,
 }
 
 struct ScanState {
@@ -74,6 +76,18 @@ struct ScanState {
 impl Scan {
     pub(super) fn open(_: &node::Scan) -> Self {
         Self::default()
+    }
+
+    /// Takes over an OFFSET before the first batch, if that saves fetching the skipped rows.
+    pub(super) fn try_skip(&mut self, node: &node::Scan, rows: u64) -> bool {
+        let fetches_rows =
+            node.table.index(node.index).is_some_and(|index| !node.table.holds_rows(index))
+                && !node.is_index_only();
+        let applies = fetches_rows && node.filter.is_none() && !node.is_locking();
+        if applies {
+            self.skip = rows;
+        }
+        applies
     }
 
     /// Returns the pushdown state, once the scan has started.
@@ -122,6 +136,13 @@ impl Scan {
                     ReadMode::Plain if filter.is_none() && limit.is_some() => 2 * FIRST_PAGE,
                     ReadMode::Plain | ReadMode::Looking(_) => FIRST_PAGE,
                 };
+                // Secondary entries are small, so one request can read all that the limit needs.
+                let (page, fetch) = match how {
+                    ReadMode::Plain if !may_push_down && filter.is_none() && limit.is_some() => {
+                        (MAX_ROWS, page)
+                    }
+                    _ => (page, MAX_ROWS),
+                };
                 none.insert(ScanState {
                     pushed: PushedScan::new(node, &keys, run),
                     keys,
@@ -129,7 +150,7 @@ impl Scan {
                     candidates: None,
                     reverse: *reverse,
                     page,
-                    fetch: MAX_ROWS,
+                    fetch,
                     read: Rows::default(),
                     rows: Rows::default(),
                     left,
@@ -172,6 +193,14 @@ impl Scan {
                     pushed.note_page(page.len());
                 }
                 started.read = page;
+                if self.skip > 0 {
+                    let most = usize::try_from(self.skip).unwrap_or(usize::MAX);
+                    let skipped = started.read.take(most).len() as u64;
+                    self.skip -= skipped;
+                    started.left = started.left.saturating_sub(skipped);
+                    run.step().await?;
+                    continue;
+                }
             }
             if started.rows.is_empty() {
                 if run.shared.pace.evaluates_singly(filter) {

@@ -180,6 +180,11 @@ fn cheapest(
         let rest = parts.iter().zip(&path.found.enforced).filter(|(_, enforced)| !**enforced);
         let slots = rest.map(|(part, _)| part).fold(demand.slots, SlotSet::with);
         let read = scan_cost::of_spans(scan, path.index, &path.found.spans, slots, facts);
+        // A scan that stops early hardly reaches the cache, and a writer should read little.
+        let read = match facts.writes || path.is_ordered && demand.rows.is_some() {
+            true => read,
+            false => scan_cost::with_cache(read, scan, path.index, &path.found.spans),
+        };
         let read = Cost { rows: rows.min(read.rows), ..read };
         let cost = if path.is_ordered { read } else { read.sorted(demand.rows) };
         Some(margin * cost.up_to(cost::fraction(demand.rows, cost.rows)))

@@ -5,7 +5,7 @@ use sql_plan::JoinKind;
 /// One request to a leaseholder, which may be on another node.
 pub(super) const ROUND_TRIP: f64 = 50.0;
 /// Positioning an iterator at the start of a span.
-pub(super) const SEEK: f64 = 10.0;
+pub(super) const SEEK: f64 = 35.0;
 /// Reading one key by a batched point lookup.
 pub(super) const FETCH: f64 = 5.0;
 /// Reading the next row of a primary index, including its share of a page's round trip.
@@ -13,7 +13,7 @@ pub(super) const SCAN_ROW: f64 = 0.7;
 /// Reading the next entry of a secondary index.
 pub(super) const SCAN_ENTRY: f64 = 0.6;
 /// Reading a row of a long scan, which the column cache usually has.
-pub(super) const CACHED_ROW: f64 = 0.1;
+pub(super) const CACHED_ROW: f64 = 0.03;
 /// Added for reading a whole index, which conflicts with every writer and grows with the table.
 pub(super) const FULL_SCAN: f64 = 2_500.0;
 /// Evaluating one operator, comparing two rows, or passing a row on.
@@ -21,7 +21,7 @@ pub(super) const OPERATION: f64 = 0.02;
 /// Adding a row to a hash table.
 pub(super) const HASH_ROW: f64 = 0.15;
 /// Searching a hash table.
-const PROBE_ROW: f64 = 0.05;
+const PROBE_ROW: f64 = 0.03;
 /// Starting an inner plan for one outer row.
 const RESTART: f64 = 5.0;
 /// The number of lookups that typically share a request.

@@ -27,6 +27,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) catalog: &'a dyn CatalogView,
     /// True if reading a CTE may lock rows or call a volatile function.
     pub(super) has_volatile_cte: bool,
+    /// True if the statement writes.
+    pub(super) writes: bool,
     /// The estimated row counts of the CTEs planned so far.
     pub(super) cte_rows: RefCell<Vec<f64>>,
     source: StatisticsSource,
@@ -71,6 +73,7 @@ impl<'a> Facts<'a> {
             functions,
             catalog,
             has_volatile_cte: false,
+            writes: false,
             cte_rows: RefCell::default(),
             source,
             tables: RefCell::default(),

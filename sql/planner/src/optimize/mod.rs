@@ -66,6 +66,7 @@ pub(crate) fn optimize_with(
 ) -> SqlResult<()> {
     let mut facts = Facts::new(environment.functions, environment.catalog, source);
     with::inline(plan);
+    facts.writes = plan.writes;
     facts.has_volatile_cte =
         plan.ctes.iter().any(|cte| !cte.is_modification() && !with::is_free(cte));
     for cte in &mut plan.ctes {

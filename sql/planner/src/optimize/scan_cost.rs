@@ -11,6 +11,8 @@ use super::statistics::Column;
 
 /// The rows of each span that are assumed to miss the column cache.
 const UNCACHED_ROWS: f64 = 1_000.0;
+/// The most rows of one scan that are assumed to fit in the column cache.
+const MAX_CACHED_ROWS: f64 = 3_000_000.0;
 
 /// Describes a scan's slots before any condition applies.
 pub(super) fn columns(scan: &node::Scan, facts: &Facts<'_>) -> Vec<Column> {
@@ -74,6 +76,23 @@ pub(super) fn of_spans(
     Cost::new(entries, requests * cost::ROUND_TRIP, seeks + entries * per_entry)
 }
 
+/// Subtracts from the result of [`of_spans`] what the column cache saves.
+pub(super) fn with_cache(
+    read: Cost,
+    scan: &node::Scan,
+    index: IndexId,
+    spans: &[IndexSpan],
+) -> Cost {
+    let has_list = spans.iter().flat_map(|span| &span.prefix).any(|key| key.is_multiple());
+    let fetches_rows = read.run >= read.rows * cost::FETCH;
+    if spans.len() > 1 || has_list || fetches_rows || scan.is_locking() || scan.reverse {
+        return read;
+    }
+    let uncached = if index == scan.table.primary_id() { cost::SCAN_ROW } else { cost::SCAN_ENTRY };
+    let cached = (read.rows - UNCACHED_ROWS).clamp(0.0, MAX_CACHED_ROWS);
+    Cost { run: read.run - cached * (uncached - cost::CACHED_ROW), ..read }
+}
+
 /// Returns the cost of a scan's reads, the selectivity of its filter, and its columns.
 pub(super) fn of_scan(
     scan: &node::Scan,
@@ -81,14 +100,8 @@ pub(super) fn of_scan(
     facts: &Facts<'_>,
 ) -> (Cost, f64, Vec<Column>) {
     let slots = scan.filter.iter().fold(slots, SlotSet::with);
-    let mut cost = of_spans(scan, scan.index, &scan.spans, slots, facts);
-    let is_one_range = scan.spans.len() <= 1
-        && !scan.spans.iter().flat_map(|span| &span.prefix).any(|key| key.is_multiple());
-    if is_one_range && !scan.is_locking() && !scan.reverse {
-        let uncached =
-            if scan.index == scan.table.primary_id() { cost::SCAN_ROW } else { cost::SCAN_ENTRY };
-        cost.run -= (cost.rows - UNCACHED_ROWS).max(0.0) * (uncached - cost::CACHED_ROW);
-    }
+    let cost = of_spans(scan, scan.index, &scan.spans, slots, facts);
+    let cost = with_cache(cost, scan, scan.index, &scan.spans);
     let mut columns = columns(scan, facts);
     let mut in_spans = Vec::new();
     if let (Some(index), Some(span)) = (scan.table.index(scan.index), scan.spans.first()) {
