@@ -15,7 +15,7 @@ use txn::rows::Rows;
 pub(crate) use self::entries::{EntryDecoder, index_of};
 pub(crate) use self::lookups::{FIRST_LOOKUPS, LookupQueue, next_count};
 pub(crate) use self::matching::{Candidates, Matcher};
-use crate::batch::{Batch, BatchBuilder};
+use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
 use crate::context::Run;
 use crate::errors::{OrSql, of_table};
 use crate::row::{self, Projection, Row};
@@ -108,7 +108,8 @@ pub(crate) fn batch(
     missing: &[Datum],
     run: &Run<'_>,
 ) -> SqlResult<Option<Batch>> {
-    let mut builder = BatchBuilder::new(types, &run.shared.pool);
+    let capacity = rows.len().min(MAX_ROWS);
+    let mut builder = BatchBuilder::with_capacity(types, capacity, &run.shared.pool);
     let stored = table.layout.all_stored(columns);
     let wanted = Projection::new(&stored);
     let mut taken = 0;

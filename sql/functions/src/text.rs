@@ -117,7 +117,7 @@ fn capital(c: char) -> char {
 }
 
 fn lowered(text: &str) -> String {
-    text.chars().map(small).collect()
+    if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(small).collect() }
 }
 
 fn lower(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -102,7 +102,9 @@ pub(crate) fn is_integer(ty: SqlType) -> bool {
 /// A finished column with more bytes than this gives up its spare capacity.
 const SHRINK_BYTES: usize = 16 << 10;
 /// Initial column capacity, enough for most batches of subqueries and short statements.
-const FEW: usize = 16;
+pub(super) const FEW: usize = 16;
+/// Initial capacity for each variable-length value.
+const SHORT_VALUE_BYTES: usize = 8;
 
 enum Builder {
     Bool(BooleanBuilder),
@@ -128,18 +130,23 @@ pub(crate) struct ColumnBuilder {
 
 impl ColumnBuilder {
     pub(crate) fn new(ty: SqlType) -> Self {
+        ColumnBuilder::with_capacity(ty, FEW)
+    }
+
+    pub(super) fn with_capacity(ty: SqlType, rows: usize) -> Self {
+        let bytes = rows * SHORT_VALUE_BYTES;
         let builder = match layout(ty) {
-            Layout::Bool => Builder::Bool(BooleanBuilder::with_capacity(FEW)),
-            Layout::Int16 => Builder::Int16(PrimitiveBuilder::with_capacity(FEW)),
-            Layout::Int32 => Builder::Int32(PrimitiveBuilder::with_capacity(FEW)),
-            Layout::Int64 => Builder::Int64(PrimitiveBuilder::with_capacity(FEW)),
-            Layout::Float32 => Builder::Float32(PrimitiveBuilder::with_capacity(FEW)),
-            Layout::Float64 => Builder::Float64(PrimitiveBuilder::with_capacity(FEW)),
-            Layout::UInt32 => Builder::UInt32(PrimitiveBuilder::with_capacity(FEW)),
-            Layout::Utf8 => Builder::Utf8(StringBuilder::with_capacity(FEW, FEW)),
-            Layout::Binary => Builder::Binary(BinaryBuilder::with_capacity(FEW, FEW)),
-            Layout::Numeric => Builder::Decimal(PrimitiveBuilder::with_capacity(FEW), None),
-            Layout::Encoded => Builder::Encoded(BinaryBuilder::with_capacity(FEW, FEW)),
+            Layout::Bool => Builder::Bool(BooleanBuilder::with_capacity(rows)),
+            Layout::Int16 => Builder::Int16(PrimitiveBuilder::with_capacity(rows)),
+            Layout::Int32 => Builder::Int32(PrimitiveBuilder::with_capacity(rows)),
+            Layout::Int64 => Builder::Int64(PrimitiveBuilder::with_capacity(rows)),
+            Layout::Float32 => Builder::Float32(PrimitiveBuilder::with_capacity(rows)),
+            Layout::Float64 => Builder::Float64(PrimitiveBuilder::with_capacity(rows)),
+            Layout::UInt32 => Builder::UInt32(PrimitiveBuilder::with_capacity(rows)),
+            Layout::Utf8 => Builder::Utf8(StringBuilder::with_capacity(rows, bytes)),
+            Layout::Binary => Builder::Binary(BinaryBuilder::with_capacity(rows, bytes)),
+            Layout::Numeric => Builder::Decimal(PrimitiveBuilder::with_capacity(rows), None),
+            Layout::Encoded => Builder::Encoded(BinaryBuilder::with_capacity(rows, bytes)),
         };
         ColumnBuilder { ty, form: ty.form(), builder }
     }

@@ -72,7 +72,9 @@ impl Batch {
 
     /// One row.
     pub fn row(&self, row: usize) -> SqlResult<Row> {
-        (0..self.columns.len()).map(|slot| self.datum(slot, row)).collect()
+        let mut values = Row::with_capacity(self.columns.len());
+        self.read_into(row, 0..self.columns.len(), &mut values)?;
+        Ok(values)
     }
 
     /// Replaces `values` with some slots of one row.
@@ -91,7 +93,11 @@ impl Batch {
 
     /// Every row.
     pub fn rows(&self) -> SqlResult<Vec<Row>> {
-        (0..self.len).map(|row| self.row(row)).collect()
+        let mut rows = Vec::with_capacity(self.len);
+        for row in 0..self.len {
+            rows.push(self.row(row)?);
+        }
+        Ok(rows)
     }
 
     /// Returns the memory that this batch keeps alive. A slice counts its whole parent.
@@ -104,7 +110,8 @@ impl Batch {
     /// the data not shared with this batch.
     pub(crate) fn with_columns(&self, values: Batch, held: Reservation) -> Batch {
         // `values` may share columns with this batch.
-        let held = vec![Arc::new(held)].into_iter().chain(self.held.clone()).collect();
+        let own = (held.bytes() > 0).then(|| Arc::new(held));
+        let held = self.held.iter().cloned().chain(own).collect();
         Batch { len: self.len, types: values.types, columns: values.columns, held }
     }
 
@@ -165,14 +172,14 @@ impl Batch {
 
     /// Returns the rows for which `keep` is true, if any.
     pub(crate) fn filter(self, keep: &BooleanArray) -> SqlResult<Option<Batch>> {
-        let predicate = arrow_select::filter::FilterBuilder::new(keep).optimize().build();
-        let len = predicate.count();
+        let len = keep.true_count();
         if len == self.len {
             return Ok(Some(self));
         }
         if len == 0 {
             return Ok(None);
         }
+        let predicate = arrow_select::filter::FilterBuilder::new(keep).optimize().build();
         let columns = self.columns.iter().map(|column| predicate.filter(column));
         let columns = columns.collect::<Result<_, _>>().map_err(arrow_bug)?;
         Ok(Some(Batch { len, types: self.types, columns, held: self.held }))
@@ -203,7 +210,12 @@ pub(crate) struct BatchBuilder {
 
 impl BatchBuilder {
     pub(crate) fn new(types: &[SqlType], pool: &Pool) -> Self {
-        let columns = types.iter().map(|ty| ColumnBuilder::new(*ty)).collect();
+        BatchBuilder::with_capacity(types, column::FEW, pool)
+    }
+
+    /// Creates a builder with room for `rows` rows.
+    pub(crate) fn with_capacity(types: &[SqlType], rows: usize, pool: &Pool) -> Self {
+        let columns = types.iter().map(|ty| ColumnBuilder::with_capacity(*ty, rows)).collect();
         let types = types.to_vec();
         BatchBuilder { types, columns, len: 0, bytes: 0, reserved: 0, held: pool.reserve() }
     }

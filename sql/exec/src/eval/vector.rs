@@ -150,7 +150,7 @@ impl Evaluator<'_> {
                 let args = args.iter().map(|arg| self.vector(arg, batch, mask));
                 match kernel.apply(&args.collect::<SqlResult<Vec<_>>>()?, *ty, mask) {
                     Some(values) => Ok(values),
-                    None if kernel == VectorKernel::Like || kernel == VectorKernel::NotLike => {
+                    None if matches!(kernel, VectorKernel::Like { .. }) => {
                         self.eval_rows(expr, batch, Some(mask), FULL_BYTES)
                     }
                     None => Err(declined()),

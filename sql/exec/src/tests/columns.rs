@@ -25,7 +25,7 @@ pub(crate) fn samples(ty: SqlType) -> Vec<Datum> {
              -9e37|1e38|1e-38|1e-39|999999999999999999999999999999999999|NaN|Infinity|-Infinity"
         }
         Form::Text | Form::Padded => {
-            "|a|a |a\t|aba|éaß|%|a%|%a|a%a|%b%a%|%%|a_a|a\\|year|MONTH|day"
+            "|a|a |a\t|aba|Ab|%B|éaß|%|a%|%a|a%a|%b%a%|%%|a_a|a\\|year|MONTH|day"
         }
         Form::Date | Form::Timestamp => {
             "2000-01-01|1996-02-29 12:00|0001-01-01|0001-12-31 BC|5874897-12-31|infinity|-infinity"

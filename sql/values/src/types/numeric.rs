@@ -102,6 +102,11 @@ impl Numeric {
         matches!(self.sign, NumericSign::Positive | NumericSign::Negative)
     }
 
+    /// True if the value is finite and not zero, and has no zero digit at either end.
+    fn is_normal(&self) -> bool {
+        self.is_finite() && matches!(self.digits[..], [1..=9_999] | [1..=9_999, .., 1..=9_999])
+    }
+
     /// True iff it is zero.
     pub fn is_zero(&self) -> bool {
         self.is_finite() && self.digits.is_empty()
@@ -146,6 +151,11 @@ impl PartialOrd for NumericSign {
 impl Numeric {
     /// Compares by value, ignoring scale. As in PostgreSQL, NaN equals itself and sorts last.
     pub fn compare(&self, other: &Numeric) -> Ordering {
+        if self.is_normal() && other.is_normal() {
+            let magnitude = (self.weight, &self.digits).cmp(&(other.weight, &other.digits));
+            let order = if self.is_negative() { magnitude.reverse() } else { magnitude };
+            return self.sign.cmp(&other.sign).then(order);
+        }
         match (self.decimal(), other.decimal()) {
             (Some(a), Some(b)) => a.compare(&b),
             _ => self.sign.cmp(&other.sign),

@@ -44,8 +44,10 @@ pub(super) enum VectorKernel {
     FromNumeric,
     /// A cast from `character` to `text`.
     Unpad,
-    Like,
-    NotLike,
+    Like {
+        is_negated: bool,
+        ignores_case: bool,
+    },
     Substring,
     /// `extract` from a date.
     Extract,
@@ -59,6 +61,7 @@ impl VectorKernel {
         let name = function.name;
         let after = |prefix| Some(name.strip_prefix(prefix)?.trim_start_matches(['2', '4', '8']));
         let between = |prefix, suffix| name.strip_prefix(prefix)?.strip_suffix(suffix);
+        let like = |is_negated, ignores_case| Some(V::Like { is_negated, ignores_case });
         let (family, operation) = match (name, function.oid) {
             _ if !matches!(function.body, Body::Scalar(_)) => return None,
             ("int4" | "int8", 313 | 480 | 481 | 754) => return Some(V::ToInteger),
@@ -67,8 +70,10 @@ impl VectorKernel {
             ("text", 401) => return Some(V::Unpad),
             ("substr" | "substring", 877 | 936) => return Some(V::Substring),
             ("extract", 6199) => return Some(V::Extract),
-            ("textlike" | "bpcharlike", _) => return Some(V::Like),
-            ("textnlike" | "bpcharnlike", _) => return Some(V::NotLike),
+            ("textlike" | "bpcharlike", _) => return like(false, false),
+            ("textnlike" | "bpcharnlike", _) => return like(true, false),
+            ("texticlike" | "bpchariclike", _) => return like(false, true),
+            ("texticnlike" | "bpcharicnlike", _) => return like(true, true),
             ("int2mod" | "int4mod" | "int8mod", _) => return Some(V::Remainder),
             _ if let Some(kernel) = function.kernel.filter(|kernel| accepts(*kernel).is_some()) => {
                 return Some(V::Compare(Family::Physical, kernel));
@@ -134,8 +139,9 @@ impl VectorKernel {
                 Some(Arc::new(rows.map::<Int64Type>(|row, _| i64::try_from(values[row]).ok())?))
             }
             VectorKernel::Unpad => text::map(a, text::unpadded),
-            VectorKernel::Like => text::like(args, false, rows),
-            VectorKernel::NotLike => text::like(args, true, rows),
+            VectorKernel::Like { is_negated, ignores_case } => {
+                text::like(args, is_negated, ignores_case, rows)
+            }
             VectorKernel::Substring => text::substring(args),
             VectorKernel::Extract => extract(text::single(a)?, b, rows),
         }

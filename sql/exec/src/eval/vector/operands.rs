@@ -49,7 +49,10 @@ impl Operands {
 
     /// Like [`Operands::map`], for a predicate.
     #[inline]
-    pub(super) fn test(&self, holds: impl Fn(usize, usize) -> Option<bool>) -> Option<ArrayRef> {
+    pub(super) fn test(
+        &self,
+        mut holds: impl FnMut(usize, usize) -> Option<bool>,
+    ) -> Option<ArrayRef> {
         let mut bits = vec![0u8; self.rows.len().div_ceil(8)];
         for row in self.rows.set_indices() {
             let (a, b) = self.indexes(row);

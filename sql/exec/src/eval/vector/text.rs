@@ -23,12 +23,21 @@ pub(super) fn unpadded(text: &str) -> &str {
     &text[..text.bytes().rposition(|byte| byte != b' ').map_or(0, |last| last + 1)]
 }
 
-/// LIKE, for one pattern whose only wildcard is `%`.
-pub(super) fn like(args: &[ArrayRef], is_negated: bool, rows: &Operands) -> Option<ArrayRef> {
+/// LIKE, for one pattern whose only wildcard is `%`. ILIKE also declines all but ASCII.
+pub(super) fn like(
+    args: &[ArrayRef],
+    is_negated: bool,
+    ignores_case: bool,
+    rows: &Operands,
+) -> Option<ArrayRef> {
     let (texts, pattern) = (args[0].as_string_opt::<i32>()?, single(&args[1])?);
-    if pattern.len() > MAX_PATTERN || pattern.contains(['_', '\\']) {
+    if pattern.len() > MAX_PATTERN
+        || pattern.contains(['_', '\\'])
+        || (ignores_case && !pattern.is_ascii())
+    {
         return None;
     }
+    let pattern = if ignores_case { pattern.to_ascii_lowercase() } else { pattern.to_owned() };
     let mut pieces = pattern.split('%').map(str::as_bytes);
     let (prefix, suffix) = (pieces.next()?, pieces.next_back());
     let middle: Vec<Finder<'_>> = pieces.map(Finder::new).collect();
@@ -40,7 +49,16 @@ pub(super) fn like(args: &[ArrayRef], is_negated: bool, rows: &Operands) -> Opti
         }
         Some(())
     };
-    rows.test(|row, _| Some(matches(texts.value(row).as_bytes()).is_some() != is_negated))
+    let mut lowered = Vec::new();
+    rows.test(|row, _| {
+        let text = texts.value(row).as_bytes();
+        if !ignores_case {
+            return Some(matches(text).is_some() != is_negated);
+        }
+        lowered.clear();
+        lowered.extend(text.iter().map(u8::to_ascii_lowercase));
+        text.is_ascii().then(|| matches(&lowered).is_some() != is_negated)
+    })
 }
 
 /// `substring(text, start, count)`, for one positive start and one count.

@@ -16,6 +16,16 @@ macro_rules! put {
     ($out:expr, $($arg:tt)*) => { { let _ = write!($out, $($arg)*); } };
 }
 
+/// Appends a number with at least two digits, faster than the formatting machinery.
+fn write_pair(out: &mut String, number: i64) {
+    if (0..100).contains(&number) {
+        out.push(char::from(b'0' + number as u8 / 10));
+        out.push(char::from(b'0' + number as u8 % 10));
+    } else {
+        put!(out, "{number:02}");
+    }
+}
+
 fn shown_year(year: i64) -> i64 {
     if year > 0 { year } else { 1 - year }
 }
@@ -24,7 +34,14 @@ fn write_day(out: &mut String, (year, month, day): (i64, i64, i64), style: &Text
     let year = shown_year(year);
     let (first, second) = if style.order == DateOrder::Dmy { (day, month) } else { (month, day) };
     match style.dates {
-        DateStyle::Iso => put!(out, "{year:04}-{month:02}-{day:02}"),
+        DateStyle::Iso => {
+            write_pair(out, year / 100);
+            write_pair(out, year % 100);
+            for field in [month, day] {
+                out.push('-');
+                write_pair(out, field);
+            }
+        }
         DateStyle::Sql => put!(out, "{first:02}/{second:02}/{year:04}"),
         DateStyle::German => put!(out, "{day:02}.{month:02}.{year:04}"),
         DateStyle::Postgres => put!(out, "{first:02}-{second:02}-{year:04}"),
@@ -39,11 +56,14 @@ fn write_era(out: &mut String, year: i64) {
 
 /// Appends seconds and their fraction, without trailing zeros.
 fn write_seconds(out: &mut String, micros: i64, width: usize) {
-    put!(out, "{:0width$}", micros / SECOND);
+    match width {
+        2 => write_pair(out, micros / SECOND),
+        _ => put!(out, "{:0width$}", micros / SECOND),
+    }
     let fraction = micros % SECOND;
     if fraction != 0 {
-        let digits = format!("{fraction:06}");
-        put!(out, ".{}", digits.trim_end_matches('0'));
+        put!(out, ".{fraction:06}");
+        out.truncate(out.trim_end_matches('0').len());
     }
 }
 
@@ -64,7 +84,10 @@ pub fn write_date(out: &mut String, days: i32, style: &TextStyle) {
 
 /// Appends a `time`.
 pub fn write_time(out: &mut String, micros: i64) {
-    put!(out, "{:02}:{:02}:", micros / HOUR, micros / MINUTE % 60);
+    for field in [micros / HOUR, micros / MINUTE % 60] {
+        write_pair(out, field);
+        out.push(':');
+    }
     write_seconds(out, micros % MINUTE, 2);
 }
 
@@ -118,7 +141,8 @@ fn write_moment(out: &mut String, civil: &Civil, style: &TextStyle) {
 /// Appends a UTC offset, such as `+01` or `-05:30`.
 pub fn write_offset(out: &mut String, offset: i32) {
     let (sign, seconds) = if offset < 0 { ('-', -offset) } else { ('+', offset) };
-    put!(out, "{sign}{:02}", seconds / 3600);
+    out.push(sign);
+    write_pair(out, i64::from(seconds / 3600));
     if seconds % 3600 != 0 {
         put!(out, ":{:02}", seconds / 60 % 60);
     }

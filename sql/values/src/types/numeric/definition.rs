@@ -96,9 +96,30 @@ fn with_typmod(typmod: i32) -> SqlType {
 
 fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
     match value {
+        Datum::Numeric(value) if value.is_normal() => write_normal(value, out),
         // Writing to a string cannot fail.
         Datum::Numeric(value) => drop(write!(out, "{value}")),
         other => other.write_as_it_is(ty, format, out),
+    }
+}
+
+/// Like `Display`, but without allocating.
+fn write_normal(value: &Numeric, out: &mut String) {
+    // Returns the digit that stands for `10^power`.
+    let digit = |power: i32| {
+        let at = usize::try_from(i32::from(value.weight) - power.div_euclid(4)).ok();
+        let group = at.and_then(|at| value.digits.get(at)).copied().unwrap_or(0);
+        char::from(b'0' + (group / [1, 10, 100, 1_000][power.rem_euclid(4) as usize] % 10) as u8)
+    };
+    if value.is_negative() {
+        out.push('-');
+    }
+    let above_units = (1..4 * (i32::from(value.weight) + 1)).rev().map(digit);
+    out.extend(above_units.skip_while(|digit| *digit == '0'));
+    out.push(digit(0));
+    if value.scale > 0 {
+        out.push('.');
+        out.extend((-i32::from(value.scale)..0).rev().map(digit));
     }
 }
 
