@@ -4,6 +4,8 @@ use crate::harness::{Node, free, run, text};
 
 /// Returns the output of a command that succeeds, or everything that a failed one printed.
 fn workload(node: &Node, arguments: &str) -> Result<String, String> {
+    // The command does not wait for a node that is still starting.
+    node.sql("SELECT 1");
     let line = format!("workload {arguments} --url {}", node.url());
     let output = run(&line.split(' ').collect::<Vec<_>>());
     let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
