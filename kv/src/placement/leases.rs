@@ -16,6 +16,7 @@
 //!   fifth of the average. This prevents oscillation and leaves small clusters alone. Busy ranges
 //!   are balanced by request rate and idle ones by count, since moving an idle lease sheds no work.
 //! - L2. A moved lease has a cooldown (`service::placement`) while its load is measured again.
+//!   Preferences do not depend on load, so they do not wait for it.
 //! - L3. Balancing never makes a run of large ranges less evenly spread, so the two cannot undo each
 //!   other.
 
@@ -83,11 +84,13 @@ struct LeaseLoad<'h> {
     runs: Vec<Run>,
 }
 
-/// Plans up to `most` lease transfers, skipping the `resting` ranges.
+/// Plans up to `most` lease transfers, skipping the `resting` ranges. The `cooling` ones move only
+/// to satisfy a lease preference.
 pub fn plan_leases<'r>(
     hosts: &[Host],
     ranges: impl Iterator<Item = RangeView<'r>>,
     resting: &BTreeSet<RangeId>,
+    cooling: &BTreeSet<RangeId>,
     most: usize,
 ) -> Vec<LeaseMove> {
     let by_node = CandidateIndex::of(hosts);
@@ -112,6 +115,7 @@ pub fn plan_leases<'r>(
         }
     }
     let mut moved: BTreeSet<RangeId> = moves.iter().map(|lease| lease.range).collect();
+    moved.extend(cooling);
     for held in free() {
         if moves.len() < most
             && let Some(to) = serving.spread(held)

@@ -271,3 +271,24 @@ fn a_cluster_that_grows_and_shrinks_moves_little_more_than_it_must() {
         assert!(moved * 2 <= least * 3, "{}: {moved} bytes moved, {least} had to", phase.name);
     }
 }
+
+#[test]
+fn a_cooldown_delays_rebalancing_but_not_a_preference() {
+    let (mut world, nodes) = (World::default(), [1, 2, 3].map(NodeId));
+    for node in nodes {
+        world.host(node, true, true, Some(Locality::known(&format!("zone=z{}", node.0))));
+    }
+    let all: BTreeSet<RangeId> = (1..=6).map(RangeId).collect();
+    all.iter().for_each(|id| world.range_on(*id, &nodes));
+    for (id, known) in &mut world.ranges {
+        known.stats = RangeStats { holder: Some(NodeId(1)), bytes: 0, requests: 900, foreign: 900 };
+        if id.0 == 1 {
+            Arc::make_mut(&mut known.terms).lease_preferences = demands("+zone=z2").unwrap();
+        }
+    }
+    assert!(world.plan_leases().iter().any(|lease| lease.why == LeaseMoveReason::Levels));
+    let hosts: Vec<Host> = world.hosts.values().cloned().collect();
+    let moves = plan_leases(&hosts, world.views(), &BTreeSet::new(), &all, all.len());
+    let moves: Vec<_> = moves.iter().map(|lease| (lease.range, lease.why)).collect();
+    assert_eq!(moves, [(RangeId(1), LeaseMoveReason::Preferred)]);
+}

@@ -109,8 +109,9 @@ impl<P: Protocol> Service<P> {
     /// Runs replica and lease placement whenever this node holds the meta lease.
     pub async fn placement_loop(self, env: Env, policy: Policy) {
         let moving = ActiveMoves::default();
-        // End of each moved lease's cooldown.
+        // Until when each moved lease is exempt from all moves, and from rebalancing.
         let mut rested: BTreeMap<RangeId, Duration> = BTreeMap::new();
+        let mut cooled: BTreeMap<RangeId, Duration> = BTreeMap::new();
         let mut last = LastRound::default();
         loop {
             env.clock.pace(INTERVAL).await;
@@ -142,11 +143,15 @@ impl<P: Protocol> Service<P> {
             let now = env.clock.monotonic();
             rested.retain(|_, until| now < *until);
             let resting = moving.ranges().keys().chain(rested.keys()).copied().collect();
+            cooled.retain(|_, until| now < *until);
+            let cooling = cooled.keys().copied().collect();
             let most = policy.lease_moves_among(hosts.len(), views.len());
-            for lease in plan_leases(&hosts, views.iter().copied(), &resting, most) {
+            for lease in plan_leases(&hosts, views.iter().copied(), &resting, &cooling, most) {
                 last.has_planned = true;
-                let rest = if lease.why == LeaseMoveReason::Preferred { RETRY } else { REST };
-                rested.insert(lease.range, now + rest);
+                rested.insert(lease.range, now + RETRY);
+                if lease.why != LeaseMoveReason::Preferred {
+                    cooled.insert(lease.range, now + REST);
+                }
                 let Some(range) = directory.of(lease.range).cloned() else { continue };
                 let service = self.clone();
                 let work = async move {

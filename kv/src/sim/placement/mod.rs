@@ -82,7 +82,7 @@ impl World {
         self.range(id, voters.collect());
     }
 
-    fn views(&self) -> impl Iterator<Item = RangeView<'_>> {
+    pub(crate) fn views(&self) -> impl Iterator<Item = RangeView<'_>> {
         self.ranges.values().map(|known| RangeView {
             range: &known.range,
             terms: &known.terms,
@@ -100,7 +100,7 @@ impl World {
     pub fn plan_leases(&self) -> Vec<LeaseMove> {
         let hosts: Vec<Host> = self.hosts.values().cloned().collect();
         let most = self.policy.lease_moves_among(hosts.len(), self.ranges.len());
-        plan_leases(&hosts, self.views(), &BTreeSet::new(), most)
+        plan_leases(&hosts, self.views(), &BTreeSet::new(), &BTreeSet::new(), most)
     }
 
     fn is_up(&self, node: NodeId) -> bool {
