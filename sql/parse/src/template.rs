@@ -2,7 +2,7 @@
 //! literals share one syntax tree.
 //!
 //! The scanner accepts a small, unambiguous part of the lexical syntax and leaves other texts to
-//! the parser. It replaces only operands in WHERE, SET and VALUES, outside function calls. The
+//! the parser. It replaces only operands in WHERE, SET and VALUES, outside most calls. The
 //! planner verifies that the replacement keeps the statement's meaning.
 
 use std::fmt::Write;
@@ -20,7 +20,9 @@ const FIRST_WORDS: &[&str] =
 const VALUE_CLAUSES: &[&str] = &["where", "set", "values"];
 /// In these clauses a literal may be a column number, or decide the plan or a result column.
 const OTHER_CLAUSES: &[&str] = &["select", "by", "returning", "limit", "offset", "fetch", "on"];
-const OPERATOR_WORDS: &[&str] = &["and", "or", "not", "between", "in", "exists"];
+/// Words that an operand follows, including the functions of case-insensitive comparisons.
+const OPERATOR_WORDS: &[&str] =
+    &["and", "or", "not", "between", "in", "exists", "any", "all", "lower", "upper"];
 
 /// A statement's text with parameters in place of its literals.
 pub struct SplitText<'t> {

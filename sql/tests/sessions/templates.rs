@@ -32,6 +32,7 @@ async fn shared_statements_have_the_same_results_and_errors() {
         "\n  select id from t where id = ? ;",
         "select id from t where id between ? and 50 and id <> 3 - ? order by 1",
         "select id from t where id in (2, ?) order by 1",
+        "select id from t where lower(?) = 'a' and id = any ('{1,2}') order by 1",
         "select id from t where n = ? order by 1",
         "select id, n from t where id = 1 order by id, ?",
         "select count(*) from t where exists (select from t u where u.id = t.id + ?)",
