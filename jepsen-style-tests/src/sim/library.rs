@@ -118,7 +118,11 @@ impl Library {
             7 | 8 => ("INSERT INTO card (reader) VALUES ($1) RETURNING id", vec![reader]),
             9 => ("INSERT INTO loan (reader) VALUES ($1) RETURNING id", vec![reader]),
             10 => ("INSERT INTO task DEFAULT VALUES RETURNING id", Vec::new()),
-            11 => ("INSERT INTO card (reader) SELECT id FROM reader RETURNING id", Vec::new()),
+            // With LIMIT the row count is unknown in advance, so unused values are returned.
+            11 => (
+                "INSERT INTO card (reader) SELECT id FROM reader LIMIT 999 RETURNING id",
+                Vec::new(),
+            ),
             12 | 13 => return self.take(link).await,
             14..18 => ("INSERT INTO ticket (id, seat) VALUES ($1, $2)", ticket),
             _ => return look(link).await,

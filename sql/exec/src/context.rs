@@ -72,6 +72,9 @@ pub trait Sequences: Send + Sync {
         request: SequenceRequest,
     ) -> BoxFuture<'f, SqlResult<Datum>>;
 
+    /// Announces `nextval` calls that follow unless the statement fails.
+    fn announce(&self, _id: TableId, _calls: u64) {}
+
     /// Returns a sequence's current state.
     fn state<'f>(
         &'f self,

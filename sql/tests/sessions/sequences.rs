@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use sql::session::Session;
+use txn::api::RequestKind;
 use txn::testing::LocalCluster;
 
 use super::{engine, ok, run, session};
@@ -59,7 +60,9 @@ async fn what_is_left_of_a_block_goes_back() {
     let mut one = session(&engine);
     ok(&mut one, "create sequence s; create table t (id int default nextval('s'), v int)").await;
     for (count, next) in [(3, 4), (7, 12), (100, 113), (5_000, 5_114)] {
-        let text = format!("insert into t (v) select n from generate_series(1, {count}) n");
+        // With LIMIT the row count is unknown in advance.
+        let limit = if count <= 100 { "limit 999" } else { "" };
+        let text = format!("insert into t (v) select n from generate_series(1, {count}) n {limit}");
         ok(&mut one, &text).await;
         assert_eq!(take(&mut one, "select nextval('s')").await, [next]);
     }
@@ -138,4 +141,25 @@ async fn queued_calls_leave_no_gap_and_no_stale_values() {
     assert_eq!(given, (2..10).collect::<Vec<_>>());
     assert_eq!(take(&mut other, "select nextval('s')").await, [10]);
     assert_eq!(next().await, [11]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_insert_of_known_size_reserves_its_values_at_once() {
+    let cluster = LocalCluster::new();
+    let mut session = session(&engine(&cluster));
+    ok(&mut session, "create table t (id serial primary key, v int)").await;
+    ok(&mut session, "insert into t (v) values (0)").await;
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    let commits = || {
+        let requests = cluster.sent().into_iter().flat_map(|batch| batch.requests);
+        requests.filter(|request| matches!(request.kind, Some(RequestKind::EndTxn(_)))).count()
+    };
+    let values = format!("values {}", ["(0)"; 20].join(", "));
+    for (rows, first) in [(values.as_str(), 2), ("select n from generate_series(1, 20) n", 22)] {
+        let before = commits();
+        let ids = take(&mut session, &format!("insert into t (v) {rows} returning id")).await;
+        assert_eq!(ids, (first..first + 20).collect::<Vec<i64>>());
+        // The reservation and the insert may each be pushed once. Doubling blocks need 8 commits.
+        assert!(commits() - before <= 4, "{rows}");
+    }
 }

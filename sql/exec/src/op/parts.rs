@@ -4,11 +4,12 @@
 //! effects has run. Such calls are therefore evaluated last. If there are several, or any
 //! user-defined functions, rows are evaluated one by one up to a size limit.
 
+use sql_catalog::descriptor::TableId;
 use sql_catalog::function::Body;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::heap_bytes;
-use sql_values::types::SqlType;
+use sql_values::types::{Datum, SqlType};
 
 use crate::batch::column::ColumnBuilder;
 use crate::batch::{Batch, FULL_BYTES, MAX_ROWS};
@@ -109,10 +110,23 @@ async fn columns_of<'e>(
     }
     for (expr, column) in exprs.zip(&mut columns).filter(|(_, column)| column.is_none()) {
         *has_asked = true;
+        announce_nextval(expr, batch.len(), run);
         *column = Some(run.eval_batch(expr, batch).await?);
     }
     let columns = columns.into_iter().flatten().collect();
     Batch::of_columns(batch.len(), types, columns, 0, &run.shared.pool)
+}
+
+/// Lets the sequence of a possibly cast `nextval` call reserve the values of `rows` rows at once.
+pub(super) fn announce_nextval(mut expr: &Expr, rows: usize, run: &Run<'_>) {
+    while let Expr::Call { function, args, .. } = expr
+        && let [argument] = args.as_slice()
+    {
+        if let ("nextval", Expr::Const(Datum::Oid(id), _)) = (function.name, argument) {
+            run.ctx.sequences.announce(TableId(*id), rows as u64);
+        }
+        expr = argument;
+    }
 }
 
 /// Evaluates row by row up to a size limit, preserving call order (A2 of `eval::request`).

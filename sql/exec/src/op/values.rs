@@ -3,6 +3,7 @@
 use sql_plan::node;
 use sql_values::error::SqlResult;
 
+use super::parts::announce_nextval;
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
 
@@ -23,6 +24,9 @@ impl Values {
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
         let node::Values { rows, types } = node;
+        if self.at == 0 && !run.shared.pace.has_effects() {
+            rows.iter().flatten().for_each(|expr| announce_nextval(expr, 1, run));
+        }
         let mut builder = BatchBuilder::new(types, &run.shared.pool);
         while let Some(exprs) = rows.get(self.at)
             && !builder.is_full()

@@ -9,7 +9,7 @@
 //!   ambiguous commit, it is abandoned and another is reserved.
 //! - N2. A statement reserves blocks of 1, 1, 2, 4, … values ([`MAX_BLOCK`]) to avoid a commit per
 //!   row. It returns unused values at its end, leaving no gap, but only if the sequence's stamp is
-//!   unchanged.
+//!   unchanged. If the executor announces more calls, the block covers them.
 //! - N3. As in PostgreSQL, a session reserves CACHE values at once and keeps them until the
 //!   sequence is altered.
 //! - N4. A transaction that created, altered or restarted a sequence reserves values itself. A
@@ -127,6 +127,8 @@ pub(crate) struct StatementSequences<'a> {
     /// Privilege context; `None` for a superuser.
     bound: Option<Bound>,
     taken: Mutex<BTreeMap<TableId, Taken>>,
+    /// The announced `nextval` calls that have not run yet.
+    announced: Mutex<BTreeMap<TableId, u64>>,
 }
 
 /// The current role's privileges and the tables that the statement inserts into.
@@ -231,12 +233,22 @@ impl<'a> StatementSequences<'a> {
             lock_timeout,
             bound,
             taken: Mutex::default(),
+            announced: Mutex::default(),
         }
     }
 
     fn taken(&self) -> MutexGuard<'_, BTreeMap<TableId, Taken>> {
         // Nothing panics while it is held.
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts a `nextval` call. Returns the number of announced calls, including this one.
+    fn count_call(&self, id: TableId) -> u64 {
+        let mut announced = self.announced.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(left) = announced.get_mut(&id) else { return 0 };
+        let calls = *left;
+        *left = calls.saturating_sub(1);
+        calls
     }
 
     fn request(&self, id: TableId) -> Request {
@@ -367,6 +379,7 @@ impl<'a> StatementSequences<'a> {
     async fn next(&self, txn: &mut Txn, id: TableId) -> SqlResult<i64> {
         self.check_may_write(id, "nextval")?;
         let mut request = self.request(id);
+        let announced = self.count_call(id);
         if let Some(taken) = self.taken().get_mut(&id) {
             if let Some(value) = taken.rest.next() {
                 taken.last = value;
@@ -379,6 +392,9 @@ impl<'a> StatementSequences<'a> {
             return Ok(value);
         }
         let is_own = self.catalog.is_changed(id);
+        if !is_own {
+            request.size = request.size.max(announced.min(MAX_BLOCK));
+        }
         // The wait in the queue does not observe a lock timeout.
         let mut head = match request.size == 1 && !is_own && self.lock_timeout.is_none() {
             true => Some(self.queues.wait(request.database, id).await),
@@ -517,6 +533,11 @@ impl Sequences for StatementSequences<'_> {
             };
             Ok(Datum::Int8(value))
         })
+    }
+
+    fn announce(&self, id: TableId, calls: u64) {
+        let mut announced = self.announced.lock().unwrap_or_else(PoisonError::into_inner);
+        *announced.entry(id).or_default() += calls;
     }
 
     fn state<'f>(
