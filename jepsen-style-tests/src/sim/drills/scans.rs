@@ -2,11 +2,14 @@
 //!
 //! The drill checks row counts, and the observer checks the rows of every chunk.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use kv::ids::NodeId;
 use kv::keys::successor;
 use node::node::Node;
+use tokio::time::Instant;
 use txn::db::{ScanStream, Txn, TxnError, TxnOptions};
 
 use super::fixture::{Fixture, LEFT, RIGHT, key};
@@ -16,6 +19,8 @@ const PROGRAM: Bytes = Bytes::from_static(&[0x08, 1]);
 const CHUNK_ROWS: u32 = 3;
 /// The initial rows in each of the two ranges.
 const ROWS: u64 = 20;
+/// A scan must survive a crash within this time, the default timeout of an operation.
+const FAILOVER_MAX: Duration = Duration::from_secs(10);
 
 /// The drill's keys lie next to the boundary of the ranges, where no other drill writes.
 fn left(number: u64) -> Bytes {
@@ -72,6 +77,11 @@ impl Count {
 
 async fn expect_rows(txn: &mut Txn, expected: u64) -> Result<()> {
     Count::begin(txn).await?.finish(txn, expected).await
+}
+
+fn is_timeout(error: &anyhow::Error) -> bool {
+    let error = error.downcast_ref::<TxnError>();
+    matches!(error, Some(TxnError::Unavailable | TxnError::RangeUnavailable(_)))
 }
 
 struct Drill<'a> {
@@ -193,8 +203,21 @@ impl Drill<'_> {
 
     async fn crash(&self, holder: NodeId) -> Result<()> {
         let mut txn = self.begin();
-        let count = Count::begin(&mut txn).await?;
+        let mut count = Count::begin(&mut txn).await?;
         self.fixture.cluster.crash(holder).await;
+        let deadline = Instant::now() + FAILOVER_MAX;
+        while let Some(start) = count.stream.resume_key().cloned() {
+            match count.step(&mut txn).await {
+                Ok(true) => {}
+                Ok(false) => break,
+                // Some seeds have an operation timeout that is shorter than a failover.
+                Err(error) if is_timeout(&error) && Instant::now() < deadline => {
+                    self.fixture.pause(10, 20).await;
+                    count = Count::starting_at(start, count.rows);
+                }
+                Err(error) => return Err(error),
+            }
+        }
         count.finish(&mut txn, self.rows).await
     }
 }
