@@ -476,9 +476,6 @@ impl Session {
             self.forbid_scope_retry();
         }
         self.advisory.settle();
-        if [SqlState::SERIALIZATION_FAILURE, SqlState::DEADLOCK_DETECTED].contains(&error.state) {
-            self.retry.note_conflict(&self.engine.env);
-        }
         match error.state {
             SqlState::SERIALIZATION_FAILURE => error.hint(RETRY_HINT),
             _ => error,
@@ -538,7 +535,7 @@ impl Session {
             .is_err_and(|error| error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN);
         drop(commits);
         if let Ok(ts) = &result {
-            self.retry.note_commit();
+            self.retry.commits += 1;
             self.listening.committed(*ts, &open.notes);
         }
         // Keep the schema locks for a retry. Without a retry, `failed` releases them.

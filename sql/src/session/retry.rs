@@ -18,8 +18,6 @@
 //! - R2. Non-transactional effects are never repeated: prepared statements, COPY data, movement of
 //!   held cursors and session advisory locks.
 //! - R3. A retry has priority over transactions with fewer retries.
-//! - R4. After consecutive conflicts, a session's next block also backs off. Many clients retry at
-//!   once, and their failing attempts would take CPU time from the transactions that can commit.
 
 use std::time::Duration;
 
@@ -47,8 +45,6 @@ const MAX_CHANGE_ATTEMPTS: u32 = 100;
 /// Row lock wait after which a schema change restarts, since its schema locks and leases may block
 /// others.
 pub(super) const CHANGE_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
-/// Consecutive conflicts at which the pause before the next block stops growing, at 16 ms (R4).
-const MAX_COUNTED_CONFLICTS: u32 = 4;
 
 /// The session state that retry decisions depend on.
 #[derive(Default)]
@@ -61,30 +57,6 @@ pub(super) struct RetryState {
     pub(super) was_alone: bool,
     /// A copy of the running portal's parameters, which an attempt consumes.
     pub(super) portal_params: Option<Vec<Datum>>,
-    /// Transactions that failed with a conflict since the last commit.
-    conflicts: u32,
-    /// The monotonic time before which the next block should not start (R4).
-    paused_until: Option<Duration>,
-}
-
-impl RetryState {
-    pub(super) fn note_commit(&mut self) {
-        self.commits += 1;
-        (self.conflicts, self.paused_until) = (0, None);
-    }
-
-    pub(super) fn note_conflict(&mut self, env: &Env) {
-        self.conflicts = (self.conflicts + 1).min(MAX_COUNTED_CONFLICTS);
-        self.paused_until = pause(env, self.conflicts).map(|pause| env.clock.monotonic() + pause);
-    }
-
-    /// Waits for the part of the pause that the client has not already waited (R4).
-    pub(super) async fn pace(&mut self, env: &Env) {
-        let until = self.paused_until.take();
-        if let Some(left) = until.and_then(|until| until.checked_sub(env.clock.monotonic())) {
-            env.clock.sleep(left).await;
-        }
-    }
 }
 
 /// A retry scope: the work since the session was last idle.
@@ -163,14 +135,12 @@ impl Attempts {
 /// Backs off exponentially with jitter. The first retry is immediate: it takes the locks that the
 /// first attempt lacked and waits there.
 async fn back_off(env: &Env, attempt: u32) {
-    if let Some(pause) = pause(env, attempt) {
-        env.clock.sleep(pause).await;
+    if attempt == 1 {
+        return;
     }
-}
-
-fn pause(env: &Env, attempt: u32) -> Option<Duration> {
     let longest = 1_000u64 << attempt.min(8);
-    (attempt != 1).then(|| Duration::from_micros(longest / 2 + env.rng.below(longest / 2 + 1)))
+    let micros = longest / 2 + env.rng.below(longest / 2 + 1);
+    env.clock.sleep(Duration::from_micros(micros)).await;
 }
 
 /// Returns whether a job retries its step after `error`, instead of failing.

@@ -134,7 +134,6 @@ impl Session {
         if open.is_read_committed() {
             Box::pin(open.begin_statement()).await?;
         } else if open.explicit && open.statements == 0 && !open.txn.has_read() {
-            self.retry.pace(&self.engine.env).await;
             // As in PostgreSQL, the first statement takes the snapshot, not BEGIN.
             Box::pin(open.txn.try_catch_up()).await.or_sql()?;
         }

@@ -211,24 +211,3 @@ async fn clauses_name_tables_of_their_from() {
         timeout(Duration::from_secs(1), run(&mut two, "select 1 from t for share")).await.is_ok()
     );
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_block_backs_off_only_after_consecutive_conflicts() {
-    let engine = engine(&LocalCluster::new());
-    let (mut loser, mut winner) = (session(&engine), session(&engine));
-    ok(&mut winner, "create table t (n int); insert into t values (0)").await;
-    let mut pauses = Vec::new();
-    for conflicts in [true, true, true, true, true, true, false, false] {
-        ok(&mut loser, "begin").await;
-        let start = engine.env.clock.monotonic();
-        ok(&mut loser, "select n from t").await;
-        pauses.push((engine.env.clock.monotonic() - start).as_millis());
-        if conflicts {
-            ok(&mut winner, "update t set n = n + 1").await;
-            assert_eq!(super::state(&mut loser, "update t set n = 0").await, "40001");
-        }
-        ok(&mut loser, "end").await;
-    }
-    assert_eq!([pauses[1], pauses[7]], [0, 0], "{pauses:?}");
-    assert!(pauses[2..7].iter().all(|pause| (1..=17).contains(pause)), "{pauses:?}");
-}
