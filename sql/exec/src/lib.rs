@@ -13,7 +13,7 @@
 //! Invariants:
 //!
 //! - X1. All execution paths give the same results. Values come from [`eval`] or from code that is
-//!   tested against it, and all writes go through [`write`].
+//!   tested against it, and all writes go through [`mod@write`].
 //! - X2. A statement sees the transaction as of the statement's start. Its writes become visible to
 //!   later statements when it completes, and are discarded if it fails.
 //! - X3. Memory that grows with the data is charged to the statement ([`sql_values::memory`]),

@@ -1,5 +1,5 @@
 //! Built-in functions, operators, casts and aggregates, with one module per family.
-//! [`sql_catalog::function`] defines the entry types. The entries form the [`registry`], which
+//! [`sql_catalog::function`] defines the entry types. The entries form the [`registry()`], which
 //! sessions pass to the planner and executor. Those crates do not depend on this one, so editing a
 //! function rebuilds little.
 //!

@@ -5,7 +5,7 @@
 //! share one buffer limit ([`KEPT_BYTES_MAX`]). A cursor that exceeds it fails with 53200 after its
 //! buffered rows.
 //!
-//! [`KEPT_BYTES_MAX`]: super::kept::KEPT_BYTES_MAX
+//! [`KEPT_BYTES_MAX`]: super::row_buffer::KEPT_BYTES_MAX
 
 pub(crate) mod plpgsql;
 

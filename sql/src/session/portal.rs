@@ -60,7 +60,7 @@ pub(super) struct Prepared {
     plan: Mutex<Option<OwnPlan>>,
 }
 
-/// A weak reference to a plan in the node's bounded cache ([`super::engine`]).
+/// A weak reference to a plan in the node's bounded cache ([`sql_statement::engine`]).
 struct OwnPlan {
     plan: Weak<Plan>,
     /// The search path and temporary-object state at binding.

@@ -9,7 +9,7 @@
 //! number by which it is released.
 //!
 //! - S1. The record is written in the same command as the first lock. The session then keeps its
-//!   locks until it is aborted, at the earliest [`TXN_EXPIRY`] after its last heartbeat.
+//!   locks until it is aborted, at the earliest `TXN_EXPIRY` after its last heartbeat.
 //! - S2. [`SessionLocks::lasts`] precedes that expiry by the maximum offset. Session transactions
 //!   that commit before it ([`super::Txn::commit_before`]) precede all that begin after another
 //!   session acquires the lock.

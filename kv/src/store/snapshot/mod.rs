@@ -25,7 +25,7 @@
 //!   that it proves were merged away are removed (M7 and M8 of `range::merge`).
 //! - S7. A leaseholder is never replaced, and a replica is unpublished during installation. Earlier
 //!   reads have their own engine snapshot, and new reads recheck after taking theirs
-//!   ([`crate::store::Shared::hidden`]).
+//!   (`Shared::hidden`).
 //! - S8. A replica exchanges no messages during installation. Pending proposals get an unknown
 //!   outcome, since the snapshot may include them.
 //! - S9. Lost parts are resent from the same view, and duplicates are ignored. A stream survives a

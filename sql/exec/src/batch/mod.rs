@@ -3,7 +3,7 @@
 //! - B1. A batch has 1 to [`MAX_ROWS`] rows. A stream ends with `None`, never with an empty batch.
 //!   Only the result of a [`RowBuffer`], which stays inside its operator, may have any size.
 //! - B2. A column's Arrow type depends only on the slot's SQL type, except for `numeric` (see
-//!   [`column`]). A value of another type is reported as an internal error, not converted.
+//!   [`mod@column`]). A value of another type is reported as an internal error, not converted.
 //! - B3a. A batch is full when it reaches the row limit or the byte limit. Memory beyond a small
 //!   allowance is reserved before values are copied in, and is held while any part of the batch
 //!   lives.

@@ -25,7 +25,7 @@ pub struct Merge {
     pub leaves: Option<Arc<Leaves>>,
 }
 
-/// WHEN [NOT] MATCHED.
+/// `WHEN [NOT] MATCHED`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MergeClause {
     /// True for WHEN MATCHED.

@@ -142,7 +142,7 @@ pub(super) fn resolve_equality(
     }
 }
 
-/// IS [NOT] DISTINCT FROM.
+/// `IS [NOT] DISTINCT FROM`.
 pub(super) fn bind_distinct_from(
     binder: &mut Binder<'_>,
     left: LocatedExpr,

@@ -295,7 +295,7 @@ fn bind_quantified(
     Ok(Expr::Quantified { input: Box::new(input), array: Box::new(array), function, all })
 }
 
-/// INTERVAL '…' [field].
+/// `INTERVAL '…' [field]`.
 fn bind_interval(binder: &mut Binder<'_>, interval: &ast::Interval) -> SqlResult<Expr> {
     let position = binder.pos(&interval.value);
     let ast::Expr::Value(value) = &*interval.value else {

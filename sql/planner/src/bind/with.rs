@@ -2,7 +2,7 @@
 //!
 //! A CTE that cannot reference outer rows is bound once and scanned by name. One that can,
 //! including a recursion's work table, is rebound at each reference in the scope of its definition.
-//! [`super::recursion`] handles recursive CTEs.
+//! The `recursion` module handles recursive CTEs.
 
 mod recursion;
 
