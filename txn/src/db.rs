@@ -154,7 +154,7 @@ impl Db {
             let again = error.as_txn_error().is_some_and(TxnError::is_retry);
             if !again
                 || restarts == self.sender.config.max_restarts
-                || self.is_historical(options.deadline)
+                || self.has_passed(options.deadline)
             {
                 return Err(error);
             }
@@ -203,7 +203,7 @@ impl Db {
         let _ = Unresolved::of_record(anchor, id, record).spawn(&self.sender).await;
     }
 
-    fn is_historical(&self, deadline: Option<Duration>) -> bool {
+    fn has_passed(&self, deadline: Option<Duration>) -> bool {
         deadline.is_some_and(|deadline| self.sender.env.clock.monotonic() >= deadline)
     }
 

@@ -242,7 +242,7 @@ impl Txn {
                     Some(error) => self.refused(error),
                 }
             }
-            Err(SendError::Unknown) => Box::pin(self.find_memory()).await,
+            Err(SendError::Unknown) => Box::pin(self.settle_one_phase()).await,
             Err(SendError::Moved) => {
                 self.phase = Phase::Open;
                 Ok(Attempt::Moved)
@@ -252,7 +252,8 @@ impl Txn {
     }
 
     /// Asks the anchor's leaseholder to settle a one-phase commit whose response was lost.
-    async fn find_memory(&mut self) -> Result<Attempt, TxnError> {
+    async fn settle_one_phase(&mut self) -> Result<Attempt, TxnError> {
+        let timed_out = self.deadline.is_some_and(|end| self.sender.env.clock.monotonic() >= end);
         let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
         let Ok(asked) = self.query(true, deadline).await else { return Err(TxnError::Ambiguous) };
         match status(&asked.response) {
@@ -261,7 +262,10 @@ impl Txn {
             // not prove this.
             Some(TxnStatus::Aborted) if asked.response.error.is_none() => {
                 self.phase = Phase::Open;
-                Err(aborted_error())
+                Err(match timed_out {
+                    true => TxnError::retry("the transaction's deadline passed during its commit"),
+                    false => aborted_error(),
+                })
             }
             _ => Err(TxnError::Ambiguous),
         }
