@@ -419,6 +419,10 @@ mutants! {
     OldBinaryOpensStore "old-binary-opens-store" Keys 10;
     /// A node keeps the active version only in memory (breaks V3 of `kv::version`).
     ActiveVersionUnsaved "active-version-unsaved" Keys 10;
+    /// A scheduled statement commits without marking its job (breaks O1 of `job::scheduled`).
+    ScheduledCommitUnmarked "scheduled-commit-unmarked" Sql 10;
+    /// Row-level TTL deletes a row whose lifetime was just extended (breaks X1 of `jobs::expire`).
+    ExpirationNotRechecked "expiration-not-rechecked" Sql 10;
     /// A chunk is cached although it has newer writes (breaks C1 of `server::column_cache`).
     StaleChunkCached "stale-chunk-cached" Keys 10;
     /// A chunk serves a read below its validity (breaks C1 of `server::column_cache`).

@@ -44,6 +44,7 @@ gates! {
     Authentication = 2, "passwords and authentication rules";
     Statistics = 2, "stored table statistics";
     ScanPushdown = 2, "scan pushdown and the column cache";
+    Schedules = 2, "schedules and row-level TTL";
     Ingestion = 2, "bulk ingestion and span removal";
     Backup = 2, "backups, restores and database copies";
 }

@@ -11,6 +11,7 @@ pub mod roles;
 pub mod routine;
 pub mod sequence;
 pub mod trigger;
+pub mod ttl;
 pub mod view;
 
 use std::borrow::Cow;

@@ -48,4 +48,5 @@ pub use access::login::set_initial_root_password;
 pub use changer::SchemaChanger;
 pub use dispatch::{changes_schemas, run, runs_alone};
 pub use jobs::backfill::{complete_job, revert_job, validate_batch, write_batch};
+pub use jobs::expire::expire_batch;
 pub use table::temporary::{drop_temporary, end_temporary};

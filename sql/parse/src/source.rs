@@ -156,7 +156,7 @@ impl<'a> Text<'a> {
 
 /// A statement's source text and positions.
 pub(crate) struct Source<'a> {
-    text: &'a str,
+    pub(crate) text: &'a str,
     pub(crate) source_map: Arc<SourceMap>,
     /// The text comes from a descriptor, so it has been accepted before.
     pub(crate) is_stored: bool,

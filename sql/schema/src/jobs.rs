@@ -88,6 +88,40 @@ pub enum Task {
     /// Migrates the rows to the table's new schema.
     #[prost(message, tag = "24")]
     Transition(Alteration),
+    /// Runs a schedule once. The job's table ID is zero.
+    #[prost(message, tag = "40")]
+    Scheduled(ScheduledRun),
+}
+
+/// The state of one run of a schedule.
+#[derive(Clone, PartialEq, Message)]
+pub struct ScheduledRun {
+    /// The schedule's name.
+    #[prost(string, tag = "1")]
+    pub schedule: String,
+    /// The table whose expired rows it deletes, instead of running a statement.
+    #[prost(uint32, optional, tag = "2")]
+    pub ttl_table: Option<u32>,
+    /// The number of attempts begun.
+    #[prost(uint32, tag = "3")]
+    pub attempts: u32,
+    /// The statement has committed.
+    #[prost(bool, tag = "4")]
+    pub is_committed: bool,
+    /// The jobs that the statement started, such as a backup.
+    #[prost(message, repeated, tag = "5")]
+    pub started: Vec<StartedJob>,
+}
+
+/// The stored form of a [`JobKey`].
+#[derive(Clone, PartialEq, Message)]
+pub struct StartedJob {
+    /// The table's ID.
+    #[prost(uint32, tag = "1")]
+    pub table: u32,
+    /// The job's ID.
+    #[prost(uint32, tag = "2")]
+    pub id: u32,
 }
 
 /// The remaining phases of an ALTER TABLE, in order.
@@ -131,7 +165,7 @@ pub struct Job {
     #[prost(uint32, tag = "3")]
     pub table: u32,
     /// `None` for a task unknown to this build, which leaves it to other nodes.
-    #[prost(oneof = "Task", tags = "20, 21, 22, 23, 24")]
+    #[prost(oneof = "Task", tags = "20, 21, 22, 23, 24, 40")]
     pub task: Option<Task>,
     /// The job added the constraint and drops it on failure.
     #[prost(bool, tag = "4")]
@@ -218,8 +252,10 @@ pub struct Failure {
 /// A job's lookup key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JobKey {
-    table: TableId,
-    id: u32,
+    /// The job's table, or zero.
+    pub table: TableId,
+    /// The job's ID.
+    pub id: u32,
 }
 
 impl Job {

@@ -11,6 +11,8 @@
 //! | `j` + table id + job id | active job |
 //! | `r` + job id | heartbeat of its runner |
 //! | `k` + job id | finished job |
+//! | `q` + database id + name | schedule |
+//! | `Q` | next ID of a scheduled run |
 //! | `b` + table id + index number | index build heartbeat of a node without job support |
 //! | `x` + key prefix | pending deletion of a dropped object's keys |
 //! | `s` + table id | sequence state |
@@ -274,6 +276,21 @@ pub(crate) fn ended_job(id: u32) -> Bytes {
 /// Returns the span of finished jobs.
 pub(crate) fn ended_jobs() -> (Bytes, Bytes) {
     (key(b'k', &[]), key(b'l', &[]))
+}
+
+/// Returns a schedule's key.
+pub(crate) fn schedule(database: u32, name: &str) -> Bytes {
+    key(b'q', &[&database.to_be_bytes(), name.as_bytes()])
+}
+
+/// Returns the span of all schedules.
+pub fn schedules() -> (Bytes, Bytes) {
+    (key(b'q', &[]), key(b'r', &[]))
+}
+
+/// Returns the key of the counter of scheduled runs.
+pub(crate) fn next_run_id() -> Bytes {
+    key(b'Q', &[])
 }
 
 /// Returns a job runner's heartbeat key.

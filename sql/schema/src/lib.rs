@@ -62,6 +62,7 @@ pub mod presence;
 mod schema_lock;
 
 pub mod jobs;
+pub mod schedules;
 pub mod store;
 
 pub mod temporary;

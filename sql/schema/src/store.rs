@@ -716,6 +716,7 @@ impl TxnCatalog {
         }
         links::write(txn, Some(table), None)?;
         self.statistics.drop_table(txn, table)?;
+        crate::schedules::delete_ttl(txn, table)?;
         txn.delete(keys::descriptor(self.database, table.id)).or_sql()?;
         match table.sequence() {
             Some(_) => txn.delete(keys::state(self.database, table.id)).or_sql()?,

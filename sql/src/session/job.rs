@@ -8,6 +8,8 @@
 //! - R2. Cancelling the statement or disconnecting cancels the job. If the node cannot record that,
 //!   the job continues.
 
+pub(super) mod scheduled;
+mod scheduler;
 mod upgrade;
 
 use std::pin::pin;
@@ -40,9 +42,11 @@ const PATROL: Duration = Duration::from_secs(5);
 /// Maximum adopted jobs running on a node.
 const MAX_ADOPTED: usize = 4;
 
-/// Adopts orphaned jobs for the engine's lifetime, and starts the upgrade of old descriptors.
+/// Adopts orphaned jobs for the engine's lifetime, and starts the scheduler and the upgrade of old
+/// descriptors.
 pub fn resume_jobs(engine: &Arc<SqlEngine>) {
     upgrade::spawn(engine);
+    scheduler::spawn(engine);
     let (known, env) = (Arc::downgrade(engine), engine.env.clone());
     let patrol = async move {
         // One reference for each job that is run.
@@ -145,6 +149,9 @@ fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, (
         let id = engine.env.rng.next_u64();
         let Ok(Some(job)) = jobs::adopt(&engine.leases, key, id).await else { return };
         let steps = pin!(async {
+            if matches!(job.task, Some(jobs::Task::Scheduled(_))) {
+                return Box::pin(scheduled::run(engine, key, id)).await;
+            }
             match Runner::new(engine, job, id).await {
                 Ok(Some(mut runner)) => runner.take_steps().await,
                 Ok(None) => {}

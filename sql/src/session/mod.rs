@@ -168,6 +168,8 @@ pub struct Session {
     retry: RetryState,
     /// Number of statements in the running simple query.
     text_len: usize,
+    /// Set if the session executes a schedule's statement.
+    fence: Option<job::scheduled::Fence>,
 }
 
 impl Session {
@@ -210,6 +212,7 @@ impl Session {
             settling: false,
             retry: RetryState::default(),
             text_len: 0,
+            fence: None,
         })
     }
 
@@ -518,6 +521,10 @@ impl Session {
         let prepared = match prepared {
             Ok(()) => self.prepare_notes().await,
             failed => failed,
+        };
+        let prepared = match (prepared, self.fence) {
+            (Ok(()), Some(fence)) => Box::pin(fence.mark(self)).await,
+            (prepared, _) => prepared,
         };
         if let Err(error) = prepared {
             self.roll_back(sink)?;

@@ -5,4 +5,5 @@ pub(crate) mod login;
 pub(crate) mod owner;
 mod rights;
 mod role;
+pub(crate) mod schedule;
 mod stored_settings;

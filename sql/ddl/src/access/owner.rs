@@ -9,6 +9,7 @@ use sql_schema::links;
 use sql_statement::context::authority::denied;
 use sql_values::error::SqlResult;
 
+use super::schedule;
 use crate::changer::{Done, Run, SchemaChanger};
 use crate::object_address::{ObjectAddress, Part};
 
@@ -18,6 +19,7 @@ impl Run for ReassignOwned {
     async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
         let to = changer.role_of(&self.to).await?;
         changer.check_may_become(to, &self.to).await?;
+        let mut notices = Vec::new();
         for from in &self.from {
             let role = changer.role_of(from).await?;
             changer.check_may_become(role, from).await?;
@@ -44,6 +46,7 @@ impl Run for ReassignOwned {
                 }
                 changer.put_table(&old, new)?;
             }
+            notices.extend(schedule::disown(changer, role, Some(to)).await?);
             let databases = changer.all_databases().await?;
             changer
                 .change_roles(|roles| {
@@ -61,7 +64,7 @@ impl Run for ReassignOwned {
                 })
                 .await?;
         }
-        Ok((Self::NAME.into(), Vec::new()))
+        Ok((Self::NAME.into(), notices))
     }
 }
 
@@ -102,6 +105,7 @@ impl Run for DropOwned {
         }
         let notices = changer.drop_all(doomed, self.cascade).await?;
         for role in all {
+            schedule::disown(changer, role, None).await?;
             forget_grants(changer, role).await?;
         }
         Ok((Self::NAME.into(), notices))

@@ -337,6 +337,8 @@ async fn uses_of_role(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<V
             ));
         }
     }
+    let schedules = super::schedule::owned_by(changer, role).await?;
+    lines.extend(schedules.iter().map(|schedule| format!("owner of schedule {}", schedule.name)));
     lines.extend(uses_in_databases(changer, role).await?);
     Ok(lines)
 }

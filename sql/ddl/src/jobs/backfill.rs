@@ -360,7 +360,6 @@ fn not_null_of(job: &Job) -> Option<&str> {
 
 fn constraint_of(job: &Job, table: &TableDescriptor) -> Option<Constraint> {
     match job.task.as_ref()? {
-        Task::Index(_) | Task::Column(_) | Task::Transition(_) => None,
         Task::Check(named) => {
             let mut checks = table.checks.iter();
             checks
@@ -370,5 +369,6 @@ fn constraint_of(job: &Job, table: &TableDescriptor) -> Option<Constraint> {
         Task::ForeignKey(oid) => {
             table.foreign_keys.iter().position(|key| key.oid == *oid).map(Constraint::ForeignKey)
         }
+        _ => None,
     }
 }

@@ -2,5 +2,6 @@
 
 pub(crate) mod backfill;
 mod control;
+pub(crate) mod expire;
 mod transition;
 mod transition_plan;

@@ -171,6 +171,7 @@ impl Run for DropDatabase {
             });
             forgotten.await?;
         }
+        crate::access::schedule::drop_all_in(changer, database.id.0).await?;
         changer.cx.open.catalog.drop_database(&mut changer.cx.open.txn, &database)?;
         Ok((Self::NAME.into(), Vec::new()))
     }

@@ -22,7 +22,7 @@ use super::generated::{self, check_no_identity, check_spec};
 use super::index::{self, change_options};
 use super::{
     action_order, alter_constraint, column_type, index_marks, inherit, online, partition,
-    propagate, sequence, temporary, trigger,
+    propagate, sequence, temporary, trigger, ttl,
 };
 use crate::access::owner;
 use crate::changer::{Done, Run, SchemaChanger, Table};
@@ -437,6 +437,7 @@ pub(crate) async fn take_actions(
     alter: &AlterTable,
 ) -> SqlResult<Vec<Notice>> {
     let mut notices = Vec::new();
+    let alter = &ttl::expand(found, alter);
     // Multiple actions must apply atomically.
     changer.cx.open.alone &= alter.actions.len() == 1;
     let renamed = Box::pin(bodies::before_rename(changer, found, &alter.actions)).await?;
@@ -479,6 +480,7 @@ pub(crate) async fn take_actions(
     }) {
         zone::apply_index_options(changer, found.id).await?;
     }
+    Box::pin(ttl::apply(changer, found.id, Some(found))).await?;
     type_users::renew_rows(changer, found).await?;
     Box::pin(bodies::follow_rename(changer, renamed, found, &alter.actions)).await?;
     Ok(notices)
@@ -605,6 +607,7 @@ fn rename_column(
     if let Some(at) = table.position(id) {
         table.columns[at].name = to.to_owned();
     }
+    ttl::rename_column(&mut table, from, to)?;
     let key = table.family.partitioning.iter_mut().flat_map(|by| &mut by.key);
     let key = key.filter_map(|part| match &mut part.of {
         KeySource::Expression(text) => Some(text),

@@ -8,7 +8,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::generated::{self, check_spec};
 use super::inherit::{self, Inherited};
-use super::{column_type, constraint, foreign_key, like, partition};
+use super::{column_type, constraint, foreign_key, like, partition, ttl};
 use crate::changer::{Done, Run, SchemaChanger};
 use crate::columns::{MAX_COLUMNS, is_pseudo, of_column};
 use crate::errors::{taken, type_exists};
@@ -63,7 +63,8 @@ pub(crate) async fn create_table(
         }
         partition = Some((parent.id, bound));
     }
-    let Inherited { parents, columns, constraints, only, checks, notices } = inherited;
+    let Inherited { parents, mut columns, constraints, only, checks, notices } = inherited;
+    ttl::add_column(&table.options, &mut columns, partition.is_some())?;
     for column in &columns {
         let column = &changer.typed(column).await?;
         check_spec(&table, column)?;
@@ -104,6 +105,7 @@ pub(crate) async fn create_table(
     if let Some((parent, bound)) = partition {
         partition::enter_partition(changer, parent, id, bound).await?;
     }
+    Box::pin(ttl::apply(changer, id, None)).await?;
     Ok(("CREATE TABLE".into(), notices))
 }
 

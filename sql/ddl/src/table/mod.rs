@@ -22,3 +22,4 @@ mod sequence;
 mod split_at;
 pub(crate) mod temporary;
 pub(crate) mod trigger;
+pub(crate) mod ttl;

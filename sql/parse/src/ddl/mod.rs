@@ -27,6 +27,7 @@ mod persistence;
 mod range;
 mod role;
 mod routine;
+mod schedule;
 mod schema;
 mod sequence;
 mod split_at;
@@ -78,6 +79,7 @@ pub use routine::{
     AlterRoutine, AlterRoutineAction, CreateRoutine, DropRoutine, ParameterModeSpec, ParameterSpec,
     RoutineBody, RoutineKind, RoutineName, RoutineOptions, SettingClause, TypeSpec,
 };
+pub use schedule::{CreateSchedule, DropSchedule, PauseSchedule, ResumeSchedule};
 pub use schema::{AlterSchema, AlterSchemaAction, CreateSchema, DropSchema};
 pub use sequence::{
     AlterSequence, AlterSequenceAction, CreateSequence, DropSequence, OwnedBy, SequenceOption,
@@ -152,6 +154,10 @@ macro_rules! changes {
             PauseJob: "pause";
             ResumeJob: "resume";
             CancelJob: "cancel";
+            CreateSchedule: "create";
+            PauseSchedule: "pause";
+            ResumeSchedule: "resume";
+            DropSchedule: "drop";
         }
     };
 }

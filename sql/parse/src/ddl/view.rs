@@ -121,11 +121,15 @@ impl CreateTableAs {
         let if_not_exists = cursor.eat("if not exists");
         let Ok(name) = cursor.name() else { return Ok(None) };
         let Ok(columns) = columns(cursor) else { return Ok(None) };
-        options(cursor)?;
+        let mut parameters = options(cursor)?;
         let persistence = persistence.on_commit(cursor)?;
-        options(cursor)?;
+        parameters.extend(options(cursor)?);
         if !cursor.eat("as") {
             return Ok(None);
+        }
+        if parameters.iter().any(|(name, _)| name.starts_with("ttl_")) {
+            return Err(SqlError::unsupported("row-level TTL in CREATE TABLE AS")
+                .hint("Set it with ALTER TABLE afterwards."));
         }
         let (query, tail) = match cursor.eat("execute") {
             true => execute_with_tail(cursor)?,

@@ -1,4 +1,4 @@
-//! SHOW JOBS: active and finished schema change jobs.
+//! SHOW JOBS: active and finished jobs.
 
 use sql_exec::sink::ResultSink;
 use sql_parse::ShowJobs;
@@ -47,7 +47,7 @@ impl Run for ShowJobs {
             });
             sink.row(&[
                 number(job.id.into()),
-                Datum::text("SCHEMA CHANGE"),
+                Datum::text(job_type(&job)),
                 Datum::text(job.description.as_str()),
                 Datum::text(job.user.as_str()),
                 database.map_or(Datum::Null, Datum::text),
@@ -68,8 +68,17 @@ impl Run for ShowJobs {
     }
 }
 
+fn job_type(job: &Job) -> &'static str {
+    match &job.task {
+        Some(Task::Scheduled(run)) if run.ttl_table.is_some() => "ROW LEVEL TTL",
+        Some(Task::Scheduled(_)) => "SCHEDULED STATEMENT",
+        _ => "SCHEMA CHANGE",
+    }
+}
+
 fn doing(job: &Job) -> Option<&'static str> {
     (job.status() == Status::Running).then_some(match job.task {
+        Some(Task::Scheduled(_)) => "executing",
         _ if job.progress.is_through => "waiting for transactions that use the table",
         Some(Task::Index(_)) => "populating index",
         _ if job.writes() => "rewriting rows",

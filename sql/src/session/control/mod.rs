@@ -8,6 +8,7 @@ mod maintenance;
 mod notification;
 mod prepared;
 mod ranges;
+mod schedules;
 mod settings;
 mod transaction;
 mod zone;

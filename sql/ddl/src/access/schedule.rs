@@ -1,0 +1,208 @@
+//! CREATE, PAUSE, RESUME and DROP SCHEDULE, and the ownership of schedules.
+
+use sql_auth::redact;
+use sql_exec::sink::Notice;
+use sql_parse::{
+    Control, CreateSchedule, DropSchedule, PauseSchedule, ResumeSchedule, Script, Statement,
+};
+use sql_schema::schedules::{self, Schedule, TTL_PREFIX};
+use sql_statement::context::authority::denied;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::TxnOptions;
+
+use crate::changer::{Done, Run, SchemaChanger};
+use crate::errors::{notice, undefined_object};
+
+/// The limits keep the schedulers' periodic scan small.
+const MAX_SCHEDULES: usize = 1_000;
+const MAX_STATEMENT_BYTES: usize = 8 << 10;
+/// The settings that determine what a statement's text means.
+const SETTINGS: [&str; 4] = ["search_path", "TimeZone", "DateStyle", "IntervalStyle"];
+
+impl Run for CreateSchedule {
+    const NAME: &str = "CREATE SCHEDULE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        schedules::check_available(&changer.cx.open.txn)?;
+        changer.check_may_create_schemas().await?;
+        if self.name.starts_with(TTL_PREFIX) {
+            let text = format!("the prefix \"{TTL_PREFIX}\" is reserved for row-level TTL");
+            return Err(SqlError::new(SqlState::RESERVED_NAME, text));
+        }
+        let database = changer.cx.session.engine.database.0;
+        if schedules::get(&mut changer.cx.open.txn, database, &self.name).await?.is_some() {
+            let text = format!("schedule \"{}\" already exists", self.name);
+            return match self.if_not_exists {
+                true => Ok((Self::NAME.into(), vec![notice(format!("{text}, skipping"))])),
+                false => Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text)),
+            };
+        }
+        let next_run = Some(schedules::next_time(&self.cron, changer.cx.session.statement_time)?);
+        let checked = check_statement(changer, &self.statement).await;
+        checked.map_err(|error| SqlError { position: None, ..error })?;
+        if committed(changer, |known| known.ttl_table.is_none()).await?.len() >= MAX_SCHEDULES {
+            let text = format!("a cluster can have at most {MAX_SCHEDULES} schedules");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+        }
+        let setting = |name: &str| Some((name.to_owned(), changer.cx.session.settings.get(name)?));
+        let schedule = Schedule {
+            database,
+            name: self.name.clone(),
+            cron: self.cron.clone(),
+            statement: self.statement.clone(),
+            description: redact::statement(&self.statement).into_owned(),
+            owner: changer.cx.current_role.role,
+            settings: SETTINGS.into_iter().filter_map(setting).collect(),
+            next_run,
+            ..Schedule::default()
+        };
+        schedules::put(&mut changer.cx.open.txn, &schedule)?;
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}
+
+/// Reports the errors that would fail every run.
+async fn check_statement(changer: &mut SchemaChanger<'_>, text: &str) -> SqlResult<()> {
+    if text.len() > MAX_STATEMENT_BYTES {
+        let text = format!("a scheduled statement can have at most {MAX_STATEMENT_BYTES} bytes");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
+            .hint("Put the work into a procedure, and schedule a CALL."));
+    }
+    let mut script = Script::read(text, &changer.cx.memory())?;
+    let (Some(parsed), None) = (script.next().transpose()?, script.next()) else {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "a schedule needs one statement"));
+    };
+    match &parsed.statement {
+        Statement::Query(query) => {
+            let plan = changer.cx.plan(query, &parsed.text, &[]).await?;
+            if !plan.parameters.is_empty() {
+                let text = "a scheduled statement cannot have parameters";
+                return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, text));
+            }
+            changer.cx.check_needs(&plan).await.map(drop)
+        }
+        Statement::Unsupported(what) => Err(SqlError::unsupported(what)),
+        Statement::Copy(_)
+        | Statement::Execute { .. }
+        | Statement::DeclareCursor(_)
+        | Statement::Fetch { .. }
+        | Statement::Control(
+            Control::Begin(_)
+            | Control::Commit(_)
+            | Control::Rollback(_)
+            | Control::Set(_)
+            | Control::Prepare(_)
+            | Control::Listen(_),
+        ) => Err(SqlError::unsupported("scheduling a statement that needs a client session")),
+        _ => Ok(()),
+    }
+}
+
+impl Run for PauseSchedule {
+    const NAME: &str = "PAUSE SCHEDULE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let schedule = find_owned(changer, &self.0).await?;
+        schedules::put(&mut changer.cx.open.txn, &Schedule { next_run: None, ..schedule })?;
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}
+
+impl Run for ResumeSchedule {
+    const NAME: &str = "RESUME SCHEDULE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let mut schedule = find_owned(changer, &self.0).await?;
+        let next = schedules::next_time(&schedule.cron, changer.cx.session.statement_time)?;
+        schedule.next_run.get_or_insert(next);
+        schedules::put(&mut changer.cx.open.txn, &schedule)?;
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}
+
+impl Run for DropSchedule {
+    const NAME: &str = "DROP SCHEDULE";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let schedule = match find_owned(changer, &self.name).await {
+            Err(error) if self.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
+                let text = format!("{}, skipping", error.message);
+                return Ok((Self::NAME.into(), vec![notice(text)]));
+            }
+            found => found?,
+        };
+        if schedule.ttl_table.is_some() {
+            let text = format!("schedule \"{}\" belongs to a table's row-level TTL", self.name);
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text)
+                .hint("Use ALTER TABLE ... RESET (ttl)."));
+        }
+        schedules::delete(&mut changer.cx.open.txn, schedule.database, &schedule.name)?;
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}
+
+/// Reads a schedule that the current role may change.
+async fn find_owned(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<Schedule> {
+    let (txn, database) = (&mut changer.cx.open.txn, changer.cx.session.engine.database.0);
+    let unknown = || undefined_object(format!("schedule \"{name}\" does not exist"));
+    let mut schedule = schedules::get(txn, database, name).await?.ok_or_else(unknown)?;
+    schedules::resolve(txn, &mut schedule).await?;
+    if changer.cx.current_role.bound.as_ref().is_some_and(|role| !role.has_role(schedule.owner)) {
+        return Err(denied(format!("must be owner of schedule {name}")));
+    }
+    Ok(schedule)
+}
+
+/// Lists schedules outside the statement's transaction, which would conflict with every run.
+async fn committed(
+    changer: &mut SchemaChanger<'_>,
+    filter: impl Fn(&Schedule) -> bool,
+) -> SqlResult<Vec<Schedule>> {
+    let mut txn = changer.cx.session.engine.db.begin(TxnOptions::default());
+    Ok(schedules::all(&mut txn).await?.into_iter().filter(filter).collect())
+}
+
+/// Lists a role's schedules in all databases. TTL schedules follow their tables instead.
+pub(super) async fn owned_by(
+    changer: &mut SchemaChanger<'_>,
+    role: u32,
+) -> SqlResult<Vec<Schedule>> {
+    let is_owned = |schedule: &Schedule| schedule.owner == role && schedule.ttl_table.is_none();
+    let mut owned = Vec::new();
+    for listed in committed(changer, is_owned).await? {
+        let txn = &mut changer.cx.open.txn;
+        owned.extend(schedules::get(txn, listed.database, &listed.name).await?.filter(is_owned));
+    }
+    Ok(owned)
+}
+
+/// Gives a role's schedules in this database to `heir`, or drops them. A transferred schedule is
+/// paused, because its statement would otherwise gain the new owner's privileges unseen.
+pub(super) async fn disown(
+    changer: &mut SchemaChanger<'_>,
+    role: u32,
+    heir: Option<u32>,
+) -> SqlResult<Vec<Notice>> {
+    let (database, mut notices) = (changer.cx.session.engine.database.0, Vec::new());
+    for schedule in owned_by(changer, role).await? {
+        let txn = &mut changer.cx.open.txn;
+        match heir {
+            _ if schedule.database != database => {}
+            None => schedules::delete(txn, database, &schedule.name)?,
+            Some(owner) => {
+                let text = format!("schedule \"{}\" is paused for its new owner", schedule.name);
+                notices.push(notice(text).hint("Review its statement, then use RESUME SCHEDULE."));
+                schedules::put(txn, &Schedule { owner, next_run: None, ..schedule })?;
+            }
+        }
+    }
+    Ok(notices)
+}
+
+/// Drops the schedules of a database.
+pub(crate) async fn drop_all_in(changer: &mut SchemaChanger<'_>, database: u32) -> SqlResult<()> {
+    for schedule in committed(changer, |known| known.database == database).await? {
+        schedules::delete(&mut changer.cx.open.txn, database, &schedule.name)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,118 @@
+//! One batch of a row-level TTL job.
+//!
+//! A separate transaction finds the expired rows, so live rows are neither locked nor validated.
+//!
+//! - X1. A row is deleted only if it is still expired under its lock.
+
+use bytes::Bytes;
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::ttl::Ttl;
+use sql_exec::{OrSql, Row, row, store};
+use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, RowLock, WaitPolicy, node};
+use sql_schema::jobs::Progress;
+use sql_statement::context::{StatementContext, quoted};
+use sql_statement::sinks::Collected;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::Datum;
+use txn::Mutant;
+use txn::db::TxnOptions;
+
+use crate::changer::Table;
+use crate::table::ttl;
+
+/// Examines the rows after `progress` and deletes the expired ones, as DELETE would. Each of the
+/// preceding `failures` halves the batch.
+pub async fn expire_batch(
+    cx: &mut StatementContext<'_>,
+    id: TableId,
+    progress: &Progress,
+    failures: u32,
+) -> SqlResult<Progress> {
+    let finished = Progress { is_through: true, ..progress.clone() };
+    let Some(root) = cx.open.catalog.table_by_id(&mut cx.open.txn, id).await? else {
+        return Ok(finished);
+    };
+    let start = progress.next.clone().unwrap_or_default();
+    let (Some(settings), Some(table)) = (Ttl::of(&root), next_table(cx, id, &start).await?) else {
+        return Ok(finished);
+    };
+    let limit = settings.batch_size.unbounded_shr(failures).max(1);
+    let span = row::index_span(table.place(), table.primary_id());
+    let mut reader = cx.session.engine.db.begin(TxnOptions::default());
+    let found = reader.scan(start.max(span.start), span.end.clone(), limit).await.or_sql()?;
+    let next = found.get(limit - 1).map_or(span.end, |last| store::after(&last.key));
+    let rows: Vec<Row> =
+        found.iter().map(|row| row::decode_row(&table, &row.value)).collect::<SqlResult<_>>()?;
+    let is_expired = cx.bind_condition(&ttl::condition(&settings)?, &table).await?;
+    let mut expired = Collected::default();
+    cx.run(&Plan::of(filter(values(&table, rows), is_expired.clone())), &[], &mut expired).await?;
+    let deleted = delete(cx, &table, &expired.0, is_expired).await?;
+    Ok(Progress { next: Some(next), rows: progress.rows + deleted, ..Progress::default() })
+}
+
+/// Among a table and its descendants, returns the first that has keys at or after `start`.
+async fn next_table(
+    cx: &mut StatementContext<'_>,
+    root: TableId,
+    start: &Bytes,
+) -> SqlResult<Option<Table>> {
+    let (mut pending, mut remaining) = (vec![root], Vec::new());
+    while let Some(id) = pending.pop() {
+        let Some(table) = cx.open.catalog.table_by_id(&mut cx.open.txn, id).await? else {
+            continue;
+        };
+        pending.extend(table.family.children.iter().map(|child| child.table));
+        let end = row::index_span(table.place(), table.primary_id()).end;
+        if !table.is_partitioned() && !table.is_temporary() && end > *start {
+            remaining.push((end, table));
+        }
+    }
+    Ok(remaining.into_iter().min_by(|a, b| a.0.cmp(&b.0)).map(|(_, table)| table))
+}
+
+fn values(table: &Table, rows: Vec<Row>) -> Node {
+    let types: Vec<_> = table.columns.iter().map(|column| column.ty).collect();
+    let constants =
+        |row: Row| row.into_iter().zip(&types).map(|(value, ty)| Expr::Const(value, *ty)).collect();
+    Node::Values(node::Values { rows: rows.into_iter().map(constants).collect(), types })
+}
+
+fn filter(input: Node, predicate: Expr) -> Node {
+    Node::Filter(node::Filter { input: Box::new(input), predicate })
+}
+
+/// Deletes rows by primary key (X1), which SQL text cannot do for a hidden key. Locked rows are
+/// left to the next run.
+async fn delete(
+    cx: &mut StatementContext<'_>,
+    table: &Table,
+    rows: &[Row],
+    mut is_expired: Expr,
+) -> SqlResult<u64> {
+    let Some(primary) = table.primary().filter(|_| !rows.is_empty()) else { return Ok(0) };
+    let mut plan = cx.bind_text(&format!("DELETE FROM ONLY {}", quoted(table))).await?;
+    let Node::Delete(delete) = &mut plan.root else {
+        return Err(SqlError::internal("unexpected plan for a TTL batch"));
+    };
+    let point = |row: &Row| {
+        let key = primary.key.iter().filter_map(|(id, _)| table.position(*id));
+        let value = |at: usize| KeyValues::One(Expr::Const(row[at].clone(), table.columns[at].ty));
+        IndexSpan { prefix: key.map(value).collect(), bounds: Vec::new() }
+    };
+    let scan = node::Scan {
+        table: delete.table.clone(),
+        index: primary.id,
+        spans: rows.iter().map(point).collect(),
+        columns: table.columns.iter().map(|column| column.id).collect(),
+        filter: None,
+        lock: Some(RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE }),
+        looks: None,
+        limit: None,
+        reverse: false,
+    };
+    if cx.session.engine.env.mutation(Mutant::ExpirationNotRechecked) {
+        is_expired = Expr::Const(Datum::Bool(true), sql_values::types::SqlType::Bool);
+    }
+    *delete.input = filter(Node::Scan(scan), is_expired);
+    cx.run(&plan, &[], &mut Collected::default()).await
+}
