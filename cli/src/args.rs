@@ -1,5 +1,6 @@
 //! The command line.
 
+mod recover;
 mod security;
 
 use std::path::PathBuf;
@@ -9,6 +10,7 @@ use clap::{Args as ClapArgs, Parser, Subcommand};
 use node::real::process::Locality;
 use tracing::level_filters::LevelFilter;
 
+pub(crate) use self::recover::Recover;
 pub(crate) use self::security::{Cert, CertCommand, IssueArgs, OperatorArgs, Secret, SecurityArgs};
 
 /// A distributed SQL database that speaks PostgreSQL's protocol.
@@ -42,6 +44,7 @@ impl Args {
             | Command::Generate(_)
             | Command::MigrateStore(_)
             | Command::Node(_)
+            | Command::Recover(_)
             | Command::Workload(_)
             | Command::Sql(_) => LevelFilter::WARN,
         };
@@ -71,6 +74,8 @@ pub(crate) enum Command {
     Debug(Debug),
     /// Convert the stores of a stopped cluster from format 1.
     MigrateStore(MigrateStore),
+    /// Build a new cluster from the surviving stores, after a lost majority or a damaged log.
+    Recover(Recover),
     /// Write man pages or shell completions.
     #[command(subcommand)]
     Generate(Generate),

@@ -49,6 +49,7 @@ fn main() -> ExitCode {
         Command::StartSingleNode(start) => command::start::run_alone(&runtime, start),
         Command::Init(init) => command::init::run(&runtime, init),
         Command::Node(node) => command::node::run(&runtime, node),
+        Command::Recover(args) => command::recover::run(&runtime, args),
         Command::MigrateStore(args) => command::migrate_store::run(&runtime, &args),
         Command::Generate(generate) => command::generate::run(generate),
         Command::Workload(command) => workload::run(&runtime, command),

@@ -129,6 +129,20 @@ fn the_scan_drill_passes_and_finds_each_pushdown_mutant() {
     }
 }
 
+#[test]
+fn recovery_yields_a_prefix_and_its_checker_finds_mutants() {
+    let violations = |seed, mutant| {
+        let options = SeedOptions { seed, mutant, parts: Parts::Recovery, ..Default::default() };
+        run_seed(&options).report.verdict.violations().to_vec()
+    };
+    for seed in 1..=2 {
+        assert_eq!(violations(seed, None), Vec::<String>::new(), "seed {seed}");
+    }
+    for mutant in [Mutant::ClosedUnrecorded, Mutant::SalvageTrustsMinority] {
+        assert!((1..=3).any(|seed| !violations(seed, Some(mutant)).is_empty()), "{mutant:?}");
+    }
+}
+
 /// Mutants of different kinds that any seed finds. `sim --mutants` tests all in an optimised build.
 const QUICK: [Mutant; 5] = [
     Mutant::IntentsPassedOver,

@@ -50,6 +50,8 @@ pub enum DetectedBy {
     Sql,
     /// Key-value clients with commit wait, checked for strict serializability.
     Strict,
+    /// The scenario of recovery from a lost majority.
+    Recovery,
     /// No seeded workload. The mutant's documentation explains why.
     Nowhere,
 }
@@ -423,6 +425,24 @@ mutants! {
     ScheduledCommitUnmarked "scheduled-commit-unmarked" Sql 10;
     /// Row-level TTL deletes a row whose lifetime was just extended (breaks X1 of `jobs::expire`).
     ExpirationNotRechecked "expiration-not-rechecked" Sql 10;
+    /// A store does not record the closed timestamps of idle ranges (see `store::closed_record`).
+    ClosedUnrecorded "closed-unrecorded" Recovery 10;
+    /// Recovery prefers a replica that missed a split or merge (breaks S1 of `store::salvage`).
+    SalvageIgnoresGeneration "salvage-ignores-generation" Recovery 30;
+    /// Recovery omits committed but unapplied entries (breaks S4 of `store::salvage`).
+    SalvageSkipsLog "salvage-skips-log" Recovery 30;
+    /// Recovery takes a minority to have every commit (breaks S4 of `store::salvage`).
+    SalvageTrustsMinority "salvage-trusts-minority" Recovery 10;
+    /// Recovery passes a transaction of unknown outcome (breaks T2 of `txn::salvage`).
+    SalvageIgnoresOpenTxn "salvage-ignores-open-txn" Recovery 30;
+    /// Recovery drops the intents of a committed transaction (breaks T3 of `txn::salvage`).
+    SalvageDropsCommittedIntent "salvage-drops-committed-intent" Recovery 30;
+    /// Recovery aborts an implicitly committed transaction (breaks T3 of `txn::salvage`).
+    SalvageAbortsStaged "salvage-aborts-staged" Recovery 30;
+    /// Recovery keeps a range tombstone above its timestamp (breaks T3 of `txn::salvage`).
+    SalvageKeepsLateTombstone "salvage-keeps-late-tombstone" Recovery 30;
+    /// Recovery reads below a GC threshold (breaks T4 of `txn::salvage`).
+    SalvageBelowGcThreshold "salvage-below-gc-threshold" Recovery 50;
     /// A chunk is cached although it has newer writes (breaks C1 of `server::column_cache`).
     StaleChunkCached "stale-chunk-cached" Keys 10;
     /// A chunk serves a read below its validity (breaks C1 of `server::column_cache`).

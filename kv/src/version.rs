@@ -43,6 +43,7 @@ macro_rules! gates {
 gates! {
     Authentication = 2, "passwords and authentication rules";
     Statistics = 2, "stored table statistics";
+    ClosedRecord = 2, "durable closed timestamps";
     ScanPushdown = 2, "scan pushdown and the column cache";
     Schedules = 2, "schedules and row-level TTL";
     Ingestion = 2, "bulk ingestion and span removal";

@@ -39,7 +39,7 @@ pub mod session;
 pub mod catalog {
     pub use sql_catalog::descriptor;
     pub use sql_schema::store::roles_now;
-    pub use sql_schema::{decode_table, is_readable};
+    pub use sql_schema::{decode_table, is_readable, salvage};
 }
 
 pub use sql_auth as auth;

@@ -12,6 +12,7 @@
 //! - The leaseholder side: the [`server`] evaluates batches. The two sides communicate only through
 //!   [`api`].
 //! - Background tasks that load zone configurations ([`zone_config`]) and collect [`garbage`].
+//! - A consistent cut through the replicas that survive a lost majority: [`salvage`].
 //!
 //! An example conflict: A and B both write key k. A's `put` reaches the leaseholder first, latches
 //! k and writes an intent. B's `put` finds the intent, releases its latch and waits in the lock
@@ -44,6 +45,7 @@ pub mod server;
 pub mod zone_config;
 
 pub mod garbage;
+pub mod salvage;
 
 #[doc(hidden)]
 pub mod testing;

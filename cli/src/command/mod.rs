@@ -9,6 +9,7 @@ pub(crate) mod generate;
 pub(crate) mod init;
 pub(crate) mod migrate_store;
 pub(crate) mod node;
+pub(crate) mod recover;
 pub(crate) mod sql;
 pub(crate) mod start;
 mod table;

@@ -25,6 +25,7 @@ mod large;
 mod links;
 mod locks;
 mod migrate_store;
+mod recover;
 mod released_store;
 mod secure;
 mod shapes;

@@ -65,6 +65,9 @@ pub(crate) struct Sim {
     /// Run only each seed's drills: faults aimed at protocol steps, without the workloads.
     #[arg(long, conflicts_with_all = ["no_observer", "grow", "strict", "isolation", "histories"])]
     drills: bool,
+    /// Run only the scenario of recovery from a lost majority.
+    #[arg(long, conflicts_with_all = ["drills", "no_observer", "grow", "strict", "isolation", "histories"])]
+    recovery: bool,
     /// Run without the observer and the drills, so that a seed goes on after a broken rule and
     /// only the clients' histories are judged.
     #[arg(long)]
@@ -77,6 +80,7 @@ pub(crate) struct Sim {
 impl Sim {
     fn parts(&self) -> Parts {
         match (self.drills, self.no_observer) {
+            _ if self.recovery => Parts::Recovery,
             (true, _) => Parts::Drills,
             (_, true) => Parts::Unobserved,
             _ => Parts::All,
@@ -158,7 +162,7 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
     }
     let is_covered = report_paths(&paths.into_inner().expect("reporting does not panic"), sim);
     let mut summary = summary.into_inner().expect("reporting does not panic");
-    if sim.drills {
+    if sim.drills || sim.recovery {
         // The minimum size of a seed is about its workloads.
         summary.short.clear();
     }
@@ -180,7 +184,7 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
 
 /// Prints the path counters. Returns false if a batch has missed a path.
 fn report_paths(paths: &PathCounts, sim: &Sim) -> bool {
-    if sim.no_observer || sim.mutant.is_some() {
+    if sim.no_observer || sim.recovery || sim.mutant.is_some() {
         return true;
     }
     println!("{paths}");
@@ -201,7 +205,9 @@ fn hunt(sim: &Sim, mutants: &[Mutant]) -> bool {
                 loop {
                     let next = hunts.lock().expect("lock is not poisoned").next_seed();
                     let Some(options) = next else { return };
-                    let options = SeedOptions { parts: sim.parts(), ..options };
+                    let parts =
+                        if options.parts == Parts::All { sim.parts() } else { options.parts };
+                    let options = SeedOptions { parts, ..options };
                     let outcome = run_watched(&options);
                     let mut hunts = hunts.lock().expect("lock is not poisoned");
                     if let Some(found) = hunts.note(options.mutant, &outcome) {

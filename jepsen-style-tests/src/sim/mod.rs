@@ -43,6 +43,7 @@ mod mutant_bias;
 mod mutants;
 mod nemesis;
 mod night;
+mod recovery;
 mod replicas;
 mod restore;
 mod schema;

@@ -6,7 +6,7 @@ use std::fmt;
 use kv::mutant::{DetectedBy, Mutant};
 
 use crate::client::ClientInterface;
-use crate::sim::seed::{SeedOptions, SeedOutcome};
+use crate::sim::seed::{Parts, SeedOptions, SeedOutcome};
 
 /// Number of hardest-to-find mutants listed.
 const SLOWEST: usize = 5;
@@ -56,11 +56,15 @@ impl SearchQueue {
         let (mutant, seed) = self.left.pop_front()?;
         let through = match mutant.detected_by().0 {
             DetectedBy::Sql => ClientInterface::Sql,
-            DetectedBy::Keys | DetectedBy::Strict | DetectedBy::Nowhere => ClientInterface::Kv,
+            _ => ClientInterface::Kv,
         };
         let strict = mutant.detected_by().0 == DetectedBy::Strict;
+        let parts = match mutant.detected_by().0 {
+            DetectedBy::Recovery => Parts::Recovery,
+            _ => Parts::All,
+        };
         let (mutant, through) = (Some(mutant), Some(through));
-        Some(SeedOptions { seed, mutant, through, strict, ..SeedOptions::default() })
+        Some(SeedOptions { seed, mutant, through, strict, parts, ..SeedOptions::default() })
     }
 
     /// Records a seed's outcome. Any seed may find a mutant, so that schedule changes do not

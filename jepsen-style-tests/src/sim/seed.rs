@@ -35,7 +35,7 @@ use crate::sim::library::Library;
 use crate::sim::replicas::ReplicaCheck;
 use crate::sim::settings::{self, ALL, NODES};
 use crate::sim::wire_atomicity::Parcels;
-use crate::sim::{changer, drills, growth, mutant_bias, nemesis, night, schema, upgrade};
+use crate::sim::{changer, drills, growth, mutant_bias, nemesis, night, recovery, schema, upgrade};
 use crate::sql_client::SqlClient;
 use crate::worker::{DbClient, Loads, Pace, drain};
 
@@ -80,6 +80,8 @@ pub enum Parts {
     Drills,
     /// Only the drill for scan pushdown and the column cache.
     ScanDrill,
+    /// Only the scenario of recovery from a lost majority.
+    Recovery,
     /// Only the workloads, without the observer, to show a violation's effect on clients.
     Unobserved,
 }
@@ -287,7 +289,7 @@ async fn run_part(
     let observer = Observer::new(options.mutant, MAX_OFFSET);
     let attached = (options.parts != Parts::Unobserved).then(|| observer.clone());
     let only_scans = options.parts == Parts::ScanDrill;
-    let version = match only_scans {
+    let version = match only_scans || options.parts == Parts::Recovery {
         true => kv::version::ClusterVersion::NEWEST,
         false => settings::first_version(seed, is_drills),
     };
@@ -300,7 +302,11 @@ async fn run_part(
     cluster.shape_links(LinkProfile::default());
     let cluster = Rc::new(cluster);
     disks.extend(ALL.map(|node| Arc::downgrade(&cluster.disk(node))));
-    let result = if is_drills {
+    let result = if options.parts == Parts::Recovery {
+        let scenario = Box::pin(recovery::run(cluster.clone(), options.mutant));
+        let result = observer.guard(scenario).await.flatten();
+        result.map(|()| None).map_err(|violation| format!("{violation}; replay with --recovery"))
+    } else if is_drills {
         let drills = Box::pin(drills::run(cluster.clone(), observer.clone(), only_scans));
         let result = observer.guard(drills).await.flatten();
         result.map(|()| None).map_err(|violation| format!("{violation}; replay with --drills"))

@@ -31,7 +31,7 @@ pub const DATA_PREFIX: u8 = 0x03;
 /// The end of all keys.
 pub const KEYSPACE_END: &[u8] = &[0xff];
 /// Ids below it are never allocated.
-const FIRST_ALLOCATED_ID: u64 = 100;
+pub(crate) const FIRST_ALLOCATED_ID: u64 = 100;
 const IDENT: &[u8] = b"ident";
 /// Version of all key and value encodings, from the engine to SQL
 /// (`docs/internals/storage-format.md`). Stored as the first byte of the identity, where every

@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::clock::{Clock, Timestamp};
-use crate::engine::{Engine, EngineBatch, EngineError};
+use crate::engine::{Engine, EngineBatch, EngineError, EngineSnapshot};
 use crate::keys;
 use crate::range::bootstrap::META_RANGE;
 use crate::range::nodes::MembershipStatus;
@@ -58,14 +58,8 @@ impl ClockBound {
         clock: &Clock,
         config: &StoreConfig,
     ) -> Result<Self, EngineError> {
-        let bound = match engine.snapshot().get(&keys::store_key(KEY))?.as_deref() {
-            None => Some(0),
-            Some([VERSION, raw @ ..]) => raw.try_into().ok().map(u64::from_be_bytes),
-            Some(_) => None,
-        };
-        let bound = bound.ok_or_else(|| EngineError::Corrupt("undecodable clock bound".into()))?;
         let lead = config.support_duration + config.sync_interval + SYNC_ALLOWANCE;
-        Ok(ClockBound { clock: clock.clone(), lead, bound: Timestamp::from_raw(bound) })
+        Ok(ClockBound { clock: clock.clone(), lead, bound: read(&*engine.snapshot())? })
     }
 
     /// Makes leases and reads respect the stored bound (B2). The store's ranges must be open.
@@ -109,8 +103,7 @@ impl ClockBound {
         }
         self.bound = next;
         let mut batch = EngineBatch::default();
-        let value = [&[VERSION][..], &next.raw().to_be_bytes()].concat();
-        batch.put(keys::store_key(KEY), Bytes::from(value));
+        write(&mut batch, next);
         engine.apply(batch)
     }
 
@@ -119,6 +112,22 @@ impl ClockBound {
         // A lease serves no timestamp in its last maximum offset.
         shared.supports().set_limit(self.bound.saturating_add(self.clock.max_offset()));
     }
+}
+
+/// Returns the stored bound, or zero.
+pub(super) fn read(view: &dyn EngineSnapshot) -> Result<Timestamp, EngineError> {
+    let bound = match view.get(&keys::store_key(KEY))?.as_deref() {
+        None => Some(0),
+        Some([VERSION, raw @ ..]) => raw.try_into().ok().map(u64::from_be_bytes),
+        Some(_) => None,
+    };
+    let bound = bound.ok_or_else(|| EngineError::Corrupt("undecodable clock bound".into()))?;
+    Ok(Timestamp::from_raw(bound))
+}
+
+pub(super) fn write(batch: &mut EngineBatch, bound: Timestamp) {
+    let value = [&[VERSION][..], &bound.raw().to_be_bytes()].concat();
+    batch.put(keys::store_key(KEY), Bytes::from(value));
 }
 
 /// Explains why the node is not ready, if it is waiting for its clock.

@@ -28,6 +28,7 @@
 //! - [`merges`] combines adjacent ranges, leaving merge tombstones ([`merge_tombstone`]).
 //! - [`removal`] destroys removed replicas, and [`reclaim`] frees disk space.
 //! - Old log files are deleted by [`purge`]; a damaged log is restarted by [`log_reset`].
+//! - After a lost majority, [`salvage`] reads the surviving stores and their [`closed_record`].
 //! - Peers refuse an outdated copy of a store by its [`stamps`].
 //! - The store records the cluster [`versions`] that a binary must support to open it.
 //! - A nearly full disk rejects row writes ([`disk_reserve`]).
@@ -46,6 +47,7 @@ mod append_batching;
 pub(crate) mod apply;
 mod backpressure;
 mod clock_bound;
+mod closed_record;
 mod closed_ts;
 mod consistency;
 pub(crate) mod core;
@@ -66,6 +68,7 @@ pub(crate) mod proposal;
 mod purge;
 mod reclaim;
 mod removal;
+pub mod salvage;
 mod scanner;
 #[cfg(test)]
 mod scripts;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::engine::Engine;
 use crate::env::Env;
 use crate::store::clock_bound::ClockBound;
+use crate::store::closed_record::ClosedRecorder;
 use crate::store::shared::{Shared, SharedRef, Unsynced};
 use crate::store::stamps::sync_with_stamp;
 
@@ -17,10 +18,12 @@ pub(crate) async fn sync_loop(
     interval: Duration,
     mut clock_bound: ClockBound,
 ) {
+    let mut closed = ClosedRecorder::default();
     while shared.failure.get().is_none() {
         // Sync early on request.
         env.clock.timeout(interval, shared.sync_due.notified()).await;
-        if let Err(error) = clock_bound.advance(&*engine, &shared) {
+        let advanced = clock_bound.advance(&*engine, &shared);
+        if let Err(error) = advanced.and_then(|()| closed.advance(&env, &*engine, &shared)) {
             shared.fail((&error).into());
             return;
         }

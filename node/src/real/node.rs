@@ -85,7 +85,8 @@ pub enum StartError {
     /// The log is damaged, or does not fit the engine.
     #[error(
         "raft log is damaged: {0}. If other nodes hold this node's data, start it with an empty \
-         store. Otherwise run \"meridian debug reset-log --store {store}\"", store = .1.display()
+         store. Otherwise run \"meridian recover {store} --to NEW\" for a consistent copy, or \
+         \"meridian debug reset-log --store {store}\" to repair it in place", store = .1.display()
     )]
     DamagedLog(String, PathBuf),
     /// The store is an old copy or a clone.

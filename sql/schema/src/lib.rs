@@ -47,6 +47,7 @@ mod descriptor_cache;
 mod ids;
 pub mod level;
 pub mod links;
+pub mod salvage;
 pub mod sequence;
 pub mod statistics;
 

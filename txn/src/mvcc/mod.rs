@@ -37,6 +37,7 @@ pub use intent::Intent;
 pub use layout::Order;
 pub(crate) use layout::{erased_at, newest, newest_ts_of_span, put as put_version_over};
 pub use range_tombstone::RangeTombstone;
+pub(crate) use range_tombstone::entries as range_tombstones;
 pub use read::{Outcome, Reader, Uncertainty};
 pub use version::{Times, Version};
 pub use write::{Refreshed, put_version, refresh, resolve};

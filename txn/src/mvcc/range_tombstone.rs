@@ -55,7 +55,7 @@ fn times(entry: &SpanEntry) -> Result<Times, EngineError> {
 }
 
 /// Returns the range tombstones that overlap a half-open span.
-pub(super) fn entries<'s>(
+pub(crate) fn entries<'s>(
     snapshot: &'s RangeSnapshot,
     start: &'s [u8],
     end: &[u8],

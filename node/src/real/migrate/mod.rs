@@ -6,11 +6,10 @@
 //! (`source`, `committed`) and writes it as the initial state of a new cluster (`target`).
 //!
 //! Opening an engine or a log modifies its files, so all work happens on copies in a staging
-//! directory (`staging`). One rename publishes the result.
+//! directory (`real::staging`). One rename publishes the result.
 
 mod committed;
 mod source;
-mod staging;
 mod target;
 
 use std::io;
@@ -21,9 +20,9 @@ use kv::log::LogError;
 use sql::error::SqlError;
 
 use crate::real::setup::SetupError;
+use crate::real::staging::{Staging, find_stores};
 use committed::CommittedState;
 use source::OldStore;
-use staging::Staging;
 
 /// Why a migration failed. The old stores are unchanged, and no new store exists.
 #[derive(Debug, thiserror::Error)]
@@ -91,9 +90,10 @@ pub struct Report {
 pub async fn migrate(old: &[PathBuf], new: &Path) -> Result<Report> {
     let mut paths = Vec::new();
     for path in old {
-        paths.extend(source::find_stores(path).map_err(|error| error.within(path))?);
+        paths.extend(find_stores(path).map_err(|error| MigrateError::Io(error).within(path))?);
     }
-    let staging = Staging::create(new, old).map_err(|error| error.within(new))?;
+    let staging = Staging::create(new, old, "migration")
+        .map_err(|error| MigrateError::Io(error).within(new))?;
     let mut stores = Vec::new();
     for (index, path) in paths.iter().enumerate() {
         let store = OldStore::open(path, &staging.scratch(&format!("old{index}")));
@@ -117,6 +117,6 @@ pub async fn migrate(old: &[PathBuf], new: &Path) -> Result<Report> {
     }
     let output = staging.output();
     target::write_stores(&engine, cluster_id, membership, |node| place(&output, node)).await?;
-    staging.publish().map_err(|error| error.within(new))?;
+    staging.publish().map_err(|error| MigrateError::Io(error).within(new))?;
     Ok(report)
 }

@@ -1,6 +1,6 @@
 //! Opens copies of format 1 stores and replays their Raft logs.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,27 +12,13 @@ use kv::log::{INITIAL_INDEX, INITIAL_TERM, LogError, RaftLog};
 use kv::range::bootstrap::{IdentError, read_ident};
 use kv::range::state::RangeState;
 
-use super::staging::copy_tree;
 use super::{Report, Result, refuse};
 use crate::real::os_rng;
 use crate::real::setup::{Membership, StoreFile, StoreState};
+use crate::real::staging::{IDENTITY_FILE, copy_tree, lock_store};
 
-const IDENTITY_FILE: &str = "meridian.store";
 /// Bytes of log entries applied in one batch.
 const REPLAY_BYTES: u64 = 4 << 20;
-
-/// Returns `path` if it is a store, and otherwise the stores directly inside it.
-pub(super) fn find_stores(path: &Path) -> Result<Vec<PathBuf>> {
-    if path.join(IDENTITY_FILE).exists() {
-        return Ok(vec![path.to_owned()]);
-    }
-    let mut stores = Vec::new();
-    for entry in fs::read_dir(path)? {
-        stores.extend(Some(entry?.path()).filter(|path| path.join(IDENTITY_FILE).exists()));
-    }
-    stores.sort();
-    if stores.is_empty() { refuse("the directory holds no store") } else { Ok(stores) }
-}
 
 /// A working copy of one node's store.
 pub(super) struct OldStore {
@@ -51,12 +37,7 @@ impl OldStore {
         if let Some(part) = ["data", "log"].into_iter().find(|part| !path.join(part).is_dir()) {
             return refuse(format!("the store has no {part} directory"));
         }
-        let lock = File::open(path.join("data/lock"))?;
-        match lock.try_lock_shared() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return refuse("the store is in use: stop its node"),
-            Err(TryLockError::Error(error)) => return Err(error.into()),
-        }
+        let lock = lock_store(path)?;
         for part in ["data", "log", IDENTITY_FILE] {
             copy_tree(&path.join(part), &copy.join(part))?;
         }

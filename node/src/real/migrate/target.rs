@@ -20,10 +20,10 @@ use sql::row;
 use txn::mvcc::Version;
 
 use super::committed::CommittedState;
-use super::staging::copy_tree;
 use super::{MigrateError, Report, Result};
 use crate::real::os_rng;
 use crate::real::setup::{Membership, StoreFile};
+use crate::real::staging::copy_tree;
 
 const DESCRIPTORS: u8 = b'd';
 /// Descriptors, names and the ID counter. The other catalog keys hold schema locks and leases.

@@ -1,14 +1,45 @@
-//! The migration's working directory, a hidden sibling of its destination.
+//! File handling for the commands that build new stores from copies of stopped ones.
 
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use super::{Result, refuse};
+pub(super) const IDENTITY_FILE: &str = "meridian.store";
 
-/// Removed on drop. If the process is killed, the next migration to the same place clears it.
+fn refuse<T>(reason: impl Into<String>) -> io::Result<T> {
+    Err(io::Error::other(reason.into()))
+}
+
+/// Returns `path` if it is a store, and otherwise the stores directly inside it.
+pub(super) fn find_stores(path: &Path) -> io::Result<Vec<PathBuf>> {
+    if path.join(IDENTITY_FILE).exists() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let mut stores = Vec::new();
+    for entry in fs::read_dir(path)? {
+        stores.extend(Some(entry?.path()).filter(|path| path.join(IDENTITY_FILE).exists()));
+    }
+    stores.sort();
+    if stores.is_empty() { refuse("the directory holds no store") } else { Ok(stores) }
+}
+
+/// Takes fjall's lock on a store, which keeps its node from starting.
+pub(super) fn lock_store(path: &Path) -> io::Result<File> {
+    if !path.join("data").is_dir() {
+        return refuse("the store has no data directory");
+    }
+    let lock = File::open(path.join("data/lock"))?;
+    match lock.try_lock_shared() {
+        Ok(()) => Ok(lock),
+        Err(TryLockError::WouldBlock) => refuse("the store is in use: stop its node"),
+        Err(TryLockError::Error(error)) => Err(error),
+    }
+}
+
+/// A hidden working directory beside the destination, removed on drop. If the process is killed,
+/// the next run with the same destination clears it.
 pub(super) struct Staging {
     directory: PathBuf,
     destination: PathBuf,
@@ -17,7 +48,7 @@ pub(super) struct Staging {
 
 impl Staging {
     /// Checks that `new` is absent or empty and lies outside all of `old`.
-    pub(super) fn create(new: &Path, old: &[PathBuf]) -> Result<Staging> {
+    pub(super) fn create(new: &Path, old: &[PathBuf], task: &str) -> io::Result<Staging> {
         let new = new.canonicalize().or_else(|_| std::path::absolute(new))?;
         let parent = new.parent().and_then(|parent| parent.canonicalize().ok());
         let (Some(parent), Some(name)) = (parent, new.file_name()) else {
@@ -39,15 +70,18 @@ impl Staging {
         }
         let mut hidden = OsString::from(".");
         hidden.push(name);
-        hidden.push(".meridian-migration");
+        hidden.push(format!(".meridian-{task}"));
         let directory = parent.join(hidden);
         DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
         if directory.is_symlink() {
             return refuse(format!("{} is a symbolic link", directory.display()));
         }
+        if old.iter().any(|old| old.canonicalize().is_ok_and(|old| old.starts_with(&directory))) {
+            return refuse(format!("move the given stores out of {}", directory.display()));
+        }
         let lock = File::open(&directory)?;
         if lock.try_lock().is_err() {
-            return refuse("another migration is writing to this destination");
+            return refuse(format!("another {task} is writing to this destination"));
         }
         for leftover in fs::read_dir(&directory)? {
             fs::remove_dir_all(leftover?.path())?;
@@ -68,10 +102,10 @@ impl Staging {
     }
 
     /// Makes the output durable and renames it to the destination.
-    pub(super) fn publish(&self) -> Result<()> {
+    pub(super) fn publish(&self) -> io::Result<()> {
         sync_tree(&self.output())?;
         fs::rename(self.output(), &self.destination)?;
-        Ok(File::open(self.destination.join(".."))?.sync_all()?)
+        File::open(self.destination.join(".."))?.sync_all()
     }
 }
 

@@ -1,0 +1,119 @@
+//! Loads the usable replicas of a surviving store.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::clock::Timestamp;
+use crate::engine::{Engine, EngineError, EngineSnapshot};
+use crate::ids::{NodeId, RangeId};
+use crate::lineage::Lineage;
+use crate::log::{LogError, RaftLog};
+use crate::range::bootstrap::{StoreIdent, read_ident};
+use crate::range::size::SizeScan;
+use crate::range::state::RangeState;
+use crate::store::clock_bound;
+use crate::store::closed_record::ClosedRecord;
+use crate::store::log_reset::LogReset;
+use crate::store::open::OpenError;
+use crate::store::removal::is_removed;
+
+/// A working copy of a stopped store.
+pub struct Survivor {
+    /// The store's identity.
+    pub ident: StoreIdent,
+    /// The Raft log, or why it is not used.
+    pub log: Result<Arc<dyn RaftLog>, LogError>,
+    /// The node ran on after this copy was taken, so the copy does not count towards a quorum.
+    pub is_outdated: bool,
+    /// A few seconds after the store last worked with its peers; zero if unknown.
+    pub clock_bound: Timestamp,
+    pub(super) engine: Arc<dyn Engine>,
+    pub(super) replicas: BTreeMap<RangeId, RangeState>,
+    /// The replicas that hold every committed command.
+    pub(super) complete: BTreeSet<RangeId>,
+    recorded: ClosedRecord,
+    lineage: Lineage,
+}
+
+impl Survivor {
+    /// Completes interrupted snapshot installations and checks the log. A damaged log is ignored.
+    pub fn open(
+        engine: Arc<dyn Engine>,
+        log: Result<Arc<dyn RaftLog>, LogError>,
+    ) -> Result<Survivor, OpenError> {
+        let ident = read_ident(&*engine)?.ok_or(OpenError::Empty)?;
+        let check = LogReset::load(&*engine)?;
+        let log = match log.and_then(|log| check.verify(&*log).map(|()| log)) {
+            Err(error @ LogError::Full(_)) => return Err(error.into()),
+            log => log,
+        };
+        let (view, mut replicas) = (engine.snapshot(), BTreeMap::new());
+        for state in RangeState::load_all(&*view)? {
+            let range = state.descriptor.id();
+            // A removed replica may be partly deleted (R2 of `store::removal`).
+            let is_whole = match &log {
+                Ok(log) => {
+                    let floor = log.state(range)?.map_or(0, |group| group.replica_floor);
+                    !is_removed(&state.descriptor, ident.store(), floor)
+                }
+                Err(_) => {
+                    state.descriptor.replica_on(ident.store()).is_some()
+                        && has_recorded_size(&view, &state)?
+                }
+            };
+            if is_whole {
+                replicas.insert(range, state);
+            }
+        }
+        Ok(Survivor {
+            ident,
+            log,
+            is_outdated: false,
+            clock_bound: clock_bound::read(&*view)?,
+            replicas,
+            complete: BTreeSet::new(),
+            recorded: ClosedRecord::load(&*view)?,
+            lineage: Lineage::load(&*view)?,
+            engine,
+        })
+    }
+
+    /// The store's node.
+    pub fn node(&self) -> NodeId {
+        NodeId(self.ident.node_id)
+    }
+
+    /// The number of usable replicas.
+    pub fn replica_count(&self) -> usize {
+        self.replicas.len()
+    }
+
+    pub(super) fn closed(&self, state: &RangeState) -> Timestamp {
+        self.recorded.get(state.descriptor.id()).max(Timestamp::from_raw(state.applied.closed_ts))
+    }
+}
+
+/// Detects a partly deleted replica without the log, which has the record of its removal.
+fn has_recorded_size(
+    view: &Arc<dyn EngineSnapshot>,
+    state: &RangeState,
+) -> Result<bool, EngineError> {
+    if state.descriptor.replicas.len() == 1 || !state.applied.is_counted {
+        return Ok(true);
+    }
+    let mut scan = SizeScan::new(view.clone(), &state.descriptor, u64::MAX);
+    while scan.slice(usize::MAX)? {}
+    Ok(scan.size() == state.applied.size)
+}
+
+/// Marks the stores that another survivor has seen in a later state.
+pub(super) fn mark_outdated(stores: &mut [Survivor]) {
+    let seen: Vec<_> = stores.iter().map(|store| (store.node(), store.lineage.seen())).collect();
+    for (witness, stamps) in seen {
+        for (node, stamp) in stamps {
+            for store in stores.iter_mut().filter(|store| store.node() == node) {
+                store.is_outdated |= store.lineage.verify(witness, &stamp).is_err();
+            }
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! `meridian recover`: builds a single-node cluster from the stores that survived a disaster.
+//!
+//! `kv::store::salvage` finds the newest replica of each key, and `txn::salvage` cuts them at one
+//! timestamp. This module handles the directories. It works on copies and publishes the result by
+//! one rename, so an interruption changes neither the survivors nor the destination.
+
+mod plan;
+mod source;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use kv::engine::EngineError;
+use kv::engine::fjall::FjallEngine;
+use kv::ids::NodeId;
+use kv::log::LogError;
+use kv::log::raft_engine::RaftEngineLog;
+use kv::mutant::Mutant;
+use kv::range::bootstrap::{SYSTEM_PREFIX, StoreIdent};
+use kv::store::OpenError;
+use kv::store::salvage::{NewStore, Survey};
+use sql::catalog::salvage::{SalvagedCatalog, is_needed};
+pub use txn::salvage::Mode;
+use txn::salvage::{Copied, Cut};
+
+use crate::real::os_rng;
+use crate::real::setup::{Membership, SetupError, StoreFile};
+use crate::real::staging::Staging;
+use plan::Plan;
+use source::Sources;
+
+/// The file in the new store that keeps the plan.
+const PLAN_FILE: &str = "recovery.txt";
+const NEW_NODE: NodeId = NodeId(1);
+
+/// The operator's choices.
+#[derive(Clone, Debug)]
+pub struct RecoverOptions {
+    /// The surviving stores, or directories that hold them.
+    pub stores: Vec<PathBuf>,
+    /// The store to create.
+    pub destination: PathBuf,
+    /// Whether to stop after the plan.
+    pub dry_run: bool,
+    /// How the timestamp is chosen.
+    pub mode: Mode,
+    /// Whether table data without a surviving replica may be left out.
+    pub allow_missing_data: bool,
+    /// The number of values that each sequence skips if commits may be lost.
+    pub sequence_gap: u64,
+}
+
+/// The new store.
+#[derive(Clone, Copy, Debug)]
+pub struct Recovered {
+    /// The ID of its cluster.
+    pub cluster_id: u64,
+    /// Whether it requires TLS.
+    pub is_secure: bool,
+    /// What it holds.
+    pub copied: Copied,
+}
+
+/// Why a recovery failed. The survivors are unchanged, and no new store exists.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoverError {
+    /// The given stores do not allow the requested recovery.
+    #[error("{0}")]
+    Refused(String),
+    /// A failure that concerns one directory.
+    #[error("{}: {}", .0.display(), .1)]
+    In(PathBuf, Box<RecoverError>),
+    /// A store's replicas cannot be read.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// An engine failed.
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// The new Raft log failed.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// A store's identity file is unusable.
+    #[error(transparent)]
+    Setup(#[from] SetupError),
+    /// A file operation failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+type Result<T> = std::result::Result<T, RecoverError>;
+
+fn refuse<T>(reason: impl Into<String>) -> Result<T> {
+    Err(RecoverError::Refused(reason.into()))
+}
+
+fn within<E: Into<RecoverError>>(directory: &Path) -> impl FnOnce(E) -> RecoverError {
+    move |error| RecoverError::In(directory.to_owned(), Box::new(error.into()))
+}
+
+/// Passes the plan to `show` and carries it out. Returns `None` after a dry run.
+pub async fn recover(
+    options: &RecoverOptions,
+    show: impl FnOnce(&str) -> io::Result<()>,
+) -> Result<Option<Recovered>> {
+    let RecoverOptions { stores, destination, .. } = options;
+    let paths = source::find_all(stores)?;
+    let staging = Staging::create(destination, &paths, "recovery").map_err(within(destination))?;
+    let mut sources = Sources::open(&paths, &staging)?;
+    let no_mutation = |_: Mutant| false;
+    let survey = Survey::take(&mut sources.survivors, &no_mutation)?;
+    let cut = Cut::choose(&survey, options.mode, is_needed, &no_mutation)?;
+    let catalog = read_catalog(&cut, options.sequence_gap)?;
+    let plan = Plan { options, sources: &sources, survey: &survey, cut: &cut, catalog: &catalog };
+    let text = plan.to_string();
+    show(&text)?;
+    plan.check()?;
+    if options.dry_run {
+        return Ok(None);
+    }
+    let recovered = write_store(&staging.output(), &plan).await?;
+    fs::write(staging.output().join(PLAN_FILE), text)?;
+    staging.publish().map_err(within(destination))?;
+    Ok(Some(recovered))
+}
+
+fn read_catalog(cut: &Cut<'_>, sequence_gap: u64) -> Result<SalvagedCatalog> {
+    let (mut catalog, mut failure) = (SalvagedCatalog::default(), None);
+    cut.scan(&sql::row::prefix_span(&[SYSTEM_PREFIX]), |key, value, later| {
+        if let Err(error) = catalog.add(key, value.as_ref(), &later, sequence_gap) {
+            failure = Some(format!("catalog key {}: {}", key.escape_ascii(), error.message));
+        }
+    })?;
+    if cut.oldest.is_none() {
+        // The survivors have seen every allocation.
+        catalog.counters.clear();
+    }
+    failure.map_or(Ok(catalog), refuse)
+}
+
+async fn write_store(directory: &Path, plan: &Plan<'_>) -> Result<Recovered> {
+    let (rng, sources) = (os_rng()?, plan.sources);
+    let (cluster_id, version) = (rng.next_u64().max(1), sources.version());
+    let engine = FjallEngine::open(directory.join("data"))?;
+    let ident = StoreIdent::first(cluster_id, NEW_NODE).at_version(version);
+    let mut store = NewStore::new(&engine, ident, plan.survey);
+    let copied = plan.cut.write(&mut store, &plan.catalog.counters)?;
+    store.finish(copied.newest, sources.clock_bound()).await?;
+    RaftEngineLog::open(directory.join("log"))?;
+
+    let mut file = StoreFile::open(directory, &*rng)?;
+    let is_secure = sources.directories.iter().any(|source| source.is_secure);
+    if is_secure {
+        file.set_secure()?;
+        sources.copy_certificates(directory)?;
+    }
+    // The node replaces this address with its own when it starts.
+    let members = BTreeMap::from([(sources.directories[0].address, file.store_id())]);
+    file.join(NEW_NODE, Membership { version, ..Membership::number(cluster_id, members) })?;
+    file.founded()?;
+    Ok(Recovered { cluster_id, is_secure, copied })
+}

@@ -1,0 +1,158 @@
+//! Describes a recovery to the operator, and refuses one that would lose data silently.
+
+use std::fmt;
+use std::ops::Range;
+
+use bytes::Bytes;
+use kv::clock::Timestamp;
+use kv::range::bootstrap::DATA_PREFIX;
+use kv::store::salvage::Survey;
+use kv::version::Gate;
+use sql::catalog::salvage::{SalvagedCatalog, is_needed};
+use txn::salvage::{Cut, Mode};
+
+use super::source::Sources;
+use super::{RecoverOptions, Result, refuse};
+
+const BEST_EFFORT: &str = "pass --best-effort to keep all surviving data without consistency";
+
+pub(super) struct Plan<'a> {
+    pub(super) options: &'a RecoverOptions,
+    pub(super) sources: &'a Sources,
+    pub(super) survey: &'a Survey,
+    pub(super) cut: &'a Cut<'a>,
+    pub(super) catalog: &'a SalvagedCatalog,
+}
+
+impl Plan<'_> {
+    /// Fails if the plan cannot be carried out with the given options.
+    pub(super) fn check(&self) -> Result<()> {
+        if self.missing().any(|span| span.start.first() < Some(&DATA_PREFIX)) {
+            return refuse(
+                "the catalog has no surviving replica: give more stores, or restore a backup",
+            );
+        }
+        if self.missing().next().is_some() && !self.options.allow_missing_data {
+            return refuse(
+                "some data has no surviving replica: give more stores, restore a backup, or pass \
+                 --allow-missing-data to recover the rest",
+            );
+        }
+        if self.cut.timestamp == Timestamp::ZERO {
+            return refuse(format!(
+                "the stores have recorded no consistent time: give more stores, or {BEST_EFFORT}"
+            ));
+        }
+        match self.cut.collected() {
+            None => Ok(()),
+            Some(piece) => refuse(format!(
+                "{} has discarded its history before {}, which the recovery time needs: give more \
+                 stores, restore a backup, or {BEST_EFFORT}",
+                piece.range,
+                time(piece.gc_threshold)
+            )),
+        }
+    }
+
+    fn missing(&self) -> impl Iterator<Item = &Range<Bytes>> {
+        self.survey.missing.iter().filter(|span| is_needed(span))
+    }
+
+    fn describe(&self, span: &Range<Bytes>) -> String {
+        match self.catalog.tables_in(span) {
+            _ if span.start.first() < Some(&DATA_PREFIX) => "the catalog".to_owned(),
+            tables if tables.is_empty() => "no current table".to_owned(),
+            tables => tables.join(", "),
+        }
+    }
+
+    fn write_sources(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Sources { survivors, directories } = self.sources;
+        writeln!(f, "Recovery plan for cluster {:016x}", survivors[0].ident.cluster_id)?;
+        for (store, directory) in survivors.iter().zip(directories) {
+            let (node, path) = (store.node(), directory.path.display());
+            write!(f, "Store {path}: node {node}, {} replicas", store.replica_count())?;
+            if store.is_outdated {
+                write!(f, "; an outdated copy")?;
+            }
+            match &store.log {
+                Ok(_) => writeln!(f)?,
+                Err(why) => writeln!(f, "; its log is ignored ({why})")?,
+            }
+        }
+        let Survey { pieces, replayed_entries, .. } = self.survey;
+        let complete = pieces.iter().filter(|piece| piece.is_complete()).count();
+        let (partial, missing) = (pieces.len() - complete, self.missing().count());
+        writeln!(f, "Spans: {complete} with a quorum, {partial} without, {missing} missing")?;
+        writeln!(f, "Log entries replayed: {replayed_entries}")?;
+        for span in self.missing() {
+            let (start, end) = (span.start.escape_ascii(), span.end.escape_ascii());
+            writeln!(f, "MISSING: keys [{start}, {end}) of {}", self.describe(span))?;
+        }
+        Ok(())
+    }
+
+    fn write_loss(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (cut, mode) = (self.cut, self.options.mode);
+        let open = cut.open_transaction.as_ref();
+        let Some(safe) = open.map(|(ts, _)| *ts).or(cut.oldest.map(|piece| piece.closed)) else {
+            let outside = self.missing().next().map_or("", |_| " outside the missing spans");
+            return writeln!(f, "No acknowledged commit is lost{outside}.");
+        };
+        if let Some(piece) = cut.oldest {
+            let (range, node) = (piece.range, piece.node);
+            writeln!(
+                f,
+                "Oldest replica: {range} on {node}, complete through {}",
+                time(piece.closed)
+            )?;
+        }
+        if let Some((ts, key)) = open {
+            let table = self.describe(&(key.clone()..kv::keys::successor(key)));
+            write!(f, "Open transaction: wrote to {table} at {}, outcome unknown", time(*ts))?;
+            match mode {
+                Mode::Consistent => writeln!(f, " (see --abort-open-transactions)")?,
+                _ => writeln!(f, ". If it committed, it may be INCOMPLETE.")?,
+            }
+        }
+        if self.sources.version() < Gate::ClosedRecord.version() {
+            writeln!(
+                f,
+                "The cluster's upgrade was not finalized, so an idle range counts as complete only \
+                 until just before its last write (see --best-effort)."
+            )?;
+        }
+        if mode == Mode::BestEffort {
+            writeln!(
+                f,
+                "Recovery time: none. All surviving data is kept, and may be INCONSISTENT."
+            )?;
+            write!(f, "May be lost or incomplete: commits after {}", time(safe))?;
+        } else {
+            writeln!(f, "Recovery time: {}", time(cut.timestamp))?;
+            write!(f, "Lost: any commits after {}", time(cut.timestamp))?;
+        }
+        match self.sources.clock_bound() {
+            Timestamp::ZERO => writeln!(f)?,
+            end => writeln!(f, " until {}, or later if other nodes kept running", time(end))?,
+        }
+        match cut.oldest {
+            Some(_) => writeln!(f, "Sequences skip up to {} values.", self.options.sequence_gap),
+            None => Ok(()),
+        }
+    }
+}
+
+impl fmt::Display for Plan<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_sources(f)?;
+        self.write_loss(f)
+    }
+}
+
+fn time(ts: Timestamp) -> String {
+    match jiff::Timestamp::from_millisecond(ts.wall_ms() as i64) {
+        Ok(time) if ts != Timestamp::ZERO => format!("{time:.3}"),
+        _ => "the cluster's creation".to_owned(),
+    }
+}

@@ -1,0 +1,131 @@
+//! Opens working copies of the surviving stores.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use kv::clock::Timestamp;
+use kv::engine::fjall::FjallEngine;
+use kv::log::raft_engine::RaftEngineLog;
+use kv::log::{LogError, RaftLog};
+use kv::store::salvage::Survivor;
+use kv::version::ClusterVersion;
+
+use super::{Result, refuse, within};
+use crate::real::os_rng;
+use crate::real::pki::CertsDir;
+use crate::real::rpc::Address;
+use crate::real::setup::{StoreFile, StoreSecrets, StoreState};
+use crate::real::staging::{IDENTITY_FILE, Staging, copy_tree, find_stores, lock_store};
+
+/// The error number of a failed read from a device.
+const EIO: i32 = 5;
+
+/// The original of a survivor.
+pub(super) struct SourceDirectory {
+    pub(super) path: PathBuf,
+    pub(super) address: Address,
+    pub(super) is_secure: bool,
+    _lock: File,
+}
+
+/// One or more different stores of one cluster. Both lists have the same order.
+#[derive(Default)]
+pub(super) struct Sources {
+    pub(super) survivors: Vec<Survivor>,
+    pub(super) directories: Vec<SourceDirectory>,
+}
+
+pub(super) fn find_all(given: &[PathBuf]) -> Result<Vec<PathBuf>> {
+    let mut paths = Vec::new();
+    for path in given {
+        paths.extend(find_stores(path).map_err(within(path))?);
+    }
+    if paths.is_empty() { refuse("no store was given") } else { Ok(paths) }
+}
+
+impl Sources {
+    pub(super) fn open(paths: &[PathBuf], staging: &Staging) -> Result<Sources> {
+        // Refuse a running node before spending time on copies.
+        let locks = paths.iter().map(|path| lock_store(path).map_err(within(path)));
+        let locks = locks.collect::<Result<Vec<File>>>()?;
+        let mut sources = Sources::default();
+        for (index, (path, lock)) in paths.iter().zip(locks).enumerate() {
+            let copy = staging.scratch(&format!("old{index}"));
+            sources.add(path, &copy, lock).map_err(within(path))?;
+        }
+        Ok(sources)
+    }
+
+    fn add(&mut self, path: &Path, copy: &Path, lock: File) -> Result<()> {
+        for part in ["data", IDENTITY_FILE] {
+            copy_tree(&path.join(part), &copy.join(part))?;
+        }
+        let file = StoreFile::open(copy, &*os_rng()?)?;
+        let member = match file.state() {
+            StoreState::Member(node, known) | StoreState::Founded(node, known) => known.get(*node),
+            StoreState::Waiting => None,
+        };
+        let Some(member) = member else { return refuse("the store belongs to no cluster") };
+        let log = match copy_tree(&path.join("log"), &copy.join("log")) {
+            Ok(()) => RaftEngineLog::open(copy.join("log")),
+            Err(why)
+                if why.kind() == io::ErrorKind::NotFound || why.raw_os_error() == Some(EIO) =>
+            {
+                Err(LogError::Io(why.to_string()))
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let log = log.map(|log| Arc::new(log) as Arc<dyn RaftLog>);
+        let survivor = Survivor::open(Arc::new(FjallEngine::open(copy.join("data"))?), log)?;
+        for (other, directory) in self.survivors.iter().zip(&self.directories) {
+            let other_path = directory.path.display();
+            if other.ident.cluster_id != survivor.ident.cluster_id {
+                return refuse(format!("this store and {other_path} belong to different clusters"));
+            }
+            if other.node() == survivor.node() {
+                return refuse(format!("{other_path} is also a store of {}", other.node()));
+            }
+        }
+        self.survivors.push(survivor);
+        self.directories.push(SourceDirectory {
+            path: path.to_owned(),
+            address: member.said,
+            is_secure: file.is_secure(),
+            _lock: lock,
+        });
+        Ok(())
+    }
+
+    /// The newest cluster version whose formats the data may use. A store can hold such data
+    /// before it learns of the activation, but not before it requires the version.
+    pub(super) fn version(&self) -> ClusterVersion {
+        let idents = self.survivors.iter().map(|store| &store.ident);
+        let versions = idents.map(|ident| ident.active_version.max(ident.required_version));
+        ClusterVersion::from_field(versions.max().unwrap_or(0))
+    }
+
+    pub(super) fn clock_bound(&self) -> Timestamp {
+        self.survivors.iter().map(|store| store.clock_bound).max().unwrap_or_default()
+    }
+
+    /// Copies the certificates of the first store that has a key, so that clients keep theirs.
+    pub(super) fn copy_certificates(&self, store: &Path) -> io::Result<()> {
+        let certs = |store: &Path| StoreSecrets::of(store).directory().clone();
+        let has_key =
+            |dir: &CertsDir| [CertsDir::CA, CertsDir::NODE].iter().any(|of| dir.key(of).exists());
+        let mut all = self.directories.iter().map(|source| certs(&source.path));
+        let Some(CertsDir(from)) = all.find(has_key) else { return Ok(()) };
+        let CertsDir(to) = certs(store);
+        DirBuilder::new().mode(0o700).create(&to)?;
+        for entry in fs::read_dir(from)? {
+            let entry = entry?;
+            if entry.path().is_file() {
+                fs::copy(entry.path(), to.join(entry.file_name()))?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,151 @@
+//! The catalog's part in recovery from a lost majority: counters, and the names of spans.
+//!
+//! Sequence values and object IDs are allocated in transactions of their own, which can have a
+//! later timestamp than the transaction that uses them. Cutting a counter at the same time as the
+//! data would therefore hand out values that are in use.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceState};
+use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
+use sql_exec::row;
+use sql_values::error::SqlResult;
+
+use crate::codec::{self, NextId};
+use crate::keys;
+
+/// Object IDs skipped for allocations that no survivor has seen.
+const ID_GAP: u32 = 1_000;
+/// A sequence skips at most one in this many of its remaining values.
+const GAP_DIVISOR: u64 = 10;
+
+/// Whether a span holds more than notifications, which had only the old cluster's sessions as
+/// their audience.
+pub fn is_needed(span: &Range<Bytes>) -> bool {
+    let (start, end) = keys::all_notes();
+    span.start < start || end < span.end
+}
+
+/// The catalog at the recovery timestamp.
+#[derive(Default)]
+pub struct SalvagedCatalog {
+    /// The span and name of each relation that stores rows.
+    tables: Vec<(Range<Bytes>, String)>,
+    /// By the key of their state.
+    sequences: BTreeMap<Bytes, SequenceDescriptor>,
+    /// The new values of counters, by key.
+    pub counters: BTreeMap<Bytes, Bytes>,
+}
+
+impl SalvagedCatalog {
+    /// Takes a system key, its recovered value and its `later` surviving values. Keys must ascend,
+    /// so that descriptors precede sequence states. Sequences skip `gap` values.
+    pub fn add(
+        &mut self,
+        key: &Bytes,
+        value: Option<&Bytes>,
+        later: &[Bytes],
+        gap: u64,
+    ) -> SqlResult<()> {
+        let Some(newest) = later.first().or(value) else { return Ok(()) };
+        if let (Some(id), Some(value)) = (descriptor_of(key), value) {
+            self.add_descriptor(id, &codec::decode_table(value)?);
+        } else if let Some(sequence) = self.sequences.get(key) {
+            let later: SqlResult<Vec<_>> = later.iter().map(|v| codec::decode_state(v)).collect();
+            let state = value.map_or(Ok(sequence.beginning()), |v| codec::decode_state(v))?;
+            let state = advance(sequence, state, &later?, gap);
+            self.counters.insert(key.clone(), codec::encode_state(state));
+        } else if *key == keys::next_id() {
+            let id = codec::decode::<NextId>(newest)?.id.saturating_add(ID_GAP);
+            self.counters.insert(key.clone(), codec::encode(&NextId { id }));
+        }
+        Ok(())
+    }
+
+    fn add_descriptor(&mut self, id: QualifiedTableId, table: &TableDescriptor) {
+        match &table.kind {
+            DescriptorKind::Sequence(sequence) => {
+                self.sequences.insert(keys::state(id.database, id.id), *sequence);
+            }
+            DescriptorKind::Table | DescriptorKind::MaterializedView(_) => {
+                let mut name =
+                    format!("{}.{}", table.schema, table.name).escape_debug().to_string();
+                if id.database != DatabaseId::FIRST {
+                    name += &format!(" (database OID {})", id.database.0);
+                }
+                self.tables.push((row::table_span(id), name));
+            }
+            _ => {}
+        }
+    }
+
+    /// The names of the tables that can have rows or index entries in `span`.
+    pub fn tables_in(&self, span: &Range<Bytes>) -> Vec<&str> {
+        let overlaps = |table: &Range<Bytes>| table.start < span.end && span.start < table.end;
+        self.tables.iter().filter(|(table, _)| overlaps(table)).map(|(_, name)| &**name).collect()
+    }
+}
+
+/// Decodes a descriptor's key.
+fn descriptor_of(key: &Bytes) -> Option<QualifiedTableId> {
+    let id = keys::table_of(key)?;
+    let named = DatabaseId(u32::from_be_bytes(*key.get(2..)?.first_chunk()?));
+    let mut databases = [DatabaseId::FIRST, named].into_iter();
+    let database = databases.find(|database| keys::descriptor(*database, id) == *key)?;
+    Some(QualifiedTableId { database, id })
+}
+
+/// Moves a sequence to its furthest known position, and then `gap` values on. The newest position
+/// would not do, because a lost transaction may have restarted the sequence.
+fn advance(
+    sequence: &SequenceDescriptor,
+    recovered: SequenceState,
+    later: &[SequenceState],
+    gap: u64,
+) -> SequenceState {
+    let direction = i128::from(sequence.increment.signum());
+    let position =
+        |state: &SequenceState| (direction * i128::from(state.last_value), state.is_called);
+    let valid = later.iter().filter(|at| (sequence.min..=sequence.max).contains(&at.last_value));
+    let state = valid.copied().chain([recovered]).max_by_key(position).unwrap_or(recovered);
+    let bound = if direction > 0 { sequence.max } else { sequence.min };
+    let remaining = bound.abs_diff(state.last_value) / sequence.increment.unsigned_abs();
+    match gap.min(remaining / GAP_DIVISOR) {
+        0 => state,
+        gap => sequence.take("", state, gap).map_or(state, |(_, next)| next),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sql_values::types::SqlType;
+
+    use super::*;
+
+    #[test]
+    fn a_sequence_passes_every_known_value_and_stays_within_its_bounds() {
+        let after = |increment, recovered, later: &[i64], gap| {
+            let (ty, min, max) = (SqlType::Int2, -1_000, 1_000);
+            let sequence = SequenceDescriptor {
+                ty,
+                start: 0,
+                increment,
+                min,
+                max,
+                cache: 1,
+                cycle: false,
+                owner: None,
+            };
+            let state = |last_value| SequenceState { last_value, is_called: true, stamp: 0 };
+            let later: Vec<_> = later.iter().copied().map(state).collect();
+            advance(&sequence, state(recovered), &later, gap).last_value
+        };
+        assert_eq!(after(1, 10, &[1, 30, 5_000], 0), 30);
+        assert_eq!(after(-2, -10, &[-1, -30], 5), -40);
+        assert_eq!(after(1, 900, &[], 1_000), 910);
+        assert_eq!(after(1, 1_000, &[], 1_000), 1_000);
+    }
+}
