@@ -248,8 +248,8 @@ pub struct HeldRange {
     pub gc_threshold: Timestamp,
     /// The range's size.
     pub size: Size,
-    /// Number of span entries.
-    pub span_entries: usize,
+    /// The range tombstones.
+    pub spans: Arc<SpanEntries>,
     /// The applied index. The range's contents change only when it does.
     pub applied_index: u64,
 }
@@ -356,6 +356,11 @@ pub trait Ranges: Send + Sync {
     fn is_split_overdue(&self, _range: RangeId) -> bool {
         false
     }
+    /// Returns true while bulk writers should wait for this node's compactions.
+    fn is_congested(&self) -> bool {
+        false
+    }
+
     /// Reports corruption and stops the store, so that other replicas take over.
     fn damaged(&self, error: &EngineError);
     /// Replicates a batch evaluated under `eval`. Its highest timestamp, `write_ts`, must be at
@@ -516,6 +521,17 @@ pub trait Routing<P: Protocol>: Send + Sync {
     ) -> BoxFuture<'static, Result<(P::Response, NodeId), SendError>>;
     /// Divides the range that holds `key`, so that one begins there, if none does.
     fn split(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>>;
+    /// Splits at `key` ahead of a bulk load, and moves the right side to less loaded nodes. Unlike
+    /// a manual split, it may later be merged. Requires `Gate::Ingestion`.
+    fn split_and_scatter(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>> {
+        self.split(key)
+    }
+
+    /// Returns the zone configuration of a key, as far as this node knows it.
+    fn zone_config(&self, _key: &[u8]) -> Arc<ResolvedZoneConfig> {
+        self.default_zone_config()
+    }
+
     /// Returns the lowest closed timestamp of the local replicas, or `None` if there are none.
     fn closed_here(&self) -> Option<Timestamp> {
         None

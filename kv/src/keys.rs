@@ -70,6 +70,19 @@ pub fn engine_key(space: Space, key: &[u8], suffix: &[u8]) -> Bytes {
     out.into()
 }
 
+/// Overwrites `out` with the engine key of `key` without a suffix.
+pub fn engine_key_into(space: Space, key: &[u8], out: &mut Vec<u8>) {
+    out.clear();
+    out.push(space as u8);
+    for byte in key {
+        out.push(*byte);
+        if *byte == ESCAPE {
+            out.push(ESCAPED_ZERO);
+        }
+    }
+    out.extend_from_slice(&[ESCAPE, TERMINATOR]);
+}
+
 /// The length that an engine key has at most, for a user key and a suffix of these lengths.
 pub fn engine_key_len_max(key_len: usize, suffix_len: usize) -> usize {
     2 * key_len + suffix_len + 3

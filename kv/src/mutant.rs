@@ -451,6 +451,18 @@ mutants! {
     ChunkSurvivesWrite "chunk-survives-write" Keys 10;
     /// A range tombstone leaves its chunks in the cache (breaks C2 of `server::column_cache`).
     ChunkSurvivesRangeTombstone "chunk-survives-range-tombstone" Keys 10;
+    /// An ingested run leaves its chunks in the cache (breaks C2 of `server::column_cache`).
+    ChunkSurvivesRun "chunk-survives-run" Keys 10;
+    /// A run is ingested below a read of its span (breaks I1 of `command::ingest`).
+    RunBelowReads "run-below-reads" Keys 10;
+    /// A run replaces existing values (breaks I2 of `command::ingest`).
+    RunOverwritesKeys "run-overwrites-keys" Keys 10;
+    /// A retried run takes its own keys for duplicates (breaks I3 of `command::ingest`).
+    RunRetryUnrecognised "run-retry-unrecognised" Keys 30;
+    /// A run loses the keys beyond its first range (breaks I3 of `command::ingest`).
+    RunCutAtRangeEnd "run-cut-at-range-end" Keys 10;
+    /// A span is removed before its GC age has passed (breaks G1 of `mvcc::garbage`).
+    SpanClearedEarly "span-cleared-early" Keys 10;
     /// A chunk is used under a later lease (breaks C3 of `server::column_cache`).
     ChunkSurvivesLease "chunk-survives-lease" Keys 10;
     /// A read of cached chunks skips the timestamp cache (breaks K1 of `server::chunk_reader`).

@@ -18,6 +18,7 @@
 //! ([`crate::env::TaskScope::enter`]).
 
 mod relay;
+mod scatter;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
@@ -340,13 +341,22 @@ impl<P: Protocol> Router<P> {
 
     /// Splits at `key` and returns both sides. A range that already starts there is left unchanged.
     pub async fn split(&self, key: Bytes) -> Result<Vec<RangeDescriptor>, SendError> {
+        self.split_until(key, None).await
+    }
+
+    async fn split_until(
+        &self,
+        key: Bytes,
+        kept_until_ms: Option<u64>,
+    ) -> Result<Vec<RangeDescriptor>, SendError> {
         let deadline = self.deadline();
         loop {
             let range = self.lookup_key(&key, deadline).await?;
             if range.start == key {
                 return Ok(vec![range]);
             }
-            let request = SplitRequest { range_id: range.range_id, key: key.clone() };
+            let request =
+                SplitRequest { range_id: range.range_id, key: key.clone(), kept_until_ms };
             let ask = NodeRequest::Own(RequestBody::Split(request));
             match self.to_lease_holder(&range, &ask, false, deadline).await {
                 Ok((Answer::Own(ResponseBody::Descriptors(sides)), _)) => {
@@ -694,6 +704,16 @@ impl<P: Protocol> Routing<P> for Router<P> {
     fn split(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>> {
         let router = self.clone();
         Box::pin(async move { router.split(key).await.map(drop) })
+    }
+
+    fn split_and_scatter(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>> {
+        let (router, zone) = (self.clone(), self.zone_config(&key));
+        Box::pin(async move { scatter::split_and_scatter(&router, key, &zone).await })
+    }
+
+    fn zone_config(&self, key: &[u8]) -> Arc<ResolvedZoneConfig> {
+        let zones = self.0.shared.zone_configs();
+        zones.map_or_else(|| self.default_zone_config(), |zones| zones.of(key).clone())
     }
 
     fn status(&self, key: Bytes) -> BoxFuture<'static, Result<RangeStatus, SendError>> {

@@ -487,6 +487,9 @@ pub struct SplitRequest {
     /// First key of the right side; moved to a legal boundary by the split key policy.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: Bytes,
+    /// When automatic merges may undo the split; never if absent. Requires `Gate::Ingestion`.
+    #[prost(uint64, optional, tag = "3")]
+    pub kept_until_ms: Option<u64>,
 }
 
 /// Moves a range's replicas to exactly these targets. Idempotent.

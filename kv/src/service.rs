@@ -155,7 +155,8 @@ impl<P: Protocol> Service<P> {
             Some(RequestBody::Split(split)) => {
                 let key = self.policy.boundary(&split.key);
                 // A manual split is never merged automatically.
-                let items = self.split(RangeId(split.range_id), key, u64::MAX).await?;
+                let kept_until_ms = split.kept_until_ms.unwrap_or(u64::MAX);
+                let items = self.split(RangeId(split.range_id), key, kept_until_ms).await?;
                 Ok(ResponseBody::Descriptors(Descriptors { items }))
             }
             Some(RequestBody::Merge(range)) => {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv::api::{MAX_BATCH_BYTES, Protocol};
 use kv::clock::Timestamp;
+use kv::engine::Run;
 
 use crate::processor::Processed;
 pub use crate::rows::Row;
@@ -37,7 +38,7 @@ pub const MAX_ONE_PHASE_BYTES: usize = 6 << 20;
 pub const TXN_EXPIRY: Duration = Duration::from_secs(5);
 
 /// Maximum keys, including deleted ones, in a span deletion. Other requests wait while the keys are
-/// checked.
+/// checked. A transaction without reads is exempt, because it clears a span that is out of use.
 pub const MAX_DELETED_KEYS: usize = 2_000_000;
 
 // Allows for per-request overhead besides key and value.
@@ -252,7 +253,7 @@ macro_rules! requests {
 }
 
 requests! {
-    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 20, 21";
+    tags "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21";
     /// Reads a key.
     ("1") Get(Get): Get;
     /// Reads a span, ascending or descending.
@@ -291,6 +292,8 @@ requests! {
     ("16") QueryWrites(QueryWrites): QueryWrites;
     /// Records the outcome of a staged transaction. Addressed to its anchor.
     ("17", boxed) Recover(Box<Recover>): Recover;
+    /// Writes a sorted run of committed versions. Must be alone in its batch.
+    ("18", boxed) Ingest(Box<Ingest>): Ingest;
     /// Lists lock holders and waiters in a span. In-memory only.
     ("20") ShowLocks(ShowLocks): ShowLocks;
     /// Runs a program over the rows of a span. Must be alone in its batch.
@@ -502,6 +505,31 @@ pub struct DeleteSpan {
     /// The span.
     #[prost(message, required, tag = "1")]
     pub span: Span,
+}
+
+/// Writes committed versions ([`crate::ingest`]). Requires `Gate::Ingestion`.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Ingest {
+    /// The keys and values.
+    #[prost(message, required, tag = "1")]
+    pub run: Run,
+    /// A reading of the gateway's clock that identifies the run. Retries keep it.
+    #[prost(fixed64, tag = "2")]
+    pub stamp: u64,
+    /// A key that already has the same value is not a duplicate.
+    #[prost(bool, tag = "3")]
+    pub accept_equal: bool,
+}
+
+/// The answer to [`Ingest`]. The batch's write timestamp covers all versions of the run.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct IngestResult {
+    /// A key that already has a value. If set, nothing was written.
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub duplicate: Option<Bytes>,
+    /// The [`crate::rows::Checksum`] of the run as it was received.
+    #[prost(fixed64, tag = "2")]
+    pub checksum: u64,
 }
 
 /// Checks a span that was read at an earlier timestamp.
@@ -843,6 +871,9 @@ pub struct Response {
     /// For `EndTxn` and `Recover`: how many leading keys of [`EndTxn::resolve`] were resolved.
     #[prost(uint32, tag = "15")]
     pub resolved: u32,
+    /// The result of `Ingest`.
+    #[prost(message, optional, boxed, tag = "18")]
+    pub ingested: Option<Box<IngestResult>>,
     /// The result of `ShowLocks`.
     #[prost(message, repeated, tag = "20")]
     pub locks: Vec<LockInfo>,

@@ -25,6 +25,7 @@ pub use crate::coordinator::{
 };
 use crate::coordinator::{list_locks, report_wait};
 use crate::feed::{Feed, FeedOptions};
+use crate::ingest::{self, IngestOptions, Ingester};
 
 /// A range's status, for display.
 #[derive(Clone, Debug)]
@@ -162,6 +163,17 @@ impl Db {
             options.priority = options.priority.saturating_add(1);
             self.pause(restarts).await;
         }
+    }
+
+    /// Begins a bulk load, which requires `Gate::Ingestion`. Sends nothing.
+    pub fn ingester(&self, options: IngestOptions) -> Ingester {
+        Ingester::new(self.sender.clone(), options)
+    }
+
+    /// Deletes all keys of a span that is out of use, range by range, and returns the highest
+    /// commit timestamp. Idempotent but not atomic. The data is removed by span after its GC age.
+    pub async fn clear_span(&self, span: Range<Bytes>) -> Result<Timestamp, TxnError> {
+        ingest::clear_span(&self.sender, span).await
     }
 
     /// Splits a range at `key`, without waiting for or disturbing transactions.

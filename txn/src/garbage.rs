@@ -17,7 +17,8 @@
 //!   GC age and read just before a threshold is raised. P1 holds even if that write fails.
 //!
 //! Cost: a range with at least an eighth of old versions is scanned at most eight times per GC age.
-//! With fewer, it is scanned once every four GC ages.
+//! With fewer, it is scanned once every four GC ages. The span of a range tombstone is collected in
+//! the first pass after its GC age.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use kv::ids::RangeId;
 use kv::range::bootstrap::SYSTEM_PREFIX;
 
 use crate::db::{Db, TxnError, TxnOptions};
+use crate::mvcc::erased_spans::erased_by;
 use crate::server::Server;
 
 /// The span of the system range that stores protections.
@@ -112,27 +114,32 @@ impl Collector {
                 let (age, last) = (age(range), protected.map(|ts| ts.prev().unwrap_or_default()));
                 let target = now.saturating_sub(age);
                 let target = last.map_or(target, |last| last.min(target));
-                is_due(range, target, age).then_some(target)
+                let is_whole = is_due(range, target, age);
+                (is_whole || has_erased(range, target)).then_some((target, is_whole))
             };
             if held.iter().any(|range| due(range, None).is_some()) {
                 // Collecting is unsafe without the protections.
                 let Ok(protected) = self.protected(now).await else { continue };
                 for range in &held {
-                    if let Some(target) = due(range, protected) {
-                        self.collect(range, target).await;
+                    if let Some((target, is_whole)) = due(range, protected) {
+                        self.collect(range, target, is_whole).await;
                     }
                 }
             }
         }
     }
 
-    async fn collect(&self, range: &HeldRange, target: Timestamp) {
+    async fn collect(&self, range: &HeldRange, target: Timestamp, is_whole: bool) {
         let id = range.descriptor.id();
         if self.ranges.raise_gc_threshold(id, target).await.is_err() {
             // The lease has moved.
             return;
         }
-        match self.server.collect(&range.descriptor).await {
+        let mut freed = self.server.collect_erased(&range.descriptor).await;
+        if is_whole && let Ok(erased) = freed {
+            freed = self.server.collect(&range.descriptor).await.map(|bytes| erased + bytes);
+        }
+        match freed {
             Ok(0) => {}
             Ok(bytes) => tracing::info!(range = %id, bytes, "garbage was collected"),
             // The next pass starts over.
@@ -213,11 +220,17 @@ impl Collector {
     }
 }
 
+/// Returns whether a range has a range tombstone that a threshold of `target` makes collectable.
+fn has_erased(range: &HeldRange, target: Timestamp) -> bool {
+    let entries = range.spans.overlapping(&range.descriptor.start, &range.descriptor.end);
+    !erased_by(entries, target.max(range.gc_threshold)).is_empty()
+}
+
 /// Returns whether a range is worth collecting up to `target`.
 fn is_due(range: &HeldRange, target: Timestamp, age: Duration) -> bool {
     let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
     let behind_ms = target.wall_ms().saturating_sub(range.gc_threshold.wall_ms());
-    let has_garbage = range.size.history > 0 || range.span_entries > 0;
+    let has_garbage = range.size.history > 0 || !range.spans.is_empty();
     let is_much = range.size.history >= range.size.data / 8;
     let pause_ms = if is_much { age_ms / 8 } else { age_ms.saturating_mul(4) };
     has_garbage && behind_ms > pause_ms

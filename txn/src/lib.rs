@@ -9,6 +9,7 @@
 //!   stored state ([`mvcc`]: versions, intents, records).
 //! - The gateway side: transactions ([`coordinator`]), change feeds ([`feed`]) and the entry point
 //!   ([`db`]).
+//! - Bulk loads, which bypass transactions: [`ingest`].
 //! - The leaseholder side: the [`server`] evaluates batches. The two sides communicate only through
 //!   [`api`].
 //! - Background tasks that load zone configurations ([`zone_config`]) and collect [`garbage`].
@@ -37,6 +38,7 @@ pub mod mvcc;
 
 pub mod coordinator;
 pub mod feed;
+pub mod ingest;
 
 pub mod db;
 

@@ -5,6 +5,7 @@
 //! value.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 const HEAD: usize = 8;
 
@@ -171,6 +172,22 @@ impl RowsBuilder {
     /// The rows.
     pub fn finish(self) -> Rows {
         Rows { packed: self.packed.freeze(), len: self.len, last: self.last }
+    }
+}
+
+/// A checksum of a set of pairs, independent of their order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Checksum(pub u64);
+
+impl Checksum {
+    /// Adds a pair.
+    pub fn add(&mut self, key: &[u8], value: &[u8]) {
+        self.merge(Checksum(xxh3_64_with_seed(key, xxh3_64(value))));
+    }
+
+    /// Adds the pairs of another checksum.
+    pub fn merge(&mut self, other: Checksum) {
+        self.0 = self.0.wrapping_add(other.0);
     }
 }
 

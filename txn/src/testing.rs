@@ -128,9 +128,10 @@ impl Engine for TestEngine {
     }
 
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError> {
+        let ops = batch.into_ops(self)?;
         let mut entries = self.0.lock().unwrap();
         let entries = Arc::make_mut(&mut entries);
-        for op in batch.into_ops() {
+        for op in ops {
             match op {
                 EngineOp::Put(key, value) => drop(entries.insert(key, value)),
                 EngineOp::Delete(key) => drop(entries.remove(&key)),
@@ -596,13 +597,13 @@ impl Ranges for LocalCluster {
 
     fn held(&self) -> Vec<HeldRange> {
         let size = *self.size.lock().unwrap();
-        let span_entries = self.spans.lock().unwrap().len();
+        let spans = self.spans.lock().unwrap().clone();
         let applied = self.applied.load(Ordering::Relaxed);
         let ranges = self.ranges.lock().unwrap();
         let held = |(range, _): &(RangeDescriptor, Lease)| {
             let descriptor = Arc::new(range.clone());
             let (gc_threshold, applied_index) = (self.tracker.gc_threshold(), applied);
-            HeldRange { descriptor, gc_threshold, size, span_entries, applied_index }
+            HeldRange { descriptor, gc_threshold, size, spans: spans.clone(), applied_index }
         };
         ranges.iter().map(held).collect()
     }
@@ -690,6 +691,7 @@ impl Ranges for LocalCluster {
             return async { Err(ProposeError::Rejected(refused)) }.boxed();
         }
         let mut changes = EngineBatch::default();
+        batch.bulk.iter().for_each(|bulk| bulk.write_to(&mut changes));
         for op in &batch.ops {
             let space = Space::keyed_from(op.space).expect("a keyed space");
             let key = keys::engine_key(space, &op.key, &op.suffix);
@@ -711,6 +713,7 @@ impl Ranges for LocalCluster {
                 applied.fetch_add(1, Ordering::Relaxed);
                 *size.lock().unwrap() += growth;
                 let mut spans = spans.lock().unwrap();
+                batch.bulk.iter().for_each(|bulk| spans.note_bulk(bulk));
                 batch.ops.iter().for_each(|op| spans.note(op).expect("made by the server"));
             }
             match fate {

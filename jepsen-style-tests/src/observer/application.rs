@@ -110,6 +110,9 @@ fn extend(
     match command.kind.filter(|_| is_accepted) {
         Some(CommandKind::Batch(batch)) => {
             proposals::applied(model, write)?;
+            if let Some(bulk) = &batch.bulk {
+                versions::bulk_written(model, bulk, state.applied.gc_threshold)?;
+            }
             versions::written(model, node, &batch.ops)?;
         }
         Some(CommandKind::Lease(change)) => leases::changed(model, node, &change, &after)?,

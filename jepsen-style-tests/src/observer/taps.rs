@@ -254,6 +254,10 @@ impl Engine for Tapped<dyn Engine> {
         })
     }
 
+    fn is_congested(&self) -> bool {
+        self.inner.is_congested()
+    }
+
     fn backlog(&self) -> Option<BoxFuture<'_, ()>> {
         self.inner.backlog()
     }

@@ -77,6 +77,8 @@ fn effect(before: &Position, kind: &CommandKind, new: &Shape) -> Result<Shape, S
     match kind {
         Batch(batch) => {
             let is_inside = batch.ops.iter().all(|op| range.start <= op.key && op.key < range.end);
+            let mut spans = batch.bulk.iter().map(|bulk| bulk.span());
+            let is_inside = is_inside && spans.all(|(start, end)| range.contains_span(start, end));
             require!(is_inside, "I5 of range::machine", "{id} accepted a key outside its bounds");
         }
         Lease(change) => {

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kv::api::BatchOp;
+use kv::engine::EngineError;
 use kv::ids::NodeId;
 use kv::keys::Space;
+use kv::range::bulk::Bulk;
 use kv::range::span_entry::SpanEntry;
 use prost::Message;
 use txn::api::{SequenceRange, TxnMeta, TxnRecord, TxnStatus};
@@ -16,6 +18,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::Check;
 use super::model::{Fate, Model, TxnId, time, txn_id};
 use super::paths::Path;
+use super::span_map::bounds;
 
 /// Bytes of a value that its fingerprint covers, beside its length.
 const FINGERPRINT_BYTES: usize = 128;
@@ -76,6 +79,41 @@ pub(super) fn written(model: &mut Model, node: NodeId, ops: &[BatchOp]) -> Check
         check_write(model, key, ts, id)?;
         decide(model, id, Fate::Committed(ts), "I1 of command::query_txn")?;
         add_version(model, key, &version);
+    }
+    Ok(())
+}
+
+/// Adds an ingested run to the model, or checks that a removed span held only garbage.
+pub(super) fn bulk_written(model: &mut Model, bulk: &Bulk, gc_threshold: u64) -> Check {
+    let Bulk::Ingest(ingested) = bulk else { return check_cleared(model, bulk, gc_threshold) };
+    let mut versions = Vec::new();
+    let decoded = ingested.run.try_for_each(|key, value| {
+        let stored = [&ingested.value_prefix[..], value].concat();
+        versions.push((key.to_vec(), Version::decode(stored.into())?));
+        Ok::<_, EngineError>(())
+    });
+    decoded.map_err(|error| error.to_string())?;
+    for (key, version) in versions {
+        check_write(model, &key, version.ts.raw(), TxnId::default())?;
+        add_version(model, &key, &version);
+    }
+    Ok(())
+}
+
+fn check_cleared(model: &Model, bulk: &Bulk, gc_threshold: u64) -> Check {
+    let (start, end) = bulk.span();
+    for (key, state) in model.keys.range::<[u8], _>(bounds((start, end))) {
+        let Some((newest, (value, _))) = state.versions.last_key_value() else { continue };
+        let is_erased = model
+            .range_tombstones
+            .iter()
+            .any(|(ts, from, to)| newest < ts && *ts <= gc_threshold && from <= key && key < to);
+        require!(
+            is_erased || value.is_none() && *newest <= gc_threshold,
+            "G1 of mvcc::garbage",
+            "a span was removed while {} was still readable",
+            key.escape_ascii()
+        );
     }
     Ok(())
 }

@@ -1,8 +1,12 @@
 //! A batch of changes to the engine.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
-use super::{EngineError, MAX_KEY_LEN};
+use super::bulk::BulkOp;
+use super::run::ENTRY_WEIGHT;
+use super::{Engine, EngineError, MAX_KEY_LEN};
 
 /// One change. Keys are whole engine keys, space byte included.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +21,9 @@ pub enum EngineOp {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EngineBatch {
     ops: Vec<EngineOp>,
+    /// Each with the number of `ops` that precede it.
+    bulk: Vec<(usize, BulkOp)>,
+    is_bulk_load: bool,
 }
 
 impl EngineOp {
@@ -44,27 +51,86 @@ impl EngineBatch {
         self.ops.reserve(changes);
     }
 
-    /// The changes in order.
+    /// Adds a change to a span of a keyed space.
+    pub fn push_bulk(&mut self, op: BulkOp) {
+        self.bulk.push((self.ops.len(), op));
+        self.mark_bulk_load();
+    }
+
+    /// Lets the engine write the batch directly to table files if it is large enough.
+    pub fn mark_bulk_load(&mut self) {
+        self.is_bulk_load = true;
+    }
+
+    /// Estimates the cost of a bulk load in bytes. Returns `None` for other batches.
+    pub(super) fn bulk_weight(&self) -> Option<usize> {
+        let points = self.ops.iter().map(|op| match op {
+            EngineOp::Put(key, value) => ENTRY_WEIGHT + key.len() + value.len(),
+            EngineOp::Delete(key) => ENTRY_WEIGHT + key.len(),
+        });
+        self.is_bulk_load.then(|| self.bulk.iter().map(|(_, op)| op.weight()).chain(points).sum())
+    }
+
+    /// The bulk operations, ordered by the start of their spans.
+    pub(super) fn sorted_bulk(&self) -> Vec<(Range<Bytes>, &BulkOp)> {
+        let mut bulk: Vec<_> = self.bulk.iter().map(|(_, op)| (op.span(), op)).collect();
+        bulk.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
+        bulk
+    }
+
+    /// Returns true if no bulk operation overlaps any other operation.
+    pub(super) fn is_disjoint(&self) -> bool {
+        let bulk = self.sorted_bulk();
+        bulk.windows(2).all(|pair| pair[0].0.end <= pair[1].0.start)
+            && bulk.iter().all(|(span, _)| self.ops.iter().all(|op| !span.contains(op.key())))
+    }
+
+    /// The changes to single keys in order, without the bulk operations.
     pub fn ops(&self) -> &[EngineOp] {
         &self.ops
     }
 
-    /// The changes in order.
-    pub fn into_ops(self) -> Vec<EngineOp> {
-        self.ops
+    /// All changes in order, with the bulk operations expanded against the engine's contents.
+    pub fn into_ops(self, engine: &dyn Engine) -> Result<Vec<EngineOp>, EngineError> {
+        if self.bulk.is_empty() {
+            return Ok(self.ops);
+        }
+        let view = engine.snapshot();
+        let (mut points, mut taken, mut all) = (self.ops.into_iter(), 0, Vec::new());
+        for (position, op) in self.bulk {
+            all.extend(points.by_ref().take(position - taken));
+            taken = position;
+            if let BulkOp::Clear { span, .. } = &op {
+                all.retain(|earlier: &EngineOp| !span.contains(earlier.key()));
+            }
+            op.expand(&*view, |key, value| {
+                check_key(key)?;
+                let key = Bytes::copy_from_slice(key);
+                all.push(match value {
+                    Some(value) => EngineOp::Put(key, Bytes::copy_from_slice(value)),
+                    None => EngineOp::Delete(key),
+                });
+                Ok(())
+            })?;
+        }
+        all.extend(points);
+        Ok(all)
     }
 
     /// True iff there is nothing to apply.
     pub fn is_empty(&self) -> bool {
-        self.ops.is_empty()
+        self.ops.is_empty() && self.bulk.is_empty()
     }
 
     /// Refuses keys that no engine can hold: empty ones and those longer than [`MAX_KEY_LEN`].
     pub(crate) fn check(&self) -> Result<(), EngineError> {
-        match self.ops.iter().map(|op| op.key().len()).find(|len| !(1..=MAX_KEY_LEN).contains(len))
-        {
-            Some(len) => Err(EngineError::Io(format!("a key of {len} bytes cannot be stored"))),
-            None => Ok(()),
-        }
+        self.ops.iter().try_for_each(|op| check_key(op.key()))
+    }
+}
+
+pub(super) fn check_key(key: &[u8]) -> Result<(), EngineError> {
+    match key.len() {
+        1..=MAX_KEY_LEN => Ok(()),
+        len => Err(EngineError::Io(format!("a key of {len} bytes cannot be stored"))),
     }
 }

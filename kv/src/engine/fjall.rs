@@ -12,6 +12,7 @@
 //! - F5. While a batch is applied, readers get the preceding snapshot. fjall publishes a batch by
 //!   advancing a sequence number, but a flush or compaction can also advance it mid-batch.
 //! - F6. Memtables and journals are bounded (`fjall_pressure`).
+//! - F7. A large bulk load bypasses both and is durable at once (`fjall_ingest`).
 //!
 //! Hazards, from the source of fjall 3.1.13:
 //!
@@ -35,11 +36,16 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, Slice};
+use fjall::config::{BlockSizePolicy, CompressionPolicy};
+use fjall::{
+    CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, Slice,
+};
 use futures::future::BoxFuture;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::fjall_compactor::{self, Compactor};
 use super::fjall_hot::{HotKeys, Part};
+use super::fjall_ingest;
 use super::fjall_journal::JournalSync;
 use super::fjall_pressure::{MEMTABLE_BYTES, Pressure};
 use super::fjall_reclaim::{self, SnapshotEpochs};
@@ -73,9 +79,14 @@ pub struct FjallOptions {
     pub memtable_bytes: u64,
     /// Table files that fjall keeps open.
     pub open_files: usize,
-    /// Flush and compaction threads. Defaults to one: with more, fjall's first thread spins on a
-    /// core, requeuing compactions while the others are busy.
-    pub worker_threads: usize,
+    /// Compaction threads, besides fjall's worker.
+    pub compaction_threads: usize,
+    /// The smallest bulk load that bypasses the journal.
+    pub ingest_bytes_min: usize,
+    /// Uncompressed size of a data block. A store keeps the value that it was created with.
+    pub block_bytes: u32,
+    /// Whether data blocks are compressed with LZ4. Also fixed when a store is created.
+    pub is_compressed: bool,
 }
 
 impl Default for FjallOptions {
@@ -87,7 +98,10 @@ impl Default for FjallOptions {
             journal_bytes: 512 << 20,
             memtable_bytes: MEMTABLE_BYTES,
             open_files: 900,
-            worker_threads: 1,
+            compaction_threads: 1,
+            ingest_bytes_min: 2 << 20,
+            block_bytes: 8 << 10,
+            is_compressed: true,
         }
     }
 }
@@ -95,10 +109,12 @@ impl Default for FjallOptions {
 /// An engine on a real disk.
 pub struct FjallEngine {
     path: PathBuf,
+    compactor: Compactor,
+    ingest_bytes_min: usize,
     db: Database,
     space: Keyspace,
     hot: Arc<HotKeys>,
-    ages: SnapshotEpochs,
+    ages: Arc<SnapshotEpochs>,
     pressure: Pressure,
     journal: JournalSync,
     /// Held while applying a batch.
@@ -131,16 +147,20 @@ impl FjallEngine {
             .cache_size(options.cache_bytes)
             .max_journaling_size(options.journal_bytes)
             .max_cached_files(Some(options.open_files))
-            .worker_threads(options.worker_threads)
+            // With more, the first worker spins on a core while the others compact.
+            .worker_threads(1)
             .open()?;
-        let space = db.keyspace(KEYSPACE, KeyspaceCreateOptions::default)?;
-        let (hot, ages) = (Arc::default(), SnapshotEpochs::default());
+        let space = db.keyspace(KEYSPACE, || keyspace_options(options))?;
+        let (hot, ages) = (Arc::default(), Arc::default());
+        let compactor = Compactor::start(&db, &space, &ages, options.compaction_threads)?;
         let (applying, shown) = (Mutex::default(), Mutex::default());
         let rows = Arc::new(RowCache::new(options.row_cache_bytes));
         let pressure = Pressure::new(&db, options.memtable_bytes, options.journal_bytes)?;
         let journal = JournalSync::default();
         Ok(Self {
             path,
+            compactor,
+            ingest_bytes_min: options.ingest_bytes_min,
             db,
             space,
             hot,
@@ -178,6 +198,39 @@ impl FjallEngine {
             })
         };
         snapshot.get_or_insert_with(take).clone()
+    }
+
+    /// Applies a batch by ingestion if that is possible and worthwhile (F7).
+    fn try_ingest(&self, batch: &EngineBatch) -> Result<bool, EngineError> {
+        let is_large = batch.bulk_weight().is_some_and(|bytes| bytes >= self.ingest_bytes_min);
+        if !is_large || !batch.is_disjoint() {
+            return Ok(false);
+        }
+        let _applying = self.applying.lock().unwrap_or_else(PoisonError::into_inner);
+        // Unlike an ingestion, this call fails if the database is poisoned.
+        let ready = self.db.persist(PersistMode::Buffer);
+        let ready = ready.and_then(|()| fjall_ingest::prepare(&self.db, &self.space));
+        if !ready.map_err(|error| self.explain(error))? {
+            return Ok(false);
+        }
+        let before = self.present();
+        let batches = before.batches + 1;
+        fjall_ingest::write(&self.space, &*before, batch, |key| {
+            self.rows.invalidate(batches, key)
+        })?;
+        *self.shown() = VisibleState { batches, snapshot: None };
+        self.compactor.note_ingestion();
+        Ok(true)
+    }
+
+    /// Starts a reclamation. Fills a journal that is large beside the tables, since fjall deletes
+    /// only full journals.
+    fn begin_reclaim(&self) -> Result<(), EngineError> {
+        let free = self.space().map_or(0, |space| space.free);
+        for batch in fjall_reclaim::journal_padding(&self.path, &self.space, free)? {
+            self.apply(batch)?;
+        }
+        self.space.rotate_memtable().map(drop).map_err(|error| self.explain(error))
     }
 
     /// Drops the cached snapshot, which would pin obsolete tables indefinitely on an idle store.
@@ -231,7 +284,11 @@ impl FjallEngine {
 impl Engine for FjallEngine {
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError> {
         batch.check()?;
-        let ops = last_of_each_key(batch.into_ops());
+        self.compactor.check()?;
+        if self.try_ingest(&batch)? {
+            return Ok(());
+        }
+        let ops = last_of_each_key(batch.into_ops(self)?);
         self.hot.note(&ops);
         let mut writes = fjall::OwnedWriteBatch::with_capacity(self.db.clone(), ops.len());
         for op in &ops {
@@ -248,6 +305,10 @@ impl Engine for FjallEngine {
         writes.commit().map_err(|error| self.explain(error))?;
         *self.shown() = VisibleState { batches, snapshot: None };
         self.pressure.seal_if_full(&self.db, &self.space).map_err(|error| self.explain(error))
+    }
+
+    fn is_congested(&self) -> bool {
+        self.compactor.is_congested()
     }
 
     fn snapshot(&self) -> Arc<dyn EngineSnapshot> {
@@ -267,10 +328,12 @@ impl Engine for FjallEngine {
 
     fn reclaim(&self, begins: bool) -> Result<bool, EngineError> {
         self.let_go();
-        let done = match begins {
-            true => fjall_reclaim::begin(&self.space).map(|()| true),
-            false => fjall_reclaim::step(&self.db, &self.space, &self.ages),
-        };
+        if begins {
+            return self.begin_reclaim().map(|()| true);
+        }
+        let free = self.space().map_or(u64::MAX, |space| space.free);
+        let is_busy = || self.compactor.is_busy();
+        let done = fjall_reclaim::step(&self.db, &self.space, &self.ages, free, is_busy);
         match done.map_err(|error| self.explain(error)) {
             // A compaction needs space before it frees any. The failure changed nothing.
             Err(EngineError::Full(why)) => {
@@ -280,6 +343,14 @@ impl Engine for FjallEngine {
             done => done,
         }
     }
+}
+
+fn keyspace_options(options: &FjallOptions) -> KeyspaceCreateOptions {
+    let codec = if options.is_compressed { CompressionType::Lz4 } else { CompressionType::None };
+    KeyspaceCreateOptions::default()
+        .data_block_size_policy(BlockSizePolicy::all(options.block_bytes))
+        .data_block_compression_policy(CompressionPolicy::all(codec))
+        .compaction_strategy(fjall_compactor::strategy(false))
 }
 
 /// Keeps only the last operation per key. Operations in a fjall batch share a sequence number and

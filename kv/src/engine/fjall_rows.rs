@@ -84,6 +84,14 @@ impl RowCache {
         }
     }
 
+    /// Like [`RowCache::write`], for a key whose new value is not worth caching.
+    pub(super) fn invalidate(&self, batch: u64, key: &[u8]) {
+        let hash = xxh3_64(key);
+        let (mut shard, stripe) = self.place(hash);
+        shard.written[stripe] = batch;
+        shard.rows.remove(&hash);
+    }
+
     /// Returns the value as of `batch`, calling `read` on a miss.
     pub(super) fn get<E>(
         &self,

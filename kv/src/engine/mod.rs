@@ -12,14 +12,18 @@
 //! flushed keyspaces would violate I2.
 
 mod batch;
+mod bulk;
 pub mod fjall;
+mod fjall_compactor;
 mod fjall_hot;
+mod fjall_ingest;
 mod fjall_journal;
 mod fjall_pressure;
 mod fjall_reclaim;
 mod fjall_repair;
 mod fjall_rows;
 mod read_pool;
+mod run;
 
 use std::io;
 use std::ops::{ControlFlow, Range};
@@ -29,14 +33,16 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 
 pub use batch::{EngineBatch, EngineOp};
+pub use bulk::BulkOp;
 pub use read_pool::ReadPool;
+pub use run::{Run, RunBuilder};
 
 /// Maximum key length, enforced by both engines because fjall's journal silently truncates lengths
 /// to 16 bits. Callers must check it before replicating a batch.
 pub const MAX_KEY_LEN: usize = u16::MAX as usize;
 
 /// A fatal engine error. The node stops.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum EngineError {
     /// There is no room left on the disk.
     #[error("storage engine failed: {0}")]
@@ -120,6 +126,11 @@ pub trait Engine: Send + Sync {
     /// Applies a batch atomically and makes it visible. Each key has one writing task. May stall on
     /// compactions, so lease and election work must never wait for it.
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError>;
+    /// Returns true while bulk writers should wait for compactions to catch up.
+    fn is_congested(&self) -> bool {
+        false
+    }
+
     /// A view of all batches applied so far.
     fn snapshot(&self) -> Arc<dyn EngineSnapshot>;
     /// Makes durable all batches that were applied before the call.

@@ -22,6 +22,7 @@ pub(crate) mod group;
 pub mod raft_engine;
 mod raft_engine_files;
 mod raft_engine_repair;
+mod raft_engine_shrink;
 mod raft_engine_synced;
 
 use futures::future::BoxFuture;

@@ -42,6 +42,7 @@ use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use futures::future::BoxFuture;
 use raft::eraftpb::Entry;
+use raft_engine::internals::LogQueue;
 use raft_engine::{
     Command, Config, Engine, LogBatch as Records, MessageExt, ReadableSize, RecoveryMode,
 };
@@ -49,6 +50,7 @@ use raft_engine::{
 use super::group::{self, initial};
 use super::raft_engine_files::Files;
 use super::raft_engine_repair::repair;
+use super::raft_engine_shrink::ShrinkPolicy;
 use super::raft_engine_synced::Synced;
 use super::{GroupState, GroupWrite, LogBatch, LogError, RaftLog, codec};
 use crate::ids::RangeId;
@@ -58,6 +60,8 @@ const TRUNCATED: &[u8] = b"t";
 const DURABLE_APPLIED: &[u8] = b"d";
 const REPLICA_FLOOR: &[u8] = b"f";
 
+/// A key of the marker's group that keeps a file from being deleted while the log shrinks.
+const PIN: &[u8] = b"p";
 /// The marker's group ID, which no range uses.
 const MARKER_GROUP: u64 = u64::MAX;
 /// The marker's index, chosen so that the entry encodes to zero bytes.
@@ -85,7 +89,7 @@ pub struct RaftEngineOptions {
 
 impl RaftEngineOptions {
     /// The options for a disk of this size: the log keeps 1/64 of it, between 64 MiB and 1 GiB, in
-    /// 16 files. Recycled files add up to half as much.
+    /// 16 files.
     pub fn for_disk(total_bytes: u64) -> Self {
         let file_bytes = (total_bytes >> 30).clamp(4, 64) << 20;
         Self { file_bytes, purge_above_bytes: 16 * file_bytes }
@@ -104,6 +108,8 @@ struct Writer {
     /// Something was written and not synced.
     is_unsynced: bool,
     is_purging: bool,
+    /// Bytes appended since the log was opened.
+    written: u64,
 }
 
 /// Defines the entry type for raft-engine.
@@ -127,6 +133,7 @@ pub struct RaftEngineLog {
     writer: Mutex<Writer>,
     since_purge: AtomicU64,
     purge_every: u64,
+    shrink_policy: Mutex<ShrinkPolicy>,
     /// Groups that the last purge reported as needing truncation.
     in_the_way: Mutex<BTreeSet<RangeId>>,
 }
@@ -150,6 +157,8 @@ impl RaftEngineLog {
             recovery_mode: RecoveryMode::TolerateTailCorruption,
             target_file_size: ReadableSize(options.file_bytes),
             purge_threshold: ReadableSize(options.purge_above_bytes),
+            // Recycled files could not be deleted when the log shrinks.
+            enable_log_recycle: false,
             ..Config::default()
         };
         let files = Arc::new(Files::default());
@@ -172,9 +181,10 @@ impl RaftEngineLog {
             number,
             states: RwLock::new(states),
             appended: Mutex::default(),
-            writer: Mutex::new(Writer { is_unsynced: true, is_purging: false }),
+            writer: Mutex::new(Writer { is_unsynced: true, is_purging: false, written: 0 }),
             since_purge: AtomicU64::new(0),
             purge_every: options.file_bytes / 2,
+            shrink_policy: Mutex::default(),
             in_the_way: Mutex::default(),
         })
     }
@@ -193,7 +203,30 @@ impl RaftEngineLog {
         }
         let written = self.engine.write(&mut records, sync)?;
         writer.is_unsynced = !sync;
+        writer.written += written as u64;
         self.since_purge.fetch_add(written as u64, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Copies all live records to the rewrite queue and deletes the files that held them.
+    fn shrink(&self) -> Result<(), LogError> {
+        let purger = self.engine.purge_manager();
+        let mut writer = self.writer();
+        let sealed = self.engine.file_span(LogQueue::Append).1;
+        // Step 1 only seals the active file and copies the `Clean` records.
+        purger.must_rewrite_append_queue(None, Some(1));
+        let mut records = marker()?;
+        records.put(MARKER_GROUP, PIN.to_vec(), Vec::new())?;
+        self.engine.write(&mut records, true)?;
+        (writer.is_unsynced, writer.is_purging) = (false, true);
+        drop(writer);
+        self.claim_cache()?;
+        purger.must_rewrite_append_queue(Some(sealed), None);
+        // This drops the `Clean` records, so the files that they apply to must stay deleted.
+        sync_dir(Path::new(self.engine.path()))?;
+        purger.must_rewrite_rewrite_queue();
+        sync_dir(Path::new(self.engine.path()))?;
+        self.writer().is_purging = false;
         Ok(())
     }
 
@@ -298,6 +331,11 @@ impl RaftEngineLog {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "this syncs the real log's directory")]
+fn sync_dir(dir: &Path) -> std::io::Result<()> {
+    std::fs::File::open(dir)?.sync_all()
+}
+
 /// Repeats a read whose file a concurrent purge may have deleted.
 fn read_beside_purge<T>(read: impl Fn() -> raft_engine::Result<T>) -> Result<T, LogError> {
     for _ in 1..LOOKS {
@@ -397,13 +435,19 @@ impl RaftLog for RaftEngineLog {
     }
 
     fn purge(&self) -> Result<(), LogError> {
+        let (dir, written) = (Path::new(self.engine.path()), self.writer().written);
+        let mut policy = self.shrink_policy.lock().expect("no purge follows a failed one");
+        if policy.is_due(dir, written) {
+            self.shrink()?;
+            policy.note_shrunk(dir);
+        }
         if self.since_purge.load(Ordering::Relaxed) < self.purge_every {
             return Ok(());
         }
         self.since_purge.store(0, Ordering::Relaxed);
         let mut writer = self.writer();
         self.engine.write(&mut marker()?, true)?;
-        *writer = Writer { is_unsynced: false, is_purging: true };
+        (writer.is_unsynced, writer.is_purging) = (false, true);
         drop(writer);
         self.claim_cache()?;
         let laggards = self.engine.purge_expired_files()?;

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use prost::Message;
 
+use crate::engine::Run;
 use crate::keys::Space;
+use crate::range::bulk::{Bulk, ClearedSpan, IngestedRun};
 use crate::range::size::Size;
 use crate::range::span_entry::SpanEntry;
 
@@ -37,6 +39,8 @@ impl BatchOp {
 pub struct WriteBatch {
     /// The changes in order; later ones win.
     pub ops: Vec<BatchOp>,
+    /// A change to a whole span, which precedes `ops`.
+    pub bulk: Option<Bulk>,
     bytes: usize,
     growth: Size,
 }
@@ -70,6 +74,29 @@ impl WriteBatch {
         self.push(BatchOp { space: space as u32, key, suffix, value: None });
     }
 
+    /// Writes a run into [`Space::Data`], with `value_prefix` before each value. Report existing
+    /// entries with [`WriteBatch::note_overwritten`].
+    pub fn ingest(&mut self, run: Run, value_prefix: Bytes) {
+        self.growth.data += (run.bytes + run.count * value_prefix.len() as u64) as i64;
+        self.set_bulk(Bulk::Ingest(Box::new(IngestedRun { run, value_prefix })));
+    }
+
+    /// Subtracts the key and value of an entry that the run replaces from the range's size.
+    pub fn note_overwritten(&mut self, bytes: usize) {
+        self.growth.data -= bytes as i64;
+    }
+
+    /// Removes all versions of a span. `size` must be their exact size.
+    pub fn clear(&mut self, span: ClearedSpan, size: Size) {
+        self.growth = self.growth - size;
+        self.set_bulk(Bulk::Clear(Box::new(span)));
+    }
+
+    fn set_bulk(&mut self, bulk: Bulk) {
+        self.bytes += bulk.encoded_len();
+        assert!(self.bulk.replace(bulk).is_none(), "a batch has at most one bulk change");
+    }
+
     fn push(&mut self, op: BatchOp) {
         let len = op.encoded_len();
         // Include the protobuf tag and length prefix.
@@ -79,6 +106,7 @@ impl WriteBatch {
 
     /// Appends the operations of `other`.
     pub fn append(&mut self, other: WriteBatch) {
+        assert!(other.bulk.is_none(), "a bulk change cannot follow other operations");
         self.bytes += other.bytes;
         self.growth += other.growth;
         self.ops.extend(other.ops);
@@ -96,6 +124,6 @@ impl WriteBatch {
 
     /// True iff there is nothing to replicate.
     pub fn is_empty(&self) -> bool {
-        self.ops.is_empty()
+        self.ops.is_empty() && self.bulk.is_none()
     }
 }

@@ -6,7 +6,7 @@
 //! - Replicated metadata: [`state`], [`size`], range tombstones ([`spans`], [`span_entry`]), and
 //!   the meta range's [`directory`] and [`nodes`]. [`bootstrap`] creates the initial state.
 //! - Changes: the state [`machine`] applies each [`command`], usually a [`batch`], or returns a
-//!   [`rejection`].
+//!   [`rejection`]. A batch may include one [`bulk`] change.
 //! - Serialized replica contents: [`snapshot`].
 
 pub(crate) mod cohort;
@@ -20,6 +20,7 @@ pub mod tracker;
 
 mod shared_map;
 
+pub mod bulk;
 pub mod directory;
 pub mod nodes;
 pub mod size;

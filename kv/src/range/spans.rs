@@ -19,6 +19,7 @@ use bytes::Bytes;
 use crate::engine::{EngineError, EngineSnapshot};
 use crate::keys::{self, Space};
 use crate::range::batch::BatchOp;
+use crate::range::bulk::Bulk;
 use crate::range::span_entry::SpanEntry;
 
 /// The entries of a range.
@@ -140,11 +141,19 @@ impl SpanEntries {
             Space::Data | Space::History
                 if op.value.is_some() && !self.is_empty() && self.is_news(&op.key) =>
             {
-                Arc::make_mut(self).note_change(&op.key);
+                Arc::make_mut(self).note_change(&op.key, &keys::successor(&op.key));
             }
             _ => {}
         }
         Some(())
+    }
+
+    /// Updates the entries for an applied bulk change.
+    pub fn note_bulk(self: &mut Arc<Self>, bulk: &Bulk) {
+        let (start, end) = bulk.span();
+        if matches!(bulk, Bulk::Ingest(_)) && self.overlapping(start, end).next().is_some() {
+            Arc::make_mut(self).note_change(start, end);
+        }
     }
 
     /// Returns true if a covering entry has not yet marked `key` as changed.
@@ -152,14 +161,15 @@ impl SpanEntries {
         self.overlapping(key, &keys::successor(key)).any(|entry| !entry.has_changed(key))
     }
 
-    /// Marks `key` as changed in all covering entries.
-    fn note_change(&mut self, key: &[u8]) {
-        let (key, behind) = (Bytes::copy_from_slice(key), keys::successor(key));
-        let covering = self.entries.iter_mut().filter(|e| e.start <= key && key < e.end);
-        for entry in covering {
+    /// Marks a half-open span as changed in all entries that overlap it.
+    fn note_change(&mut self, start: &[u8], end: &[u8]) {
+        let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
+        for entry in self.entries.iter_mut().filter(|e| e.start < end && start < e.end) {
+            let start = start.clone().max(entry.start.clone());
+            let end = end.clone().min(entry.end.clone());
             entry.changed = Some(match entry.changed.take() {
-                None => (key.clone(), behind.clone()),
-                Some((from, to)) => (from.min(key.clone()), to.max(behind.clone())),
+                None => (start, end),
+                Some((from, to)) => (from.min(start), to.max(end)),
             });
         }
     }
@@ -259,7 +269,7 @@ mod tests {
         for (key, is_news) in [("a", false), ("x", false), ("f", true), ("d", true), ("e", false)] {
             assert_eq!(spans.is_news(key.as_bytes()), is_news, "{key}");
             if is_news {
-                spans.note_change(key.as_bytes());
+                spans.note_change(key.as_bytes(), &keys::successor(key.as_bytes()));
             }
         }
         assert_eq!(parts(&spans), "b-d f\0-x");

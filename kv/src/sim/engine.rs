@@ -123,12 +123,13 @@ impl Engine for SimEngine {
         if batch.is_empty() {
             return Ok(());
         }
-        let bytes = batch.ops().iter().map(|op| match op {
+        let ops = batch.into_ops(self)?;
+        let bytes = ops.iter().map(|op| match op {
             EngineOp::Put(key, value) => OP_BYTES + key.len() + value.len(),
             EngineOp::Delete(key) => OP_BYTES + key.len(),
         });
         let mut body = Vec::with_capacity(bytes.sum());
-        for op in batch.ops() {
+        for op in &ops {
             match op {
                 EngineOp::Put(key, value) => encode_put(&mut body, key, value),
                 EngineOp::Delete(key) => {
@@ -139,7 +140,7 @@ impl Engine for SimEngine {
         }
         let mut state = self.shared.write().expect("no panic while the engine is held");
         self.journal.append(&body)?;
-        state.apply(batch.into_ops());
+        state.apply(ops);
         if self.journal.len() > self.checkpoint_floor + 3 * state.checkpoint_len {
             self.checkpoint(&mut state)?;
         }

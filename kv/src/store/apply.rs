@@ -364,7 +364,7 @@ impl Applier {
         }
         let flips = self.env.mutation(Mutant::ValuesFlipped) && self.env.node_id == NodeId(2);
         if flips && self.env.rng.below(20) == 0 {
-            batch = flipped(batch);
+            batch = flipped(batch.into_ops(&*self.engine)?);
         }
         self.engine.apply(batch)
     }
@@ -426,6 +426,9 @@ impl Applier {
             // A split shrinks the range but deletes nothing.
             if gone > 0 && effects.created.is_none() {
                 self.shared.removed.fetch_add(gone, Ordering::Relaxed);
+            }
+            if effects.is_span_cleared {
+                self.shared.cleared.fetch_add(gone, Ordering::Relaxed);
             }
             done.truncate = done.truncate.max(effects.truncate);
             if effects.members {
@@ -532,9 +535,9 @@ impl Applier {
 }
 
 /// A deliberate bug: corrupts written values.
-fn flipped(batch: EngineBatch) -> EngineBatch {
+fn flipped(ops: Vec<EngineOp>) -> EngineBatch {
     let mut flipped = EngineBatch::default();
-    for op in batch.into_ops() {
+    for op in ops {
         match op {
             EngineOp::Put(key, value) if key.first() == Some(&(Space::Data as u8)) => {
                 let mut value = value.to_vec();

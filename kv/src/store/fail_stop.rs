@@ -77,6 +77,10 @@ impl Engine for FailStopEngine {
         Arc::new(FailStopSnapshot { snapshot, shared: Arc::downgrade(&self.shared) })
     }
 
+    fn is_congested(&self) -> bool {
+        self.engine.is_congested()
+    }
+
     fn space(&self) -> Option<DiskSpace> {
         self.engine.space()
     }

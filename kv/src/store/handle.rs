@@ -764,7 +764,7 @@ impl Ranges for StoreHandle {
             applied_index: shown.applied_index,
             gc_threshold: shown.tracker.gc_threshold(),
             size: shown.size,
-            span_entries: shown.spans.len(),
+            spans: shown.spans.clone(),
             descriptor: shown.descriptor.clone(),
         })
         .collect()
@@ -803,6 +803,10 @@ impl Ranges for StoreHandle {
         let large = self.large_ranges(std::slice::from_ref(&shown));
         large.iter().any(|(_, bytes, bytes_max)| bytes / 2 > *bytes_max)
             && !shown.load.is_unsplittable.load(Ordering::Relaxed)
+    }
+
+    fn is_congested(&self) -> bool {
+        self.engine.is_congested()
     }
 
     fn damaged(&self, error: &EngineError) {

@@ -7,6 +7,8 @@
 //!   least [`REMOVED_MIN`].
 //! - C2. Reclamation uses at most half a thread: it pauses after each step for that step's
 //!   duration.
+//! - C3. Dropped data is reclaimed whatever its share of the store, once its removal has ended.
+//!   Such runs take at most a tenth of the time.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,6 +20,8 @@ use crate::store::shared::SharedRef;
 
 /// Minimum deleted bytes that justify a compaction.
 const REMOVED_MIN: u64 = 32 << 20;
+/// Like [`REMOVED_MIN`], for bytes that were removed by span (C3).
+const CLEARED_MIN: u64 = 1 << 20;
 /// Interval between checks.
 const LOOK: Duration = Duration::from_secs(10);
 /// Minimum pause between steps, which may be waiting for a flush.
@@ -27,14 +31,21 @@ const STEPS_MAX: usize = 100_000;
 
 /// Reclaims space until the store stops.
 pub(crate) async fn reclaim_loop(env: Env, engine: Arc<dyn Engine>, shared: SharedRef) {
+    let (mut last_cleared, mut rest_until) = (0, Duration::ZERO);
     while shared.failure.get().is_none() {
         env.clock.pace(LOOK).await;
         let removed = shared.removed.load(Ordering::Relaxed);
         let held = shared.table().bytes();
-        if removed < REMOVED_MIN.max(held / 8) {
+        let cleared = shared.cleared.load(Ordering::Relaxed);
+        let is_drop_due = std::mem::replace(&mut last_cleared, cleared) == cleared
+            && cleared >= CLEARED_MIN
+            && env.clock.monotonic() >= rest_until;
+        let is_much = removed >= REMOVED_MIN.max(held / 8);
+        if !is_much && !is_drop_due {
             continue;
         }
         shared.removed.fetch_sub(removed, Ordering::Relaxed);
+        shared.cleared.fetch_sub(cleared, Ordering::Relaxed);
         let began = env.clock.monotonic();
         let mut steps = 0;
         let mut more = engine.reclaim(true);
@@ -49,6 +60,9 @@ pub(crate) async fn reclaim_loop(env: Env, engine: Arc<dyn Engine>, shared: Shar
             steps += 1;
         }
         let seconds = env.clock.monotonic().saturating_sub(began).as_secs();
+        if !is_much {
+            rest_until = began + Duration::from_secs(10 * seconds);
+        }
         tracing::info!(removed, steps, seconds, "the engine has given back what was removed");
     }
 }

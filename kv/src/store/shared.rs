@@ -95,6 +95,8 @@ pub(crate) struct Shared {
     pub(crate) credits: Credits,
     /// Approximate bytes deleted since the last space reclamation.
     pub(crate) removed: AtomicU64,
+    /// The part of `removed` that was removed by span.
+    pub(crate) cleared: AtomicU64,
     /// Bytes of committed entries that are on their way through the engine.
     pub(crate) applying: AtomicUsize,
     /// How much room the disk has: a [`crate::range::nodes::DiskStatus`].

@@ -383,7 +383,7 @@ fn batch_size_matches_its_command() {
         batch.append(other);
     }
     let bytes = batch.bytes();
-    assert_eq!(bytes, Batch { ops: batch.ops, growth: None }.encoded_len());
+    assert_eq!(bytes, Batch { ops: batch.ops, growth: None, bulk: None }.encoded_len());
 }
 
 #[test]

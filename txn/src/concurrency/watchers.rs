@@ -70,13 +70,16 @@ impl Watchers {
         state.watched.values().filter(has_key).map(|(_, _, wake)| wake.clone()).collect()
     }
 
+    /// Returns the watchers that overlap a half-open span.
+    pub fn within(&self, start: &Bytes, end: &Bytes) -> Vec<Wake> {
+        let state = self.state();
+        let overlapping = state.watched.values().filter(|(from, to, _)| from < end && start < to);
+        overlapping.map(|(_, _, wake)| wake.clone()).collect()
+    }
+
     /// Wakes the watchers that overlap a half-open span.
     pub fn wake_within(&self, start: &Bytes, end: &Bytes) {
-        for (from, to, wake) in self.state().watched.values() {
-            if from < end && start < to {
-                wake.notify_one();
-            }
-        }
+        self.within(start, end).iter().for_each(|wake| wake.notify_one());
     }
 }
 

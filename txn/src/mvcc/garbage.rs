@@ -29,7 +29,7 @@ const BYTES: usize = 128 << 10;
 const KEYS: usize = 256;
 
 /// Returns whether a range tombstone at or below the GC threshold hides a version at `ts`.
-fn is_erased(tombstones: &[Times], ts: Timestamp, gc_threshold: Timestamp) -> bool {
+pub(super) fn is_erased(tombstones: &[Times], ts: Timestamp, gc_threshold: Timestamp) -> bool {
     tombstones.iter().any(|at| ts < at.ts && at.ts <= gc_threshold)
 }
 

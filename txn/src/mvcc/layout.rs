@@ -20,7 +20,7 @@ use kv::keys::{self, Space};
 use super::range_tombstone::RangeTombstones;
 use super::version::{Times, Version, VersionRef};
 
-fn suffix(ts: Timestamp) -> Bytes {
+pub(super) fn suffix(ts: Timestamp) -> Bytes {
     Bytes::copy_from_slice(&(!ts.raw()).to_be_bytes())
 }
 

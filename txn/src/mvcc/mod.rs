@@ -17,8 +17,10 @@
 
 mod changes;
 mod describe;
+pub(crate) mod erased_spans;
 mod finished;
 pub(crate) mod garbage;
+pub(crate) mod ingest;
 pub mod intent;
 mod layout;
 pub mod lock;
@@ -39,5 +41,6 @@ pub(crate) use layout::{erased_at, newest, newest_ts_of_span, put as put_version
 pub use range_tombstone::RangeTombstone;
 pub(crate) use range_tombstone::entries as range_tombstones;
 pub use read::{Outcome, Reader, Uncertainty};
+pub(crate) use version::VERSION_HEADER_BYTES;
 pub use version::{Times, Version};
 pub use write::{Refreshed, put_version, refresh, resolve};

@@ -47,7 +47,7 @@ impl RangeTombstone {
     }
 }
 
-fn times(entry: &SpanEntry) -> Result<Times, EngineError> {
+pub(super) fn times(entry: &SpanEntry) -> Result<Times, EngineError> {
     let damaged = || EngineError::Corrupt("undecodable range tombstone".into());
     let mut value = &entry.value[..];
     let mut read = || value.try_get_u64().map(Timestamp::from_raw).map_err(|_| damaged());

@@ -4,6 +4,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 
+/// The length of the format byte, the flags and the timestamp.
+pub(crate) const VERSION_HEADER_BYTES: usize = 10;
 const FORMAT: u8 = 1;
 const FLAG_TOMBSTONE: u8 = 1;
 const FLAG_LOCAL_TS: u8 = 2;
@@ -56,7 +58,7 @@ impl Version {
     /// Returns the length of [`Version::encode`]'s result.
     pub(super) fn stored_len(&self) -> usize {
         let local_ts = if self.local_ts == self.ts { 0 } else { 8 };
-        10 + local_ts + self.value.as_ref().map_or(0, Bytes::len)
+        VERSION_HEADER_BYTES + local_ts + self.value.as_ref().map_or(0, Bytes::len)
     }
 
     /// Format byte, flags, timestamp, local timestamp if it differs, payload.
@@ -100,7 +102,7 @@ pub(super) struct VersionRef<'a> {
 impl<'a> VersionRef<'a> {
     pub(super) fn of(mut stored: &'a [u8]) -> Result<Self, EngineError> {
         let damaged = || EngineError::Corrupt("undecodable version".into());
-        if stored.len() < 10 || stored.get_u8() != FORMAT {
+        if stored.len() < VERSION_HEADER_BYTES || stored.get_u8() != FORMAT {
             return Err(damaged());
         }
         let flags = stored.get_u8();

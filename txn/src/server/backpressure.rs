@@ -2,19 +2,25 @@
 //!
 //! The delay is bounded, because a split may be impossible for a while (the meta range allocates
 //! its id). Small writes, intent resolution and heartbeats are never delayed.
+//!
+//! Ingestion also waits for the engine: for compactions before a run, and for its application after.
 
 use std::time::Duration;
 
 use kv::api::Ranges;
 use kv::clock::Clock;
+use kv::engine::Run;
 use kv::ids::RangeId;
 
 use crate::api::{BatchRequest, RequestKind};
+use crate::concurrency::{LatchSpan, Latches};
 
 /// A batch that writes this many bytes is a bulk write.
 const BULK_BYTES: usize = 64 << 10;
 /// The longest delay of one batch. It must stay well below a request's timeout.
 const DELAY_MAX: Duration = Duration::from_millis(500);
+/// Like [`DELAY_MAX`], for the wait for compactions.
+const CONGESTION_DELAY_MAX: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 
 /// Waits for the split if the batch is a bulk write. The caller must hold no latches.
@@ -28,11 +34,38 @@ pub(super) async fn admit(
         Some(RequestKind::Put(put)) => Some(put.key.len() + put.value.as_ref()?.len()),
         _ => None,
     });
-    if written.sum::<usize>() < BULK_BYTES {
+    if run_of(batch).is_some() {
+        wait_for_compactions(ranges, clock).await;
+    } else if written.sum::<usize>() < BULK_BYTES {
         return;
     }
     let deadline = clock.monotonic() + DELAY_MAX;
     while ranges.is_split_overdue(range) && clock.monotonic() < deadline {
         clock.sleep(POLL).await;
+    }
+}
+
+/// Waits for a bounded time while the engine is congested.
+pub(super) async fn wait_for_compactions(ranges: &dyn Ranges, clock: &Clock) {
+    let deadline = clock.monotonic() + CONGESTION_DELAY_MAX;
+    while ranges.is_congested() && clock.monotonic() < deadline {
+        clock.sleep(POLL).await;
+    }
+}
+
+/// Delays the answer to an ingestion until its latches are released. An answer at the commit would
+/// let the gateway queue runs faster than the engine applies them.
+pub(super) async fn wait_until_applied(latches: &Latches, clock: &Clock, batch: &BatchRequest) {
+    if let Some(run) = run_of(batch) {
+        let (start, end) = (run.start.clone(), kv::keys::successor(&run.start));
+        let released = latches.acquire(vec![LatchSpan { start, end, write: false }]);
+        Box::pin(clock.timeout(DELAY_MAX, released)).await;
+    }
+}
+
+fn run_of(batch: &BatchRequest) -> Option<&Run> {
+    match &batch.requests.first()?.kind {
+        Some(RequestKind::Ingest(ingest)) => Some(&ingest.run),
+        _ => None,
     }
 }

@@ -23,10 +23,12 @@ use kv::keys;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::RangeError;
+use kv::version::Gate;
 
-use super::{Server, ServerState, refused};
+use super::{Server, ServerState, backpressure, refused};
 use crate::api::{Span, TxnMeta, TxnRecord};
 use crate::concurrency::{LatchGuard, LatchSpan};
+use crate::mvcc::erased_spans::{clear_prefix, erased_by};
 use crate::mvcc::garbage::{HistoryWalk, dead_keys, remove_dead, remove_range_tombstones};
 use crate::mvcc::{Finished, Order, intent, record};
 
@@ -44,6 +46,26 @@ impl Server {
     /// Removes the data that no read above the GC threshold can see. Returns the bytes freed.
     pub(crate) async fn collect(&self, range: &RangeDescriptor) -> Result<u64, RangeError> {
         self.0.collect(range).await
+    }
+
+    /// Like [`Server::collect`], but only under the range tombstones that the threshold has passed.
+    pub(crate) async fn collect_erased(&self, range: &RangeDescriptor) -> Result<u64, RangeError> {
+        let (server, whole) = (&self.0, (&range.start, &range.end));
+        let gc_threshold = match server.env.mutation(Mutant::SpanClearedEarly) {
+            true => server.env.clock.now(),
+            false => server.begin_removal(range.id(), whole)?.gc_threshold,
+        };
+        let spans =
+            erased_by(server.look(range.id(), whole)?.spans(whole.0, whole.1), gc_threshold);
+        let mut bytes = 0;
+        for (start, end) in spans {
+            // The range may have grown by a merge.
+            if range.contains_span(&start, &end) {
+                let part = RangeDescriptor { start, end, ..range.clone() };
+                bytes += server.clear(&part, gc_threshold).await?;
+            }
+        }
+        Ok(bytes)
     }
 
     /// Resolves intents older than `before` whose transactions are finished or abandoned. Returns
@@ -112,6 +134,50 @@ impl ServerState {
             true => self.env.clock.now(),
             false => self.begin_removal(id, whole)?.gc_threshold,
         };
+        self.collect_keys(range, gc_threshold).await
+    }
+
+    /// Removes the garbage in `part` of a range, and its range tombstones. Works by span up to the
+    /// first key that was written after them, and key by key from there.
+    async fn clear(
+        self: &Arc<Self>,
+        part: &RangeDescriptor,
+        gc_threshold: Timestamp,
+    ) -> Result<u64, RangeError> {
+        let (id, whole) = (part.id(), (&part.start, &part.end));
+        let (mut start, mut bytes) = (part.start.clone(), 0);
+        while self.env.version.is_active(Gate::Ingestion) {
+            backpressure::wait_for_compactions(&*self.ranges, &self.env.clock).await;
+            let span = [LatchSpan { start: start.clone(), end: part.end.clone(), write: true }];
+            let history = self.latch_in_time(&self.collections, &span).await?;
+            let newest = self.latch_in_time(&self.latches, &span).await?;
+            let eval = self.begin_removal(id, whole)?;
+            let (view, mut batch) = (&eval.snapshot, WriteBatch::default());
+            let next =
+                self.sound(clear_prefix(view, &mut batch, (&start, &part.end), gc_threshold))?;
+            if next == start {
+                break;
+            }
+            if next == part.end {
+                self.sound(remove_range_tombstones(view, &mut batch, whole, gc_threshold))?;
+            }
+            bytes += (batch.growth().data + batch.growth().history).unsigned_abs();
+            self.remove(eval, batch, vec![history, newest]).await?;
+            if next == part.end {
+                return Ok(bytes);
+            }
+            start = next;
+            self.env.clock.sleep(PAUSE).await;
+        }
+        Ok(bytes + self.collect_keys(part, gc_threshold).await?)
+    }
+
+    async fn collect_keys(
+        self: &Arc<Self>,
+        range: &RangeDescriptor,
+        gc_threshold: Timestamp,
+    ) -> Result<u64, RangeError> {
+        let (id, whole) = (range.id(), (&range.start, &range.end));
         let mut bytes = self.collect_history(range, gc_threshold).await?;
         let (mut from, mut is_clean) = (Some(range.start.clone()), true);
         while let Some(start) = from {

@@ -260,7 +260,9 @@ impl RangeService<BatchProtocol> for Server {
                 return Err(refusal(RangeErrorReason::Invalid, "the batch is too large"));
             }
             backpressure::admit(&*inner.ranges, &inner.env.clock, range, &request).await;
-            inner.run(range, &request).await
+            let response = inner.run(range, &request).await?;
+            backpressure::wait_until_applied(&inner.latches, &inner.env.clock, &request).await;
+            Ok(response)
         }
         .boxed()
     }

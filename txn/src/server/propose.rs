@@ -20,6 +20,7 @@ use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use kv::keys::Space;
 use kv::mutant::Mutant;
+use kv::range::bulk::Bulk;
 
 use super::ServerState;
 use super::evaluation::Effect;
@@ -99,7 +100,16 @@ impl ServerState {
         }
         let is_committed =
             |op: &&BatchOp| [Space::Data as u32, Space::Erased as u32].contains(&op.space);
-        let watchers = self.watchers.of(batch.ops.iter().filter(is_committed).map(|op| &op.key));
+        let mut watchers =
+            self.watchers.of(batch.ops.iter().filter(is_committed).map(|op| &op.key));
+        if let Some(bulk @ Bulk::Ingest(_)) = &batch.bulk {
+            let (start, end) = bulk.span();
+            self.dead.forget(start, end);
+            if !self.env.mutation(Mutant::ChunkSurvivesRun) {
+                self.columns.invalidate_span(start, end);
+            }
+            watchers.extend(self.watchers.within(start, end));
+        }
         let expiration = eval.lease.expiration_ts();
         let is_intent = |op: &BatchOp| op.value.is_some() && op.space == Space::Lock as u32;
         let has_intents = batch.ops.iter().any(is_intent);

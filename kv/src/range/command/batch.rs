@@ -6,6 +6,7 @@ use super::{Kind, MAX_COMMAND_BYTES, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
 use crate::keys::{self, Space};
 use crate::range::batch::{BatchOp, WriteBatch};
+use crate::range::bulk::Bulk;
 use crate::range::rejection::Rejection;
 use crate::range::size::Size;
 use crate::range::state::{RangeState, damaged};
@@ -22,12 +23,15 @@ pub struct Batch {
     /// The change in range size, if any.
     #[prost(message, optional, tag = "2")]
     pub growth: Option<Size>,
+    /// A change to a whole span, which precedes `ops`.
+    #[prost(oneof = "Bulk", tags = "3, 4")]
+    pub bulk: Option<Bulk>,
 }
 
 impl From<WriteBatch> for Batch {
     fn from(batch: WriteBatch) -> Self {
         let growth = Some(batch.growth()).filter(|growth| *growth != Size::default());
-        Batch { ops: batch.ops, growth }
+        Batch { ops: batch.ops, growth, bulk: batch.bulk }
     }
 }
 
@@ -37,9 +41,10 @@ impl Kind for Batch {
     const IS_ROUTINE: bool = true;
 
     fn span(batch: &Batch) -> Option<(Bytes, Bytes)> {
-        let first = batch.ops.iter().map(|op| &op.key).min()?.clone();
+        let (start, end) = batch.bulk.as_ref().map(Bulk::span).unzip();
+        let first = batch.ops.iter().map(|op| &op.key).chain(start).min()?.clone();
         let last = |op: &BatchOp| op.span_end().unwrap_or_else(|| op.key.clone());
-        Some((first, batch.ops.iter().map(last).max()?))
+        Some((first, batch.ops.iter().map(last).chain(end.cloned()).max()?))
     }
 
     fn check(batch: &Batch, state: &RangeState) -> Result<(), Rejection> {
@@ -48,7 +53,9 @@ impl Kind for Batch {
             Some(end) => range.contains_span(&op.key, &end),
             None => range.contains_key(&op.key),
         };
-        match batch.ops.iter().all(is_inside) {
+        let bulk = batch.bulk.as_ref().map(Bulk::span);
+        let has_bulk_inside = bulk.is_none_or(|(start, end)| range.contains_span(start, end));
+        match has_bulk_inside && batch.ops.iter().all(is_inside) {
             true => Ok(()),
             false => Err(Rejection::Bounds),
         }
@@ -61,6 +68,10 @@ impl Kind for Batch {
     ) -> Result<SideEffects, EngineError> {
         batch.reserve(changes.ops.len() + 1);
         state.applied.size += changes.growth.unwrap_or_default();
+        if let Some(bulk) = &changes.bulk {
+            state.spans.note_bulk(bulk);
+            bulk.write_to(batch);
+        }
         for op in changes.ops {
             let space = Space::keyed_from(op.space)
                 .ok_or_else(|| damaged("write to an unknown space", state.descriptor.id()))?;
@@ -72,6 +83,7 @@ impl Kind for Batch {
                 None => batch.delete(key),
             }
         }
-        Ok(SideEffects::default())
+        let is_span_cleared = matches!(changes.bulk, Some(Bulk::Clear(_)));
+        Ok(SideEffects { is_span_cleared, ..SideEffects::default() })
     }
 }

@@ -102,6 +102,8 @@ pub struct SideEffects {
     pub truncate: Option<u64>,
     /// A consistency check was requested at this index.
     pub is_compared: bool,
+    /// A whole span was removed, so its disk space should be reclaimed soon.
+    pub is_span_cleared: bool,
     /// Result for the proposer: the first allocated ID, or the index of a consistency check.
     pub value: u64,
 }

@@ -13,6 +13,8 @@ use crate::store::merge_tombstone;
 
 /// Entries that are removed by one batch.
 const WIPED_MAX: usize = 1_000;
+/// Bytes of parts that the engine ingests together.
+const INGESTED_BYTES: usize = 8 << 20;
 
 /// Deletes the installation marker after the log reset.
 pub(crate) fn forget(engine: &dyn Engine, range: RangeId) -> Result<(), EngineError> {
@@ -95,16 +97,7 @@ impl Install {
             return Ok(true);
         }
         if self.next_part < self.note.parts {
-            let part = engine.snapshot().get(&part_key(range, self.next_part))?;
-            let entries = part.and_then(snapshot::entries).ok_or_else(|| {
-                EngineError::Corrupt(format!("part {} of {range} is gone", self.next_part))
-            })?;
-            let mut batch = EngineBatch::default();
-            for (key, value) in entries {
-                batch.put(key, value);
-            }
-            engine.apply(batch)?;
-            self.next_part += 1;
+            engine.apply(self.next_parts(engine)?)?;
             return Ok(true);
         }
         if !self.note.is_done {
@@ -115,6 +108,27 @@ impl Install {
             return Ok(true);
         }
         wipe(engine, &mut parts_span(range))
+    }
+
+    /// Reads staged parts into one batch, up to and including the first that is not full.
+    fn next_parts(&mut self, engine: &dyn Engine) -> Result<EngineBatch, EngineError> {
+        let (range, view) = (self.note.descriptor.id(), engine.snapshot());
+        let (mut batch, mut bytes) = (EngineBatch::default(), 0);
+        batch.mark_bulk_load();
+        while self.next_part < self.note.parts && bytes < INGESTED_BYTES {
+            let part = view.get(&part_key(range, self.next_part))?;
+            let len = part.as_ref().map_or(0, Bytes::len);
+            let entries = part.and_then(snapshot::entries).ok_or_else(|| {
+                EngineError::Corrupt(format!("part {} of {range} is gone", self.next_part))
+            })?;
+            entries.into_iter().for_each(|(key, value)| batch.put(key, value));
+            self.next_part += 1;
+            bytes += len;
+            if len < snapshot::PART_BYTES_MAX {
+                break;
+            }
+        }
+        Ok(batch)
     }
 
     /// Does all that is left.

@@ -94,7 +94,7 @@ async fn note(delete: &DeleteSpan, evaluation: &mut Evaluation<'_>) -> Result<Re
     let mut from = Some(start.clone());
     let mut slices = 0;
     while let Some(start) = from {
-        if slices * SLICE >= MAX_DELETED_KEYS {
+        if slices * SLICE >= MAX_DELETED_KEYS && !evaluation.request.can_forward {
             return Err(key_by_key("there are too many keys in the span"));
         }
         if slices > 0 {

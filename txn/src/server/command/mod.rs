@@ -10,6 +10,7 @@ mod delete_span;
 mod end_txn;
 mod get;
 mod heartbeat;
+mod ingest;
 mod process_scan;
 mod push_txn;
 mod put;

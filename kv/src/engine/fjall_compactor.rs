@@ -1,0 +1,143 @@
+//! The compaction threads.
+//!
+//! fjall's worker runs one compaction per flush. These threads run the others until every level is
+//! within its size, and delete the files that no snapshot reads any more.
+//!
+//! Each ingested table overlaps most of level 1, because it also holds range metadata. During a
+//! bulk load, the threads therefore let twice as many tables gather before they merge them.
+
+#![expect(clippy::disallowed_methods, reason = "the real engine has real threads")]
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use fjall::compaction::Leveled;
+use fjall::{AbstractTree, Database, Keyspace};
+
+use super::EngineError;
+use super::fjall_reclaim::{SnapshotEpochs, delete_obsolete};
+
+/// The size of level 1. Each further level is ten times as large.
+const L1_BYTES: u64 = 64 << 20;
+/// Tables in level 0 that start a compaction.
+const L0_TABLES: u8 = 4;
+/// Runs in level 0 at which bulk writers wait.
+const L0_RUNS_CONGESTED: usize = 17;
+/// A bulk load counts as finished this long after its last ingestion.
+const BULK_PAUSE: Duration = Duration::from_secs(2);
+/// How often an idle thread looks for work.
+const POLL: Duration = Duration::from_millis(500);
+
+/// The compaction strategy. Both variants have the same level sizes.
+pub(super) fn strategy(is_bulk: bool) -> Arc<Leveled> {
+    let tables = if is_bulk { 2 * L0_TABLES } else { L0_TABLES };
+    let strategy = Leveled::default().with_l0_threshold(tables);
+    Arc::new(strategy.with_table_target_size(L1_BYTES / u64::from(tables)))
+}
+
+/// The running threads. Dropping this waits for their current compactions.
+pub(super) struct Compactor {
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+struct Shared {
+    space: Keyspace,
+    db: Database,
+    epochs: Arc<SnapshotEpochs>,
+    last_ingestion: Mutex<Option<Instant>>,
+    running: AtomicUsize,
+    is_stopped: AtomicBool,
+    failure: OnceLock<EngineError>,
+}
+
+impl Compactor {
+    pub(super) fn start(
+        db: &Database,
+        space: &Keyspace,
+        epochs: &Arc<SnapshotEpochs>,
+        threads: usize,
+    ) -> Result<Compactor, EngineError> {
+        let shared = Arc::new(Shared {
+            space: space.clone(),
+            db: db.clone(),
+            epochs: epochs.clone(),
+            last_ingestion: Mutex::default(),
+            running: AtomicUsize::new(0),
+            is_stopped: AtomicBool::new(false),
+            failure: OnceLock::new(),
+        });
+        let mut compactor = Compactor { shared, threads: Vec::new() };
+        for _ in 0..threads.max(1) {
+            let shared = compactor.shared.clone();
+            let builder = thread::Builder::new().name("compaction".into());
+            compactor.threads.push(builder.spawn(move || shared.run())?);
+        }
+        Ok(compactor)
+    }
+
+    /// Wakes the threads after an ingestion.
+    pub(super) fn note_ingestion(&self) {
+        let last = &self.shared.last_ingestion;
+        *last.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        self.threads.iter().for_each(|handle| handle.thread().unpark());
+    }
+
+    /// Returns true while one of the threads, or fjall's worker, compacts.
+    pub(super) fn is_busy(&self) -> bool {
+        self.shared.running.load(Ordering::SeqCst) + self.shared.db.active_compactions() > 0
+    }
+
+    /// Returns true if compactions are too far behind for further ingestions.
+    pub(super) fn is_congested(&self) -> bool {
+        self.shared.space.tree.l0_run_count() >= L0_RUNS_CONGESTED
+    }
+
+    /// Fails once a compaction has failed.
+    pub(super) fn check(&self) -> Result<(), EngineError> {
+        self.shared.failure.get().cloned().map_or(Ok(()), Err)
+    }
+}
+
+impl Drop for Compactor {
+    fn drop(&mut self) {
+        self.shared.is_stopped.store(true, Ordering::SeqCst);
+        for handle in self.threads.drain(..) {
+            handle.thread().unpark();
+            // The panic hook has already reported a panic.
+            let _ = handle.join();
+        }
+    }
+}
+
+impl Shared {
+    fn run(&self) {
+        thread::park_timeout(POLL);
+        while !self.is_stopped.load(Ordering::SeqCst) {
+            self.running.fetch_add(1, Ordering::SeqCst);
+            let result = self.compact();
+            self.running.fetch_sub(1, Ordering::SeqCst);
+            match result {
+                Ok(true) => {}
+                Ok(false) => thread::park_timeout(POLL),
+                Err(error) => {
+                    self.failure.get_or_init(|| error.into());
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Runs at most one compaction. Returns true if the set of tables has changed.
+    fn compact(&self) -> fjall::Result<bool> {
+        let last = *self.last_ingestion.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_bulk = last.is_some_and(|last| last.elapsed() < BULK_PAUSE);
+        let tree = &self.space.tree;
+        let before = tree.current_version().id();
+        tree.compact(strategy(is_bulk), self.epochs.turn(self.db.visible_seqno()))?;
+        delete_obsolete(&self.db, &self.space, &self.epochs)?;
+        Ok(tree.current_version().id() != before)
+    }
+}

@@ -1,0 +1,74 @@
+//! Writes a large batch directly to table files, bypassing the journal and the memtable.
+//!
+//! - N1. The whole batch, applied index included, is one ingestion. It is therefore atomic, and
+//!   Raft never replays a part of it.
+//! - N2. An ingestion first flushes the memtables, so batches still become durable in order.
+//! - N3. Each ingestion writes [`MARKER`], which is never deleted. Recovery replays the journal
+//!   above the tables' highest sequence number. If compaction removed all that an ingestion wrote,
+//!   that number would fall, and the replay would restore deleted keys.
+
+use std::collections::BTreeMap;
+
+use fjall::{AbstractTree, Database, Keyspace};
+
+use super::batch::check_key;
+use super::{EngineBatch, EngineError, EngineOp, EngineSnapshot};
+use crate::keys::Space;
+
+/// See N3.
+const MARKER: &[u8] = &[Space::Store as u8, b'~'];
+/// The largest memtable that the writer flushes itself. Other batches wait meanwhile.
+const FLUSH_BYTES_MAX: u64 = 32 << 20;
+/// An ingestion adds up to two runs to level 0, and fjall halts writes at 30.
+const L0_RUNS_MAX: usize = 24;
+/// The length at which fjall creates a journal. A longer one is due to be sealed.
+const JOURNAL_BYTES: u64 = 64 << 20;
+
+/// Returns true if an ingestion would be quick. Otherwise the batch must use the journal.
+pub(super) fn prepare(db: &Database, space: &Keyspace) -> fjall::Result<bool> {
+    if space.sealed_memtable_count() > 0 || space.tree.l0_run_count() >= L0_RUNS_MAX {
+        return Ok(false);
+    }
+    let is_large = space.tree.active_memtable().size() > FLUSH_BYTES_MAX;
+    // Only a flush by fjall's worker seals a journal.
+    if is_large || db.journal_disk_space()? > JOURNAL_BYTES {
+        space.rotate_memtable()?;
+    }
+    Ok(!is_large)
+}
+
+/// Ingests a batch whose operations commute ([`EngineBatch::is_disjoint`]), and passes each key to
+/// `on_write`. The caller excludes other writers, and `view` shows the current state.
+pub(super) fn write(
+    space: &Keyspace,
+    view: &dyn EngineSnapshot,
+    batch: &EngineBatch,
+    on_write: impl Fn(&[u8]),
+) -> Result<(), EngineError> {
+    // `Keyspace::start_ingestion` would request a compaction each time (`fjall_compactor`).
+    let mut tables = space.tree.ingestion().map_err(fjall::Error::from)?;
+    let mut write = |key: &[u8], value: Option<&[u8]>| -> Result<(), EngineError> {
+        check_key(key)?;
+        on_write(key);
+        let written = match value {
+            Some(value) => tables.write(key, value),
+            None => tables.write_tombstone(key),
+        };
+        Ok(written.map_err(fjall::Error::from)?)
+    };
+    let points = batch.ops().iter().map(|op| match op {
+        EngineOp::Put(key, value) => (&key[..], Some(&value[..])),
+        EngineOp::Delete(key) => (&key[..], None),
+    });
+    let mut sorted = BTreeMap::from([(MARKER, Some(&b""[..]))]);
+    sorted.extend(points);
+    let mut points = sorted.into_iter().peekable();
+    for (span, op) in batch.sorted_bulk() {
+        while let Some((key, value)) = points.next_if(|(key, _)| *key < &span.start[..]) {
+            write(key, value)?;
+        }
+        op.expand(view, &mut write)?;
+    }
+    points.try_for_each(|(key, value)| write(key, value))?;
+    Ok(tables.finish().map_err(fjall::Error::from)?)
+}

@@ -1,0 +1,230 @@
+//! The gateway's side of bulk ingestion: writes sorted pairs as committed versions, without a
+//! transaction or intents.
+//!
+//! A load is not atomic, and each run is visible once it is written. Load into a span that nobody
+//! uses, publish the span in a transaction at or above [`Ingested::max_ts`], and undo a failed load
+//! with [`crate::db::Db::clear_span`]. `server::command::ingest` states the rules for each run.
+
+mod clear;
+mod delivery;
+
+use std::cmp::Ordering;
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use kv::clock::Timestamp;
+use kv::engine::{Run, RunBuilder};
+use kv::version::Gate;
+use tokio::sync::oneshot;
+
+pub(crate) use self::clear::clear_span;
+use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use crate::coordinator::TxnError;
+use crate::coordinator::sender::Sender;
+pub use crate::rows::Checksum;
+use crate::task::spawn_owned;
+
+/// The weight of a full run. Each run costs the engine several syncs, and delays other writes.
+const RUN_BYTES: usize = 8 << 20;
+/// Runs in flight: one being applied, one being replicated and one being evaluated.
+const RUNS_IN_FLIGHT: usize = 3;
+
+/// How a load treats a key that already has a value. A deleted key counts as absent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Existing {
+    /// The key is a duplicate, even if the values are equal.
+    #[default]
+    Reject,
+    /// An equal value counts as written, so a job can repeat its work after a crash.
+    AcceptEqual,
+}
+
+/// Options of a load.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct IngestOptions {
+    /// How to treat existing keys.
+    pub existing: Existing,
+}
+
+/// The totals of the pairs that leaseholders have acknowledged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Ingested {
+    /// The number of pairs.
+    pub count: u64,
+    /// The length of their keys and values.
+    pub bytes: u64,
+    /// Their checksum, as the leaseholders computed it.
+    pub checksum: Checksum,
+    /// A read at or above this timestamp sees them all. The gateway's clock has passed it.
+    pub max_ts: Timestamp,
+}
+
+impl Ingested {
+    fn merge(&mut self, other: Ingested) {
+        self.count += other.count;
+        self.bytes += other.bytes;
+        self.checksum.merge(other.checksum);
+        self.max_ts = self.max_ts.max(other.max_ts);
+    }
+}
+
+/// Why a load failed. Any of its runs may have been written.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum IngestError {
+    /// A key was pushed twice, or already had a value.
+    #[error("duplicate key {}", key.escape_ascii())]
+    Duplicate {
+        /// The key.
+        key: Bytes,
+    },
+    /// A run could not be written.
+    #[error(transparent)]
+    Txn(#[from] TxnError),
+}
+
+/// A load in progress. Dropping it stops the sending of runs.
+pub struct Ingester {
+    sender: Sender,
+    options: IngestOptions,
+    current: RunBuilder,
+    /// The weight at which `current` is full.
+    limit: usize,
+    full: VecDeque<Run>,
+    in_flight: VecDeque<oneshot::Receiver<Result<Ingested, IngestError>>>,
+    /// The highest end key of the runs sent so far.
+    frontier: Bytes,
+    /// The bytes that have extended the frontier since the last split.
+    since_split: u64,
+    /// The first failure of a run replaces the totals, so no later call can report success.
+    totals: Result<Ingested, IngestError>,
+}
+
+impl Ingester {
+    pub(crate) fn new(sender: Sender, options: IngestOptions) -> Self {
+        Ingester {
+            sender,
+            options,
+            current: RunBuilder::default(),
+            limit: RUN_BYTES,
+            full: VecDeque::new(),
+            in_flight: VecDeque::new(),
+            frontier: Bytes::new(),
+            since_split: 0,
+            totals: Ok(Ingested::default()),
+        }
+    }
+
+    /// Buffers a pair. Keys should ascend: a lower key starts a new run, and overlapping runs are
+    /// slower. Call [`Ingester::send`] whenever [`Ingester::is_full`] returns true.
+    pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), IngestError> {
+        check_pair(key, value)?;
+        match key.cmp(self.current.last_key()) {
+            Ordering::Equal => {
+                return Err(IngestError::Duplicate { key: Bytes::copy_from_slice(key) });
+            }
+            Ordering::Less => self.cut(0),
+            Ordering::Greater if self.current.weight() + key.len() + value.len() > self.limit => {
+                self.cut(self.limit);
+            }
+            Ordering::Greater => {}
+        }
+        if self.current.last_key().is_empty() {
+            self.limit = RUN_BYTES.min((self.range_bytes_max(key) / 4) as usize);
+        }
+        self.current.push(key, value);
+        Ok(())
+    }
+
+    /// Returns true if a run is ready to be sent.
+    pub fn is_full(&self) -> bool {
+        !self.full.is_empty()
+    }
+
+    /// Hands the full runs to background tasks, and waits while too many are in flight.
+    /// Cancel-safe.
+    pub async fn send(&mut self) -> Result<(), IngestError> {
+        while let Some(run) = self.full.front().cloned() {
+            let gate = self.sender.env.version.require(Gate::Ingestion);
+            gate.map_err(|closed| TxnError::Invalid(closed.to_string()))?;
+            self.wait(RUNS_IN_FLIGHT - 1).await?;
+            self.split_ahead(&run).await;
+            let (env, existing) = (&self.sender.env, self.options.existing);
+            let work = delivery::deliver(self.sender.clone(), run, env.clock.now(), existing);
+            self.in_flight.push_back(spawn_owned(env, "ingest", work));
+            self.full.pop_front();
+            // Otherwise the new task may wait on this thread while the caller fills the next run.
+            env.tasks.give_way().await;
+        }
+        Ok(())
+    }
+
+    /// Waits until all pushed pairs are durable, and returns the totals so far.
+    pub async fn flush(&mut self) -> Result<Ingested, IngestError> {
+        self.cut(0);
+        self.send().await?;
+        let totals = self.wait(0).await?;
+        self.sender.env.clock.reach(totals.max_ts).await;
+        Ok(totals)
+    }
+
+    /// Flushes and ends the load.
+    pub async fn finish(mut self) -> Result<Ingested, IngestError> {
+        self.flush().await
+    }
+
+    /// Discards the buffered pairs and waits for the runs in flight.
+    pub async fn abort(self) {
+        futures::future::join_all(self.in_flight).await;
+    }
+
+    fn cut(&mut self, next_capacity: usize) {
+        let run = std::mem::replace(&mut self.current, RunBuilder::with_capacity(next_capacity));
+        self.full.extend(run.finish());
+    }
+
+    fn range_bytes_max(&self, key: &[u8]) -> u64 {
+        self.sender.routing().zone_config(key).range_bytes_max
+    }
+
+    /// Waits until at most `runs` are in flight.
+    async fn wait(&mut self, runs: usize) -> Result<Ingested, IngestError> {
+        while self.in_flight.len() > runs
+            && let Ok(totals) = &mut self.totals
+        {
+            match (&mut self.in_flight[0]).await {
+                Ok(Ok(ingested)) => totals.merge(ingested),
+                Ok(Err(error)) => self.totals = Err(error),
+                Err(_) => self.totals = Err(TxnError::Unavailable.into()),
+            }
+            self.in_flight.pop_front();
+        }
+        self.totals.clone()
+    }
+
+    /// Starts a new range at `run` once the load has filled three quarters of the previous one.
+    /// Ranges that receive overlapping runs split by size instead.
+    async fn split_ahead(&mut self, run: &Run) {
+        if run.start >= self.frontier {
+            let bytes = run.bytes + run.count * crate::mvcc::VERSION_HEADER_BYTES as u64;
+            let target = self.range_bytes_max(&run.start) / 4 * 3;
+            if self.since_split > 0 && self.since_split + bytes > target {
+                let split = self.sender.routing().split_and_scatter(run.start.clone());
+                if let Err(error) = split.await {
+                    tracing::debug!(%error, "cannot split and scatter ahead of a load");
+                }
+                self.since_split = 0;
+            }
+            self.since_split += bytes;
+        }
+        self.frontier = self.frontier.clone().max(run.end.clone());
+    }
+}
+
+fn check_pair(key: &[u8], value: &[u8]) -> Result<(), TxnError> {
+    match (key.len(), value.len()) {
+        (0, _) => Err(TxnError::Invalid("a key must not be empty".into())),
+        (bytes, _) if bytes > MAX_KEY_BYTES => Err(TxnError::KeyTooLarge { bytes }),
+        (_, bytes) if bytes > MAX_VALUE_BYTES => Err(TxnError::RowTooLarge { bytes }),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,146 @@
+//! Writes a sorted run as committed versions at one timestamp.
+//!
+//! - I1. The run is written above all reads of its span, the closed timestamp and the deletions
+//!   that it replaces. The span has no lock or intent at that moment.
+//! - I2. A key that has a value is a duplicate, and the request then writes nothing.
+//! - I3. Each pair is written exactly once. The versions carry the run's stamp as their local
+//!   timestamp, by which a retry recognises them after any split, merge or lease change.
+//! - I4. A late delivery does not undo a deletion. The request fails if a key was deleted after the
+//!   batch's read timestamp, or if such a deletion may have been garbage-collected.
+
+use bytes::Bytes;
+use kv::api::WriteBatch;
+use kv::clock::Timestamp;
+use kv::engine::{EngineError, Run, RunBuilder};
+use kv::mutant::Mutant;
+use kv::version::Gate;
+
+use super::{BatchContext, Command};
+use crate::api::{ErrorKind, Ingest, IngestResult, MAX_KEY_BYTES, MAX_VALUE_BYTES, Response};
+use crate::mvcc::ingest::{StoredKeys, put_run, supersede};
+use crate::mvcc::{Order, Times, intent};
+use crate::rows::Checksum;
+use crate::server::evaluation::{Conflict, Evaluation, Mode, Stop, error};
+use crate::server::plan::{Plan, check_ts};
+
+impl Command for Ingest {
+    fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
+        check_ts(self.stamp)?;
+        if !batch.is_last || !plan.end.is_empty() {
+            return Err("ingestion combined with other requests".into());
+        }
+        if self.stamp > batch.txn()?.read_ts || !self.run.is_valid(MAX_KEY_BYTES, MAX_VALUE_BYTES) {
+            return Err("malformed sorted run".into());
+        }
+        plan.put(&self.run.start, &self.run.end)
+    }
+
+    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
+        let server = evaluation.server;
+        let stamp = Timestamp::from_raw(self.stamp);
+        admit(stamp, evaluation)?;
+        check_unlocked(&self.run, evaluation)?;
+        let mut result = IngestResult::default();
+        match compare(self, evaluation) {
+            Ok(Some(run)) => {
+                let read = match server.env.mutation(Mutant::RunBelowReads) {
+                    true => Timestamp::ZERO,
+                    false => server.reads.max_of_span(&run.start, &run.end, evaluation.write_ts).0,
+                };
+                let ts = evaluation.write_ts.max(read.next()).max(evaluation.above_closed());
+                (evaluation.write_ts, evaluation.batch_ts) = (ts, ts);
+                put_run(&mut evaluation.batch, run, Times::new(ts, stamp));
+            }
+            Ok(None) => {}
+            Err(Refusal::Duplicate(key)) => {
+                evaluation.batch = WriteBatch::default();
+                result.duplicate = Some(key);
+            }
+            Err(Refusal::Stop(stop)) => return Err(stop),
+        }
+        let mut checksum = Checksum::default();
+        self.run.try_for_each(|key, value| {
+            checksum.add(key, value);
+            Ok::<_, EngineError>(())
+        })?;
+        result.checksum = checksum.0;
+        Ok(Response { ingested: Some(Box::new(result)), ..Response::default() })
+    }
+}
+
+/// Runs the checks that do not depend on the keys.
+fn admit(stamp: Timestamp, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
+    let env = &evaluation.server.env;
+    let refuse = |kind, message: String| error(kind, Timestamp::ZERO, &message);
+    let readable = env.version.check_readable(Gate::Ingestion);
+    readable.map_err(|why| refuse(ErrorKind::Invalid, why.to_string()))?;
+    // A local timestamp must not be ahead of the leaseholder's clock.
+    env.clock.update(stamp).map_err(|why| refuse(ErrorKind::Aborted, why.to_string()))?;
+    if let Some(shortage) = evaluation.shortage {
+        let message = format!("could not write rows: the disk of {} is nearly full", shortage.node);
+        return Err(refuse(ErrorKind::DiskFull, message));
+    }
+    if evaluation.read_ts <= evaluation.eval.gc_threshold {
+        return Err(refuse(ErrorKind::RetryAt, "the run is older than the GC threshold".into()));
+    }
+    Ok(())
+}
+
+fn check_unlocked(run: &Run, evaluation: &Evaluation<'_>) -> Result<(), Stop> {
+    let (span, mode) = ((&run.start, &run.end), Mode::WRITE);
+    let (locks, id) = (&evaluation.server.locks, &evaluation.txn()?.id);
+    if let Some(key) = locks.first_refused(span, id, mode.strength, evaluation.place) {
+        return Err(Stop::Conflict(Conflict::Locked(key, mode)));
+    }
+    let first = intent::scan(&evaluation.eval.snapshot, span.0, span.1, Order::Ascending).next();
+    let Some(first) = first else { return Ok(()) };
+    let found = vec![first?];
+    evaluation.discovered(&found);
+    Err(Stop::Conflict(Conflict::Intents { found, mode: Some(mode) }))
+}
+
+/// Why a run cannot be written over the stored keys.
+enum Refusal {
+    Duplicate(Bytes),
+    Stop(Stop),
+}
+
+impl From<EngineError> for Refusal {
+    fn from(error: EngineError) -> Self {
+        Refusal::Stop(error.into())
+    }
+}
+
+/// Returns the pairs that remain to be written, and moves the versions that they replace to the
+/// history. Raises the write timestamp to cover the pairs that are already there.
+fn compare(ingest: &Ingest, evaluation: &mut Evaluation<'_>) -> Result<Option<Run>, Refusal> {
+    let (eval, server, fence) = (evaluation.eval, evaluation.server, evaluation.read_ts);
+    let mut stored = StoredKeys::under(&eval.snapshot, &ingest.run)?;
+    if stored.is_unwritten_since(fence) || server.env.mutation(Mutant::RunOverwritesKeys) {
+        return Ok(Some(ingest.run.clone()));
+    }
+    let mut missing = RunBuilder::default();
+    ingest.run.try_for_each(|key, value| {
+        let (newest, erased_at) = stored.get(key)?;
+        if let Some(live) = newest.as_ref().filter(|it| it.value.is_some() && it.ts > erased_at) {
+            let is_retry = live.local_ts.raw() == ingest.stamp
+                && !server.env.mutation(Mutant::RunRetryUnrecognised);
+            if live.value.as_deref() != Some(value) || !(is_retry || ingest.accept_equal) {
+                return Err(Refusal::Duplicate(Bytes::copy_from_slice(key)));
+            }
+            evaluation.write_ts = evaluation.write_ts.max(live.ts);
+            return Ok(());
+        }
+        if erased_at >= fence || newest.as_ref().is_some_and(|newest| newest.ts >= fence) {
+            let message = "a key was deleted during the load";
+            return Err(Refusal::Stop(error(ErrorKind::Aborted, Timestamp::ZERO, message)));
+        }
+        if let Some(newest) = &newest {
+            supersede(&mut evaluation.batch, key, newest);
+            evaluation.fits().map_err(Refusal::Stop)?;
+        }
+        missing.push(key, value);
+        Ok(())
+    })?;
+    Ok(missing.finish())
+}
