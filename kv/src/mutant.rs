@@ -52,6 +52,8 @@ pub enum DetectedBy {
     Strict,
     /// The scenario of recovery from a lost majority.
     Recovery,
+    /// The scenario of bulk loads and index builds.
+    BulkLoad,
     /// No seeded workload. The mutant's documentation explains why.
     Nowhere,
 }
@@ -325,6 +327,12 @@ mutants! {
     PlanOfOldSchema "plan-of-old-schema" Sql 60;
     /// COPY counts its last rows without inserting them (breaks C1 of `session::copy_in`).
     CopyLosesItsEnd "copy-loses-its-end" Sql 10;
+    /// A load commits without waiting for its last entries (breaks B2 of `sql_exec::bulk`).
+    LoadPublishedEarly "load-published-early" BulkLoad 10;
+    /// A load replaces a table that has gained rows meanwhile (see `context::loads`).
+    LoadReplacesRows "load-replaces-rows" BulkLoad 30;
+    /// An online build omits its last round of changes (breaks I3 of `jobs::rebuild`).
+    RebuildSkipsChanges "rebuild-skips-changes" BulkLoad 30;
     /// A retried query repeats statements that already committed (breaks R1 of `session::retry`).
     CommittedRunAgain "committed-run-again" Sql 60;
     /// A cancelled commit is reported as having had no effect (breaks I5 of `node::pg`).

@@ -68,6 +68,9 @@ pub(crate) struct Sim {
     /// Run only the scenario of recovery from a lost majority.
     #[arg(long, conflicts_with_all = ["drills", "no_observer", "grow", "strict", "isolation", "histories"])]
     recovery: bool,
+    /// Run only the scenario of bulk loads and index builds.
+    #[arg(long, conflicts_with_all = ["drills", "recovery", "no_observer", "grow", "strict", "isolation", "histories"])]
+    bulk_load: bool,
     /// Run without the observer and the drills, so that a seed goes on after a broken rule and
     /// only the clients' histories are judged.
     #[arg(long)]
@@ -81,6 +84,7 @@ impl Sim {
     fn parts(&self) -> Parts {
         match (self.drills, self.no_observer) {
             _ if self.recovery => Parts::Recovery,
+            _ if self.bulk_load => Parts::BulkLoad,
             (true, _) => Parts::Drills,
             (_, true) => Parts::Unobserved,
             _ => Parts::All,

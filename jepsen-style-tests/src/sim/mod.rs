@@ -26,6 +26,7 @@
 )]
 
 mod bulk_delete;
+mod bulk_load;
 mod changer;
 mod clock_faults;
 pub(crate) mod cluster;

@@ -61,6 +61,7 @@ impl SearchQueue {
         let strict = mutant.detected_by().0 == DetectedBy::Strict;
         let parts = match mutant.detected_by().0 {
             DetectedBy::Recovery => Parts::Recovery,
+            DetectedBy::BulkLoad => Parts::BulkLoad,
             _ => Parts::All,
         };
         let (mutant, through) = (Some(mutant), Some(through));

@@ -35,7 +35,9 @@ use crate::sim::library::Library;
 use crate::sim::replicas::ReplicaCheck;
 use crate::sim::settings::{self, ALL, NODES};
 use crate::sim::wire_atomicity::Parcels;
-use crate::sim::{changer, drills, growth, mutant_bias, nemesis, night, recovery, schema, upgrade};
+use crate::sim::{
+    bulk_load, changer, drills, growth, mutant_bias, nemesis, night, recovery, schema, upgrade,
+};
 use crate::sql_client::SqlClient;
 use crate::worker::{DbClient, Loads, Pace, drain};
 
@@ -82,6 +84,8 @@ pub enum Parts {
     ScanDrill,
     /// Only the scenario of recovery from a lost majority.
     Recovery,
+    /// Only the scenario of bulk loads and index builds.
+    BulkLoad,
     /// Only the workloads, without the observer, to show a violation's effect on clients.
     Unobserved,
 }
@@ -289,7 +293,7 @@ async fn run_part(
     let observer = Observer::new(options.mutant, MAX_OFFSET);
     let attached = (options.parts != Parts::Unobserved).then(|| observer.clone());
     let only_scans = options.parts == Parts::ScanDrill;
-    let version = match only_scans || options.parts == Parts::Recovery {
+    let version = match only_scans || matches!(options.parts, Parts::Recovery | Parts::BulkLoad) {
         true => kv::version::ClusterVersion::NEWEST,
         false => settings::first_version(seed, is_drills),
     };
@@ -306,6 +310,9 @@ async fn run_part(
         let scenario = Box::pin(recovery::run(cluster.clone(), options.mutant));
         let result = observer.guard(scenario).await.flatten();
         result.map(|()| None).map_err(|violation| format!("{violation}; replay with --recovery"))
+    } else if options.parts == Parts::BulkLoad {
+        let result = observer.guard(Box::pin(bulk_load::run(cluster.clone()))).await.flatten();
+        result.map(|()| None).map_err(|violation| format!("{violation}; replay with --bulk-load"))
     } else if is_drills {
         let drills = Box::pin(drills::run(cluster.clone(), observer.clone(), only_scans));
         let result = observer.guard(drills).await.flatten();

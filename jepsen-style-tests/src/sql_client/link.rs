@@ -210,7 +210,7 @@ impl Link {
     }
 
     /// Runs a COPY FROM STDIN, with its rows as text.
-    pub(super) async fn copy(&mut self, text: &str, rows: String) -> Result<Reply, AttemptError> {
+    pub(crate) async fn copy(&mut self, text: &str, rows: String) -> Result<Reply, AttemptError> {
         self.doubt(text);
         let result = self.statements.copy(text, rows).await;
         // If COPY fails to start, the driver sends a second Sync and mistakes its response for the

@@ -2,6 +2,7 @@
 
 use futures::future::BoxFuture;
 use sql_parse::Ddl;
+use sql_statement::context::loads;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::changer::{Done, Run, SchemaChanger};
@@ -11,6 +12,9 @@ macro_rules! dispatch {
     ($($statement:ident: $word:literal;)*) => {
         /// Runs a change of the schema.
         pub async fn run(mut changer: SchemaChanger<'_>, change: &Ddl) -> SqlResult<Done> {
+            if !matches!(change, Ddl::DoBlock(_)) {
+                Box::pin(loads::apply_all(&mut changer.cx)).await?;
+            }
             changer.cx.open.catalog.set_change_level(level::of(change));
             match change {
                 $(Ddl::$statement(statement) => {

@@ -30,6 +30,8 @@ mod lookup;
 mod names;
 mod object_address;
 mod rows;
+
+mod ingestion;
 pub mod zone;
 
 mod access;
@@ -49,4 +51,5 @@ pub use changer::SchemaChanger;
 pub use dispatch::{changes_schemas, run, runs_alone};
 pub use jobs::backfill::{complete_job, revert_job, validate_batch, write_batch};
 pub use jobs::expire::expire_batch;
+pub use jobs::rebuild::Rebuild;
 pub use table::temporary::{drop_temporary, end_temporary};

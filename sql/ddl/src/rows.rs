@@ -81,7 +81,11 @@ pub(crate) async fn clear_table(
             .begin_change_at(&mut open.txn, changer.cx.schema_locks, table.id, Level::Writes)
             .await?;
     }
-    clear(changer, row::table_span(table.place())).await?;
+    // The rest of the table's span may hold indexes that other transactions have staged.
+    let ids: Vec<_> = table.maintained().map(|index| index.id).collect();
+    for id in ids.iter().chain(&table.layout.change_logs) {
+        clear(changer, row::index_span(table.place(), *id)).await?;
+    }
     let open = &mut *changer.cx.open;
     Box::pin(open.catalog.statistics.truncate(&mut open.txn, table)).await
 }
@@ -223,17 +227,8 @@ pub(crate) async fn rewrite(
     Ok(())
 }
 
-async fn move_rows(
-    changer: &mut SchemaChanger<'_>,
-    old: &Table,
-    new: &TableDescriptor,
-    values: Vec<Expr>,
-) -> SqlResult<()> {
-    for index in &old.indexes {
-        clear_index(changer, old, index).await?;
-    }
-    // Buffered writes would hide the old rows.
-    changer.cx.open.txn.write_through([]).await.or_sql()?;
+/// Returns a plan that evaluates `values` for every row.
+pub(crate) fn plan_of_rewrite(old: &Table, values: Vec<Expr>) -> Plan {
     let scan = Node::Scan(node::Scan {
         table: old.clone(),
         index: old.primary_id(),
@@ -245,7 +240,21 @@ async fn move_rows(
         looks: None,
         reverse: false,
     });
-    let plan = Plan::of(Node::Project(node::Project { input: Box::new(scan), exprs: values }));
+    Plan::of(Node::Project(node::Project { input: Box::new(scan), exprs: values }))
+}
+
+async fn move_rows(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    new: &TableDescriptor,
+    values: Vec<Expr>,
+) -> SqlResult<()> {
+    for index in &old.indexes {
+        clear_index(changer, old, index).await?;
+    }
+    // Buffered writes would hide the old rows.
+    changer.cx.open.txn.write_through([]).await.or_sql()?;
+    let plan = plan_of_rewrite(old, values);
     let mut execution = Execution::new(&plan, &changer.cx.memory());
     // A called function resets the statement's snapshot, so restore it for each batch.
     let before = changer.cx.open.txn.suspend();
@@ -273,7 +282,7 @@ pub(crate) fn check_none_is_built(table: &TableDescriptor) -> SqlResult<()> {
 }
 
 /// Fails with 23502 if an existing row violates NOT NULL.
-fn check_not_null(table: &TableDescriptor, row: &Row) -> SqlResult<()> {
+pub(crate) fn check_not_null(table: &TableDescriptor, row: &Row) -> SqlResult<()> {
     for (column, value) in table.columns.iter().zip(row) {
         if column.not_null && value.is_null() {
             return Err(contains_null(table, &column.name));

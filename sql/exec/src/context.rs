@@ -18,6 +18,7 @@ use txn::db::Txn;
 
 use crate::batch::Batch;
 use crate::batch_policy::BatchPolicy;
+use crate::bulk::Load;
 use crate::changes::{ChangeLog, TriggerCall};
 use crate::lookup_cache::{LookupCache, RowIndex, ValueSet};
 use crate::materialized::Materialized;
@@ -257,6 +258,8 @@ pub(crate) struct Shared {
     pub(crate) writes: bool,
     /// The statement's writes.
     pub(crate) pending: Pending,
+    /// Set if the statement is an INSERT that may ingest its rows.
+    pub(crate) load: Option<Box<Load>>,
     /// Number of updates and deletes skipped because the statement had already written the row.
     pub(crate) repeated_writes: u64,
     /// Set for EXPLAIN ANALYZE.
@@ -283,6 +286,7 @@ impl Shared {
             pace: BatchPolicy::BATCHES,
             writes: true,
             repeated_writes: 0,
+            load: None,
             profile: None,
             pending: Pending::new(&pool),
             held,

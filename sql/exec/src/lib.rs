@@ -34,6 +34,7 @@ pub mod row;
 pub mod store;
 
 mod batch;
+pub mod bulk;
 mod key_encoder;
 mod key_index;
 mod keys;
@@ -85,6 +86,7 @@ use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
 pub use pushdown::scan_processor;
 pub use row::Row;
+pub use write::unique_violation;
 
 /// Runs a statement to completion and streams its rows to the sink. The session sends the column
 /// descriptions and the command tag. Returns the number of rows written, or returned by a query.
@@ -111,6 +113,25 @@ pub async fn run(
         }
         let_leave(txn, sink).await?;
     }
+}
+
+/// Runs an INSERT without RETURNING whose rows may go to `load`. The caller finishes the load.
+pub async fn run_load(
+    plan: &Plan,
+    txn: &mut Txn,
+    ctx: &ExecContext<'_>,
+    load: &mut Option<Box<bulk::Load>>,
+) -> SqlResult<u64> {
+    let mut execution = Execution::new(plan, ctx.eval.memory);
+    execution.shared.load = load.take();
+    let done = execution.next(plan, txn, ctx).await;
+    *load = execution.shared.load.take();
+    done.map(|_| execution.affected())
+}
+
+/// Returns whether a plan is certain to process at most one row.
+pub fn is_single_row(plan: &Plan) -> bool {
+    direct::is_direct(&plan.root)
 }
 
 /// Runs a statement to completion for EXPLAIN ANALYZE, and discards its rows.
@@ -148,6 +169,7 @@ pub async fn run_each(
     txn: &mut Txn,
     ctx: &ExecContext<'_>,
     params: &[Row],
+    load: &mut Option<Box<bulk::Load>>,
 ) -> Result<u64, (usize, SqlError)> {
     if !plan.ctes.is_empty() || !direct::is_direct(&plan.root) {
         return Err((0, SqlError::internal("a plan of more than one row")));
@@ -155,7 +177,10 @@ pub async fn run_each(
     ctx.eval.interrupt.check().map_err(|error| (0, error))?;
     let mut shared = Shared::new(ctx.eval.memory.clone(), open_subplan);
     let mut run = Run { txn, ctx, shared: &mut shared, outer: Vec::new() };
-    let written = direct::write_each(&plan.root, params, &mut run).await?;
+    run.shared.load = load.take();
+    let written = direct::write_each(&plan.root, params, &mut run).await;
+    *load = run.shared.load.take();
+    let written = written?;
     run.shared.pending.apply(run.txn).await.map_err(|error| (0, error))?;
     Ok(written)
 }

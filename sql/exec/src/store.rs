@@ -71,7 +71,7 @@ fn is_exclusive(table: &TableDescriptor, index: &IndexDescriptor, row: &[Datum])
 /// True if the key is the hidden row ID of a table without a primary key. The ID is a timestamp
 /// plus 64 random bits and users cannot supply it, so a uniqueness check would waste a request per
 /// row.
-fn is_random(table: &TableDescriptor, index: &IndexDescriptor) -> bool {
+pub fn is_random(table: &TableDescriptor, index: &IndexDescriptor) -> bool {
     let is_row_id = |id| table.position(id).is_some_and(|at| table.columns[at].is_row_id());
     index.key.iter().all(|(id, _)| is_row_id(*id))
 }

@@ -15,6 +15,7 @@
 //! | `Q` | next ID of a scheduled run |
 //! | `b` + table id + index number | index build heartbeat of a node without job support |
 //! | `x` + key prefix | pending deletion of a dropped object's keys |
+//! | `L` + 1, 2 or 3 + owner | claim, heartbeat or pending flag of staged indexes (`staging`) |
 //! | `s` + table id | sequence state |
 //! | `o` + table id + column + sequence id | a column owns a sequence |
 //! | `u` + sequence id + table id + column | a column default uses a sequence |
@@ -437,6 +438,22 @@ pub(crate) fn all_pending_drops() -> (Bytes, Bytes) {
 /// Decodes the prefix to delete.
 pub(crate) fn prefix_of_pending_drop(key: &Bytes) -> Bytes {
     key.slice(2.min(key.len())..)
+}
+
+/// The rows of an owner of staged indexes.
+#[derive(Clone, Copy)]
+pub(crate) enum StagingRow {
+    Claim = 1,
+    Heartbeat = 2,
+    Pending = 3,
+}
+
+pub(crate) fn staging(row: StagingRow, owner: u64) -> Bytes {
+    key(b'L', &[&[row as u8], &owner.to_be_bytes()])
+}
+
+pub(crate) fn staging_heartbeats() -> (Bytes, Bytes) {
+    (staging(StagingRow::Heartbeat, 0), staging(StagingRow::Pending, 0))
 }
 
 /// A node's lease on a table.

@@ -26,7 +26,8 @@
 //!   saves a read and makes changes wait instead of conflict.
 //! - L6. A node releases a lease early only when it is unused and out of the cache. A row rewritten
 //!   in the meantime is kept.
-//! - L7. A lease in use is renewed, so a change waits for it as for a lock.
+//! - L7. A lease in use is renewed, so a change waits for it as for a lock. A renewal also extends
+//!   the deadline of commits that are under way.
 //! - L8. A transaction that needs a lease and cannot keep waiting for the schema lock gets a
 //!   private lease, unless the schema lock is shut.
 //! - L9. A lease starts no earlier than the descriptor's read timestamp, regardless of the local
@@ -71,6 +72,8 @@ const LOOK: Duration = Duration::from_millis(150);
 const SWEEP: Duration = Duration::from_secs(5);
 /// Timeout for polling schema locks, which must not delay renewals.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(900);
+/// Maximum lease rows scanned per table. Each node incarnation has one.
+pub(crate) const MAX_LEASES: usize = 10_000;
 
 /// A lease that may be taken behind a schema lock that is held but not shut.
 #[derive(Clone, Copy)]
@@ -306,6 +309,8 @@ impl Leases {
     /// Releases revoked leases and renews those in use (L7), until none remain.
     async fn keep(self: Arc<Self>) {
         let mut swept = self.env.clock.monotonic();
+        // A running sweep holds a second reference.
+        let sweeping = Arc::new(());
         loop {
             self.env.clock.pace(LOOK).await;
             let now = self.env.clock.now();
@@ -321,14 +326,23 @@ impl Leases {
             for (id, schema_lock) in self.closed().await.unwrap_or_default() {
                 self.give_back(id, schema_lock.level).await;
             }
-            let ending = self.state().held.in_use_and_ending(now, now.saturating_add(RENEW_BELOW));
+            // An overloaded node may have let a lease lapse just now.
+            let since = now.saturating_sub(DURATION);
+            let ending =
+                self.state().held.in_use_and_ending(since, now.saturating_add(RENEW_BELOW));
             for (table, level, epoch) in ending {
                 self.in_background(table, Some(Claim { level, epoch: Some(epoch) }));
             }
             let time = self.env.clock.monotonic();
-            if time.saturating_sub(swept) >= SWEEP {
+            if time.saturating_sub(swept) >= SWEEP && Arc::strong_count(&sweeping) == 1 {
                 swept = time;
-                (self.sweep)(&self).await;
+                // A sweep may wait for intents, which must not delay renewals.
+                let (leases, sweeping) = (self.clone(), sweeping.clone());
+                let task = async move {
+                    (leases.sweep)(&leases).await;
+                    drop(sweeping);
+                };
+                self.env.tasks.spawn("schema sweep", Box::pin(task));
             }
         }
     }
@@ -340,6 +354,19 @@ impl Leases {
 
     pub(crate) fn end_clearing(&self, prefix: &Bytes) {
         self.state().clearing.remove(prefix);
+    }
+
+    /// Returns whether another node, or more than `own` local transactions, lease the table.
+    pub(crate) async fn has_other_users(&self, id: TableId, own: usize) -> Result<bool, TxnError> {
+        let (mut txn, (start, end)) = (self.db.begin(TxnOptions::default()), keys::leases(id));
+        for row in txn.scan(start, end, MAX_LEASES).await? {
+            let lease: LeaseRecord = codec::decode(&row.value).map_err(invalid)?;
+            let is_live = lease.blocks_until(Level::Structure) >= txn.read_ts();
+            if is_live && row.key != keys::lease(id, self.holder) {
+                return Ok(true);
+            }
+        }
+        Ok(self.state().held.has_other_users(id, own, txn.read_ts()))
     }
 
     /// Tables whose schema lock is held.
@@ -403,6 +430,6 @@ impl Leases {
     pub(crate) fn doubt(&self, lease: &Lease) {
         let mut state = self.state();
         let uses = state.held.uses.entry(epoch_of(&lease.table, lease.level)).or_default();
-        uses.in_doubt = uses.in_doubt.max(lease.end);
+        uses.in_doubt = uses.in_doubt.max(lease.end).max(uses.end);
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use txn::Timestamp;
+use txn::db::CommitDeadline;
 
 use crate::level::Level;
 
@@ -55,7 +56,8 @@ pub(crate) struct Lease {
     pub(crate) level: Level,
     pub(crate) start: Timestamp,
     pub(crate) end: Timestamp,
-    _user: Arc<()>,
+    /// Follows the renewals of the lease.
+    pub(crate) deadline: Arc<CommitDeadline>,
 }
 
 /// A lease that has been written to the catalog.
@@ -73,8 +75,8 @@ pub(crate) struct Taken {
 #[derive(Default)]
 pub(crate) struct Uses {
     database: DatabaseId,
-    /// One reference here, and one in each [`Lease`].
-    users: Arc<()>,
+    /// The commit deadline, with one reference here and one in each [`Lease`].
+    users: Arc<CommitDeadline>,
     /// The latest end.
     pub(crate) end: Timestamp,
     /// Until when a commit with an unknown outcome may still arrive.
@@ -121,6 +123,7 @@ impl Held {
         for level in Level::ALL.into_iter().filter(|level| *level <= taken.level) {
             let uses = self.uses.entry(epoch_of(&taken.table, level)).or_default();
             (uses.database, uses.end) = (taken.table.database, uses.end.max(taken.end));
+            uses.users.extend(uses.end);
         }
         match self.cached.get(&taken.table.id) {
             _ if taken.shared.is_none() => return,
@@ -142,7 +145,7 @@ impl Held {
     pub(crate) fn begin_use(&self, taken: &Taken, level: Level) -> Option<Lease> {
         let Taken { table, start, end, .. } = taken.clone();
         let users = &self.uses.get(&epoch_of(&table, level))?.users;
-        Some(Lease { table, level, start, end, _user: users.clone() })
+        Some(Lease { table, level, start, end, deadline: users.clone() })
     }
 
     /// Removes the leases that have ended.
@@ -159,6 +162,15 @@ impl Held {
         all().map(|uses| uses.end).max().filter(|_| !is_used)
     }
 
+    /// Whether more than `own` transactions use a table or may still commit to it.
+    pub(crate) fn has_other_users(&self, id: TableId, own: usize, now: Timestamp) -> bool {
+        let level = Level::Structure;
+        let users =
+            |uses: &Uses| Arc::strong_count(&uses.users) - 1 + usize::from(now < uses.in_doubt);
+        let all = self.uses.range((id, level, 0)..=(id, level, u64::MAX));
+        all.map(|(_, uses)| users(uses)).sum::<usize>() > own
+    }
+
     /// Removes the unused leases at a level that have been released up to `end`.
     pub(crate) fn forget_unused(&mut self, id: TableId, level: Level, end: Timestamp) {
         self.uses.retain(|(table, at, _), uses| {
@@ -166,15 +178,14 @@ impl Held {
         });
     }
 
-    /// The epochs whose lease is in use and ends between `now` and `soon`, widest level first. A
-    /// lease that has lapsed is left for its transaction to extend.
+    /// The epochs whose lease is in use and ends between `since` and `soon`, widest level first.
     pub(crate) fn in_use_and_ending(
         &self,
-        now: Timestamp,
+        since: Timestamp,
         soon: Timestamp,
     ) -> Vec<(QualifiedTableId, Level, u64)> {
         let all = self.uses.iter().rev();
-        all.filter(|(_, uses)| now < uses.end && uses.end <= soon && uses.are_in_use())
+        all.filter(|(_, uses)| since < uses.end && uses.end <= soon && uses.are_in_use())
             .map(|(&(id, level, epoch), uses)| (uses.database.place(id), level, epoch))
             .collect()
     }

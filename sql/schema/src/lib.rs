@@ -61,6 +61,7 @@ mod pending_drops;
 pub mod presence;
 
 mod schema_lock;
+pub mod staging;
 
 pub mod jobs;
 pub mod schedules;

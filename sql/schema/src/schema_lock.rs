@@ -46,7 +46,7 @@ use txn::{Mutant, Timestamp};
 use crate::codec::{self, Fence, Heartbeat, invalid};
 use crate::deadlock::{Detector, Verdict, Waiter};
 use crate::keys;
-use crate::lease::Leases;
+use crate::lease::{Leases, MAX_LEASES};
 use crate::lease_state::{Lease, LeaseRecord};
 use crate::level::Level;
 use crate::schema_lock_state::{HeldLock, SchemaLock, closed_by, held_schema_locks};
@@ -68,8 +68,8 @@ const STANDOFF: Duration = Duration::from_secs(1);
 /// How long the victim of a deadlock goes without its schema locks, so that the other waiters go
 /// first.
 pub(crate) const GIVE_WAY: Duration = Duration::from_millis(250);
-/// Maximum lease rows scanned per table. Each node incarnation has one.
-const MAX_LEASES: usize = 10_000;
+/// How long an optional change lets new users wait while the current ones finish.
+const BRIEFLY: Duration = Duration::from_millis(600);
 
 /// Options for waiting for a schema lock.
 #[derive(Clone, Debug, Default)]
@@ -245,6 +245,41 @@ pub(crate) struct SchemaLockGuard {
 }
 
 impl SchemaLockGuard {
+    fn new(leases: &Arc<Leases>, table: TableId, level: Level) -> Self {
+        SchemaLockGuard {
+            leases: leases.clone(),
+            table,
+            owner: leases.env().rng.next_u64(),
+            level,
+            deadline: CommitDeadline::new(Timestamp::ZERO),
+            is_fenced: false,
+            life: Arc::default(),
+        }
+    }
+
+    /// Takes the schema lock if it is free, without draining any lease. The caller must drop it or
+    /// raise it to `Structure`.
+    pub(crate) async fn try_seize(leases: &Arc<Leases>, table: TableId) -> Option<Self> {
+        let mut schema_lock = SchemaLockGuard::new(leases, table, Level::Structure);
+        let is_seized = schema_lock.seize(Some(BRIEFLY)).await == Ok(true);
+        schema_lock.level = Level::Privileges;
+        is_seized.then_some(schema_lock)
+    }
+
+    /// Waits briefly until only the caller's `own` leases remain, and returns whether they do.
+    pub(crate) async fn others_leave(&self, own: usize) -> bool {
+        let clock = &self.leases.env().clock;
+        self.leases.give_back(self.table, Level::Structure).await;
+        let give_up = clock.monotonic() + BRIEFLY;
+        while self.leases.has_other_users(self.table, own).await != Ok(false) {
+            if clock.monotonic() >= give_up {
+                return false;
+            }
+            clock.sleep(LAST_PAUSE / 2).await;
+        }
+        true
+    }
+
     /// Takes the schema lock, drains the affected leases and shuts it. Drops the caller's own
     /// leases once no other change can go first. Cancellation leaves the schema lock free.
     pub(crate) async fn close(
@@ -254,31 +289,13 @@ impl SchemaLockGuard {
         patience: WaitOptions,
         mut own: Vec<Lease>,
     ) -> SqlResult<SchemaLockGuard> {
-        let (clock, tasks) = (&leases.env().clock, &leases.env().tasks);
+        let clock = &leases.env().clock;
         let mut wait = Wait::new(leases, table, patience);
         loop {
-            let schema_lock = SchemaLockGuard {
-                leases: leases.clone(),
-                table,
-                owner: leases.env().rng.next_u64(),
-                level,
-                deadline: CommitDeadline::new(Timestamp::ZERO),
-                is_fenced: false,
-                life: Arc::default(),
-            };
+            let schema_lock = SchemaLockGuard::new(leases, table, level);
             while !schema_lock.seize(wait.patience.limit).await.or_sql()? {
                 wait.pause().await?;
             }
-            let (deadline, life) =
-                (schema_lock.deadline.clone(), Arc::downgrade(&schema_lock.life));
-            let heartbeats = heartbeat(
-                leases.clone(),
-                keys::heartbeat(table),
-                schema_lock.owner,
-                deadline,
-                life,
-            );
-            tasks.spawn("schema gate", Box::pin(heartbeats));
             own.clear();
             wait.patience.waiter.holdings.leases.remove(&table.0);
             if schema_lock.drain(level, &mut wait).await? {
@@ -290,8 +307,7 @@ impl SchemaLockGuard {
         }
     }
 
-    /// Takes the schema lock and writes the first heartbeat. Returns false if another change holds
-    /// it.
+    /// Takes the schema lock and starts its heartbeats. Returns false if another change holds it.
     async fn seize(&self, lock_timeout: Option<Duration>) -> Result<bool, TxnError> {
         let SchemaLockGuard { table, owner, level, .. } = *self;
         let until = self.leases.env().clock.now().saturating_add(ALIVE);
@@ -313,6 +329,10 @@ impl SchemaLockGuard {
         let is_seized = seized.await?;
         if is_seized {
             self.deadline.extend(until);
+            let (deadline, life) = (self.deadline.clone(), Arc::downgrade(&self.life));
+            let heartbeats =
+                heartbeat(self.leases.clone(), keys::heartbeat(table), owner, deadline, life);
+            self.leases.env().tasks.spawn("schema gate", Box::pin(heartbeats));
         }
         Ok(is_seized)
     }

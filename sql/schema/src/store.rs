@@ -14,6 +14,7 @@ mod browse;
 mod by_key;
 mod dependents;
 mod locks;
+mod publish;
 
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -39,10 +40,11 @@ use crate::level::Level;
 use crate::presence::Presence;
 use crate::schema_lock::{self, SchemaLockGuard};
 use crate::statistics::TxnStatistics;
-use crate::{MAX_TABLES, codec, databases, keys, links, pending_drops};
+use crate::{MAX_TABLES, codec, databases, keys, links, pending_drops, staging};
 use acquire::decoded;
 use browse::Loaded;
 use dependents::Searches;
+pub use publish::Staged;
 
 /// The OID stored for a built-in schema that was dropped.
 const DROPPED: u32 = 0;
@@ -146,6 +148,8 @@ impl SchemaLocks {
 pub struct TxnCatalog {
     /// Table statistics, including the effects of this transaction.
     pub statistics: TxnStatistics,
+    /// The indexes that the transaction has filled by ingestion.
+    pub staged: Staged,
     leases: Arc<Leases>,
     database: DatabaseId,
     /// `None` in the first database.
@@ -197,6 +201,7 @@ impl TxnCatalog {
     pub(crate) fn new(leases: Arc<Leases>, database: DatabaseId) -> Self {
         TxnCatalog {
             holder: Holder::new(leases.clone()),
+            staged: Staged::default(),
             statistics: TxnStatistics::new(leases.statistics().clone(), database),
             leases,
             database,
@@ -249,6 +254,7 @@ impl TxnCatalog {
         TxnCatalog {
             leases: self.leases.clone(),
             statistics: self.statistics.clone(),
+            staged: self.staged.clone(),
             database: self.database,
             presence: self.presence.clone(),
             databases: None,
@@ -779,6 +785,11 @@ impl TxnCatalog {
                     self.leases.db().begin(options).get(key).await,
                     self.leases.db().version(),
                 )? {
+                    None if Box::pin(staging::was_loading(self.leases.db(), table, read_ts))
+                        .await? =>
+                    {
+                        return Err(concurrent_change());
+                    }
                     None => Some(read_ts),
                     Some(seen) if Level::Structure.agrees(&seen, table) => None,
                     Some(_) => return Err(concurrent_change()),
@@ -800,10 +811,15 @@ impl TxnCatalog {
         self.names.clear();
     }
 
-    /// Sets the commit deadline from the current end of each lease, including renewals.
+    /// Bounds the commit by the end of each lease, including later renewals.
     pub async fn bind_commit(&mut self, txn: &mut Txn) -> SqlResult<()> {
         if let Some(presence) = &self.presence {
             presence.bind(txn, self.leases.env().clock.now())?;
+        }
+        for (load, _) in &self.staged.loads {
+            if Box::pin(load.is_pending(txn)).await? {
+                return Err(SqlError::internal("a load was not applied before the commit"));
+            }
         }
         if self.is_changing() {
             Box::pin(self.validate_searches(txn)).await?;
@@ -828,7 +844,7 @@ impl TxnCatalog {
                     lease.end = lease.end.max(end);
                 }
                 if !self.leases.env().mutation(Mutant::CommitPastSchemaLease) {
-                    txn.commit_before(CommitDeadline::new(lease.end));
+                    txn.commit_before(CommitDeadline::clone(&lease.deadline));
                 }
             }
         }

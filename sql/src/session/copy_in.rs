@@ -16,6 +16,7 @@ use sql_exec::Row;
 use sql_parse as parse;
 use sql_parse::{Copy, CopyColumns, CopySource, Script, Statement};
 use sql_plan::Plan;
+use sql_statement::context::loads::Loader;
 use sql_statement::context::transaction::State;
 use sql_statement::context::{StatementContext, undefined};
 use sql_statement::sinks::Collected;
@@ -47,6 +48,8 @@ pub(super) struct CopyIn {
     never_null: Vec<bool>,
     null_in_quotes: Vec<bool>,
     plan: Arc<Plan>,
+    /// Set if the rows may be ingested.
+    loader: Option<Loader>,
     /// The WHERE clause, as a query that returns a row if its parameters qualify.
     condition: Option<Arc<Plan>>,
     dialect: Dialect,
@@ -210,6 +213,8 @@ impl Session {
             };
             condition = Some(plan.map_err(|error| SqlError { position: None, ..error })?);
         }
+        // A load derives line numbers from row numbers, so it must see every line.
+        let loader = Loader::of(&cx, &plan).filter(|_| condition.is_none());
         let memory = cx.memory();
         self.read_ahead().await?;
         let columns = types.len();
@@ -221,6 +226,7 @@ impl Session {
             never_null,
             null_in_quotes,
             plan,
+            loader,
             condition,
             dialect,
             format: self.text_format(),
@@ -256,6 +262,16 @@ impl Session {
         };
         copy.count(data.len())?;
         copy.buffer.extend_from_slice(data);
+        if let Err(error) = self.take_buffered(&mut copy, end).await {
+            let Some(loader) = copy.loader.take() else { return Err(error) };
+            let first = Box::pin(loader.first_error(&mut self.statement_context()?, error)).await;
+            return Err(copy.in_load(first));
+        }
+        self.copy = Some(copy);
+        Ok(())
+    }
+
+    async fn take_buffered(&mut self, copy: &mut CopyIn, end: bool) -> SqlResult<()> {
         loop {
             let more = match copy.dialect.binary {
                 true => copy.read_rows(end),
@@ -266,14 +282,12 @@ impl Session {
                 copy.rows += std::mem::take(&mut copy.waiting).len() as u64;
             }
             if more != Ok(false) || end {
-                self.insert_waiting(&mut copy).await?;
+                Box::pin(self.insert_waiting(copy)).await?;
             }
             if !more? {
-                break;
+                return Ok(());
             }
         }
-        self.copy = Some(copy);
-        Ok(())
     }
 
     async fn insert_waiting(&mut self, copy: &mut CopyIn) -> SqlResult<()> {
@@ -296,7 +310,11 @@ impl Session {
             return Ok(());
         }
         let mut cx = self.statement_context()?;
-        copy.rows += cx.run_each(&copy.plan, &rows).await.map_err(|(number, error)| {
+        let inserted = match &mut copy.loader {
+            Some(loader) => loader.run_each(&mut cx, &copy.plan, &rows).await,
+            None => cx.run_each(&copy.plan, &rows, &mut None).await,
+        };
+        copy.rows += inserted.map_err(|(number, error)| {
             copy.in_line(
                 error,
                 lines.get(number).unwrap_or(&Line { number: copy.line, text: None }),
@@ -318,20 +336,25 @@ impl Session {
 
     async fn finish_copy(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         self.take_data(&[], true).await?;
-        self.interrupt.set_timeout(None);
-        let Some(copy) = self.copy.take() else {
+        let Some(mut copy) = self.copy.take() else {
             return Err(SqlError::internal("a COPY ended twice"));
         };
+        if let Some(loader) = copy.loader.take() {
+            let finished = Box::pin(loader.finish(&mut self.statement_context()?)).await;
+            finished.map_err(|error| copy.in_load(error))?;
+        }
+        self.interrupt.set_timeout(None);
         if copy.stored_bom {
             let text = "the first value of the COPY data begins with a byte order mark";
             sink.notice(SqlError::new(SqlState("01000"), text).hint(diagnosis::BOM_HINT))?;
         }
         if copy.rows == 0 {
             // Statement triggers fire even without rows.
-            let none = self.statement_context()?.run_each(&copy.plan, &[]).await;
+            let none = self.statement_context()?.run_each(&copy.plan, &[], &mut None).await;
             none.map_err(|(_, error)| error)?;
         }
         self.statement_context()?.settle().await?;
+        self.apply_loads(false).await?;
         self.apply_call_effects(sink)?;
         if let State::Open(open) = &mut self.state {
             open.statements += 1;

@@ -1,5 +1,6 @@
 //! COPY's text and CSV formats.
 
+use std::borrow::Cow;
 use std::iter::Peekable;
 use std::str::Bytes;
 
@@ -7,6 +8,9 @@ use sql_parse::{CopyHeader, CopyOptions};
 use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::checked_text;
+
+/// A field of a line. `None` is NULL.
+pub(super) type Field<'l> = Option<Cow<'l, str>>;
 
 /// COPY format options.
 #[derive(Clone, Debug)]
@@ -119,9 +123,25 @@ impl Dialect {
         }
     }
 
-    /// Splits a line into fields. `None` is NULL.
-    pub(super) fn split(&self, line: &str) -> SqlResult<Vec<Option<String>>> {
-        if self.csv { split_csv(line, self) } else { split_text(line, self) }
+    /// Splits a line into fields. A line without quotes or escapes is not copied.
+    pub(super) fn split<'l>(&self, line: &'l str) -> SqlResult<Vec<Field<'l>>> {
+        let special = if self.csv { self.quote as u8 } else { b'\\' };
+        let (bytes, delimiter) = (line.as_bytes(), self.delimiter as u8);
+        let has_special = memchr::memchr(special, bytes).is_some();
+        let (mut fields, mut start) = (Vec::with_capacity(16), 0);
+        for end in memchr::memchr_iter(delimiter, bytes).chain([bytes.len()]) {
+            let raw = &line[start..end];
+            let is_null = raw == self.null;
+            // The NULL marker may contain a backslash, unless that escapes the delimiter.
+            if has_special && raw.as_bytes().contains(&special) && (!is_null || raw.ends_with('\\'))
+            {
+                let fields = if self.csv { split_csv(line, self) } else { split_text(line, self) };
+                return Ok(fields?.into_iter().map(|field| field.map(Cow::Owned)).collect());
+            }
+            fields.push((!is_null).then_some(Cow::Borrowed(raw)));
+            start = end + 1;
+        }
+        Ok(fields)
     }
 }
 

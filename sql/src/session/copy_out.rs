@@ -59,11 +59,21 @@ impl Session {
         sink.copy_out(plan.columns.len(), dialect.binary)?;
         let types: Vec<_> = plan.columns.iter().map(|column| column.ty).collect();
         let header = dialect.binary.then(copy_binary::header);
-        let mut lines = Lines { sink, dialect, format, types, quoted: Vec::new(), rows: 0, header };
+        let line = String::new();
+        let mut lines = Lines {
+            sink,
+            dialect,
+            format,
+            types: vec![SqlType::Text; names.len()],
+            quoted: Vec::new(),
+            rows: 0,
+            header,
+            line,
+        };
         if lines.dialect.header != CopyHeader::None {
-            lines.line(names.into_iter().map(Some).collect())?;
+            lines.line(&names.into_iter().map(Datum::text).collect::<Vec<_>>())?;
         }
-        lines.quoted = quoted;
+        (lines.types, lines.quoted) = (types, quoted);
         cx.run(&plan, &[], &mut lines).await?;
         let (rows, binary) = (lines.rows, lines.dialect.binary);
         if binary {
@@ -85,6 +95,8 @@ struct Lines<'a> {
     rows: u64,
     /// The header of the binary format, until it has been sent.
     header: Option<BytesMut>,
+    /// The buffer that all lines share.
+    line: String,
 }
 
 impl Lines<'_> {
@@ -95,24 +107,41 @@ impl Lines<'_> {
         self.sink.copy_data(&message)
     }
 
-    fn line(&mut self, values: Vec<Option<String>>) -> SqlResult<()> {
-        let mut line = String::new();
-        for (at, value) in values.iter().enumerate() {
+    /// Formats the values in place, and rewrites only those that need escapes or quotes.
+    fn line(&mut self, row: &[Datum]) -> SqlResult<()> {
+        let Lines { line, dialect, .. } = self;
+        let special = if dialect.csv { dialect.quote as u8 } else { b'\\' };
+        let delimiter = dialect.delimiter as u8;
+        line.clear();
+        for (at, (value, ty)) in row.iter().zip(&self.types).enumerate() {
             if at > 0 {
-                line.push(self.dialect.delimiter);
+                line.push(dialect.delimiter);
             }
-            match value {
-                None => line.push_str(&self.dialect.null),
-                Some(text) if self.dialect.csv => {
-                    let is_end_marker = values.len() == 1 && text == "\\.";
-                    let always = is_end_marker || self.quoted.get(at).copied().unwrap_or_default();
-                    write_csv(&mut line, text, always, &self.dialect);
+            if value.is_null() {
+                line.push_str(&dialect.null);
+                continue;
+            }
+            let start = line.len();
+            value.write_text(*ty, &self.format, line);
+            let text = &line[start..];
+            // Without an early exit, the compiler vectorizes this loop.
+            let has_special = text.bytes().fold(false, |found, byte| {
+                found | (byte < b' ') | (byte == delimiter) | (byte == special)
+            });
+            if dialect.csv {
+                let is_end_marker = self.types.len() == 1 && text == "\\.";
+                let always = is_end_marker || self.quoted.get(at).copied().unwrap_or_default();
+                if has_special || always || text == dialect.null {
+                    let text = line.split_off(start);
+                    write_csv(line, &text, always, dialect);
                 }
-                Some(text) => write_text(&mut line, text, &self.dialect),
+            } else if has_special {
+                let text = line.split_off(start);
+                write_text(line, &text, dialect);
             }
         }
         line.push('\n');
-        self.sink.copy_data(&self.dialect.encoding.encode(&line)?)
+        self.sink.copy_data(&dialect.encoding.encode(line)?)
     }
 }
 
@@ -161,11 +190,7 @@ impl ResultSink for Lines<'_> {
         if self.dialect.binary {
             return self.binary(copy_binary::row(row, &self.types));
         }
-        let values = row.iter().zip(&self.types).map(|(datum, ty)| match datum {
-            Datum::Null => None,
-            datum => Some(datum.to_text(*ty, &self.format)),
-        });
-        self.line(values.collect())
+        self.line(row)
     }
     fn complete(&mut self, tag: &str) -> SqlResult<()> {
         self.sink.complete(tag)

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
-use sql_ddl::SchemaChanger;
+use sql_ddl::{Rebuild, SchemaChanger};
 use sql_exec::OrSql;
 use sql_schema::databases;
 use sql_schema::jobs::{self, Job, JobKey, Progress, Status};
@@ -56,6 +56,7 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
             let Some(engine) = known.upgrade() else { return };
             // The next scan retries on failure.
             let _ = jobs::inherit_builds(&engine.leases, engine.now()).await;
+            let _ = sql_schema::staging::sweep(&engine.leases).await;
             let room = (MAX_ADOPTED + 1).saturating_sub(Arc::strong_count(&running));
             for key in jobs::orphans(&engine.db).await.unwrap_or_default().into_iter().take(room) {
                 let (engine, counted) = (engine.clone(), running.clone());
@@ -203,6 +204,7 @@ struct Runner {
     batch_rows: usize,
     /// A transaction that protects the validation timestamp from GC between steps.
     keeps: Option<Txn>,
+    rebuild: Rebuild,
 }
 
 impl Runner {
@@ -228,7 +230,14 @@ impl Runner {
         let mut session = session.of_role(Login::on_behalf_of(job.role));
         // The runner may hold a schema lock or lease, so it must yield to long-held row locks.
         session.changing = true;
-        Ok(Some(Runner { session, key: job.key(), id, batch_rows: BATCH_ROWS, keeps: None }))
+        Ok(Some(Runner {
+            session,
+            key: job.key(),
+            id,
+            batch_rows: BATCH_ROWS,
+            keeps: None,
+            rebuild: Rebuild::default(),
+        }))
     }
 
     async fn take_steps(&mut self) {
@@ -290,10 +299,11 @@ impl Runner {
             Box::pin(sql_ddl::complete_job(&mut SchemaChanger::new(&mut cx), &job)).await?;
             job.set_status(Status::Succeeded);
         } else if job.writes() {
-            let progress =
-                sql_ddl::write_batch(&mut SchemaChanger::new(&mut cx), &job, self.batch_rows)
-                    .await?;
-            job.advance(progress);
+            let changer = &mut SchemaChanger::new(&mut cx);
+            if !Box::pin(self.rebuild.step(changer, &mut job)).await? {
+                let progress = sql_ddl::write_batch(changer, &job, self.batch_rows).await?;
+                job.advance(progress);
+            }
         } else {
             let as_of = time_of_validation(&engine, &job).await?;
             job.progress.as_of = Some(as_of.raw());

@@ -515,6 +515,10 @@ impl Session {
             failed => failed,
         };
         let prepared = match prepared {
+            Ok(()) => self.apply_loads(true).await,
+            failed => failed,
+        };
+        let prepared = match prepared {
             Ok(()) => self.end_temporary().await,
             failed => failed,
         };

@@ -406,7 +406,9 @@ impl Session {
         max: Option<usize>,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<(u64, bool)> {
-        if max.is_none() && self.portals.get(name).is_some_and(|portal| portal.is_untouched()) {
+        // JDBC sets a limit of one row for statements that return none.
+        let is_whole = |portal: &Portal| max.is_none() || portal.prepared.columns.is_none();
+        if self.portals.get(name).is_some_and(|portal| portal.is_untouched() && is_whole(portal)) {
             return Ok((Box::pin(self.run_at_once(name, sink)).await?, false));
         }
         let mut portal = self.take_portal(name)?;
@@ -428,6 +430,7 @@ impl Session {
         };
         let plan = self.plan_for(&prepared, query, &mut params).await?;
         let count = Box::pin(self.statement_context()?.run(&plan, &params, sink)).await?;
+        self.apply_loads(false).await?;
         if let Some(portal) = self.portals.get_mut(name) {
             portal.broken = false;
             (portal.at, portal.end, portal.ran) = (1, Some(Ok(())), Some((plan, count)));

@@ -8,7 +8,7 @@ use sql_parse::{Ddl, Parsed, Query, QueryKind, Statement};
 use sql_schema::store::{self, schema_exists};
 use sql_statement::context::authority::SessionIdentity;
 use sql_statement::context::transaction::{OpenTxn, State};
-use sql_statement::context::{SessionContext, StatementContext};
+use sql_statement::context::{SessionContext, StatementContext, loads};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::cursor::plpgsql;
@@ -292,6 +292,7 @@ impl Session {
                 let (tag, notices) =
                     Box::pin(sql_ddl::run(SchemaChanger::new(&mut cx), change)).await?;
                 self.rely(false);
+                self.apply_loads(false).await?;
                 if self.temporary.is_some() {
                     self.settings.note_shadows();
                 }
@@ -312,6 +313,19 @@ impl Session {
         }
         sink.complete(&tag)?;
         Ok(Step::Done)
+    }
+
+    /// Applies the transaction's pending loads: all of them if it `commits`, and otherwise those
+    /// that are due after a statement.
+    pub(super) async fn apply_loads(&mut self, commits: bool) -> SqlResult<()> {
+        if !matches!(&self.state, State::Open(open) if !open.catalog.staged.loads.is_empty()) {
+            return Ok(());
+        }
+        let cx = &mut self.statement_context()?;
+        match commits {
+            true => Box::pin(loads::apply_all(cx)).await,
+            false => Box::pin(loads::after_statement(cx)).await,
+        }
     }
 
     /// Sets whether the commit must validate subsequent reads.
@@ -352,6 +366,7 @@ impl Session {
         }
         listing::capture(self, &plan);
         let affected = self.statement_context()?.run(&plan, params, sink).await?;
+        self.apply_loads(false).await?;
         Ok(match query.kind {
             QueryKind::Call => "CALL".into(),
             _ => sql_exec::tag(&plan, affected),

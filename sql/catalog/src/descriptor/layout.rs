@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use sql_values::types::Datum;
 
-use super::ColumnId;
+use super::{ColumnId, IndexId};
 
 /// The column that stores [`Transition::mark`].
 pub const MARK: ColumnId = ColumnId(0);
@@ -22,6 +22,9 @@ pub struct Layout {
     pub is_widened: bool,
     /// The online schema change in progress. It blocks other changes to the descriptor.
     pub transition: Option<Box<Transition>>,
+    /// Spans in which writers record the keys of changed rows, one for each job that builds by
+    /// ingestion (`sql_ddl::jobs::rebuild`).
+    pub change_logs: Vec<IndexId>,
 }
 
 /// The extra state that writers maintain for the new schema while a job backfills existing rows

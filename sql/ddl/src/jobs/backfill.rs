@@ -33,13 +33,17 @@ use sql_plan::{Expr, Node, Plan, node};
 use sql_planner::bind::as_generated;
 use sql_schema::jobs::{Job, NamedCheck, Progress, Task};
 use sql_schema::level::Level;
+use sql_schema::staging::change_log_of;
+use sql_statement::context::quoted;
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
 use txn::db::{Txn, TxnOptions};
 
 use super::transition;
 use crate::changer::{SchemaChanger, Table};
 use crate::columns::column;
+use crate::ingestion;
 use crate::rows::{self, contains_null, duplicated, violated};
 use crate::table::{foreign_key, index};
 
@@ -82,7 +86,10 @@ fn values(table: &TableDescriptor, rows: &[Row]) -> Box<Node> {
     Box::new(Node::Values(node::Values { rows: rows.iter().map(constants).collect(), types }))
 }
 
-async fn table_of_job(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<Option<Table>> {
+pub(super) async fn table_of_job(
+    changer: &mut SchemaChanger<'_>,
+    job: &Job,
+) -> SqlResult<Option<Table>> {
     changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, job.place().id).await
 }
 
@@ -140,7 +147,7 @@ pub async fn write_batch(
 }
 
 /// Fails with 23502 or 23514 if a row and its shadow columns violate the new schema.
-async fn check_next_form(
+pub(super) async fn check_next_form(
     changer: &mut SchemaChanger<'_>,
     table: &Table,
     transition: &Transition,
@@ -215,7 +222,7 @@ async fn put_entries(
 
 /// Computes the hidden generated columns among `columns`, in order. Returns `None` if there are
 /// none.
-async fn computed(
+pub(super) async fn computed(
     changer: &mut SchemaChanger<'_>,
     table: &Table,
     columns: &[ColumnId],
@@ -236,6 +243,31 @@ async fn computed(
     Ok(computed)
 }
 
+/// Validates a constraint of a large table with one query.
+async fn validate_at_once(
+    changer: &mut SchemaChanger<'_>,
+    job: &Job,
+    table: &Table,
+    constraint: Constraint,
+) -> SqlResult<Progress> {
+    match (constraint, not_null_of(job)) {
+        (Constraint::ForeignKey(at), _) => {
+            foreign_key::check_foreign_key(changer, table, &table.foreign_keys[at]).await?
+        }
+        (Constraint::Check(_), Some(column)) => {
+            rows::check_no_nulls(changer, table, column).await?
+        }
+        (Constraint::Check(at), None) => {
+            rows::check_rows(changer, table, &table.checks[at]).await?
+        }
+    }
+    let counted = changer.cx.query(&format!("select count(*) from only {}", quoted(table))).await?;
+    let [Datum::Int8(rows)] = counted.concat()[..] else {
+        return Err(SqlError::internal("expected a row count"));
+    };
+    Ok(Progress { rows: rows.cast_unsigned(), is_through: true, ..job.progress.clone() })
+}
+
 /// Validates the next batch. The transaction must read at the job's fixed timestamp (U4).
 pub async fn validate_batch(
     changer: &mut SchemaChanger<'_>,
@@ -243,6 +275,16 @@ pub async fn validate_batch(
     count: usize,
 ) -> SqlResult<Progress> {
     let table = table_of_job(changer, job).await?.ok_or_else(|| gone(job))?;
+    if job.progress.next.is_none()
+        && let Some(constraint) = constraint_of(job, &table)
+        && ingestion::is_worthwhile(changer, &table).await?
+    {
+        match validate_at_once(changer, job, &table, constraint).await {
+            // Batches need neither much memory nor temporary files.
+            Err(error) if error.state.0.starts_with("53") => {}
+            validated => return validated,
+        }
+    }
     let (found, progress) = next_rows(&mut changer.cx.open.txn, &table, job, count).await?;
     let rows = found.iter().map(|(_, value)| row::decode_row(&table, value));
     let rows = rows.collect::<SqlResult<Vec<Row>>>()?;
@@ -284,6 +326,25 @@ async fn change_for(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<Opt
 
 /// Finishes a job by publishing its index, validated constraint or new schema.
 pub async fn complete_job(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<()> {
+    publish_result(changer, job).await?;
+    drop_change_log(changer, job).await
+}
+
+/// Drops the job's change log, if it has one (`rebuild`).
+async fn drop_change_log(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<()> {
+    let (open, log) = (&mut *changer.cx.open, change_log_of(job.id));
+    // A job with a log has locked its table by now.
+    let known = open.catalog.known_by_id(job.place().id).cloned();
+    let Some(old) = known.filter(|old| old.layout.change_logs.contains(&log)) else {
+        return Ok(());
+    };
+    let mut table = (*old).clone();
+    table.layout.change_logs.retain(|other| *other != log);
+    open.catalog.drop_index(&mut open.txn, &old, log)?;
+    open.catalog.update(&mut open.txn, &old, table)
+}
+
+async fn publish_result(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<()> {
     if matches!(job.task, Some(Task::ForeignKey(_))) {
         changer.cx.open.catalog.set_change_level(Level::Writes);
     }
@@ -310,6 +371,11 @@ pub async fn complete_job(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResu
 
 /// Undoes any remaining effects of the job's statement.
 pub async fn revert_job(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<()> {
+    undo_statement(changer, job).await?;
+    drop_change_log(changer, job).await
+}
+
+async fn undo_statement(changer: &mut SchemaChanger<'_>, job: &Job) -> SqlResult<()> {
     if !job.adds && !matches!(job.task, Some(Task::Index(_))) {
         return Ok(());
     }
@@ -338,15 +404,15 @@ enum Constraint {
     ForeignKey(usize),
 }
 
-fn building_of(job: &Job, table: &TableDescriptor) -> Option<usize> {
+pub(super) fn building_of(job: &Job, table: &TableDescriptor) -> Option<usize> {
     table.building.iter().position(|index| job.task == Some(Task::Index(index.id.0)))
 }
 
-fn transition_of<'t>(job: &Job, table: &'t TableDescriptor) -> Option<&'t Transition> {
+pub(super) fn transition_of<'t>(job: &Job, table: &'t TableDescriptor) -> Option<&'t Transition> {
     table.layout.transition.as_deref().filter(|_| matches!(job.task, Some(Task::Transition(_))))
 }
 
-fn shadow_columns(transition: &Transition) -> impl Iterator<Item = ColumnId> {
+pub(super) fn shadow_columns(transition: &Transition) -> impl Iterator<Item = ColumnId> {
     transition.shadow_columns.iter().map(|shadow| shadow.column)
 }
 

@@ -3,5 +3,6 @@
 pub(crate) mod backfill;
 mod control;
 pub(crate) mod expire;
+pub(crate) mod rebuild;
 mod transition;
 mod transition_plan;

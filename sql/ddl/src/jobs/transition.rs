@@ -155,7 +155,11 @@ async fn begin_transition(
     transition.foreign_keys = foreign_keys.iter().map(|key| key.oid).collect();
     let writes = transition.mark.is_some();
     let left = Alteration { writes, validates: !writes || !foreign_keys.is_empty(), text };
-    online::create_job(changer, &old, &old.name, Task::Transition(left), true).await?;
+    let job = online::create_job(changer, &old, &old.name, Task::Transition(left), true).await?;
+    // Rows that gain a reference must lock its key (U5 of `backfill`), which needs batches.
+    if writes && foreign_keys.is_empty() {
+        online::offer_ingestion(changer, &mut during, job).await?;
+    }
     during.foreign_keys.extend(foreign_keys);
     during.references.clone_from(&old.references);
     changer.put_table(&old, during)

@@ -14,6 +14,7 @@ use crate::changer::{SchemaChanger, Table};
 use crate::columns::column_name;
 use crate::definition;
 use crate::errors::{check_conflict, duplicate_constraint, notice, undefined_object};
+use crate::ingestion;
 use crate::object_address::{ObjectAddress, Part};
 use crate::rows::{self, check_none_is_built};
 
@@ -116,7 +117,7 @@ async fn add_primary_key(
     table.columns.retain(|column| !column.is_row_id());
     table.indexes[0] = index;
     let values = rows::values_of_rows(old, &table)?;
-    rows::rewrite(changer, old, &table, values).await?;
+    ingestion::rewrite(changer, old, &mut table, values).await?;
     changer.put_table(old, table)
 }
 

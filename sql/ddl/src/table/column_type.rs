@@ -20,6 +20,7 @@ use super::key::check_ordered;
 use super::{foreign_key, online, sequence};
 use crate::changer::{SchemaChanger, Table};
 use crate::columns::{column, column_name, columns_in, trigger_uses};
+use crate::ingestion;
 use crate::object_address::shown;
 use crate::rows::{self, check_none_is_built};
 use crate::{bodies, definition};
@@ -219,7 +220,7 @@ async fn convert_table(
         check_none_is_built(old)?;
         online::check_none_is_validated(changer, old.id).await?;
         renew_expressions(changer, &mut table, &rewritten, &mut values).await?;
-        rows::rewrite(changer, old, &table, values).await?;
+        ingestion::rewrite(changer, old, &mut table, values).await?;
     }
     for index in &table.indexes {
         for (at, class) in &index.classes {

@@ -289,7 +289,7 @@ async fn is_validated_by_a_job(
 }
 
 /// Fails with 23503 if a row references a missing key.
-pub(super) async fn check_foreign_key(
+pub(crate) async fn check_foreign_key(
     changer: &mut SchemaChanger<'_>,
     table: &Table,
     key: &ForeignKeyDescriptor,
@@ -321,9 +321,10 @@ pub(super) async fn check_foreign_key(
     let equal: Vec<_> = pairs.map(|((a, b), id)| format!("{a} = {b}{}", collate(id))).collect();
     let is_set: Vec<_> = here.iter().map(|column| format!("{column} is not null")).collect();
     let text = format!(
-        "select {} from only {} f left join {} p on {} where {} is null and ({}) limit 1",
+        "select {} from only {} f left join {}{} p on {} where {} is null and ({}) limit 1",
         here.join(", "),
         quoted(table),
+        if target.is_partitioned() { "" } else { "only " },
         quoted(&target),
         equal.join(" and "),
         there.first().map_or("", String::as_str),
@@ -448,7 +449,9 @@ pub(super) async fn validate_constraint(
         if let Some(target) = target
             && is_validated_by_a_job(changer, old, &target).await?
         {
-            return online::create_job(changer, old, name, Task::ForeignKey(key.oid), false).await;
+            return online::create_job(changer, old, name, Task::ForeignKey(key.oid), false)
+                .await
+                .map(drop);
         }
         key.validated = true;
         let key = key.clone();
@@ -460,7 +463,7 @@ pub(super) async fn validate_constraint(
             return Ok(());
         }
         if online::needs_job(changer, old).await? {
-            return online::create_job(changer, old, name, of_check(check), false).await;
+            return online::create_job(changer, old, name, of_check(check), false).await.map(drop);
         }
         check.validated = true;
         let check = check.clone();

@@ -19,6 +19,7 @@ use super::{column_type, constraint, online};
 use crate::changer::{Done, Run, SchemaChanger, Table};
 use crate::columns::{column, of_column};
 use crate::errors::{about, not_supported_for, notice, taken, undefined_object};
+use crate::ingestion;
 use crate::object_address::{ObjectAddress, Part};
 use crate::{definition, rows, zone};
 
@@ -216,7 +217,7 @@ async fn key_of_parts(
             values[at] =
                 rows::generated_value(changer, &old, &text, &column.name, column.ty).await?;
         }
-        rows::rewrite(changer, &old, &table, values).await?;
+        ingestion::rewrite(changer, &old, &mut table, values).await?;
     }
     changer.put_table(&old, table)?;
     Ok((changer.cx.begin_change(old.id).await?, key))
@@ -273,13 +274,15 @@ pub(super) async fn add_index(
     // A deferrable constraint's uniqueness is checked once all entries exist.
     let is_plain = index.deferral == Deferral::Never;
     if is_plain && online::needs_job(changer, old).await? {
-        online::create_job(changer, old, &index.name, Task::Index(index.id.0), true).await?;
+        let job =
+            online::create_job(changer, old, &index.name, Task::Index(index.id.0), true).await?;
+        online::offer_ingestion(changer, &mut table, job).await?;
         table.building.push(index);
         return changer.put_table(old, table);
     }
     table.indexes.push(index.clone());
     changer.put_table(old, table.clone())?;
-    rows::backfill(changer, &table, &index).await
+    ingestion::backfill(changer, &table, &index).await
 }
 
 /// DROP INDEX.

@@ -3,12 +3,13 @@
 use sql_catalog::descriptor::{CheckDescriptor, TableDescriptor, TableId};
 use sql_exec::OrSql;
 use sql_schema::jobs::{self, Job, NamedCheck, Task};
+use sql_schema::staging::change_log_of;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::cut_bytes;
 
 use crate::changer::SchemaChanger;
-use crate::rows;
+use crate::{ingestion, rows};
 
 /// Maximum bytes of statement text in SHOW JOBS.
 const MAX_DESCRIPTION: usize = 1_024;
@@ -29,14 +30,14 @@ pub(crate) async fn needs_job(
 }
 
 /// Creates a job for a table or its named index, constraint or column. The statement waits for
-/// it after committing. If `adds`, a failed job drops the object.
+/// it after committing. If `adds`, a failed job drops the object. Returns the job's ID.
 pub(crate) async fn create_job(
     changer: &mut SchemaChanger<'_>,
     table: &TableDescriptor,
     name: &str,
     task: Task,
     adds: bool,
-) -> SqlResult<()> {
+) -> SqlResult<u32> {
     let [schema, of, name] =
         [table.schema.as_str(), table.name.as_str(), name].map(quoted_identifier);
     let description = match &task {
@@ -71,7 +72,20 @@ pub(crate) async fn create_job(
         ..Job::default()
     };
     changer.cx.open.jobs.push((job.key(), true));
-    jobs::put(&mut changer.cx.open.txn, &job).or_sql()
+    jobs::put(&mut changer.cx.open.txn, &job).or_sql()?;
+    Ok(job.id)
+}
+
+/// Lets a backfill job use ingestion if the table is large, by giving it a change log.
+pub(crate) async fn offer_ingestion(
+    changer: &mut SchemaChanger<'_>,
+    table: &mut TableDescriptor,
+    job: u32,
+) -> SqlResult<()> {
+    if ingestion::is_worthwhile(changer, table).await? {
+        table.layout.change_logs.push(change_log_of(job));
+    }
+    Ok(())
 }
 
 /// Fails with 55006 during a validation or transition, which needs a stable table definition.

@@ -6,6 +6,7 @@ use sql_values::memory::row_bytes;
 
 use super::Input;
 use crate::batch::{Batch, next_batch};
+use crate::bulk::Load;
 use crate::context::Run;
 use crate::write::{WriteResult, input_of, try_delete_range};
 
@@ -79,7 +80,10 @@ impl Write {
         let mut rows = Vec::new();
         let mut bytes = 0;
         let mut end = Ok(true);
-        while rows.len() < most && bytes < BATCH_BYTES {
+        let first = run.shared.load.as_ref().and_then(|load| load.first_batch());
+        let (most, most_bytes) =
+            first.map_or((most, BATCH_BYTES), |rows| (rows, Load::THRESHOLD_BYTES));
+        while rows.len() < most && bytes < most_bytes {
             match self.input.next(input, run).await {
                 Ok(Some(row)) => {
                     bytes += row_bytes(&row);

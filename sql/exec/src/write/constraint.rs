@@ -5,7 +5,7 @@ use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, IndexDescriptor, Table
 use sql_catalog::function::EvalContext;
 use sql_plan::{Expr, WriteRules};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, TextStyle};
+use sql_values::types::{Datum, SqlType, TextStyle};
 
 use crate::context::{ExecContext, Run};
 use crate::eval::{output, truth};
@@ -163,26 +163,36 @@ impl Run<'_> {
         index: &IndexDescriptor,
         row: &[Datum],
     ) -> SqlError {
-        let show = |(id, _): &(ColumnId, bool)| {
-            let at = table.position(*id)?;
-            let column = &table.columns[at];
-            let value = match row.get(at)? {
-                Datum::Null => "null".to_owned(),
-                value => output(self.ctx, value, column.ty).ok()?,
-            };
-            Some((table.display_name(column), value))
-        };
-        let shown: Option<(Vec<_>, Vec<_>)> = index.declared().iter().map(show).collect();
-        let mut object = object(table);
-        object.constraint = Some(index.name.clone());
-        let message = format!("duplicate key value violates unique constraint \"{}\"", index.name);
-        let mut error = SqlError::new(SqlState::UNIQUE_VIOLATION, message).about(object);
-        if let Some((names, values)) = shown {
-            let (names, values) = (names.join(", "), values.join(", "));
-            error = error.detail(format!("Key ({names})=({values}) already exists."));
-        }
-        error
+        unique_violation(table, index, row, |value, ty| output(self.ctx, value, ty).ok())
     }
+}
+
+/// Builds error 23505 for `row`. `text` formats a value.
+pub fn unique_violation(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+    text: impl Fn(&Datum, SqlType) -> Option<String>,
+) -> SqlError {
+    let show = |(id, _): &(ColumnId, bool)| {
+        let at = table.position(*id)?;
+        let column = &table.columns[at];
+        let value = match row.get(at)? {
+            Datum::Null => "null".to_owned(),
+            value => text(value, column.ty)?,
+        };
+        Some((table.display_name(column), value))
+    };
+    let shown: Option<(Vec<_>, Vec<_>)> = index.declared().iter().map(show).collect();
+    let mut object = object(table);
+    object.constraint = Some(index.name.clone());
+    let message = format!("duplicate key value violates unique constraint \"{}\"", index.name);
+    let mut error = SqlError::new(SqlState::UNIQUE_VIOLATION, message).about(object);
+    if let Some((names, values)) = shown {
+        let (names, values) = (names.join(", "), values.join(", "));
+        error = error.detail(format!("Key ({names})=({values}) already exists."));
+    }
+    error
 }
 
 fn object(table: &TableDescriptor) -> ErrorObject {

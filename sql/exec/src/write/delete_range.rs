@@ -58,8 +58,11 @@ async fn whole_spans(run: &mut Run<'_>, node: &Node) -> SqlResult<Option<(KeySpa
     let Node::Scan(Scan { index, spans, filter: None, limit: None, .. }) = &**input else {
         return Ok(None);
     };
-    // Referencing foreign keys and triggers need the individual rows.
-    if !table.references.is_empty() || !table.triggers.is_empty() {
+    // Referencing foreign keys, triggers and change logs need the individual rows.
+    if !table.references.is_empty()
+        || !table.triggers.is_empty()
+        || !table.layout.change_logs.is_empty()
+    {
         return Ok(None);
     }
     let Some(primary) = table.primary().filter(|primary| primary.id == *index) else {

@@ -6,6 +6,7 @@ use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
 use sql_plan::{Leaf, Leaves, OnConflict, WriteRules};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
+use super::ingest::log_change;
 use super::shown;
 use crate::context::Run;
 use crate::row::Row;
@@ -70,6 +71,7 @@ impl Run<'_> {
             }
             self.shared.pending.set(entry.key, Some(entry.value))?;
         }
+        log_change(self, table, &row)?;
         self.ctx.changes.count(table.id, 1, 1);
         self.check_demands(table, &row, &rules.demands).await?;
         self.after((table, rules), None, Some(&row)).await?;

@@ -22,9 +22,11 @@
 //! - W9. An update may claim a unique key from a row that it has not reached yet. The conflict is
 //!   checked at the end of the statement, so `SET n = n + 1` does not depend on row order.
 //! - W10. Every path that writes a row fires or queues its triggers ([`trigger`]).
+//! - W11. Every path that writes a row records its key in the table's change logs ([`ingest`]).
 
 mod constraint;
 mod delete_range;
+mod ingest;
 mod insert;
 mod leaves;
 mod lock;
@@ -43,6 +45,7 @@ use sql_values::types::Datum;
 
 use crate::context::Run;
 use crate::row::Row;
+pub use constraint::unique_violation;
 pub(crate) use delete_range::try_delete_range;
 use insert::Conflict;
 use merge::merge_row;
@@ -65,9 +68,19 @@ impl WriteResult {
     pub(crate) async fn write_all(
         &mut self,
         node: &Node,
-        rows: Vec<Row>,
+        mut rows: Vec<Row>,
         run: &mut Run<'_>,
     ) -> Result<(), (usize, SqlError)> {
+        if let Node::Insert(insert) = node
+            && let Some(mut load) = run.shared.load.take()
+        {
+            let is_loaded = Box::pin(ingest::load_batch(&mut load, insert, &mut rows, run)).await;
+            run.shared.load = Some(load);
+            if is_loaded? {
+                self.affected += rows.len() as u64;
+                return Ok(());
+            }
+        }
         prefetch_rows(run, node, &rows).await.map_err(|error| (0, error))?;
         for (number, row) in rows.into_iter().enumerate() {
             run.step().await.map_err(|error| (number, error))?;

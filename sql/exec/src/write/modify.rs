@@ -7,6 +7,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 use txn::Mutant;
 
+use super::ingest::log_change;
 use crate::context::Run;
 use crate::row::Row;
 use crate::store;
@@ -78,6 +79,7 @@ impl Run<'_> {
         table: &TableDescriptor,
         row: &[Datum],
     ) -> SqlResult<()> {
+        log_change(self, table, row)?;
         self.ctx.changes.count(table.id, 1, -1);
         let forgets =
             table.layout.transition.is_some() && self.txn.mutation(Mutant::NextFormKeepsRow);
@@ -154,6 +156,8 @@ impl Run<'_> {
             }
             self.shared.pending.set(after.key, Some(after.value))?;
         }
+        log_change(self, table, old)?;
+        log_change(self, table, new)?;
         self.ctx.changes.count(table.id, 1, 0);
         self.check_demands(table, new, &rules.demands).await?;
         self.after((table, rules), Some(old), Some(new)).await

@@ -1,6 +1,7 @@
 //! The stored form of a table's row layout.
 
 use prost::Message;
+use sql_catalog::descriptor::IndexId;
 use sql_catalog::descriptor::layout::{Layout, ShadowColumn, Transition};
 use sql_values::error::SqlResult;
 
@@ -22,6 +23,9 @@ pub(super) struct StoredLayout {
     /// Since version 16.
     #[prost(message, optional, tag = "7")]
     transition: Option<StoredTransition>,
+    /// Written only once `Gate::Ingestion` is active.
+    #[prost(uint32, repeated, tag = "8")]
+    change_logs: Vec<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -64,8 +68,14 @@ pub(super) fn encode_layout(layout: &Layout) -> Option<StoredLayout> {
     let moved = layout.moved.iter().map(|(own, stored)| (u32::from(own.0), u32::from(stored.0)));
     let (moved, moved_to) = moved.unzip();
     let transition = layout.transition.as_deref().cloned().map(encode_transition);
-    let stored =
-        StoredLayout { moved, moved_to, is_widened: layout.is_widened, filled: None, transition };
+    let stored = StoredLayout {
+        moved,
+        moved_to,
+        is_widened: layout.is_widened,
+        filled: None,
+        transition,
+        change_logs: layout.change_logs.iter().map(|log| log.0).collect(),
+    };
     (*layout != Layout::default()).then_some(stored)
 }
 
@@ -89,7 +99,7 @@ fn encode_transition(transition: Transition) -> StoredTransition {
 }
 
 pub(super) fn decode_layout(stored: Option<StoredLayout>) -> SqlResult<Layout> {
-    let StoredLayout { moved, moved_to, is_widened, filled, transition } =
+    let StoredLayout { moved, moved_to, is_widened, filled, transition, change_logs } =
         stored.unwrap_or_default();
     if moved.len() != moved_to.len() {
         return Err(corrupted("an incomplete column mapping"));
@@ -102,7 +112,8 @@ pub(super) fn decode_layout(stored: Option<StoredLayout>) -> SqlResult<Layout> {
         ..StoredTransition::default()
     });
     let transition = transition.or(earlier).map(decode_transition).transpose()?.map(Box::new);
-    Ok(Layout { moved, is_widened, transition })
+    let change_logs = change_logs.into_iter().map(IndexId).collect();
+    Ok(Layout { moved, is_widened, transition, change_logs })
 }
 
 fn decode_transition(stored: StoredTransition) -> SqlResult<Transition> {
@@ -149,6 +160,7 @@ mod tests {
         for table in [
             with(Layout { moved: vec![(ColumnId(2), ColumnId(3))], ..Layout::default() }),
             with(Layout { is_widened: true, ..Layout::default() }),
+            with(Layout { change_logs: vec![IndexId(1 << 31)], ..Layout::default() }),
             with(Layout { transition: Some(Box::new(transition)), ..Layout::default() }),
             TableDescriptor { indexes, ..plain.clone() },
         ] {

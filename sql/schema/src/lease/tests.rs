@@ -7,6 +7,7 @@ use txn::db::TxnOptions;
 
 use super::*;
 use crate::lease_state::MAX_KEPT;
+use crate::store::TxnCatalog;
 use crate::testing::World;
 
 /// A local change revokes a lease before its acquisition returns. The change waits for the row to
@@ -155,4 +156,19 @@ async fn a_lease_is_kept_while_it_is_used() {
     assert!(!world.here.state().is_kept);
     world.lease(&world.here).await;
     assert!(world.here.state().is_kept);
+}
+
+/// A large commit may take longer than what remains of the lease when it begins.
+#[tokio::test(start_paused = true)]
+async fn renewals_extend_the_deadline_of_a_slow_commit() {
+    let world = World::new().await;
+    world.lease(&world.here).await;
+    let mut catalog = TxnCatalog::new(world.here.clone(), DatabaseId::FIRST);
+    let mut txn = world.db.begin(TxnOptions::default());
+    catalog.table_for_writes(&mut txn, world.id()).await.unwrap().unwrap();
+    txn.put(Bytes::from_static(b"\x03row"), Bytes::new()).unwrap();
+    catalog.bind_commit(&mut txn).await.unwrap();
+    world.sleep(DURATION * 2).await;
+    txn.commit_after(world.here.env().clock.now());
+    txn.commit().await.unwrap();
 }

@@ -3,7 +3,7 @@
 //! - U1. A transaction holds a `Structure` lease on each table that it uses, and a `Writes` lease
 //!   on each table of a writing statement. Without a lease, it reads the descriptor.
 //! - U2. A lease that starts after the snapshot is used only if the table had the same structure at
-//!   the snapshot, or did not exist and so has no rows there. Writes that obey newer rules than the
+//!   the snapshot, or did not exist and has no rows there. Writes that obey newer rules than the
 //!   snapshot's commit after the lease's start.
 //! - U3. Each statement checks the privileges committed when it first uses the table. They come
 //!   from the node's cache or, during a change, from a read outside the transaction.
@@ -24,7 +24,7 @@ use crate::lease_state::Lease;
 use crate::level::Level;
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
 use crate::schema_lock_state::closed_by;
-use crate::{codec, keys};
+use crate::{codec, keys, staging};
 
 /// Maximum lookups of a name whose table changes concurrently.
 const MAX_NAMESAKES: usize = 10;
@@ -239,6 +239,8 @@ impl TxnCatalog {
                 // snapshot.
                 None => {
                     self.peek_name(txn, &lease.table.schema, &lease.table.name).await?.is_none()
+                        && !staging::was_loading(self.leases.db(), &lease.table, txn.read_ts())
+                            .await?
                 }
             };
             if is_usable {

@@ -8,7 +8,6 @@ use sql_values::error::SqlResult;
 use txn::db::{Txn, TxnOptions};
 
 use super::{SchemaLocks, TxnCatalog, find_name};
-use crate::level::Level;
 use crate::{codec, keys};
 
 impl TxnCatalog {
@@ -59,8 +58,7 @@ impl TxnCatalog {
         schema_locks: &mut SchemaLocks,
         id: TableId,
     ) -> SqlResult<Arc<TableDescriptor>> {
-        let is_kept =
-            self.created.contains(&id) || self.entered.get(&id) == Some(&Level::Structure);
+        let is_kept = self.has_exclusive_use(id);
         let table = self.begin_change(txn, schema_locks, id).await?;
         if !is_kept && let Some(schema_lock) = schema_locks.0.get_mut(&id) {
             self.fenced.insert(id);

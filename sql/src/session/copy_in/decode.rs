@@ -1,18 +1,23 @@
 //! Decodes buffered COPY data into rows, and says where in the data an error lies.
 
+use std::borrow::Cow;
 use std::fmt::Display;
 use std::ops::Range;
 
 use sql_exec::Row;
+use sql_exec::bulk::Load;
 use sql_functions as func;
 use sql_parse::CopyHeader;
+use sql_statement::context::loads::{LoadError, Loader};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::row_bytes;
 use sql_values::types::{Datum, checked_text};
 
 use super::diagnosis::{self, excerpt};
 use super::line_ends::LineEnd;
 use super::{CopyIn, Line};
 use crate::session::copy_binary::{self, Next};
+use crate::session::copy_lines::Field;
 
 /// Longest line.
 const MAX_LINE: usize = 16 << 20;
@@ -29,12 +34,19 @@ impl CopyIn {
         Ok(())
     }
 
+    fn is_batch_full(&self) -> bool {
+        let first = self.loader.as_ref().and_then(Loader::first_batch);
+        let (lines, bytes) =
+            first.map_or((BATCH_LINES, BATCH_BYTES), |rows| (rows, Load::THRESHOLD_BYTES));
+        self.waiting.len() >= lines || self.waiting_bytes >= bytes
+    }
+
     /// Decodes complete lines, and the remainder if `end`. Returns true when a batch is full.
     pub(super) fn read_lines(&mut self, end: bool) -> SqlResult<bool> {
         let mut start = 0;
         let mut enough = Ok(false);
         while !self.ended {
-            if self.waiting.len() >= BATCH_LINES || self.waiting_bytes >= BATCH_BYTES {
+            if self.is_batch_full() {
                 enough = Ok(true);
                 break;
             }
@@ -69,7 +81,7 @@ impl CopyIn {
         let mut start = 0;
         let mut enough = Ok(false);
         while !self.ended {
-            if self.waiting.len() >= BATCH_LINES || self.waiting_bytes >= BATCH_BYTES {
+            if self.is_batch_full() {
                 enough = Ok(true);
                 break;
             }
@@ -98,7 +110,7 @@ impl CopyIn {
                 }
                 Ok(Next::Row(row, length)) => {
                     self.line += 1;
-                    self.waiting_bytes += length;
+                    self.waiting_bytes += row_bytes(&row);
                     self.waiting.push(row);
                     self.waiting_lines.push(Line { number: self.line, text: None });
                     start += length;
@@ -159,7 +171,7 @@ impl CopyIn {
             return Err(malformed(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, text)));
         }
         self.stored_bom |= has_bom;
-        self.waiting_bytes += text.len();
+        self.waiting_bytes += row_bytes(&row);
         self.waiting.push(row);
         self.waiting_lines.push(line);
         Ok(())
@@ -191,17 +203,17 @@ impl CopyIn {
     }
 
     /// Applies FORCE_NOT_NULL and FORCE_NULL.
-    fn forced(&self, value: Option<String>, column: usize) -> Option<String> {
+    fn forced<'a>(&'a self, value: Field<'a>, column: usize) -> Field<'a> {
         let is = |flags: &[bool]| flags.get(column).copied().unwrap_or_default();
         match value {
-            None if is(&self.never_null) => Some(self.dialect.null.clone()),
+            None if is(&self.never_null) => Some(Cow::Borrowed(&self.dialect.null)),
             Some(text) if is(&self.null_in_quotes) && text == self.dialect.null => None,
             value => value,
         }
     }
 
     /// Splits a line into at most one field per column. `None` is NULL.
-    fn fields(&self, line: &str) -> SqlResult<Vec<Option<String>>> {
+    fn fields<'l>(&self, line: &'l str) -> SqlResult<Vec<Field<'l>>> {
         if self.types.is_empty() && line.is_empty() {
             return Ok(Vec::new());
         }
@@ -213,14 +225,14 @@ impl CopyIn {
         Ok(fields)
     }
 
-    fn parse_fields(&self, fields: Vec<Option<String>>) -> SqlResult<Row> {
+    fn parse_fields(&self, fields: Vec<Field<'_>>) -> SqlResult<Row> {
         let values = fields.into_iter().enumerate().map(|(column, field)| {
             let Some(text) = self.forced(field, column) else { return Ok(Datum::Null) };
             let (ty, name) = (self.types[column], &self.names[column]);
             self.memory.add_scratch(func::parsed_bytes(ty.base(), &text))?;
             if ty.holds_names() {
                 // The statement resolves object names against the catalog.
-                return Ok(Datum::text(text));
+                return Ok(Datum::text(text.into_owned()));
             }
             Datum::parse_text(ty, &text, &self.format).map_err(|mut error| {
                 if self.line == 1 && text.eq_ignore_ascii_case(name) {
@@ -230,7 +242,11 @@ impl CopyIn {
                 self.placed(error, format!("{}, column {name}: \"{}\"", self.line, excerpt(&text)))
             })
         });
-        values.collect()
+        let mut row = Vec::with_capacity(self.types.len());
+        for value in values {
+            row.push(value?);
+        }
+        Ok(row)
     }
 
     /// Adds a line's number and text to an error. A unique violation already shows the key, and
@@ -239,6 +255,16 @@ impl CopyIn {
         match line.text.as_ref().filter(|_| error.state != SqlState::UNIQUE_VIOLATION) {
             Some(text) => self.placed(error, format!("{}: \"{text}\"", line.number)),
             None => self.placed(error, line.number),
+        }
+    }
+
+    /// Adds the line number to an error of the load, if it names a row.
+    pub(super) fn in_load(&self, (row, error): LoadError) -> SqlError {
+        match row {
+            Some(row) => {
+                self.placed(error, row + 1 + u64::from(self.dialect.header != CopyHeader::None))
+            }
+            None => error,
         }
     }
 

@@ -40,7 +40,14 @@ impl LineEnds {
         is_last: bool,
     ) -> SqlResult<Option<LineEnd>> {
         let (quote, escape) = (dialect.quote as u8, dialect.escape as u8);
-        while let Some(&byte) = data.get(self.scanned) {
+        while let Some(rest) = data.get(self.scanned..) {
+            let special = match (dialect.csv, self.in_quotes) {
+                (false, _) => memchr::memchr3(b'\n', b'\r', b'\\', rest),
+                (true, false) => memchr::memchr3(b'\n', b'\r', quote, rest),
+                (true, true) => memchr::memchr2(quote, escape, rest),
+            };
+            self.scanned += special.unwrap_or(rest.len());
+            let Some(&byte) = data.get(self.scanned) else { break };
             let next = data.get(self.scanned + 1);
             let escapes = match dialect.csv {
                 true => self.in_quotes && byte == escape && escape != quote,

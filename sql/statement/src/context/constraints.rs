@@ -52,6 +52,8 @@ pub struct Constraints {
     each: BTreeMap<u32, bool>,
     /// In a function: the caller has deferred checks, which the function cannot run.
     pub(crate) caller_has_deferred: bool,
+    /// The table of a running COPY whose rows cannot be queried yet (`loads`).
+    pub(crate) loading: Option<TableId>,
     /// Triggers that are still to fire.
     pub(crate) triggers: PendingTriggers,
 }
@@ -634,6 +636,10 @@ impl StatementContext<'_> {
         key: &Key,
         is_held: bool,
     ) -> SqlResult<bool> {
+        // The key comes from a row of the COPY, and nothing can have changed that row.
+        if self.open.constraints.loading == Some(columns.table.id) {
+            return Ok(true);
+        }
         let table = own(&columns.table);
         if !key.iter().any(Datum::is_null) {
             let text = format!("select 1 from {table} where {} limit 1", columns.equal(1));

@@ -8,8 +8,10 @@ pub mod authority;
 mod constraints;
 mod descriptors;
 pub mod explain;
+pub mod loads;
 pub mod nested;
 mod plan_cache;
+mod plan_writes;
 mod redact;
 pub mod routines;
 pub mod sequences;
@@ -23,19 +25,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Privileges};
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::{Object, ObjectKind, TableDescriptor, TableId};
 use sql_catalog::function::{Addresses, EvalContext, Generator, SessionState};
 use sql_catalog::{CatalogPreload, system};
 use sql_exec as exec;
+use sql_exec::bulk::Load;
 use sql_exec::changes::ChangeLog;
 use sql_exec::sink::ResultSink;
 use sql_exec::{ExecContext, Execution, OrSql, Row};
 use sql_functions as func;
 use sql_parse as parse;
 use sql_parse::{Name, Query, Statement};
-use sql_plan::{Expr, Node, Plan, RequiredPrivilege, node};
+use sql_plan::{Expr, Node, Plan, node};
 use sql_planner::bind::{self, Arguments, Environment};
 use sql_schema::keys;
 use sql_schema::store::{Missing, SchemaLocks, concurrent_change};
@@ -46,7 +49,6 @@ use sql_system::tables::SystemTables;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
-use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 use txn::Mutant;
 use txn::db::Txn;
@@ -56,6 +58,7 @@ use crate::notify::{Listening, NotifyActions};
 use crate::sinks::{Collected, Named, append_names};
 use advisory::{SessionAdvisory, StatementAdvisory};
 use authority::{CurrentRole, SessionIdentity, denied};
+use plan_writes::{inserted, verb, writes_itself};
 use routines::{Depth, StatementRoutines};
 use sequences::{SessionSequences, StatementSequences, all_states};
 use transaction::{OpenTxn, Outer};
@@ -70,7 +73,9 @@ enum RunMode<'j> {
     /// For at most this many further rows.
     Fetch(&'j mut Execution, usize),
     /// Once for each list of parameters.
-    Each(&'j [Row]),
+    Each(&'j [Row], &'j mut Option<Box<Load>>),
+    /// To completion, as an INSERT that may ingest its rows.
+    Load(&'j mut Option<Box<Load>>),
     /// To completion without output, for EXPLAIN ANALYZE.
     Profile(&'j mut exec::profile::Profile),
     /// Without output, to collect the descriptors that it needs and that are not loaded.
@@ -420,14 +425,14 @@ impl<'a> StatementContext<'a> {
         descriptors::bind(self, parameters, false, bind).await.map(|(bound, _)| bound)
     }
 
-    /// Runs a plan and checks its constraints. COPY checks them in a separate call.
+    /// Runs a plan and checks its constraints. Loads and COPY check them in a separate call.
     async fn execute(
         &mut self,
         params: &[Datum],
         plan: &Plan,
         mode: RunMode<'_>,
     ) -> SqlResult<RunResult> {
-        let is_all = !matches!(mode, RunMode::Each(_));
+        let is_all = !matches!(mode, RunMode::Each(..) | RunMode::Load(_));
         if plan.looks_up > CatalogPreload::Nothing {
             Box::pin(descriptors::load(self, plan, params)).await?;
         }
@@ -475,10 +480,14 @@ impl<'a> StatementContext<'a> {
         };
         self.check_writable(plan, verb(plan))?;
         self.open.show_unwritten(plan)?;
+        if !self.open.catalog.staged.loads.is_empty() {
+            Box::pin(loads::before_plan(self, plan)).await?;
+        }
         let engine = self.session.engine;
         let settings = self.session.settings;
         let present = settings.present();
-        let told = AtomicI64::new(i64::MIN);
+        let is_copy = matches!(mode, RunMode::Each(..));
+        let told = AtomicI64::new(if is_copy { self.open.copy_clock } else { i64::MIN });
         let clock = || later(&told, engine.now());
         let random = || engine.env.rng.next_u64();
         let modes = self.open.modes();
@@ -588,11 +597,12 @@ impl<'a> StatementContext<'a> {
             routines: &routines,
             changes: &changes,
             // The client cannot resend COPY rows.
-            may_repeat: open.alone && open.restarts == 0 && !matches!(mode, RunMode::Each(_)),
+            may_repeat: open.alone && open.restarts == 0 && !is_copy,
         };
         let txn = &mut open.txn;
         let done = run_as(mode, plan, txn, &context, &view).await;
         sequences.give_back().await;
+        open.copy_clock = open.copy_clock.max(told.load(Ordering::Relaxed));
         if let Some(inner) = routines.end(&mut open.txn) {
             open.join(*inner, &engine.memory)?;
         }
@@ -633,6 +643,12 @@ impl<'a> StatementContext<'a> {
         params: &[Datum],
         sink: &mut dyn ResultSink,
     ) -> SqlResult<u64> {
+        if plan.writes
+            && !exec::is_single_row(plan)
+            && let Some(loader) = loads::Loader::of(self, plan)
+        {
+            return Box::pin(loader.run(self, plan, params)).await;
+        }
         match self.execute(params, plan, RunMode::Run(sink)).await? {
             RunResult::Count(count) => Ok(count),
             RunResult::Rows(_) | RunResult::Failed(..) => {
@@ -656,8 +672,13 @@ impl<'a> StatementContext<'a> {
         &mut self,
         plan: &Plan,
         params: &[Row],
+        load: &mut Option<Box<Load>>,
     ) -> Result<u64, (usize, SqlError)> {
-        match self.execute(&[], plan, RunMode::Each(params)).await.map_err(|error| (0, error))? {
+        match self
+            .execute(&[], plan, RunMode::Each(params, load))
+            .await
+            .map_err(|error| (0, error))?
+        {
             RunResult::Count(count) => Ok(count),
             RunResult::Failed(number, error) => Err((number, Box::pin(self.redact(error)).await)),
             RunResult::Rows(_) => Err((0, SqlError::internal("expected a count, got rows"))),
@@ -901,8 +922,11 @@ async fn run_as(
             }
             Ok(RunResult::Rows(rows))
         }
-        RunMode::Each(params) => {
-            Ok(match Box::pin(exec::run_each(plan, txn, context, params)).await {
+        RunMode::Load(load) => {
+            Box::pin(exec::run_load(plan, txn, context, load)).await.map(RunResult::Count)
+        }
+        RunMode::Each(params, load) => {
+            Ok(match Box::pin(exec::run_each(plan, txn, context, params, load)).await {
                 Ok(count) => RunResult::Count(count),
                 Err((number, error)) => RunResult::Failed(number, error),
             })
@@ -930,35 +954,6 @@ fn later(told: &AtomicI64, now: i64) -> i64 {
     let before =
         told.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |before| Some(next(before)));
     before.map_or(now, next)
-}
-
-/// The tables whose identity columns the statement may assign.
-fn inserted(plan: &Plan) -> BTreeSet<TableId> {
-    let inserts = |need: &&RequiredPrivilege| {
-        need.rights.iter().any(|(one, _)| [Privileges::INSERT, Privileges::UPDATE].contains(one))
-    };
-    plan.required_privileges.iter().filter(inserts).map(|need| need.table).collect()
-}
-
-/// Returns whether a plan writes, ignoring function calls.
-fn writes_itself(node: &Node) -> bool {
-    grow_stack(|| {
-        let mut writes =
-            matches!(node, Node::Insert(_) | Node::Update(_) | Node::Delete(_) | Node::Merge(_));
-        node.inputs(&mut |input, _| writes = writes || writes_itself(input));
-        writes
-    })
-}
-
-/// Returns the command name for errors.
-fn verb(plan: &Plan) -> &'static str {
-    match &plan.root {
-        Node::Insert(_) => "INSERT",
-        Node::Update(_) => "UPDATE",
-        Node::Delete(_) => "DELETE",
-        Node::Merge(_) => "MERGE",
-        _ => "SELECT",
-    }
 }
 
 /// Returns whether `text` mentions an OID alias type, whose values may be displayed as names.

@@ -89,6 +89,11 @@ pub(crate) struct Depth {
 }
 
 impl Depth {
+    /// True within a function or trigger.
+    pub(crate) fn is_nested(&self) -> bool {
+        self.all > 0
+    }
+
     /// Records that this is call number `number` of its statement.
     pub(crate) fn count_call(&mut self, number: usize) {
         self.keeps_snapshot |= number > MAX_CALLS_WITH_SNAPSHOTS;

@@ -28,6 +28,7 @@ const SUMMARY_COLUMNS: [&str; 6] = [
 /// Analyzes the named tables with their partitions and children, or else all tables that the role
 /// may analyze. Returns warnings about the tables that it skipped.
 pub async fn analyze(cx: &mut StatementContext<'_>, names: &[Name]) -> SqlResult<Vec<SqlError>> {
+    Box::pin(super::loads::apply_all(cx)).await?;
     let mut warnings = Vec::new();
     let target = cx.session.settings.get("default_statistics_target");
     let target = target.and_then(|target| target.parse().ok()).unwrap_or(DEFAULT_TARGET);

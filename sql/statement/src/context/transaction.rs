@@ -103,6 +103,8 @@ pub struct OpenTxn {
     pub deferrable: bool,
     /// When it began, in microseconds since 2000.
     pub started: i64,
+    /// The latest clock reading, so that row IDs ascend across the batches of a COPY.
+    pub(crate) copy_clock: i64,
     /// The number of restarts.
     pub(crate) restarts: u32,
     /// Statements that have run in it.
@@ -190,6 +192,7 @@ impl OpenTxn {
             isolation,
             deferrable,
             started: time,
+            copy_clock: i64::MIN,
             restarts,
             statements: 0,
             assignments: Assignments::default(),

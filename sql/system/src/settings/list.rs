@@ -184,6 +184,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("hash_mem_multiplier", "2", Kind::Real(1.0, 1000.0)),
     known("idle_in_transaction_session_timeout", "0", Kind::Amount(Unit::Time, 0)),
     reported("in_hot_standby", "off", Kind::Internal),
+    // Meridian-specific: the rows from which loads and index builds ingest. Zero disables that.
+    known("ingest_threshold", "10000", Kind::Integer(0, 100_000)),
     reported("integer_datetimes", "on", Kind::Internal),
     reported(
         "IntervalStyle",

@@ -85,6 +85,8 @@ pub struct ParsedSettings {
     pub shadows: u64,
     /// Bytes that an operator may hold before it spills.
     pub work_mem: usize,
+    /// The number of rows from which bulk work is ingested. Zero means never.
+    pub ingest_threshold: usize,
     /// How long a statement may take.
     pub statement_timeout: Option<Duration>,
     /// How long a statement waits for a lock.
@@ -329,6 +331,10 @@ impl Settings {
             temporary: self.present.temporary.clone(),
             shadows: self.present.shadows,
             work_mem: if self.is_on("debug_force_spill") { 0 } else { self.bytes("work_mem") },
+            ingest_threshold: self
+                .get("ingest_threshold")
+                .and_then(|rows| rows.parse().ok())
+                .unwrap_or(0),
             statement_timeout: self.time("statement_timeout"),
             lock_timeout: self.time("lock_timeout"),
             idle_in_transaction_timeout: self.time("idle_in_transaction_session_timeout"),

@@ -1,0 +1,146 @@
+//! Index builds and rewrites of large tables by ingestion, within a schema change's transaction.
+//!
+//! The transaction holds the schema lock, so the rows do not change. It must advance its snapshot
+//! to see the ingested entries. If its earlier reads forbid that, `rows` writes intents instead.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, IndexId, TableDescriptor};
+use sql_exec::bulk::{BulkWriter, Pages};
+use sql_exec::{Execution, OrSql, Row, row};
+use sql_plan::Expr;
+use sql_schema::staging::Staging;
+use sql_statement::context::loads;
+use sql_values::error::SqlResult;
+use sql_values::types::Datum;
+use txn::rows::Rows;
+
+use crate::changer::{SchemaChanger, Table};
+use crate::rows;
+
+/// Returns whether the table has enough rows for ingestion.
+pub(crate) async fn is_worthwhile(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+) -> SqlResult<bool> {
+    let Some(mut missing) = loads::threshold(&changer.cx) else { return Ok(false) };
+    if changer.dry_run(table.id).is_some() {
+        return Ok(false);
+    }
+    let mut pages = Pages::new(row::index_span(table.place(), table.primary_id()));
+    while missing > 0 {
+        let Some(page) = pages.next(&mut changer.cx.open.txn).await? else { return Ok(false) };
+        missing = missing.saturating_sub(page.len());
+    }
+    Ok(true)
+}
+
+/// Stages replacements for some indexes, and returns a writer for them.
+pub(crate) async fn stage(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    replaced: Vec<IndexId>,
+) -> SqlResult<(Arc<Staging>, BulkWriter)> {
+    let (engine, pool) = (changer.cx.session.engine, changer.cx.memory());
+    let staging = Staging::begin(&engine.leases, table, replaced).await?;
+    let writer = BulkWriter::new(&engine.db, staging.table.clone(), &staging.staged, pool);
+    Ok((staging, writer))
+}
+
+/// Adds stored rows to the writer of a secondary index, decoding only the columns that it needs.
+/// `first` is the number of the first row.
+pub(crate) fn index_page(
+    writer: &mut BulkWriter,
+    (table, index): (&TableDescriptor, &IndexDescriptor),
+    page: &Rows,
+    first: u64,
+) -> SqlResult<()> {
+    let keys = || table.primary().into_iter().chain([index]).flat_map(|index| &index.key);
+    let all = table.columns.iter().map(|column| column.id).enumerate();
+    let (places, wanted): (Vec<usize>, Vec<ColumnId>) =
+        all.filter(|(_, id)| keys().any(|(part, _)| part == id)).unzip();
+    let mut row: Row = vec![Datum::Null; table.columns.len()];
+    for (number, (_, value)) in (first..).zip(page.iter()) {
+        for (at, value) in places.iter().zip(row::decode_wanted(table, &wanted, value)?) {
+            row[*at] = value;
+        }
+        writer.add(&row, number)?;
+    }
+    Ok(())
+}
+
+/// Validates the staged indexes and puts them into `table`. Returns false if the transaction
+/// cannot see them.
+async fn publish(
+    changer: &mut SchemaChanger<'_>,
+    table: &mut TableDescriptor,
+    staging: &Arc<Staging>,
+    mut writer: BulkWriter,
+) -> SqlResult<bool> {
+    let (open, interrupt) = (&mut *changer.cx.open, changer.cx.session.interrupt);
+    let written = writer.finish(&mut open.txn, interrupt).await?;
+    let ts = written.map_err(|first| rows::duplicated(table, &first.index, &first.row))?;
+    writer.verify(ts, interrupt).await?;
+    if !open.txn.try_catch_up().await.or_sql()? {
+        return Ok(false);
+    }
+    open.catalog.publish(&mut open.txn, table, staging).await?;
+    Ok(true)
+}
+
+/// Like [`rows::backfill`]. The index may get another ID.
+pub(crate) async fn backfill(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+) -> SqlResult<()> {
+    if !is_worthwhile(changer, table).await? {
+        return rows::backfill(changer, table, index).await;
+    }
+    let old = changer.cx.follow_change(table.id).await?;
+    let (staging, mut writer) = stage(changer, &old, vec![index.id]).await?;
+    let (mut pages, mut count) = (Pages::new(row::index_span(old.place(), old.primary_id())), 0);
+    while let Some(page) = pages.next(&mut changer.cx.open.txn).await? {
+        index_page(&mut writer, (&old, index), &page, count)?;
+        count += page.len() as u64;
+        writer.make_room(changer.cx.session.interrupt).await?;
+        changer.cx.session.interrupt.give_way().await?;
+    }
+    let mut new = (*old).clone();
+    if !publish(changer, &mut new, &staging, writer).await? {
+        return rows::backfill(changer, table, index).await;
+    }
+    changer.put_table(&old, new)?;
+    if index.deferral != Deferral::Never {
+        rows::check_unique(changer, table, index).await?;
+    }
+    Ok(())
+}
+
+/// Like [`rows::rewrite`]. The indexes of `new`, which the caller then writes, may get other IDs.
+pub(crate) async fn rewrite(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    new: &mut TableDescriptor,
+    values: Vec<Expr>,
+) -> SqlResult<()> {
+    if !old.building.is_empty() || !is_worthwhile(changer, old).await? {
+        return rows::rewrite(changer, old, new, values).await;
+    }
+    let replaced = new.indexes.iter().map(|index| index.id).collect();
+    let (staging, mut writer) = stage(changer, new, replaced).await?;
+    let plan = rows::plan_of_rewrite(old, values.clone());
+    let (mut execution, mut count) = (Execution::new(&plan, &changer.cx.memory()), 0);
+    while !execution.is_done() {
+        for row in changer.cx.fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await? {
+            rows::check_not_null(new, &row)?;
+            writer.add(&row, count)?;
+            count += 1;
+        }
+        writer.make_room(changer.cx.session.interrupt).await?;
+    }
+    match publish(changer, new, &staging, writer).await? {
+        true => Ok(()),
+        false => rows::rewrite(changer, old, new, values).await,
+    }
+}

@@ -1,0 +1,391 @@
+//! Online index builds and rewrites by ingestion.
+//!
+//! ```text
+//!  statement: version n + 1   writers record the keys of changed rows in a *change log*
+//!        job: scan            one snapshot, sorted and ingested into staged indexes, validated
+//!             catch up        rounds that bring the logged rows to a later snapshot
+//!             version n + 2   under the schema lock: the last round, then publication
+//! ```
+//!
+//! Writers never touch the staged indexes, and the job locks no rows.
+//!
+//! - I1. Between steps, the staged indexes hold exactly the entries of the scanned rows at one
+//!   timestamp. A repeated unique key is therefore a true duplicate.
+//! - I2. The first snapshot follows version n + 1, so every later write is in the log. TRUNCATE
+//!   instead deletes the log, including a token that the job checks.
+//! - I3. The last round reads above a fence (B7 of `sql_schema::schema_lock`), so no write commits
+//!   between it and the publication.
+//!
+//! The state lives in the runner's memory, and a new runner starts over. Writers also maintain the
+//! original indexes, so `backfill` can take over whenever ingestion is impossible or keeps failing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
+use sql_exec::bulk::{self, BulkWriter, Pages};
+use sql_exec::{OrSql, Row, row};
+use sql_schema::jobs::{Job, Status, Task};
+use sql_schema::staging::{Staging, change_log_of};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
+use txn::db::{Txn, TxnOptions};
+use txn::feed::FeedOptions;
+use txn::version::Gate;
+use txn::{Mutant, Timestamp};
+
+use super::backfill;
+use crate::changer::{SchemaChanger, Table};
+use crate::{ingestion, rows};
+
+/// Builds that a runner starts before it falls back to batches.
+const MAX_ATTEMPTS: u32 = 3;
+/// Pages that are scanned between two progress reports.
+const STEP_PAGES: usize = 32;
+/// The job takes the schema lock after a round with at most this many rows, or after `MAX_ROUNDS`.
+const FEW_CHANGES: usize = 1_000;
+const MAX_ROUNDS: u32 = 10;
+/// A round with more bytes of keys than this abandons the build.
+const MAX_CHANGED_BYTES: usize = 32 << 20;
+/// Changed rows per transaction.
+const CHUNK_ROWS: usize = 500;
+/// How long a round waits for open transactions that have written to the log.
+const LOG_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What a job stages, and how it derives the entries from stored rows.
+#[derive(PartialEq)]
+struct Recipe {
+    replaced: Vec<IndexId>,
+    /// The hidden columns to compute.
+    computed: Vec<ColumnId>,
+}
+
+impl Recipe {
+    /// Returns `None` if the job must work in batches.
+    fn of(job: &Job, table: &TableDescriptor) -> Option<Recipe> {
+        let mut replaced = Vec::new();
+        if let Some(transition) = backfill::transition_of(job, table) {
+            replaced.extend((!transition.moves_rows).then(|| table.primary_id()));
+            replaced.extend(table.building.iter().map(|index| index.id));
+            let computed = backfill::shadow_columns(transition).collect();
+            return Some(Recipe { replaced, computed });
+        }
+        let index = &table.building[backfill::building_of(job, table)?];
+        let is_computed = |id: &ColumnId| {
+            let column = table.position(*id).map(|at| &table.columns[at]);
+            column.is_some_and(|column| column.hidden && column.generated.is_some())
+        };
+        let computed: Vec<_> = index.key.iter().map(|(id, _)| *id).filter(is_computed).collect();
+        // Rows store the values of index expressions. Another build may be reading those rows.
+        replaced.extend((!computed.is_empty()).then(|| table.primary_id()));
+        replaced.push(index.id);
+        (computed.is_empty() || table.building.len() == 1).then_some(Recipe { replaced, computed })
+    }
+}
+
+/// A runner's attempts to do its job by ingestion.
+#[derive(Default)]
+pub struct Rebuild {
+    build: Option<Box<Build>>,
+    attempts: u32,
+}
+
+impl Rebuild {
+    /// Runs the job's next step and updates `job`. Returns false if the job must work in batches.
+    pub async fn step(
+        &mut self,
+        changer: &mut SchemaChanger<'_>,
+        job: &mut Job,
+    ) -> SqlResult<bool> {
+        let table = backfill::table_of_job(changer, job).await?.filter(|table| {
+            table.layout.change_logs.contains(&change_log_of(job.id))
+                && job.progress.next.is_none()
+                && changer.cx.open.txn.version().is_active(Gate::Ingestion)
+        });
+        self.build.take_if(|build| table.as_ref().is_none_or(|table| !build.is_valid(job, table)));
+        if let Some(build) = &mut self.build {
+            build.step(changer, job).await?;
+            return Ok(true);
+        }
+        if job.progress.next.is_none() {
+            job.progress.rows = 0;
+        }
+        let Some(table) = table.filter(|_| self.attempts < MAX_ATTEMPTS) else { return Ok(false) };
+        let Some(recipe) = Recipe::of(job, &table) else { return Ok(false) };
+        self.attempts += 1;
+        self.build = Some(Box::new(Build::begin(changer, job, table, recipe).await?));
+        Ok(true)
+    }
+}
+
+struct Build {
+    /// The descriptor at the start.
+    table: Table,
+    recipe: Recipe,
+    staging: Arc<Staging>,
+    /// The prefix of the change log, and the token that is stored under this key (I2).
+    log: Bytes,
+    token: Bytes,
+    /// The snapshot that the staged indexes reflect. It also holds back garbage collection.
+    snapshot: Txn,
+    /// The timestamp of the last write to the staged indexes.
+    written: Timestamp,
+    /// `None` once the scan is complete.
+    scan: Option<(Pages, BulkWriter)>,
+    rows: u64,
+    rounds_left: u32,
+    /// I1 holds. False after a step has failed halfway.
+    is_intact: bool,
+}
+
+impl Build {
+    async fn begin(
+        changer: &mut SchemaChanger<'_>,
+        job: &Job,
+        table: Table,
+        recipe: Recipe,
+    ) -> SqlResult<Build> {
+        let engine = changer.cx.session.engine;
+        let log = Bytes::from(row::index_prefix(table.place(), change_log_of(job.id)));
+        let (staging, writer) = ingestion::stage(changer, &table, recipe.replaced.clone()).await?;
+        engine.env.clock.reach(changer.cx.open.txn.read_ts()).await;
+        let mut txn = engine.db.begin(TxnOptions::default());
+        let token = txn.id().clone();
+        txn.put(log.clone(), token.clone()).or_sql()?;
+        let ts = engine.env.clock.reach(txn.commit().await.or_sql()?).await;
+        let pages = Pages::new(row::index_span(table.place(), table.primary_id()));
+        Ok(Build {
+            table,
+            recipe,
+            staging,
+            log,
+            token,
+            snapshot: bulk::snapshot(&engine.db, ts),
+            written: ts,
+            scan: Some((pages, writer)),
+            rows: 0,
+            rounds_left: MAX_ROUNDS,
+            is_intact: true,
+        })
+    }
+
+    /// Returns whether the staged entries still suit the table's current descriptor.
+    fn is_valid(&self, job: &Job, table: &TableDescriptor) -> bool {
+        self.is_intact
+            && (table.next_column, table.primary_id())
+                == (self.table.next_column, self.table.primary_id())
+            && table.columns == self.table.columns
+            && Recipe::of(job, table).as_ref() == Some(&self.recipe)
+    }
+
+    async fn step(&mut self, changer: &mut SchemaChanger<'_>, job: &mut Job) -> SqlResult<()> {
+        let done = if self.scan.is_some() {
+            self.scan(changer).await
+        } else if self.rounds_left > 0 {
+            let now = changer.cx.session.engine.env.clock.now();
+            self.catch_up(changer, now).await
+        } else {
+            self.publish(changer, job).await
+        };
+        self.is_intact &= !done.as_ref().is_err_and(|why| why.state == SqlState::SNAPSHOT_TOO_OLD);
+        job.progress.rows = self.rows;
+        done
+    }
+
+    async fn scan(&mut self, changer: &mut SchemaChanger<'_>) -> SqlResult<()> {
+        let Some((pages, writer)) = &mut self.scan else { return Ok(()) };
+        let (table, interrupt) = (&self.table, changer.cx.session.interrupt);
+        let is_plain = table.layout.transition.is_none() && self.recipe.computed.is_empty();
+        let only =
+            table.building.iter().find(|index| is_plain && index.id == self.recipe.replaced[0]);
+        let mut txn = bulk::snapshot(&changer.cx.session.engine.db, self.snapshot.read_ts());
+        for _ in 0..STEP_PAGES {
+            let page = pages.next(&mut txn).await?;
+            self.is_intact = false;
+            let Some(page) = page else {
+                let written = writer.finish(&mut txn, interrupt).await?;
+                self.written =
+                    written.map_err(|first| rows::duplicated(table, &first.index, &first.row))?;
+                writer.verify(self.written, interrupt).await?;
+                (self.scan, self.is_intact) = (None, true);
+                return Ok(());
+            };
+            if let Some(index) = only {
+                ingestion::index_page(writer, (table, index), &page, self.rows)?;
+            } else {
+                let rows: SqlResult<_> =
+                    page.iter().map(|(_, value)| row::decode_row(table, value)).collect();
+                let rows = convert(changer, table, &self.recipe, rows?).await?;
+                (self.rows..).zip(&rows).try_for_each(|(number, row)| writer.add(row, number))?;
+            }
+            self.rows += page.len() as u64;
+            writer.make_room(interrupt).await?;
+            self.is_intact = true;
+            interrupt.give_way().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the keys of the rows that have changed up to `to`, unless there are too many.
+    async fn changed_keys(
+        &mut self,
+        changer: &mut SchemaChanger<'_>,
+        to: Timestamp,
+    ) -> SqlResult<Option<Vec<Bytes>>> {
+        let (engine, span) = (changer.cx.session.engine, row::prefix_span(&self.log));
+        let span = sql_exec::store::after(&span.start)..span.end;
+        let mut feed = engine.db.subscribe(span, self.snapshot.read_ts(), FeedOptions::default());
+        let (mut keys, mut bytes) = (BTreeSet::new(), 0);
+        while feed.resolved() < to {
+            let Some(batch) = engine.env.clock.timeout(LOG_TIMEOUT, feed.catch_up(to)).await else {
+                let text = "an open transaction has written to the table";
+                return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, text));
+            };
+            for change in batch.or_sql()?.changes {
+                if keys.insert(Bytes::copy_from_slice(&change.key[self.log.len()..])) {
+                    bytes += change.key.len();
+                }
+            }
+            if bytes > MAX_CHANGED_BYTES {
+                return Ok(None);
+            }
+        }
+        Ok(Some(keys.into_iter().collect()))
+    }
+
+    /// Runs a round that advances the staged indexes to `to`, or abandons the build.
+    async fn catch_up(&mut self, changer: &mut SchemaChanger<'_>, to: Timestamp) -> SqlResult<()> {
+        let db = &changer.cx.session.engine.db;
+        let (mut before, mut after) =
+            (bulk::snapshot(db, self.snapshot.read_ts()), bulk::snapshot(db, to));
+        let keys = self.changed_keys(changer, to).await?;
+        let has_token = after.get(self.log.clone()).await.or_sql()?.as_ref() == Some(&self.token);
+        self.is_intact = false;
+        self.staging.check_claimed(&mut after).await?;
+        let Some(keys) = keys.filter(|_| has_token) else { return Ok(()) };
+        if !keys.is_empty() && !has_stable_keys(changer, &self.table, &self.recipe).await? {
+            return Ok(());
+        }
+        // Remove all old entries first, because a unique key may have moved to another row.
+        for (source, adds) in [(&mut before, false), (&mut after, true)] {
+            for keys in keys.chunks(CHUNK_ROWS) {
+                let found = source.get_many(keys).await.or_sql()?;
+                let rows: SqlResult<_> = found
+                    .iter()
+                    .flatten()
+                    .map(|value| row::decode_row(&self.table, value))
+                    .collect();
+                let rows = convert(changer, &self.table, &self.recipe, rows?).await?;
+                let mut txn = db.begin(TxnOptions::default());
+                for index in self.staging.table.maintained() {
+                    if self.staging.staged.contains(&index.id) {
+                        write_entries(&mut txn, &self.staging.table, index, &rows, adds).await?;
+                    }
+                }
+                let committed = txn.commit().await.or_sql()?;
+                self.written = changer.cx.session.engine.env.clock.reach(committed).await;
+            }
+        }
+        (self.snapshot, self.is_intact) = (after, true);
+        self.rounds_left =
+            if keys.len() <= FEW_CHANGES { 0 } else { self.rounds_left.saturating_sub(1) };
+        Ok(())
+    }
+
+    /// Runs the last round (I3) and completes the job, unless the build must be abandoned.
+    async fn publish(&mut self, changer: &mut SchemaChanger<'_>, job: &mut Job) -> SqlResult<()> {
+        let open = &mut *changer.cx.open;
+        let locks = &mut *changer.cx.schema_locks;
+        let old = open.catalog.keep_others_from(&mut open.txn, locks, self.table.id).await?;
+        let token = open.txn.get(self.log.clone()).await.or_sql()?;
+        open.txn.rely_on(&self.log);
+        self.is_intact = self.is_valid(job, &old) && token.as_ref() == Some(&self.token);
+        let now = changer.cx.session.engine.env.clock.reach(open.txn.read_ts()).await;
+        if self.is_intact && !open.txn.mutation(Mutant::RebuildSkipsChanges) {
+            self.catch_up(changer, now).await?;
+        }
+        if !self.is_intact {
+            return Ok(());
+        }
+        let (open, mut table) = (&mut *changer.cx.open, (*old).clone());
+        open.txn.commit_after(self.written);
+        open.catalog.publish(&mut open.txn, &mut table, &self.staging).await?;
+        open.catalog.update(&mut open.txn, &old, table)?;
+        if let (Some(Task::Index(id)), Some(staged)) = (&mut job.task, self.staging.staged.last()) {
+            *id = staged.0;
+        }
+        Box::pin(backfill::complete_job(changer, job)).await?;
+        job.progress.is_through = true;
+        job.set_status(Status::Succeeded);
+        Ok(())
+    }
+}
+
+/// Gives stored rows their hidden values, and checks them against the new schema.
+async fn convert(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    recipe: &Recipe,
+    rows: Vec<Row>,
+) -> SqlResult<Vec<Row>> {
+    let mut rows =
+        backfill::computed(changer, table, &recipe.computed, &rows).await?.unwrap_or(rows);
+    if let Some(transition) = &table.layout.transition {
+        // The rows become visible only when the transition ends, so they need no mark.
+        rows.iter_mut().filter_map(|row| row.last_mut()).for_each(|mark| *mark = Datum::Null);
+        backfill::check_next_form(changer, table, transition, &rows).await?;
+    }
+    Ok(rows)
+}
+
+/// Returns whether converting a row again yields the same keys, which a round relies on.
+async fn has_stable_keys(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    recipe: &Recipe,
+) -> SqlResult<bool> {
+    if table.building.is_empty() {
+        return Ok(true);
+    }
+    for column in &table.columns {
+        if recipe.computed.contains(&column.id)
+            && let Some(text) = table.generation(column)
+        {
+            let value = rows::generated_value(changer, table, &text, &column.name, column.ty);
+            if !value.await?.is_immutable() {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}
+
+/// Adds or removes the entries of rows in a staged index.
+async fn write_entries(
+    txn: &mut Txn,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    rows: &[Row],
+    adds: bool,
+) -> SqlResult<()> {
+    let (mut entries, mut exclusive) = (Vec::new(), BTreeMap::new());
+    for row in rows {
+        for entry in bulk::entries(table, index, row)? {
+            if adds && entry.exclusive && exclusive.insert(entry.key.clone(), row).is_some() {
+                return Err(rows::duplicated(table, index, row));
+            }
+            entries.push(entry);
+        }
+    }
+    let keys: Vec<Bytes> = exclusive.keys().cloned().collect();
+    if let Some(at) = txn.get_many(&keys).await.or_sql()?.iter().position(Option::is_some) {
+        return Err(rows::duplicated(table, index, exclusive[&keys[at]]));
+    }
+    for entry in entries {
+        if adds { txn.put(entry.key, entry.value) } else { txn.delete(entry.key) }.or_sql()?;
+        txn.make_room().await.or_sql()?;
+    }
+    Ok(())
+}

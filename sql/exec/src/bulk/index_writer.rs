@@ -1,0 +1,174 @@
+//! Sorts and ingests the entries of one index.
+//!
+//! Entries leave in *passes*, each in key order. Ascending input needs no sort and makes one pass
+//! per batch. Other input makes a single pass at the end, unless it outgrows the temporary files.
+
+use bytes::Bytes;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::interrupt::Interrupt;
+use sql_values::memory::Pool;
+use txn::api::MAX_VALUE_BYTES;
+use txn::db::{Db, TxnError};
+use txn::ingest::{Checksum, IngestError, IngestOptions, Ingested, Ingester};
+
+use super::pages::snapshot;
+use super::sorter::{EntrySorter, Record};
+use crate::errors::{OrSql, from_txn};
+use crate::store::Entry;
+
+/// Maximum runs in one merge.
+const MAX_RUNS: usize = 256;
+/// Entries and bytes that are checked against earlier passes by one read.
+const CHECKED_KEYS: usize = 1_000;
+const CHECKED_BYTES: usize = 1 << 20;
+/// Ascending entries stay buffered until there are this many. A few ascend by chance.
+const ASCENDING_PROOF: u64 = 32;
+
+/// An owned [`Record`].
+pub(super) struct RowEntry {
+    pub(super) key: Bytes,
+    pub(super) value: Bytes,
+    pub(super) row: u64,
+}
+
+impl From<Record<'_>> for RowEntry {
+    fn from(Record { key, value, row }: Record<'_>) -> Self {
+        RowEntry { key: Bytes::copy_from_slice(key), value: Bytes::copy_from_slice(value), row }
+    }
+}
+
+pub(super) struct IndexWriter {
+    db: Db,
+    sorter: EntrySorter,
+    ingester: Ingester,
+    /// The last key, for as long as all keys have ascended.
+    ascending: Option<Bytes>,
+    /// The greatest key of earlier passes.
+    highest: Vec<u8>,
+    /// Some key needs a uniqueness check.
+    is_exclusive: bool,
+    /// The count and checksum of all entries, taken before they are sorted.
+    pub(super) totals: (u64, Checksum),
+    /// The entry of the earliest row that is known to repeat a key. Repeats are not ingested.
+    pub(super) duplicate: Option<RowEntry>,
+}
+
+fn from_ingest(error: IngestError) -> SqlError {
+    match error {
+        IngestError::Txn(error) => from_txn(error),
+        IngestError::Duplicate { .. } => SqlError::internal("a staged index has an unexpected key"),
+    }
+}
+
+impl IndexWriter {
+    pub(super) fn new(db: &Db, prefix_len: usize) -> Self {
+        IndexWriter {
+            db: db.clone(),
+            sorter: EntrySorter::new(prefix_len),
+            ingester: db.ingester(IngestOptions::default()),
+            ascending: Some(Bytes::new()),
+            highest: Vec::new(),
+            is_exclusive: false,
+            totals: Default::default(),
+            duplicate: None,
+        }
+    }
+
+    pub(super) fn push(&mut self, entry: Entry, row: u64) -> SqlResult<()> {
+        let Entry { key, value, exclusive } = entry;
+        if value.len() > MAX_VALUE_BYTES {
+            return Err(from_txn(TxnError::RowTooLarge { bytes: value.len() }));
+        }
+        self.is_exclusive |= exclusive;
+        self.totals.0 += 1;
+        self.totals.1.add(&key, &value);
+        self.sorter.push(Record { key: &key, value: &value, row });
+        self.ascending = self.ascending.as_ref().is_some_and(|last| *last < key).then_some(key);
+        Ok(())
+    }
+
+    pub(super) fn buffered_bytes(&self) -> usize {
+        self.sorter.bytes()
+    }
+
+    pub(super) fn is_streaming(&self) -> bool {
+        self.ascending.is_some() && self.totals.0 >= ASCENDING_PROOF
+    }
+
+    pub(super) fn may_have_duplicate(&self) -> bool {
+        self.is_exclusive && self.ascending.is_none()
+    }
+
+    /// Empties the buffer into the temporary file or, if that is full, by a pass.
+    pub(super) async fn spill(&mut self, pool: &Pool, interrupt: &Interrupt) -> SqlResult<()> {
+        if self.sorter.runs() < MAX_RUNS {
+            match self.sorter.spill(pool) {
+                Err(error) if error.state == SqlState::CONFIGURATION_LIMIT_EXCEEDED => {}
+                spilled => return spilled,
+            }
+        }
+        self.pass(interrupt).await
+    }
+
+    /// Hands all remaining entries to the ingester.
+    pub(super) async fn pass(&mut self, interrupt: &Interrupt) -> SqlResult<()> {
+        let mut merge = self.sorter.take_sorted()?;
+        let mut earlier = None;
+        if self.may_have_duplicate() && !self.highest.is_empty() {
+            let ts = self.flush().await?.max_ts;
+            earlier = Some(snapshot(&self.db, ts));
+        }
+        let (mut last, mut unchecked, mut unchecked_bytes) = (Vec::new(), Vec::new(), 0);
+        while let Some(record) = merge.peek() {
+            if record.key == last {
+                self.note_duplicate(record.into());
+            } else if earlier.is_some() && record.key <= &self.highest[..] {
+                unchecked_bytes += record.key.len() + record.value.len();
+                unchecked.push(RowEntry::from(record));
+            } else {
+                self.ingester.push(record.key, record.value).map_err(from_ingest)?;
+            }
+            record.key.clone_into(&mut last);
+            merge.advance()?;
+            if let Some(txn) = earlier.as_mut().filter(|_| !unchecked.is_empty())
+                && (unchecked.len() >= CHECKED_KEYS
+                    || unchecked_bytes >= CHECKED_BYTES
+                    || merge.peek().is_none_or(|next| next.key > &self.highest[..]))
+            {
+                let keys: Vec<Bytes> = unchecked.iter().map(|entry| entry.key.clone()).collect();
+                let found = txn.get_many(&keys).await.or_sql()?;
+                for (entry, found) in unchecked.drain(..).zip(found) {
+                    match found {
+                        Some(_) => self.note_duplicate(entry),
+                        None => {
+                            self.ingester.push(&entry.key, &entry.value).map_err(from_ingest)?
+                        }
+                    }
+                }
+                unchecked_bytes = 0;
+            }
+            if self.ingester.is_full() {
+                self.ingester.send().await.map_err(from_ingest)?;
+            }
+            interrupt.spend(1)?;
+            if interrupt.is_due() {
+                interrupt.give_way().await?;
+            }
+        }
+        if last > self.highest {
+            self.highest = last;
+        }
+        Ok(())
+    }
+
+    fn note_duplicate(&mut self, entry: RowEntry) {
+        if self.duplicate.as_ref().is_none_or(|known| entry.row < known.row) {
+            self.duplicate = Some(entry);
+        }
+    }
+
+    /// Waits until the entries of all passes are durable.
+    pub(super) async fn flush(&mut self) -> SqlResult<Ingested> {
+        self.ingester.flush().await.map_err(from_ingest)
+    }
+}

@@ -1,0 +1,69 @@
+//! The state of an INSERT or COPY that may ingest its rows.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use sql_values::error::SqlResult;
+use sql_values::memory::row_bytes;
+use txn::db::Txn;
+
+use super::writer::BulkWriter;
+use crate::row::Row;
+
+/// Provides the staged indexes for a load.
+pub trait Stager: Send + Sync {
+    /// Returns a writer for them, or `None` if the rows must be written as intents.
+    fn stage<'f>(&'f self, txn: &'f mut Txn) -> BoxFuture<'f, SqlResult<Option<BulkWriter>>>;
+}
+
+pub(crate) enum Phase {
+    /// The size of the first batch will decide.
+    Undecided,
+    Ingesting(Box<BulkWriter>),
+    Intents,
+}
+
+/// A statement's load. It outlives the executions of the batches of a COPY.
+pub struct Load {
+    stager: Arc<dyn Stager>,
+    threshold: usize,
+    pub(crate) phase: Phase,
+    /// The number of rows that the writer has received.
+    pub(crate) rows: u64,
+}
+
+impl Load {
+    /// A first batch of this size is ingested, however few rows it has.
+    pub const THRESHOLD_BYTES: usize = 8 << 20;
+
+    /// Creates a load that ingests if its first batch has `threshold` rows.
+    pub fn new(stager: Arc<dyn Stager>, threshold: usize) -> Box<Self> {
+        Box::new(Load { stager, threshold, phase: Phase::Undecided, rows: 0 })
+    }
+
+    /// Returns the row limit of the next batch, if it is the first.
+    pub fn first_batch(&self) -> Option<usize> {
+        matches!(self.phase, Phase::Undecided).then_some(self.threshold)
+    }
+
+    /// Returns the writer, if rows are being ingested.
+    pub fn writer(&mut self) -> Option<&mut BulkWriter> {
+        match &mut self.phase {
+            Phase::Ingesting(writer) => Some(writer),
+            Phase::Undecided | Phase::Intents => None,
+        }
+    }
+
+    /// Chooses between ingestion and intents, if `batch` is the first.
+    pub(crate) async fn decide(&mut self, batch: &[Row], txn: &mut Txn) -> SqlResult<()> {
+        let Some(threshold) = self.first_batch() else { return Ok(()) };
+        self.phase = Phase::Intents;
+        let bytes: usize = batch.iter().map(|row| row_bytes(row)).sum();
+        if (batch.len() >= threshold || bytes >= Self::THRESHOLD_BYTES)
+            && let Some(writer) = self.stager.stage(txn).await?
+        {
+            self.phase = Phase::Ingesting(Box::new(writer));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,46 @@
+//! Reads a whole span in pages of bounded size.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use sql_values::error::SqlResult;
+use txn::Timestamp;
+use txn::db::{Db, Txn, TxnOptions};
+use txn::mvcc::Order;
+use txn::rows::Rows;
+
+use crate::errors::OrSql;
+use crate::store;
+
+const FIRST_ROWS: usize = 64;
+const MAX_ROWS: usize = 4_096;
+/// The next page has about this size if its rows resemble those of the last one.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// Begins a read-only transaction at `ts`, which the local clock must have reached.
+pub fn snapshot(db: &Db, ts: Timestamp) -> Txn {
+    db.begin(TxnOptions { as_of: Some(ts), ..TxnOptions::default() })
+}
+
+/// The position of an ascending scan.
+pub struct Pages {
+    unread: Range<Bytes>,
+    limit: usize,
+}
+
+impl Pages {
+    /// Starts at the beginning of `span`.
+    pub fn new(span: Range<Bytes>) -> Self {
+        Pages { unread: span, limit: FIRST_ROWS }
+    }
+
+    /// Returns the next page, or `None` at the end. An error leaves the position unchanged.
+    pub async fn next(&mut self, txn: &mut Txn) -> SqlResult<Option<Rows>> {
+        let span = (self.unread.start.clone(), self.unread.end.clone());
+        let rows = txn.scan_rows(span, Order::Ascending, self.limit, None).await.or_sql()?;
+        let Some(last) = rows.last_key() else { return Ok(None) };
+        self.unread.start = store::after(last);
+        self.limit = (PAGE_BYTES * rows.len() / rows.bytes().max(1)).clamp(1, MAX_ROWS);
+        Ok(Some(rows))
+    }
+}

@@ -1,0 +1,255 @@
+//! An external sort of encoded index entries.
+//!
+//! Entries are packed into one buffer, in the same form as in the temporary file: key length, value
+//! length, row number, key, value.
+
+use std::cmp::Ordering;
+use std::collections::binary_heap::{BinaryHeap, PeekMut};
+use std::vec::IntoIter;
+
+use bytes::{Buf, BufMut};
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::memory::Pool;
+use sql_values::temp::TempFile;
+
+const HEADER_BYTES: usize = 16;
+/// A merge holds one block of each run in memory.
+const BLOCK_BYTES: usize = 64 << 10;
+
+/// An entry and the number of the row that produced it.
+#[derive(Clone, Copy)]
+pub(super) struct Record<'a> {
+    pub(super) key: &'a [u8],
+    pub(super) value: &'a [u8],
+    pub(super) row: u64,
+}
+
+impl<'a> Record<'a> {
+    fn read(mut packed: &'a [u8]) -> Self {
+        let (key_len, value_len) = (packed.get_u32_le() as usize, packed.get_u32_le() as usize);
+        let row = packed.get_u64_le();
+        let (key, rest) = packed.split_at(key_len);
+        Record { key, value: &rest[..value_len], row }
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        out.put_u32_le(self.key.len() as u32);
+        out.put_u32_le(self.value.len() as u32);
+        out.put_u64_le(self.row);
+        out.extend_from_slice(self.key);
+        out.extend_from_slice(self.value);
+    }
+
+    fn size(&self) -> usize {
+        HEADER_BYTES + self.key.len() + self.value.len()
+    }
+
+    fn order(&self) -> (&'a [u8], u64) {
+        (self.key, self.row)
+    }
+}
+
+/// A buffered record. The start of its key decides most comparisons without a cache miss.
+struct Slot {
+    head: (u64, u64),
+    offset: usize,
+}
+
+/// The offset and length of a block in the temporary file.
+type Block = (u64, usize);
+
+/// Sorts records by key, then by row number.
+#[derive(Default)]
+pub(super) struct EntrySorter {
+    /// The length of the prefix that all keys share.
+    shared: usize,
+    buffer: Vec<u8>,
+    slots: Vec<Slot>,
+    file: Option<TempFile>,
+    runs: Vec<Vec<Block>>,
+}
+
+impl EntrySorter {
+    pub(super) fn new(shared: usize) -> Self {
+        EntrySorter { shared, ..EntrySorter::default() }
+    }
+
+    pub(super) fn push(&mut self, record: Record<'_>) {
+        let (rest, mut head) = (&record.key[self.shared..], [0; 16]);
+        let length = rest.len().min(head.len());
+        head[..length].copy_from_slice(&rest[..length]);
+        let head = u128::from_be_bytes(head);
+        let head = ((head >> 64) as u64, head as u64);
+        self.slots.push(Slot { head, offset: self.buffer.len() });
+        record.write(&mut self.buffer);
+    }
+
+    /// Returns the memory that the buffered records use.
+    pub(super) fn bytes(&self) -> usize {
+        self.buffer.len() + size_of_val(&self.slots[..])
+    }
+
+    pub(super) fn runs(&self) -> usize {
+        self.runs.len()
+    }
+
+    fn sort(&mut self) {
+        let order = |slot: &Slot| Record::read(&self.buffer[slot.offset..]).order();
+        self.slots
+            .sort_unstable_by(|a, b| a.head.cmp(&b.head).then_with(|| order(a).cmp(&order(b))));
+    }
+
+    /// Moves the buffered records to a run in the temporary file. After an error they are still
+    /// buffered, and only [`EntrySorter::take_sorted`] may follow.
+    pub(super) fn spill(&mut self, pool: &Pool) -> SqlResult<()> {
+        self.sort();
+        let file = match &mut self.file {
+            Some(file) => file,
+            none => none.insert(pool.temp_file()?),
+        };
+        let (mut run, mut block) = (Vec::new(), Vec::new());
+        for (at, slot) in self.slots.iter().enumerate() {
+            Record::read(&self.buffer[slot.offset..]).write(&mut block);
+            if block.len() >= BLOCK_BYTES || at + 1 == self.slots.len() {
+                run.push((file.append(&block)?, block.len()));
+                pool.count_spilled(block.len());
+                block.clear();
+            }
+        }
+        self.runs.push(run);
+        (self.buffer, self.slots) = (Vec::new(), Vec::new());
+        Ok(())
+    }
+
+    /// Removes all records, in order.
+    pub(super) fn take_sorted(&mut self) -> SqlResult<Merge> {
+        self.sort();
+        let empty = EntrySorter::new(self.shared);
+        let EntrySorter { buffer, slots, file, runs, .. } = std::mem::replace(self, empty);
+        let spilled = runs.into_iter().map(|run| (Vec::new(), Source::File(run.into_iter())));
+        let mut cursors = BinaryHeap::new();
+        for (packed, source) in spilled.chain([(buffer, Source::Memory(slots.into_iter()))]) {
+            let mut cursor = Cursor { packed, offset: 0, source };
+            if cursor.advance(file.as_ref())? {
+                cursors.push(cursor);
+            }
+        }
+        Ok(Merge { file, cursors })
+    }
+}
+
+/// The unread part of a run.
+enum Source {
+    Memory(IntoIter<Slot>),
+    File(IntoIter<Block>),
+}
+
+struct Cursor {
+    packed: Vec<u8>,
+    offset: usize,
+    source: Source,
+}
+
+impl Cursor {
+    fn record(&self) -> Record<'_> {
+        Record::read(&self.packed[self.offset..])
+    }
+
+    /// Moves to the first or next record. Returns false at the end of the run.
+    fn advance(&mut self, file: Option<&TempFile>) -> SqlResult<bool> {
+        match &mut self.source {
+            Source::Memory(slots) => {
+                let Some(slot) = slots.next() else { return Ok(false) };
+                self.offset = slot.offset;
+            }
+            Source::File(blocks) => {
+                if !self.packed.is_empty() {
+                    self.offset += Record::read(&self.packed[self.offset..]).size();
+                }
+                if self.offset == self.packed.len() {
+                    let Some((offset, length)) = blocks.next() else { return Ok(false) };
+                    let file = file.ok_or_else(|| SqlError::internal("a run has no file"))?;
+                    (self.packed, self.offset) = (file.read(offset, length)?, 0);
+                }
+            }
+        }
+        Ok(true)
+    }
+}
+
+impl Ord for Cursor {
+    /// Reversed, because the heap yields its greatest element first.
+    fn cmp(&self, other: &Self) -> Ordering {
+        other.record().order().cmp(&self.record().order())
+    }
+}
+
+impl PartialOrd for Cursor {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Cursor {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Cursor {}
+
+/// The sorted records of all runs.
+pub(super) struct Merge {
+    file: Option<TempFile>,
+    cursors: BinaryHeap<Cursor>,
+}
+
+impl Merge {
+    pub(super) fn peek(&self) -> Option<Record<'_>> {
+        self.cursors.peek().map(Cursor::record)
+    }
+
+    pub(super) fn advance(&mut self) -> SqlResult<()> {
+        let Some(mut least) = self.cursors.peek_mut() else { return Ok(()) };
+        // The heap must not compare a cursor that has no record.
+        let advanced = least.advance(self.file.as_ref());
+        if advanced != Ok(true) {
+            PeekMut::pop(least);
+        }
+        advanced.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sql_values::memory::Memory;
+    use sql_values::temp::{InMemory, TempSpace};
+
+    use super::*;
+
+    #[test]
+    fn runs_merge_in_order_even_after_a_spill_exceeds_the_quota() {
+        let temp = TempSpace::new(InMemory, 400_000);
+        let pool = Memory::with_temp(1 << 30, temp.clone()).statement(0);
+        // The keys repeat, and many differ only after their first 16 bytes.
+        let entry = |row: u64| (format!("t{}{:020}", row % 3, row * 7_919 % 500).into_bytes(), row);
+        let mut expected: Vec<_> = (0..3_000).map(entry).collect();
+        let mut sorter = EntrySorter::new(1);
+        for (run, entries) in expected.chunks(1_000).enumerate() {
+            for (key, row) in entries {
+                sorter.push(Record { key, value: &[*row as u8; 120], row: *row });
+            }
+            assert_eq!(sorter.spill(&pool).is_ok(), run < 2);
+        }
+        expected.sort();
+        let mut merge = sorter.take_sorted().unwrap();
+        for (key, row) in expected {
+            let record = merge.peek().unwrap();
+            assert_eq!((record.order(), record.value), ((&key[..], row), &[row as u8; 120][..]));
+            merge.advance().unwrap();
+        }
+        assert!(merge.peek().is_none());
+        drop(merge);
+        assert_eq!(temp.used(), 0);
+    }
+}

@@ -1,0 +1,165 @@
+//! Turns rows into the entries of staged indexes, and validates what was stored.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::interrupt::Interrupt;
+use sql_values::memory::{Pool, Reservation};
+use sql_values::types::Datum;
+use txn::Timestamp;
+use txn::db::{Db, Txn};
+use txn::ingest::Checksum;
+
+use super::index_writer::IndexWriter;
+use super::pages::{Pages, snapshot};
+use crate::errors::OrSql;
+use crate::row::{self, Row};
+use crate::store::{self, Entry};
+
+/// Returns a row's entries in an index. Bulk work accepts any number, with distinct keys.
+pub fn entries(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+) -> SqlResult<impl Iterator<Item = Entry> + use<>> {
+    store::entry(table, index, row).map(std::iter::once)
+}
+
+/// Returns the row that an entry holds or points to.
+pub async fn row_of_entry(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    (key, value): (&Bytes, &Bytes),
+    txn: &mut Txn,
+) -> SqlResult<Row> {
+    if table.holds_rows(index) {
+        return row::decode_row(table, value);
+    }
+    let found = txn.get(store::row_key(table, index, key, value)?).await.or_sql()?;
+    row::decode_row(table, &found.ok_or_else(|| store::missing_row(table, index))?)
+}
+
+/// The first row that repeats a unique key (B1).
+pub struct Duplicate {
+    /// The violated index.
+    pub index: IndexDescriptor,
+    /// The row's values.
+    pub row: Row,
+    /// The number that the row was added with.
+    pub number: u64,
+}
+
+/// The timestamp at which all entries are visible, or the reason that some are missing.
+pub type Written = Result<Timestamp, Box<Duplicate>>;
+
+/// Fills staged indexes. It is unusable after an error.
+pub struct BulkWriter {
+    db: Db,
+    table: Arc<TableDescriptor>,
+    indexes: Vec<(IndexDescriptor, IndexWriter)>,
+    pool: Pool,
+    held: Reservation,
+}
+
+impl BulkWriter {
+    /// Creates a writer for the `staged` indexes of `table`.
+    pub fn new(db: &Db, table: Arc<TableDescriptor>, staged: &[IndexId], pool: Pool) -> Self {
+        let writer = |index: &IndexDescriptor| {
+            let prefix = row::index_prefix(table.place(), index.id);
+            (index.clone(), IndexWriter::new(db, prefix.len()))
+        };
+        let indexes = table.maintained().filter(|index| staged.contains(&index.id));
+        let indexes = indexes.map(writer).collect();
+        BulkWriter { db: db.clone(), table, indexes, held: pool.reserve(), pool }
+    }
+
+    /// Buffers a row's entries. Row numbers must ascend.
+    pub fn add(&mut self, row: &[Datum], number: u64) -> SqlResult<()> {
+        for (index, writer) in &mut self.indexes {
+            entries(&self.table, index, row)?.try_for_each(|entry| writer.push(entry, number))?;
+        }
+        Ok(())
+    }
+
+    /// Sends or spills buffered entries. Call it after each batch of rows.
+    pub async fn make_room(&mut self, interrupt: &Interrupt) -> SqlResult<()> {
+        for (_, writer) in &mut self.indexes {
+            if writer.is_streaming() {
+                writer.pass(interrupt).await?;
+            }
+        }
+        loop {
+            let bytes = self.indexes.iter().map(|(_, writer)| writer.buffered_bytes()).sum();
+            if !self.pool.should_spill(bytes) && self.held.set(bytes).is_ok() {
+                return Ok(());
+            }
+            let largest = self.indexes.iter_mut().max_by_key(|(_, writer)| writer.buffered_bytes());
+            let Some((_, writer)) = largest.filter(|_| bytes > 0) else { return Ok(()) };
+            writer.spill(&self.pool, interrupt).await?;
+        }
+    }
+
+    /// Returns false if the rows so far certainly repeat no unique key.
+    pub fn may_have_duplicate(&self) -> bool {
+        self.indexes.iter().any(|(_, writer)| writer.may_have_duplicate())
+    }
+
+    /// Ingests the remaining entries and checks the acknowledged totals (B2). `source` reads the
+    /// row of a duplicate if the rows themselves are not staged.
+    pub async fn finish(&mut self, source: &mut Txn, interrupt: &Interrupt) -> SqlResult<Written> {
+        for (_, writer) in &mut self.indexes {
+            writer.pass(interrupt).await?;
+        }
+        self.held.clear();
+        let mut ts = source.read_ts();
+        for (index, writer) in &mut self.indexes {
+            let ingested = writer.flush().await?;
+            if writer.duplicate.is_none() {
+                check_totals(index, writer.totals, (ingested.count, ingested.checksum))?;
+            }
+            ts = ts.max(ingested.max_ts);
+        }
+        let has_rows = self.indexes.iter().any(|(index, _)| self.table.holds_rows(index));
+        let first = (self.indexes.iter_mut())
+            .filter_map(|(index, writer)| Some((index.clone(), writer.duplicate.take()?)))
+            .min_by_key(|(_, entry)| entry.row);
+        let Some((index, entry)) = first else { return Ok(Ok(ts)) };
+        let mut staged = snapshot(&self.db, ts);
+        let txn = if has_rows { &mut staged } else { source };
+        let row = row_of_entry(&self.table, &index, (&entry.key, &entry.value), txn).await?;
+        Ok(Err(Box::new(Duplicate { index, row, number: entry.row })))
+    }
+
+    /// Reads the finished indexes at `ts` and compares them with the rows that were added.
+    pub async fn verify(&mut self, ts: Timestamp, interrupt: &Interrupt) -> SqlResult<()> {
+        let mut txn = snapshot(&self.db, ts);
+        for (index, writer) in &mut self.indexes {
+            let mut pages = Pages::new(row::index_span(self.table.place(), index.id));
+            let (mut count, mut checksum) = (0, Checksum::default());
+            while let Some(page) = pages.next(&mut txn).await? {
+                count += page.len() as u64;
+                page.iter().for_each(|(key, value)| checksum.add(key, value));
+                interrupt.give_way().await?;
+            }
+            check_totals(index, writer.totals, (count, checksum))?;
+        }
+        Ok(())
+    }
+}
+
+fn check_totals(
+    index: &IndexDescriptor,
+    expected: (u64, Checksum),
+    stored: (u64, Checksum),
+) -> SqlResult<()> {
+    if expected == stored {
+        return Ok(());
+    }
+    let text = format!("the ingested entries of index \"{}\" do not match its rows", index.name);
+    let [expected, stored] =
+        [expected, stored].map(|(count, sum)| format!("{count} entries with checksum {:x}", sum.0));
+    Err(SqlError::new(SqlState::DATA_CORRUPTED, text)
+        .detail(format!("Expected {expected}, found {stored}.")))
+}

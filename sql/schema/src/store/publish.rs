@@ -1,0 +1,79 @@
+//! Publishes staged indexes (`staging`) in a transaction.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_exec::{OrSql, row};
+use sql_values::error::SqlResult;
+use txn::Timestamp;
+use txn::db::Txn;
+
+use super::{SchemaLocks, TxnCatalog};
+use crate::level::Level;
+use crate::schema_lock::SchemaLockGuard;
+use crate::staging::Staging;
+
+/// The staged indexes that a transaction keeps claimed until it ends.
+#[derive(Clone, Default)]
+pub struct Staged {
+    /// Finished loads, each with the timestamp at which all its rows are visible.
+    pub loads: Vec<(Arc<Staging>, Timestamp)>,
+    published: Vec<Arc<Staging>>,
+}
+
+impl TxnCatalog {
+    /// Returns whether other transactions are already unable to use the table.
+    pub fn has_exclusive_use(&self, id: TableId) -> bool {
+        self.created.contains(&id) || self.entered.get(&id) == Some(&Level::Structure)
+    }
+
+    /// Prepares a change of the table's structure if that needs no wait for another transaction and
+    /// this one can advance to the present. Otherwise returns false and takes no lock.
+    pub async fn try_begin_change(
+        &mut self,
+        txn: &mut Txn,
+        schema_locks: &mut SchemaLocks,
+        id: TableId,
+    ) -> SqlResult<bool> {
+        let mut seized = None;
+        if !self.has_exclusive_use(id) {
+            let own = self.used.get(&id).is_some_and(|used| used.lease.is_some());
+            if !schema_locks.0.contains_key(&id) {
+                seized = SchemaLockGuard::try_seize(&self.leases, id).await;
+            }
+            let Some(guard) = seized.as_ref().or(schema_locks.0.get(&id)) else { return Ok(false) };
+            if !guard.others_leave(usize::from(own)).await {
+                return Ok(false);
+            }
+        }
+        if !txn.try_catch_up().await.or_sql()? {
+            return Ok(false);
+        }
+        schema_locks.0.extend(seized.map(|guard| (id, guard)));
+        // Privileges may have changed during the load, which is no conflict.
+        self.begin_statement();
+        Box::pin(self.begin_change_at(txn, schema_locks, id, Level::Structure)).await?;
+        Ok(true)
+    }
+
+    /// Puts the staged indexes into `table`, which the caller then writes, and drops the indexes
+    /// that they replace. The transaction must hold the schema lock. It must not read or commit
+    /// below the timestamp of the staged entries.
+    pub async fn publish(
+        &mut self,
+        txn: &mut Txn,
+        table: &mut TableDescriptor,
+        staging: &Arc<Staging>,
+    ) -> SqlResult<()> {
+        self.staged.published.push(staging.clone());
+        for (old, new) in staging.replaced.iter().zip(&staging.staged) {
+            let prefix = row::index_prefix(table.place(), *old);
+            if let Some(zone) = txn.zone_config(&prefix).await.or_sql()? {
+                let span = row::index_span(table.place(), *new);
+                txn.set_zone_config(span, Some(zone)).await.or_sql()?;
+            }
+            self.drop_index(txn, table, *old)?;
+        }
+        staging.hand_over(txn, table).await
+    }
+}

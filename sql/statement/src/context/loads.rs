@@ -1,0 +1,316 @@
+//! Loads: large INSERT and COPY statements into an empty table, which ingest their rows.
+//!
+//! A load fills staged indexes (`sql_schema::staging`) and takes no lock on the table. It is then
+//! *pending* until its transaction applies it in one of two ways:
+//!
+//! | Way | When |
+//! |---|---|
+//! | publish the staged indexes | the table is still empty, and no other transaction uses it |
+//! | copy the entries as intents | otherwise |
+//!
+//! - L1. A pending load is applied before the transaction accesses its table, changes the schema or
+//!   commits.
+//! - L2. Publishing locks the table until the transaction ends. It therefore waits for the commit,
+//!   a schema change or ANALYZE, unless others cannot use the table anyway.
+//! - L3. Nothing reads the table's new rows while a load runs: statements with triggers, volatile
+//!   user-defined functions or constraints that query the table use intents.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use sql_catalog::descriptor::{Deferral, IndexDescriptor, TableDescriptor, TableId};
+use sql_exec::bulk::{self, BulkWriter, Load, Pages, Stager};
+use sql_exec::{OrSql, Row, row, store};
+use sql_plan::{Effects, Node, Plan};
+use sql_schema::staging::Staging;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::memory::Pool;
+use sql_values::types::{Datum, TextFormat};
+use txn::db::{RowLock, Txn, WaitPolicy};
+use txn::mvcc::Order;
+use txn::version::Gate;
+use txn::{Mutant, Timestamp};
+
+use super::transaction::OpenTxn;
+use super::{RunMode, RunResult, StatementContext};
+use crate::engine::SqlEngine;
+
+/// Returns the number of rows from which bulk work is ingested, or `None` if it never is.
+pub fn threshold(cx: &StatementContext<'_>) -> Option<usize> {
+    let rows = cx.session.settings.present().ingest_threshold;
+    (rows > 0 && cx.open.txn.version().is_active(Gate::Ingestion)).then_some(rows)
+}
+
+/// Returns whether the table looks empty, without waiting or adding to the read set.
+async fn looks_empty(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<bool> {
+    let span = row::index_span(table.place(), table.primary_id());
+    let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
+    let rows = txn.look_at_rows((span.start, span.end), Order::Ascending, 1, skip).await;
+    Ok(rows.or_sql()?.is_empty())
+}
+
+/// The table of a load.
+struct Target {
+    engine: Arc<SqlEngine>,
+    table: Arc<TableDescriptor>,
+    pool: Pool,
+    staging: OnceLock<Arc<Staging>>,
+}
+
+impl Stager for Target {
+    fn stage<'f>(&'f self, txn: &'f mut Txn) -> BoxFuture<'f, SqlResult<Option<BulkWriter>>> {
+        Box::pin(async move {
+            let Target { engine, table, pool, .. } = self;
+            if !looks_empty(txn, table).await? {
+                return Ok(None);
+            }
+            let ids: Vec<_> = table.indexes.iter().map(|index| index.id).collect();
+            for id in &ids {
+                // Staged indexes would lose the boundaries that SPLIT AT has set.
+                if engine.db.ranges(row::index_span(table.place(), *id)).await.or_sql()?.len() > 1 {
+                    return Ok(None);
+                }
+            }
+            let staging = Staging::begin(&engine.leases, table, ids).await?;
+            let Staging { table, staged, .. } = &**self.staging.get_or_init(|| staging);
+            Ok(Some(BulkWriter::new(&engine.db, table.clone(), staged, pool.clone())))
+        })
+    }
+}
+
+/// An INSERT or COPY that ingests its rows if there are enough of them.
+pub struct Loader {
+    target: Arc<Target>,
+    /// Lent to each execution.
+    load: Option<Box<Load>>,
+}
+
+/// An error and, for a duplicate key, the zero-based number of its row in the load.
+pub type LoadError = (Option<u64>, SqlError);
+
+impl Loader {
+    /// Returns a loader if the plan is an INSERT that allows ingestion (L3).
+    pub fn of(cx: &StatementContext<'_>, plan: &Plan) -> Option<Loader> {
+        let Node::Insert(insert) = &plan.root else { return None };
+        let table = &insert.table;
+        let is_plain = insert.leaves.is_none()
+            && insert.on_conflict.is_none()
+            && insert.returning.is_none()
+            && insert.rules.fires.is_empty()
+            && insert.rules.demands.is_empty()
+            && !cx.calls.is_nested()
+            && !plan.ctes.iter().any(super::writes_itself)
+            && plan.ctes.iter().chain([&plan.root]).all(|node| node.effects() <= Effects::Sequence);
+        let is_ready = table.primary().is_some()
+            && table.building.is_empty()
+            && table.layout.transition.is_none()
+            && table.indexes.iter().all(|index| index.deferral == Deferral::Never)
+            && table.foreign_keys.iter().all(|key| key.target != table.id && key.parent.is_none());
+        let threshold = threshold(cx).filter(|_| is_plain && is_ready)?;
+        let target = Arc::new(Target {
+            engine: cx.session.engine.clone(),
+            table: table.clone(),
+            pool: cx.memory(),
+            staging: OnceLock::new(),
+        });
+        Some(Loader { load: Some(Load::new(target.clone(), threshold)), target })
+    }
+
+    /// Returns the row limit of the next batch, if it is the first.
+    pub fn first_batch(&self) -> Option<usize> {
+        self.load.as_ref()?.first_batch()
+    }
+
+    /// Runs an INSERT to completion and returns its row count.
+    pub(super) async fn run(
+        mut self,
+        cx: &mut StatementContext<'_>,
+        plan: &Plan,
+        params: &[Datum],
+    ) -> SqlResult<u64> {
+        let count = match cx.execute(params, plan, RunMode::Load(&mut self.load)).await {
+            Ok(RunResult::Count(count)) => count,
+            Ok(_) => return Err(SqlError::internal("expected a row count")),
+            Err(error) => return Err(self.first_error(cx, error).await.1),
+        };
+        self.finish(cx).await.map_err(|(_, error)| error)?;
+        cx.settle().await?;
+        cx.check_leases().await?;
+        Ok(count)
+    }
+
+    /// Like [`StatementContext::run_each`], for a batch of a COPY.
+    pub async fn run_each(
+        &mut self,
+        cx: &mut StatementContext<'_>,
+        plan: &Plan,
+        rows: &[Row],
+    ) -> Result<u64, (usize, SqlError)> {
+        let count = cx.run_each(plan, rows, &mut self.load).await;
+        cx.open.constraints.loading = self.target.staging.get().map(|staging| staging.table.id);
+        count
+    }
+
+    /// Returns the error to report for a statement that failed with `error`. An earlier row may
+    /// have repeated a key, which only the sort reveals.
+    pub async fn first_error(
+        mut self,
+        cx: &mut StatementContext<'_>,
+        error: SqlError,
+    ) -> LoadError {
+        cx.open.constraints.loading = None;
+        let is_of_row = matches!(error.state.0.get(..2), Some("22" | "23"));
+        if let Some(writer) = self.load.as_mut().and_then(|load| load.writer())
+            && is_of_row
+            && writer.may_have_duplicate()
+            && let Ok(Err(first)) = writer.finish(&mut cx.open.txn, cx.session.interrupt).await
+        {
+            let error = duplicate(cx, &self.target.table, &first.index, &first.row).await;
+            return (Some(first.number), error);
+        }
+        (None, error)
+    }
+
+    /// Ingests the remaining rows, checks uniqueness and makes the load pending.
+    pub async fn finish(mut self, cx: &mut StatementContext<'_>) -> Result<(), LoadError> {
+        cx.open.constraints.loading = None;
+        let writer = self.load.as_mut().and_then(|load| load.writer());
+        let (Some(writer), Some(staging)) = (writer, self.target.staging.get()) else {
+            return Ok(());
+        };
+        let written = match cx.open.txn.mutation(Mutant::LoadPublishedEarly) {
+            true => Ok(Ok(cx.session.engine.env.clock.now())),
+            false => writer.finish(&mut cx.open.txn, cx.session.interrupt).await,
+        };
+        match written.map_err(|error| (None, error))? {
+            Ok(ts) => {
+                cx.session.engine.env.clock.reach(ts).await;
+                cx.open.catalog.staged.loads.push((staging.clone(), ts));
+                staging.set_pending(&mut cx.open.txn, true).map_err(|error| (None, error))
+            }
+            Err(first) => {
+                let error = duplicate(cx, &staging.table, &first.index, &first.row).await;
+                Err((Some(first.number), error))
+            }
+        }
+    }
+}
+
+/// Builds error 23505, without the values if the role may not read them.
+async fn duplicate(
+    cx: &mut StatementContext<'_>,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+) -> SqlError {
+    let present = cx.session.settings.present();
+    let format = TextFormat::new(&present.time_zone, cx.session.statement_time);
+    let format = format.with_style(present.style);
+    let error =
+        sql_exec::unique_violation(table, index, row, |value, ty| Some(value.to_text(ty, &format)));
+    Box::pin(cx.redact(error)).await
+}
+
+/// Applies the pending loads of the tables that `plan` may access (L1). The plan names the old
+/// indexes, so the entries are copied.
+pub(super) async fn before_plan(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<()> {
+    // Functions and triggers may read any table.
+    let calls = |id: TableId| {
+        let table = cx.open.catalog.known_by_id(id);
+        table.is_some_and(|table| table.is_routine_group() || !table.triggers.is_empty())
+    };
+    let reads_any = plan.tables.iter().any(|(id, _)| calls(*id));
+    for (staging, ts) in cx.open.catalog.staged.loads.clone() {
+        let is_used = reads_any || plan.tables.iter().any(|(id, _)| *id == staging.table.id);
+        if is_used && staging.is_pending(&mut cx.open.txn).await? {
+            copy_entries(cx, &staging, ts).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Publishes the pending loads of tables that other transactions cannot use anyway (L2).
+pub async fn after_statement(cx: &mut StatementContext<'_>) -> SqlResult<()> {
+    for (staging, _) in cx.open.catalog.staged.loads.clone() {
+        if cx.open.catalog.has_exclusive_use(staging.table.id)
+            && staging.is_pending(&mut cx.open.txn).await?
+        {
+            try_publish(cx, &staging).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Applies all pending loads (L1). Call it between statements.
+pub async fn apply_all(cx: &mut StatementContext<'_>) -> SqlResult<()> {
+    for (staging, ts) in cx.open.catalog.staged.loads.clone() {
+        if staging.is_pending(&mut cx.open.txn).await? && !try_publish(cx, &staging).await? {
+            copy_entries(cx, &staging, ts).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn try_publish(cx: &mut StatementContext<'_>, staging: &Arc<Staging>) -> SqlResult<bool> {
+    let OpenTxn { txn, catalog, .. } = &mut *cx.open;
+    let (id, relied) = (staging.table.id, txn.rely(false));
+    // At READ COMMITTED, the reads of the finished statement need not stay valid.
+    txn.begin_statement().await.or_sql()?;
+    txn.rely(relied);
+    let ignores_rows = txn.mutation(Mutant::LoadReplacesRows);
+    let Some(table) = catalog.table_by_id(txn, id).await? else { return Ok(false) };
+    if !(ignores_rows || looks_empty(txn, &table).await?)
+        || !catalog.try_begin_change(txn, cx.schema_locks, id).await?
+    {
+        return Ok(false);
+    }
+    let Some(old) = catalog.table_by_id(txn, id).await? else { return Ok(false) };
+    let span = row::index_span(old.place(), old.primary_id());
+    txn.rely(true);
+    let rows = txn.scan(span.start, span.end, 1).await;
+    txn.rely(relied);
+    if !rows.or_sql()?.is_empty() && !ignores_rows {
+        return Ok(false);
+    }
+    let mut table = (*old).clone();
+    catalog.publish(txn, &mut table, staging).await?;
+    catalog.update(txn, &old, table)?;
+    staging.set_pending(txn, false)?;
+    Ok(true)
+}
+
+/// Writes the staged entries to the table's own indexes as intents, and checks their uniqueness.
+async fn copy_entries(
+    cx: &mut StatementContext<'_>,
+    staging: &Staging,
+    ts: Timestamp,
+) -> SqlResult<()> {
+    let (table, mut source) = (&*staging.table, bulk::snapshot(&cx.session.engine.db, ts));
+    staging.check_claimed(&mut source).await?;
+    for (index, target) in table.indexes.iter().zip(&staging.replaced) {
+        let [from, to] = [index.id, *target].map(|id| row::index_prefix(table.place(), id));
+        let mut pages = Pages::new(row::prefix_span(&from));
+        while let Some(page) = pages.next(&mut source).await? {
+            let entries = page.to_vec();
+            let keys: Vec<Bytes> = entries
+                .iter()
+                .map(|entry| [&to[..], &entry.key[from.len()..]].concat().into())
+                .collect();
+            if index.unique && !store::is_random(table, index) {
+                let (found, _) = cx.open.txn.get_many_newest_for_update(&keys).await.or_sql()?;
+                if let Some(at) = found.iter().position(Option::is_some) {
+                    let entry = (&entries[at].key, &entries[at].value);
+                    let row = bulk::row_of_entry(table, index, entry, &mut source).await?;
+                    return Err(duplicate(cx, table, index, &row).await);
+                }
+            }
+            for (key, entry) in keys.into_iter().zip(entries) {
+                cx.open.txn.put(key, entry.value).or_sql()?;
+            }
+            cx.open.txn.make_room().await.or_sql()?;
+            cx.session.interrupt.give_way().await?;
+        }
+    }
+    staging.set_pending(&mut cx.open.txn, false)
+}

@@ -1,0 +1,37 @@
+//! Describes what a plan writes.
+
+use std::collections::BTreeSet;
+
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::rights::Privileges;
+use sql_plan::{Node, Plan, RequiredPrivilege};
+use sql_values::stack::grow_stack;
+
+/// The tables whose identity columns the statement may assign.
+pub(super) fn inserted(plan: &Plan) -> BTreeSet<TableId> {
+    let inserts = |need: &&RequiredPrivilege| {
+        need.rights.iter().any(|(one, _)| [Privileges::INSERT, Privileges::UPDATE].contains(one))
+    };
+    plan.required_privileges.iter().filter(inserts).map(|need| need.table).collect()
+}
+
+/// Returns whether a plan writes, ignoring function calls.
+pub(super) fn writes_itself(node: &Node) -> bool {
+    grow_stack(|| {
+        let mut writes =
+            matches!(node, Node::Insert(_) | Node::Update(_) | Node::Delete(_) | Node::Merge(_));
+        node.inputs(&mut |input, _| writes = writes || writes_itself(input));
+        writes
+    })
+}
+
+/// Returns the command name for errors.
+pub(super) fn verb(plan: &Plan) -> &'static str {
+    match &plan.root {
+        Node::Insert(_) => "INSERT",
+        Node::Update(_) => "UPDATE",
+        Node::Delete(_) => "DELETE",
+        Node::Merge(_) => "MERGE",
+        _ => "SELECT",
+    }
+}
