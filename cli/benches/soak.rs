@@ -29,13 +29,15 @@ const CLIENTS: u32 = 8;
 const VALUE_BYTES: usize = 4 << 10;
 /// A third of the time after which the disk watch stops a node.
 const WRITE_MAX: Duration = Duration::from_secs(5);
+/// The default sizes depend on the machine.
+const CACHES: &str = r#"set -- "$@" --block-cache 192MiB --row-cache 64MiB"#;
 /// The bound of each figure that [`measure`] returns.
 const BOUNDS: [(&str, u64); 4] = [
     // Caches of 256 MiB and five memtables of 64 MiB, plus Raft's buffers and allocator slack.
     ("memory MiB", 1_536),
     // Twice the five memtables: a journal is deleted only when all of it has been flushed.
     ("journal MiB", 640),
-    // The largest purge threshold, recycled files and rewritten entries.
+    // The largest purge threshold and rewritten entries.
     ("Raft log MiB", 2_048),
     ("open files", 512),
 ];
@@ -142,7 +144,7 @@ async fn main() {
     }
     let args = Args::parse();
     let (directory, addresses) = (tempfile::tempdir().unwrap(), free());
-    let node = Node::start_alone(directory.path(), &addresses);
+    let node = Node::start_after(CACHES, directory.path(), &addresses);
     node.sql("CREATE TABLE soak (key bytea PRIMARY KEY, value bytea)");
     let (store, progress) = (directory.path().join("alone"), Progress::default());
     let writers = (0..CLIENTS).map(|_| write(&node, &args, &progress));

@@ -263,6 +263,40 @@ pub(crate) struct SqlLimits {
     pub sql_temp_storage: usize,
 }
 
+/// The resources of the storage engine.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct EngineArgs {
+    /// The cache of decompressed storage blocks. [default: 1/32 of the memory, at least 64MiB]
+    #[arg(long, value_name = "SIZE", value_parser = parse_cache_size)]
+    block_cache: Option<u64>,
+    /// The cache of recently used rows. [default: 1/256 of the memory, from 16MiB to 1GiB]
+    #[arg(long, value_name = "SIZE", value_parser = parse_cache_size)]
+    row_cache: Option<u64>,
+    /// The number of compaction threads. [default: a quarter of the cores, from 1 to 4]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=64))]
+    compaction_threads: Option<u8>,
+}
+
+impl EngineArgs {
+    /// Combines these flags, the machine's defaults and the range settings.
+    pub(crate) fn with_ranges(&self, ranges: RangeArgs) -> node::real::process::RangeOptions {
+        let mut engine = node::real::machine::engine_options();
+        engine.cache_bytes = self.block_cache.unwrap_or(engine.cache_bytes);
+        engine.row_cache_bytes = self.row_cache.unwrap_or(engine.row_cache_bytes);
+        engine.compaction_threads =
+            self.compaction_threads.map_or(engine.compaction_threads, usize::from);
+        node::real::process::RangeOptions { engine, ..ranges.into() }
+    }
+}
+
+fn parse_cache_size(text: &str) -> Result<u64, String> {
+    let bytes = parse_size(text)? as u64;
+    match node::real::machine::memory() {
+        Some(memory) if bytes > memory => Err(format!("the machine has only {}MiB", memory >> 20)),
+        _ => Ok(bytes),
+    }
+}
+
 /// Audit log settings.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct AuditArgs {
@@ -328,6 +362,8 @@ pub(crate) struct Start {
     #[command(flatten)]
     pub sql_limits: SqlLimits,
     #[command(flatten)]
+    pub engine: EngineArgs,
+    #[command(flatten)]
     pub audit: AuditArgs,
     #[command(flatten)]
     pub range_options: RangeArgs,
@@ -352,6 +388,8 @@ pub(crate) struct StartSingleNode {
     pub http_addr: Option<String>,
     #[command(flatten)]
     pub sql_limits: SqlLimits,
+    #[command(flatten)]
+    pub engine: EngineArgs,
     #[command(flatten)]
     pub audit: AuditArgs,
     #[command(flatten)]

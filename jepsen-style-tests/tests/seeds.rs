@@ -107,6 +107,18 @@ fn the_observer_names_the_rule_that_a_mutant_breaks() {
 }
 
 #[test]
+fn the_ingestion_scenario_passes_and_finds_mutants() {
+    let complaints = |seed, mutant| {
+        let options = SeedOptions { seed, mutant, parts: Parts::Ingestion, ..Default::default() };
+        run_seed(&options).complaints
+    };
+    assert_eq!(complaints(1, None), Vec::<String>::new());
+    for mutant in [Mutant::RunBelowReads, Mutant::ChunkSurvivesRun, Mutant::SpanClearedEarly] {
+        assert!((1..=10).any(|seed| !complaints(seed, Some(mutant)).is_empty()), "{mutant:?}");
+    }
+}
+
+#[test]
 fn the_scan_drill_passes_and_finds_each_pushdown_mutant() {
     let complaints = |seed, mutant| {
         let options = SeedOptions { seed, mutant, parts: Parts::ScanDrill, ..Default::default() };

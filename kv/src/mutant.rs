@@ -54,6 +54,10 @@ pub enum DetectedBy {
     Recovery,
     /// The scenario of bulk loads and index builds.
     BulkLoad,
+    /// The scenario of ingestion and span removal.
+    Ingestion,
+    /// The scenario of backups and restores.
+    Backup,
     /// No seeded workload. The mutant's documentation explains why.
     Nowhere,
 }
@@ -451,6 +455,14 @@ mutants! {
     SalvageKeepsLateTombstone "salvage-keeps-late-tombstone" Recovery 30;
     /// Recovery reads below a GC threshold (breaks T4 of `txn::salvage`).
     SalvageBelowGcThreshold "salvage-below-gc-threshold" Recovery 50;
+    /// An incremental backup omits deletions.
+    BackupSkipsDeletions "backup-skips-deletions" Backup 10;
+    /// A backup or a database copy reads at the present instead of its timestamp.
+    BackupReadsPresent "backup-reads-present" Backup 10;
+    /// A restore applies the changes after its target time.
+    RestoreIgnoresTime "restore-ignores-time" Backup 10;
+    /// A restore omits the entries of secondary indexes.
+    RestoreSkipsIndexes "restore-skips-indexes" Backup 10;
     /// A chunk is cached although it has newer writes (breaks C1 of `server::column_cache`).
     StaleChunkCached "stale-chunk-cached" Keys 10;
     /// A chunk serves a read below its validity (breaks C1 of `server::column_cache`).
@@ -460,17 +472,17 @@ mutants! {
     /// A range tombstone leaves its chunks in the cache (breaks C2 of `server::column_cache`).
     ChunkSurvivesRangeTombstone "chunk-survives-range-tombstone" Keys 10;
     /// An ingested run leaves its chunks in the cache (breaks C2 of `server::column_cache`).
-    ChunkSurvivesRun "chunk-survives-run" Keys 10;
+    ChunkSurvivesRun "chunk-survives-run" Ingestion 10;
     /// A run is ingested below a read of its span (breaks I1 of `command::ingest`).
-    RunBelowReads "run-below-reads" Keys 10;
+    RunBelowReads "run-below-reads" Ingestion 10;
     /// A run replaces existing values (breaks I2 of `command::ingest`).
-    RunOverwritesKeys "run-overwrites-keys" Keys 10;
+    RunOverwritesKeys "run-overwrites-keys" Ingestion 10;
     /// A retried run takes its own keys for duplicates (breaks I3 of `command::ingest`).
-    RunRetryUnrecognised "run-retry-unrecognised" Keys 30;
+    RunRetryUnrecognised "run-retry-unrecognised" Ingestion 30;
     /// A run loses the keys beyond its first range (breaks I3 of `command::ingest`).
-    RunCutAtRangeEnd "run-cut-at-range-end" Keys 10;
+    RunCutAtRangeEnd "run-cut-at-range-end" Ingestion 10;
     /// A span is removed before its GC age has passed (breaks G1 of `mvcc::garbage`).
-    SpanClearedEarly "span-cleared-early" Keys 10;
+    SpanClearedEarly "span-cleared-early" Ingestion 10;
     /// A chunk is used under a later lease (breaks C3 of `server::column_cache`).
     ChunkSurvivesLease "chunk-survives-lease" Keys 10;
     /// A read of cached chunks skips the timestamp cache (breaks K1 of `server::chunk_reader`).

@@ -306,3 +306,37 @@ fn damage_to_synced_batches_is_reported_and_nothing_is_cut() {
     let log = RaftEngineLog::open(dir.path()).unwrap();
     assert_eq!(log.state(RangeId(1)).unwrap().unwrap().last_index, 14);
 }
+
+#[test]
+fn an_idle_log_shrinks_to_its_live_records() {
+    let (dir, rng) = (tempfile::tempdir().unwrap(), Seeded::new(7));
+    let mut log = RaftEngineLog::open(dir.path()).unwrap();
+    let write = |log: &RaftEngineLog, range, write| {
+        now(log.write(LogBatch { groups: vec![(RangeId(range), write)] }, true)).unwrap();
+    };
+    let (data, kept) = (noise(&rng, 1 << 20), vec![entry(11, vec![2; 100])]);
+    append(&log, 2, kept.clone(), true);
+    append(&log, 3, kept.clone(), true);
+    for last in [20, 30] {
+        append(&log, 1, (last - 9..=last).map(|index| entry(index, data.clone())).collect(), true);
+        let (durable_applied, truncate_to) = (Some(last), Some(last - 1));
+        write(&log, 1, GroupWrite { durable_applied, truncate_to, ..GroupWrite::default() });
+        if last == 30 {
+            write(
+                &log,
+                3,
+                GroupWrite { remove: true, replica_floor: Some(4), ..Default::default() },
+            );
+        }
+        (0..40).for_each(|_| log.purge().unwrap());
+        let files = fs::read_dir(dir.path()).unwrap();
+        let bytes: u64 = files.map(|file| file.unwrap().metadata().unwrap().len()).sum();
+        assert!(bytes < 5 << 20, "the log takes {bytes} bytes");
+        let states = [1, 2, 3].map(|range| log.state(RangeId(range)).unwrap());
+        drop(log);
+        log = RaftEngineLog::open(dir.path()).unwrap();
+        assert_eq!([1, 2, 3].map(|range| log.state(RangeId(range)).unwrap()), states);
+        assert_eq!(log.entries(RangeId(2), 11, 12, u64::MAX).unwrap(), kept);
+        assert!(log.entries(RangeId(1), last, last + 1, u64::MAX).unwrap()[0].data == data);
+    }
+}

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use kv::api::{RangeService, SplitKeyPolicy};
 use kv::engine::Engine;
+use kv::engine::fjall::FjallOptions;
 use kv::env::Env;
 use kv::ids::NodeId;
 use kv::log::RaftLog;
@@ -56,6 +57,8 @@ pub struct NodeConfig {
     pub placement: Option<Policy>,
     /// Receives logins, DDL and admin commands.
     pub audit: AuditLog,
+    /// Caches and threads of a real node's storage engine.
+    pub engine: FjallOptions,
 }
 
 impl From<StoreConfig> for NodeConfig {
@@ -68,6 +71,7 @@ impl From<StoreConfig> for NodeConfig {
             own: NodeReport::default(),
             placement: Some(Policy::default()),
             audit: AuditLog::default(),
+            engine: FjallOptions::default(),
         }
     }
 }

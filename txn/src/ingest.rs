@@ -7,6 +7,8 @@
 
 mod clear;
 mod delivery;
+#[cfg(test)]
+mod tests;
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -86,6 +88,7 @@ pub enum IngestError {
 pub struct Ingester {
     sender: Sender,
     options: IngestOptions,
+    fence: Option<Timestamp>,
     current: RunBuilder,
     /// The weight at which `current` is full.
     limit: usize,
@@ -104,6 +107,7 @@ impl Ingester {
         Ingester {
             sender,
             options,
+            fence: None,
             current: RunBuilder::default(),
             limit: RUN_BYTES,
             full: VecDeque::new(),
@@ -112,6 +116,12 @@ impl Ingester {
             since_split: 0,
             totals: Ok(Ingested::default()),
         }
+    }
+
+    /// Makes later runs fail if one of their keys was deleted at or after `ts`, or if garbage
+    /// collection has passed `ts`. A job uses this so that a replaced runner cannot restore keys.
+    pub fn fence_at(&mut self, ts: Timestamp) {
+        self.fence = Some(ts);
     }
 
     /// Buffers a pair. Keys should ascend: a lower key starts a new run, and overlapping runs are
@@ -149,7 +159,8 @@ impl Ingester {
             self.wait(RUNS_IN_FLIGHT - 1).await?;
             self.split_ahead(&run).await;
             let (env, existing) = (&self.sender.env, self.options.existing);
-            let work = delivery::deliver(self.sender.clone(), run, env.clock.now(), existing);
+            let work =
+                delivery::deliver(self.sender.clone(), run, env.clock.now(), self.fence, existing);
             self.in_flight.push_back(spawn_owned(env, "ingest", work));
             self.full.pop_front();
             // Otherwise the new task may wait on this thread while the caller fills the next run.

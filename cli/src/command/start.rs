@@ -58,7 +58,7 @@ pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
             join: (!join.is_empty()).then_some(join),
             locality: start.locality,
             files: FileBudget::acquire(1)?,
-            range_options: start.range_options.into(),
+            range_options: start.engine.with_ranges(start.range_options),
         };
         Box::pin(serve(options, login, start.http_addr.as_deref(), start.sql_limits)).await
     })
@@ -81,7 +81,7 @@ pub(crate) fn run_alone(runtime: &Runtime, start: StartSingleNode) -> anyhow::Re
             join: None,
             locality: Locality::default(),
             files: FileBudget::acquire(1)?,
-            range_options: start.range_options.into(),
+            range_options: start.engine.with_ranges(start.range_options),
         };
         Box::pin(serve(options, login, start.http_addr.as_deref(), start.sql_limits)).await
     })

@@ -68,6 +68,9 @@ pub(crate) struct Sim {
     /// Run only the scenario of recovery from a lost majority.
     #[arg(long, conflicts_with_all = ["drills", "no_observer", "grow", "strict", "isolation", "histories"])]
     recovery: bool,
+    /// Run only the scenario of ingestion and span removal.
+    #[arg(long, conflicts_with_all = ["drills", "recovery", "no_observer", "grow", "strict", "isolation", "histories"])]
+    ingestion: bool,
     /// Run only the scenario of bulk loads and index builds.
     #[arg(long, conflicts_with_all = ["drills", "recovery", "no_observer", "grow", "strict", "isolation", "histories"])]
     bulk_load: bool,
@@ -83,6 +86,7 @@ pub(crate) struct Sim {
 impl Sim {
     fn parts(&self) -> Parts {
         match (self.drills, self.no_observer) {
+            _ if self.ingestion => Parts::Ingestion,
             _ if self.recovery => Parts::Recovery,
             _ if self.bulk_load => Parts::BulkLoad,
             (true, _) => Parts::Drills,
@@ -166,7 +170,7 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
     }
     let is_covered = report_paths(&paths.into_inner().expect("reporting does not panic"), sim);
     let mut summary = summary.into_inner().expect("reporting does not panic");
-    if sim.drills || sim.recovery {
+    if sim.drills || sim.recovery || sim.ingestion {
         // The minimum size of a seed is about its workloads.
         summary.short.clear();
     }
@@ -188,7 +192,7 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
 
 /// Prints the path counters. Returns false if a batch has missed a path.
 fn report_paths(paths: &PathCounts, sim: &Sim) -> bool {
-    if sim.no_observer || sim.recovery || sim.mutant.is_some() {
+    if sim.no_observer || sim.recovery || sim.ingestion || sim.mutant.is_some() {
         return true;
     }
     println!("{paths}");

@@ -547,6 +547,7 @@ fn live(
         },
         placement: growth.map(|growth| growth.policy.clone()),
         audit: node::audit::AuditLog::default(),
+        engine: Default::default(),
     };
     let node = Node::start(env, config, store_engine, log)?;
     if let Some(tap) = tap {

@@ -35,6 +35,7 @@ mod drills;
 mod feed;
 mod growth;
 mod historical_reads;
+mod ingestion;
 mod kv_client;
 mod library;
 mod log;

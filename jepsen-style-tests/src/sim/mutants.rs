@@ -60,6 +60,7 @@ impl SearchQueue {
         };
         let strict = mutant.detected_by().0 == DetectedBy::Strict;
         let parts = match mutant.detected_by().0 {
+            DetectedBy::Ingestion => Parts::Ingestion,
             DetectedBy::Recovery => Parts::Recovery,
             DetectedBy::BulkLoad => Parts::BulkLoad,
             _ => Parts::All,

@@ -36,7 +36,8 @@ use crate::sim::replicas::ReplicaCheck;
 use crate::sim::settings::{self, ALL, NODES};
 use crate::sim::wire_atomicity::Parcels;
 use crate::sim::{
-    bulk_load, changer, drills, growth, mutant_bias, nemesis, night, recovery, schema, upgrade,
+    bulk_load, changer, drills, growth, ingestion, mutant_bias, nemesis, night, recovery, schema,
+    upgrade,
 };
 use crate::sql_client::SqlClient;
 use crate::worker::{DbClient, Loads, Pace, drain};
@@ -84,6 +85,8 @@ pub enum Parts {
     ScanDrill,
     /// Only the scenario of recovery from a lost majority.
     Recovery,
+    /// Only the scenario of ingestion and span removal.
+    Ingestion,
     /// Only the scenario of bulk loads and index builds.
     BulkLoad,
     /// Only the workloads, without the observer, to show a violation's effect on clients.
@@ -293,7 +296,10 @@ async fn run_part(
     let observer = Observer::new(options.mutant, MAX_OFFSET);
     let attached = (options.parts != Parts::Unobserved).then(|| observer.clone());
     let only_scans = options.parts == Parts::ScanDrill;
-    let version = match only_scans || matches!(options.parts, Parts::Recovery | Parts::BulkLoad) {
+    let version = match only_scans
+        || options.parts == Parts::Ingestion
+        || matches!(options.parts, Parts::Recovery | Parts::BulkLoad)
+    {
         true => kv::version::ClusterVersion::NEWEST,
         false => settings::first_version(seed, is_drills),
     };
@@ -313,6 +319,9 @@ async fn run_part(
     } else if options.parts == Parts::BulkLoad {
         let result = observer.guard(Box::pin(bulk_load::run(cluster.clone()))).await.flatten();
         result.map(|()| None).map_err(|violation| format!("{violation}; replay with --bulk-load"))
+    } else if options.parts == Parts::Ingestion {
+        let result = observer.guard(Box::pin(run_ingestion(&cluster))).await.flatten();
+        result.map(|()| None).map_err(|violation| format!("{violation}; replay with --ingestion"))
     } else if is_drills {
         let drills = Box::pin(drills::run(cluster.clone(), observer.clone(), only_scans));
         let result = observer.guard(drills).await.flatten();
@@ -327,6 +336,13 @@ async fn run_part(
         other => SeedOutcome::without_histories(options, &cluster, other.err()),
     };
     SeedOutcome { paths: observer.paths(), ..outcome }
+}
+
+async fn run_ingestion(cluster: &Rc<Cluster>) -> Result<(), String> {
+    ingestion::run(cluster.clone()).await.map_err(|error| format!("{error:#}"))?;
+    let mut violations = Vec::from_iter(cluster.come_home(SETTLE_MAX).await);
+    violations.extend(compare_replicas(cluster).await);
+    violations.into_iter().next().map_or(Ok(()), Err)
 }
 
 /// Runs the clients under the seed's faults and judges their histories.

@@ -140,7 +140,7 @@ impl RealNode {
         let engine_options = FjallOptions {
             open_files: options.files.tables,
             read_pool: Some(Arc::new(DiskReads::default())),
-            ..FjallOptions::default()
+            ..options.config.engine.clone()
         };
         let engine: Arc<dyn Engine> =
             Arc::new(FjallEngine::open_with(options.directory.join("data"), &engine_options)?);

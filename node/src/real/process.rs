@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv::engine::fjall::FjallOptions;
 use kv::env::{Rng, TaskScope};
 use kv::failure::Failure;
 use kv::ids::NodeId;
@@ -80,6 +81,8 @@ pub struct RangeOptions {
     pub placement: Policy,
     /// Capacity of this node's column cache.
     pub column_cache_bytes: usize,
+    /// Caches and threads of this node's storage engine.
+    pub engine: FjallOptions,
 }
 
 impl Default for RangeOptions {
@@ -93,6 +96,7 @@ impl Default for RangeOptions {
             garbage_age,
             placement,
             column_cache_bytes,
+            engine: FjallOptions::default(),
         }
     }
 }
@@ -107,7 +111,13 @@ impl RangeOptions {
         txn.memory.column_bytes = self.column_cache_bytes;
         txn.memory.scan_tasks =
             std::thread::available_parallelism().map_or(2, |cores| cores.get().clamp(2, 8));
-        NodeConfig { txn, garbage, placement: Some(self.placement.clone()), ..store.into() }
+        NodeConfig {
+            txn,
+            garbage,
+            engine: self.engine.clone(),
+            placement: Some(self.placement.clone()),
+            ..store.into()
+        }
     }
 }
 

@@ -1,13 +1,17 @@
 //! Background deletion of the keys of dropped tables and indexes.
 //!
 //! The dropping transaction records the key prefix in one catalog row. After the commit, its node
-//! deletes the keys in batches. Any other node takes over if it finds the row abandoned.
+//! deletes a few keys individually, and more by span. Any other node takes over if it finds the row
+//! abandoned.
 //!
 //! - R1. The span receives no further writes: IDs are never reused, and transactions that use the
 //!   old descriptor cannot commit.
-//! - R2. The last batch also deletes the row and the span's zone configurations (`sql_ddl::zone`).
+//! - R2. The last transaction also deletes the row and the span's zone configurations (`sql_ddl::zone`).
 //!   Deletion is idempotent.
+//! - R3. After a deletion by span, a zone configuration with its own GC age stays until that age
+//!   has passed. The row's heartbeat is set to that time, and a later sweep finishes.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,18 +19,21 @@ use bytes::Bytes;
 use sql_exec::row::prefix_span;
 use txn::Timestamp;
 use txn::db::{Txn, TxnError, TxnOptions};
+use txn::zone_config::MAX_ZONE_CONFIGS;
 
 use crate::codec::{self, PendingDrop, invalid};
 use crate::keys;
 use crate::lease::Leases;
 
-/// Keys that are deleted by one transaction.
-const BATCH: usize = 500;
-/// Heartbeat interval during a deletion.
-const SIGN: Duration = Duration::from_secs(5);
+/// Fewer keys and bytes than these are deleted individually, since a range holds only a limited
+/// number of range tombstones.
+const FEW_KEYS: usize = 500;
+const FEW_BYTES: usize = 1 << 20;
+/// Exceeds the longest interval between garbage collection passes.
+const GC_MARGIN: Duration = Duration::from_secs(300);
 /// Time without a heartbeat after which another node takes over.
 const ABANDONED: Duration = Duration::from_secs(30);
-/// Maximum number of rows per sweep.
+/// Maximum number of deletions that a sweep starts.
 const MAX_SWEPT: usize = 100;
 
 /// Records `prefix` for deletion, in the transaction that drops its object.
@@ -55,57 +62,60 @@ pub(crate) fn clear(leases: &Arc<Leases>, prefix: Bytes) {
 }
 
 async fn delete(leases: &Leases, prefix: &Bytes) -> Result<(), TxnError> {
-    let row = keys::pending_drops(prefix);
-    let span = prefix_span(prefix);
-    let mut start = span.start.clone();
-    let mut signed = leases.env().clock.monotonic();
-    loop {
-        let now = leases.env().clock.monotonic();
-        let is_due = now.saturating_sub(signed) >= SIGN;
-        if is_due {
-            signed = now;
-        }
-        let sign = is_due.then(|| sign(leases));
-        let (row, from, whole) = (row.clone(), start.clone(), span.clone());
-        let deleted = leases.db().run(TxnOptions::default(), move |txn| {
-            let (row, from, whole, sign) = (row.clone(), from.clone(), whole.clone(), sign.clone());
-            Box::pin(async move {
-                // The drop was rolled back, or the deletion has already finished.
-                if txn.get(row.clone()).await?.is_none() {
-                    return Ok::<_, TxnError>(None);
-                }
-                let entries = txn.scan(from, whole.end.clone(), BATCH).await?;
-                let last = entries.last().filter(|_| entries.len() == BATCH);
-                let next = last.map(|entry| sql_exec::store::after(&entry.key));
-                for entry in entries {
-                    txn.delete(entry.key)?;
-                }
-                match (&next, sign) {
-                    (None, _) => {
-                        txn.remove_zone_configs(whole).await?;
-                        txn.delete(row)?;
-                    }
-                    (Some(_), Some(sign)) => txn.put(row, sign)?,
-                    (Some(_), None) => {}
-                }
-                Ok(next)
-            })
-        });
-        match deleted.await? {
-            Some(next) => start = next,
-            None => return Ok(()),
-        }
+    let (db, row, span) = (leases.db(), keys::pending_drops(prefix), prefix_span(prefix));
+    let options = TxnOptions::default();
+    if db.run(options, |txn| Box::pin(delete_few(txn, row.clone(), span.clone()))).await? {
+        return Ok(());
     }
+    for range in db.ranges(span.clone()).await? {
+        let heartbeat = sign(leases);
+        db.run(options, |txn| {
+            Box::pin(std::future::ready(txn.put(row.clone(), heartbeat.clone())))
+        })
+        .await?;
+        db.clear_span(range.start.max(span.start.clone())..range.end.min(span.end.clone())).await?;
+    }
+    db.run(options, |txn| Box::pin(finish_or_postpone(txn, row.clone(), span.clone()))).await
+}
+
+/// Does the whole deletion if the span is small. Returns false if work remains.
+async fn delete_few(txn: &mut Txn, row: Bytes, span: Range<Bytes>) -> Result<bool, TxnError> {
+    // The drop was rolled back, or the deletion has already finished.
+    if txn.get(row.clone()).await?.is_none() {
+        return Ok(true);
+    }
+    let entries = txn.scan(span.start.clone(), span.end.clone(), FEW_KEYS).await?;
+    let bytes: usize = entries.iter().map(|entry| entry.value.len()).sum();
+    if entries.len() == FEW_KEYS || bytes >= FEW_BYTES {
+        return Ok(false);
+    }
+    entries.into_iter().try_for_each(|entry| txn.delete(entry.key))?;
+    txn.remove_zone_configs(span).await?;
+    txn.delete(row).map(|()| true)
+}
+
+/// Ends a deletion by span (R2), unless the span has its own GC age (R3).
+async fn finish_or_postpone(txn: &mut Txn, row: Bytes, span: Range<Bytes>) -> Result<(), TxnError> {
+    let zones = txn.zone_configs(span.clone()).await?;
+    if let Some(seconds) = zones.iter().filter_map(|(_, zone)| zone.garbage_seconds).max() {
+        let since = txn.read_ts().saturating_add(Duration::from_secs(seconds) + GC_MARGIN).raw();
+        return txn.put(row, codec::encode(&PendingDrop { since }));
+    }
+    txn.remove_zone_configs(span).await?;
+    txn.delete(row)
 }
 
 /// Takes over abandoned deletions.
 pub(crate) async fn sweep(leases: &Arc<Leases>) -> Result<(), TxnError> {
     let mut txn = leases.db().begin(TxnOptions::default());
     let (start, end) = keys::all_pending_drops();
-    for entry in txn.scan(start, end, MAX_SWEPT).await? {
+    let mut started = 0;
+    // Rows that wait for a GC age (R3) must not hide the others.
+    for entry in txn.scan(start, end, MAX_SWEPT + MAX_ZONE_CONFIGS).await? {
         let pending_drops: PendingDrop = codec::decode(&entry.value).map_err(invalid)?;
         let since = Timestamp::from_raw(pending_drops.since);
-        if since.saturating_add(ABANDONED) < txn.read_ts() {
+        if since.saturating_add(ABANDONED) < txn.read_ts() && started < MAX_SWEPT {
+            started += 1;
             clear(leases, keys::prefix_of_pending_drop(&entry.key));
         }
     }

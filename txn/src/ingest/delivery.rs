@@ -10,8 +10,8 @@ use kv::mutant::Mutant;
 
 use super::{Checksum, Existing, IngestError, Ingested};
 use crate::api::{BatchRequest, ErrorKind, Ingest, RequestKind, TxnMeta};
-use crate::coordinator::TxnError;
 use crate::coordinator::sender::{Backoff, Sender, request};
+use crate::coordinator::{TxnError, new_id};
 
 /// Operation timeouts that a run may go without progress. Repeating a whole load costs far more
 /// than waiting for a failover.
@@ -22,12 +22,14 @@ pub(super) async fn deliver(
     sender: Sender,
     run: Run,
     stamp: Timestamp,
+    fixed_fence: Option<Timestamp>,
     existing: Existing,
 ) -> Result<Ingested, IngestError> {
     let (env, patience) = (&sender.env, sender.config.op_timeout * TIMEOUTS);
-    let id: Bytes = [env.rng.next_u64(), env.rng.next_u64()].map(u64::to_be_bytes).concat().into();
+    let id = new_id(env);
     let (mut deadline, mut backoff) = (sender.deadline_in(patience), Backoff::new());
-    let (mut pending, mut totals, mut fence) = (vec![run], Ingested::default(), stamp);
+    let (mut pending, mut totals) = (vec![run], Ingested::default());
+    let mut fence = fixed_fence.unwrap_or(stamp);
     while let Some(run) = pending.pop() {
         let range = sender.lookup(&run.start, deadline).await.map_err(TxnError::from_send)?;
         if range.end < run.end {
@@ -62,6 +64,9 @@ pub(super) async fn deliver(
                 }
                 Some(error) if error.kind() == ErrorKind::Waiting => TxnError::LockTimeout,
                 Some(error) if error.kind() == ErrorKind::RetryAt => {
+                    if fixed_fence.is_some() {
+                        return Err(TxnError::TooOld.into());
+                    }
                     fence = env.clock.now();
                     TxnError::TooOld
                 }
@@ -86,9 +91,9 @@ fn divide(
 }
 
 fn batch(sender: &Sender, id: &Bytes, fence: Timestamp, ingest: Ingest) -> BatchRequest {
-    let (id, ts) = (id.clone(), fence.raw());
+    let (id, ts, write_ts) = (id.clone(), fence.raw(), ingest.stamp);
     BatchRequest {
-        txn: Some(TxnMeta { id, min_ts: ts, read_ts: ts, write_ts: ts, ..TxnMeta::default() }),
+        txn: Some(TxnMeta { id, min_ts: ts, read_ts: ts, write_ts, ..TxnMeta::default() }),
         requests: vec![request(RequestKind::Ingest(Box::new(ingest)))],
         max_wait_ms: Some(sender.config.lock_poll.as_millis() as u32),
         ..BatchRequest::default()

@@ -29,7 +29,8 @@ impl Command for Ingest {
         if !batch.is_last || !plan.end.is_empty() {
             return Err("ingestion combined with other requests".into());
         }
-        if self.stamp > batch.txn()?.read_ts || !self.run.is_valid(MAX_KEY_BYTES, MAX_VALUE_BYTES) {
+        if self.stamp > batch.txn()?.write_ts || !self.run.is_valid(MAX_KEY_BYTES, MAX_VALUE_BYTES)
+        {
             return Err("malformed sorted run".into());
         }
         plan.put(&self.run.start, &self.run.end)

@@ -1,0 +1,60 @@
+//! Derives the storage engine's defaults from the machine's memory and cores.
+
+use std::fs;
+use std::path::Path;
+
+use kv::engine::fjall::FjallOptions;
+
+/// Assumed where the memory size is unknown.
+const FALLBACK_MEMORY: u64 = 8 << 30;
+
+/// Returns the engine options for a node that has this machine or container to itself.
+pub fn engine_options() -> FjallOptions {
+    let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get());
+    let memory = memory().unwrap_or(FALLBACK_MEMORY);
+    // The caches hold decoded data. The page cache holds the compressed files in the rest.
+    FjallOptions {
+        cache_bytes: (memory / 32).max(64 << 20),
+        row_cache_bytes: (memory / 256).clamp(16 << 20, 1 << 30),
+        compaction_threads: (cores / 4).clamp(1, 4),
+        ..FjallOptions::default()
+    }
+}
+
+/// Returns the physical memory, or the lowest limit of the process's control groups.
+pub fn memory() -> Option<u64> {
+    memory_bytes(|path| fs::read_to_string(path).ok())
+}
+
+fn memory_bytes(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    let meminfo = read(Path::new("/proc/meminfo"))?;
+    let kib =
+        meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB"))?;
+    let physical = kib.trim().parse::<u64>().ok()? << 10;
+    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    let group = groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
+    let root = Path::new("/sys/fs/cgroup");
+    let version_2 = Path::new(group).ancestors().map(|group| root.join(group).join("memory.max"));
+    let files = version_2.chain([root.join("memory/memory.limit_in_bytes")]);
+    Some(files.filter_map(|file| read(&file)?.trim().parse().ok()).fold(physical, u64::min))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_of_a_parent_control_group_applies() {
+        let memory = |limit: &str| {
+            memory_bytes(|path| {
+                Some(String::from(match path.to_str()? {
+                    "/proc/meminfo" => "MemTotal:    4 kB\nMemFree: 1 kB\n",
+                    "/proc/self/cgroup" => "0::/system.slice/meridian.service\n",
+                    "/sys/fs/cgroup/system.slice/memory.max" => limit,
+                    _ => return None,
+                }))
+            })
+        };
+        assert_eq!(["max\n", "1000\n", "9000\n"].map(memory), [4_096, 1_000, 4_096].map(Some));
+    }
+}
