@@ -1,5 +1,6 @@
 //! The command line.
 
+mod backup;
 mod recover;
 mod security;
 
@@ -10,6 +11,7 @@ use clap::{Args as ClapArgs, Parser, Subcommand};
 use node::real::process::Locality;
 use tracing::level_filters::LevelFilter;
 
+pub(crate) use self::backup::{Backup, Transfer};
 pub(crate) use self::recover::Recover;
 pub(crate) use self::security::{Cert, CertCommand, IssueArgs, OperatorArgs, Secret, SecurityArgs};
 
@@ -37,7 +39,8 @@ impl Args {
     pub(crate) fn log(&self) -> LevelFilter {
         let default = match self.command {
             Command::Start(_) | Command::StartSingleNode(_) => LevelFilter::INFO,
-            Command::Cert(_)
+            Command::Backup(_)
+            | Command::Cert(_)
             | Command::Debug(_)
             | Command::Demo(_)
             | Command::Init(_)
@@ -68,6 +71,9 @@ pub(crate) enum Command {
     Cert(Cert),
     /// Open a SQL shell, or run statements.
     Sql(Sql),
+    /// Create, restore, list, verify and expire backups.
+    #[command(subcommand)]
+    Backup(Backup),
     /// Load and run benchmarks, optionally beside a second server.
     Workload(crate::workload::Workload),
     /// Inspect or repair the store of a stopped node.

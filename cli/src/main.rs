@@ -42,6 +42,7 @@ fn main() -> ExitCode {
         Err(error) => return fail(&error.into()),
     };
     let outcome = match args.command {
+        Command::Backup(backup) => command::backup::run(&runtime, backup),
         Command::Cert(cert) => command::cert::run(cert),
         Command::Debug(debug) => command::debug::run(&runtime, &debug),
         Command::Demo(demo) => command::demo::run(&runtime, demo),

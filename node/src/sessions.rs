@@ -9,6 +9,7 @@ use sql::auth::audit::AuditLog;
 use sql::error::{SqlError, SqlResult};
 use sql::interrupt::Interrupt;
 pub use sql::memory::{CACHE_PART, DEFAULT_NODE_BYTES, Memory};
+use sql::object_store::ObjectStores;
 use sql::plan::OutputColumn;
 use sql::session::{
     CopyFormat, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine, TxnStatus, Value,
@@ -41,6 +42,13 @@ impl Sessions {
         sql::session::resume_jobs(&engine);
         engine.start_statistics();
         Sessions { engine, audit: node.audit().clone(), admission: Mutex::default() }
+    }
+
+    /// Gives BACKUP and RESTORE access to directories and buckets.
+    #[must_use]
+    pub fn with_object_stores(self, stores: Arc<dyn ObjectStores>) -> Self {
+        self.engine.object_stores.get_or_init(|| stores);
+        self
     }
 
     /// See [`sql::session::set_initial_root_password`].

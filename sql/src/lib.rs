@@ -27,6 +27,7 @@
 //! | `sql-system` | settings and system tables |
 //! | `sql-statement` | the statement context: privileges, constraints, triggers, PL/pgSQL |
 //! | `sql-ddl` | schema changes |
+//! | `sql-backup` | backups, restores and database copies |
 //! | `sql` | sessions: transaction control, retries, portals, COPY, job runners |
 //!
 //! These crates do not depend directly on Raft, ranges, sockets, files, clocks or threads. Only
@@ -38,8 +39,14 @@ pub mod session;
 /// The parts of the catalog that the node and the test harness use.
 pub mod catalog {
     pub use sql_catalog::descriptor;
-    pub use sql_schema::store::roles_now;
+    pub use sql_schema::store::{descriptors_of, roles_now};
     pub use sql_schema::{decode_table, is_readable, salvage};
+}
+
+/// The interface to backup locations, and its simulated implementation.
+pub mod object_store {
+    pub use sql_backup::memory::MemoryStore;
+    pub use sql_statement::object_store::*;
 }
 
 pub use sql_auth as auth;

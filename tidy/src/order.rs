@@ -9,7 +9,7 @@ use crate::source::{Source, sources};
 use crate::uses::{module_of, paths};
 
 /// The workspace crates to check.
-const CRATES: [&str; 19] = [
+const CRATES: [&str; 20] = [
     "kv",
     "txn",
     "node",
@@ -28,6 +28,7 @@ const CRATES: [&str; 19] = [
     "sql/system",
     "sql/statement",
     "sql/ddl",
+    "sql/backup",
     "tidy",
 ];
 

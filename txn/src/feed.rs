@@ -28,6 +28,8 @@
 //! Not implemented: pushing changes as they apply. Each batch scans the newest version of every key
 //! in the span.
 
+mod history;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +39,7 @@ use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::range::descriptor::RangeDescriptor;
 
+pub use self::history::History;
 pub use crate::api::Change;
 use crate::api::{
     BatchRequest, BatchResponse, Changes as Asked, ErrorKind, RequestKind, Span, TxnMeta,

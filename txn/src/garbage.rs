@@ -4,7 +4,7 @@
 //! ([`crate::zone_config`]) or the node's default. Periodically:
 //!
 //! 1. Each gateway with a long-running transaction publishes its oldest timestamp as a
-//!    *protection*: an expiring entry in the system range.
+//!    *protection*: an expiring entry in the system range. Jobs write their own ([`protect`]).
 //! 2. Each leaseholder finds its ranges with old versions and reads the protections. It raises
 //!    their GC threshold to the GC age before now, but below all protections, and then
 //!    collects ([`Server::collect`]).
@@ -31,7 +31,7 @@ use kv::env::Env;
 use kv::ids::RangeId;
 use kv::range::bootstrap::SYSTEM_PREFIX;
 
-use crate::db::{Db, TxnError, TxnOptions};
+use crate::db::{Db, Txn, TxnError, TxnOptions};
 use crate::mvcc::erased_spans::erased_by;
 use crate::server::Server;
 
@@ -236,7 +236,28 @@ fn is_due(range: &HeldRange, target: Timestamp, age: Duration) -> bool {
     has_garbage && behind_ms > pause_ms
 }
 
-/// Protects a gateway's reads at or above `ts`. Expires at `until`.
+/// Keeps every range readable at `ts` until `until`, unless it is already too late for that.
+/// Replaces the owner's earlier protection.
+pub fn protect(
+    txn: &mut Txn,
+    owner: &[u8],
+    ts: Timestamp,
+    until: Timestamp,
+) -> Result<(), TxnError> {
+    txn.put(owner_key(owner), Protection { ts, until }.encode())
+}
+
+/// Removes what [`protect`] wrote.
+pub fn release(txn: &mut Txn, owner: &[u8]) -> Result<(), TxnError> {
+    txn.delete(owner_key(owner))
+}
+
+/// No node ID starts with `ff`.
+fn owner_key(owner: &[u8]) -> Bytes {
+    [&PROTECTIONS[0][..], &[0xff], owner].concat().into()
+}
+
+/// Protects reads at or above `ts`. Expires at `until`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Protection {
     ts: Timestamp,

@@ -93,6 +93,11 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    /// Returns whether the server was reached through the loopback interface.
+    pub(crate) fn is_local(&self) -> bool {
+        self.address.ip().is_loopback()
+    }
+
     /// Runs the statements in `text`. `data` supplies the lines of a COPY FROM STDIN, then `None`.
     pub(crate) async fn query(
         &mut self,

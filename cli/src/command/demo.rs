@@ -34,6 +34,7 @@ pub(crate) fn run(runtime: &Runtime, demo: Demo) -> anyhow::Result<ExitCode> {
                 let store = directory.join(node.env().node_id.to_string());
                 let temp = temp_files::open(&store, temp_files::DEFAULT_QUOTA);
                 Sessions::new(node, Memory::with_temp(DEFAULT_NODE_BYTES, temp))
+                    .with_object_stores(node::real::object_stores())
             })
             .await?,
         )

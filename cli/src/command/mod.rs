@@ -1,5 +1,6 @@
 //! One module per subcommand.
 
+pub(crate) mod backup;
 pub(crate) mod cert;
 mod credentials;
 pub(crate) mod debug;

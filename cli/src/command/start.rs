@@ -6,11 +6,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
+use node::node::Node;
 use node::real::files::FileBudget;
 use node::real::http::{Health, Readiness};
 use node::real::process::{Locality, Process, ProcessOptions};
 use node::real::rpc::Address;
-use node::real::temp_files;
+use node::real::{object_stores, temp_files};
 use node::sessions::{CACHE_PART, Memory, Sessions};
 use tokio::runtime::Runtime;
 
@@ -112,9 +113,10 @@ async fn serve(
         }
         None => None,
     };
-    let memory = || {
+    let sessions = |node: &Node| {
         let temp = temp_files::open(&store, limits.sql_temp_storage as u64);
-        Memory::with_temp(limits.sql_memory, temp)
+        Sessions::new(node, Memory::with_temp(limits.sql_memory, temp))
+            .with_object_stores(object_stores())
     };
     // Handle signals during startup too, so that a node waiting for its cluster exits cleanly.
     let mut end = std::pin::pin!(asked_to_end());
@@ -124,7 +126,7 @@ async fn serve(
             ended?;
             return Ok(ExitCode::SUCCESS);
         }
-        process = Process::start(options, |node| Sessions::new(node, memory())) => process?,
+        process = Process::start(options, sessions) => process?,
     };
     let mut prepare = Box::pin(async {
         match &login {

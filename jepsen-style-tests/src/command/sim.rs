@@ -74,6 +74,9 @@ pub(crate) struct Sim {
     /// Run only the scenario of bulk loads and index builds.
     #[arg(long, conflicts_with_all = ["drills", "recovery", "no_observer", "grow", "strict", "isolation", "histories"])]
     bulk_load: bool,
+    /// Run only the scenario of backups, restores and database copies.
+    #[arg(long, conflicts_with_all = ["drills", "recovery", "ingestion", "bulk_load", "no_observer", "grow", "strict", "isolation", "histories"])]
+    backup: bool,
     /// Run without the observer and the drills, so that a seed goes on after a broken rule and
     /// only the clients' histories are judged.
     #[arg(long)]
@@ -88,6 +91,7 @@ impl Sim {
         match (self.drills, self.no_observer) {
             _ if self.ingestion => Parts::Ingestion,
             _ if self.recovery => Parts::Recovery,
+            _ if self.backup => Parts::Backup,
             _ if self.bulk_load => Parts::BulkLoad,
             (true, _) => Parts::Drills,
             (_, true) => Parts::Unobserved,
@@ -170,7 +174,7 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
     }
     let is_covered = report_paths(&paths.into_inner().expect("reporting does not panic"), sim);
     let mut summary = summary.into_inner().expect("reporting does not panic");
-    if sim.drills || sim.recovery || sim.ingestion {
+    if sim.drills || sim.parts().is_scenario() {
         // The minimum size of a seed is about its workloads.
         summary.short.clear();
     }
@@ -192,7 +196,7 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
 
 /// Prints the path counters. Returns false if a batch has missed a path.
 fn report_paths(paths: &PathCounts, sim: &Sim) -> bool {
-    if sim.no_observer || sim.recovery || sim.ingestion || sim.mutant.is_some() {
+    if sim.no_observer || sim.parts().is_scenario() || sim.mutant.is_some() {
         return true;
     }
     println!("{paths}");

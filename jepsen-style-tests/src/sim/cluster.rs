@@ -23,6 +23,7 @@ use node::node::{Node, NodeConfig};
 use node::pg::{Limits, Server};
 use node::sessions::{DEFAULT_NODE_BYTES, Memory, Sessions};
 use node::sim::{LinkProfile, SimNetwork, SimScope, SimTime, SimTransport, TraceSink};
+use sql::object_store::MemoryStore;
 use tokio::io::DuplexStream;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -80,6 +81,8 @@ pub struct Cluster {
     pub(super) observer: RefCell<Option<Observer>>,
     /// The network between them.
     pub network: Arc<SimNetwork>,
+    /// Holds the backups of all nodes.
+    pub(super) object_store: MemoryStore,
     chaos: Arc<SeedRng>,
     /// Randomness for lease and replica moves.
     pub(super) moves: SeedRng,
@@ -171,6 +174,7 @@ impl Cluster {
             mutant,
             observer: RefCell::new(observer),
             network,
+            object_store: MemoryStore::default(),
             chaos: Arc::new(SeedRng::stream(seed, "crash", 0)),
             moves: SeedRng::stream(seed, "moves", 0),
             is_moving: Arc::default(),
@@ -388,6 +392,7 @@ impl Cluster {
         match live(
             (self.seed, self.mutant),
             &self.network,
+            &self.object_store,
             host,
             binary,
             self.growth.as_ref(),
@@ -505,6 +510,7 @@ impl Servers for Cluster {
 fn live(
     (seed, mutant): (u64, Option<Mutant>),
     network: &Arc<SimNetwork>,
+    object_store: &MemoryStore,
     host: &SimHost,
     binary: VersionRange,
     growth: Option<&Growth>,
@@ -556,7 +562,8 @@ fn live(
     transport.register(node.inbound());
     let (rng, limits) = (node.env().rng.clone(), Limits::recommended());
     let server = Arc::new(Server::new(
-        Sessions::new(&node, Memory::new(DEFAULT_NODE_BYTES)),
+        Sessions::new(&node, Memory::new(DEFAULT_NODE_BYTES))
+            .with_object_stores(object_store.client(node.env())),
         clock,
         rng,
         limits,

@@ -25,6 +25,7 @@
     reason = "the world outside the nodes has no clock but tokio's"
 )]
 
+mod backup;
 mod bulk_delete;
 mod bulk_load;
 mod changer;

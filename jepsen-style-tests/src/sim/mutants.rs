@@ -62,6 +62,7 @@ impl SearchQueue {
         let parts = match mutant.detected_by().0 {
             DetectedBy::Ingestion => Parts::Ingestion,
             DetectedBy::Recovery => Parts::Recovery,
+            DetectedBy::Backup => Parts::Backup,
             DetectedBy::BulkLoad => Parts::BulkLoad,
             _ => Parts::All,
         };

@@ -36,8 +36,8 @@ use crate::sim::replicas::ReplicaCheck;
 use crate::sim::settings::{self, ALL, NODES};
 use crate::sim::wire_atomicity::Parcels;
 use crate::sim::{
-    bulk_load, changer, drills, growth, ingestion, mutant_bias, nemesis, night, recovery, schema,
-    upgrade,
+    backup, bulk_load, changer, drills, growth, ingestion, mutant_bias, nemesis, night, recovery,
+    schema, upgrade,
 };
 use crate::sql_client::SqlClient;
 use crate::worker::{DbClient, Loads, Pace, drain};
@@ -89,8 +89,17 @@ pub enum Parts {
     Ingestion,
     /// Only the scenario of bulk loads and index builds.
     BulkLoad,
+    /// Only the scenario of backups, restores and database copies.
+    Backup,
     /// Only the workloads, without the observer, to show a violation's effect on clients.
     Unobserved,
+}
+
+impl Parts {
+    /// Returns whether a short scenario runs in place of the drills and workloads.
+    pub fn is_scenario(self) -> bool {
+        !matches!(self, Parts::All | Parts::Drills | Parts::ScanDrill | Parts::Unobserved)
+    }
 }
 
 /// How to run a seed.
@@ -296,10 +305,7 @@ async fn run_part(
     let observer = Observer::new(options.mutant, MAX_OFFSET);
     let attached = (options.parts != Parts::Unobserved).then(|| observer.clone());
     let only_scans = options.parts == Parts::ScanDrill;
-    let version = match only_scans
-        || options.parts == Parts::Ingestion
-        || matches!(options.parts, Parts::Recovery | Parts::BulkLoad)
-    {
+    let version = match only_scans || options.parts.is_scenario() {
         true => kv::version::ClusterVersion::NEWEST,
         false => settings::first_version(seed, is_drills),
     };
@@ -316,6 +322,9 @@ async fn run_part(
         let scenario = Box::pin(recovery::run(cluster.clone(), options.mutant));
         let result = observer.guard(scenario).await.flatten();
         result.map(|()| None).map_err(|violation| format!("{violation}; replay with --recovery"))
+    } else if options.parts == Parts::Backup {
+        let result = observer.guard(Box::pin(backup::run(cluster.clone()))).await.flatten();
+        result.map(|()| None).map_err(|violation| format!("{violation}; replay with --backup"))
     } else if options.parts == Parts::BulkLoad {
         let result = observer.guard(Box::pin(bulk_load::run(cluster.clone()))).await.flatten();
         result.map(|()| None).map_err(|violation| format!("{violation}; replay with --bulk-load"))

@@ -20,6 +20,7 @@ pub mod machine;
 mod members;
 pub mod migrate;
 pub mod node;
+mod object_stores;
 pub mod pki;
 mod ports;
 pub mod process;
@@ -35,6 +36,7 @@ pub mod temp_files;
 mod time;
 pub mod transport;
 
+pub use object_stores::object_stores;
 pub use ports::SparePort;
 pub use rng::os_rng;
 pub use tasks::RealScope;

@@ -1,4 +1,4 @@
-//! Keeps role passwords out of displayed statements and errors.
+//! Keeps role passwords and backup secrets out of displayed statements and errors.
 //!
 //! The text may be invalid or truncated, or may build a statement in a string. This module
 //! therefore has its own tolerant scanner, and prefers hiding too much to hiding too little.
@@ -17,7 +17,7 @@ enum Kind {
     Other,
 }
 
-/// Returns whether SQL text may contain a role's password or verifier.
+/// Returns whether SQL text may contain a role's password or verifier, or a backup's secret.
 pub fn may_contain_password(text: &str) -> bool {
     // This pass also reads the words inside literals, which covers dynamic SQL.
     let (mut previous, mut names_role) = ("", false);
@@ -40,7 +40,36 @@ pub fn may_contain_password(text: &str) -> bool {
         }
         previous = token;
     }
-    text.contains(verifier::PREFIX)
+    text.contains(verifier::PREFIX) || may_contain_backup_secret(text)
+}
+
+/// Finds the names of secrets anywhere, and misspelled secrets in a statement about backups.
+fn may_contain_backup_secret(text: &str) -> bool {
+    const SECRETS: &[&str] =
+        &["encryption_passphrase", "aws_secret_access_key", "aws_session_token"];
+    const PUBLIC: &[&str] =
+        &["full_after", "protect_for", "older_than", "new_db_name", "into_db", "new_table_name"];
+    let (mut previous, mut in_backup, mut has_location) = (";", false, false);
+    for (kind, token) in tokens(text) {
+        match kind {
+            Kind::Space | Kind::Comment => continue,
+            Kind::Literal if in_backup => {
+                let is_option = has_location && !is_any(previous, &["in", "time"]);
+                if token.contains(['?', '@', '=']) || is_option && !is_any(previous, PUBLIC) {
+                    return true;
+                }
+                has_location = true;
+            }
+            _ if token == "=" => continue,
+            _ if token == ";" => (in_backup, has_location) = (false, false),
+            _ => {
+                in_backup |= is_any(token, &["backup", "backups", "restore"])
+                    && is_any(previous, &[";", "for", "show", "verify", "expire"]);
+            }
+        }
+        previous = token;
+    }
+    text.split(|c| !is_word(c)).any(|word| is_any(word, SECRETS))
 }
 
 /// Masks the literals and drops the comments of a statement that may contain a password. The time
@@ -167,6 +196,10 @@ mod tests {
             "ALTER ROLE a$b$ PASSWORD $é$zz$$zz$é$ -- zz",
             "ALTER ROLE a PASSWORD U&'zz'",
             "ALTER ROLE a PASWORD 'zz'",
+            "BACKUP INTO 's3://b/p?AWS_SECRET_KEY=zz'",
+            "SHOW BACKUPS IN 's3://id:secret@b/zz'",
+            "BAKUP INTO '/b' WITH encryption_passphrase = 'zz'",
+            "CREATE SCHEDULE s RECURRING '@daily' FOR BACKUP INTO '/b' WITH pasphrase = 'zz'",
             "ALTR ROLE a PASSWORD 'zz'",
             "DO $$BEGIN EXECUTE format('ALTER ROLE a PASSWORD %L', 'zz'); END$$",
             "SELECT 1 FROM pg_shadow WHERE passwd = 'SCRAM-SHA-256$4096:zz'",
@@ -185,6 +218,8 @@ mod tests {
         );
         for text in [
             "CREATE TABLE \"user\" (role text DEFAULT 'x', password text)",
+            "RESTORE FROM 'id' IN '/b' AS OF SYSTEM TIME '-1h' WITH new_db_name = 'x'",
+            "INSERT INTO backups VALUES ('a@b', 'x')",
             "ALTER ROLE a SET search_path = 'x'",
             "CREATE ROLE a VALID UNTIL 'infinity'; SELECT 'x'",
         ] {

@@ -52,4 +52,5 @@ pub use dispatch::{changes_schemas, run, runs_alone};
 pub use jobs::backfill::{complete_job, revert_job, validate_batch, write_batch};
 pub use jobs::expire::expire_batch;
 pub use jobs::rebuild::Rebuild;
+pub use objects::database::prepare_copy;
 pub use table::temporary::{drop_temporary, end_temporary};

@@ -77,7 +77,7 @@ pub(crate) async fn browse(txn: &mut Txn) -> SqlResult<Vec<Database>> {
     decode_all(txn.peek_span(keys::databases(), 2 * MAX_DATABASES).await.or_sql()?.to_vec())
 }
 
-fn decode_all(rows: Vec<txn::rows::Row>) -> SqlResult<Vec<Database>> {
+pub(crate) fn decode_all(rows: Vec<txn::rows::Row>) -> SqlResult<Vec<Database>> {
     let is_said = rows.iter().any(|row| row.key == keys::database(MAINTENANCE.1));
     let mut all: Vec<Database> = fixed().chain((!is_said).then(maintenance)).collect();
     for row in rows {

@@ -88,6 +88,10 @@ pub enum Task {
     /// Migrates the rows to the table's new schema.
     #[prost(message, tag = "24")]
     Transition(Alteration),
+    /// Backs up, restores or copies data (`sql_backup`). Holds the statement's name. The job's table
+    /// ID is zero.
+    #[prost(string, tag = "30")]
+    Transfer(String),
     /// Runs a schedule once. The job's table ID is zero.
     #[prost(message, tag = "40")]
     Scheduled(ScheduledRun),
@@ -165,7 +169,7 @@ pub struct Job {
     #[prost(uint32, tag = "3")]
     pub table: u32,
     /// `None` for a task unknown to this build, which leaves it to other nodes.
-    #[prost(oneof = "Task", tags = "20, 21, 22, 23, 24, 40")]
+    #[prost(oneof = "Task", tags = "20, 21, 22, 23, 24, 30, 40")]
     pub task: Option<Task>,
     /// The job added the constraint and drops it on failure.
     #[prost(bool, tag = "4")]

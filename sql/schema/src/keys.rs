@@ -27,6 +27,7 @@
 //! | `l` + table id + holder | schema lease; the holder is random per node incarnation |
 //! | `y` + a random number | a transaction waits for a schema lock or a lease (`deadlock`) |
 //! | `w` + table id + 1 or 2 | row count or column distributions (`statistics`) |
+//! | `B` + kind + owner | private state of backups and restores (`sql_backup::state`) |
 //! | `f` + name | database |
 //! | `p` + database id + holder | a node has sessions in a database |
 //! | `e` + database id + kind + … | `d`, `n`, `s`, `o`, `u`, `v`, `c`, `w` of other databases |
@@ -53,8 +54,33 @@ fn key(kind: u8, rest: &[&[u8]]) -> Bytes {
     key.freeze()
 }
 
+/// How a restore treats a kind of per-database record (`image`).
+#[derive(Clone, Copy)]
+pub(crate) enum RestoredAs {
+    Descriptor,
+    Names,
+    Comment,
+    /// Its key starts with a descriptor's ID, and its value is copied unchanged.
+    Attachment,
+    /// It is computed from the descriptors.
+    Derived,
+}
+
+/// Every kind of per-database record. Backups and database copies hold exactly these.
+pub(crate) const PER_DATABASE: &[(u8, RestoredAs)] = &[
+    (b'c', RestoredAs::Comment),
+    (b'd', RestoredAs::Descriptor),
+    (b'n', RestoredAs::Names),
+    (b'o', RestoredAs::Derived),
+    (b's', RestoredAs::Attachment),
+    (b'u', RestoredAs::Derived),
+    (b'v', RestoredAs::Derived),
+    (b'w', RestoredAs::Attachment),
+];
+
 /// Builds a per-database key.
-fn own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> Bytes {
+pub(crate) fn own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> Bytes {
+    debug_assert!(PER_DATABASE.iter().any(|known| known.0 == kind), "add it to PER_DATABASE");
     if database == DatabaseId::FIRST {
         return key(kind, rest);
     }
@@ -62,7 +88,7 @@ fn own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> Bytes {
 }
 
 /// Returns the span of per-database keys with this prefix.
-fn all_own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> (Bytes, Bytes) {
+pub(crate) fn all_own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> (Bytes, Bytes) {
     let span = sql_exec::row::prefix_span(&own(database, kind, rest));
     (span.start, span.end)
 }
@@ -75,6 +101,16 @@ fn rest_of(key: &[u8]) -> Option<&[u8]> {
 /// Returns the catalog prefix of a database other than the first.
 pub(crate) fn catalog_of(database: DatabaseId) -> Bytes {
     key(b'e', &[&database.0.to_be_bytes()])
+}
+
+/// Returns the span of the catalogs of all databases but the first.
+pub(crate) fn other_catalogs() -> (Bytes, Bytes) {
+    (key(b'e', &[]), key(b'f', &[]))
+}
+
+/// Returns the key of a private record of backups and restores.
+pub fn backup_state(kind: u8, owner: &[u8]) -> Bytes {
+    key(b'B', &[&[kind], owner])
 }
 
 /// Returns the database suffix of a cluster-wide key, empty for the first database.

@@ -67,6 +67,7 @@ pub mod jobs;
 pub mod schedules;
 pub mod store;
 
+pub mod image;
 pub mod temporary;
 pub mod view;
 

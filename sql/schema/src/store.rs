@@ -47,7 +47,7 @@ use dependents::Searches;
 pub use publish::Staged;
 
 /// The OID stored for a built-in schema that was dropped.
-const DROPPED: u32 = 0;
+pub(crate) const DROPPED: u32 = 0;
 
 /// A name that is looked up: schema and table.
 pub type QualifiedName = (String, String);
@@ -884,7 +884,7 @@ pub fn concurrent_change() -> SqlError {
 }
 
 /// Returns the name records of a table and its indexes. An implicit primary key has none.
-fn names_of(table: &TableDescriptor) -> BTreeMap<QualifiedName, Object> {
+pub(crate) fn names_of(table: &TableDescriptor) -> BTreeMap<QualifiedName, Object> {
     let named = |kind, name: &str, oid| {
         ((table.schema.clone(), name.to_owned()), Object { kind, oid, table: table.id })
     };

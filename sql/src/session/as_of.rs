@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use sql_parse::{AsOf, Control, Parsed, Statement};
+use sql_parse::{AsOf, Control, Ddl, Parsed, Statement};
 use sql_statement::context::transaction::{HistoricalRead, OpenTxn, State};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Interval, SqlType, TextFormat};
@@ -44,6 +44,8 @@ pub(super) async fn find_time(session: &mut Session, parsed: &Parsed) -> SqlResu
     match &parsed.statement {
         // These statements handle the clause themselves.
         Statement::Control(Control::Begin(_) | Control::SetTransaction(_)) => return Ok(()),
+        Statement::Control(Control::BackupCommand(_)) => return Ok(()),
+        Statement::Ddl(Ddl::CreateDatabase(create)) if create.template().is_some() => return Ok(()),
         Statement::Control(_) | Statement::Ddl(_) => {
             return Err(SqlError::unsupported("AS OF SYSTEM TIME in this statement"));
         }
@@ -81,6 +83,15 @@ pub(super) async fn look_back(session: &mut Session, as_of: &Arc<AsOf>) -> SqlRe
 /// Returns whether the transaction is historical and ends with its only statement (A1).
 pub(super) fn is_single_statement(session: &Session) -> bool {
     matches!(&session.state, State::Open(open) if !open.explicit && open.past().is_some())
+}
+
+/// Evaluates the clause of a statement whose own transaction stays in the present.
+pub(super) async fn evaluate(
+    session: &mut Session,
+    as_of: Option<&AsOf>,
+) -> SqlResult<Option<Timestamp>> {
+    let Some(as_of) = as_of else { return Ok(None) };
+    Box::pin(time_of(session, as_of)).await.map(Some)
 }
 
 /// Evaluates the clause to a timestamp.

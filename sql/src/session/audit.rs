@@ -1,4 +1,4 @@
-//! Records a session's DDL, role and privilege statements in the audit log.
+//! Records a session's DDL, backup, role and privilege statements in the audit log.
 //!
 //! A statement that leaves its transaction open is recorded as `pending`. The transaction's later
 //! savepoint commands and its end are then recorded too, so a reader can tell what took effect.
@@ -29,6 +29,7 @@ pub(super) fn begin_statement(session: &mut Session, parsed: &Parsed) {
         _ if !session.audit.log.is_enabled() => return,
         Statement::Ddl(Ddl::DoBlock(_)) => return,
         Statement::Ddl(ddl) => kind_of(ddl),
+        Statement::Control(Control::BackupCommand(_)) => "backup",
         Statement::Control(
             Control::Savepoint(_) | Control::Release(_) | Control::RollbackTo(_),
         ) if session.audit.transaction.is_some() => "savepoint",

@@ -147,6 +147,9 @@ async fn cancel(engine: &SqlEngine, key: JobKey) -> Result<(), TxnError> {
 fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, ()> {
     // Boxed because of recursion: steps commit through a session, which may run jobs.
     Box::pin(async move {
+        if key.table.0 == 0 && !Box::pin(sql_backup::job::can_run_here(engine, key)).await {
+            return;
+        }
         let id = engine.env.rng.next_u64();
         let Ok(Some(job)) = jobs::adopt(&engine.leases, key, id).await else { return };
         let steps = pin!(async {
@@ -289,10 +292,16 @@ impl Runner {
 
     async fn step(&mut self, mut job: Job) -> SqlResult<()> {
         let engine = self.session.engine.clone();
+        let is_transfer = matches!(job.task, Some(jobs::Task::Transfer(_)));
+        if is_transfer && job.status() == Status::Running && !job.progress.is_through {
+            return Box::pin(sql_backup::job::transfer(&engine, job)).await;
+        }
         self.session.find_schema_of_user().await?;
         self.session.statement_time = engine.now();
         let mut cx = self.session.statement_context()?;
-        if job.status() == Status::Reverting {
+        if is_transfer {
+            Box::pin(sql_backup::job::finish(&mut cx, &mut job)).await?;
+        } else if job.status() == Status::Reverting {
             sql_ddl::revert_job(&mut SchemaChanger::new(&mut cx), &job).await?;
             job.reverted();
         } else if job.progress.is_through {

@@ -269,6 +269,10 @@ impl Session {
             Statement::Fetch { name, direction, only_move } => {
                 Box::pin(self.fetch_cursor(name, *direction, *only_move, sink)).await?
             }
+            Statement::Ddl(Ddl::CreateDatabase(create)) if create.template().is_some() => {
+                let as_of = parsed.as_of.as_deref();
+                Box::pin(control::backup::copy_database(self, create, as_of, sink)).await?
+            }
             Statement::Ddl(change) => {
                 let called = match change {
                     Ddl::CreateTableAs(create) => Box::pin(self.with_called(create)).await?,

@@ -24,6 +24,7 @@ use txn::Env;
 use txn::db::{Db, TxnOptions};
 
 use crate::notify::Hub;
+use crate::object_store::ObjectStores;
 use crate::parse_cache::ParseCache;
 use crate::sequence_queue::SequenceQueues;
 
@@ -60,6 +61,8 @@ pub struct SqlEngine {
     pub memory: Memory,
     /// The node's sessions, for `pg_stat_activity`.
     pub activities: Arc<Activities>,
+    /// The node's access to backup locations, once it has been injected.
+    pub object_stores: Arc<OnceLock<Arc<dyn ObjectStores>>>,
     /// When it was made, in microseconds since 2000.
     pub(crate) started: i64,
     plans: Arc<Mutex<Plans>>,
@@ -204,6 +207,7 @@ impl SqlEngine {
             hub,
             memory,
             activities,
+            object_stores: Arc::default(),
             started: 0,
             plans,
             parsed_bodies: Arc::default(),

@@ -10,6 +10,7 @@ mod cursors;
 pub mod dry_run;
 pub mod explain;
 pub mod notify;
+pub mod object_store;
 mod parse_cache;
 mod sequence_queue;
 pub mod sinks;

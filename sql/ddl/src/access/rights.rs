@@ -84,7 +84,7 @@ impl SchemaChanger<'_> {
     }
 
     /// Updates the roles descriptor, which also holds schema and database privileges.
-    pub(crate) async fn change_roles<T>(
+    pub async fn change_roles<T>(
         &mut self,
         change: impl FnOnce(&mut Roles) -> SqlResult<T>,
     ) -> SqlResult<T> {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use sql_catalog::descriptor::database::{Database, DatabaseId, TEMPLATES};
+use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::roles::StoredSetting;
 use sql_exec::{OrSql, row};
 use sql_parse::{
@@ -32,56 +32,94 @@ impl Run for CreateDatabase {
     const NAME: &str = "CREATE DATABASE";
 
     async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let mut new = Database::new(DatabaseId::FIRST, &self.name);
-        new.first_owner = changer.cx.current_role.role;
-        let mut notices = Vec::new();
-        for option in &self.options {
-            match (option.name.as_str(), option.value.as_deref()) {
-                ("owner", Some(name)) => {
-                    let spec = RoleSpec::Named(name.to_owned());
-                    new.first_owner = changer.role_of(&spec).await?;
-                    changer.check_may_become(new.first_owner, &spec).await?;
-                }
-                ("template", Some(name)) => check_template(changer, name).await?,
-                ("encoding", Some(name)) => check_encoding(name)?,
-                ("locale" | "lc_collate" | "icu_locale", Some(name)) if !orders_by_bytes(name) => {
-                    notices = vec![ignored_locale(name)];
-                }
-                ("tablespace", Some(name)) if name != "pg_default" => {
-                    return Err(undefined_object(format!("tablespace \"{name}\" does not exist")));
-                }
-                ("oid", Some(_)) => {
-                    return Err(SqlError::unsupported("a database with a given OID"));
-                }
-                (
-                    "owner" | "template" | "encoding" | "locale" | "lc_collate" | "lc_ctype"
-                    | "icu_locale" | "locale_provider" | "collation_version" | "tablespace"
-                    | "strategy" | "oid",
-                    _,
-                ) => {}
-                _ => apply(&mut new, option)?,
-            }
+        if self.template().is_some() {
+            return Err(SqlError::unsupported("copying a database from a function"));
         }
-        if !changer.has_option(|own| own.create_db).await? {
-            return Err(denied("permission denied to create database"));
-        }
-        check_no_database(changer, &self.name).await?;
-        // Count in a separate transaction, so concurrent creations do not conflict.
-        let mut beside = changer.cx.session.engine.db.begin(txn::db::TxnOptions::default());
-        if databases::all(&mut beside).await?.len() >= MAX_DATABASES {
-            let text = format!("a cluster has {} databases at most", MAX_DATABASES);
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
-        }
-        new.id = DatabaseId(changer.cx.open.catalog.allocate(1).await?);
-        set_database_limit(changer, new.id, &self.options).await?;
+        let (new, notices) = prepare(changer, self).await?;
         databases::put(&mut changer.cx.open.txn, &new)?;
-        confine_first_zone(changer).await?;
         Ok((Self::NAME.into(), notices))
     }
 
     fn runs_alone(&self) -> Option<&'static str> {
         Some(Self::NAME)
     }
+}
+
+/// Does all of CREATE DATABASE except storing the new database.
+async fn prepare(
+    changer: &mut SchemaChanger<'_>,
+    create: &CreateDatabase,
+) -> SqlResult<(Database, Vec<SqlError>)> {
+    let mut new = Database::new(DatabaseId::FIRST, &create.name);
+    new.first_owner = changer.cx.current_role.role;
+    let mut notices = Vec::new();
+    for option in &create.options {
+        match (option.name.as_str(), option.value.as_deref()) {
+            ("owner", Some(name)) => {
+                let spec = RoleSpec::Named(name.to_owned());
+                new.first_owner = changer.role_of(&spec).await?;
+                changer.check_may_become(new.first_owner, &spec).await?;
+            }
+            ("encoding", Some(name)) => check_encoding(name)?,
+            ("locale" | "lc_collate" | "icu_locale", Some(name)) if !orders_by_bytes(name) => {
+                notices = vec![ignored_locale(name)];
+            }
+            ("tablespace", Some(name)) if name != "pg_default" => {
+                return Err(undefined_object(format!("tablespace \"{name}\" does not exist")));
+            }
+            ("oid", Some(_)) => {
+                return Err(SqlError::unsupported("a database with a given OID"));
+            }
+            (
+                "owner" | "template" | "encoding" | "locale" | "lc_collate" | "lc_ctype"
+                | "icu_locale" | "locale_provider" | "collation_version" | "tablespace"
+                | "strategy" | "oid",
+                _,
+            ) => {}
+            _ => apply(&mut new, option)?,
+        }
+    }
+    if !changer.has_option(|own| own.create_db).await? {
+        return Err(denied("permission denied to create database"));
+    }
+    check_no_database(changer, &create.name).await?;
+    // Count in a separate transaction, so concurrent creations do not conflict.
+    let mut beside = changer.cx.session.engine.db.begin(txn::db::TxnOptions::default());
+    if databases::all(&mut beside).await?.len() >= MAX_DATABASES {
+        let text = format!("a cluster has {} databases at most", MAX_DATABASES);
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+    }
+    new.id = DatabaseId(changer.cx.open.catalog.allocate(1).await?);
+    set_database_limit(changer, new.id, &create.options).await?;
+    confine_first_zone(changer).await?;
+    Ok((new, notices))
+}
+
+/// Checks CREATE DATABASE with a template. Returns the database that the copy will publish, the
+/// template and notices.
+pub async fn prepare_copy(
+    mut changer: SchemaChanger<'_>,
+    create: &CreateDatabase,
+    is_historical: bool,
+) -> SqlResult<(Database, Database, Vec<SqlError>)> {
+    changer.cx.check_not_read_only(CreateDatabase::NAME)?;
+    changer.enter().await?;
+    let (new, notices) = prepare(&mut changer, create).await?;
+    let name = create.template().unwrap_or_default();
+    let Some(template) = changer.find_database(name).await? else {
+        let text = format!("template database \"{name}\" does not exist");
+        return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, text));
+    };
+    // IS_TEMPLATE shares the present contents, not what the owner has deleted.
+    if !template.is_template || is_historical {
+        changer.check_owns_database(&template).await.map_err(|error| {
+            match error.state == SqlState::INSUFFICIENT_PRIVILEGE {
+                true => denied(format!("permission denied to copy database \"{name}\"")),
+                false => error,
+            }
+        })?;
+    }
+    Ok((new, template, notices))
 }
 
 /// Applies an option that is valid in both CREATE and ALTER.
@@ -245,17 +283,6 @@ async fn check_no_database(changer: &mut SchemaChanger<'_>, name: &str) -> SqlRe
         return Ok(());
     }
     Err(SqlError::new(SqlState::DUPLICATE_DATABASE, format!("database \"{name}\" already exists")))
-}
-
-async fn check_template(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<()> {
-    if TEMPLATES.iter().any(|(_, known)| *known == name) {
-        return Ok(());
-    }
-    if changer.find_database(name).await?.is_some() {
-        return Err(SqlError::unsupported("a TEMPLATE other than template0 and template1"));
-    }
-    let text = format!("template database \"{name}\" does not exist");
-    Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, text))
 }
 
 /// Waits until the database has no sessions (P1 of `sql_schema::presence`), or fails with 55006.

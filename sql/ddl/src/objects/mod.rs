@@ -4,7 +4,7 @@ mod aggregate;
 mod collation;
 mod comment;
 mod composite;
-mod database;
+pub(crate) mod database;
 mod domain;
 mod drop_operator;
 mod enumeration;

@@ -1,6 +1,7 @@
 //! Session control statements. Each has a struct with a `parse` method and an entry in the list
 //! below. The session dispatches execution from the same list.
 
+mod backup;
 mod cluster;
 mod maintenance;
 mod notification;
@@ -13,6 +14,7 @@ mod zone;
 
 use sql_values::error::SqlResult;
 
+pub use backup::*;
 pub use cluster::*;
 pub use maintenance::*;
 pub use notification::*;
@@ -43,6 +45,7 @@ macro_rules! controls {
             Savepoint: "savepoint";
             Release: "release";
             Set: "set";
+            BackupCommand: "backup" | "restore" | "show" | "verify" | "expire";
             ShowRanges: "show";
             ShowCluster: "show";
             ShowJobs: "show";

@@ -54,6 +54,12 @@ pub struct CreateDatabase {
 }
 
 impl CreateDatabase {
+    /// Returns the database to copy. The built-in templates are empty, so they need no copying.
+    pub fn template(&self) -> Option<&str> {
+        let option = self.options.iter().find(|option| option.name == "template")?;
+        option.value.as_deref().filter(|name| !matches!(*name, "template0" | "template1"))
+    }
+
     pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
         if !cursor.eat("database") {
             return Ok(None);

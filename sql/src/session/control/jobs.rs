@@ -41,6 +41,7 @@ impl Run for ShowJobs {
         sink.columns(&output(&COLUMNS))?;
         for job in all.into_iter().filter(is_shown) {
             let database = databases.iter().find(|known| known.id.0 == job.database);
+            let database = database.filter(|_| !matches!(job.task, Some(Task::Transfer(_))));
             let database = database.map(|known| match known.id == cx.session.engine.database {
                 true => cx.session.database,
                 false => &known.name,
@@ -68,8 +69,9 @@ impl Run for ShowJobs {
     }
 }
 
-fn job_type(job: &Job) -> &'static str {
+fn job_type(job: &Job) -> &str {
     match &job.task {
+        Some(Task::Transfer(statement)) => statement,
         Some(Task::Scheduled(run)) if run.ttl_table.is_some() => "ROW LEVEL TTL",
         Some(Task::Scheduled(_)) => "SCHEDULED STATEMENT",
         _ => "SCHEMA CHANGE",
@@ -78,6 +80,8 @@ fn job_type(job: &Job) -> &'static str {
 
 fn doing(job: &Job) -> Option<&'static str> {
     (job.status() == Status::Running).then_some(match job.task {
+        Some(Task::Transfer(_)) if job.progress.is_through => "publishing",
+        Some(Task::Transfer(_)) => "copying data",
         Some(Task::Scheduled(_)) => "executing",
         _ if job.progress.is_through => "waiting for transactions that use the table",
         Some(Task::Index(_)) => "populating index",

@@ -1,6 +1,7 @@
 //! Session control statements: transactions, settings and prepared statements. Each statement in
 //! [`sql_parse::controls`] must implement `Run`, or the crate does not compile.
 
+pub(super) mod backup;
 mod cluster;
 mod hba_rules;
 mod jobs;

@@ -1,0 +1,202 @@
+//! Backup locations in the file system and in S3-compatible stores.
+
+use std::os::unix::fs::DirBuilderExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{ClientOptions, Error, ObjectStoreExt, RetryConfig};
+use sql::object_store::{
+    Credentials, Location, ObjectStore, ObjectStores, Request, S3Location, StoreError,
+};
+
+/// Allows a file of 16 MiB to cross a link of about 1 Mbit/s.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Returns the node's access to real locations.
+pub fn object_stores() -> Arc<dyn ObjectStores> {
+    Arc::new(RealObjectStores)
+}
+
+struct RealObjectStores;
+
+struct Store {
+    inner: Box<dyn object_store::ObjectStore>,
+    root: Path,
+    /// Set for a directory.
+    directory: Option<String>,
+    /// Removed from errors, because a server may quote the request.
+    secrets: Vec<String>,
+}
+
+fn permanent(message: impl ToString) -> StoreError {
+    StoreError { message: message.to_string(), is_transient: false }
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+impl ObjectStores for RealObjectStores {
+    fn open(&self, location: &Location) -> Result<Arc<dyn ObjectStore>, StoreError> {
+        Ok(Arc::new(match location {
+            Location::Directory(path) => Store {
+                inner: Box::new(LocalFileSystem::new().with_fsync(true)),
+                root: Path::from_absolute_path(path).map_err(permanent)?,
+                directory: Some(path.clone()),
+                secrets: Vec::new(),
+            },
+            Location::S3(location) => open_s3(location)?,
+        }))
+    }
+}
+
+/// Returns a builder with credentials, and their secret parts. Without keys, the library would ask
+/// the cloud's metadata service, so only [`Credentials::Instance`] gets a builder that has none.
+fn authenticate(credentials: &Credentials) -> Result<(AmazonS3Builder, Vec<String>), StoreError> {
+    let [id, secret, token] = match credentials {
+        Credentials::Instance => return Ok((AmazonS3Builder::from_env(), Vec::new())),
+        Credentials::Environment => {
+            ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"].map(variable)
+        }
+        Credentials::Keys { id, secret, token } => {
+            [Some(id), Some(secret), token.as_ref()].map(|part| part.map(|part| part.0.clone()))
+        }
+    };
+    let (Some(id), Some(secret)) = (id, secret) else {
+        return Err(permanent(
+            "no S3 credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the URL or the \
+             environment, or add AUTH=instance to use the cloud's metadata service",
+        ));
+    };
+    // These become HTTP headers.
+    if !token.iter().chain([&id]).all(|part| part.bytes().all(|byte| byte.is_ascii_graphic())) {
+        return Err(permanent("the S3 access key ID or session token has an invalid character"));
+    }
+    let builder = AmazonS3Builder::new().with_access_key_id(id).with_secret_access_key(&secret);
+    let builder = token.iter().fold(builder, AmazonS3Builder::with_token);
+    Ok((builder, token.into_iter().chain([secret]).collect()))
+}
+
+fn open_s3(location: &S3Location) -> Result<Store, StoreError> {
+    // The HTTP client uses the process's default provider. An error means that it is already set.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let (mut builder, secrets) = authenticate(&location.credentials)?;
+    if let Some(region) = location.region.clone().or_else(|| variable("AWS_REGION")) {
+        if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
+            return Err(permanent("AWS_REGION is not a valid region"));
+        }
+        builder = builder.with_region(region);
+    }
+    let mut options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
+    let default = || ["AWS_ENDPOINT_URL", "AWS_ENDPOINT"].into_iter().find_map(variable);
+    if let Some(endpoint) = location.endpoint.clone().or_else(default) {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b":/.-_[]".contains(&byte);
+        let url = reqwest::Url::parse(&endpoint).ok().filter(|_| endpoint.bytes().all(is_plain));
+        let url = url
+            .filter(|url| matches!(url.scheme(), "http" | "https"))
+            .ok_or_else(|| permanent("AWS_ENDPOINT must have the form http[s]://HOST[:PORT]"))?;
+        let is_http = url.scheme() == "http";
+        options = options.with_allow_http(is_http).with_no_system_certificates(is_http);
+        builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, url);
+    }
+    let builder = builder
+        .with_bucket_name(&location.bucket)
+        .with_client_options(options)
+        .with_disable_bulk_delete(true)
+        // The caller retries.
+        .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
+    let root = Path::parse(&location.prefix).map_err(permanent)?;
+    Ok(Store {
+        inner: Box::new(builder.build().map_err(permanent)?),
+        root,
+        directory: None,
+        secrets,
+    })
+}
+
+impl Store {
+    fn path(&self, relative: &str) -> Path {
+        relative.split('/').fold(self.root.clone(), |path, part| path.join(part))
+    }
+
+    fn error(&self, error: Error) -> StoreError {
+        let mut message = error.to_string();
+        let first: &dyn std::error::Error = &error;
+        let cause = std::iter::successors(Some(first), |error| (*error).source()).last();
+        if let Some(cause) = cause.map(ToString::to_string).filter(|text| !message.contains(text)) {
+            message = format!("{message}: {cause}");
+        }
+        // After its message, an S3 error may repeat the signed request in several encodings.
+        if let Some(end) = message.find("</Message>") {
+            message.truncate(end);
+        }
+        StoreError {
+            message: self.secrets.iter().fold(message, |text, secret| text.replace(secret, "***")),
+            is_transient: self.directory.is_none() && matches!(error, Error::Generic { .. }),
+        }
+    }
+}
+
+/// Creates a directory that only the node's user can read, and makes its name durable.
+fn create_private(directory: &std::path::Path) -> std::io::Result<()> {
+    let missing = directory.ancestors().take_while(|path| !path.exists()).count();
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    let mut parents = directory.ancestors().skip(1).take(missing);
+    parents.try_for_each(|parent| std::fs::File::open(parent)?.sync_all())
+}
+
+impl ObjectStore for Store {
+    fn put<'a>(&'a self, path: &'a str, contents: Bytes) -> Request<'a, ()> {
+        Box::pin(async move {
+            if let (Some(root), Some((top, _))) = (&self.directory, path.split_once('/')) {
+                let directory = std::path::Path::new(root).join(top);
+                let created = tokio::task::spawn_blocking(move || create_private(&directory));
+                created.await.map_err(permanent)?.map_err(permanent)?;
+            }
+            let written = self.inner.put(&self.path(path), contents.into()).await;
+            written.map(drop).map_err(|error| self.error(error))
+        })
+    }
+
+    fn get<'a>(&'a self, path: &'a str) -> Request<'a, Option<Bytes>> {
+        Box::pin(async move {
+            let contents = match self.inner.get(&self.path(path)).await {
+                Ok(file) => file.bytes().await.map(Some),
+                Err(Error::NotFound { .. }) => Ok(None),
+                Err(error) => Err(error),
+            };
+            contents.map_err(|error| self.error(error))
+        })
+    }
+
+    fn list<'a>(&'a self, directory: &'a str) -> Request<'a, Vec<(String, Option<u64>)>> {
+        Box::pin(async move {
+            let found = self.inner.list_with_delimiter(Some(&self.path(directory))).await;
+            let found = found.map_err(|error| self.error(error))?;
+            let files = found.objects.into_iter().map(|file| (file.location, Some(file.size)));
+            let all = files.chain(found.common_prefixes.into_iter().map(|path| (path, None)));
+            Ok(all.filter_map(|(path, size)| Some((path.filename()?.to_owned(), size))).collect())
+        })
+    }
+
+    fn delete<'a>(&'a self, path: &'a str) -> Request<'a, ()> {
+        Box::pin(async move {
+            match self.inner.delete(&self.path(path)).await {
+                Ok(()) | Err(Error::NotFound { .. }) => {}
+                Err(error) => return Err(self.error(error)),
+            }
+            if let (Some(root), Some((parent, _))) = (&self.directory, path.rsplit_once('/'))
+                && parent.contains('/')
+            {
+                // This succeeds only for the last file of a backup.
+                let parent = std::path::Path::new(root).join(parent);
+                let _ = tokio::task::spawn_blocking(move || std::fs::remove_dir(parent)).await;
+            }
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,205 @@
+//! The steps of a backup job.
+//!
+//! A checkpoint lists only files that are durable. After the last checkpoint the list is final, so
+//! any runner, even a replaced one, may delete the other files and write the manifest.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use sql_exec::row::SYSTEM_PREFIX;
+use sql_exec::{OrSql, store};
+use sql_schema::image;
+use sql_values::error::{SqlResult, SqlState};
+use txn::db::Txn;
+use txn::feed::{FeedOptions, History};
+use txn::{Mutant, Timestamp, garbage};
+
+use crate::data_file::Writer;
+use crate::encryption::Cipher;
+use crate::manifest::{File, FileList, Header, Manifest, checksum, manifest_path, pending_path};
+use crate::repository::{JOB_RETRIES, Repository, STATEMENT_RETRIES, tuning};
+use crate::source::Source;
+use crate::state::{JobState, chain_key};
+use crate::task::{self, Task};
+use crate::{maintenance, spans};
+
+/// Files that are compressed and uploaded while the next one is filled.
+const UPLOADS: usize = 3;
+/// Keeps a checkpoint's list of files below the size limit of a value.
+const CHECKPOINT_FILES: usize = 200;
+
+/// Turns versions into files.
+struct Output {
+    repository: Repository,
+    cipher: Cipher,
+    header: Header,
+    file_bytes: usize,
+    checkpoint_interval: Duration,
+    writer: Writer,
+    uploads: VecDeque<Task<File>>,
+    /// The files that were uploaded since the last checkpoint.
+    done: FileList,
+}
+
+impl Output {
+    fn push(&mut self, key: &[u8], ts: u64, value: Option<&[u8]>) -> SqlResult<()> {
+        // The catalog has files of its own, because a restore reads it several times.
+        if self.writer.bytes() >= self.file_bytes || self.writer.last_key.first() != key.first() {
+            self.end_file();
+        }
+        let public = match value {
+            Some(value) if key[0] == SYSTEM_PREFIX && !self.header.scope.is_cluster() => {
+                image::without_logins(key, value)?
+            }
+            _ => None,
+        };
+        self.writer.push(key, ts, public.as_deref().or(value));
+        Ok(())
+    }
+
+    fn end_file(&mut self) {
+        let writer = std::mem::take(&mut self.writer);
+        if writer.count == 0 {
+            return;
+        }
+        let (repository, cipher) = (self.repository.clone(), self.cipher);
+        let mut file = File { number: repository.env.rng.next_u64(), ..File::default() };
+        let path = file.path(&self.header.id);
+        self.uploads.push_back(task::spawn(&self.repository.env, async move {
+            let bytes = writer.encode(&repository.env, &cipher, &path);
+            (file.bytes, file.checksum) = (bytes.len() as u64, checksum(&bytes).to_vec());
+            file.entries = writer.count;
+            (file.first_key, file.last_key) = (writer.first_key, writer.last_key);
+            repository.put(&path, bytes).await.map(|()| file)
+        }));
+    }
+
+    async fn wait_for_uploads(&mut self, remaining: usize) -> SqlResult<()> {
+        while self.uploads.len() > remaining
+            && let Some(upload) = self.uploads.pop_front()
+        {
+            self.done.files.push(upload.await?);
+        }
+        Ok(())
+    }
+
+    /// Saves a checkpoint if one is due and the job can resume at `next`.
+    async fn end_page(&mut self, state: &mut JobState<'_>, next: Option<Bytes>) -> SqlResult<()> {
+        state.engine.env.tasks.give_way().await;
+        let is_due = state.since_checkpoint() >= self.checkpoint_interval
+            || self.done.files.len() >= CHECKPOINT_FILES;
+        match is_due && next.is_some() {
+            true => Box::pin(self.checkpoint(state, next)).await,
+            false => self.wait_for_uploads(UPLOADS).await,
+        }
+    }
+
+    async fn checkpoint(&mut self, state: &mut JobState<'_>, next: Option<Bytes>) -> SqlResult<()> {
+        self.end_file();
+        self.wait_for_uploads(0).await?;
+        let (done, mut txn) = (std::mem::take(&mut self.done), state.begin_checkpoint().await?);
+        state.put_files(&mut txn, &done)?;
+        let entries = done.files.iter().map(|file| file.entries).sum();
+        state.commit_checkpoint(txn, entries, next).await
+    }
+}
+
+/// Writes the remaining data files. An incremental backup whose history is gone becomes a full one.
+pub(crate) async fn transfer(state: &mut JobState<'_>) -> SqlResult<()> {
+    let result = Box::pin(export(state)).await;
+    let is_too_old = result.as_ref().is_err_and(|error| error.state == SqlState::SNAPSHOT_TOO_OLD);
+    let header = state.header()?.clone();
+    if !is_too_old || header.ancestors.is_empty() {
+        return result;
+    }
+    let mut txn = state.begin_checkpoint().await?;
+    state.take_files(&mut txn).await?;
+    state.plan.header = Some(Header { ancestors: Vec::new(), start: 0, ..header });
+    state.put_plan(&mut txn)?;
+    state.job.progress.rows = 0;
+    state.commit_checkpoint(txn, 0, Some(Bytes::new())).await
+}
+
+async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
+    let (engine, header, tuning) = (state.engine, state.header()?.clone(), tuning(state.engine));
+    let (start, is_full) = (Timestamp::from_raw(header.start), header.ancestors.is_empty());
+    let spans = spans::resumed(&header.spans, state.job.progress.next.as_ref());
+    let source = Source::cluster(engine, header.end()).await;
+    let mut output = Output {
+        repository: state.repository(JOB_RETRIES)?,
+        cipher: state.access.cipher(),
+        header,
+        // A restore holds one file of every increment in memory.
+        file_bytes: if is_full { tuning.file_bytes } else { tuning.file_bytes / 8 },
+        checkpoint_interval: tuning.checkpoint_interval,
+        writer: Writer::default(),
+        uploads: VecDeque::new(),
+        done: FileList::default(),
+    };
+    if is_full {
+        let mut scan = source.scan(spans).await?;
+        while let Some(rows) = scan.next_page().await? {
+            rows.iter().try_for_each(|(key, value)| output.push(key, 0, Some(value)))?;
+            output.end_page(state, rows.last_key().map(store::after)).await?;
+        }
+    } else {
+        for span in spans {
+            let feed = engine.db.subscribe(span.start..span.end, start, FeedOptions::default());
+            let mut history = History::new(feed, source.at);
+            while let Some(changes) = Box::pin(history.next_page()).await.or_sql()? {
+                for change in changes {
+                    if change.value.is_some() || !engine.env.mutation(Mutant::BackupSkipsDeletions)
+                    {
+                        output.push(&change.key, change.ts, change.value.as_deref())?;
+                    }
+                }
+                output.end_page(state, history.resume_key().cloned()).await?;
+            }
+        }
+    }
+    Box::pin(output.checkpoint(state, None)).await
+}
+
+/// Writes the manifest, and makes the backup the base of the next incremental one.
+pub(crate) async fn complete(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<()> {
+    let (header, repository) = (state.header()?, state.repository(JOB_RETRIES)?);
+    let list = state.take_files(txn).await?;
+    // Another runner that has ended the job has also deleted the list.
+    state.check_runner(sql_schema::jobs::read_in(txn, state.job.key()).await.or_sql()?.as_ref())?;
+    repository.check_sizes(&header.id, &list.files).await?;
+    repository.delete_data(&header.id, &list.files).await?;
+    if let Some(parent) = header.ancestors.last() {
+        repository.manifest(parent).await?;
+    }
+    let manifest = Manifest::encode(&state.engine.env, &state.access.cipher(), header, list);
+    repository.put(&manifest_path(&header.id), manifest).await?;
+    repository.delete(&pending_path(&header.id)).await?;
+    if let Some(keep) = state.plan.keep {
+        let (rule, mut problems) = ((keep, None), Vec::new());
+        let scope = Some(&header.scope);
+        let expired =
+            maintenance::expire(state.engine, &repository, scope, rule, &mut problems).await;
+        for error in problems.into_iter().chain(expired.err()) {
+            tracing::warn!(%error, "cannot expire old backups");
+        }
+    }
+    let key = chain_key(&repository, &header.scope);
+    match state.plan.protect_ms.map(Duration::from_millis) {
+        Some(time) => garbage::protect(txn, &key, header.end(), header.end().saturating_add(time)),
+        None => garbage::release(txn, &key),
+    }
+    .or_sql()?;
+    txn.put(key, header.id.clone().into()).or_sql()
+}
+
+/// Deletes a failed backup's data if it can. The marker stays, so expiry removes what is left.
+pub(crate) async fn revert(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<()> {
+    if !state.job.progress.is_through
+        && let Ok(repository) = state.repository(STATEMENT_RETRIES)
+        && let Err(error) = repository.delete_data(&state.header()?.id, &[]).await
+    {
+        tracing::warn!(%error, "cannot delete the files of a failed backup");
+    }
+    state.take_files(txn).await.map(drop)
+}

@@ -1,0 +1,68 @@
+//! The interface to a job's runner, which retries failed steps and records the outcome.
+
+use sql_schema::jobs::{self, Job, JobKey, Status, Task};
+use sql_statement::context::StatementContext;
+use sql_statement::engine::SqlEngine;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use crate::errors::refused;
+use crate::manifest::{manifest_path, pending_path};
+use crate::repository::STATEMENT_RETRIES;
+use crate::state::JobState;
+use crate::{backup, restore};
+
+/// Returns false if another node must run the job, because this one lacks its directory or keys.
+pub async fn can_run_here(engine: &SqlEngine, key: JobKey) -> bool {
+    let Ok(Some(job)) = jobs::read(&engine.db, key).await else { return false };
+    if !matches!(job.task, Some(Task::Transfer(_))) || job.status() != Status::Running {
+        return true;
+    }
+    let Ok(state) = JobState::load(engine, job).await else { return false };
+    let Some(header) = &state.plan.header else { return true };
+    if state.plan.node == engine.env.node_id.0 {
+        return true;
+    }
+    let Ok(repository) = state.repository(STATEMENT_RETRIES) else { return false };
+    matches!(repository.get(&pending_path(&header.id)).await, Ok(Some(_)))
+        || matches!(repository.get(&manifest_path(&header.id)).await, Ok(Some(_)))
+}
+
+/// Makes the loss of a job's snapshot permanent, so that its runner does not retry.
+fn final_if_too_old(error: SqlError) -> SqlError {
+    match error.state == SqlState::SNAPSHOT_TOO_OLD {
+        true => refused("the data at the job's timestamp has been garbage-collected"),
+        false => error,
+    }
+}
+
+/// Copies data from the job's checkpoint on, and saves further checkpoints.
+pub async fn transfer(engine: &SqlEngine, job: Job) -> SqlResult<()> {
+    let mut state = JobState::load(engine, job).await?;
+    let Some(plan) = state.plan.restore.clone() else {
+        return Box::pin(backup::transfer(&mut state)).await.map_err(final_if_too_old);
+    };
+    let result = Box::pin(restore::transfer(&mut state, &plan)).await;
+    if plan.copy.is_some() { result.map_err(final_if_too_old) } else { result }
+}
+
+/// Completes or reverts a job in the context's transaction, and sets its final status.
+pub async fn finish(cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<()> {
+    let state = JobState::load(cx.session.engine, job.clone()).await?;
+    cx.open.txn.rely(true);
+    let reverts = job.status() == Status::Reverting;
+    match (&state.plan.restore, reverts) {
+        (None, false) => Box::pin(backup::complete(&state, &mut cx.open.txn)).await?,
+        (None, true) => Box::pin(backup::revert(&state, &mut cx.open.txn)).await?,
+        (Some(plan), true) => Box::pin(restore::revert(&state, plan)).await?,
+        (Some(plan), false) => {
+            let result = Box::pin(restore::complete(&state, plan, cx)).await;
+            if plan.copy.is_some() { result.map_err(final_if_too_old)? } else { result? }
+        }
+    }
+    if reverts {
+        job.reverted();
+    } else {
+        job.set_status(Status::Succeeded);
+    }
+    state.delete(&mut cx.open.txn)
+}

@@ -1,0 +1,42 @@
+//! Backups, restores and database copies (`docs/internals/backup-format.md`).
+//!
+//! A backup copies key spans, the catalog's among them: their values at one timestamp, or all their
+//! changes since an earlier backup. A restore reads the catalog at its target time, gives every
+//! object a new ID, ingests the rows under those IDs and publishes the objects in one transaction.
+//! A database copy is a restore whose source is the cluster itself.
+//!
+//! The modules are listed in reading order: the files, the catalog, the jobs and the statements.
+
+mod errors;
+mod location;
+pub mod memory;
+mod spans;
+mod task;
+
+mod encryption;
+
+mod data_file;
+mod manifest;
+
+mod repository;
+
+mod source;
+
+mod rewrite;
+
+mod selection;
+
+mod state;
+
+mod rekey;
+mod roles;
+
+mod placement;
+
+mod maintenance;
+
+mod backup;
+mod restore;
+
+pub mod job;
+pub mod statement;

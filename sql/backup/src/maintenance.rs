@@ -1,0 +1,115 @@
+//! Lists, verifies and expires backups.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use sql_statement::engine::SqlEngine;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use crate::data_file::Reader;
+use crate::manifest::{Header, Manifest, Scope, id_prefix, manifest_path, pending_path};
+use crate::repository::Repository;
+use crate::state;
+
+/// The age after which an unfinished backup is not assumed to be another cluster's running job.
+const ABANDONED_AFTER: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+/// Returns the backups, oldest first, and warns about those whose manifests are damaged.
+pub(crate) async fn list(
+    repository: &Repository,
+    warnings: &mut Vec<SqlError>,
+) -> SqlResult<Vec<Manifest>> {
+    let mut manifests = Vec::new();
+    for id in repository.backups().await? {
+        match repository.manifest(&id).await {
+            Err(error) if error.state == SqlState::DATA_CORRUPTED => {
+                warnings.push(SqlError::new(SqlState::WARNING, error.message));
+            }
+            manifest => manifests.push(manifest?),
+        }
+    }
+    Ok(manifests)
+}
+
+/// Reads every file of one backup's chain, or of all backups. Without the passphrase, an encrypted
+/// file is only compared with its checksum.
+pub(crate) async fn verify(
+    repository: &Repository,
+    id: Option<&str>,
+    passphrase: Option<&str>,
+) -> SqlResult<Vec<Manifest>> {
+    let mut verified: BTreeMap<String, Manifest> = BTreeMap::new();
+    for id in repository.named_or_all(id).await?.iter().rev() {
+        if verified.contains_key(id) {
+            continue;
+        }
+        let chain = repository.chain(id).await?;
+        let is_readable = passphrase.is_some() || chain[0].header.encryption.is_none();
+        let cipher =
+            is_readable.then(|| chain[0].unlock(&repository.env, passphrase)).transpose()?;
+        for manifest in chain {
+            let id = manifest.header.id.clone();
+            let files = match &cipher {
+                Some(cipher) => manifest.open(cipher)?,
+                None => manifest.files().to_vec(),
+            };
+            for file in files {
+                let bytes = repository.read(&id, &file).await?;
+                if let Some(cipher) = &cipher {
+                    let mut reader = Reader::decode(&bytes, cipher, file.path(&id))?;
+                    while reader.advance()? {}
+                }
+            }
+            verified.insert(id, manifest);
+        }
+    }
+    Ok(verified.into_values().collect())
+}
+
+/// Deletes whole chains, and returns their backups. It spares each scope's newest `keep` chains,
+/// those with a backup younger than `older_than`, and those that a job uses.
+pub(crate) async fn expire(
+    engine: &SqlEngine,
+    repository: &Repository,
+    only: Option<&Scope>,
+    (keep, older_than): (u64, Option<Duration>),
+    warnings: &mut Vec<SqlError>,
+) -> SqlResult<Vec<Manifest>> {
+    let (now, in_use) = (engine.env.clock.now(), state::backups_in_use(engine).await?);
+    let mut spared: BTreeSet<String> = in_use.iter().map(|used| used.chain().to_owned()).collect();
+    let mut manifests = list(repository, warnings).await?;
+    manifests.retain(|manifest| only.is_none_or(|scope| *scope == manifest.header.scope));
+    let (mut visited, mut ranks) = (BTreeSet::new(), BTreeMap::new());
+    for Manifest { header, .. } in manifests.iter().rev() {
+        if !visited.insert(header.chain().to_owned()) {
+            continue;
+        }
+        let rank = *ranks.entry(header.scope.describe()).and_modify(|n| *n += 1).or_insert(0);
+        if rank < keep {
+            // A damaged chain must not displace an intact one.
+            repository.check_chain(&header.id).await?;
+        }
+        if rank < keep || older_than.is_some_and(|age| header.end().saturating_add(age) > now) {
+            spared.insert(header.chain().to_owned());
+        }
+    }
+    manifests.retain(|manifest| !spared.contains(manifest.header.chain()));
+    // Increments go first, so that an interruption leaves only usable backups.
+    for Manifest { header: Header { id, .. }, .. } in manifests.iter().rev() {
+        repository.put(&pending_path(id), Bytes::new()).await?;
+        repository.delete(&manifest_path(id)).await?;
+        repository.delete_data(id, &[]).await?;
+        repository.delete(&pending_path(id)).await?;
+    }
+    let oldest = id_prefix(now.saturating_sub(ABANDONED_AFTER));
+    for id in repository.ids_in("pending").await? {
+        if id < oldest && in_use.iter().all(|used| used.id != id) {
+            if repository.get(&manifest_path(&id)).await?.is_none() {
+                repository.delete_data(&id, &[]).await?;
+            }
+            repository.delete(&pending_path(&id)).await?;
+        }
+    }
+    Ok(manifests)
+}

@@ -1,0 +1,347 @@
+//! Fits a source's objects into the current catalog, and publishes them.
+//!
+//! The statement computes a placement to report conflicts early and to count the IDs that it needs.
+//! The publishing transaction computes it again, because the catalog may have changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::family::Strategy;
+use sql_catalog::descriptor::roles::Roles;
+use sql_catalog::descriptor::routine::RoutineDescriptor;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::system::{PUBLIC, ZONE_LABEL, part_oids};
+use sql_exec::{OrSql, row};
+use sql_parse::{ConfigureZone, ZoneTarget, ZoneValue};
+use sql_schema::comments::{self, Comment, Place, SHARED};
+use sql_schema::image::{self, Contents, Image};
+use sql_schema::zone::PARAMETERS;
+use sql_schema::{databases, schedules};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{SqlType, UserType};
+use txn::db::Txn;
+use txn::zone_config::ZoneConfig;
+
+use crate::errors::refused;
+use crate::rewrite::{Rewriter, allocated_id, ids_in};
+use crate::roles::RoleMerge;
+use crate::selection::{self, Descriptors};
+use crate::source::Source;
+use crate::state::{DatabasePlan, RestorePlan};
+
+/// Everything that a restore adds to the catalog.
+pub(crate) struct Placement {
+    databases: Vec<PlacedDatabase>,
+    /// The cluster's roles afterwards.
+    pub(crate) roles: Roles,
+    pub(crate) rewriter: Rewriter,
+}
+
+struct PlacedDatabase {
+    database: Database,
+    is_new: bool,
+    /// The restored objects with their old IDs.
+    originals: Descriptors,
+    contents: Contents,
+    /// The comment and the zone configuration of the database itself.
+    comments: BTreeMap<Place, Comment>,
+}
+
+/// Reads the part of the source's catalog that a plan needs.
+pub(crate) async fn read_image(source: &Source<'_>, plan: &RestorePlan) -> SqlResult<Image> {
+    let mut spans = Vec::new();
+    for database in &plan.databases {
+        spans.extend(image::database_spans(DatabaseId(database.source), None));
+    }
+    source.image(spans).await
+}
+
+impl Placement {
+    /// `roles` are the cluster's. IDs that the plan does not list yet stay as they are.
+    pub(crate) async fn new(
+        txn: &mut Txn,
+        roles: Roles,
+        image: &Image,
+        plan: &RestorePlan,
+    ) -> SqlResult<Placement> {
+        let ids = plan.old_ids.iter().copied().zip(plan.first_id..).collect();
+        let mut rewriter = Rewriter { ids, ..Rewriter::default() };
+        let mut roles = RoleMerge::new(plan, image.roles()?, roles, &mut rewriter);
+        let (sources, shared) = (image.databases()?, image.contents(SHARED)?.comments);
+        let (mut databases, is_whole) = (Vec::new(), plan.tables.is_empty());
+        for target in &plan.databases {
+            let from = sources.iter().find(|database| database.id.0 == target.source);
+            let from = from.ok_or_else(|| refused("the database did not exist at that time"))?;
+            let (database, existing) = match find_target(txn, target).await? {
+                Some(database) => (database, Contents::read(txn, DatabaseId(target.target)).await?),
+                None => (new_database(plan, target, from), Contents::default()),
+            };
+            let mut source = image.contents(from.id)?;
+            if is_whole && !existing.descriptors.is_empty() {
+                if plan.is_cluster && source.descriptors.is_empty() {
+                    continue;
+                }
+                let text = format!("database \"{}\" already exists and is not empty", target.name);
+                return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, text)
+                    .hint("Drop it, or restore under another name."));
+            }
+            for (name, oid) in &source.schemas {
+                rewriter.ids.extend(existing.schemas.get(name).map(|new| (*oid, *new)));
+            }
+            source.schemas.retain(|name, _| !existing.schemas.contains_key(name));
+            selection::revert_schema_changes(&mut source.descriptors);
+            if is_whole {
+                let all = source.descriptors.keys().copied().collect();
+                selection::isolate(&mut source.descriptors, &all);
+            } else {
+                select_tables(&mut source, &existing, plan, &mut rewriter)?;
+            }
+            let contents = renumbered(&source, database.id, is_whole, &mut rewriter)?;
+            contents.check_names(&existing).map_err(|error| {
+                error.hint("Drop it, or restore under another name or into another database.")
+            })?;
+            let has_schema =
+                |name: &str| contents.schemas.contains_key(name) || is_whole && name == PUBLIC;
+            roles.add_database((from, &database), has_schema, &mut rewriter);
+            let comments = shared
+                .range((from.id.0, 0)..=(from.id.0, u16::MAX))
+                .filter(|_| is_whole && plan.copy.is_none())
+                .map(|((_, column), comment)| ((target.target, *column), comment.clone()))
+                .collect();
+            let (is_new, originals) = (target.is_new, source.descriptors);
+            databases.push(PlacedDatabase { database, is_new, originals, contents, comments });
+        }
+        let roles = roles.finish(&mut rewriter)?;
+        let lacks_id = rewriter.seen.iter().any(|id| !rewriter.ids.contains_key(id));
+        if plan.first_id != 0 && lacks_id {
+            return Err(refused("an object that the restore needs was dropped while it ran"));
+        }
+        Ok(Placement { databases, roles, rewriter })
+    }
+
+    /// Returns each table that has rows, as it was and as it will be.
+    pub(crate) fn tables(&self) -> Vec<(&TableDescriptor, &TableDescriptor)> {
+        let mut tables = Vec::new();
+        for placed in &self.databases {
+            for old in placed.originals.values().filter(|old| old.is_stored()) {
+                let id = TableId(self.rewriter.mapped(old.id.0));
+                tables.push((old, &placed.contents.descriptors[&id]));
+            }
+        }
+        tables
+    }
+
+    /// Writes everything except the roles.
+    pub(crate) async fn publish(&self, txn: &mut Txn, now: i64) -> SqlResult<()> {
+        for PlacedDatabase { database, is_new, contents, comments, .. } in &self.databases {
+            if *is_new {
+                databases::put(txn, database)?;
+            }
+            contents.write(txn, database.id).await?;
+            for table in contents.descriptors.values() {
+                schedules::sync_ttl(txn, table, now).await?;
+            }
+            for (place, comment) in comments {
+                comments::put(txn, SHARED, *place, Some(comment.clone()))?;
+            }
+            for ((oid, column), label) in comments.iter().chain(&contents.comments) {
+                if *column == ZONE_LABEL
+                    && let Some(span) = span_of(database.id, contents, *oid)
+                {
+                    txn.set_zone_config(span, Some(parse_zone(&label.text)?)).await.or_sql()?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the target database if it exists. Fails if that has changed since the statement.
+async fn find_target(txn: &mut Txn, target: &DatabasePlan) -> SqlResult<Option<Database>> {
+    match databases::find(txn, &target.name).await.or_sql()? {
+        Some(found) if found.id.0 != target.target => {
+            let text = format!("database \"{}\" already exists", target.name);
+            Err(SqlError::new(SqlState::DUPLICATE_DATABASE, text))
+        }
+        None if !target.is_new => Err(databases::unknown(&target.name)),
+        found => Ok(found),
+    }
+}
+
+fn new_database(plan: &RestorePlan, target: &DatabasePlan, from: &Database) -> Database {
+    let new = Database::new(DatabaseId(target.target), &target.name);
+    // A restored database's owner is stored with the roles.
+    let (first_owner, allows_connections, is_template) = match &plan.copy {
+        Some(copy) => (copy.owner, copy.allows_connections, copy.is_template),
+        None => (new.first_owner, from.allows_connections, from.is_template),
+    };
+    Database { id: new.id, name: new.name, first_owner, allows_connections, is_template }
+}
+
+/// Reduces `source` to the plan's tables and those of their dependencies that the target lacks.
+fn select_tables(
+    source: &mut Contents,
+    existing: &Contents,
+    plan: &RestorePlan,
+    rewriter: &mut Rewriter,
+) -> SqlResult<()> {
+    let all = &mut source.descriptors;
+    let chosen = selection::with_parts(all, &plan.tables);
+    if !plan.skips_foreign_keys {
+        selection::check_foreign_keys(all, &chosen)?;
+    }
+    selection::isolate(all, &chosen);
+    if let (Some(name), [root]) = (&plan.new_table_name, &plan.tables[..]) {
+        selection::rename(all, &chosen, TableId(*root), name);
+    }
+    let namesake = |old: &TableDescriptor| {
+        existing.descriptors.values().find(|new| new.schema == old.schema && new.name == old.name)
+    };
+    let enters = |table: &TableDescriptor| table.is_type() || namesake(table).is_none();
+    let needed = selection::with_dependencies(all, &chosen, enters)?;
+    all.retain(|id, _| needed.contains(id));
+    let mut reused = Vec::new();
+    for id in needed.difference(&chosen) {
+        let old = &all[id];
+        if old.is_relation() && old.sequence().is_none() {
+            return Err(refused(format!("the restored objects depend on \"{}\"", old.name))
+                .hint("Restore it in the same statement."));
+        }
+        if let Some(new) = namesake(old) {
+            reused.extend(all.remove(id).map(|old| (old, new)));
+        }
+    }
+    reuse(&reused, all, rewriter)?;
+    source.schemas.retain(|name, _| all.values().any(|table| table.schema == *name));
+    source.lacks_public = false;
+    // Existing objects keep their comments.
+    let mut kept = BTreeSet::new();
+    for (old, _) in &reused {
+        kept.extend(old.routines().iter().map(|routine| routine.oid).chain(part_oids(old)));
+        kept.insert(old.id.0);
+    }
+    source.comments.retain(|(oid, _), _| !kept.contains(oid));
+    Ok(())
+}
+
+/// Makes the `restored` objects use existing ones, if those read the same rows in the same way.
+fn reuse(
+    pairs: &[(TableDescriptor, &TableDescriptor)],
+    restored: &Descriptors,
+    rewriter: &mut Rewriter,
+) -> SqlResult<()> {
+    let mut used = BTreeSet::new();
+    for table in restored.values() {
+        used.extend(ids_in(table)?);
+    }
+    for (old, new) in pairs {
+        rewriter.ids.insert(old.id.0, new.id.0);
+        let (Some(old), Some(new)) = (old.user_type(), new.user_type()) else { continue };
+        rewriter.ids.insert(old.array_oid(), new.array_oid());
+        match (old, new) {
+            (UserType::Enum(old), UserType::Enum(new)) => rewriter.enums.extend([(old.oid, new)]),
+            (UserType::Domain(old), UserType::Domain(new)) => {
+                let checks = old.checks.iter().zip(new.checks.iter());
+                rewriter.ids.extend(checks.map(|(old, new)| (old.oid, new.oid)));
+            }
+            _ => {}
+        }
+    }
+    let differs = |old: &TableDescriptor| {
+        let name = old.name.split('\0').next().unwrap_or_default();
+        refused(format!("\"{}.{name}\" exists and differs from the one in the backup", old.schema))
+            .hint("Restore into another database.")
+    };
+    for (old, new) in pairs {
+        for routine in old.routines().iter().filter(|routine| used.contains(&routine.oid)) {
+            let is_same = |other: &&RoutineDescriptor| {
+                let types = routine.types().map(|ty| rewriter.mapped(ty.oid()));
+                other.parameters.len() == routine.parameters.len()
+                    && other.types().map(SqlType::oid).eq(types)
+            };
+            let same = new.routines().iter().find(is_same).ok_or_else(|| differs(old))?;
+            rewriter.ids.insert(routine.oid, same.oid);
+        }
+    }
+    let partitionings = restored.values().flat_map(|table| &table.family.partitioning);
+    let hashed = partitionings.filter(|by| by.strategy == Strategy::Hash).flat_map(|by| &by.key);
+    let order = |table: &TableDescriptor| {
+        table.collation().map(|by| (&by.def.locale, by.def.is_icu, by.def.is_deterministic))
+    };
+    for (old, new) in pairs {
+        let is_compatible = match (old.user_type(), new.user_type()) {
+            (Some(UserType::Enum(old)), Some(UserType::Enum(new))) => {
+                let is_hashed = hashed.clone().any(|part| part.ty.holds(old.oid));
+                old.labels.iter().all(|a| {
+                    let same = new.labels.iter().find(|b| a.place == b.place && a.text == b.text);
+                    same.is_some_and(|b| !is_hashed || a.oid == b.oid)
+                })
+            }
+            (Some(old), Some(new)) => {
+                let mapped = rewriter.user_type(old)?;
+                mapped == new && !mapped.ty().is_other_version_of(new.ty())
+            }
+            _ => old.object_kind() == new.object_kind() && order(old) == order(new),
+        };
+        if !is_compatible {
+            return Err(differs(old));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the objects with their new IDs, and only the comments and attachments that they own.
+fn renumbered(
+    source: &Contents,
+    database: DatabaseId,
+    is_whole: bool,
+    rewriter: &mut Rewriter,
+) -> SqlResult<Contents> {
+    let Contents { descriptors, mut schemas, lacks_public, comments, mut attachments } =
+        source.clone();
+    let mut owned: BTreeSet<u32> = schemas.values().copied().collect();
+    schemas.values_mut().for_each(|oid| rewriter.id(oid));
+    attachments.retain(|attachment| descriptors.contains_key(&attachment.owner));
+    attachments.iter_mut().for_each(|attachment| rewriter.id(&mut attachment.owner.0));
+    let mut new = Contents { schemas, lacks_public, attachments, ..Contents::default() };
+    for mut table in descriptors.into_values() {
+        owned.extend(ids_in(&table)?);
+        rewriter.descriptor(&mut table)?;
+        table.database = database;
+        new.descriptors.insert(table.id, table);
+    }
+    for ((oid, column), comment) in comments {
+        let (id, _) = allocated_id(oid);
+        if owned.contains(&id) || is_whole && id < FIRST_USER_OID {
+            new.comments.insert((rewriter.mapped(oid), column), comment);
+        }
+    }
+    Ok(new)
+}
+
+/// Returns the keys of the database, table or index with this OID.
+fn span_of(database: DatabaseId, contents: &Contents, oid: u32) -> Option<Range<Bytes>> {
+    if oid == database.0 {
+        return Some(row::prefix_span(&row::database_prefix(database)));
+    }
+    contents.descriptors.values().find_map(|table| {
+        let index = table.indexes.iter().find(|index| index.oid == oid);
+        let of_table = (table.id.0 == oid).then(|| row::table_span(table.place()));
+        of_table.or(index.map(|index| row::index_span(table.place(), index.id)))
+    })
+}
+
+fn parse_zone(label: &str) -> SqlResult<ZoneConfig> {
+    let mut zone = ZoneConfig::default();
+    let parameters = ConfigureZone::from_label(ZoneTarget::All, label)?.parameters;
+    for (name, value) in parameters.unwrap_or_default() {
+        let known = PARAMETERS.iter().find(|known| known.name == name);
+        if let (Some(known), ZoneValue::Is(value)) = (known, value) {
+            (known.set)(&mut zone, Some(&value))?;
+        }
+    }
+    Ok(zone)
+}

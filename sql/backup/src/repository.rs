@@ -1,0 +1,191 @@
+//! The backups in one location. Every read checks its file, and names it if it is damaged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use sql_statement::engine::SqlEngine;
+use sql_statement::object_store::{Location, ObjectStore, Request, Tuning};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::Env;
+
+use crate::errors::{damaged, invalid, missing};
+use crate::location;
+use crate::manifest::{File, Manifest, checksum, is_id, manifest_path};
+
+/// How long a statement retries a request. A wrong endpoint should be reported soon.
+pub(crate) const STATEMENT_RETRIES: Duration = Duration::from_secs(3);
+/// How long a job retries a request.
+pub(crate) const JOB_RETRIES: Duration = Duration::from_secs(300);
+
+pub(crate) fn tuning(engine: &SqlEngine) -> Tuning {
+    engine.object_stores.get().map(|stores| stores.tuning()).unwrap_or_default()
+}
+
+#[derive(Clone)]
+pub(crate) struct Repository {
+    pub(crate) env: Env,
+    /// The location, without credentials.
+    pub(crate) name: String,
+    pub(crate) is_directory: bool,
+    store: Arc<dyn ObjectStore>,
+    retry_for: Duration,
+}
+
+impl Repository {
+    pub(crate) fn open(engine: &SqlEngine, text: &str, retry_for: Duration) -> SqlResult<Self> {
+        let location = location::parse(text)?;
+        let stores = engine.object_stores.get();
+        let stores = stores.ok_or_else(|| SqlError::unsupported("backup storage on this node"))?;
+        Ok(Repository {
+            env: engine.env.clone(),
+            name: location::display(&location),
+            is_directory: matches!(location, Location::Directory(_)),
+            store: stores.open(&location).map_err(|error| invalid(error.message))?,
+            retry_for,
+        })
+    }
+
+    async fn retry<'a, T>(
+        &self,
+        (verb, path): (&str, &str),
+        send: impl Fn() -> Request<'a, T>,
+    ) -> SqlResult<T> {
+        let clock = &self.env.clock;
+        let (deadline, mut pause) = (clock.monotonic() + self.retry_for, Duration::from_millis(50));
+        loop {
+            let error = match send().await {
+                Ok(result) => return Ok(result),
+                Err(error) => error,
+            };
+            if !error.is_transient || clock.monotonic() >= deadline {
+                let text = format!("cannot {verb} \"{path}\" in {}: {}", self.name, error.message);
+                return Err(SqlError::new(SqlState::IO_ERROR, text));
+            }
+            clock.sleep(pause).await;
+            pause = (2 * pause).min(Duration::from_secs(10));
+        }
+    }
+
+    pub(crate) async fn put(&self, path: &str, contents: Bytes) -> SqlResult<()> {
+        self.retry(("write", path), || self.store.put(path, contents.clone())).await
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> SqlResult<Option<Bytes>> {
+        self.retry(("read", path), || self.store.get(path)).await
+    }
+
+    pub(crate) async fn delete(&self, path: &str) -> SqlResult<()> {
+        self.retry(("delete", path), || self.store.delete(path)).await
+    }
+
+    /// Lists the backup IDs in a directory, and ignores all other names.
+    pub(crate) async fn ids_in(&self, directory: &str) -> SqlResult<BTreeSet<String>> {
+        let entries = self.retry(("list", directory), || self.store.list(directory)).await?;
+        Ok(entries.into_iter().map(|(name, _)| name).filter(|name| is_id(name)).collect())
+    }
+
+    /// Lists the paths and sizes of the data files that exist for a backup.
+    async fn data_files(&self, id: &str) -> SqlResult<BTreeMap<String, u64>> {
+        let directory = format!("data/{id}");
+        let entries = self.retry(("list", &directory), || self.store.list(&directory)).await?;
+        let files = entries.into_iter().filter(|(name, _)| name.ends_with(".data"));
+        Ok(files.filter_map(|(name, size)| Some((format!("{directory}/{name}"), size?))).collect())
+    }
+
+    /// Lists the finished backups, oldest first. One whose manifest was lost is among them, so that
+    /// a restore does not silently fall back to an older one.
+    pub(crate) async fn backups(&self) -> SqlResult<Vec<String>> {
+        // In this order, a backup that starts or ends meanwhile is not taken for a damaged one.
+        let (with_data, pending) = (self.ids_in("data").await?, self.ids_in("pending").await?);
+        let mut ids = self.ids_in("manifests").await?;
+        for id in with_data.difference(&pending) {
+            if !ids.contains(id) && !self.data_files(id).await?.is_empty() {
+                ids.insert(id.clone());
+            }
+        }
+        Ok(ids.into_iter().collect())
+    }
+
+    /// Returns the backup that a statement names, or else all. Fails if there is none.
+    pub(crate) async fn named_or_all(&self, id: Option<&str>) -> SqlResult<Vec<String>> {
+        let mut ids = self.backups().await?;
+        ids.retain(|known| id.is_none_or(|id| id == known));
+        if !ids.is_empty() {
+            return Ok(ids);
+        }
+        let which = if id.is_some() { "no backup with this ID" } else { "no backup" };
+        let error = SqlError::new(SqlState::UNDEFINED_OBJECT, format!("{which} in {}", self.name));
+        Err(match self.is_directory {
+            true => error.hint("A directory is read by the node that you are connected to."),
+            false => error,
+        })
+    }
+
+    pub(crate) async fn manifest(&self, id: &str) -> SqlResult<Manifest> {
+        let path = manifest_path(id);
+        Manifest::decode(id, &self.get(&path).await?.ok_or_else(|| missing(&path))?)
+    }
+
+    /// Returns a backup's ancestors and itself, and checks that they leave no gap.
+    pub(crate) async fn chain(&self, id: &str) -> SqlResult<Vec<Manifest>> {
+        let (last, mut chain) = (self.manifest(id).await?, Vec::new());
+        for ancestor in &last.header.ancestors {
+            chain.push(self.manifest(ancestor).await?);
+        }
+        chain.push(last);
+        let mut reached = 0;
+        for Manifest { header, .. } in &chain {
+            if header.start != reached || header.spans != chain[0].header.spans {
+                return Err(damaged(&manifest_path(&header.id), "does not continue its chain"));
+            }
+            reached = header.end;
+        }
+        Ok(chain)
+    }
+
+    /// Checks that files exist and have their sizes, without reading them.
+    pub(crate) async fn check_sizes(&self, id: &str, files: &[File]) -> SqlResult<()> {
+        let sizes = self.data_files(id).await?;
+        files.iter().try_for_each(|file| check_size(id, file, sizes.get(&file.path(id)).copied()))
+    }
+
+    /// Applies [`Self::check_sizes`] to a backup and its ancestors.
+    pub(crate) async fn check_chain(&self, id: &str) -> SqlResult<()> {
+        for manifest in self.chain(id).await? {
+            self.check_sizes(&manifest.header.id, manifest.files()).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn read(&self, id: &str, file: &File) -> SqlResult<Bytes> {
+        let path = file.path(id);
+        let bytes = self.get(&path).await?.ok_or_else(|| missing(&path))?;
+        check_size(id, file, Some(bytes.len() as u64))?;
+        if file.checksum != checksum(&bytes) {
+            return Err(damaged(&path, "is altered: wrong checksum"));
+        }
+        Ok(bytes)
+    }
+
+    pub(crate) async fn delete_data(&self, id: &str, except: &[File]) -> SqlResult<()> {
+        let mut doomed = self.data_files(id).await?;
+        for file in except {
+            doomed.remove(&file.path(id));
+        }
+        for path in doomed.keys() {
+            self.delete(path).await?;
+        }
+        Ok(())
+    }
+}
+
+fn check_size(id: &str, file: &File, found: Option<u64>) -> SqlResult<()> {
+    let found = found.ok_or_else(|| missing(&file.path(id)))?;
+    if found == file.bytes {
+        return Ok(());
+    }
+    let problem = if found < file.bytes { "truncated" } else { "altered" };
+    Err(damaged(&file.path(id), &format!("is {problem}: {found} bytes instead of {}", file.bytes)))
+}

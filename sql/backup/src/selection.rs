@@ -1,0 +1,170 @@
+//! Decides which objects belong to a backup or a restore, and cuts their ties to the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sql_catalog::descriptor::layout::MARK;
+use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
+use sql_schema::image::Contents;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::cut_bytes;
+
+use crate::errors::refused;
+use crate::rewrite::ids_in;
+
+/// The length of the longest identifier.
+pub(crate) const MAX_NAME_BYTES: usize = 63;
+
+pub(crate) type Descriptors = BTreeMap<TableId, TableDescriptor>;
+
+/// Finds a relation in the first of `schemas` that has one with this name.
+pub(crate) fn find<'c>(
+    contents: &'c Contents,
+    schemas: &[String],
+    name: &str,
+) -> SqlResult<&'c TableDescriptor> {
+    let found = schemas.iter().find_map(|schema| {
+        let mut all = contents.descriptors.values();
+        all.find(|table| table.is_relation() && table.schema == *schema && table.name == name)
+    });
+    found.ok_or_else(|| {
+        let text = format!("relation \"{name}\" does not exist at the time of the backup");
+        SqlError::new(SqlState::UNDEFINED_TABLE, text)
+    })
+}
+
+/// Returns the tables with their partitions and the sequences that they own.
+pub(crate) fn with_parts(all: &Descriptors, tables: &[u32]) -> BTreeSet<TableId> {
+    let mut unvisited: Vec<TableId> = tables.iter().copied().map(TableId).collect();
+    let mut chosen = BTreeSet::new();
+    while let Some(id) = unvisited.pop() {
+        if let Some(table) = all.get(&id)
+            && chosen.insert(id)
+            && table.is_partitioned()
+        {
+            unvisited.extend(table.family.children.iter().map(|child| child.table));
+        }
+    }
+    for table in all.values() {
+        let owner = table.sequence().and_then(|sequence| sequence.owner);
+        if owner.is_some_and(|owner| chosen.contains(&owner.table)) {
+            chosen.insert(table.id);
+        }
+    }
+    chosen
+}
+
+/// Undoes the index builds and rewrites that were running, as cancelling their jobs would.
+pub(crate) fn revert_schema_changes(all: &mut Descriptors) {
+    let mut pending_keys = Vec::new();
+    for table in all.values_mut() {
+        table.layout.change_logs.clear();
+        if table.building.is_empty() && table.layout.transition.is_none() {
+            continue;
+        }
+        table.building.clear();
+        let keys = table.indexes.iter().flat_map(|index| &index.key);
+        let indexed: Vec<_> = keys.map(|(id, _)| *id).collect();
+        table.columns.retain(|column| {
+            let is_shadow = column.id == MARK || table.layout.shadow_column(column.id).is_some();
+            !is_shadow && (!column.hidden || column.is_row_id() || indexed.contains(&column.id))
+        });
+        pending_keys.extend(table.layout.transition.take().unwrap_or_default().foreign_keys);
+    }
+    for table in all.values_mut() {
+        table.foreign_keys.retain(|key| !pending_keys.contains(&key.oid));
+        table.references.retain(|key| !pending_keys.contains(&key.oid));
+    }
+}
+
+/// Fails if a chosen table has a foreign key to a table that is not chosen.
+pub(crate) fn check_foreign_keys(all: &Descriptors, chosen: &BTreeSet<TableId>) -> SqlResult<()> {
+    for table in chosen.iter().filter_map(|id| all.get(id)) {
+        if let Some(key) = table.foreign_keys.iter().find(|key| !chosen.contains(&key.target)) {
+            let target = all.get(&key.target).map_or("", |target| target.name.as_str());
+            let text = format!(
+                "foreign key \"{}\" of table \"{}\" references \"{target}\", which is not restored",
+                key.name, table.name
+            );
+            return Err(refused(text).hint("Restore both, or use skip_missing_foreign_keys."));
+        }
+    }
+    Ok(())
+}
+
+/// Removes foreign keys, inheritance and sequence ownership that lead outside `chosen`.
+pub(crate) fn isolate(all: &mut Descriptors, chosen: &BTreeSet<TableId>) {
+    let mut new_references = Vec::new();
+    for table in all.values_mut() {
+        table.foreign_keys.retain(|key| chosen.contains(&key.target));
+        table.family.children.retain(|child| chosen.contains(&child.table));
+        for trigger in &mut table.triggers {
+            trigger.about.take_if(|about| !chosen.contains(&TableId(*about)));
+        }
+        if let DescriptorKind::Sequence(sequence) = &mut table.kind {
+            sequence.owner.take_if(|owner| !chosen.contains(&owner.table));
+        }
+        if table.family.parents.iter().all(|parent| chosen.contains(parent)) {
+            continue;
+        }
+        table.family.parents.retain(|parent| chosen.contains(parent));
+        table.family.is_partition = false;
+        table.columns.iter_mut().for_each(|column| column.inherited = false);
+        table.checks.iter_mut().for_each(|check| check.inherited = false);
+        table.indexes.iter_mut().for_each(|index| index.parent = None);
+        table.triggers.iter_mut().for_each(|trigger| trigger.parent = None);
+        for key in &mut table.foreign_keys {
+            new_references.extend(key.parent.take().map(|parent| (parent, key.oid, table.id)));
+        }
+    }
+    let keys = chosen.iter().filter_map(|id| all.get(id)).flat_map(|table| &table.foreign_keys);
+    let kept: BTreeSet<u32> = keys.map(|key| key.oid).collect();
+    for table in all.values_mut() {
+        // A referenced table recorded only the parent of a detached partition's key.
+        for &(parent, oid, from) in &new_references {
+            if let Some(mut key) = table.references.iter().find(|key| key.oid == parent).cloned() {
+                (key.oid, key.table) = (oid, from);
+                table.references.push(key);
+            }
+        }
+        table.references.retain(|key| kept.contains(&key.oid));
+    }
+}
+
+/// Returns `roots` and all that they depend on. It follows only descriptors that `enters` accepts.
+pub(crate) fn with_dependencies(
+    all: &Descriptors,
+    roots: &BTreeSet<TableId>,
+    enters: impl Fn(&TableDescriptor) -> bool,
+) -> SqlResult<BTreeSet<TableId>> {
+    let mut owners = BTreeMap::new();
+    for table in all.values() {
+        let routines = table.routines().iter().map(|routine| routine.oid);
+        let oids = routines.chain(table.user_type().map(|ty| ty.array_oid())).chain([table.id.0]);
+        owners.extend(oids.map(|oid| (oid, table)));
+    }
+    let mut found = roots.clone();
+    let mut unvisited: Vec<_> = roots.iter().filter_map(|id| all.get(id)).collect();
+    while let Some(table) = unvisited.pop() {
+        for needed in ids_in(table)?.iter().filter_map(|id| owners.get(id).copied()) {
+            if found.insert(needed.id) && enters(needed) {
+                unvisited.push(needed);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Renames a table and its parts, so that they can exist beside the originals.
+pub(crate) fn rename(all: &mut Descriptors, chosen: &BTreeSet<TableId>, root: TableId, new: &str) {
+    let Some(old) = all.get(&root).map(|table| table.name.clone()) else { return };
+    for table in all.values_mut().filter(|table| chosen.contains(&table.id)) {
+        let indexes = table.indexes.iter_mut().map(|index| &mut index.name);
+        for name in indexes.chain([&mut table.name]).filter(|name| !name.is_empty()) {
+            let renamed = match name.strip_prefix(&old) {
+                Some(rest) if rest.is_empty() || rest.starts_with('_') => format!("{new}{rest}"),
+                _ => format!("{new}_{name}"),
+            };
+            *name = cut_bytes(&renamed, MAX_NAME_BYTES).to_owned();
+        }
+    }
+}

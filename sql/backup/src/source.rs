@@ -1,0 +1,232 @@
+//! Reads spans as of one timestamp, from the cluster or from a chain of backups.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
+
+use bytes::Bytes;
+use sql_exec::OrSql;
+use sql_schema::image::{self, Image};
+use sql_statement::engine::SqlEngine;
+use sql_values::error::SqlResult;
+use txn::db::{Db, TxnOptions};
+use txn::rows::{Rows, RowsBuilder};
+use txn::{Mutant, Timestamp};
+
+use crate::data_file::Reader;
+use crate::encryption::Cipher;
+use crate::manifest::{File, Header};
+use crate::repository::{Repository, tuning};
+use crate::spans::{self, Span};
+use crate::task::{self, Task};
+
+/// Ends a page of large rows early.
+const PAGE_BYTES: usize = 4 << 20;
+
+/// The state of a cluster at one timestamp.
+pub(crate) struct Source<'e> {
+    engine: &'e SqlEngine,
+    pub(crate) at: Timestamp,
+    /// `None` for this cluster.
+    chain: Option<Chain>,
+}
+
+struct Chain {
+    repository: Repository,
+    cipher: Cipher,
+    backups: Vec<(Header, Vec<File>)>,
+}
+
+impl<'e> Source<'e> {
+    pub(crate) async fn cluster(engine: &'e SqlEngine, at: Timestamp) -> Self {
+        engine.env.clock.reach(at).await;
+        Source { engine, at, chain: None }
+    }
+
+    pub(crate) async fn backup(
+        engine: &'e SqlEngine,
+        repository: Repository,
+        cipher: Cipher,
+        id: &str,
+        at: Timestamp,
+    ) -> SqlResult<Self> {
+        let mut backups = Vec::new();
+        for manifest in repository.chain(id).await? {
+            let files = manifest.open(&cipher)?;
+            backups.push((manifest.header, files));
+        }
+        Ok(Source { engine, at, chain: Some(Chain { repository, cipher, backups }) })
+    }
+
+    /// Returns whether the source has all the keys of a span.
+    pub(crate) fn covers(&self, range: &Range<Bytes>) -> bool {
+        let mut backups = self.chain.iter().flat_map(|chain| chain.backups.first());
+        backups.all(|(header, _)| spans::cover(&header.spans, range))
+    }
+
+    /// Reads the shared part of the catalog, and `more` of it.
+    pub(crate) async fn image(&self, more: Vec<Range<Bytes>>) -> SqlResult<Image> {
+        let mut scan = self.scan(spans::merged([image::shared_spans(), more].concat())).await?;
+        let mut image = Image::default();
+        while let Some(rows) = scan.next_page().await? {
+            image.0.extend(rows.to_vec().into_iter().map(|row| (row.key, row.value)));
+        }
+        Ok(image)
+    }
+
+    pub(crate) async fn scan(&self, spans: Vec<Span>) -> SqlResult<Scan> {
+        let page_rows = tuning(self.engine).page_rows;
+        let Some(Chain { repository, cipher, backups }) = &self.chain else {
+            let unread = spans.into_iter().map(|span| span.start..span.end).collect();
+            let db = self.engine.db.clone();
+            return Ok(Scan::Cluster(Box::new(ClusterScan { db, at: self.at, unread, page_rows })));
+        };
+        let ignores_time = self.engine.env.mutation(Mutant::RestoreIgnoresTime);
+        let at = if ignores_time { u64::MAX } else { self.at.raw() };
+        let mut merge = Merge { spans, at, page_rows, ..Merge::default() };
+        for (header, files) in backups {
+            let mut files = VecDeque::from(files.clone());
+            files.retain(|file| spans::overlap(&merge.spans, &file.first_key, &file.last_key));
+            let mut layer = Layer {
+                repository: repository.clone(),
+                cipher: *cipher,
+                id: header.id.clone(),
+                files,
+                // A long chain must not hold several files for each of its increments.
+                read_ahead: if header.ancestors.is_empty() { 2 } else { 0 },
+                downloads: VecDeque::new(),
+                reader: Reader::default(),
+            };
+            if layer.next_file().await? {
+                merge.heads.insert((layer.reader.key.clone(), merge.layers.len()));
+                merge.layers.push(layer);
+            }
+        }
+        Ok(Scan::Backup(Box::new(merge)))
+    }
+}
+
+/// Live keys and their values, in ascending order.
+pub(crate) enum Scan {
+    Cluster(Box<ClusterScan>),
+    Backup(Box<Merge>),
+}
+
+impl Scan {
+    /// Returns the next rows, possibly none, or `None` at the end.
+    pub(crate) async fn next_page(&mut self) -> SqlResult<Option<Rows>> {
+        match self {
+            Scan::Cluster(scan) => Box::pin(scan.next_page()).await,
+            Scan::Backup(merge) => merge.next_page().await,
+        }
+    }
+}
+
+pub(crate) struct ClusterScan {
+    db: Db,
+    at: Timestamp,
+    unread: VecDeque<Range<Bytes>>,
+    page_rows: usize,
+}
+
+impl ClusterScan {
+    async fn next_page(&mut self) -> SqlResult<Option<Rows>> {
+        let Some(span) = self.unread.pop_front() else { return Ok(None) };
+        let mut txn = self.db.begin(TxnOptions::default());
+        if !txn.mutation(Mutant::BackupReadsPresent) {
+            txn.look_back(self.at).or_sql()?;
+        }
+        let (rows, rest) = txn.scan_spans(&[span], self.page_rows).await.or_sql()?.remove(0);
+        if let Some(rest) = rest {
+            self.unread.push_front(rest);
+        }
+        Ok(Some(rows))
+    }
+}
+
+/// A cursor over one backup's files.
+struct Layer {
+    repository: Repository,
+    cipher: Cipher,
+    id: String,
+    files: VecDeque<File>,
+    read_ahead: usize,
+    downloads: VecDeque<Task<Reader>>,
+    reader: Reader,
+}
+
+impl Layer {
+    /// Moves to the first version of the next file. Returns false at the end.
+    async fn next_file(&mut self) -> SqlResult<bool> {
+        loop {
+            self.reader = Reader::default();
+            while self.downloads.len() <= self.read_ahead
+                && let Some(file) = self.files.pop_front()
+            {
+                let (from, cipher, id) = (self.repository.clone(), self.cipher, self.id.clone());
+                self.downloads.push_back(task::spawn(&self.repository.env, async move {
+                    Reader::decode(&from.read(&id, &file).await?, &cipher, file.path(&id))
+                }));
+            }
+            let Some(download) = self.downloads.pop_front() else { return Ok(false) };
+            self.reader = download.await?;
+            if self.reader.advance()? {
+                return Ok(true);
+            }
+        }
+    }
+}
+
+/// Visits a chain's versions by key and then by age, and keeps each key's last one up to `at`.
+#[derive(Default)]
+pub(crate) struct Merge {
+    spans: Vec<Span>,
+    at: u64,
+    page_rows: usize,
+    layers: Vec<Layer>,
+    /// The current key and the index of each unfinished layer.
+    heads: BTreeSet<(Vec<u8>, usize)>,
+    /// The version that is returned unless a later one of its key follows.
+    key: Vec<u8>,
+    value: Vec<u8>,
+    is_live: bool,
+}
+
+impl Merge {
+    async fn next_page(&mut self) -> SqlResult<Option<Rows>> {
+        if self.heads.is_empty() {
+            return Ok(None);
+        }
+        let (mut page, mut visits, mut bytes) = (RowsBuilder::default(), 0, 0);
+        let mut is_full = false;
+        while !is_full && let Some((mut head, index)) = self.heads.pop_first() {
+            let (layer, rival) = (&mut self.layers[index], self.heads.first());
+            loop {
+                let version = &layer.reader;
+                if version.ts <= self.at {
+                    if self.is_live && version.key != self.key {
+                        page.push(&self.key, &self.value);
+                        bytes += self.key.len() + self.value.len();
+                    }
+                    self.key.clone_from(&version.key);
+                    version.value().unwrap_or_default().clone_into(&mut self.value);
+                    self.is_live = version.value().is_some()
+                        && spans::overlap(&self.spans, &self.key, &self.key);
+                }
+                visits += 1;
+                is_full = visits >= self.page_rows || bytes >= PAGE_BYTES;
+                if !layer.reader.advance()? && !layer.next_file().await? {
+                    break;
+                }
+                if is_full || rival.is_some_and(|(key, _)| *key <= layer.reader.key) {
+                    head.clone_from(&layer.reader.key);
+                    self.heads.insert((head, index));
+                    break;
+                }
+            }
+        }
+        if self.heads.is_empty() && self.is_live {
+            page.push(&self.key, &self.value);
+        }
+        Ok(Some(page.finish()))
+    }
+}

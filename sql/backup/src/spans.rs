@@ -1,0 +1,45 @@
+//! Sorted lists of disjoint key spans.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use prost::Message;
+
+/// A half-open span.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Span {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(crate) start: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(crate) end: Bytes,
+}
+
+/// Sorts spans, and joins those that touch.
+pub(crate) fn merged(mut ranges: Vec<Range<Bytes>>) -> Vec<Span> {
+    ranges.sort_by(|a, b| a.start.cmp(&b.start));
+    let mut spans: Vec<Span> = Vec::new();
+    for Range { start, end } in ranges {
+        match spans.last_mut() {
+            Some(last) if start <= last.end => last.end = end.max(last.end.clone()),
+            _ => spans.push(Span { start, end }),
+        }
+    }
+    spans
+}
+
+/// Returns the parts from a checkpoint's key on.
+pub(crate) fn resumed(spans: &[Span], from: Option<&Bytes>) -> Vec<Span> {
+    let from = from.cloned().unwrap_or_default();
+    let rest = spans.iter().filter(|span| span.end > from).cloned();
+    rest.map(|span| Span { start: span.start.max(from.clone()), end: span.end }).collect()
+}
+
+/// Returns whether a span has a key from `first` to `last`, inclusive.
+pub(crate) fn overlap(spans: &[Span], first: &[u8], last: &[u8]) -> bool {
+    let at = spans.partition_point(|span| span.end[..] <= *first);
+    spans.get(at).is_some_and(|span| span.start[..] <= *last)
+}
+
+pub(crate) fn cover(spans: &[Span], range: &Range<Bytes>) -> bool {
+    spans.iter().any(|span| span.start <= range.start && range.end <= span.end)
+}

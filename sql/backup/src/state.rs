@@ -1,0 +1,255 @@
+//! The records that let any node resume a job. SQL cannot read them, and backups omit them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message;
+use sql_exec::OrSql;
+use sql_exec::row::prefix_span;
+use sql_schema::jobs::{self, Job};
+use sql_schema::{codec, keys};
+use sql_statement::engine::SqlEngine;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{Txn, TxnOptions};
+use txn::{Timestamp, garbage};
+
+use crate::encryption::Cipher;
+use crate::manifest::{FileList, Header, Scope, checksum};
+use crate::repository::Repository;
+
+/// How long a job without checkpoints, such as a paused one, holds back garbage collection.
+const PROTECTION: Duration = Duration::from_secs(24 * 3_600);
+
+const PLAN: u8 = b'p';
+const ACCESS: u8 = b's';
+const FILES: u8 = b'f';
+const CHAIN: u8 = b'c';
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Plan {
+    /// The node that ran the statement.
+    #[prost(uint64, tag = "1")]
+    pub(crate) node: u64,
+    /// The backup that is written or read. A copy has none.
+    #[prost(message, optional, tag = "2")]
+    pub(crate) header: Option<Header>,
+    /// Set unless the job is a backup.
+    #[prost(message, optional, tag = "3")]
+    pub(crate) restore: Option<RestorePlan>,
+    /// How long the history after a backup is kept for the next one.
+    #[prost(uint64, optional, tag = "4")]
+    pub(crate) protect_ms: Option<u64>,
+    /// The number of chains that the expiry after a backup spares.
+    #[prost(uint64, optional, tag = "5")]
+    pub(crate) keep: Option<u64>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct RestorePlan {
+    /// The raw timestamp to restore.
+    #[prost(fixed64, tag = "1")]
+    pub(crate) at: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) databases: Vec<DatabasePlan>,
+    /// If there are any, only these tables of the single database.
+    #[prost(uint32, repeated, tag = "3")]
+    pub(crate) tables: Vec<u32>,
+    #[prost(string, optional, tag = "4")]
+    pub(crate) new_table_name: Option<String>,
+    #[prost(bool, tag = "5")]
+    pub(crate) skips_foreign_keys: bool,
+    /// Restores all roles with their attributes.
+    #[prost(bool, tag = "6")]
+    pub(crate) is_cluster: bool,
+    #[prost(message, optional, tag = "7")]
+    pub(crate) copy: Option<CopyOptions>,
+    /// The source's IDs in ascending order. They become consecutive IDs from `first_id`.
+    #[prost(uint32, repeated, tag = "8")]
+    pub(crate) old_ids: Vec<u32>,
+    #[prost(uint32, tag = "9")]
+    pub(crate) first_id: u32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct DatabasePlan {
+    #[prost(uint32, tag = "1")]
+    pub(crate) source: u32,
+    #[prost(uint32, tag = "2")]
+    pub(crate) target: u32,
+    /// The target's name.
+    #[prost(string, tag = "3")]
+    pub(crate) name: String,
+    #[prost(bool, tag = "4")]
+    pub(crate) is_new: bool,
+}
+
+/// The options of CREATE DATABASE, which a copy has in place of its template's.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct CopyOptions {
+    #[prost(uint32, tag = "1")]
+    pub(crate) owner: u32,
+    #[prost(bool, tag = "2")]
+    pub(crate) allows_connections: bool,
+    #[prost(bool, tag = "3")]
+    pub(crate) is_template: bool,
+}
+
+/// The location with its credentials, and the derived key. The passphrase is never stored.
+#[derive(Clone, PartialEq, Message)]
+#[prost(skip_debug)]
+pub(crate) struct Access {
+    #[prost(string, tag = "1")]
+    pub(crate) location: String,
+    #[prost(bytes = "vec", tag = "2")]
+    key: Vec<u8>,
+}
+
+impl Access {
+    pub(crate) fn new(location: &str, cipher: Cipher) -> Self {
+        Access { location: location.to_owned(), key: cipher.0.map(Vec::from).unwrap_or_default() }
+    }
+
+    pub(crate) fn cipher(&self) -> Cipher {
+        Cipher(self.key[..].try_into().ok())
+    }
+}
+
+impl Plan {
+    /// The oldest timestamp at which the job reads this cluster.
+    fn oldest_read(&self) -> Option<Timestamp> {
+        let raw = match (&self.header, &self.restore) {
+            (Some(header), None) if header.ancestors.is_empty() => header.end,
+            (Some(header), None) => header.start,
+            (None, Some(copy)) => copy.at,
+            _ => return None,
+        };
+        Some(Timestamp::from_raw(raw))
+    }
+}
+
+fn key(kind: u8, job: u32) -> Bytes {
+    keys::backup_state(kind, &job.to_be_bytes())
+}
+
+/// The key of the ID of this cluster's last backup of a scope into a location. Only that backup is
+/// known to be part of this cluster's history, so only it can be extended.
+pub(crate) fn chain_key(repository: &Repository, scope: &Scope) -> Bytes {
+    let name = format!("{}\0{}", repository.name, scope.describe());
+    keys::backup_state(CHAIN, &checksum(name.as_bytes()))
+}
+
+fn replaced() -> SqlError {
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, "runner no longer owns the job")
+}
+
+/// A job with its private records.
+pub(crate) struct JobState<'e> {
+    pub(crate) engine: &'e SqlEngine,
+    pub(crate) job: Job,
+    pub(crate) plan: Plan,
+    pub(crate) access: Access,
+    last_checkpoint: Duration,
+}
+
+impl<'e> JobState<'e> {
+    pub(crate) fn new(engine: &'e SqlEngine, job: Job, plan: Plan, access: Access) -> Self {
+        JobState { engine, job, plan, access, last_checkpoint: engine.env.clock.monotonic() }
+    }
+
+    pub(crate) async fn load(engine: &'e SqlEngine, job: Job) -> SqlResult<Self> {
+        let mut txn = engine.db.begin(TxnOptions::default());
+        let found = txn.get_many(&[key(PLAN, job.id), key(ACCESS, job.id)]).await.or_sql()?;
+        let [Some(plan), Some(access)] = &found[..] else { return Err(replaced()) };
+        Ok(JobState::new(engine, job, codec::decode(plan)?, codec::decode(access)?))
+    }
+
+    pub(crate) fn header(&self) -> SqlResult<&Header> {
+        self.plan.header.as_ref().ok_or_else(|| SqlError::internal("the job has no backup"))
+    }
+
+    pub(crate) fn repository(&self, retry_for: Duration) -> SqlResult<Repository> {
+        Repository::open(self.engine, &self.access.location, retry_for)
+    }
+
+    pub(crate) fn put_plan(&self, txn: &mut Txn) -> SqlResult<()> {
+        txn.put(key(PLAN, self.job.id), codec::encode(&self.plan)).or_sql()?;
+        txn.put(key(ACCESS, self.job.id), codec::encode(&self.access)).or_sql()
+    }
+
+    /// Writes the job's record, and renews its protection from garbage collection.
+    pub(crate) fn put_job(&self, txn: &mut Txn) -> SqlResult<()> {
+        if let Some(ts) = self.plan.oldest_read() {
+            let until = self.engine.env.clock.now().saturating_add(PROTECTION);
+            garbage::protect(txn, &key(PLAN, self.job.id), ts, until).or_sql()?;
+        }
+        jobs::put(txn, &Job { modified: self.engine.now(), ..self.job.clone() }).or_sql()
+    }
+
+    pub(crate) fn since_checkpoint(&self) -> Duration {
+        self.engine.env.clock.monotonic().saturating_sub(self.last_checkpoint)
+    }
+
+    /// Fails if this runner was replaced (J2 of `sql_schema::jobs`).
+    pub(crate) fn check_runner(&self, stored: Option<&Job>) -> SqlResult<()> {
+        let owns = stored.is_some_and(|job| job.runner == self.job.runner && !job.has_ended());
+        if owns { Ok(()) } else { Err(replaced()) }
+    }
+
+    /// Begins a checkpoint. Fails if an earlier one with an unknown outcome has committed since.
+    pub(crate) async fn begin_checkpoint(&self) -> SqlResult<Txn> {
+        let mut txn = self.engine.db.begin(TxnOptions::default());
+        let stored = jobs::lock(&mut txn, self.job.key()).await.or_sql()?;
+        let is_current =
+            |job: &Job| job.progress == self.job.progress && job.status == self.job.status;
+        self.check_runner(stored.filter(is_current).as_ref())?;
+        Ok(txn)
+    }
+
+    /// Records that `rows` more are done, and where to resume. `None` means that nothing is left.
+    pub(crate) async fn commit_checkpoint(
+        &mut self,
+        mut txn: Txn,
+        rows: u64,
+        next: Option<Bytes>,
+    ) -> SqlResult<()> {
+        let progress = &mut self.job.progress;
+        progress.rows += rows;
+        (progress.is_through, progress.next) = (next.is_none(), next);
+        self.put_job(&mut txn)?;
+        Box::pin(txn.commit()).await.or_sql()?;
+        self.last_checkpoint = self.engine.env.clock.monotonic();
+        Ok(())
+    }
+
+    /// Records the files that were written since the last checkpoint.
+    pub(crate) fn put_files(&self, txn: &mut Txn, list: &FileList) -> SqlResult<()> {
+        let at = [&key(FILES, self.job.id)[..], &self.job.progress.rows.to_be_bytes()].concat();
+        txn.put(at.into(), codec::encode(list)).or_sql()
+    }
+
+    /// Deletes the records of files, and returns the files in key order.
+    pub(crate) async fn take_files(&self, txn: &mut Txn) -> SqlResult<FileList> {
+        let (span, mut all) = (prefix_span(&key(FILES, self.job.id)), FileList::default());
+        for row in txn.scan(span.start, span.end, u32::MAX as usize).await.or_sql()? {
+            all.files.extend(codec::decode::<FileList>(&row.value)?.files);
+            txn.delete(row.key).or_sql()?;
+        }
+        Ok(all)
+    }
+
+    /// Deletes the plan, the credentials and the protection of a job that ends.
+    pub(crate) fn delete(&self, txn: &mut Txn) -> SqlResult<()> {
+        garbage::release(txn, &key(PLAN, self.job.id)).or_sql()?;
+        txn.delete(key(PLAN, self.job.id)).or_sql()?;
+        txn.delete(key(ACCESS, self.job.id)).or_sql()
+    }
+}
+
+/// Returns the backups that active jobs write or read.
+pub(crate) async fn backups_in_use(engine: &SqlEngine) -> SqlResult<Vec<Header>> {
+    let span = prefix_span(&keys::backup_state(PLAN, &[]));
+    let mut txn = engine.db.begin(TxnOptions::default());
+    let rows = txn.scan(span.start, span.end, u32::MAX as usize).await.or_sql()?;
+    let headers = rows.iter().map(|row| codec::decode::<Plan>(&row.value).map(|plan| plan.header));
+    headers.filter_map(Result::transpose).collect()
+}

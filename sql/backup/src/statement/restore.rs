@@ -1,0 +1,228 @@
+//! RESTORE and CREATE DATABASE with a template: chooses the source, the objects and their names.
+
+use sql_catalog::descriptor::database::{Database, TEMPLATES};
+use sql_ddl::SchemaChanger;
+use sql_exec::row;
+use sql_parse::{BackupTargets, CreateDatabase, Name};
+use sql_schema::databases::{self, MAX_DATABASES};
+use sql_schema::image;
+use sql_statement::context::StatementContext;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::identifier::quoted_identifier;
+use txn::Timestamp;
+use txn::db::TxnOptions;
+use txn::version::FINALIZE_COMMAND;
+
+use super::{Execution, check_gate, create_job, database_of, snapshot_time};
+use crate::errors::{invalid, refused};
+use crate::manifest::{Header, Manifest, Scope, TableName, utc};
+use crate::restore::prepare;
+use crate::selection::{self, MAX_NAME_BYTES};
+use crate::source::Source;
+use crate::state::{Access, CopyOptions, DatabasePlan, Plan, RestorePlan};
+
+/// Checks CREATE DATABASE with a template, and creates the job that makes the copy.
+pub async fn start_copy(
+    cx: &mut StatementContext<'_>,
+    create: &CreateDatabase,
+    as_of: Option<Timestamp>,
+) -> SqlResult<Vec<SqlError>> {
+    let engine = cx.session.engine;
+    cx.current_role = cx.current_role().await?;
+    let (new, template, notices) =
+        Box::pin(sql_ddl::prepare_copy(SchemaChanger::new(cx), create, as_of.is_some())).await?;
+    check_gate(engine)?;
+    let source = Source::cluster(engine, snapshot_time(engine, as_of).await?).await;
+    let Database { id, name, first_owner: owner, allows_connections, is_template } = new;
+    let subject = [&name, &template.name].map(|name| quoted_identifier(name)).join(" TEMPLATE ");
+    let mut plan = RestorePlan {
+        at: source.at.raw(),
+        databases: vec![DatabasePlan { source: template.id.0, target: id.0, name, is_new: true }],
+        copy: Some(CopyOptions { owner, allows_connections, is_template }),
+        ..RestorePlan::default()
+    };
+    Box::pin(prepare(cx, &source, &mut plan)).await?;
+    let plan = Plan { restore: Some(plan), ..Plan::default() };
+    create_job(cx, ("CREATE DATABASE", subject), plan, Access::default(), false).await?;
+    Ok(notices)
+}
+
+pub(super) async fn start(
+    cx: &mut StatementContext<'_>,
+    execution: &mut Execution<'_>,
+    as_of: Option<Timestamp>,
+) -> SqlResult<()> {
+    let (engine, command) = (cx.session.engine, execution.command);
+    let (manifest, at) = choose(execution, as_of).await?;
+    let cipher = manifest.unlock(&engine.env, command.option("encryption_passphrase"))?;
+    let (header, repository) = (manifest.header, execution.repository.clone());
+    if header.cluster_version > engine.env.version.active().0 {
+        return Err(refused(format!(
+            "the backup needs cluster version {}",
+            header.cluster_version
+        ))
+        .hint(format!("Upgrade all nodes and run `{FINALIZE_COMMAND}`.")));
+    }
+    repository.check_chain(&header.id).await?;
+    let source = Source::backup(engine, repository, cipher, &header.id, at).await?;
+    let (mut plan, scope) = Box::pin(resolve(cx, execution, &source, &header.scope)).await?;
+    for role in Box::pin(prepare(cx, &source, &mut plan)).await? {
+        if !plan.is_cluster {
+            execution.notice(format!("creating the missing role \"{role}\" with NOLOGIN"));
+        }
+    }
+    let subject =
+        format!("{} FROM {} IN {}", scope.describe(), header.id, execution.repository.name);
+    let plan = Plan { header: Some(header.clone()), restore: Some(plan), ..Plan::default() };
+    let access = Access::new(&command.location.0, cipher);
+    let is_detached = command.option("detached").is_some();
+    let job = create_job(cx, ("RESTORE", subject), plan, access, is_detached).await?;
+    execution.job = Some((job, header, at));
+    Ok(())
+}
+
+/// Returns whether a backup's scope can include the targets.
+fn may_hold(scope: &Scope, targets: &BackupTargets) -> bool {
+    let has_database = |name: &String| scope.is_cluster() || scope.databases.contains(name);
+    let has_table = |name: &Name| {
+        let is_named = |table: &TableName| {
+            table.name == name.name && name.schema.iter().all(|schema| *schema == table.schema)
+        };
+        name.database.iter().all(has_database)
+            && (scope.tables.is_empty() || scope.tables.iter().any(is_named))
+    };
+    match targets {
+        BackupTargets::All => true,
+        BackupTargets::Databases(names) => {
+            scope.tables.is_empty() && names.iter().all(has_database)
+        }
+        BackupTargets::Tables(names) => names.iter().all(has_table),
+    }
+}
+
+/// Returns the time to which a backup restores when asked for `as_of`, if it covers that time.
+fn covered_time(header: &Header, as_of: Option<Timestamp>) -> Option<Timestamp> {
+    let Some(ts) = as_of else { return Some(header.end()) };
+    if !header.ancestors.is_empty() && (header.start..=header.end).contains(&ts.raw()) {
+        return Some(ts);
+    }
+    // SHOW BACKUPS rounds to milliseconds.
+    (ts.wall_ms() == header.end().wall_ms()).then(|| header.end())
+}
+
+/// Chooses the newest backup that can hold the targets at the requested time.
+async fn choose(
+    execution: &Execution<'_>,
+    as_of: Option<Timestamp>,
+) -> SqlResult<(Manifest, Timestamp)> {
+    let Execution { command, repository, .. } = execution;
+    let mut ids = repository.named_or_all(command.backup.as_deref()).await?;
+    if let Some(id) = &command.backup {
+        ids = [repository.manifest(id).await?.header.ancestors, ids].concat();
+    }
+    let mut has_targets = false;
+    for id in ids.iter().rev() {
+        let manifest = repository.manifest(id).await?;
+        if may_hold(&manifest.header.scope, &command.targets) {
+            has_targets = true;
+            if let Some(at) = covered_time(&manifest.header, as_of) {
+                return Ok((manifest, at));
+            }
+        }
+    }
+    Err(match as_of.filter(|_| has_targets) {
+        Some(ts) => invalid(format!("no backup in {} covers {}", repository.name, utc(ts)))
+            .hint("A chain covers the time from its full backup to its last incremental one."),
+        None => invalid(format!("no backup in {} holds these objects", repository.name)),
+    })
+}
+
+/// Finds the targets in the backup, and the databases that receive them.
+async fn resolve(
+    cx: &mut StatementContext<'_>,
+    execution: &Execution<'_>,
+    source: &Source<'_>,
+    backed_up: &Scope,
+) -> SqlResult<(RestorePlan, Scope)> {
+    let command = execution.command;
+    let mut known = source.image(Vec::new()).await?.databases()?;
+    known.retain(|database| !is_built_in_template(database));
+    let (mut scope, mut tables, mut default_target) = (Scope::default(), Vec::new(), None);
+    match &command.targets {
+        BackupTargets::All if backed_up.tables.is_empty() => {
+            known.retain(|one| source.covers(&row::prefix_span(&row::database_prefix(one.id))));
+            scope.databases = known.iter().map(|database| database.name.clone()).collect();
+        }
+        BackupTargets::All => {
+            scope.databases.clone_from(&backed_up.databases);
+            tables.extend(backed_up.tables.iter().map(|one| (vec![one.schema.clone()], &one.name)));
+        }
+        BackupTargets::Databases(names) => scope.databases.clone_from(names),
+        BackupTargets::Tables(names) => {
+            let named = default_target.insert(database_of(cx, names)?);
+            scope.databases = match backed_up.databases.len() {
+                1 => backed_up.databases.clone(),
+                _ => vec![named.clone()],
+            };
+            tables.extend(names.iter().map(|one| (cx.session.settings.schemas_of(one), &one.name)));
+        }
+    }
+    scope.databases.sort();
+    scope.databases.dedup();
+    for (option, applies, to) in [
+        ("new_db_name", tables.is_empty() && scope.databases.len() == 1, "one database"),
+        ("new_table_name", tables.len() == 1, "one table"),
+        ("into_db", !tables.is_empty(), "tables"),
+    ] {
+        let Some(name) = command.option(option) else { continue };
+        if !applies {
+            return Err(invalid(format!("{option} applies only to a restore of {to}")));
+        } else if name.len() > MAX_NAME_BYTES {
+            return Err(invalid(format!("{option} is longer than {MAX_NAME_BYTES} bytes")));
+        }
+    }
+    let mut plan = RestorePlan {
+        at: source.at.raw(),
+        new_table_name: command.option("new_table_name").map(str::to_owned),
+        skips_foreign_keys: command.option("skip_missing_foreign_keys").is_some(),
+        is_cluster: backed_up.is_cluster() && matches!(command.targets, BackupTargets::All),
+        ..RestorePlan::default()
+    };
+    let renamed = command.option("new_db_name").or(command.option("into_db"));
+    let existing = databases::all(&mut cx.session.engine.db.begin(TxnOptions::default())).await?;
+    for name in &scope.databases {
+        let Some(from) = known.iter().find(|database| database.name == *name) else {
+            let text = format!("database \"{name}\" does not exist at the time of the backup");
+            return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, text));
+        };
+        let name = renamed.or(default_target.as_deref()).unwrap_or(name).to_owned();
+        let (target, is_new) = match existing.iter().find(|database| database.name == name) {
+            Some(found) if is_built_in_template(found) => {
+                return Err(SqlError::unsupported(format!("restoring into \"{name}\"")));
+            }
+            Some(found) => (found.id.0, false),
+            None => (cx.open.catalog.allocate(1).await?, true),
+        };
+        plan.databases.push(DatabasePlan { source: from.id.0, target, name, is_new });
+        if tables.is_empty() {
+            continue;
+        }
+        let catalog = image::database_spans(from.id, Some(&[]));
+        let contents = source.image(catalog).await?.contents(from.id)?;
+        for (schemas, name) in &tables {
+            let table = selection::find(&contents, schemas, name)?;
+            plan.tables.push(table.id.0);
+            scope.tables.push(TableName { schema: table.schema.clone(), name: table.name.clone() });
+        }
+    }
+    if existing.len() + plan.databases.iter().filter(|one| one.is_new).count() > MAX_DATABASES {
+        let text = format!("a cluster has {MAX_DATABASES} databases at most");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+    }
+    let scope = if plan.is_cluster { Scope::default() } else { scope };
+    Ok((plan, scope))
+}
+
+fn is_built_in_template(database: &Database) -> bool {
+    TEMPLATES.iter().any(|(id, _)| *id == database.id)
+}

@@ -1,0 +1,181 @@
+//! BACKUP, RESTORE, SHOW BACKUPS, VERIFY BACKUP and EXPIRE BACKUPS.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::secret::Secret;
+use sqlparser::tokenizer::Token;
+
+use crate::clause::AsOf;
+use crate::cursor::Cursor;
+use crate::statement::Name;
+
+/// What a [`BackupCommand`] does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BackupAction {
+    /// BACKUP INTO.
+    Full,
+    /// BACKUP INTO LATEST IN.
+    Incremental,
+    /// RESTORE.
+    Restore,
+    /// SHOW BACKUPS.
+    List,
+    /// VERIFY BACKUP.
+    Verify,
+    /// EXPIRE BACKUPS.
+    Expire,
+}
+
+/// The objects to back up or restore.
+#[derive(Clone, Debug)]
+pub enum BackupTargets {
+    /// The cluster, or everything in a backup.
+    All,
+    /// DATABASE.
+    Databases(Vec<String>),
+    /// TABLE.
+    Tables(Vec<Name>),
+}
+
+/// A statement about the backups in one location.
+#[derive(Clone, Debug)]
+pub struct BackupCommand {
+    /// The statement.
+    pub action: BackupAction,
+    /// The objects that it names.
+    pub targets: BackupTargets,
+    /// The ID of one backup in the location.
+    pub backup: Option<String>,
+    /// A path, or a URL that may hold credentials.
+    pub location: Secret<String>,
+    /// AS OF SYSTEM TIME.
+    pub as_of: Option<Arc<AsOf>>,
+    /// The options after WITH. A flag has an empty value.
+    pub options: Secret<BTreeMap<&'static str, String>>,
+}
+
+impl BackupAction {
+    /// Returns the statement's name in errors and command tags.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Full | Self::Incremental => "BACKUP",
+            Self::Restore => "RESTORE",
+            Self::List => "SHOW BACKUPS",
+            Self::Verify => "VERIFY BACKUP",
+            Self::Expire => "EXPIRE BACKUPS",
+        }
+    }
+
+    fn options(self) -> &'static [&'static str] {
+        match self {
+            Self::Full | Self::Incremental => {
+                &["encryption_passphrase", "detached", "full_after", "protect_for", "keep"]
+            }
+            Self::Restore => &[
+                "encryption_passphrase",
+                "detached",
+                "new_db_name",
+                "into_db",
+                "new_table_name",
+                "skip_missing_foreign_keys",
+            ],
+            Self::List => &[],
+            Self::Verify => &["encryption_passphrase"],
+            Self::Expire => &["keep", "older_than"],
+        }
+    }
+}
+
+impl BackupCommand {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>, word: &str) -> SqlResult<Option<Self>> {
+        let (mut targets, mut backup) = (BackupTargets::All, None);
+        let action = match word {
+            "backup" => {
+                targets = parse_targets(cursor)?;
+                cursor.expect("into")?;
+                if cursor.eat("latest in") { BackupAction::Incremental } else { BackupAction::Full }
+            }
+            "restore" => {
+                targets = parse_targets(cursor)?;
+                cursor.expect("from")?;
+                if !cursor.eat("latest in") && cursor.is_at(1, "in") {
+                    backup = cursor.string();
+                    cursor.expect("in")?;
+                }
+                BackupAction::Restore
+            }
+            "verify" if cursor.eat("backup") || cursor.eat("backups") => {
+                backup = cursor.string();
+                cursor.expect("in")?;
+                BackupAction::Verify
+            }
+            "show" if cursor.eat("backups in") => BackupAction::List,
+            "expire" if cursor.eat("backups in") => BackupAction::Expire,
+            _ => return Ok(None),
+        };
+        let location = Secret(cursor.string().ok_or_else(|| cursor.error())?);
+        let (as_of, options) = (cursor.source.source_map.as_of(), parse_options(cursor, action)?);
+        if as_of.is_some() && !matches!(word, "backup" | "restore") {
+            return Err(SqlError::unsupported("AS OF SYSTEM TIME in this statement"));
+        }
+        let options = Secret(options);
+        Ok(Some(BackupCommand { action, targets, backup, location, as_of, options }))
+    }
+
+    /// Returns an option's value.
+    pub fn option(&self, name: &str) -> Option<&str> {
+        self.options.0.get(name).map(String::as_str)
+    }
+}
+
+fn parse_targets(cursor: &mut Cursor<'_>) -> SqlResult<BackupTargets> {
+    Ok(if cursor.eat("database") {
+        BackupTargets::Databases(cursor.list(Cursor::ident)?)
+    } else if cursor.eat("table") {
+        BackupTargets::Tables(cursor.list(Cursor::name)?)
+    } else {
+        BackupTargets::All
+    })
+}
+
+fn parse_options(
+    cursor: &mut Cursor<'_>,
+    action: BackupAction,
+) -> SqlResult<BTreeMap<&'static str, String>> {
+    let (known, mut options) = (action.options(), BTreeMap::new());
+    if known.is_empty() || !cursor.eat("with") {
+        return Ok(options);
+    }
+    let has_parentheses = cursor.eat_token(&Token::LParen);
+    cursor.list(|cursor| {
+        let position = cursor.position();
+        let error = |text: String| SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position);
+        // The unknown word is not quoted, because it could be part of a passphrase.
+        let name = known.iter().copied().find(|name| cursor.eat(name)).ok_or_else(|| {
+            error(format!("unrecognized option of {}", action.name()))
+                .hint(format!("The options are {}.", known.join(", ")))
+        })?;
+        let value = if matches!(name, "detached" | "skip_missing_foreign_keys") {
+            Some(String::new())
+        } else {
+            cursor.eat_token(&Token::Eq);
+            let value = cursor.string().or_else(|| match name {
+                "keep" => cursor.number(),
+                "new_db_name" | "into_db" | "new_table_name" => cursor.ident().ok(),
+                _ => None,
+            });
+            value.filter(|value| !value.is_empty())
+        };
+        let value = value.ok_or_else(|| error(format!("{name} requires a non-empty string")))?;
+        match options.insert(name, value) {
+            Some(_) => Err(error("conflicting or redundant options".to_owned())),
+            None => Ok(()),
+        }
+    })?;
+    if has_parentheses {
+        cursor.expect_token(&Token::RParen)?;
+    }
+    Ok(options)
+}

@@ -1,0 +1,212 @@
+//! A copy of the catalog's durable records, for backups and database copies.
+//!
+//! An image holds no leases, locks, jobs or other state of running nodes. Names and dependency
+//! links are derived from the descriptors again when its contents are written.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::logins::Logins;
+use sql_catalog::descriptor::roles::{ROLES, Roles};
+use sql_catalog::descriptor::{Object, ObjectKind, TableDescriptor, TableId};
+use sql_catalog::system::{PUBLIC, is_temporary_schema};
+use sql_exec::OrSql;
+use sql_exec::row::prefix_span;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::Txn;
+use txn::rows::Row;
+
+use crate::comments::{self, Comment, Place, SHARED};
+use crate::keys::{self, PER_DATABASE, RestoredAs};
+use crate::store::{DROPPED, names_of};
+use crate::{MAX_TABLES, codec, databases, links};
+
+fn range((start, end): (Bytes, Bytes)) -> Range<Bytes> {
+    start..end
+}
+
+/// The spans that every image needs: the databases, their comments and the roles.
+pub fn shared_spans() -> Vec<Range<Bytes>> {
+    let roles = prefix_span(&keys::descriptor(DatabaseId::FIRST, ROLES));
+    vec![range(keys::databases()), range(keys::comments(SHARED)), roles]
+}
+
+/// The spans of all present and future databases' catalogs.
+pub fn cluster_spans() -> Vec<Range<Bytes>> {
+    let mut spans = database_spans(DatabaseId::FIRST, None);
+    spans.push(range(keys::other_catalogs()));
+    spans
+}
+
+/// The spans of a database's catalog. Statistics hold sampled values, so `only` omits the records
+/// that are attached to other descriptors.
+pub fn database_spans(database: DatabaseId, only: Option<&[TableId]>) -> Vec<Range<Bytes>> {
+    let mut spans = Vec::new();
+    for &(kind, role) in PER_DATABASE {
+        match (role, only) {
+            (RestoredAs::Derived, _) => {}
+            (RestoredAs::Names, _) => spans.push(keys::schemas(database)),
+            (RestoredAs::Attachment, Some(ids)) => spans
+                .extend(ids.iter().map(|id| keys::all_own(database, kind, &[&id.0.to_be_bytes()]))),
+            _ => spans.push(keys::all_own(database, kind, &[])),
+        }
+    }
+    spans.into_iter().map(range).collect()
+}
+
+/// If the record holds the roles, returns it without password verifiers and access rules.
+pub fn without_logins(key: &[u8], value: &[u8]) -> SqlResult<Option<Bytes>> {
+    if keys::descriptor(DatabaseId::FIRST, ROLES) != key {
+        return Ok(None);
+    }
+    let table = codec::decode_table(value)?;
+    let mut roles = table.roles().cloned().unwrap_or_default();
+    roles.logins = Logins { database_limits: roles.logins.database_limits, ..Logins::default() };
+    Ok(Some(codec::encode_table(&table.with_roles(roles))))
+}
+
+/// A record that belongs to one descriptor and is copied unchanged, such as a sequence's state.
+#[derive(Clone)]
+pub struct Attachment {
+    /// The descriptor.
+    pub owner: TableId,
+    kind: u8,
+    suffix: Bytes,
+    value: Bytes,
+}
+
+/// The permanent objects of one database.
+#[derive(Clone, Default)]
+pub struct Contents {
+    /// Tables, views, sequences, types, routines and collations.
+    pub descriptors: BTreeMap<TableId, TableDescriptor>,
+    /// The OIDs of user-defined schemas.
+    pub schemas: BTreeMap<String, u32>,
+    /// The schema `public` was dropped.
+    pub lacks_public: bool,
+    /// Comments and zone configurations.
+    pub comments: BTreeMap<Place, Comment>,
+    /// Sequence states and statistics.
+    pub attachments: Vec<Attachment>,
+}
+
+/// Catalog records at one timestamp.
+#[derive(Default)]
+pub struct Image(pub BTreeMap<Bytes, Bytes>);
+
+impl Image {
+    /// Returns all databases in ID order.
+    pub fn databases(&self) -> SqlResult<Vec<Database>> {
+        let rows = self.0.range(range(keys::databases()));
+        let rows = rows.map(|(key, value)| Row { key: key.clone(), value: value.clone() });
+        databases::decode_all(rows.collect())
+    }
+
+    /// Returns the roles.
+    pub fn roles(&self) -> SqlResult<Roles> {
+        let stored = self.0.get(&keys::descriptor(DatabaseId::FIRST, ROLES));
+        let table = stored.map(|bytes| codec::decode_table(bytes)).transpose()?;
+        Ok(table.and_then(|table| table.roles().cloned()).unwrap_or_default())
+    }
+
+    /// Decodes a database's objects, except the temporary ones.
+    pub fn contents(&self, database: DatabaseId) -> SqlResult<Contents> {
+        let malformed = || SqlError::new(SqlState::DATA_CORRUPTED, "malformed catalog key");
+        let mut contents = Contents::default();
+        for &(kind, role) in PER_DATABASE {
+            let span = range(keys::all_own(database, kind, &[]));
+            for (key, value) in self.0.range(span.clone()) {
+                match role {
+                    RestoredAs::Descriptor => {
+                        let table = codec::decode_table(value)?;
+                        if table.id != ROLES && !is_temporary_schema(&table.schema) {
+                            contents.descriptors.insert(table.id, table);
+                        }
+                    }
+                    RestoredAs::Names if range(keys::schemas(database)).contains(key) => {
+                        let name = keys::schema_in(key).ok_or_else(malformed)?;
+                        let oid = codec::decode_object(value)?.oid;
+                        if oid == DROPPED {
+                            contents.lacks_public = true;
+                        } else if !is_temporary_schema(&name) {
+                            contents.schemas.insert(name, oid);
+                        }
+                    }
+                    RestoredAs::Comment => {
+                        let codec::CommentRecord { class, text } = codec::decode(value)?;
+                        let place = keys::commented_in(key).ok_or_else(malformed)?;
+                        contents.comments.insert(place, Comment { class, text });
+                    }
+                    RestoredAs::Attachment => {
+                        let rest = key.slice(span.start.len()..);
+                        let id = rest.first_chunk().ok_or_else(malformed)?;
+                        let owner = TableId(u32::from_be_bytes(*id));
+                        let (suffix, value) = (rest.slice(4..), value.clone());
+                        contents.attachments.push(Attachment { owner, kind, suffix, value });
+                    }
+                    RestoredAs::Names | RestoredAs::Derived => {}
+                }
+            }
+        }
+        Ok(contents)
+    }
+}
+
+impl Contents {
+    /// Reads a database's descriptors and schemas.
+    pub async fn read(txn: &mut Txn, database: DatabaseId) -> SqlResult<Contents> {
+        let mut image = Image::default();
+        for (start, end) in [keys::descriptors(database), keys::schemas(database)] {
+            let rows = txn.scan(start, end, 2 * MAX_TABLES).await.or_sql()?;
+            image.0.extend(rows.into_iter().map(|row| (row.key, row.value)));
+        }
+        image.contents(database)
+    }
+
+    /// Fails with 42P07 if one of these objects has the name of another, or of an existing one.
+    pub fn check_names(&self, existing: &Contents) -> SqlResult<()> {
+        let mut taken: BTreeMap<_, _> = existing.descriptors.values().flat_map(names_of).collect();
+        for (name, object) in self.descriptors.values().flat_map(names_of) {
+            if taken.insert(name.clone(), object).is_some() {
+                let shown = name.1.split('\0').next().unwrap_or_default();
+                let text = format!("relation \"{shown}\" already exists");
+                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the objects to a database. Their IDs must be new, and their names free.
+    pub async fn write(&self, txn: &mut Txn, database: DatabaseId) -> SqlResult<()> {
+        let schemas = self.schemas.iter().map(|(name, oid)| (name.as_str(), *oid));
+        for (name, oid) in schemas.chain(self.lacks_public.then_some((PUBLIC, DROPPED))) {
+            let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };
+            txn.put(keys::schema(database, name), codec::encode_object(object)).or_sql()?;
+        }
+        if self.descriptors.values().any(|table| table.schema == PUBLIC) {
+            txn.delete(keys::schema(database, PUBLIC)).or_sql()?;
+        }
+        for table in self.descriptors.values() {
+            codec::check_writable(None, table, txn.version())?;
+            for ((schema, name), object) in names_of(table) {
+                let key = keys::name(database, &schema, &name);
+                txn.put(key, codec::encode_object(object)).or_sql()?;
+            }
+            links::write(txn, None, Some(table))?;
+            txn.put(keys::descriptor(database, table.id), codec::encode_table(table)).or_sql()?;
+            txn.make_room().await.or_sql()?;
+        }
+        for (place, comment) in &self.comments {
+            comments::put(txn, database, *place, Some(comment.clone()))?;
+            txn.make_room().await.or_sql()?;
+        }
+        for Attachment { owner, kind, suffix, value } in &self.attachments {
+            let key = keys::own(database, *kind, &[&owner.0.to_be_bytes(), suffix]);
+            txn.put(key, value.clone()).or_sql()?;
+            txn.make_room().await.or_sql()?;
+        }
+        Ok(())
+    }
+}

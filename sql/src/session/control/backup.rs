@@ -1,0 +1,58 @@
+//! BACKUP, RESTORE, the statements that manage backups, and CREATE DATABASE with a template.
+
+use sql_backup::statement::{Execution, columns, start_copy};
+use sql_exec::sink::ResultSink;
+use sql_parse::{AsOf, BackupAction, BackupCommand, CreateDatabase};
+use sql_plan::OutputColumn;
+use sql_values::error::SqlResult;
+
+use super::{Run, Tag, output};
+use crate::session::{Session, as_of};
+
+impl Run for BackupCommand {
+    async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
+        let only_reads = matches!(self.action, BackupAction::List | BackupAction::Verify);
+        if !only_reads {
+            session.forbid_transaction(self.action.name())?;
+        }
+        session.find_schema_of_user().await?;
+        let as_of = as_of::evaluate(session, self.as_of.as_deref()).await?;
+        let mut execution =
+            Box::pin(Execution::start(&mut session.statement_context()?, self, as_of)).await?;
+        if execution.has_job() {
+            // A schedule's session does not wait for the job, and discards the result.
+            let is_scheduled = session.fence.is_some();
+            Box::pin(session.commit(sink)).await?;
+            if is_scheduled {
+                return Ok(self.action.name().into());
+            }
+        }
+        let rows = Box::pin(execution.finish(&session.engine)).await?;
+        execution.notices.into_iter().try_for_each(|notice| session.notify(notice, sink))?;
+        sink.columns(&output(columns(self)))?;
+        for row in rows {
+            sink.row(&row)?;
+        }
+        Ok(self.action.name().into())
+    }
+
+    fn columns(&self) -> Option<Vec<OutputColumn>> {
+        Some(output(columns(self)))
+    }
+}
+
+/// Copies a database, and returns the command tag.
+pub(in crate::session) async fn copy_database(
+    session: &mut Session,
+    create: &CreateDatabase,
+    as_of: Option<&AsOf>,
+    sink: &mut dyn ResultSink,
+) -> SqlResult<String> {
+    const NAME: &str = "CREATE DATABASE";
+    session.forbid_transaction(NAME)?;
+    let as_of = as_of::evaluate(session, as_of).await?;
+    let notices = Box::pin(start_copy(&mut session.statement_context()?, create, as_of)).await?;
+    notices.into_iter().try_for_each(|notice| session.notify(notice, sink))?;
+    Box::pin(session.commit(sink)).await?;
+    Ok(NAME.to_owned())
+}

@@ -1,0 +1,104 @@
+//! Reads all changes between two timestamps in key order, for incremental backups.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use kv::clock::Timestamp;
+use kv::keys::successor;
+
+use super::{Change, Feed};
+use crate::api::Span;
+use crate::coordinator::TxnError;
+
+/// The changes in a span after `from`, up to and including `to`.
+#[derive(Clone)]
+struct Window {
+    keys: Range<Bytes>,
+    from: Timestamp,
+    to: Timestamp,
+}
+
+impl Window {
+    /// Splits the interval. The later half comes first, for pushing onto a stack.
+    fn halves(self) -> Result<[Window; 2], TxnError> {
+        let middle = Timestamp::from_raw(self.from.raw().midpoint(self.to.raw()));
+        if middle == self.from {
+            return Err(TxnError::TooLarge);
+        }
+        Ok([Window { from: middle, ..self.clone() }, Window { to: middle, ..self }])
+    }
+}
+
+/// A span's changes, ordered by key and then by timestamp. It cannot continue after an error.
+pub struct History {
+    feed: Feed,
+    from: Timestamp,
+    /// The unread windows, the next one last.
+    unread: Vec<Window>,
+}
+
+impl History {
+    /// Covers what a new `feed` would deliver up to `to`, which must not be in the future.
+    pub fn new(feed: Feed, to: Timestamp) -> Self {
+        let (keys, from) = (feed.span.start.clone()..feed.span.end.clone(), feed.resolved);
+        History { feed, from, unread: vec![Window { keys, from, to }] }
+    }
+
+    /// The key from which another reader would return exactly the remaining changes. There is none
+    /// at the end, or between the changes of one key.
+    pub fn resume_key(&self) -> Option<&Bytes> {
+        self.unread.last().filter(|next| next.from == self.from).map(|next| &next.keys.start)
+    }
+
+    /// Returns up to a few megabytes of changes, possibly none. Returns `None` at the end.
+    pub async fn next_page(&mut self) -> Result<Option<Vec<Change>>, TxnError> {
+        while let Some(window) = self.unread.pop() {
+            let Range { start, end } = window.keys.clone();
+            if start >= end {
+                continue;
+            }
+            if let Some((changes, resume)) = self.read(&window).await? {
+                self.unread.push(Window { keys: resume..end, ..window });
+                return Ok(Some(changes));
+            }
+            if end == successor(&start) {
+                self.unread.extend(window.halves()?);
+                continue;
+            }
+            // Only a single key can be split by time without breaking the order.
+            let key = self.changed_key(&window).await?;
+            let parts = [successor(&key)..end, key.clone()..successor(&key), start..key];
+            self.unread.extend(parts.map(|keys| Window { keys, ..window.clone() }));
+        }
+        Ok(None)
+    }
+
+    /// Finds a changed key in a window that is too large to read.
+    async fn changed_key(&mut self, window: &Window) -> Result<Bytes, TxnError> {
+        let mut untried = window.clone().halves()?.to_vec();
+        while let Some(part) = untried.pop() {
+            match self.read(&part).await? {
+                Some((changes, _)) if changes.is_empty() => {}
+                Some((changes, _)) => return Ok(changes[0].key.clone()),
+                None => untried.extend(part.halves()?),
+            }
+        }
+        Err(TxnError::retry("a range changed while its history was read"))
+    }
+
+    /// Reads a window's first page and its end. Returns `None` if a key has too many changes.
+    async fn read(&mut self, window: &Window) -> Result<Option<(Vec<Change>, Bytes)>, TxnError> {
+        self.feed.resolved = window.from;
+        let (sender, start) = (&self.feed.sender, window.keys.start.clone());
+        let range = sender.lookup(&start, sender.deadline_in(sender.config.op_timeout)).await;
+        let end = range.map_err(TxnError::from_send)?.end.min(window.keys.end.clone());
+        let answer = self.feed.ask(vec![Span { start, end: end.clone() }], window.to).await?;
+        Ok(answer.map(|(mut changes, unread)| {
+            // Several ranges answer if this one has just split.
+            let resume = unread.into_iter().map(|span| span.start).min().unwrap_or(end);
+            changes.retain(|change| change.key < resume);
+            changes.sort_by(|a, b| (&a.key, a.ts).cmp(&(&b.key, b.ts)));
+            (changes, resume)
+        }))
+    }
+}
