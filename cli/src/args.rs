@@ -43,6 +43,8 @@ impl Args {
             | Command::Cert(_)
             | Command::Debug(_)
             | Command::Demo(_)
+            | Command::Export(_)
+            | Command::Import(_)
             | Command::Init(_)
             | Command::Generate(_)
             | Command::MigrateStore(_)
@@ -71,6 +73,10 @@ pub(crate) enum Command {
     Cert(Cert),
     /// Open a SQL shell, or run statements.
     Sql(Sql),
+    /// Load a CSV or Parquet file into a new or existing table.
+    Import(crate::transfer::options::Import),
+    /// Write a table or a query's result to a CSV or Parquet file.
+    Export(crate::transfer::options::Export),
     /// Create, restore, list, verify and expire backups.
     #[command(subcommand)]
     Backup(Backup),

@@ -12,6 +12,7 @@ mod command;
 mod config;
 mod library_log;
 mod shell;
+mod transfer;
 mod workload;
 
 use std::process::ExitCode;
@@ -54,6 +55,8 @@ fn main() -> ExitCode {
         Command::MigrateStore(args) => command::migrate_store::run(&runtime, &args),
         Command::Generate(generate) => command::generate::run(generate),
         Command::Workload(command) => workload::run(&runtime, command),
+        Command::Import(options) => transfer::import::run(&runtime, &options),
+        Command::Export(options) => transfer::export::run(&runtime, &options),
         Command::Sql(sql) => command::sql::run(&runtime, sql),
     };
     outcome.unwrap_or_else(|error| fail(&error))

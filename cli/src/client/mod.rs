@@ -28,11 +28,14 @@ pub(crate) use prepared::Parameter;
 const COPY_BYTES: usize = 64 << 10;
 
 /// A column of a result.
+#[derive(PartialEq)]
 pub(crate) struct Column {
     /// The column name.
     pub name: String,
     /// The oid of its type.
     pub oid: u32,
+    /// Its type's modifier, or -1.
+    pub modifier: i32,
 }
 
 /// One part of a statement's response.
@@ -123,7 +126,11 @@ impl Client {
             match self.message().await? {
                 Message::RowDescription(body) => {
                     let fields = body.fields().map(|field| {
-                        Ok(Column { name: field.name().to_owned(), oid: field.type_oid() })
+                        Ok(Column {
+                            name: field.name().to_owned(),
+                            oid: field.type_oid(),
+                            modifier: field.type_modifier(),
+                        })
                     });
                     on_event(Event::Columns(fields.collect()?))?;
                 }

@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use postgres_protocol::IsNull;
 use postgres_protocol::message::frontend;
 
-use super::{Client, Event, Failure};
+use super::{Client, Column, Event, Failure};
 
 /// A value that is sent in its text form.
 pub(crate) type Parameter<'a> = &'a (dyn Display + Sync);
@@ -19,6 +19,22 @@ impl Client {
         frontend::parse(name, text, [], &mut out)?;
         frontend::sync(&mut out);
         self.exchange(out, |_| Ok(()), || Ok(None)).await
+    }
+
+    /// Returns the columns of a statement without running it.
+    pub(crate) async fn describe(&mut self, text: &str) -> Result<Vec<Column>, Failure> {
+        let (mut out, mut columns) = (BytesMut::new(), Vec::new());
+        frontend::parse("", text, [], &mut out)?;
+        frontend::describe(b'S', "", &mut out)?;
+        frontend::sync(&mut out);
+        let on_event = |event| {
+            if let Event::Columns(found) = event {
+                columns = found;
+            }
+            Ok(())
+        };
+        self.exchange(out, on_event, || Ok(None)).await?;
+        Ok(columns)
     }
 
     /// Runs a prepared statement.

@@ -34,6 +34,7 @@ mod sockets;
 mod spill;
 mod startup;
 mod stores;
+mod transfer;
 mod under_load;
 mod unresponsive;
 mod upgrade;

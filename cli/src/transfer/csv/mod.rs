@@ -1,0 +1,16 @@
+//! CSV files.
+//!
+//! The `csv` crate does not report whether a field was quoted, which distinguishes the empty string
+//! from NULL, and it accepts unclosed quotes. This module therefore has its own reader.
+
+mod encoding;
+mod header;
+pub(super) mod layout;
+mod reader;
+pub(super) mod rows;
+pub(super) mod writer;
+
+/// The separators that are detected.
+const SEPARATORS: [u8; 4] = *b",;\t|";
+/// The first field of an exported row that has only NULLs, which would otherwise be an empty row.
+const NULL_ROW: &str = "\\N";

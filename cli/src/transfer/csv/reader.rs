@@ -1,0 +1,200 @@
+//! Splits a file into records. Lines end with LF, CRLF or CR.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use anyhow::{Context, bail, ensure};
+use encoding_rs::{Decoder, DecoderResult, Encoding};
+
+use crate::transfer::record::Record;
+
+const BLOCK_BYTES: u64 = 64 << 10;
+/// The server's limit for a COPY line.
+const MAX_RECORD_BYTES: usize = 16 << 20;
+/// The columns of a spreadsheet, which may pad its rows to that width.
+const MAX_FIELDS: usize = 16_384;
+
+/// How a file is split into fields.
+#[derive(Clone, Copy)]
+pub(super) struct Dialect {
+    pub encoding: &'static Encoding,
+    pub separator: u8,
+    /// A space follows each separator.
+    pub is_spaced: bool,
+    pub skip_lines: u64,
+}
+
+pub(super) struct Reader {
+    file: File,
+    dialect: Dialect,
+    decoder: Decoder,
+    /// Decoded text, which has been consumed up to `at`.
+    block: String,
+    at: usize,
+    is_last_block: bool,
+    /// Bytes that cannot be decoded follow the block.
+    is_malformed: bool,
+    field: String,
+    record_bytes: usize,
+    record_line: u64,
+    line: u64,
+    pub bytes_read: u64,
+}
+
+fn is_line_end(byte: u8) -> bool {
+    matches!(byte, b'\n' | b'\r')
+}
+
+impl Reader {
+    pub(super) fn open(path: &Path, dialect: Dialect) -> anyhow::Result<Reader> {
+        let mut reader = Reader {
+            file: File::open(path)?,
+            dialect,
+            decoder: dialect.encoding.new_decoder(),
+            block: String::new(),
+            at: 0,
+            is_last_block: false,
+            is_malformed: false,
+            field: String::new(),
+            record_bytes: 0,
+            record_line: 1,
+            line: 1,
+            bytes_read: 0,
+        };
+        while reader.line <= dialect.skip_lines && reader.peek()?.is_some() {
+            reader.read_line()?;
+        }
+        Ok(reader)
+    }
+
+    /// Reads a line without interpreting quotes.
+    pub(super) fn read_line(&mut self) -> anyhow::Result<&str> {
+        (self.record_line, self.record_bytes) = (self.line, 0);
+        self.field.clear();
+        self.copy_until(is_line_end)?;
+        self.end_line()?;
+        Ok(&self.field)
+    }
+
+    /// Reads a record. Returns false at the end of the file.
+    pub(super) fn read(&mut self, record: &mut Record) -> anyhow::Result<bool> {
+        if self.peek()?.is_none() {
+            return Ok(false);
+        }
+        (self.record_line, self.record_bytes) = (self.line, 0);
+        record.reset(self.line);
+        loop {
+            let is_quoted = self.read_field()?;
+            record.push(&self.field, is_quoted);
+            if !self.eat(self.dialect.separator)? {
+                self.end_line()?;
+                return Ok(true);
+            }
+            ensure!(
+                record.width() < MAX_FIELDS,
+                "line {} has over {MAX_FIELDS} fields",
+                record.line
+            );
+            if self.dialect.is_spaced {
+                self.eat(b' ')?;
+            }
+        }
+    }
+
+    /// Reads a field into `self.field`, and returns whether it was quoted.
+    fn read_field(&mut self) -> anyhow::Result<bool> {
+        let (separator, opened) = (self.dialect.separator, self.line);
+        let is_end = |byte| byte == separator || is_line_end(byte);
+        self.field.clear();
+        self.copy_until(|byte| byte != b' ' || byte == separator)?;
+        if !self.eat(b'"')? {
+            self.copy_until(is_end)?;
+            return Ok(false);
+        }
+        self.field.clear();
+        loop {
+            self.copy_until(|byte| byte == b'"' || is_line_end(byte))?;
+            if self.peek()?.is_none() {
+                bail!("the quote that opens on line {opened} is never closed");
+            } else if !self.eat(b'"')? {
+                let line_end = self.end_line()?;
+                self.field.push_str(line_end);
+            } else if self.eat(b'"')? {
+                self.field.push('"');
+            } else {
+                break;
+            }
+            self.record_bytes += 1;
+        }
+        while separator != b' ' && self.eat(b' ')? {}
+        ensure!(
+            self.peek()?.is_none_or(is_end),
+            "line {opened} has text after a closing quote. \
+            Double the quotes inside values, or pass the right --separator"
+        );
+        Ok(true)
+    }
+
+    /// Appends text to the field, up to a byte that satisfies `stop` or the end of the file.
+    fn copy_until(&mut self, stop: impl Fn(u8) -> bool) -> anyhow::Result<()> {
+        while self.peek()?.is_some() {
+            let rest = &self.block[self.at..];
+            let found = rest.bytes().position(&stop);
+            let length = found.unwrap_or(rest.len());
+            self.field.push_str(&rest[..length]);
+            self.at += length;
+            self.record_bytes += length;
+            ensure!(
+                self.record_bytes <= MAX_RECORD_BYTES,
+                "the row on line {} is longer than 16 MiB, or has an unclosed quote",
+                self.record_line
+            );
+            if found.is_some() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn end_line(&mut self) -> anyhow::Result<&'static str> {
+        self.line += 1;
+        Ok(match (self.eat(b'\r')?, self.eat(b'\n')?) {
+            (true, true) => "\r\n",
+            (true, false) => "\r",
+            (false, _) => "\n",
+        })
+    }
+
+    fn eat(&mut self, byte: u8) -> anyhow::Result<bool> {
+        let found = self.peek()? == Some(byte);
+        self.at += usize::from(found);
+        Ok(found)
+    }
+
+    fn peek(&mut self) -> anyhow::Result<Option<u8>> {
+        while self.at == self.block.len() && (self.is_malformed || !self.is_last_block) {
+            self.decode_block()?;
+        }
+        Ok(self.block.as_bytes().get(self.at).copied())
+    }
+
+    #[cold]
+    fn decode_block(&mut self) -> anyhow::Result<()> {
+        let (line, name) = (self.line, self.decoder.encoding().name());
+        ensure!(!self.is_malformed, "line {line} is not valid {name}. Pass the right --encoding");
+        let mut bytes = Vec::with_capacity(BLOCK_BYTES as usize);
+        self.bytes_read += (&self.file).take(BLOCK_BYTES).read_to_end(&mut bytes)? as u64;
+        (self.at, self.is_last_block) = (0, bytes.is_empty());
+        self.block.clear();
+        let room = self.decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+        self.block.reserve(room.context("the block is too large")?);
+        let (result, _) = self.decoder.decode_to_string_without_replacement(
+            &bytes,
+            &mut self.block,
+            bytes.is_empty(),
+        );
+        self.is_malformed = result != DecoderResult::InputEmpty;
+        Ok(())
+    }
+}

@@ -1,0 +1,173 @@
+//! `meridian import`: creates the table and copies the rows in one transaction.
+
+use std::io::Write;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use tokio::runtime::Runtime;
+
+use super::options::Import;
+use super::plan::{Mapping, plan};
+use super::record::{Record, Rows, shown};
+use super::source::{Source, Structure};
+use super::{connection, names, progress};
+use crate::client::{Client, Event, Failure};
+
+const CHUNK_BYTES: usize = 64 << 10;
+const STATEMENT_COMPLETION_UNKNOWN: &str = "40003";
+const INVALID_TEXT_REPRESENTATION: &str = "22P02";
+
+pub(crate) fn run(runtime: &Runtime, options: &Import) -> anyhow::Result<ExitCode> {
+    let rows = runtime.block_on(Box::pin(import(options)))?;
+    let verb = if options.dry_run { "would import" } else { "imported" };
+    let noun = if rows == 1 { "row" } else { "rows" };
+    // A closed output must not make a committed import look failed.
+    let _ = writeln!(std::io::stdout(), "{verb} {rows} {noun} into {}", options.table);
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn import(options: &Import) -> anyhow::Result<u64> {
+    let failed = || format!("nothing was imported from {}", options.path.display());
+    let mut client = connection::connect(&options.server).await?;
+    // After an error, closing the connection rolls the transaction back.
+    let rows = load(&mut client, options).await.with_context(failed)?;
+    if options.dry_run {
+        return Ok(rows);
+    }
+    client.query("COMMIT", |_| Ok(()), || Ok(None)).await.map_err(|failure| {
+        let outcome = match &failure {
+            Failure::Sql(report) if report.code != STATEMENT_COMPLETION_UNKNOWN => failed(),
+            _ => "the import may have committed; check the table before you repeat it".to_owned(),
+        };
+        connection::error(failure).context(outcome)
+    })?;
+    Ok(rows)
+}
+
+/// Does everything but commit, and returns the number of rows.
+async fn load(client: &mut Client, options: &Import) -> anyhow::Result<u64> {
+    let table = names::quote_table(&options.table)?;
+    let existing = connection::table_columns(client, &table).await?;
+    let known: Vec<_> = existing.iter().flatten().map(|column| column.name.clone()).collect();
+    let mut source =
+        Source::open(options, if known.is_empty() { &options.columns } else { &known })?;
+    match &mut source.structure {
+        Structure::Csv(layout) => eprintln!("reading {layout}"),
+        Structure::Parquet(footer) => {
+            for column in footer.columns.iter_mut().filter(|_| existing.is_none()) {
+                if let Some(name) = &column.exported_type
+                    && !connection::is_type(client, name).await
+                {
+                    eprintln!(
+                        "note: using {} for the unknown type {}",
+                        column.sql_type,
+                        shown(name)
+                    );
+                    column.exported_type = None;
+                }
+            }
+        }
+    }
+    let mappings = plan(&source, existing.as_deref())?;
+    let list =
+        |item: fn(&Mapping) -> String| mappings.iter().map(item).collect::<Vec<_>>().join(", ");
+    let mut begin = "BEGIN".to_owned();
+    if existing.is_none() {
+        let columns = list(|column| format!("{} {}", names::quote(&column.name), column.sql_type));
+        let create = format!("CREATE TABLE {table} ({columns})");
+        eprintln!("{}", create.replace(char::is_control, " "));
+        begin = format!("BEGIN; {create}");
+    }
+    let mut encoder =
+        Encoder { source: &source, mappings: &mappings, rows: source.rows()?, count: 0 };
+    if options.dry_run {
+        while encoder.next_chunk()?.is_some() {}
+        return Ok(encoder.count);
+    }
+    connection::execute(client, &begin).await?;
+    let statement =
+        format!("COPY {table} ({}) FROM STDIN", list(|column| names::quote(&column.name)));
+    let rows = copy(client, &statement, encoder).await?;
+    source.check_unchanged()?;
+    Ok(rows)
+}
+
+/// Turns the file's rows into COPY data.
+struct Encoder<'a> {
+    source: &'a Source<'a>,
+    mappings: &'a [Mapping],
+    rows: Box<dyn Rows + 'a>,
+    count: u64,
+}
+
+impl Encoder<'_> {
+    fn next_chunk(&mut self) -> anyhow::Result<Option<Vec<u8>>> {
+        let (mut out, mut row) = (String::with_capacity(2 * CHUNK_BYTES), Record::default());
+        while out.len() < CHUNK_BYTES && self.rows.read(&mut row)? {
+            for Mapping { index, name, conversion, .. } in self.mappings {
+                conversion
+                    .write(row.field(*index), &self.source.options.null, &mut out)
+                    .with_context(|| {
+                        format!("{}, column {}", self.source.place(row.line), shown(name))
+                    })?;
+                out.push('\t');
+            }
+            out.pop();
+            out.push('\n');
+            self.count += 1;
+        }
+        Ok((!out.is_empty()).then(|| out.into_bytes()))
+    }
+}
+
+async fn copy(
+    client: &mut Client,
+    statement: &str,
+    mut encoder: Encoder<'_>,
+) -> anyhow::Result<u64> {
+    let bar = progress::bar("importing", Some(encoder.rows.progress().1));
+    let (mut copied, mut file_error) = (0, None);
+    let on_event = |event| {
+        if let Event::Complete(tag) = event {
+            copied = tag.trim_start_matches("COPY ").parse()?;
+        }
+        Ok(())
+    };
+    let data = || {
+        bar.set_position(encoder.rows.progress().0);
+        encoder.next_chunk().map_err(|error| {
+            file_error = Some(error);
+            anyhow::anyhow!("the client cannot read its file")
+        })
+    };
+    let result = client.query(statement, on_event, data).await;
+    file_error.map_or(Ok(()), Err)?;
+    result.map(|()| copied).map_err(|failure| locate(failure, encoder.source))
+}
+
+/// Adds the position in the file to an error about a line of the COPY data.
+fn locate(mut failure: Failure, source: &Source<'_>) -> anyhow::Error {
+    let Failure::Sql(report) = &mut failure else { return connection::error(failure) };
+    if report.code == INVALID_TEXT_REPRESENTATION {
+        report
+            .hint
+            .get_or_insert("If this text marks a missing value, pass it with --null.".into());
+    }
+    match report.context.as_deref().and_then(|context| place_of(context, source)) {
+        Some(place) => connection::error(failure).context(place),
+        None => connection::error(failure),
+    }
+}
+
+/// Translates a context such as `COPY t, line 3, column a: "x"`.
+fn place_of(context: &str, source: &Source<'_>) -> Option<String> {
+    let (_, rest) =
+        context.lines().find(|line| line.starts_with("COPY "))?.split_once(", line ")?;
+    let position = rest.split(':').next()?;
+    let (number, column) = position.split_at(position.find(',').unwrap_or(position.len()));
+    let (mut rows, mut row) = (source.rows().ok()?, Record::default());
+    for _ in 0..number.parse::<u64>().ok()? {
+        rows.read(&mut row).ok()?;
+    }
+    Some(source.place(row.line) + column)
+}

@@ -1,0 +1,20 @@
+//! `meridian import` and `meridian export`: CSV and Parquet files, streamed through COPY.
+//!
+//! An import reads its file twice. The first pass learns how each column writes its values
+//! (`profile`), so that no decision rests on a sample. The second converts and sends them.
+
+mod connection;
+mod convert;
+mod csv;
+mod date;
+pub(crate) mod export;
+pub(crate) mod import;
+mod names;
+mod number;
+pub(crate) mod options;
+mod parquet;
+mod plan;
+mod profile;
+mod progress;
+mod record;
+mod source;

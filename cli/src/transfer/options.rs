@@ -1,0 +1,132 @@
+//! The flags of `import` and `export`.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueEnum};
+use encoding_rs::Encoding;
+
+use super::date::DateOrder;
+use super::number::DecimalMark;
+
+/// The separator of a file with one column. UTF-8 never contains this byte.
+pub(super) const NO_SEPARATOR: u8 = 0xff;
+
+#[derive(Debug, Args)]
+pub(super) struct Server {
+    /// The server's connection URL, as for `meridian sql`.
+    #[arg(long)]
+    pub url: Option<String>,
+    /// Fail instead of prompting for a password.
+    #[arg(short = 'w', long)]
+    pub no_password: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum Format {
+    Csv,
+    Parquet,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Import {
+    #[command(flatten)]
+    pub(super) server: Server,
+    /// The table that receives the rows. It is created if it does not exist.
+    #[arg(long, value_name = "NAME")]
+    pub(super) table: String,
+    /// The file to read, or - for standard input.
+    #[arg(value_name = "FILE")]
+    pub(super) path: PathBuf,
+    /// Report how the file would be read, and change nothing.
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// The file's format. Detected by default.
+    #[arg(long)]
+    pub(super) format: Option<Format>,
+    /// The table column for each column of the file, in order. A - skips a column.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', allow_hyphen_values = true)]
+    pub(super) columns: Vec<String>,
+    /// Create these columns as text.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub(super) text: Vec<String>,
+    /// The field separator: one character, "tab" or "none". Detected by default.
+    #[arg(long, alias = "delimiter", value_name = "CHAR", value_parser = parse_separator)]
+    pub(super) separator: Option<u8>,
+    /// The encoding, such as utf-8, windows-1250 or shift_jis. Detected by default.
+    #[arg(long, value_name = "NAME", value_parser = parse_encoding)]
+    pub(super) encoding: Option<&'static Encoding>,
+    /// The number of lines above the table. Detected by default.
+    #[arg(long, value_name = "NUMBER")]
+    pub(super) skip_lines: Option<u64>,
+    /// The number of rows with column names; 0 for none. Detected by default.
+    #[arg(long, value_name = "NUMBER")]
+    pub(super) header_rows: Option<u8>,
+    /// The number of rows to leave out at the end, such as totals.
+    #[arg(long, value_name = "NUMBER")]
+    pub(super) footer_rows: Option<u8>,
+    /// Import empty rows as rows of NULLs instead of skipping them.
+    #[arg(long)]
+    pub(super) keep_empty_rows: bool,
+    /// Read this text as NULL, like an empty field. Can be repeated.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    pub(super) null: Vec<String>,
+    /// The decimal mark of numbers. Detected by default.
+    #[arg(long, value_name = "MARK")]
+    pub(super) decimal: Option<DecimalMark>,
+    /// The order of day, month and year in dates. Detected by default.
+    #[arg(long, value_name = "ORDER", ignore_case = true)]
+    pub(super) date_order: Option<DateOrder>,
+    /// Cut Parquet times to microseconds instead of refusing finer ones.
+    #[arg(long)]
+    pub(super) truncate_nanoseconds: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Export {
+    #[command(flatten)]
+    pub(super) server: Server,
+    /// The table or view to export.
+    #[arg(long, value_name = "NAME", required_unless_present = "query")]
+    pub(super) table: Option<String>,
+    /// Export the result of this query.
+    #[arg(long, value_name = "SQL", conflicts_with = "table")]
+    pub(super) query: Option<String>,
+    /// The file to write or replace, or - for standard output.
+    #[arg(value_name = "FILE", default_value = "-")]
+    pub(super) path: PathBuf,
+    /// The file's format. By default Parquet for a .parquet file, otherwise CSV.
+    #[arg(long)]
+    pub(super) format: Option<Format>,
+    /// The CSV separator: one character or "tab". By default a comma, or a tab for a .tsv file.
+    #[arg(long, alias = "delimiter", value_name = "CHAR", value_parser = parse_character)]
+    pub(super) separator: Option<u8>,
+    /// Omit the CSV header.
+    #[arg(long)]
+    pub(super) no_header: bool,
+    /// Put an apostrophe before CSV text that a spreadsheet would run as a formula.
+    #[arg(long)]
+    pub(super) escape_formulas: bool,
+}
+
+pub(super) fn has_extension(path: &Path, extension: &str) -> bool {
+    path.extension().is_some_and(|found| found.eq_ignore_ascii_case(extension))
+}
+
+fn parse_separator(text: &str) -> Result<u8, &'static str> {
+    if text == "none" { Ok(NO_SEPARATOR) } else { parse_character(text) }
+}
+
+fn parse_character(text: &str) -> Result<u8, &'static str> {
+    match text.as_bytes() {
+        b"tab" | b"\\t" => Ok(b'\t'),
+        &[byte] if !b"\"\\\r\n".contains(&byte) && !byte.is_ascii_alphanumeric() => Ok(byte),
+        _ => Err("expected \"tab\" or one punctuation character other than a quote or backslash"),
+    }
+}
+
+fn parse_encoding(text: &str) -> Result<&'static Encoding, &'static str> {
+    let find = |label: &str| Encoding::for_label_no_replacement(label.as_bytes());
+    find(text)
+        .or_else(|| find(&text.replace('-', "")))
+        .ok_or("expected an encoding such as utf-8, utf-16le, windows-1252 or shift_jis")
+}

@@ -1,0 +1,13 @@
+//! Parquet files, read and written as Arrow batches.
+
+pub(super) mod reader;
+mod temporal;
+mod values;
+pub(super) mod writer;
+
+/// The field metadata that holds an exported column's SQL type.
+const TYPE_KEY: &str = "meridian.type";
+/// The most rows in a batch.
+const BATCH_ROWS: usize = 4_096;
+/// The approximate size at which a batch of wide rows ends.
+const BATCH_BYTES: usize = 8 << 20;

@@ -1,0 +1,261 @@
+//! Evidence about a column's notation and type, gathered from all of its values.
+
+use std::fmt;
+
+use anyhow::bail;
+
+use super::convert::Kind;
+use super::date::{DateOrder, DateTime};
+use super::number::{self, DecimalMark, Number};
+use super::record::{Field, shown};
+
+/// The digits of a second's fraction that a timestamp keeps.
+const FRACTION_DIGITS: usize = 6;
+
+/// A value and its place, for messages.
+pub(super) struct Example {
+    line: u64,
+    text: String,
+}
+
+impl fmt::Display for Example {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{} on line {}", self.text, self.line)
+    }
+}
+
+fn note(first: &mut Option<Example>, line: u64, text: &str) {
+    first.get_or_insert_with(|| Example { line, text: shown(text) });
+}
+
+#[derive(Default)]
+struct Numbers {
+    count: u64,
+    /// Values that fit only one decimal mark.
+    needs_point: Option<Example>,
+    needs_comma: Option<Example>,
+    /// Values such as `1.234` and `1,234`.
+    unclear_point: Option<Example>,
+    unclear_comma: Option<Example>,
+    has_fraction: bool,
+    needs_numeric: bool,
+    has_leading_zero: bool,
+    may_be_code: bool,
+}
+
+impl Numbers {
+    fn add(&mut self, line: u64, text: &str) -> bool {
+        let point = Number::parse(text, DecimalMark::Point);
+        let has_mark = text.contains(['.', ',']);
+        let comma = if has_mark { Number::parse(text, DecimalMark::Comma) } else { point };
+        let Some(number) = point.or(comma) else { return false };
+        self.count += 1;
+        self.has_leading_zero |= number.has_leading_zero();
+        self.may_be_code |= number.may_be_code;
+        if comma.is_none() {
+            note(&mut self.needs_point, line, text);
+        } else if point.is_none() {
+            note(&mut self.needs_comma, line, text);
+        } else if has_mark {
+            let unclear =
+                if text.contains('.') { &mut self.unclear_point } else { &mut self.unclear_comma };
+            note(unclear, line, text);
+            return true;
+        }
+        self.has_fraction |= !number.fraction.is_empty();
+        self.needs_numeric |= !number.fits_bigint();
+        true
+    }
+}
+
+#[derive(Default)]
+struct Dates {
+    count: u64,
+    with_offset: u64,
+    needs_dmy: Option<Example>,
+    needs_mdy: Option<Example>,
+    unclear: Option<Example>,
+    short_year: Option<Example>,
+    has_time: bool,
+    has_nanoseconds: bool,
+    /// Version numbers such as `1.2.10` look like dates.
+    may_be_code: bool,
+}
+
+impl Dates {
+    fn add(&mut self, line: u64, text: &str) -> bool {
+        let Some(value) = DateTime::parse_any(text) else { return false };
+        self.count += 1;
+        self.with_offset += u64::from(!value.offset.is_empty());
+        self.has_time |= value.time.is_some();
+        self.has_nanoseconds |= value.fraction.len() > FRACTION_DIGITS;
+        if value.has_short_year {
+            self.may_be_code |= text.contains('.') && text.len() < "01.02.10".len();
+            note(&mut self.short_year, line, text);
+        } else if !text.get(..4).is_some_and(number::is_digits) {
+            match [DateOrder::Dmy, DateOrder::Mdy].map(|order| DateTime::parse(text, order)) {
+                [_, None] => note(&mut self.needs_dmy, line, text),
+                [None, _] => note(&mut self.needs_mdy, line, text),
+                [dmy, mdy] if dmy != mdy => note(&mut self.unclear, line, text),
+                _ => {}
+            }
+        }
+        true
+    }
+}
+
+/// What the rest of a file says about its decimal mark.
+#[derive(Clone, Copy)]
+pub(super) struct MarkContext {
+    /// The mark that the separator suggests.
+    pub usual: Option<DecimalMark>,
+    /// Some number column proves a decimal point.
+    pub has_point: bool,
+    /// Some number column proves a decimal comma.
+    pub has_comma: bool,
+}
+
+/// The evidence about one column.
+#[derive(Default)]
+pub(super) struct Profile {
+    /// The number of values that are not blank.
+    pub count: u64,
+    numbers: Numbers,
+    dates: Dates,
+    booleans: u64,
+    /// NaN and infinities.
+    specials: u64,
+    other: Option<Example>,
+    has_unquoted: bool,
+    has_quoted_blank: bool,
+}
+
+pub(super) fn is_boolean(text: &str) -> bool {
+    text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false")
+}
+
+impl Profile {
+    pub(super) fn add(&mut self, line: u64, field: Field<'_>) {
+        let text = field.text.trim();
+        if text.is_empty() {
+            self.has_quoted_blank |= field.is_quoted;
+            return;
+        }
+        self.count += 1;
+        self.has_unquoted |= !field.is_quoted;
+        if is_boolean(text) {
+            self.booleans += 1;
+        } else if number::is_special(text) {
+            self.specials += 1;
+        } else if !self.numbers.add(line, text) && !self.dates.add(line, text) {
+            note(&mut self.other, line, text);
+        }
+    }
+
+    /// Chooses the kind of a new column. It is text unless another keeps every value.
+    pub(super) fn kind(&self) -> Kind {
+        let Profile { numbers, dates, .. } = self;
+        let is_code = numbers.has_leading_zero || numbers.may_be_code && !numbers.has_fraction;
+        if self.count == self.specials || self.has_quoted_blank && self.has_unquoted {
+            Kind::Text
+        } else if self.booleans == self.count {
+            Kind::Token
+        } else if numbers.count + self.specials == self.count && !is_code {
+            Kind::Number
+        } else if dates.count < self.count || dates.has_nanoseconds || dates.may_be_code {
+            Kind::Text
+        } else {
+            match dates.with_offset {
+                0 if dates.has_time => Kind::Timestamp,
+                0 => Kind::Date,
+                all if all == self.count => Kind::TimestampTz,
+                _ => Kind::Text,
+            }
+        }
+    }
+
+    /// Returns the SQL type of a new column of the chosen kind.
+    pub(super) fn sql_type(&self, kind: Kind, mark: DecimalMark) -> &'static str {
+        let fraction = match mark {
+            DecimalMark::Point => &self.numbers.unclear_point,
+            DecimalMark::Comma => &self.numbers.unclear_comma,
+        };
+        let needs_numeric = self.numbers.needs_numeric || self.specials > 0 || fraction.is_some();
+        match kind {
+            Kind::Text => "text",
+            Kind::Token => "boolean",
+            Kind::Number if needs_numeric => "numeric",
+            Kind::Number | Kind::Integer => "bigint",
+            Kind::Date => "date",
+            Kind::Timestamp => "timestamp",
+            Kind::TimestampTz => "timestamptz",
+        }
+    }
+
+    /// Returns the first text in a column that mostly has numbers or dates.
+    pub(super) fn outlier(&self) -> Option<&Example> {
+        self.other.as_ref().filter(|_| 2 * self.numbers.count.max(self.dates.count) >= self.count)
+    }
+
+    /// Returns whether some value fits only this mark.
+    pub(super) fn proves(&self, mark: DecimalMark) -> bool {
+        match mark {
+            DecimalMark::Point => self.numbers.needs_point.is_some(),
+            DecimalMark::Comma => self.numbers.needs_comma.is_some(),
+        }
+    }
+
+    /// Determines the decimal mark, or fails if the numbers could be read in two ways.
+    pub(super) fn decimal_mark(
+        &self,
+        kind: Kind,
+        file: MarkContext,
+    ) -> anyhow::Result<DecimalMark> {
+        use DecimalMark::{Comma, Point};
+        let Numbers { needs_point, needs_comma, unclear_point, unclear_comma, .. } = &self.numbers;
+        let unclear = unclear_comma.as_ref().or(unclear_point.as_ref());
+        let unclear = match (needs_point, needs_comma, unclear) {
+            (Some(point), Some(comma), _) => bail!(
+                "{point} implies a decimal point, but {comma} a decimal comma. \
+                Correct the file, or create the column as text with --text"
+            ),
+            (None, Some(_), _) => return Ok(Comma),
+            (Some(_), None, _) | (None, None, None) => return Ok(Point),
+            (None, None, Some(unclear)) => unclear,
+        };
+        // Other columns can turn a mark into grouping only if the separator agrees with them.
+        match (file.has_point, file.has_comma, file.usual) {
+            (true, false, usual) if usual == Some(Point) || unclear_comma.is_none() => Ok(Point),
+            (false, true, usual) if usual == Some(Comma) || unclear_point.is_none() => Ok(Comma),
+            (false, false, Some(Point)) if unclear_comma.is_none() && kind != Kind::Integer => {
+                Ok(Point)
+            }
+            _ => bail!(
+                "{unclear} is ambiguous: its mark may group thousands or start a fraction. \
+                Pass --decimal point (1,234.5) or --decimal comma (1.234,5)"
+            ),
+        }
+    }
+
+    /// Determines the date order, or fails if the dates could be read in two ways.
+    pub(super) fn date_order(&self) -> anyhow::Result<DateOrder> {
+        if let Some(short) = &self.dates.short_year {
+            bail!(
+                "{short} is ambiguous: its year has two digits. Pass --date-order dmy, mdy or ymd \
+                to read years as 1970 to 2069"
+            );
+        }
+        match (&self.dates.needs_dmy, &self.dates.needs_mdy, &self.dates.unclear) {
+            (Some(dmy), Some(mdy), _) => bail!(
+                "{dmy} has the day first, but {mdy} the month. \
+                Correct the file, or create the column as text with --text"
+            ),
+            (None, None, Some(unclear)) => bail!(
+                "{unclear} is ambiguous: the day or the month may come first. \
+                Pass --date-order dmy or --date-order mdy"
+            ),
+            (None, Some(_), _) => Ok(DateOrder::Mdy),
+            _ => Ok(DateOrder::Dmy),
+        }
+    }
+}

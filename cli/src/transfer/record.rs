@@ -1,0 +1,80 @@
+//! One row of a file, as text.
+
+use std::ops::Range;
+
+/// A row. Readers reuse its buffers.
+#[derive(Clone, Default)]
+pub(super) struct Record {
+    /// The line on which a CSV row starts, or the number of a Parquet row.
+    pub line: u64,
+    text: String,
+    fields: Vec<(Range<usize>, bool)>,
+}
+
+/// A value. An empty one is NULL unless it is quoted.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Field<'r> {
+    pub text: &'r str,
+    pub is_quoted: bool,
+}
+
+impl Record {
+    pub(super) fn reset(&mut self, line: u64) {
+        self.line = line;
+        self.text.clear();
+        self.fields.clear();
+    }
+
+    pub(super) fn push(&mut self, text: &str, is_quoted: bool) {
+        self.fields.push((self.text.len()..self.text.len() + text.len(), is_quoted));
+        self.text.push_str(text);
+    }
+
+    pub(super) fn width(&self) -> usize {
+        self.fields.len()
+    }
+
+    /// Returns a field, or NULL beyond the last one.
+    pub(super) fn field(&self, index: usize) -> Field<'_> {
+        self.fields.get(index).map_or_else(Field::default, |(range, is_quoted)| Field {
+            text: &self.text[range.clone()],
+            is_quoted: *is_quoted,
+        })
+    }
+
+    pub(super) fn fields(&self) -> impl Iterator<Item = Field<'_>> {
+        (0..self.width()).map(|index| self.field(index))
+    }
+
+    /// Returns the values that are not blank, trimmed.
+    pub(super) fn values(&self) -> impl Iterator<Item = &str> {
+        self.fields().map(|field| field.text.trim()).filter(|text| !text.is_empty())
+    }
+
+    /// Returns the width without trailing blank fields.
+    pub(super) fn used_width(&self) -> usize {
+        (1..=self.width()).rfind(|end| !self.field(end - 1).text.trim().is_empty()).unwrap_or(0)
+    }
+
+    /// Returns whether the row has only separators and spaces.
+    pub(super) fn is_blank(&self) -> bool {
+        self.fields().all(|field| !field.is_quoted && field.text.trim().is_empty())
+    }
+}
+
+/// A pass over the data rows of a file.
+pub(super) trait Rows {
+    /// Reads the next row. Returns false at the end.
+    fn read(&mut self, record: &mut Record) -> anyhow::Result<bool>;
+
+    /// Returns the work done and the total, in any unit.
+    fn progress(&self) -> (u64, u64);
+}
+
+/// Quotes the start of a value for a message, with control characters escaped.
+pub(super) fn shown(text: &str) -> String {
+    match text.char_indices().nth(60) {
+        Some((end, _)) => format!("{:?}...", &text[..end]),
+        None => format!("{text:?}"),
+    }
+}

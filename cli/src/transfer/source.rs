@@ -1,0 +1,79 @@
+//! The file of an import, which can be read several times.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use anyhow::{Context, ensure};
+
+use super::csv::layout::Layout;
+use super::csv::rows::CsvRows;
+use super::options::{Format, Import, has_extension};
+use super::parquet::reader::{Footer, ParquetRows};
+use super::record::Rows;
+
+pub(super) enum Structure {
+    Csv(Layout),
+    Parquet(Footer),
+}
+
+pub(super) struct Source<'a> {
+    pub options: &'a Import,
+    pub structure: Structure,
+    path: PathBuf,
+    modified: SystemTime,
+    /// Keeps the copy of a pipe's content.
+    _spool: Option<tempfile::NamedTempFile>,
+}
+
+impl<'a> Source<'a> {
+    /// Opens a file. `known` has the column names of an existing table.
+    pub(super) fn open(options: &'a Import, known: &[String]) -> anyhow::Result<Self> {
+        let (mut path, mut spool) = (options.path.clone(), None);
+        let is_stdin = path.as_os_str() == "-";
+        ensure!(is_stdin || !path.is_dir(), "this is a directory: import its files one by one");
+        if is_stdin || !path.metadata()?.is_file() {
+            let mut pipe: Box<dyn Read> =
+                if is_stdin { Box::new(io::stdin()) } else { Box::new(File::open(&path)?) };
+            let copy = spool.insert(tempfile::NamedTempFile::new()?);
+            io::copy(&mut pipe, copy).context("cannot copy the input to a temporary file")?;
+            path = copy.path().to_owned();
+        }
+        let modified = path.metadata()?.modified()?;
+        let mut start = Vec::new();
+        File::open(&path)?.take(5).read_to_end(&mut start)?;
+        // The signature, then the first byte of a Thrift structure.
+        let is_parquet = start == b"PAR1\x15" || has_extension(&path, "parquet");
+        let structure = match options.format.map_or(is_parquet, |format| format == Format::Parquet)
+        {
+            true => Structure::Parquet(Footer::read(&path)?),
+            false => Structure::Csv(Layout::detect(&path, options, known)?),
+        };
+        Ok(Source { options, structure, path, modified, _spool: spool })
+    }
+
+    pub(super) fn rows(&self) -> anyhow::Result<Box<dyn Rows + '_>> {
+        Ok(match &self.structure {
+            Structure::Csv(layout) => Box::new(CsvRows::open(&self.path, layout, self.options)?),
+            Structure::Parquet(footer) => {
+                Box::new(ParquetRows::open(&self.path, footer, self.options)?)
+            }
+        })
+    }
+
+    /// Names a row's position for a message.
+    pub(super) fn place(&self, line: u64) -> String {
+        match self.structure {
+            Structure::Csv(_) => format!("line {line}"),
+            Structure::Parquet(_) => format!("row {line}"),
+        }
+    }
+
+    /// Fails if the passes may have seen different content.
+    pub(super) fn check_unchanged(&self) -> anyhow::Result<()> {
+        let modified = self.path.metadata()?.modified()?;
+        ensure!(modified == self.modified, "the file changed while it was being read");
+        Ok(())
+    }
+}
