@@ -119,6 +119,24 @@ fn the_ingestion_scenario_passes_and_finds_mutants() {
 }
 
 #[test]
+fn the_schedules_scenario_passes_and_finds_mutants() {
+    let violations = |seed, mutant| {
+        let options = SeedOptions { seed, mutant, parts: Parts::Schedules, ..Default::default() };
+        run_seed(&options).report.verdict.violations().concat()
+    };
+    assert_eq!(violations(1, None), "");
+    for (mutant, symptom) in [
+        (Mutant::ScheduledCommitUnmarked, "the statement took effect"),
+        (Mutant::ExpirationNotRechecked, "after its extension"),
+    ] {
+        assert!(
+            (1..=10).any(|seed| violations(seed, Some(mutant)).contains(symptom)),
+            "{mutant:?}"
+        );
+    }
+}
+
+#[test]
 fn the_scan_drill_passes_and_finds_each_pushdown_mutant() {
     let complaints = |seed, mutant| {
         let options = SeedOptions { seed, mutant, parts: Parts::ScanDrill, ..Default::default() };

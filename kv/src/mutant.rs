@@ -54,6 +54,8 @@ pub enum DetectedBy {
     Recovery,
     /// The scenario of bulk loads and index builds.
     BulkLoad,
+    /// The scenario of schedules and row-level TTL.
+    Schedules,
     /// The scenario of ingestion and span removal.
     Ingestion,
     /// The scenario of backups and restores.
@@ -434,9 +436,9 @@ mutants! {
     /// A node keeps the active version only in memory (breaks V3 of `kv::version`).
     ActiveVersionUnsaved "active-version-unsaved" Keys 10;
     /// A scheduled statement commits without marking its job (breaks O1 of `job::scheduled`).
-    ScheduledCommitUnmarked "scheduled-commit-unmarked" Sql 10;
+    ScheduledCommitUnmarked "scheduled-commit-unmarked" Schedules 10;
     /// Row-level TTL deletes a row whose lifetime was just extended (breaks X1 of `jobs::expire`).
-    ExpirationNotRechecked "expiration-not-rechecked" Sql 10;
+    ExpirationNotRechecked "expiration-not-rechecked" Schedules 10;
     /// A store does not record the closed timestamps of idle ranges (see `store::closed_record`).
     ClosedUnrecorded "closed-unrecorded" Recovery 10;
     /// Recovery prefers a replica that missed a split or merge (breaks S1 of `store::salvage`).

@@ -74,6 +74,9 @@ pub(crate) struct Sim {
     /// Run only the scenario of bulk loads and index builds.
     #[arg(long, conflicts_with_all = ["drills", "recovery", "no_observer", "grow", "strict", "isolation", "histories"])]
     bulk_load: bool,
+    /// Run only the scenario of schedules and row-level TTL.
+    #[arg(long, conflicts_with_all = ["drills", "recovery", "ingestion", "bulk_load", "backup", "no_observer", "grow", "strict", "isolation", "histories"])]
+    schedules: bool,
     /// Run only the scenario of backups, restores and database copies.
     #[arg(long, conflicts_with_all = ["drills", "recovery", "ingestion", "bulk_load", "no_observer", "grow", "strict", "isolation", "histories"])]
     backup: bool,
@@ -93,6 +96,7 @@ impl Sim {
             _ if self.recovery => Parts::Recovery,
             _ if self.backup => Parts::Backup,
             _ if self.bulk_load => Parts::BulkLoad,
+            _ if self.schedules => Parts::Schedules,
             (true, _) => Parts::Drills,
             (_, true) => Parts::Unobserved,
             _ => Parts::All,

@@ -49,6 +49,7 @@ mod night;
 mod recovery;
 mod replicas;
 mod restore;
+mod schedules;
 mod schema;
 mod seed;
 mod settings;

@@ -64,6 +64,7 @@ impl SearchQueue {
             DetectedBy::Recovery => Parts::Recovery,
             DetectedBy::Backup => Parts::Backup,
             DetectedBy::BulkLoad => Parts::BulkLoad,
+            DetectedBy::Schedules => Parts::Schedules,
             _ => Parts::All,
         };
         let (mutant, through) = (Some(mutant), Some(through));

@@ -37,7 +37,7 @@ use crate::sim::settings::{self, ALL, NODES};
 use crate::sim::wire_atomicity::Parcels;
 use crate::sim::{
     backup, bulk_load, changer, drills, growth, ingestion, mutant_bias, nemesis, night, recovery,
-    schema, upgrade,
+    schedules, schema, upgrade,
 };
 use crate::sql_client::SqlClient;
 use crate::worker::{DbClient, Loads, Pace, drain};
@@ -89,6 +89,8 @@ pub enum Parts {
     Ingestion,
     /// Only the scenario of bulk loads and index builds.
     BulkLoad,
+    /// Only the scenario of schedules and row-level TTL.
+    Schedules,
     /// Only the scenario of backups, restores and database copies.
     Backup,
     /// Only the workloads, without the observer, to show a violation's effect on clients.
@@ -328,6 +330,9 @@ async fn run_part(
     } else if options.parts == Parts::BulkLoad {
         let result = observer.guard(Box::pin(bulk_load::run(cluster.clone()))).await.flatten();
         result.map(|()| None).map_err(|violation| format!("{violation}; replay with --bulk-load"))
+    } else if options.parts == Parts::Schedules {
+        let result = observer.guard(Box::pin(schedules::run(cluster.clone()))).await.flatten();
+        result.map(|()| None).map_err(|violation| format!("{violation}; replay with --schedules"))
     } else if options.parts == Parts::Ingestion {
         let result = observer.guard(Box::pin(run_ingestion(&cluster))).await.flatten();
         result.map(|()| None).map_err(|violation| format!("{violation}; replay with --ingestion"))

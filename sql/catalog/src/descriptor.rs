@@ -153,7 +153,7 @@ pub struct TableDescriptor {
     pub next_column: u16,
     /// Next index number.
     pub next_index: u32,
-    /// Storage parameters. They are recorded for dumps and have no effect.
+    /// Storage parameters. Only those of [`ttl`] have an effect; the others are kept for dumps.
     pub options: Vec<(String, String)>,
     /// The OID of the CLUSTER ON index, which may have been dropped. Recorded only.
     pub clustered_index: Option<u32>,

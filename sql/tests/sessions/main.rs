@@ -19,6 +19,7 @@ mod logins;
 mod parameters;
 mod passwords;
 mod pushdown;
+mod schedules;
 mod schema;
 mod scripts;
 mod sequences;
