@@ -1,6 +1,6 @@
 //! Merges a source's roles, and the privileges stored with them, into the cluster's.
 //!
-//! Roles are matched by name, and an existing role is never changed. As in `rewrite`, structs are
+//! Roles are matched by name, and an existing role keeps its attributes. As in `rewrite`, structs are
 //! taken apart without `..`, so that a new field must be handled here.
 
 use sql_catalog::descriptor::database::Database;

@@ -1,5 +1,7 @@
 //! RESTORE and CREATE DATABASE with a template: chooses the source, the objects and their names.
 
+use std::collections::BTreeSet;
+
 use sql_catalog::descriptor::database::{Database, TEMPLATES};
 use sql_ddl::SchemaChanger;
 use sql_exec::row;
@@ -53,7 +55,7 @@ pub(super) async fn start(
     as_of: Option<Timestamp>,
 ) -> SqlResult<()> {
     let (engine, command) = (cx.session.engine, execution.command);
-    let (manifest, at) = choose(execution, as_of).await?;
+    let (manifest, at) = choose(execution, &database_of(cx, &[])?, as_of).await?;
     let cipher = manifest.unlock(&engine.env, command.option("encryption_passphrase"))?;
     let (header, repository) = (manifest.header, execution.repository.clone());
     if header.cluster_version > engine.env.version.active().0 {
@@ -110,9 +112,11 @@ fn covered_time(header: &Header, as_of: Option<Timestamp>) -> Option<Timestamp> 
     (ts.wall_ms() == header.end().wall_ms()).then(|| header.end())
 }
 
-/// Chooses the newest backup that can hold the targets at the requested time.
+/// Chooses the newest backup that can hold the targets at the requested time. A table's name
+/// refers to another database than the `current` one only if the location has no other candidate.
 async fn choose(
     execution: &Execution<'_>,
+    current: &str,
     as_of: Option<Timestamp>,
 ) -> SqlResult<(Manifest, Timestamp)> {
     let Execution { command, repository, .. } = execution;
@@ -120,17 +124,27 @@ async fn choose(
     if let Some(id) = &command.backup {
         ids = [repository.manifest(id).await?.header.ancestors, ids].concat();
     }
-    let mut has_targets = false;
+    let is_unqualified = matches!(&command.targets, BackupTargets::Tables(names)
+        if names.iter().any(|name| name.database.is_none()));
+    let (mut candidates, mut elsewhere) = (BTreeSet::new(), None);
     for id in ids.iter().rev() {
         let manifest = repository.manifest(id).await?;
-        if may_hold(&manifest.header.scope, &command.targets) {
-            has_targets = true;
-            if let Some(at) = covered_time(&manifest.header, as_of) {
-                return Ok((manifest, at));
-            }
+        let scope = &manifest.header.scope;
+        if !may_hold(scope, &command.targets) {
+            continue;
         }
+        candidates.insert(scope.databases.clone());
+        let Some(at) = covered_time(&manifest.header, as_of) else { continue };
+        if !is_unqualified || scope.is_cluster() || scope.databases.iter().any(|db| db == current) {
+            return Ok((manifest, at));
+        }
+        elsewhere.get_or_insert((manifest, at));
     }
-    Err(match as_of.filter(|_| has_targets) {
+    if let Some(found) = elsewhere {
+        let ambiguous = "the location has backups of several databases: name the table's database";
+        return if candidates.len() == 1 { Ok(found) } else { Err(invalid(ambiguous)) };
+    }
+    Err(match as_of.filter(|_| !candidates.is_empty()) {
         Some(ts) => invalid(format!("no backup in {} covers {}", repository.name, utc(ts)))
             .hint("A chain covers the time from its full backup to its last incremental one."),
         None => invalid(format!("no backup in {} holds these objects", repository.name)),

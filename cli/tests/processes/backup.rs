@@ -1,0 +1,91 @@
+//! Tests `meridian backup` with directories.
+
+use std::io::Write;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use crate::harness::{Node, eventually, free, meridian, text};
+
+const FIXTURE: &[u8] = include_bytes!("../fixtures/backup1/backup.tar.gz");
+const QUERIES: &str = include_str!("../fixtures/backup1/read.sql");
+const RESULTS: &str = include_str!("../fixtures/backup1/read.out");
+
+/// Runs `meridian backup` in a directory. Returns its output, or its errors if it fails.
+pub(crate) fn backup(node: &Node, directory: &Path, arguments: &[&str]) -> Result<String, String> {
+    let mut command = meridian(&["backup"]);
+    command.args(arguments).args(["--url", &node.url()]).current_dir(directory);
+    let output = command.stdin(Stdio::null()).output().unwrap();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+fn start(directory: &Path, flags: &[&str]) -> Node {
+    let ([sql, rpc, http], store) = (free(), directory.join("store"));
+    let mut command = meridian(&["start-single-node", "--insecure", "--sql-addr", &sql]);
+    command.args(["--rpc-addr", &rpc, "--http-addr", &http]).args(flags).arg("--store").arg(&store);
+    let node = Node::spawn(command, &sql, &store);
+    node.sql("SELECT 1");
+    node
+}
+
+#[test]
+fn an_encrypted_chain_of_format_1_is_restored() {
+    let directory = tempfile::tempdir().unwrap();
+    let (here, audit) = (directory.path(), directory.path().join("audit.log"));
+    let mut tar = Command::new("tar");
+    let mut tar = tar.args(["-xzf", "-", "-C"]).arg(here).stdin(Stdio::piped()).spawn().unwrap();
+    tar.stdin.take().unwrap().write_all(FIXTURE).unwrap();
+    assert!(tar.wait().unwrap().success());
+    std::fs::write(here.join("passphrase"), "it's a fixture\r\n").unwrap();
+    let node = start(here, &["--audit-log", audit.to_str().unwrap()]);
+    backup(&node, here, &["restore", "backup", "--passphrase-file", "passphrase"]).unwrap();
+    assert_eq!(node.sql(QUERIES), RESULTS);
+    let read_audit = || std::fs::read_to_string(&audit).ok().filter(|log| log.contains("RESTORE"));
+    for output in [eventually("the audit event", read_audit), node.log(), node.sql("SHOW JOBS")] {
+        assert!(!output.contains("a fixture"), "{output}");
+    }
+}
+
+#[test]
+fn backups_in_a_relative_directory_are_listed_verified_restored_and_expired() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, name) = (start(directory.path(), &[]), "it's a #1 bäckup%20");
+    let run = |flags: &[&str]| backup(&node, directory.path(), &[flags, &[name]].concat());
+    node.sql("CREATE TABLE t AS SELECT generate_series(1, 100) a");
+    let full = run(&["create"]).unwrap();
+    node.sql("DELETE FROM t WHERE a > 10");
+    let increment = run(&["create", "--incremental"]).unwrap();
+    assert!(increment.contains("\tincremental\t"), "{increment}");
+    let both = format!("{full}{increment}");
+    assert_eq!([run(&["list"]).unwrap(), run(&["verify"]).unwrap()], [&*both; 2]);
+    let fields: Vec<&str> = full.split('\t').collect();
+    run(&["restore", "--table", "t", "--new-table-name", "u"]).unwrap();
+    run(&["restore", "--table", "t", "--new-table-name", "v", "--as-of", fields[4]]).unwrap();
+    assert_eq!(node.sql("SELECT count(*) FROM u; SELECT count(*) FROM v"), "10\n100\n");
+    assert!(run(&["restore"]).unwrap_err().contains("not empty"));
+    assert!(run(&["create", "--table", "t; SELECT"]).unwrap_err().contains("not a valid name"));
+
+    let data = directory.path().join(name).join("data").join(fields[0]);
+    let file = std::fs::read_dir(&data).unwrap().next().unwrap().unwrap();
+    std::fs::write(file.path(), "short").unwrap();
+    let error = run(&["verify"]).unwrap_err();
+    assert!(error.contains(&format!("{}\" is truncated", file.file_name().display())), "{error}");
+    assert!(run(&["create", "--incremental"]).unwrap().contains("\tfull\t"));
+    assert_eq!(run(&["expire", "--keep", "1"]).unwrap(), both);
+    assert!(!data.exists());
+}
+
+#[test]
+fn an_increment_whose_history_was_collected_becomes_a_full_backup() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = start(directory.path(), &["--gc-age", "5s"]);
+    let run = |flags: &[&str]| backup(&node, directory.path(), flags).unwrap();
+    node.sql("CREATE TABLE t AS SELECT generate_series(1, 100) a");
+    run(&["create", "backups"]);
+    let time = node.sql("DELETE FROM t WHERE a > 10; SELECT now()");
+    let past = format!("SELECT count(*) FROM t AS OF SYSTEM TIME '{}'", time.trim());
+    eventually("collection", || text(&node.try_sql(&past).stderr).contains("72000").then_some(()));
+    assert!(run(&["create", "backups", "--incremental"]).contains("\tfull\t"));
+    node.sql("DROP TABLE t");
+    run(&["restore", "backups"]);
+    assert_eq!(node.sql("SELECT count(*) FROM t"), "10\n");
+}
