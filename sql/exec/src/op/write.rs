@@ -4,7 +4,7 @@ use sql_plan::{Effects, Node};
 use sql_values::error::SqlResult;
 use sql_values::memory::row_bytes;
 
-use super::Input;
+use super::{Input, bulk_delete};
 use crate::batch::{Batch, next_batch};
 use crate::bulk::Load;
 use crate::context::Run;
@@ -48,6 +48,13 @@ impl Write {
                 let more = self.write_batch(node, most, &mut written, run).await?;
                 if may_erase && written.affected >= run.txn.erases_from() as u64 {
                     if try_delete_range(run, node, &mut written).await? {
+                        break;
+                    }
+                    if more
+                        && let Some(count) =
+                            Box::pin(bulk_delete::try_delete(node, written.affected, run)).await?
+                    {
+                        written.affected = count;
                         break;
                     }
                     may_erase = false;

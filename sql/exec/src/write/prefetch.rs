@@ -33,6 +33,14 @@ pub(super) async fn prefetch_rows(run: &mut Run<'_>, node: &Node, rows: &[Row]) 
         Node::Insert(node::Insert { table, on_conflict: Some(conflict), .. }) => {
             prefetch_conflicts(run, table, conflict, rows).await
         }
+        // A scan yields each row once, and nothing else in the statement writes.
+        Node::Delete(node::Delete { input, .. })
+            if matches!(**input, Node::Scan(_))
+                && !run.shared.has_ctes
+                && !run.shared.pending.is_touched() =>
+        {
+            Ok(())
+        }
         Node::Delete(node::Delete { table, .. }) => prefetch_written(run, table, rows).await,
         Node::Update(node::Update { table, assignments, .. }) => {
             prefetch_written(run, table, rows).await?;
