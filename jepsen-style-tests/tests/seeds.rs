@@ -173,6 +173,16 @@ fn recovery_yields_a_prefix_and_its_checker_finds_mutants() {
     }
 }
 
+#[test]
+fn ingested_indexes_match_their_tables_and_the_checker_finds_a_mutant() {
+    let violations = |mutant| {
+        let options = SeedOptions { seed: 1, mutant, parts: Parts::BulkLoad, ..Default::default() };
+        run_seed(&options).report.verdict.violations().to_vec()
+    };
+    assert_eq!(violations(None), Vec::<String>::new());
+    assert!(!violations(Some(Mutant::LoadPublishedEarly)).is_empty());
+}
+
 /// Mutants of different kinds that any seed finds. `sim --mutants` tests all in an optimised build.
 const QUICK: [Mutant; 5] = [
     Mutant::IntentsPassedOver,

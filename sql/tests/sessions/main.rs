@@ -13,6 +13,7 @@ mod damage;
 mod enums;
 mod explain;
 mod indexed;
+mod ingestion;
 mod jobs;
 mod locks;
 mod logins;

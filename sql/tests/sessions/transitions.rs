@@ -10,6 +10,7 @@ use sql_catalog::descriptor::{FIRST_INDEX, TableId};
 use txn::db::{Txn, TxnOptions};
 use txn::testing::LocalCluster;
 
+use super::ingestion::{change_with_writes, ingested};
 use super::jobs::{begin, comes_to, on_mortal_node, youngest};
 use super::schema::pause;
 use super::{db, engine, ok, run, session, state};
@@ -293,4 +294,25 @@ async fn changes_in_a_block_are_jobs_for_who_asks() {
     assert_eq!(state(&mut one, "begin; create unique index on t (b)").await, "23505");
     assert_eq!(one.status(), TxnStatus::Failed);
     assert_eq!(state(&mut one, "rollback; begin read only; drop table t").await, "25006");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_ingests_gives_the_same_table_as_a_block() {
+    // A new key, a serial key, a converted key, a converted indexed column and an unindexed one.
+    for (key, change) in [0, 3, 7, 8, 11].map(|at| CHANGES[at]) {
+        let (mut results, writes) = (Vec::new(), WRITES.join(";"));
+        for by_job in [true, false] {
+            let cluster = LocalCluster::new();
+            let mut one = session(&engine(&cluster));
+            ok(&mut one, &tables(key)).await;
+            match by_job {
+                true => change_with_writes(&cluster, change, &writes).await.expect(change),
+                false => ok(&mut one, &format!("begin; {writes}; {change}; commit")).await,
+            };
+            assert_eq!(ingested(&cluster).await > 0, by_job, "{change}");
+            pause(15_000).await;
+            results.push(everything(&cluster, &mut one).await);
+        }
+        assert_eq!(results[0], results[1], "{change}");
+    }
 }

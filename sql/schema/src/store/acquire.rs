@@ -233,23 +233,23 @@ impl TxnCatalog {
         let mut seen = Some(lease.table.clone());
         if txn.read_ts() < lease.start {
             let earlier = decoded(txn.peek(key).await, self.leases.db().version())?;
+            let was_loading = earlier.is_none()
+                && staging::was_loading(self.leases.db(), &lease.table, txn.read_ts()).await?;
             let is_usable = match &earlier {
                 Some(table) => Level::Structure.agrees(table, &lease.table),
                 // A cached plan may lead here although the name means another table in the
                 // snapshot.
                 None => {
                     self.peek_name(txn, &lease.table.schema, &lease.table.name).await?.is_none()
-                        && !staging::was_loading(self.leases.db(), &lease.table, txn.read_ts())
-                            .await?
                 }
             };
-            if is_usable {
+            if is_usable && !was_loading {
                 seen = earlier;
             } else if keeps_snapshot
                 || !txn.try_catch_up().await.or_sql()?
                 || txn.read_ts() < lease.start
             {
-                return Ok(false);
+                return if is_usable { Err(concurrent_change()) } else { Ok(false) };
             }
         }
         self.adopt(txn, lease, seen.map(|table| table.version));

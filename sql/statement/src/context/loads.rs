@@ -14,6 +14,7 @@
 //!   a schema change or ANALYZE, unless others cannot use the table anyway.
 //! - L3. Nothing reads the table's new rows while a load runs: statements with triggers, volatile
 //!   user-defined functions or constraints that query the table use intents.
+//! - L4. Publishing reads that the table is empty, and the commit validates that read.
 
 use std::sync::{Arc, OnceLock};
 
