@@ -132,7 +132,12 @@ impl Scenario {
                     let key = key(self.slot(), &format!("short{number}"));
                     let node = *self.rng.pick(&NODES);
                     let run = self.cluster.run_at(node, PATIENCE, move |db, clock| {
-                        Box::pin(ledger.write_and_erase((db, clock), key, lifetime))
+                        Box::pin(ledger.write_and_erase(
+                            (db, clock),
+                            key,
+                            number % 2 == 1,
+                            lifetime,
+                        ))
                     });
                     run.await;
                 }

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use kv::clock::{Clock, Timestamp};
 use kv::range::bootstrap::DATA_PREFIX;
 use txn::db::{Db, TxnError, TxnOptions};
+use txn::ingest::{IngestError, IngestOptions};
 
 /// The key space has this many slots, and splits only between them.
 pub(super) const SLOTS: u8 = 6;
@@ -24,6 +25,8 @@ pub(super) fn key(slot: u8, name: &str) -> Bytes {
 #[derive(Clone, Copy, Debug)]
 enum Fate {
     Committed(Timestamp),
+    /// Written at or before this time; a retry may have found the run in place.
+    Ingested(Timestamp),
     Failed,
     Unknown,
 }
@@ -41,6 +44,7 @@ impl Fate {
     fn is_kept(self, cut: Timestamp) -> Option<bool> {
         match self {
             Fate::Committed(ts) => Some(ts <= cut),
+            Fate::Ingested(ts) => (ts <= cut).then_some(true),
             Fate::Failed => Some(false),
             Fate::Unknown => None,
         }
@@ -92,16 +96,23 @@ impl Ledger {
         result
     }
 
-    /// Writes a new key, and deletes it after `lifetime`.
+    /// Writes or ingests a new key, and deletes it after `lifetime`.
     pub(super) async fn write_and_erase(
         self,
         (db, clock): (Db, Clock),
         key: Bytes,
+        ingests: bool,
         lifetime: Duration,
-    ) -> Result<Timestamp, TxnError> {
-        let mut txn = db.begin(TxnOptions::default());
-        txn.put(key.clone(), key.clone())?;
-        let written = Fate::Committed(txn.commit().await?);
+    ) -> Result<Timestamp, IngestError> {
+        let written = if ingests {
+            let mut ingester = db.ingester(IngestOptions::default());
+            ingester.push(&key, &key)?;
+            Fate::Ingested(ingester.finish().await?.max_ts)
+        } else {
+            let mut txn = db.begin(TxnOptions::default());
+            txn.put(key.clone(), key.clone())?;
+            Fate::Committed(txn.commit().await?)
+        };
         self.records().short_lived.insert(key.clone(), [written, Fate::Failed]);
         clock.sleep(lifetime).await;
         let mut txn = db.begin(TxnOptions::default());
@@ -109,7 +120,7 @@ impl Ledger {
         self.records().short_lived.insert(key.clone(), [written, Fate::Unknown]);
         let result = txn.commit().await;
         self.records().short_lived.insert(key, [written, Fate::of(&result)]);
-        result
+        Ok(result?)
     }
 
     /// Checks that `rows` are the result of exactly the commits up to `cut`.
