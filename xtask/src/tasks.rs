@@ -52,6 +52,7 @@ const CHECKS: &[Task] = &[
 #[rustfmt::skip]
 const LONG_TESTS: &[Task] = &[
     task("sim", "Simulator seeds: --seed FIRST --seeds COUNT", &[harness!("sim")]),
+    task("sim-ingestion", "50 seeds of ingestion and span removal", &[harness!("sim --ingestion --seeds 50")]),
     task("sim-recovery", "50 seeds of recovery from a lost majority", &[harness!("sim --recovery --seeds 50")]),
     task("mutants", "Check that the simulator finds each deliberate bug", &[harness!("sim --mutants")]),
     task("traces", "Compare the trace hashes of two commits: OLD NEW", &["jepsen-style-tests/traces.sh"]),

@@ -61,7 +61,7 @@ pub(crate) async fn drop_relations(
     Ok((format!("DROP {}", kind.keyword()), notices))
 }
 
-/// Runs TRUNCATE as a deletion of all rows. The descriptors do not change.
+/// Runs TRUNCATE, by span or as a deletion of all rows.
 async fn truncate(changer: &mut SchemaChanger<'_>, truncate: &Truncate) -> SqlResult<Done> {
     let mut tables: Vec<Table> = Vec::new();
     for (name, only) in &truncate.tables {
@@ -107,7 +107,13 @@ async fn truncate(changer: &mut SchemaChanger<'_>, truncate: &Truncate) -> SqlRe
         changer.cx.fire_statement(table, Event::Truncate, Timing::Before).await?;
     }
     for table in &tables {
-        rows::clear_table(changer, table).await?;
+        // A load in a trigger may have given the table other index IDs.
+        let open = &mut *changer.cx.open;
+        let current = open.catalog.table_by_id(&mut open.txn, table.id).await?;
+        let table = current.as_ref().unwrap_or(table);
+        if !Box::pin(super::truncate::by_span(changer, table)).await? {
+            rows::clear_table(changer, table).await?;
+        }
         if truncate.restart_identity {
             for (_, sequence) in links::owned(&mut changer.cx.open.txn, table.place()).await? {
                 sequence::restart_sequence(changer, sequence).await?;

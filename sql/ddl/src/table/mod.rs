@@ -22,4 +22,5 @@ mod sequence;
 mod split_at;
 pub(crate) mod temporary;
 pub(crate) mod trigger;
+mod truncate;
 pub(crate) mod ttl;

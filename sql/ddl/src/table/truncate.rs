@@ -1,0 +1,63 @@
+//! Empties a large table by giving it new index IDs. The old indexes are then dropped by span.
+
+use sql_catalog::descriptor::TableDescriptor;
+use sql_exec::{OrSql, row, store};
+use sql_schema::staging::Staging;
+use sql_statement::context::loads;
+use sql_values::error::SqlResult;
+use txn::db::{RowLock, Txn, WaitPolicy};
+use txn::mvcc::Order;
+
+use crate::changer::SchemaChanger;
+
+/// A table of this size is large, however few rows it has.
+const LARGE_BYTES: usize = 4 << 20;
+const PAGE_ROWS: usize = 250;
+
+/// Returns false if the caller must delete the rows instead: the table is small, a job is changing
+/// it, or another transaction keeps using it.
+pub(super) async fn by_span(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+) -> SqlResult<bool> {
+    let Some(rows) = loads::threshold(&changer.cx) else { return Ok(false) };
+    if has_job(table) || !is_large(&mut changer.cx.open.txn, table, rows).await? {
+        return Ok(false);
+    }
+    let ids = |table: &TableDescriptor| Vec::from_iter(table.indexes.iter().map(|index| index.id));
+    let engine = changer.cx.session.engine;
+    let staging = Staging::begin(&engine.leases, table, ids(table)).await?;
+    let open = &mut *changer.cx.open;
+    if !open.catalog.try_begin_change(&mut open.txn, changer.cx.schema_locks, table.id).await? {
+        return Ok(false);
+    }
+    let old = changer.cx.follow_change(table.id).await?;
+    if has_job(&old) || ids(&old) != staging.replaced {
+        return crate::rows::clear_table(changer, &old).await.map(|()| true);
+    }
+    let (open, mut new) = (&mut *changer.cx.open, (*old).clone());
+    open.catalog.publish(&mut open.txn, &mut new, &staging).await?;
+    open.catalog.statistics.truncate(&mut open.txn, &new).await?;
+    changer.put_table(&old, new).map(|()| true)
+}
+
+fn has_job(table: &TableDescriptor) -> bool {
+    let layout = &table.layout;
+    !table.building.is_empty() || layout.transition.is_some() || !layout.change_logs.is_empty()
+}
+
+/// Looks for `rows` rows, without waiting for locks or adding to the read set.
+async fn is_large(txn: &mut Txn, table: &TableDescriptor, mut rows: usize) -> SqlResult<bool> {
+    let (mut span, mut bytes) = (row::index_span(table.place(), table.primary_id()), 0);
+    let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
+    loop {
+        let rest = (span.start, span.end.clone());
+        let page = txn.look_at_rows(rest, Order::Ascending, PAGE_ROWS, skip).await.or_sql()?;
+        (rows, bytes) = (rows.saturating_sub(page.len()), bytes + page.bytes());
+        match page.last_key() {
+            _ if rows == 0 || bytes >= LARGE_BYTES => return Ok(true),
+            Some(last) if page.len() == PAGE_ROWS => span.start = store::after(last),
+            _ => return Ok(false),
+        }
+    }
+}
