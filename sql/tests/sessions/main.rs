@@ -25,6 +25,7 @@ mod schema;
 mod scripts;
 mod sequences;
 mod snapshots;
+mod space;
 mod statistics;
 mod templates;
 mod temporary;
