@@ -411,6 +411,11 @@ pub trait Accumulator: Send + Sync {
     fn goes_on(&self) -> bool {
         false
     }
+    /// Announces how many rows have a last argument that is not NULL. Called before the first row,
+    /// if the input is ordered.
+    fn expect_values(&mut self, count: usize) {
+        let _ = count;
+    }
     /// Prepares for calls to [`Accumulator::remove`]. Called before the first row.
     fn slide(&mut self) {}
     /// Removes the oldest row. Returns false if it cannot; the caller then recomputes from the

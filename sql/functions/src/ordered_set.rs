@@ -1,6 +1,8 @@
 //! Ordered-set aggregates: percentiles and `mode`. Rows arrive in WITHIN GROUP order, each preceded
 //! by the direct arguments.
 
+use std::collections::BTreeMap;
+
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::datum_bytes;
 use sql_values::types::datetime::interval_out_of_range;
@@ -9,11 +11,14 @@ use sql_values::types::{Datum, Interval, TypeId};
 use super::signature::*;
 use super::{Accumulator, EvalContext, Function};
 
-/// Collects a group's values to compute percentiles.
+/// Computes percentiles. If the number of values is announced, it keeps only those that it needs.
 struct Percentile {
     /// The requested fraction between 0 and 1, or an array of fractions.
     wanted: Datum,
-    values: Vec<Datum>,
+    expected: Option<usize>,
+    count: usize,
+    /// The values by position. With `expected`, the needed positions are entered in advance.
+    values: BTreeMap<usize, Datum>,
     held: usize,
     /// True to interpolate between adjacent values.
     is_continuous: bool,
@@ -28,17 +33,34 @@ impl Percentile {
             text += " is not between 0 and 1";
             return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, text));
         }
-        if !self.is_continuous {
-            let place = (share * self.values.len() as f64).ceil() as usize;
-            return Ok(self.values[place.max(1) - 1].clone());
-        }
-        let place = share * (self.values.len() - 1) as f64;
-        let (low, high) =
-            (&self.values[place.floor() as usize], &self.values[place.ceil() as usize]);
+        let place = self.position(share, self.count);
+        let value = |at: f64| {
+            let value = self.values.get(&(at as usize));
+            value.ok_or_else(|| SqlError::internal("a percentile's row count was wrong"))
+        };
         if place.floor() == place.ceil() {
-            return Ok(low.clone());
+            return value(place).cloned();
         }
-        between(low, high, place - place.floor())
+        between(value(place.floor())?, value(place.ceil())?, place - place.floor())
+    }
+
+    /// Returns the position of a percentile among `count` values, which may lie between two.
+    fn position(&self, share: f64, count: usize) -> f64 {
+        match self.is_continuous {
+            true => share * (count as f64 - 1.0),
+            false => (share * count as f64).ceil().max(1.0) - 1.0,
+        }
+    }
+
+    fn select_positions(&mut self, count: usize) {
+        let shares: Vec<f64> = match &self.wanted {
+            Datum::Array(shares) => shares.iter().filter_map(Datum::as_f64).collect(),
+            share => share.as_f64().into_iter().collect(),
+        };
+        for share in shares {
+            let place = self.position(share, count);
+            self.values.extend([place.floor(), place.ceil()].map(|at| (at as usize, Datum::Null)));
+        }
     }
 }
 
@@ -58,22 +80,32 @@ fn between(low: &Datum, high: &Datum, share: f64) -> SqlResult<Datum> {
 impl Accumulator for Percentile {
     fn add(&mut self, _: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
         let [wanted, value] = args else { return Ok(()) };
-        if self.values.is_empty() && self.wanted.is_null() {
+        if self.count == 0 && self.wanted.is_null() {
             self.wanted = wanted.clone();
             // Also account for the result, which has one element per fraction.
             self.held += 2 * datum_bytes(wanted);
         }
-        if !value.is_null() {
-            self.held += datum_bytes(value);
-            self.values.push(value.clone());
+        if value.is_null() {
+            return Ok(());
         }
+        if let (0, Some(count)) = (self.count, self.expected) {
+            self.select_positions(count);
+        }
+        if self.expected.is_none() || self.values.contains_key(&self.count) {
+            self.held += datum_bytes(value);
+            self.values.insert(self.count, value.clone());
+        }
+        self.count += 1;
         Ok(())
+    }
+    fn expect_values(&mut self, count: usize) {
+        self.expected = Some(count);
     }
     fn held(&self) -> usize {
         self.held
     }
     fn finish(&mut self, _: &EvalContext<'_>) -> SqlResult<Datum> {
-        if self.values.is_empty() {
+        if self.count == 0 {
             return Ok(Datum::Null);
         }
         match &self.wanted {
@@ -84,7 +116,8 @@ impl Accumulator for Percentile {
 }
 
 fn percentile(is_continuous: bool) -> Box<dyn Accumulator> {
-    Box::new(Percentile { wanted: Datum::Null, values: Vec::new(), held: 0, is_continuous })
+    let (wanted, values) = (Datum::Null, BTreeMap::new());
+    Box::new(Percentile { wanted, expected: None, count: 0, values, held: 0, is_continuous })
 }
 
 fn percentile_disc() -> Box<dyn Accumulator> {

@@ -14,10 +14,12 @@
 //!   within [`FREE_BYTES`], so point reads never touch the shared counter.
 //! - M4. Syntax trees are charged by token count (`parse`) to the node only, not to `work_mem`.
 //! - M5. An operator spills to temporary files above `work_mem`, and earlier if the statement has
-//!   used half of its limit or the node a third. The rest is for memory that cannot spill, and for
+//!   used half of its share or the node a third. The rest is for memory that cannot spill, and for
 //!   the copies that briefly double a growing table or buffer.
 //! - M6. The column cache may use a quarter of the node's budget. It shrinks when statements need
 //!   that memory, so it never makes one spill or fail.
+//! - M7. Rows that cannot spill may use the node's whole budget. A value is copied twice on its way
+//!   to a batch, so it may use a third, or the statement's share if that is more.
 //!
 //! Not counted: allocator overhead, cached plans (which have their own limit), connection buffers
 //! and transaction buffers.
@@ -37,7 +39,9 @@ pub const DEFAULT_NODE_BYTES: usize = 1 << 30;
 /// The column cache may use the node's budget divided by this number.
 pub const CACHE_PART: usize = 4;
 
-/// Beyond `work_mem`, a statement may hold the node's budget divided by this number.
+/// One value may use the node's budget divided by this number (M7).
+const VALUE_PART: usize = 3;
+/// A statement's share is `work_mem` plus the node's budget divided by this number.
 const STATEMENT_PART: usize = 4;
 /// The least memory for a statement's values and caches, however small `work_mem` is.
 const LEAST_STATEMENT_BYTES: usize = 16 << 20;
@@ -134,6 +138,10 @@ struct Statement {
     /// Bytes written to temporary files.
     spilled: AtomicU64,
     work_mem: usize,
+    /// The share that sizes caches and triggers spilling.
+    share: usize,
+    /// The limit for scratch memory, and for one aggregate's state.
+    value_limit: usize,
     limit: usize,
     node: Option<Memory>,
 }
@@ -144,14 +152,17 @@ impl Pool {
         Self::make(limit, limit, None)
     }
 
-    fn make(work_mem: usize, limit: usize, node: Option<Memory>) -> Self {
+    fn make(work_mem: usize, share: usize, node: Option<Memory>) -> Self {
+        let budget = node.as_ref().map_or(0, |node| node.0.limit);
         Pool(Arc::new(Statement {
             held: AtomicUsize::new(0),
             scratch: AtomicUsize::new(0),
             granted: AtomicUsize::new(0),
             spilled: AtomicU64::new(0),
             work_mem,
-            limit,
+            share,
+            value_limit: share.max(budget / VALUE_PART),
+            limit: share.max(budget),
             node,
         }))
     }
@@ -163,7 +174,7 @@ impl Pool {
 
     /// Returns the size from which the statement's caches and write buffers derive their limits.
     pub fn buffer_limit(&self) -> usize {
-        self.0.work_mem.max(LEAST_STATEMENT_BYTES).min(self.0.limit)
+        self.0.work_mem.max(LEAST_STATEMENT_BYTES).min(self.0.share)
     }
 
     /// True if an operator that holds `bytes` should move them to a temporary file (M5).
@@ -176,7 +187,7 @@ impl Pool {
         let Some(node) = &self.0.node else { return false };
         bytes > self.spill_allowance()
             && (bytes > OPERATOR_BYTES_MAX
-                || self.0.held.load(Ordering::Relaxed) > self.0.work_mem.max(self.0.limit / 2)
+                || self.0.held.load(Ordering::Relaxed) > self.0.work_mem.max(self.0.share / 2)
                 || node.used() > node.0.limit / 3)
     }
 
@@ -188,7 +199,7 @@ impl Pool {
 
     /// Creates a temporary file.
     pub fn temp_file(&self) -> SqlResult<TempFile> {
-        self.0.node.as_ref().ok_or_else(|| self.exceeded())?.0.temp.create()
+        self.0.node.as_ref().ok_or_else(|| exceeded(self.0.limit))?.0.temp.create()
     }
 
     /// Records a write to a temporary file.
@@ -214,15 +225,21 @@ impl Pool {
     /// Charges a value that is about to be created.
     pub fn add_scratch(&self, bytes: usize) -> SqlResult<()> {
         let scratch = self.scratch().saturating_add(bytes);
+        self.check_value(scratch)?;
         self.fits(self.0.held.load(Ordering::Relaxed).saturating_add(scratch))?;
         self.set_scratch(scratch);
         Ok(())
     }
 
+    /// Fails if a value of this size is too large to be returned (M7).
+    pub fn check_value(&self, bytes: usize) -> SqlResult<()> {
+        if bytes > self.0.value_limit { Err(exceeded(self.0.value_limit)) } else { Ok(()) }
+    }
+
     fn fits(&self, bytes: usize) -> SqlResult<()> {
         let statement = &*self.0;
         if bytes > statement.limit {
-            return Err(self.exceeded());
+            return Err(exceeded(statement.limit));
         }
         let granted = statement.granted.load(Ordering::Relaxed);
         match &statement.node {
@@ -249,16 +266,13 @@ impl Pool {
             node.give_back(spare);
         }
     }
+}
 
-    #[cold]
-    fn exceeded(&self) -> SqlError {
-        let limit = self.0.limit;
-        SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
-            .detail(format!(
-                "The statement needs more than {limit} bytes that cannot spill to disk."
-            ))
-            .hint("Build smaller values, or raise --sql-memory or work_mem.")
-    }
+#[cold]
+fn exceeded(limit: usize) -> SqlError {
+    SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
+        .detail(format!("The statement needs more than {limit} bytes that cannot spill to disk."))
+        .hint("Build smaller values, or raise --sql-memory.")
 }
 
 impl Drop for Statement {

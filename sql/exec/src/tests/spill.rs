@@ -178,3 +178,40 @@ async fn disk_faults_fail_the_statement() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn percentiles_of_more_rows_than_fit_in_memory() {
+    let text = "SELECT percentile_disc(ARRAY[0, 0.5, NULL, 1]) WITHIN GROUP \
+        (ORDER BY nullif(g, 7)::text || repeat('x', 1000)), \
+        percentile_cont(0.25) WITHIN GROUP (ORDER BY nullif(g, 7) DESC) \
+        FROM generate_series(1, 20001) g";
+    let found = check(&planned(text).unwrap(), 16 << 20, 1 << 20, text).await;
+    assert_eq!(found[0][1].as_f64(), Some(15_001.25));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rows_that_cannot_spill_use_the_memory_of_the_whole_node() {
+    let texts = "SELECT g::text || repeat('x', 1000) FROM generate_series(1, 20000) g";
+    for text in [
+        format!("SELECT 'a' IN ({texts})"),
+        format!("WITH RECURSIVE r AS ({texts} UNION SELECT * FROM r) SELECT count(*) FROM r"),
+    ] {
+        let (plan, temp) = (planned(&text).unwrap(), TempSpace::in_memory());
+        assert_eq!(rows(&session(&temp, 64 << 20, 64 << 10), &plan).await.unwrap().len(), 1);
+        let error = rows(&session(&temp, 16 << 20, 64 << 10), &plan).await.unwrap_err();
+        assert_eq!(error.state, SqlState::OUT_OF_MEMORY);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_spilled_join_stores_only_the_columns_that_its_consumer_reads() {
+    let t = "(SELECT g, g % 20 || repeat('x', 1000) AS s FROM generate_series(1, 400) g OFFSET 0)";
+    for outputs in ["sum(a.g - b.g)", "b.g - a.g"] {
+        let plan = planned(&format!("SELECT {outputs} FROM {t} a JOIN {t} b USING (s)")).unwrap();
+        // The keys of the 8,000 joined rows would take 16 MB.
+        let session = session(&TempSpace::new(InMemory, 4 << 20), 64 << 20, 64 << 10);
+        let expected = rows(&Session::default(), &plan).await.unwrap();
+        assert!(rows(&session, &plan).await.unwrap() == expected, "{outputs}");
+        assert!(session.memory.spilled_bytes() > 0);
+    }
+}

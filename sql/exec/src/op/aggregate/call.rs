@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use arrow_array::UInt32Array;
 use arrow_array::cast::AsArray;
 use arrow_array::types::UInt32Type;
+use arrow_array::{Array, UInt32Array};
 use arrow_schema::SortOptions;
 use sql_catalog::function::EvalContext;
 use sql_plan::{AggregateCall, Expr};
@@ -29,6 +29,7 @@ const GROUP: SqlType = SqlType::Oid;
 pub(super) struct CallState {
     distinct: Option<Box<KeyFilter>>,
     method: Method,
+    is_grouped: bool,
     /// Memory reserved for the states.
     held: Reservation,
 }
@@ -42,6 +43,9 @@ struct SortedInput {
     sorter: Sorter,
     /// Rows that the sorter has returned, and how many of them are consumed.
     rest: Option<(Batch, usize)>,
+    /// The slot of the last argument, and for each group how many of its values are not NULL.
+    last_arg: usize,
+    counts: Vec<usize>,
 }
 
 impl CallState {
@@ -54,14 +58,15 @@ impl CallState {
             let mut by = vec![(0, SortOptions::default())];
             by.extend((args_end..).zip(call.order.iter().map(options)));
             let sorter = Sorter::new(&types, &by, usize::MAX, pool)?;
-            Method::Sorted(Box::new(SortedInput { sorter, rest: None }))
+            let (last_arg, counts) = (call.args.len(), Vec::new());
+            Method::Sorted(Box::new(SortedInput { sorter, rest: None, last_arg, counts }))
         } else {
             Method::Hashed(group_states(call.function, types.get(1).copied())?)
         };
         let key = usize::from(!is_grouped)..args_end;
         let filter = || KeyFilter::new(Rule::DISTINCT, types, key, Threshold::WorkMem, pool);
         let distinct = call.distinct.then(filter).transpose()?.map(Box::new);
-        Ok(CallState { distinct, method, held: pool.reserve() })
+        Ok(CallState { distinct, method, is_grouped, held: pool.reserve() })
     }
 
     /// Returns the memory that cannot spill on its own.
@@ -86,7 +91,8 @@ impl CallState {
             && !groups.contains(&NONE)
         {
             states.add(values, &groups, ctx)?;
-            return self.held.set(states.bytes());
+            let bytes = states.bytes();
+            return self.reserve(bytes, ctx);
         }
         let groups = UInt32Array::from(groups);
         let rows = values.project(0..0).with_column(GROUP, Arc::new(groups.clone()));
@@ -99,13 +105,25 @@ impl CallState {
         self.accept(rows, ctx).await
     }
 
+    fn reserve(&mut self, bytes: usize, ctx: &EvalContext<'_>) -> SqlResult<()> {
+        if !self.is_grouped {
+            ctx.memory.check_value(bytes)?;
+        }
+        self.held.set(bytes)
+    }
+
     async fn accept(&mut self, rows: Batch, ctx: &EvalContext<'_>) -> SqlResult<()> {
         match &mut self.method {
             Method::Hashed(states) => {
                 states.add(&rows.project(1..rows.types().len()), groups_of(&rows), ctx)?;
-                self.held.set(states.bytes())
+                let bytes = states.bytes();
+                self.reserve(bytes, ctx)
             }
-            Method::Sorted(input) => input.sorter.push(rows, ctx).await,
+            Method::Sorted(input) => {
+                input.count(&rows);
+                self.held.set(size_of_val(input.counts.as_slice()))?;
+                input.sorter.push(rows, ctx).await
+            }
         }
     }
 
@@ -137,6 +155,15 @@ impl CallState {
 }
 
 impl SortedInput {
+    fn count(&mut self, rows: &Batch) {
+        let nulls = rows.columns()[self.last_arg].nulls();
+        for (row, group) in groups_of(rows).iter().enumerate() {
+            let group = *group as usize;
+            self.counts.resize(self.counts.len().max(group + 1), 0);
+            self.counts[group] += usize::from(nulls.is_none_or(|nulls| nulls.is_valid(row)));
+        }
+    }
+
     async fn aggregate(
         &mut self,
         call: &AggregateCall,
@@ -154,9 +181,11 @@ impl SortedInput {
             return state.value(fold, run).await;
         }
         let (mut state, mut held) = (constructor(call.function)?(), ctx.memory.reserve());
+        state.expect_values(self.counts.get(group).copied().unwrap_or(0));
         while self.read(call, group, &mut args, ctx).await? {
             state.add(ctx, &args)?;
             ctx.memory.set_scratch(scratch);
+            ctx.memory.check_value(state.held())?;
             held.set(state.held())?;
         }
         state.finish(ctx)
