@@ -56,6 +56,8 @@ pub struct Column {
     pub values: Arc<dyn Any + Send + Sync>,
     /// The memory that `values` occupies.
     pub bytes: usize,
+    /// The size of the values once a task has decompressed them. It bounds the task's input.
+    pub unpacked_bytes: usize,
 }
 
 /// The result of a program for part of a span. It starts where the previous piece ends.

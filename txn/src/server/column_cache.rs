@@ -334,7 +334,7 @@ mod tests {
     #[test]
     fn the_size_is_bounded_and_late_columns_are_dropped() {
         let cache = ColumnCache::new(20_000, false);
-        let column = Column { values: Arc::new(()), bytes: 4_000 };
+        let column = Column { values: Arc::new(()), bytes: 4_000, unpacked_bytes: 8_000 };
         for start in 0..100 {
             cache.add_column(add(&cache, start, start + 1, false), &key(0), &column);
             assert!(cache.state().bytes <= 20_000);

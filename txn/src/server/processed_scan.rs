@@ -94,7 +94,8 @@ async fn process(
                     server.env.tasks.give_way().await;
                 }
                 group_bytes += chunk.rows.bytes();
-                group_bytes += chunk.columns.iter().flatten().map(|it| it.bytes).sum::<usize>();
+                group_bytes +=
+                    chunk.columns.iter().flatten().map(|it| it.unpacked_bytes).sum::<usize>();
                 group.push(chunk);
                 is_late = server.env.clock.monotonic() >= deadline;
             }

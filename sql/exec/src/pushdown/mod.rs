@@ -12,6 +12,7 @@ mod columns;
 mod compile;
 mod expr;
 mod output;
+mod packed;
 mod partial;
 mod processor;
 mod program;

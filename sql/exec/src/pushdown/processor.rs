@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow_array::{Array, ArrayRef};
+use arrow_array::ArrayRef;
 use bytes::Bytes;
 use prost::Message;
 use sql_catalog::CatalogView;
@@ -19,9 +19,11 @@ use txn::rows::Rows;
 use super::columns::{self, InputColumn};
 use super::expr::resolve_all;
 use super::output::Batches;
+use super::packed::Packed;
 use super::partial::{PartialGroups, test};
 use super::program::{Aggregation, VERSION, WireProgram};
-use crate::batch::{Batch, MAX_ROWS};
+use crate::batch::column::variable_bytes;
+use crate::batch::{Batch, MAX_ROWS, RowBuffer};
 use crate::changes::ChangeLog;
 use crate::context::{ExecContext, NoAdvisoryLocks, NoRoutines, NoSequences, NoVirtualTables};
 use crate::eval::Evaluator;
@@ -73,9 +75,11 @@ impl ScanProgram for Program {
 
     fn decode(&self, rows: &Rows, positions: &[usize]) -> Option<Vec<Column>> {
         let wanted: Vec<_> = positions.iter().map(|at| &self.columns[*at]).collect();
-        let column = |mut values: ArrayRef| {
-            values.shrink_to_fit();
-            Column { bytes: values.get_array_memory_size(), values: Arc::new(values) }
+        let column = |values: ArrayRef| {
+            let unpacked_bytes = values.len() * values.data_type().primitive_width().unwrap_or(4)
+                + variable_bytes(&values);
+            let packed = Packed::new(values);
+            Column { bytes: packed.bytes(), unpacked_bytes, values: Arc::new(packed) }
         };
         let arrays = columns::decode(&wanted, rows, &Pool::new(TASK_BYTES))?;
         Some(arrays.into_iter().map(column).collect())
@@ -101,7 +105,7 @@ impl ScanTask for Task<'_> {
     fn push(&mut self, rows: usize, columns: &[Column]) -> Option<()> {
         let mut batch = Batch::nulls(&[], rows);
         for (input, column) in self.program.columns.iter().zip(columns) {
-            batch = batch.with_column(input.ty, column.values.downcast_ref::<ArrayRef>()?.clone());
+            batch = batch.with_column(input.ty, column.values.downcast_ref::<Packed>()?.unpack()?);
         }
         self.context.run(|evaluator| {
             if let Some(filter) = &self.program.filter {
@@ -122,9 +126,24 @@ impl ScanTask for Task<'_> {
         let Task { context, groups, mut output, .. } = *self;
         if let Some(groups) = groups {
             output.batches = context.run(|evaluator| groups.finish(&evaluator.ctx.eval))?;
+        } else if output.batches.len() > 1 {
+            output.batches = coalesce(output.batches, &context.pool).ok()?;
         }
         Some(Arc::new(output))
     }
+}
+
+/// Concatenates the small batches that a selective filter leaves.
+fn coalesce(batches: Vec<Batch>, pool: &Pool) -> SqlResult<Vec<Batch>> {
+    let (mut full, mut rows) = (Vec::new(), RowBuffer::new(batches[0].types(), pool));
+    for batch in batches {
+        if rows.len() + batch.len() > MAX_ROWS {
+            full.push(rows.finish()?);
+        }
+        rows.push(batch)?;
+    }
+    full.push(rows.finish()?);
+    Ok(full)
 }
 
 struct TaskContext {

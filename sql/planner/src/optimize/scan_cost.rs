@@ -12,7 +12,7 @@ use super::statistics::Column;
 /// The rows of each span that are assumed to miss the column cache.
 const UNCACHED_ROWS: f64 = 1_000.0;
 /// The most rows of one scan that are assumed to fit in the column cache.
-const MAX_CACHED_ROWS: f64 = 3_000_000.0;
+const MAX_CACHED_ROWS: f64 = 10_000_000.0;
 
 /// Describes a scan's slots before any condition applies.
 pub(super) fn columns(scan: &node::Scan, facts: &Facts<'_>) -> Vec<Column> {
