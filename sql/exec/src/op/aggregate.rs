@@ -41,7 +41,8 @@ pub(crate) struct Aggregate {
 
 impl Aggregate {
     pub(super) fn open(node: &node::Aggregate) -> Self {
-        let input = Some(Op::open(&node.input));
+        let exprs = node.keys.iter().chain(node.aggregates.iter().flat_map(inputs_of));
+        let input = Some(Op::open_for(&node.input, exprs));
         Aggregate { input, split: None, first: None, waiting: Vec::new(), later: None }
     }
 
@@ -141,13 +142,14 @@ impl Aggregate {
     }
 }
 
+/// Returns the expressions that a call evaluates over the input rows.
+fn inputs_of(call: &AggregateCall) -> impl Iterator<Item = &Expr> {
+    call.args.iter().chain(&call.filter).chain(call.order.iter().map(|key| &key.expr))
+}
+
 /// A spilled row's arguments are evaluated later, and once for each of its grouping sets.
 fn threshold(node: &node::Aggregate) -> Threshold {
-    let is_volatile = |call: &AggregateCall| {
-        let order = call.order.iter().map(|key| &key.expr);
-        call.args.iter().chain(&call.filter).chain(order).any(Expr::is_volatile)
-    };
-    match node.aggregates.iter().any(is_volatile) {
+    match node.aggregates.iter().flat_map(inputs_of).any(Expr::is_volatile) {
         false => Threshold::WorkMem,
         true if node.sets.len() > 1 => Threshold::Never,
         true => Threshold::Shortage,

@@ -16,6 +16,7 @@
 
 mod partitioned;
 mod probe;
+mod result;
 mod sides;
 mod spooled;
 mod table;
@@ -24,6 +25,7 @@ use sql_plan::node;
 use sql_values::error::SqlResult;
 
 use self::probe::Probe;
+use self::result::SpilledResult;
 use self::sides::{Alone, Sides};
 use self::spooled::SpooledLoop;
 use self::table::{Table, TableBuilder};
@@ -31,13 +33,14 @@ use super::input::streaming_threshold;
 use super::{Input, Op};
 use crate::batch::{Batch, FULL_BYTES};
 use crate::context::Run;
-use crate::spill::Sorter;
 
 /// A join that is being run.
 pub(crate) struct Join {
     /// The probe input.
     input: Input,
     state: State,
+    /// The slots that the consumer reads, if known. The join may return NULL in the others.
+    pub(super) read: Option<Vec<usize>>,
 }
 
 enum State {
@@ -48,13 +51,13 @@ enum State {
     /// A nested loop has spilled.
     Spooled(Box<SpooledLoop>),
     /// A hash join has spilled, and this is its result.
-    Partitioned(Box<Sorter>),
+    Partitioned(Box<SpilledResult>),
     Ended,
 }
 
 impl Join {
     pub(super) fn open(node: &node::Join) -> Self {
-        Join { input: Input::new(Sides::of(node).probe), state: State::Start }
+        Join { input: Input::new(Sides::of(node).probe), state: State::Start, read: None }
     }
 
     pub(super) async fn next(
@@ -88,7 +91,7 @@ impl Join {
                     return Box::pin(join.next(&mut self.input, sides, run)).await;
                 }
                 State::Partitioned(rows) => {
-                    return Ok(rows.next(&run.ctx.eval).await?.map(|batch| batch.split_last().0));
+                    return Box::pin(rows.next(&run.ctx.eval)).await;
                 }
                 State::Ended => return Ok(None),
             }
@@ -111,7 +114,8 @@ impl Join {
             }
             if streaming_threshold(sides.probe, condition, run).is_reached(builder.bytes(), pool) {
                 let rows = BuildRows { buffered: Some((builder.into_rows()?, 0)), input };
-                let joined = Box::pin(partitioned::join(rows, &mut self.input, sides, run));
+                let read = self.read.as_deref();
+                let joined = Box::pin(partitioned::join(rows, &mut self.input, read, sides, run));
                 return Ok(State::Partitioned(joined.await?));
             }
         }

@@ -3,13 +3,15 @@
 
 use std::cmp::Ordering;
 
+use arrow_array::Array;
+use arrow_buffer::ScalarBuffer;
 use sql_plan::{Expr, JoinKind, Node, node};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 
 use super::Op;
 use super::join_output::JoinOutput;
-use crate::batch::Batch;
+use crate::batch::{Batch, column};
 use crate::context::Run;
 
 /// A position in an input.
@@ -17,13 +19,20 @@ struct Cursor {
     /// `None` after the last batch.
     input: Option<Op>,
     batch: Option<Batch>,
+    /// The batch's keys, unless they are stored as integers.
     keys: Vec<Datum>,
+    /// The integer keys that precede the NULLs, which sort last.
+    integers: Option<ScalarBuffer<i64>>,
     at: usize,
 }
 
 impl Cursor {
     fn new(node: &Node) -> Self {
-        Cursor { input: Some(Op::open(node)), batch: None, keys: Vec::new(), at: 0 }
+        Cursor { input: Some(Op::open(node)), batch: None, keys: Vec::new(), integers: None, at: 0 }
+    }
+
+    fn len(&self) -> usize {
+        self.batch.as_ref().map_or(0, Batch::len)
     }
 
     /// Returns the batch with the current row, or `None` at the end.
@@ -33,10 +42,16 @@ impl Cursor {
         slot: usize,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
-        if let Some(input) = self.input.as_mut().filter(|_| self.at == self.keys.len()) {
+        if self.at == self.len()
+            && let Some(input) = &mut self.input
+        {
             (self.batch, self.at) = (input.next(node, run).await?, 0);
             self.keys.clear();
             match &self.batch {
+                Some(batch) if let Some(keys) = column::integers(&batch.columns()[slot]) => {
+                    let nulls = batch.columns()[slot].null_count();
+                    self.integers = Some(keys.slice(0, batch.len() - nulls));
+                }
                 Some(batch) => {
                     for row in 0..batch.len() {
                         self.keys.push(batch.datum(slot, row)?);
@@ -82,9 +97,9 @@ impl MergeJoin {
                 Some(output) if !output.is_complete() => {
                     match right.fill(&node.right, right_key, run).await? {
                         Some(batch) => output.add(batch, merge(left, right, self.left_is_unique)),
-                        None => left.at = left.keys.len(),
+                        None => left.at = left.len(),
                     }
-                    if left.at == left.keys.len() {
+                    if left.at == left.len() {
                         output.complete(&node.right.types(), run)?;
                     }
                     continue;
@@ -109,6 +124,19 @@ impl MergeJoin {
 /// Advances until one of the batches ends, and returns the pairs of rows with equal keys.
 fn merge(left: &mut Cursor, right: &mut Cursor, left_is_unique: bool) -> Vec<(u32, u32)> {
     let mut pairs = Vec::new();
+    if let (Some(ones), Some(others)) = (&left.integers, &right.integers) {
+        let (mut a, mut b) = (left.at, right.at);
+        while let (Some(one), Some(other)) = (ones.get(a), others.get(b)) {
+            if one == other {
+                pairs.push((a as u32, b as u32));
+            }
+            if one < other || one == other && !left_is_unique { a += 1 } else { b += 1 }
+        }
+        // Once either input reaches its NULLs, no further left row has a match.
+        let is_left_done = a == ones.len() || b < right.len();
+        (left.at, right.at) = (if is_left_done { left.len() } else { a }, b);
+        return pairs;
+    }
     while let (Some(one), Some(other)) = (left.keys.get(left.at), right.keys.get(right.at)) {
         match one.compare(other) {
             _ if one.is_null() => left.at += 1,

@@ -44,7 +44,7 @@ mod window;
 mod work_table_scan;
 mod write;
 
-use sql_plan::Node;
+use sql_plan::{Expr, Node};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::stack::{GrowStack, grow_stack};
 
@@ -145,6 +145,17 @@ impl Op {
     /// Creates the initial state for a node.
     pub(crate) fn open(node: &Node) -> Op {
         Op { operator: grow_stack(|| Operator::open_here(node)), is_started: false }
+    }
+
+    /// Like [`Op::open`], for a consumer that uses the rows only to evaluate `exprs`.
+    fn open_for<'e>(node: &Node, exprs: impl IntoIterator<Item = &'e Expr>) -> Op {
+        let mut op = Op::open(node);
+        if let Operator::Join(join) = &mut op.operator
+            && let join_method::Join::Hash(join) = &mut **join
+        {
+            join.read = Some(exprs.into_iter().flat_map(Expr::slots).collect());
+        }
+        op
     }
 
     fn as_scan(&mut self) -> Option<&mut scan::Scan> {

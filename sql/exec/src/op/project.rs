@@ -18,7 +18,7 @@ pub(crate) struct Project {
 
 impl Project {
     pub(super) fn open(node: &node::Project) -> Self {
-        Project { input: Op::open(&node.input), rest: None, parts: Parts::new() }
+        Project { input: Op::open_for(&node.input, &node.exprs), rest: None, parts: Parts::new() }
     }
 
     pub(super) async fn next(

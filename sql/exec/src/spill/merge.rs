@@ -36,6 +36,14 @@ struct Cursor {
 }
 
 impl Cursor {
+    /// Returns the first bytes of the current key, which decide most comparisons.
+    fn prefix(&self) -> u128 {
+        let key = self.keys.row(self.row).data();
+        let (mut prefix, len) = ([0; 16], key.len().min(16));
+        prefix[..len].copy_from_slice(&key[..len]);
+        u128::from_be_bytes(prefix)
+    }
+
     fn open(
         mut blocks: Range<usize>,
         spool: &Spool,
@@ -55,8 +63,8 @@ impl Cursor {
 /// A stable merge: of equal rows, that of the earlier run comes first.
 pub(super) struct Merge {
     cursors: Vec<Cursor>,
-    /// A min-heap of the cursors that have rows left.
-    heap: Vec<usize>,
+    /// A min-heap of the cursors that have rows left, each after its key prefix.
+    heap: Vec<(u128, usize)>,
 }
 
 impl Merge {
@@ -71,7 +79,8 @@ impl Merge {
         for run in runs {
             cursors.extend(Cursor::open(run.clone(), spool, order, ctx)?);
         }
-        let mut merge = Merge { heap: (0..cursors.len()).collect(), cursors };
+        let mut merge =
+            Merge { heap: cursors.iter().map(Cursor::prefix).zip(0..).collect(), cursors };
         (0..merge.heap.len()).rev().for_each(|at| merge.sift_down(at));
         Ok(merge)
     }
@@ -79,12 +88,15 @@ impl Merge {
     fn sift_down(&mut self, mut at: usize) {
         let Merge { cursors, heap } = self;
         let key = |run: usize| (cursors[run].keys.row(cursors[run].row), run);
+        let is_less = |a: (u128, usize), b: (u128, usize)| {
+            if a.0 == b.0 { key(a.1) < key(b.1) } else { a.0 < b.0 }
+        };
         loop {
             let mut child = 2 * at + 1;
-            if child + 1 < heap.len() && key(heap[child + 1]) < key(heap[child]) {
-                child += 1;
+            if child + 1 < heap.len() {
+                child += usize::from(is_less(heap[child + 1], heap[child]));
             }
-            if child >= heap.len() || key(heap[at]) < key(heap[child]) {
+            if child >= heap.len() || is_less(heap[at], heap[child]) {
                 return;
             }
             heap.swap(at, child);
@@ -105,7 +117,7 @@ impl Merge {
         let (mut places, mut bytes) = (Vec::new(), 0);
         while places.len() < MAX_ROWS
             && bytes < BLOCK_BYTES
-            && let Some(&run) = self.heap.first()
+            && let Some(&(_, run)) = self.heap.first()
         {
             let cursor = &mut self.cursors[run];
             let source = *source_of[run].get_or_insert_with(|| {
@@ -121,6 +133,9 @@ impl Merge {
                     Some(next) => *cursor = next,
                     None => _ = self.heap.swap_remove(0),
                 }
+            }
+            if let Some((prefix, run)) = self.heap.first_mut() {
+                *prefix = self.cursors[*run].prefix();
             }
             self.sift_down(0);
         }

@@ -111,6 +111,27 @@ impl Sorter {
         Ok(())
     }
 
+    /// Appends rows that are already in order to the current run. Do not mix with `push`.
+    pub(crate) async fn extend_run(
+        &mut self,
+        batch: Batch,
+        ctx: &EvalContext<'_>,
+    ) -> SqlResult<()> {
+        let runs = self.runs.get_or_insert_with(|| Runs::new(self.rows.types(), ctx.memory));
+        let step = batch.len().div_ceil(batch.data_bytes().div_ceil(BLOCK_BYTES));
+        for start in (0..batch.len()).step_by(step) {
+            if let Some(block) = batch.slice(start, step) {
+                runs.push(block, ctx).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the run that [`Sorter::extend_run`] has written.
+    pub(crate) fn end_run(&mut self) -> SqlResult<()> {
+        self.runs.as_mut().map_or(Ok(()), Runs::end_run)
+    }
+
     fn buffer(&mut self, batch: Batch, ctx: &EvalContext<'_>) -> SqlResult<()> {
         let batch = batch.with_types(self.rows.types())?;
         let keys = self.order.keys(&batch, ctx)?;

@@ -11,13 +11,14 @@ use sql_values::types::SqlType;
 
 use super::BuildRows;
 use super::probe::Probe;
+use super::result::SpilledResult;
 use super::sides::{Alone, Side, Sides};
 use super::table::TableBuilder;
 use crate::batch::Batch;
 use crate::context::Run;
 use crate::key_index::KeyIndex;
 use crate::op::Input;
-use crate::spill::{Partition, Partitions, RowNumbers, Sorter};
+use crate::spill::{Partition, Partitions, RowNumbers};
 
 /// The first number of a build row. It follows all probe rows (J2 of `op::join`).
 const FIRST_BUILD_ROW: i64 = i64::MAX / 2;
@@ -28,18 +29,19 @@ struct PartitionedJoin<'s> {
     encoder: KeyIndex,
     /// Build and probe partitions, and whether partitioning them again is likely to help.
     waiting: Vec<(Partition, Partition, bool)>,
-    output: Box<Sorter>,
+    output: Box<SpilledResult>,
 }
 
-/// Runs the whole join. Returns its rows, each followed by a row number.
+/// Runs the whole join. `read` has the slots that the consumer reads, if they are known.
 pub(super) async fn join(
     mut build: BuildRows,
     probe: &mut Input,
+    read: Option<&[usize]>,
     sides: &Sides<'_>,
     run: &mut Run<'_>,
-) -> SqlResult<Box<Sorter>> {
+) -> SqlResult<Box<SpilledResult>> {
     let pool = run.ctx.eval.memory;
-    let output = Box::new(Sorter::by_row_number(&sides.node.types(), pool)?);
+    let output = Box::new(SpilledResult::new(&sides.node.types(), read, pool)?);
     let encoder = sides.new_index(pool)?;
     let mut join = PartitionedJoin { sides, encoder, waiting: Vec::new(), output };
     let new =
@@ -153,6 +155,7 @@ impl PartitionedJoin<'_> {
             while let Some(batch) = table.remainder(sides, ctx.memory)? {
                 self.output.push(batch, ctx).await?;
             }
+            self.output.end_run()?;
         }
         Ok(true)
     }
