@@ -184,3 +184,31 @@ async fn nothing_is_pushed_down_before_the_upgrade_is_finalized() {
         env.version.activate(ClusterVersion::NEWEST);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_hash_join_filters_the_scan_of_its_probe_input() {
+    let (_, mut client, _) = numbers(3_000).await;
+    let setup = "create table f as select k, nullif(k % 100, 3)::bigint - 1 as d, s from t;
+        create table d (d bigint); insert into d values (-1), (0), (5), (5), (null)";
+    ok(&mut client, setup).await;
+    ok(&mut client, "analyze").await;
+    let [rows, _, bytes] = counters(&mut client, "select s from f join d using (d)").await;
+    assert!(rows > 2_800 && bytes < 20_000, "{rows} rows, {bytes} bytes");
+    // A group that lacks rows would divide by zero.
+    let groups = "(select d, 1 / (count(*) / 30) as n from f group by d) g";
+    let query = format!("select sum(n) from {groups} join d using (d)");
+    assert_eq!(ok(&mut client, &query).await[0], "4");
+    ok(&mut client, "delete from f where k > 300").await;
+    ok(&mut client, "insert into d values (-9223372036854775808), (9223372036854775807)").await;
+    for query in [
+        "select * from f join d using (d)",
+        "select * from f left join d using (d)",
+        "select * from d left join f using (d)",
+        "select * from d where not exists (select from f where f.d = d.d)",
+        "select * from f full join d a on a.d = f.k join d b on b.d = f.d",
+        "select * from (select * from f limit 150) f join d using (d)",
+        "select * from (select d, sum(k) from f group by rollup (d)) f join d using (d)",
+    ] {
+        check(&mut client, query).await;
+    }
+}

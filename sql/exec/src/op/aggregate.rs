@@ -24,7 +24,7 @@ use super::parts::Parts;
 use crate::batch::{Batch, MAX_ROWS, NONE};
 use crate::context::Run;
 use crate::eval::Evaluator;
-use crate::pushdown::SplitAggregate;
+use crate::pushdown::{JoinFilter, SplitAggregate};
 use crate::spill::{Partition, Sorter, Threshold};
 
 /// Reads its input to the end before its first row.
@@ -37,13 +37,28 @@ pub(crate) struct Aggregate {
     waiting: Vec<Partition>,
     /// The groups of all later passes.
     later: Option<Box<Sorter>>,
+    /// The groups that these reject may lack rows, so they must not be returned.
+    join_filters: Vec<JoinFilter>,
 }
 
 impl Aggregate {
     pub(super) fn open(node: &node::Aggregate) -> Self {
         let exprs = node.keys.iter().chain(node.aggregates.iter().flat_map(inputs_of));
         let input = Some(Op::open_for(&node.input, exprs));
-        Aggregate { input, split: None, first: None, waiting: Vec::new(), later: None }
+        let (waiting, join_filters) = (Vec::new(), Vec::new());
+        Aggregate { input, split: None, first: None, waiting, later: None, join_filters }
+    }
+
+    /// Passes on a filter for a group key. A user-defined aggregate must see whole groups.
+    pub(super) fn offer_join_filter(&mut self, node: &node::Aggregate, filter: JoinFilter) {
+        if let Some(Expr::Slot(slot, _)) = node.keys.get(filter.slot as usize)
+            && let Some(input) = &mut self.input
+            && node.sets.is_empty()
+            && node.aggregates.iter().all(|call| call.fold.is_none())
+        {
+            input.offer_join_filter(&node.input, filter.for_slot(*slot));
+            self.join_filters.push(filter);
+        }
     }
 
     pub(super) async fn next(
@@ -58,9 +73,18 @@ impl Aggregate {
             self.first = Some(Box::pin(self.read(source, node, run)).await?);
             self.split = split;
         }
-        let Some(split) = self.split.clone() else { return self.next_groups(node, run).await };
-        let merged = self.next_groups(&split.merge, run).await?;
-        merged.map(|merged| split.finish(&merged, &Evaluator::new(run.ctx, &[]))).transpose()
+        let split = self.split.clone();
+        let node = split.as_ref().map_or(node, |split| &split.merge);
+        while let Some(groups) = self.next_groups(node, run).await? {
+            match (JoinFilter::apply(&self.join_filters, groups)?, &split) {
+                (Some(merged), Some(split)) => {
+                    return split.finish(&merged, &Evaluator::new(run.ctx, &[])).map(Some);
+                }
+                (Some(groups), None) => return Ok(Some(groups)),
+                (None, _) => run.step().await?,
+            }
+        }
+        Ok(None)
     }
 
     async fn next_groups(

@@ -11,7 +11,7 @@ use crate::spill::Threshold;
 
 /// An input and the batch of it that is being read.
 pub(crate) struct Input {
-    op: Op,
+    pub(super) op: Op,
     batch: Option<Batch>,
     at: usize,
     ended: bool,

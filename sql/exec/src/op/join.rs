@@ -13,6 +13,7 @@
 //! - J3. The condition is evaluated over batches of pairs. Semi and anti joins need only one match
 //!   per left row, so each row tries one candidate, then two more, and so on. If a batch fails, its
 //!   pairs are re-evaluated one by one, up to each row's first match.
+//! - J4. A join that drops unmatched probe rows offers its integer keys to the probe input's scan.
 
 mod partitioned;
 mod probe;
@@ -33,11 +34,12 @@ use super::input::streaming_threshold;
 use super::{Input, Op};
 use crate::batch::{Batch, FULL_BYTES};
 use crate::context::Run;
+use crate::pushdown::JoinFilter;
 
 /// A join that is being run.
 pub(crate) struct Join {
     /// The probe input.
-    input: Input,
+    pub(super) input: Input,
     state: State,
     /// The slots that the consumer reads, if known. The join may return NULL in the others.
     pub(super) read: Option<Vec<usize>>,
@@ -120,6 +122,13 @@ impl Join {
             }
         }
         let table = builder.finish(false)?;
+        if sides.probe_alone != Alone::Unmatched && !run.shared.pace.has_effects() {
+            for (probe, build) in sides.key_slots() {
+                if let Some(filter) = JoinFilter::of(&table.rows.columns()[build], probe) {
+                    self.input.op.offer_join_filter(sides.probe, filter);
+                }
+            }
+        }
         Ok(match table.rows.len() == 0 && sides.probe_alone != Alone::Unmatched {
             true => State::Ended,
             false => State::Probing(Box::new(table), None),

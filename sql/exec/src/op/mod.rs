@@ -44,13 +44,15 @@ mod window;
 mod work_table_scan;
 mod write;
 
-use sql_plan::{Expr, Node};
+use sql_plan::node::JoinMethod;
+use sql_plan::{Expr, JoinKind, Node};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::stack::{GrowStack, grow_stack};
 
 use self::write::Write;
 use crate::batch::Batch;
 use crate::context::{Run, Subplan};
+use crate::pushdown::JoinFilter;
 pub(crate) use input::Input;
 
 /// Generates `Operator` and its dispatch from a list of nodes and operators. `whole` marks one
@@ -156,6 +158,33 @@ impl Op {
             join.read = Some(exprs.into_iter().flat_map(Expr::slots).collect());
         }
         op
+    }
+
+    /// Allows an operator that has not started to omit the rows that `filter` rejects. The filter
+    /// moves down to the scan that supplies the key, where that changes no other row.
+    fn offer_join_filter(&mut self, node: &Node, filter: JoinFilter) {
+        let slot = filter.slot as usize;
+        grow_stack(|| match (&mut self.operator, node) {
+            (Operator::Scan(op), Node::Scan(scan)) if scan.limit.is_none() => {
+                op.join_filters.push(filter);
+            }
+            (Operator::Project(op), Node::Project(node)) => {
+                if let Expr::Slot(slot, _) = node.exprs[slot] {
+                    op.input.offer_join_filter(&node.input, filter.for_slot(slot));
+                }
+            }
+            (Operator::Aggregate(op), Node::Aggregate(node)) => op.offer_join_filter(node, filter),
+            (Operator::Join(op), Node::Join(node)) => {
+                if let join_method::Join::Hash(op) = &mut **op
+                    && node.method == JoinMethod::BuildRight
+                    && node.kind != JoinKind::Full
+                    && slot < node.left.types().len()
+                {
+                    op.input.op.offer_join_filter(&node.left, filter);
+                }
+            }
+            _ => {}
+        });
     }
 
     fn as_scan(&mut self) -> Option<&mut scan::Scan> {

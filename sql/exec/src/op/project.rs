@@ -10,7 +10,7 @@ use crate::context::Run;
 
 /// A projection that is being run.
 pub(crate) struct Project {
-    input: Op,
+    pub(super) input: Op,
     /// A batch, and how many of its rows are done.
     rest: Option<(Batch, usize)>,
     parts: Parts,

@@ -26,7 +26,7 @@ use self::merge::Merge;
 use crate::batch::{Batch, MAX_ROWS};
 use crate::context::Run;
 use crate::errors::{OrSql, of_table};
-use crate::pushdown::{PushedScan, Step};
+use crate::pushdown::{JoinFilter, PushedScan, Step};
 use crate::read::{
     self, Candidates, EntryDecoder, Keys, LookupQueue, Matcher, ReadMode, next_count,
 };
@@ -47,6 +47,7 @@ pub(crate) struct Scan {
     started: Option<ScanState>,
     /// The number of index entries still to be dropped without fetching their rows.
     skip: u64,
+    pub(super) join_filters: Vec<JoinFilter>,
 }
 
 struct ScanState {
@@ -144,7 +145,7 @@ impl Scan {
                     _ => (page, MAX_ROWS),
                 };
                 none.insert(ScanState {
-                    pushed: PushedScan::new(node, &keys, run),
+                    pushed: PushedScan::new(node, &keys, &self.join_filters, run),
                     keys,
                     merge: None,
                     candidates: None,

@@ -7,12 +7,15 @@ use sql_values::types::SqlType;
 
 use super::columns;
 use super::expr::WireExpr;
+use super::join_filter::JoinFilter;
 use super::program::{VERSION, WireProgram};
 use super::split::SplitAggregate;
 use crate::eval::Evaluator;
 
 /// Every request carries its program, so larger ones stay at the gateway.
 const MAX_PROGRAM_BYTES: usize = 64 << 10;
+/// Join filters have up to 32 KiB each, in addition.
+const MAX_JOIN_FILTERS: usize = 4;
 
 pub(super) struct Compiled {
     pub(super) program: Bytes,
@@ -27,6 +30,7 @@ pub(super) struct Compiled {
 pub(super) fn compile(
     scan: &node::Scan,
     aggregate: Option<&SplitAggregate>,
+    join_filters: &[JoinFilter],
     evaluator: &Evaluator<'_>,
 ) -> Option<Compiled> {
     let types = scan.types();
@@ -40,6 +44,7 @@ pub(super) fn compile(
         columns: columns.collect::<Option<_>>()?,
         filter: conditions.iter().map_while(|part| WireExpr::of(part, evaluator)).collect(),
         aggregation: aggregate.map(|aggregate| aggregate.wire.clone()),
+        join_filters: Vec::new(),
     };
     // AND goes on after a NULL, so dropping such a row early would skip a volatile call.
     if program.encoded_len() > MAX_PROGRAM_BYTES || conditions.iter().any(Expr::is_volatile) {
@@ -47,6 +52,7 @@ pub(super) fn compile(
     }
     let is_filtered = program.filter.len() == conditions.len();
     let fits = program.encoded_len() <= MAX_PROGRAM_BYTES;
+    program.join_filters.extend(join_filters.iter().rev().take(MAX_JOIN_FILTERS).cloned());
     (fits && (is_filtered || aggregate.is_none())).then(|| Compiled {
         program: program.encode_to_vec().into(),
         types: aggregate.map_or(types, |aggregate| aggregate.partial.types()),

@@ -11,6 +11,7 @@
 mod columns;
 mod compile;
 mod expr;
+mod join_filter;
 mod output;
 mod packed;
 mod partial;
@@ -19,6 +20,7 @@ mod program;
 mod scan;
 mod split;
 
+pub(crate) use join_filter::JoinFilter;
 pub use processor::scan_processor;
 pub(crate) use scan::{PushedScan, Step};
 pub(crate) use split::SplitAggregate;

@@ -18,6 +18,7 @@ use txn::rows::Rows;
 
 use super::columns::{self, InputColumn};
 use super::expr::resolve_all;
+use super::join_filter::JoinFilter;
 use super::output::Batches;
 use super::packed::Packed;
 use super::partial::{PartialGroups, test};
@@ -52,6 +53,7 @@ impl ScanProcessor for Processor {
             columns: wire.columns.iter().map(InputColumn::resolve).collect::<Option<_>>()?,
             column_keys: wire.columns,
             filter: (!conditions.is_empty()).then_some(Expr::And(conditions)),
+            join_filters: wire.join_filters,
             aggregation: match wire.aggregation {
                 Some(aggregation) => Some(aggregation.resolve(self.0)?),
                 None => None,
@@ -65,6 +67,7 @@ struct Program {
     columns: Vec<InputColumn>,
     column_keys: Vec<Bytes>,
     filter: Option<Expr>,
+    join_filters: Vec<JoinFilter>,
     aggregation: Option<Aggregation>,
 }
 
@@ -113,6 +116,9 @@ impl ScanTask for Task<'_> {
                 let Some(matching) = batch.filter(&passes)? else { return Ok(()) };
                 batch = matching;
             }
+            let Some(batch) = JoinFilter::apply(&self.program.join_filters, batch)? else {
+                return Ok(());
+            };
             self.output.matched += batch.len();
             match &mut self.groups {
                 Some(groups) => groups.add(&batch, evaluator)?,

@@ -6,6 +6,7 @@ use sql_plan::Expr;
 use sql_values::types::SqlType;
 
 use super::expr::{WireExpr, WireType, resolve_all};
+use super::join_filter::JoinFilter;
 
 /// The version of programs and their outputs. A node declines any other. Raise it when either
 /// changes, including the Arrow layout of a type. Arrow buffers are in native byte order.
@@ -24,6 +25,9 @@ pub(super) struct WireProgram {
     /// Without it, the output has the slots of the matching rows.
     #[prost(message, optional, tag = "4")]
     pub(super) aggregation: Option<WireAggregation>,
+    /// Applied after `filter`.
+    #[prost(message, repeated, tag = "5")]
+    pub(super) join_filters: Vec<JoinFilter>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -12,6 +12,7 @@ use sql_values::memory::Reservation;
 use txn::db::ScanStream;
 
 use super::compile::{Compiled, compile};
+use super::join_filter::JoinFilter;
 use super::output::Batches;
 use super::split::SplitAggregate;
 use crate::batch::Batch;
@@ -44,6 +45,7 @@ pub(crate) struct PushedScan {
     wait_rows: usize,
     /// The value of `wait_rows` after the last attempt.
     backoff: usize,
+    join_filters: Vec<JoinFilter>,
     compiled: Option<Compiled>,
     stream: Option<Box<Stream>>,
     /// Received rows.
@@ -61,7 +63,12 @@ struct Stream {
 
 impl PushedScan {
     /// Returns `None` if the scan only reads ordinary pages.
-    pub(crate) fn new(scan: &node::Scan, keys: &[Keys], run: &Run<'_>) -> Option<PushedScan> {
+    pub(crate) fn new(
+        scan: &node::Scan,
+        keys: &[Keys],
+        join_filters: &[JoinFilter],
+        run: &Run<'_>,
+    ) -> Option<PushedScan> {
         let is_possible = keys.iter().any(|keys| matches!(keys, Keys::Span(..)))
             && !scan.is_locking()
             && !scan.reverse
@@ -81,6 +88,7 @@ impl PushedScan {
             chunk_rows,
             wait_rows: wait_rows as usize,
             backoff: 0,
+            join_filters: join_filters.to_vec(),
             compiled: None,
             stream: None,
             rows: VecDeque::new(),
@@ -112,7 +120,7 @@ impl PushedScan {
         }
         let evaluator = Evaluator::new(run.ctx, &run.outer);
         let split = SplitAggregate::of(node, &evaluator)?;
-        self.compiled = Some(compile(scan, Some(&split), &evaluator)?);
+        self.compiled = Some(compile(scan, Some(&split), &self.join_filters, &evaluator)?);
         (self.stream, self.wait_rows) = (None, 0);
         Some(split)
     }
@@ -132,7 +140,8 @@ impl PushedScan {
     ) -> SqlResult<Step> {
         run.step().await?;
         if self.compiled.is_none() && matches!(keys.last(), Some(Keys::Span(..))) {
-            self.compiled = compile(scan, None, &Evaluator::new(run.ctx, &run.outer));
+            self.compiled =
+                compile(scan, None, &self.join_filters, &Evaluator::new(run.ctx, &run.outer));
             self.wait_rows = if self.compiled.is_some() { 0 } else { usize::MAX };
         }
         let Some(compiled) = &self.compiled else { return Ok(Step::Page) };

@@ -65,6 +65,14 @@ impl<'n> Sides<'n> {
         !self.node.equal.is_empty()
     }
 
+    /// Returns the probe slot and the build slot of each key that is a plain column on both sides.
+    pub(super) fn key_slots(&self) -> impl Iterator<Item = (usize, usize)> {
+        self.node.equal.iter().filter_map(|pair| {
+            let (Expr::Slot(left, _), Expr::Slot(right, _)) = pair else { return None };
+            Some(if self.left == Side::Probe { (*left, *right) } else { (*right, *left) })
+        })
+    }
+
     /// Creates an index for the join's keys. In a nested loop, all rows have the same empty key.
     pub(super) fn new_index(&self, pool: &Pool) -> SqlResult<KeyIndex> {
         let types: Vec<_> = self.node.equal.iter().map(|(_, right)| right.ty()).collect();
