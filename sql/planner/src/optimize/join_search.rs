@@ -170,7 +170,12 @@ impl Search<'_> {
             add(Method::Hash(JoinMethod::BuildLeft), left.cost.build_left_join(right.cost, rows));
         }
         if let Some(lookup) = self.lookup(right.set, &edge) {
-            let cost = left.cost.apply(kind, lookup.cost, lookup.is_batched, rows);
+            // The lookup's own estimate assumes that every unique key exists. A semi or anti join
+            // stops early only if the join's estimate also expects many matches.
+            let matches = matching.rows(JoinKind::Inner, 1.0, right.cost.rows);
+            let inner =
+                Cost { rows: cost::clamp_rows(matches).min(lookup.cost.rows), ..lookup.cost };
+            let cost = left.cost.apply(kind, inner, lookup.is_batched, rows);
             add(Method::Lookup(lookup), cost);
         }
     }

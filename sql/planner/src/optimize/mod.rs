@@ -34,6 +34,7 @@ mod postpone_effects;
 mod properties;
 mod prune;
 mod pushdown;
+mod sampling;
 mod scan_cost;
 mod selectivity;
 mod simplify;

@@ -10,6 +10,7 @@ use sql_values::types::{Datum, Form};
 use super::constraint::{ColumnConstraint, KeyColumn};
 use super::cost::clamp_rows;
 use super::facts::{Comparison, Facts};
+use super::sampling;
 use super::statistics::{Column, probability};
 
 /// A condition of which nothing is known.
@@ -199,9 +200,11 @@ fn of_other(condition: &Expr, columns: &[Column], facts: &Facts<'_>) -> f64 {
         Expr::Coalesce(parts, _) if !parts.is_empty() => of(&parts[0], columns, facts),
         Expr::IsNull(_) => DEFAULT_MATCH,
         Expr::IsDistinct { sides, .. } => 1.0 - equal(&sides.0, &sides.1),
-        Expr::InList { input, list, .. } => list.len() as f64 / column(input).distinct,
+        Expr::InList { input, list, .. } => sampling::of_list(input, list, columns, facts)
+            .unwrap_or_else(|| list.len() as f64 / column(input).distinct),
         Expr::Call { function, args, .. } if args.len() == 2 => match facts.comparison(function) {
-            Some(Comparison::Equal) => equal(&args[0], &args[1]),
+            Some(Comparison::Equal) => sampling::of_list(&args[0], &args[1..], columns, facts)
+                .unwrap_or_else(|| equal(&args[0], &args[1])),
             Some(_) => DEFAULT,
             None if facts.negated_comparison(function).is_some() => 1.0 - equal(&args[0], &args[1]),
             None if function.name.ends_with("nlike") || function.name.ends_with("regexne") => {

@@ -155,6 +155,20 @@ impl Column {
         (self.uncommon(found) / others).min(average)
     }
 
+    /// Returns the values of `count` evenly spaced rows, without the NULLs.
+    pub(super) fn sample(&self, count: usize) -> Option<Vec<&Datum>> {
+        let found = self.statistics()?;
+        let bound_share = self.uncommon(found) / found.histogram.len() as f64;
+        let bounds = found.histogram.iter().map(|value| (value, bound_share));
+        let common = found.common.iter().map(|(value, share)| (value, probability(*share)));
+        let (mut sample, mut covered) = (Vec::with_capacity(count), 0.0);
+        for (value, share) in common.chain(bounds) {
+            covered += share;
+            sample.resize((probability(covered) * count as f64).round() as usize, value);
+        }
+        Some(sample)
+    }
+
     /// Returns the fraction of rows that the histogram describes.
     fn uncommon(&self, found: &ColumnStatistics) -> f64 {
         let common: f64 = found.common.iter().map(|(_, frequency)| frequency).sum();
