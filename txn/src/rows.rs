@@ -4,7 +4,7 @@
 //! Each row consists of the key length and value length (little-endian `u32`), the key and the
 //! value.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 const HEAD: usize = 8;
@@ -127,10 +127,10 @@ impl RowsBuilder {
         self.last = self.packed.len();
         self.len += 1;
         self.packed.reserve(HEAD + key.len() + value.len());
-        self.packed.put_u32_le(key.len() as u32);
-        self.packed.put_u32_le(value.len() as u32);
-        self.packed.put_slice(key);
-        self.packed.put_slice(value);
+        self.packed.extend_from_slice(&(key.len() as u32).to_le_bytes());
+        self.packed.extend_from_slice(&(value.len() as u32).to_le_bytes());
+        self.packed.extend_from_slice(key);
+        self.packed.extend_from_slice(value);
     }
 
     /// Appends `rows`.

@@ -226,17 +226,16 @@ fn data_row(
     columns: &[(SqlType, Format)],
     values: &mut ValueFormat,
 ) -> SqlResult<()> {
-    out.put_u8(b'D');
-    let start = out.len();
-    out.put_u32(0);
-    out.put_u16(u16::try_from(row.len()).unwrap_or(u16::MAX));
+    let start = out.len() + 1;
+    let [high, low] = u16::try_from(row.len()).unwrap_or(u16::MAX).to_be_bytes();
+    out.extend_from_slice(&[b'D', 0, 0, 0, 0, high, low]);
     for (datum, (ty, format)) in row.iter().zip(columns) {
         if datum.is_null() {
             out.put_i32(-1);
             continue;
         }
         let length_at = out.len();
-        out.put_u32(0);
+        out.extend_from_slice(&[0; 4]);
         values.write(out, datum, *ty, *format);
         let length = u32::try_from(out.len() - length_at - 4)
             .ok()

@@ -111,8 +111,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Wire<T> {
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
-    /// Reads the next message, or `None` at end of stream. Cancel-safe.
-    pub(super) async fn frame(&mut self) -> Result<Option<Frame>, WireError> {
+    /// Takes the next message if all of it has been received.
+    pub(super) fn buffered_frame(&mut self) -> Result<Option<Frame>, WireError> {
         loop {
             if let Some(excess) = &mut self.excess {
                 let count = excess.left.min(self.input.len());
@@ -132,6 +132,16 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
                     }
                     None => {}
                 }
+            }
+            return Ok(None);
+        }
+    }
+
+    /// Reads the next message, or `None` at end of stream. Cancel-safe.
+    pub(super) async fn frame(&mut self) -> Result<Option<Frame>, WireError> {
+        loop {
+            if let Some(frame) = self.buffered_frame()? {
+                return Ok(Some(frame));
             }
             if !self.fill().await? {
                 return if self.excess.is_some() {

@@ -186,10 +186,14 @@ pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult
     let Some(entry) = point(key, how.of_entries(table, index), run).await.map_err(named)? else {
         return Ok(None);
     };
-    let entries = [entry].into_iter().collect();
-    let rows = rows_of(table, index, entries, how, run).await.map_err(named)?;
-    // `rows` is empty if SKIP LOCKED skipped the row.
-    let row = rows.iter().next().map(|(_, stored)| store::decode_columns(table, columns, stored));
+    let row = if table.holds_rows(index) {
+        Some(store::decode_columns(table, columns, &entry.1))
+    } else {
+        let entries = [entry].into_iter().collect();
+        let rows = Box::pin(rows_of(table, index, entries, how, run)).await.map_err(named)?;
+        // `rows` is empty if SKIP LOCKED skipped the row.
+        rows.iter().next().map(|(_, stored)| store::decode_columns(table, columns, stored))
+    };
     let row = row.transpose()?;
     if let (Some(row), Some(filter)) = (&row, &node.filter)
         && !run.holds(filter, row).await?

@@ -5,9 +5,9 @@ use std::ops::Range;
 use bytes::Bytes;
 use sql_catalog::descriptor::family::KeyRestriction;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
-use sql_plan::{IndexSpan, KeyRange, node};
+use sql_plan::{Expr, IndexSpan, KeyRange, KeyValues, node};
 use sql_values::error::SqlResult;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, Form, SqlType};
 
 use crate::context::Run;
 use crate::row;
@@ -46,6 +46,43 @@ async fn ranges(
     Ok(ranges)
 }
 
+/// Returns the key of a point lookup by constants and parameters of the usual key types. All other
+/// spans, including those that match nothing or fail, are left to [`keys`].
+pub(crate) fn simple_point_key(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    spans: &[IndexSpan],
+    params: &[Datum],
+) -> Option<Bytes> {
+    let [span] = spans else { return None };
+    if !index.unique || span.prefix.len() != index.key.len() {
+        return None;
+    }
+    let mut values = Vec::with_capacity(index.key.len());
+    for (at, given) in span.prefix.iter().enumerate() {
+        let value = match given {
+            KeyValues::One(Expr::Const(value, _)) => value,
+            KeyValues::One(Expr::Param(number, _)) => params.get(*number)?,
+            _ => return None,
+        };
+        let integer = match *value {
+            Datum::Null => return None,
+            Datum::Int2(value) => Some(i64::from(value)),
+            Datum::Int4(value) => Some(i64::from(value)),
+            Datum::Int8(value) => Some(value),
+            _ => None,
+        };
+        values.push(match row::key_column(table, index, at).ok()?.0.form() {
+            Form::Int2 => Datum::Int2(integer?.try_into().ok()?),
+            Form::Int4 => Datum::Int4(integer?.try_into().ok()?),
+            Form::Int8 => Datum::Int8(integer?),
+            Form::Text | Form::Uuid | Form::Bytea => value.clone(),
+            _ => return None,
+        });
+    }
+    row::point_key(table, index, &values).ok()
+}
+
 /// Returns the union of the spans as disjoint keys in index order. No spans means the whole index.
 pub(crate) async fn keys(
     table: &TableDescriptor,
@@ -53,6 +90,12 @@ pub(crate) async fn keys(
     spans: &[IndexSpan],
     run: &mut Run<'_>,
 ) -> SqlResult<Vec<Keys>> {
+    if let Some(key) = simple_point_key(table, index, spans, run.ctx.params)
+        && !run.ctx.eval.interrupt.is_due()
+    {
+        run.ctx.eval.interrupt.spend(1)?;
+        return Ok(vec![Keys::Point(key)]);
+    }
     let types = (0..index.key.len()).map(|at| Ok(row::key_column(table, index, at)?.0));
     let types = types.collect::<SqlResult<Vec<_>>>()?;
     let ranges = match spans {

@@ -65,7 +65,7 @@ impl Session {
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, text));
         }
         let prepared = parameters::refreshed(self, name, prepared).await?;
-        let format = self.text_format();
+        let format = parameters::text_format(self, &prepared.types);
         let held = parameters::reserve(self, values, &prepared.types)?;
         let mut params = Vec::with_capacity(values.len());
         for (value, ty) in values.iter().zip(&prepared.types) {
@@ -114,7 +114,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Step> {
         self.in_text = false;
-        let result = Box::pin(self.try_execute(name, max_rows, last, sink)).await;
+        let result = self.try_execute(name, max_rows, last, sink).await;
         result.map_err(|error| self.failed(error))
     }
 
@@ -271,7 +271,7 @@ impl Session {
     ) -> SqlResult<(u64, bool)> {
         self.retry.portal_params = self.portals.get(name).map(|portal| portal.params.clone());
         let Some(limit) = self.start_timer() else {
-            return Box::pin(self.take_rows(name, max, sink)).await;
+            return self.take_rows(name, max, sink).await;
         };
         let clock = self.engine.env.clock.clone();
         let run = Box::pin(self.take_rows(name, max, sink));
@@ -300,8 +300,10 @@ impl Session {
             // The unnamed portal ends with its batch; named ones live on in the block.
             return Ok(());
         }
-        let mut nowhere = Collected::default();
-        let finished = self.finish_implicit(&mut nowhere).await;
+        let finished = match self.state {
+            State::Idle => Ok(()),
+            _ => self.finish_implicit(&mut Collected::default()).await,
+        };
         self.settle_locks().await;
         finished.map_err(|error| self.failed(error))
     }

@@ -29,13 +29,26 @@ const FAN_OUT: usize = 8;
 /// A gateway's environment and range routing. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Sender {
+    gateway: Arc<Gateway>,
+    /// The local transaction server. Weak, so that a gateway does not keep the engine's files open.
+    here: Option<Weak<dyn LocalServer>>,
+}
+
+/// The state that all transactions of a gateway share through one reference count.
+pub(crate) struct Gateway {
     pub(crate) env: Env,
     pub(crate) config: Arc<Config>,
     pub(crate) first_beats: Arc<FirstHeartbeats>,
     pub(crate) running: Arc<RunningTxns>,
     routing: Arc<dyn Routing<BatchProtocol>>,
-    /// The local transaction server. Weak, so that a gateway does not keep the engine's files open.
-    here: Option<Weak<dyn LocalServer>>,
+}
+
+impl std::ops::Deref for Sender {
+    type Target = Gateway;
+
+    fn deref(&self) -> &Gateway {
+        &self.gateway
+    }
 }
 
 /// A lease holder's answer.
@@ -137,14 +150,14 @@ impl Backoff {
 
 impl Sender {
     pub(crate) fn new(env: Env, routing: Arc<dyn Routing<BatchProtocol>>, config: Config) -> Self {
-        Sender {
+        let gateway = Gateway {
             env,
             routing,
             config: Arc::new(config),
             first_beats: Arc::default(),
             running: Arc::default(),
-            here: None,
-        }
+        };
+        Sender { gateway: Arc::new(gateway), here: None }
     }
 
     /// Enables fast-path reads from the local server.

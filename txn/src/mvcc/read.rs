@@ -62,7 +62,7 @@ impl Uncertainty {
 pub struct Reader<'a> {
     /// The snapshot to read.
     pub snapshot: &'a RangeSnapshot,
-    /// Whether point reads must check for intents.
+    /// Whether the snapshot may contain intents on the keys that are read.
     pub has_intents: bool,
     /// Intents written earlier in the same batch.
     pub overlay: &'a BTreeMap<Bytes, Intent>,
@@ -160,15 +160,14 @@ impl ScanBuffer {
         (&self.bytes[entry.start..entry.key_end], seen.expect("validated before push"))
     }
 
-    fn version(&self, entry: &ScanBufferEntry) -> (Bytes, Version) {
-        let (key, seen) = self.seen(entry);
-        let value = seen.value.map(Bytes::copy_from_slice);
-        (Bytes::copy_from_slice(key), Version { ts: seen.ts, local_ts: seen.local_ts, value })
-    }
-
     fn versions(&self) -> impl Iterator<Item = (Bytes, Version)> {
-        self.entries.iter().map(|entry| self.version(entry))
+        self.entries.iter().map(|entry| copied(self.seen(entry)))
     }
+}
+
+fn copied((key, seen): (&[u8], VersionRef<'_>)) -> (Bytes, Version) {
+    let value = seen.value.map(Bytes::copy_from_slice);
+    (Bytes::copy_from_slice(key), Version { ts: seen.ts, local_ts: seen.local_ts, value })
 }
 
 /// Tracks a run of consecutive deleted keys during a scan.
@@ -294,6 +293,8 @@ impl Reader<'_> {
         }
         let (mut run, mut dead) = (DeadRun::new(order), Vec::new());
         let mut has_intents = false;
+        // Versions are buffered only so that they can be merged with intents.
+        let merges = self.has_intents || !self.overlay.is_empty();
         for (start, end) in rest {
             if last.is_some() {
                 break;
@@ -316,6 +317,14 @@ impl Reader<'_> {
                 match newest.value.is_none() && newest.ts <= self.read_ts {
                     true => run.add(key, newest.ts),
                     false => run.end(None, self.dead_min, &mut dead),
+                }
+                if !merges {
+                    self.read_version(key, newest, &range_tombstones, &mut outcome)?;
+                    if !outcome.is_full(limit) {
+                        return Ok(ControlFlow::Continue(()));
+                    }
+                    (last, is_whole) = (Some(Bytes::copy_from_slice(key)), false);
+                    return Ok(ControlFlow::Break(()));
                 }
                 buffer.push(key, stored);
                 if buffer.entries.len() < size
@@ -345,7 +354,7 @@ impl Reader<'_> {
             let far = if reverse { &start } else { &end };
             run.end(Some(far).filter(|_| is_whole), self.dead_min, &mut dead);
         }
-        if last.is_none() && from < to {
+        if merges && last.is_none() && from < to {
             let versions = (&buffer, &range_tombstones);
             let found = self.part(&(from, to), order, versions, limit, &mut outcome)?;
             (last, has_intents) = (found.0, has_intents || found.1);
@@ -385,25 +394,36 @@ impl Reader<'_> {
         }
         for entry in &buffer.entries {
             let (key, seen) = buffer.seen(entry);
-            let is_newest =
-                range_tombstones.of(key).first().is_none_or(|erased| erased.ts < seen.ts);
-            if seen.ts <= self.read_ts && is_newest {
-                if let Some(value) = seen.value {
-                    outcome.push(key, value);
-                }
-            } else {
-                let (key, version) = buffer.version(entry);
-                if let Some(value) =
-                    self.read_key(&key, None, Some(version), range_tombstones, outcome)?
-                {
-                    outcome.push(&key, &value);
-                }
-            }
+            self.read_version(key, seen, range_tombstones, outcome)?;
             if outcome.is_full(limit) {
                 return Ok((Some(Bytes::copy_from_slice(key)), false));
             }
         }
         Ok((None, false))
+    }
+
+    /// Reads a key that has no intent, given its newest version.
+    #[inline]
+    fn read_version(
+        &self,
+        key: &[u8],
+        newest: VersionRef<'_>,
+        range_tombstones: &RangeTombstones,
+        outcome: &mut Outcome,
+    ) -> Result<(), EngineError> {
+        let is_last = range_tombstones.is_empty()
+            || range_tombstones.of(key).first().is_none_or(|erased| erased.ts < newest.ts);
+        if newest.ts <= self.read_ts && is_last {
+            if let Some(value) = newest.value {
+                outcome.push(key, value);
+            }
+            return Ok(());
+        }
+        let (key, version) = copied((key, newest));
+        if let Some(value) = self.read_key(&key, None, Some(version), range_tombstones, outcome)? {
+            outcome.push(&key, &value);
+        }
+        Ok(())
     }
 
     /// Merges the newest versions of part of a span with its intents. Returns the last key read if

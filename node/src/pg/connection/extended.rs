@@ -83,7 +83,7 @@ where
             Some(result) => result?,
             None => return Err(self.cancelled().await),
         }
-        self.formats.insert(bind.portal.clone(), bind.result_formats.clone());
+        self.formats.set(&bind.portal, &bind.result_formats);
         backend::bind_complete(&mut self.wire.writer.out);
         Ok(())
     }
@@ -115,7 +115,7 @@ where
         let out = &mut self.wire.writer.out;
         match columns {
             Some(columns) => {
-                let formats = self.formats.get(name).map_or(&[][..], Vec::as_slice);
+                let formats = self.formats.get(name);
                 row_description(out, &columns, formats)
             }
             None => {
@@ -131,7 +131,7 @@ where
         max_rows: u32,
         is_newest: bool,
     ) -> Result<SqlResult<()>, End> {
-        let formats = self.formats.get(portal).cloned().unwrap_or_default();
+        let formats = self.formats.get(portal).to_vec();
         // Most batches are one statement plus Sync. Commit with the statement, so that a
         // serialization failure at commit is retried like one in the statement.
         let last = is_newest && self.wire.reader.next_is(b'S');
@@ -158,7 +158,7 @@ where
             Kind::Statement => self.session.close_statement(name),
             Kind::Portal => {
                 self.session.close_portal(name);
-                self.formats.remove(name);
+                self.formats.set(name, &[]);
             }
         }
         backend::close_complete(&mut self.wire.writer.out);

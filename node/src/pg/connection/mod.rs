@@ -9,13 +9,13 @@
 
 mod copy;
 mod extended;
+mod formats;
 mod login;
 mod notify;
 mod pipeline;
 mod simple;
 mod startup;
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
@@ -29,12 +29,13 @@ use sql::error::{SqlError, SqlResult, SqlState};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use self::formats::PortalFormats;
 pub use self::login::Arrival;
 use self::login::{Attempt, LoginAudit};
 use self::pipeline::Pipeline;
 use super::cancel::{CancelHandle, CancelTable, Registration, Signal};
 use super::codec::backend::{self, Severity};
-use super::codec::frontend::{Format, Message};
+use super::codec::frontend::Message;
 use super::session::{PgSession, SessionFactory};
 use super::values::ValueFormat;
 use super::wire::{Reader, Wire, WireError};
@@ -241,7 +242,7 @@ where
             session,
             registration,
             values,
-            formats: BTreeMap::new(),
+            formats: PortalFormats::default(),
             skipping: false,
             pipeline: Pipeline::default(),
             ready: true,
@@ -304,7 +305,7 @@ struct Connection<T, S> {
     registration: Registration,
     values: ValueFormat,
     /// Result formats of bound portals. Cleared with the portals at transaction end.
-    formats: BTreeMap<String, Vec<Format>>,
+    formats: PortalFormats,
     /// An error has happened: everything up to Sync is skipped (I3).
     skipping: bool,
     /// Messages retained for a retry.
@@ -334,7 +335,15 @@ where
         if self.wire.writer.out.len() > OUTPUT_BYTES_MAX {
             self.flush().await;
         }
-        let Some(frame) = self.read_or_tell().await? else { return Ok(false) };
+        // The later messages of a batch have usually arrived with its first.
+        let mut frame = None;
+        if !self.ready && !self.registration.signals.end.is_raised() {
+            frame = self.wire.reader.buffered_frame()?;
+        }
+        if frame.is_none() {
+            frame = self.read_or_tell().await?;
+        }
+        let Some(frame) = frame else { return Ok(false) };
         if let Some(error) = self.session.must_end() {
             return Err(End::Fatal(error));
         }

@@ -6,14 +6,13 @@
 //! - L2. Statements prepared by the pipeline are closed before a replay. An earlier statement that
 //!   the client closed, or replaced with another unnamed one, cannot be restored.
 
-use std::collections::BTreeMap;
-
 use sql::error::{SqlError, SqlResult};
 use sql::session::MAX_SCOPE_ATTEMPTS;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use super::formats::PortalFormats;
 use super::{Connection, End};
-use crate::pg::codec::frontend::{Format, Kind, Message};
+use crate::pg::codec::frontend::{Kind, Message};
 use crate::pg::session::PgSession;
 use crate::pg::sink::WireSink;
 
@@ -28,7 +27,7 @@ pub(super) struct Pipeline {
     /// All messages are retained, and no transaction was open before the first.
     is_whole: bool,
     /// Portal result formats at the start of the pipeline.
-    formats: BTreeMap<String, Vec<Format>>,
+    formats: PortalFormats,
 }
 
 impl Pipeline {

@@ -26,6 +26,17 @@ const MANY: usize = 16;
 impl Run<'_> {
     /// Evaluates an expression over a row, running any subqueries and asynchronous calls it needs.
     pub(crate) async fn eval(&mut self, expr: &Expr, row: &[Datum]) -> SqlResult<Datum> {
+        let interrupt = self.ctx.eval.interrupt;
+        let leaf = match expr {
+            Expr::Const(value, _) => Some(value),
+            Expr::Slot(slot, _) => row.get(*slot),
+            Expr::Param(index, _) => self.ctx.params.get(*index),
+            _ => None,
+        };
+        if let Some(value) = leaf.filter(|_| !interrupt.is_due()) {
+            interrupt.spend(1)?;
+            return Ok(value.clone());
+        }
         self.eval_knowing(expr, row, &mut BTreeMap::new()).await
     }
 

@@ -19,6 +19,9 @@ pub(crate) fn publish_cursors(session: &mut Session) -> SqlResult<()> {
     let State::Open(open) = &session.state else { return Ok(()) };
     let state = open.call_state.clone();
     let cursors = &mut state.lock().cursors;
+    if cursors.open.is_empty() && cursors.published.is_empty() {
+        return Ok(());
+    }
     for (name, old) in std::mem::take(&mut cursors.published) {
         let is_same =
             cursors.open.get(&name).is_some_and(|new| Arc::ptr_eq(&new.result, &old.result));

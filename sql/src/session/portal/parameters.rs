@@ -12,7 +12,7 @@ use sql_statement::context::{FIRST_USER_ID, StatementContext};
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
-use sql_values::types::{Datum, SqlType, TextFormat, UserType, checked_text};
+use sql_values::types::{Datum, Form, SqlType, TextFormat, UserType, checked_text};
 
 use super::Prepared;
 use crate::session::{Session, as_of};
@@ -142,6 +142,20 @@ fn binary_elements(array: &[u8]) -> usize {
     let dimensions = header.next().unwrap_or(0);
     // Flags and element type come first, then a length and a lower bound per dimension.
     header.skip(2).step_by(2).take(dimensions).fold(1, usize::saturating_mul).min(words.len())
+}
+
+/// Returns the format for parsing values of `types`. Looks up the time zone only if it can matter.
+pub(in crate::session) fn text_format(session: &Session, types: &[SqlType]) -> TextFormat {
+    let ignores_time = |ty: &SqlType| {
+        matches!(
+            ty.form(),
+            Form::Bool | Form::Int2 | Form::Int4 | Form::Int8 | Form::Text | Form::Uuid
+        )
+    };
+    match types.iter().all(ignores_time) {
+        true => TextFormat::UTC.with_style(session.settings.present().style),
+        false => session.text_format(),
+    }
 }
 
 /// Decodes one value.
