@@ -283,6 +283,17 @@ pub enum ProposalOutcome {
     Unknown,
 }
 
+/// When a proposal starts a log write (D7 of `store::driver`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Urgency {
+    /// As soon as possible.
+    Immediate,
+    /// After the proposer's task has made its other proposals.
+    Grouped,
+    /// Only if no other proposal starts one shortly.
+    Background,
+}
+
 /// Callbacks for a proposal, mainly to release latches. They run on store loops and must not block.
 /// If dropped uncalled, the batch was never proposed.
 pub trait ProposalCallbacks: Send {
@@ -291,6 +302,10 @@ pub trait ProposalCallbacks: Send {
     fn certain(&mut self);
     /// Delivers the final outcome.
     fn settled(self: Box<Self>, outcome: ProposalOutcome);
+    /// Returns how long the proposal may wait in order to share an fsync.
+    fn urgency(&self) -> Urgency {
+        Urgency::Immediate
+    }
 }
 
 /// No-op callbacks.

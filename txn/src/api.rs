@@ -73,6 +73,10 @@ pub trait LocalServer: Send + Sync {
         to_write: bool,
     ) -> Option<FastRead>;
 
+    /// Reads an uncontended key and takes an unreplicated lock on it. Returns `None`, without
+    /// effect, if a batch is needed.
+    fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead>;
+
     /// Returns the connections that block `connection` on this node, for diagnostics.
     fn blockers(&self, connection: i32) -> BTreeSet<i32>;
 }

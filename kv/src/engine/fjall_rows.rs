@@ -69,13 +69,16 @@ impl RowCache {
     pub(super) fn write(&self, batch: u64, ops: &[EngineOp]) {
         for op in ops.iter().filter(|op| is_cached(op.key())) {
             let hash = xxh3_64(op.key());
+            let (mut shard, stripe) = self.place(hash);
+            // Intents and deletions only update an entry, so that bulk work adds none for them.
             let row = match op {
                 EngineOp::Put(key, value) if key[0] == Space::Data as u8 => {
                     Row::new(batch, key, Some(value))
                 }
-                _ => None,
+                _ if shard.rows.peek(&hash).is_none() => None,
+                EngineOp::Put(key, value) => Row::new(batch, key, Some(value)),
+                EngineOp::Delete(key) => Row::new(batch, key, None),
             };
-            let (mut shard, stripe) = self.place(hash);
             shard.written[stripe] = batch;
             match row {
                 Some(row) => shard.rows.insert(hash, row),

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::api::{
     Access, DiskShortage, DiskStatus, Eval, HeldRange, ProposalCallbacks, ProposeError,
-    RangeSnapshot, Ranges, WriteBatch,
+    RangeSnapshot, Ranges, Urgency, WriteBatch,
 };
 use crate::clock::{Clock, Timestamp};
 use crate::engine::{Engine, EngineError, EngineSnapshot};
@@ -35,7 +35,7 @@ use crate::rpc::{
 };
 use crate::store::backpressure::QueuedBytes;
 use crate::store::core::Input;
-use crate::store::driver::{CROWD, DriverLock};
+use crate::store::driver::{BACKGROUND_DELAY, CROWD, DriverLock};
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::{Published, SharedRef};
 use crate::store::snapshot::Stage;
@@ -567,18 +567,27 @@ impl StoreHandle {
         let Ok(place) = self.inputs.try_reserve() else {
             return Err(rejected(RangeErrorReason::Unavailable));
         };
-        let (waiter, result) = Waiter::new(consequences);
+        let urgency = consequences.as_ref().map_or(Urgency::Immediate, |known| known.urgency());
+        let (waiter, mut result) = Waiter::new(consequences);
         let proposal = Proposal { range, command, span: span.clone(), waiter, slot, queued };
         place.send(Input::Propose(Box::new(proposal)));
-        let proposers = self.proposers.clone();
-        if Arc::strong_count(&proposers) > CROWD + 1 {
+        let proposers = (urgency != Urgency::Background).then(|| self.proposers.clone());
+        let mut early = None;
+        if proposers.is_none() {
+            let _turn = WakeGuard(self);
+            early = self.env.clock.timeout(BACKGROUND_DELAY, &mut result).await;
+        } else if urgency == Urgency::Grouped || Arc::strong_count(&self.proposers) > CROWD + 1 {
             // Yield so that other proposals can share the turn (D6 of `store::driver`).
             let _turn = WakeGuard(self);
             self.env.tasks.give_way().await;
         } else {
             self.take_turn();
         }
-        match result.await {
+        let result = match early {
+            Some(result) => result,
+            None => result.await,
+        };
+        match result {
             Ok(ProposalResult::Applied(value)) => Ok(value),
             Ok(ProposalResult::Rejected(Rejection::Bounds)) => {
                 let published = self.shared.published(range);

@@ -37,6 +37,9 @@ use crate::rows::{Rows, RowsBuilder};
 /// Rows that one request asks for at most.
 const PAGE_ROWS: usize = 10_000;
 
+/// A locking read of more keys than this skips the fast path, because a batch is cheaper.
+const FAST_LOCKS: usize = 4;
+
 /// A multi-span read sends no more requests once it has this many bytes.
 const SPANS_BYTES: usize = 4 << 20;
 
@@ -82,6 +85,9 @@ impl Txn {
         }
         let chunk = std::slice::from_ref(&key);
         self.may_lock(lock, chunk)?;
+        if let Some(value) = lock.and_then(|lock| self.fast_lock(&key, lock)) {
+            return Ok(buffered.unwrap_or(value));
+        }
         let locked = lock.map(|lock| (lock, self.replicates()));
         let (mut responses, _) =
             self.read(ReadTarget::Key(&key), lock, self.gets(chunk, locked, None)).await?;
@@ -112,6 +118,22 @@ impl Txn {
             log.note_fast_read(&self.sender, key, sight.value.as_ref());
         }
         Some(sight.value)
+    }
+
+    /// Tries the local fast path for a locking read, after [`Txn::may_lock`]. Returns `None` if a
+    /// request is needed, as it always is once the transaction has intents (R3).
+    fn fast_lock(&mut self, key: &Bytes, lock: RowLock) -> Option<Option<Bytes>> {
+        if self.flushed || self.replicates() {
+            return None;
+        }
+        let mode = lock.mode(*self.locks.get(key)?, false);
+        let read = self.sender.here()?.fast_lock(&self.state.meta, key, mode)?;
+        let covered = (key.clone(), successor(key));
+        self.note_read(covered, Some((lock, false)), std::iter::once(key.clone()));
+        if let Some(log) = &mut self.read_log {
+            log.note_fast_read(&self.sender, key, read.value.as_ref());
+        }
+        Some(read.value)
     }
 
     /// Reads keys given in any order, possibly repeated. Sends per-range batches sequentially in
@@ -152,6 +174,13 @@ impl Txn {
         while let Some(first) = rest.first() {
             let chunk = self.chunk(rest);
             self.may_lock(lock, chunk)?;
+            // With an empty read set, a batch can move to the newest versions without a refresh.
+            let is_few = asked.len() == 1 || asked.len() <= FAST_LOCKS && self.has_read();
+            if is_few && let Some(value) = lock.and_then(|lock| self.fast_lock(first, lock)) {
+                found.push(value);
+                rest = &rest[1..];
+                continue;
+            }
             let locked = lock.map(|lock| (lock, self.replicates()));
             let gets = self.gets(chunk, locked, look);
             let (responses, _) = self.read(ReadTarget::Key(first), lock, gets).await?;

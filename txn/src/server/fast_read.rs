@@ -20,7 +20,7 @@ use kv::keys;
 use kv::mutant::Mutant;
 
 use super::ServerState;
-use crate::api::{FastRead, LocalServer, TxnMeta};
+use crate::api::{FastRead, LocalServer, LockMode, TxnMeta};
 use crate::mvcc::Reader;
 use crate::observer::{self, TxnEvent};
 
@@ -81,6 +81,10 @@ impl LocalServer for ServerState {
             });
         }
         is_plain.then_some(FastRead { value })
+    }
+
+    fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead> {
+        super::fast_lock::try_lock(self, txn, key, mode)
     }
 
     fn blockers(&self, connection: i32) -> BTreeSet<i32> {

@@ -125,7 +125,9 @@ impl ServerState {
         }
         let range = eval.descriptor.id();
         let ts = self.env.clock.now().max(eval.min_write_ts());
-        self.propose(range, eval, batch, ts, Vec::new(), guards).await.map_err(refused)
+        self.propose(range, eval, (batch, ts), kv::api::Urgency::Immediate, Vec::new(), guards)
+            .await
+            .map_err(refused)
     }
 
     async fn collect(self: &Arc<Self>, range: &RangeDescriptor) -> Result<u64, RangeError> {

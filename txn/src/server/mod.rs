@@ -28,9 +28,10 @@
 //! HAZARD: coordinators act on the timestamps in responses. A response must carry the clock reading
 //! from the start of the batch. One from the end would hide writes acknowledged meanwhile.
 //!
-//! Most local point reads bypass these steps ([`fast_read`]). Follower reads skip most of them and
-//! need no lease ([`follower_read`]). A scan may latch only part of its span ([`bounded_scan`]).
-//! A [`processed_scan`] latches its span piece by piece, and computes without latches.
+//! Most local point reads bypass these steps ([`fast_read`], [`fast_lock`]). Follower reads skip
+//! most of them and need no lease ([`follower_read`]). A scan may latch only part of its span
+//! ([`bounded_scan`]). A [`processed_scan`] latches its span piece by piece, and computes without
+//! latches.
 
 mod backpressure;
 mod batch;
@@ -39,6 +40,7 @@ mod chunk_reader;
 mod column_cache;
 mod command;
 mod evaluation;
+mod fast_lock;
 mod fast_read;
 mod finished;
 mod follower_read;
@@ -594,7 +596,8 @@ impl ServerState {
             return Ok(Ok((responses, None)));
         }
         self.env.clock.note_write(write_ts.max(batch_ts));
-        let proposal = self.propose(range, eval, batch, batch_ts, effects, guards);
+        let urgency = propose::urgency_of(request);
+        let proposal = self.propose(range, eval, (batch, batch_ts), urgency, effects, guards);
         Ok(Ok((responses, Some(proposal))))
     }
 

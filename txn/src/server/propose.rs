@@ -15,7 +15,9 @@
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, FutureExt};
-use kv::api::{BatchOp, Eval, ProposalCallbacks, ProposalOutcome, ProposeError, WriteBatch};
+use kv::api::{
+    BatchOp, Eval, ProposalCallbacks, ProposalOutcome, ProposeError, Urgency, WriteBatch,
+};
 use kv::clock::Timestamp;
 use kv::ids::RangeId;
 use kv::keys::Space;
@@ -25,6 +27,7 @@ use kv::range::bulk::Bulk;
 use super::ServerState;
 use super::evaluation::Effect;
 use super::quarantine::quarantine_time;
+use crate::api::{BatchRequest, RequestKind};
 use crate::concurrency::{LatchGuard, Wake};
 
 /// The latches and effects attached to a proposal.
@@ -39,9 +42,26 @@ struct PendingProposal {
     watchers: Vec<Wake>,
     /// The batch writes intents.
     has_intents: bool,
+    urgency: Urgency,
+}
+
+/// Returns the urgency of a batch's proposal. A gateway sends intents, the staging record and
+/// resolutions to all their ranges at once.
+pub(super) fn urgency_of(request: &BatchRequest) -> Urgency {
+    match request.requests.last().and_then(|last| last.kind.as_ref()) {
+        Some(RequestKind::Put(_) | RequestKind::Stage(_) | RequestKind::Resolve(_)) => {
+            Urgency::Grouped
+        }
+        Some(RequestKind::CollectTxn(_)) => Urgency::Background,
+        _ => Urgency::Immediate,
+    }
 }
 
 impl ProposalCallbacks for PendingProposal {
+    fn urgency(&self) -> Urgency {
+        self.urgency
+    }
+
     fn certain(&mut self) {
         self.inner.apply(std::mem::take(&mut self.effects));
         if self.inner.env.mutation(Mutant::LatchesOffAtCommit) {
@@ -77,8 +97,8 @@ impl ServerState {
         self: &Arc<Self>,
         range: RangeId,
         eval: Eval,
-        batch: WriteBatch,
-        batch_ts: Timestamp,
+        (batch, batch_ts): (WriteBatch, Timestamp),
+        urgency: Urgency,
         effects: Vec<Effect>,
         guards: Vec<LatchGuard>,
     ) -> BoxFuture<'static, Result<(), ProposeError>> {
@@ -117,8 +137,16 @@ impl ServerState {
             self.intents.note(range, false);
         }
         let inner = self.clone();
-        let hanging =
-            PendingProposal { inner, range, expiration, effects, guards, watchers, has_intents };
+        let hanging = PendingProposal {
+            inner,
+            range,
+            expiration,
+            effects,
+            guards,
+            watchers,
+            has_intents,
+            urgency,
+        };
         self.ranges.propose(eval, batch, batch_ts, Box::new(hanging))
     }
 

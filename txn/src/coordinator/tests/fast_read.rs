@@ -103,3 +103,27 @@ async fn possibly_aborted_transaction_distrusts_fast_reads() {
     other.commit().await.expect("committed");
     assert!(lost.get(KEY).await.expect_err("it has been given up").is_retry());
 }
+
+#[tokio::test(start_paused = true)]
+async fn fast_lock_blocks_other_writers_and_loses_no_update() {
+    let cluster = LocalCluster::new();
+    let gateway = beside(&cluster);
+    let begin = || gateway.begin(TxnOptions::default());
+    assert_eq!(read(&mut begin()).await, 0);
+    let (mut stale, mut waiter, mut holder) = (begin(), begin(), begin());
+    let sent = cluster.sent().len();
+    assert_eq!(holder.get_for_update(KEY).await, Ok(None));
+    assert_eq!(cluster.sent().len(), sent);
+    let commit = async {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        write(&mut holder, 1).await;
+        holder.commit().await.expect("committed");
+    };
+    let (seen, ()) = futures::future::join(waiter.get_for_update(KEY), commit).await;
+    assert_eq!(number(seen.expect("locked")), 1);
+    waiter.commit().await.expect("committed");
+    // The key is free, but its version is above the read timestamp.
+    assert_eq!(number(stale.get_for_update(KEY).await.expect("locked")), 1);
+    stale.commit().await.expect("committed");
+    assert_eq!(cluster.server().locked_keys(), 0);
+}
