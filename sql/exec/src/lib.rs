@@ -64,6 +64,7 @@ mod write;
 
 mod direct;
 mod op;
+mod point_read;
 
 #[cfg(test)]
 mod tests;
@@ -84,6 +85,7 @@ use context::{Run, Shared};
 pub use errors::{OrSql, from_txn};
 use op::{Op, open_subplan};
 pub use pending::BufferedWrites;
+pub use point_read::PointRead;
 pub use pushdown::scan_processor;
 pub use row::Row;
 pub use write::unique_violation;
@@ -97,22 +99,34 @@ pub async fn run(
     sink: &mut dyn ResultSink,
 ) -> SqlResult<u64> {
     let mut execution = Execution::new(plan, ctx.eval.memory);
-    loop {
+    let mut buffer = Row::new();
+    while !execution.is_done() {
         // RETURNING rows may be sent before the writes reach the transaction. A later error voids
         // them.
-        let rows = execution.next(plan, txn, ctx).await?;
-        if rows.is_empty() {
-            return Ok(execution.affected());
-        }
-        for row in &rows {
+        let output = execution.advance(plan, txn, ctx).await?;
+        let count = match &output {
+            Output::Rows(rows) => rows.len(),
+            Output::Batch(batch) => batch.len(),
+        };
+        execution.given += count as u64;
+        for at in 0..count {
             ctx.eval.interrupt.spend(1)?;
-            sink.row(row)?;
+            match &output {
+                Output::Rows(rows) => sink.row(&rows[at])?,
+                Output::Batch(batch) => {
+                    batch.read_into(at, 0..batch.types().len(), &mut buffer)?;
+                    sink.row(&buffer)?;
+                }
+            }
             if sink.is_full() {
                 let_leave(txn, sink).await?;
             }
         }
-        let_leave(txn, sink).await?;
+        if count > 0 {
+            let_leave(txn, sink).await?;
+        }
     }
+    Ok(execution.affected())
 }
 
 /// Runs an INSERT without RETURNING whose rows may go to `load`. The caller finishes the load.
@@ -206,6 +220,21 @@ enum State {
     Ended,
 }
 
+/// The rows of one step of an execution.
+enum Output {
+    Rows(Vec<Row>),
+    Batch(Batch),
+}
+
+impl Output {
+    fn into_rows(self) -> SqlResult<Vec<Row>> {
+        match self {
+            Output::Rows(rows) => Ok(rows),
+            Output::Batch(batch) => batch.rows(),
+        }
+    }
+}
+
 /// A running statement whose rows are fetched incrementally. It does not borrow the plan,
 /// transaction or context. Each call passes them in, always with the same plan.
 pub struct Execution {
@@ -290,7 +319,7 @@ impl Execution {
         while !matches!(self.state, State::Ended)
             && (modifies || self.shared.pending.has_written_through() || self.ready.len() < max)
         {
-            let rows = self.advance(plan, txn, ctx).await?;
+            let rows = self.advance(plan, txn, ctx).await?.into_rows()?;
             if plan.writes {
                 rows.iter().try_for_each(|row| self.held.grow_row(row))?;
             }
@@ -316,7 +345,7 @@ impl Execution {
             return self.next_rows(plan, txn, ctx, max).await;
         }
         while self.ready.is_empty() && !matches!(self.state, State::Ended) {
-            let rows = self.advance(plan, txn, ctx).await?;
+            let rows = self.advance(plan, txn, ctx).await?.into_rows()?;
             self.ready.extend(rows);
         }
         let rows: Vec<Row> = self.ready.drain(..max.min(self.ready.len())).collect();
@@ -332,7 +361,7 @@ impl Execution {
         ctx: &ExecContext<'_>,
     ) -> SqlResult<Vec<Row>> {
         while !matches!(self.state, State::Ended) {
-            let rows = self.advance(plan, txn, ctx).await?;
+            let rows = self.advance(plan, txn, ctx).await?.into_rows()?;
             if !rows.is_empty() {
                 self.given += rows.len() as u64;
                 return Ok(rows);
@@ -347,7 +376,7 @@ impl Execution {
         plan: &'f Plan,
         txn: &'f mut Txn,
         ctx: &'f ExecContext<'_>,
-    ) -> GrowStack<'f, SqlResult<Vec<Row>>> {
+    ) -> GrowStack<'f, SqlResult<Output>> {
         GrowStack::new(self.advance_here(plan, txn, ctx))
     }
 
@@ -356,7 +385,7 @@ impl Execution {
         plan: &Plan,
         txn: &mut Txn,
         ctx: &ExecContext<'_>,
-    ) -> SqlResult<Vec<Row>> {
+    ) -> SqlResult<Output> {
         let rows = self.make_rows(plan, txn, ctx).await;
         if rows.is_err() {
             self.shared.pending.abandon(txn);
@@ -369,7 +398,7 @@ impl Execution {
         plan: &Plan,
         txn: &mut Txn,
         ctx: &ExecContext<'_>,
-    ) -> SqlResult<Vec<Row>> {
+    ) -> SqlResult<Output> {
         ctx.eval.interrupt.check()?;
         let state = std::mem::replace(&mut self.state, State::Ended);
         let mut run = Run { txn, ctx, shared: &mut self.shared, outer: Vec::new() };
@@ -387,18 +416,17 @@ impl Execution {
                 if self.wanted != Some(0)
                     && let Some(batch) = op.next(&plan.root, &mut run).await?
                 {
-                    let rows = batch.rows()?;
-                    self.wanted = self.wanted.map(|wanted| wanted.saturating_sub(rows.len()));
+                    self.wanted = self.wanted.map(|wanted| wanted.saturating_sub(batch.len()));
                     self.state = State::Operators(op);
-                    return Ok(rows);
+                    return Ok(Output::Batch(batch));
                 }
                 self.written = op.affected().or(self.written);
                 Vec::new()
             }
-            State::Ended => return Ok(Vec::new()),
+            State::Ended => return Ok(Output::Rows(Vec::new())),
         };
         run.shared.pending.apply(run.txn).await?;
-        Ok(rows)
+        Ok(Output::Rows(rows))
     }
 }
 

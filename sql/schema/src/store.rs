@@ -333,6 +333,9 @@ impl TxnCatalog {
 
     /// Records the schema locks that the session holds.
     pub fn set_schema_locks(&mut self, schema_locks: &SchemaLocks) {
+        if schema_locks.0.is_empty() && self.locked.is_empty() {
+            return;
+        }
         let alive = schema_locks.alive();
         if alive != self.locked {
             self.holder.holdings().schema_locks = alive.iter().map(|id| id.0).collect();

@@ -467,7 +467,7 @@ impl<'a> StatementContext<'a> {
         &mut self,
         params: &[Datum],
         plan: &Plan,
-        mode: RunMode<'_>,
+        mut mode: RunMode<'_>,
         is_ours: bool,
     ) -> SqlResult<RunResult> {
         let bound = match &mode {
@@ -482,6 +482,15 @@ impl<'a> StatementContext<'a> {
         self.open.show_unwritten(plan)?;
         if !self.open.catalog.staged.loads.is_empty() {
             Box::pin(loads::before_plan(self, plan)).await?;
+        }
+        if self.session.temporary.is_none()
+            && let RunMode::Run(sink) = &mut mode
+            && let Some(read) = exec::PointRead::of(plan, params)
+        {
+            let row = read.row(&mut self.open.txn, self.session.interrupt).await?;
+            row.iter().try_for_each(|row| sink.row(row))?;
+            exec::let_leave(&mut self.open.txn, &mut **sink).await?;
+            return Ok(RunResult::Count(row.is_some().into()));
         }
         let engine = self.session.engine;
         let settings = self.session.settings;

@@ -1,0 +1,74 @@
+//! Queries that fetch columns of one row by a unique key. They evaluate no expression, so they run
+//! without an execution context, which costs more to build and drop than the read itself.
+
+use bytes::Bytes;
+use sql_catalog::descriptor::IndexDescriptor;
+use sql_plan::{Expr, Node, Plan, node};
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::interrupt::Interrupt;
+use sql_values::types::Datum;
+use txn::db::Txn;
+
+use crate::errors::{OrSql, of_table};
+use crate::row::Row;
+use crate::spans::simple_point_key;
+use crate::store;
+
+/// A non-locking read of one row.
+pub struct PointRead<'p> {
+    scan: &'p node::Scan,
+    index: &'p IndexDescriptor,
+    key: Bytes,
+    /// Slots of the scan, if the result rearranges them.
+    projection: Option<&'p [Expr]>,
+}
+
+impl<'p> PointRead<'p> {
+    /// Recognises a plan that is a point read with these parameters.
+    pub fn of(plan: &'p Plan, params: &[Datum]) -> Option<Self> {
+        let (source, projection) = match &plan.root {
+            Node::Project(project) => (&*project.input, Some(&project.exprs[..])),
+            root => (root, None),
+        };
+        let Node::Scan(scan @ node::Scan { filter: None, lock: None, looks: None, .. }) = source
+        else {
+            return None;
+        };
+        if plan.writes
+            || plan.in_batches
+            || !plan.ctes.is_empty()
+            || scan.limit == Some(0)
+            || projection.unwrap_or_default().iter().any(|expr| !matches!(expr, Expr::Slot(..)))
+            || plan.columns.iter().any(|column| column.ty.holds_names())
+        {
+            return None;
+        }
+        let index = scan.table.index(scan.index)?;
+        let key = simple_point_key(&scan.table, index, &scan.spans, params)?;
+        Some(PointRead { scan, index, key, projection })
+    }
+
+    /// Reads the row, if it exists.
+    pub async fn row(self, txn: &mut Txn, interrupt: &Interrupt) -> SqlResult<Option<Row>> {
+        let PointRead { scan: node::Scan { table, columns, .. }, index, key, projection } = self;
+        interrupt.spend(2 + columns.len() as u32)?;
+        if interrupt.is_due() {
+            interrupt.give_way().await?;
+        }
+        let named = |error| of_table(error, &table.name);
+        let entry_key = (!table.holds_rows(index)).then(|| key.clone());
+        let Some(mut stored) = txn.get(key).await.or_sql().map_err(named)? else { return Ok(None) };
+        if let Some(entry_key) = entry_key {
+            let key = store::row_key(table, index, &entry_key, &stored)?;
+            let found = txn.get(key).await.or_sql().map_err(named)?;
+            stored = found.ok_or_else(|| store::missing_row(table, index))?;
+        }
+        let row = store::decode_columns(table, columns, &stored)?;
+        let Some(exprs) = projection else { return Ok(Some(row)) };
+        let value = |expr: &Expr| match expr {
+            Expr::Slot(slot, _) if *slot < row.len() => Ok(row[*slot].clone()),
+            _ => Err(SqlError::internal("a point read projects a missing slot")),
+        };
+        exprs.iter().map(value).collect::<SqlResult<_>>().map(Some)
+    }
+}
