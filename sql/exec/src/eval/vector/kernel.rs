@@ -172,6 +172,12 @@ fn compare(
     let holds = |order: Ordering| Some(accepts[(order as i8 + 1) as usize]);
     match family {
         Family::Physical => compare_physical(kernel, a, b),
+        Family::Local
+            if a.as_primitive_opt::<Int32Type>().is_some()
+                && let Some(day) = single_midnight(b) =>
+        {
+            compare_physical(kernel, a, &day)
+        }
         Family::Integer | Family::Local => {
             let read = if family == Family::Local { local_micros } else { column::integers };
             let (a, b) = (read(a)?, read(b)?);
@@ -185,6 +191,13 @@ fn compare(
         Family::Numeric => {
             let (a, b) = (Decimals::of(a)?, Decimals::of(b)?);
             rows.test(|i, j| holds(a.get(i)?.compare(b.get(j)?)))
+        }
+        Family::Padded
+            if accepts[0] == accepts[2]
+                && let Some(wanted) = text::single(b) =>
+        {
+            let (a, wanted) = (a.as_string_opt::<i32>()?, text::unpadded(wanted));
+            rows.test(|i, _| Some(text::is_padded(a.value(i), wanted) == accepts[1]))
         }
         Family::Padded => {
             let (a, b) = (a.as_string_opt::<i32>()?, b.as_string_opt::<i32>()?);
@@ -208,6 +221,13 @@ fn compare_physical(kernel: Kernel, a: &ArrayRef, b: &ArrayRef) -> Option<ArrayR
         _ => return None,
     };
     Some(Arc::new(compare(&*datum(a), &*datum(b)).ok()?))
+}
+
+/// Converts one timestamp to a date, if it has no time of day. The infinities have one.
+fn single_midnight(values: &ArrayRef) -> Option<ArrayRef> {
+    let [micros] = values.as_primitive_opt::<Int64Type>()?.values()[..] else { return None };
+    let day = i32::try_from(micros / DAY).ok().filter(|_| micros % DAY == 0)?;
+    Some(Arc::new(arrow_array::Int32Array::from(vec![day])))
 }
 
 /// Reads dates or timestamps as microseconds. Finite dates stay between the infinities.

@@ -23,6 +23,16 @@ pub(super) fn unpadded(text: &str) -> &str {
     &text[..text.bytes().rposition(|byte| byte != b' ').map_or(0, |last| last + 1)]
 }
 
+/// True if `text` is `wanted` followed by any number of spaces.
+#[inline]
+pub(super) fn is_padded(text: &str, wanted: &str) -> bool {
+    text.as_bytes().split_at_checked(wanted.len()).is_some_and(|(start, rest)| {
+        start.last() == wanted.as_bytes().last()
+            && start == wanted.as_bytes()
+            && rest.iter().all(|byte| *byte == b' ')
+    })
+}
+
 /// LIKE, for one pattern whose only wildcard is `%`. ILIKE also declines all but ASCII.
 pub(super) fn like(
     args: &[ArrayRef],
