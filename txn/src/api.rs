@@ -73,6 +73,15 @@ pub trait LocalServer: Send + Sync {
         to_write: bool,
     ) -> Option<FastRead>;
 
+    /// Like [`LocalServer::fast_read`] for ascending keys. Returns `None` unless one range has them
+    /// all.
+    fn fast_read_many(
+        &self,
+        txn: &TxnMeta,
+        observed: Option<Timestamp>,
+        keys: &[Bytes],
+    ) -> Option<Vec<Option<Bytes>>>;
+
     /// Reads an uncontended key and takes an unreplicated lock on it. Returns `None`, without
     /// effect, if a batch is needed.
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead>;

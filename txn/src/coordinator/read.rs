@@ -40,6 +40,9 @@ const PAGE_ROWS: usize = 10_000;
 /// A locking read of more keys than this skips the fast path, because a batch is cheaper.
 const FAST_LOCKS: usize = 4;
 
+/// A plain read of more keys than this skips the fast path, which never yields.
+const FAST_READS: usize = 256;
+
 /// A multi-span read sends no more requests once it has this many bytes.
 const SPANS_BYTES: usize = 4 << 20;
 
@@ -120,6 +123,27 @@ impl Txn {
         Some(sight.value)
     }
 
+    /// Like [`Txn::fast_read`] for ascending keys. A transaction with intents needs a request,
+    /// because only a response identifies its own writes.
+    fn fast_read_many(&mut self, keys: &[Bytes]) -> Option<Vec<Option<Bytes>>> {
+        let needs_request = self.flushed || self.state.is_historical || keys.len() > FAST_READS;
+        if keys.is_empty() || needs_request || self.must_end_uncertainty() {
+            return None;
+        }
+        let observed = self.state.observed(self.sender.env.node_id);
+        let values = self.sender.here()?.fast_read_many(&self.state.meta, observed, keys)?;
+        for key in keys {
+            self.note_read((key.clone(), successor(key)), None, std::iter::empty());
+        }
+        if let Some(log) = &mut self.read_log {
+            log.note_fast_read(&self.sender, &keys[0], None);
+            for (key, value) in keys.iter().zip(&values) {
+                value.iter().for_each(|value| log.note_row(key, value));
+            }
+        }
+        Some(values)
+    }
+
     /// Tries the local fast path for a locking read, after [`Txn::may_lock`]. Returns `None` if a
     /// request is needed, as it always is once the transaction has intents (R3).
     fn fast_lock(&mut self, key: &Bytes, lock: RowLock) -> Option<Option<Bytes>> {
@@ -168,9 +192,10 @@ impl Txn {
         if lock.is_some() && self.locks.len() + more > self.sender.config.max_locks {
             return Err(TxnError::TooLarge);
         }
-        let mut found: Vec<Option<Bytes>> = Vec::with_capacity(asked.len());
+        let local = if lock.or(look).is_none() { self.fast_read_many(&asked) } else { None };
+        let mut found = local.unwrap_or_else(|| Vec::with_capacity(asked.len()));
         let mut own = Vec::new();
-        let mut rest = asked.as_slice();
+        let mut rest = &asked[found.len()..];
         while let Some(first) = rest.first() {
             let chunk = self.chunk(rest);
             self.may_lock(lock, chunk)?;

@@ -64,7 +64,7 @@ impl ReadLog {
         }
     }
 
-    fn note_row(&mut self, key: &[u8], value: &[u8]) {
+    pub(super) fn note_row(&mut self, key: &[u8], value: &[u8]) {
         self.keys += 1;
         self.bytes += (key.len() + value.len()) as u64;
     }

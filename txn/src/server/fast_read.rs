@@ -32,55 +32,21 @@ impl LocalServer for ServerState {
         key: &Bytes,
         to_write: bool,
     ) -> Option<FastRead> {
-        // This mutant needs the batch path, where other tasks can interleave.
-        let is_slow = self.env.mutation(Mutant::LatchesOffBeforeReads);
-        if is_slow || !self.env.tasks.is_running() {
-            return None;
-        }
-        let read_ts = Timestamp::from_raw(txn.read_ts);
-        let end = keys::successor(key);
-        let is_late = self.env.mutation(Mutant::GlanceRememberedLate);
-        if !is_late {
-            self.reads.add_key(key, read_ts, Some(&txn.id));
-        }
-        if self.latches.is_written(key) || to_write && !self.locks.has_nothing(key, &end) {
-            return None;
-        }
-        let findings = self.intents.findings();
-        let eval = self.ranges.begin_here(&Access::read((key, &end), read_ts))?;
-        if self.unread.has(&eval.descriptor) {
-            return None;
-        }
-        let reader = Reader {
-            snapshot: &eval.snapshot,
-            has_intents: self.may_have_intents(&eval.descriptor)
-                || self.intents.findings() != findings
-                    && !self.env.mutation(Mutant::GlanceOverIntents),
-            overlay: &BTreeMap::new(),
-            txn_id: &txn.id,
-            sequence: txn.sequence,
-            ignored: &txn.ignored,
-            finished: &BTreeMap::new(),
-            read_ts,
-            uncertainty: self.uncertainty(txn, observed, &eval.lease),
-            dead: &[],
-            dead_min: usize::MAX,
-            locking: to_write,
-        };
-        // The fallback batch meets the same error and stops the store.
-        let (value, outcome) = reader.value(key).ok()?;
-        if is_late {
-            self.reads.add_key(key, read_ts, Some(&txn.id));
-        }
-        let is_plain = outcome.conflicts.is_empty() && outcome.uncertain.is_none();
-        if is_plain {
-            observer::report(&self.env, || TxnEvent::Glanced {
-                txn: txn.clone(),
-                key: key.clone(),
-                value: value.clone(),
-            });
-        }
-        is_plain.then_some(FastRead { value })
+        let mut read = None;
+        let found = &mut |value| read = Some(FastRead { value });
+        read_keys(self, txn, observed, std::slice::from_ref(key), to_write, found)?;
+        read
+    }
+
+    fn fast_read_many(
+        &self,
+        txn: &TxnMeta,
+        observed: Option<Timestamp>,
+        keys: &[Bytes],
+    ) -> Option<Vec<Option<Bytes>>> {
+        let mut values = Vec::with_capacity(keys.len());
+        read_keys(self, txn, observed, keys, false, &mut |value| values.push(value))?;
+        Some(values)
     }
 
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead> {
@@ -90,4 +56,69 @@ impl LocalServer for ServerState {
     fn blockers(&self, connection: i32) -> BTreeSet<i32> {
         self.locks.blockers(connection)
     }
+}
+
+/// Passes the value of each ascending key to `found`. Returns `None` if a batch is needed.
+fn read_keys(
+    server: &ServerState,
+    txn: &TxnMeta,
+    observed: Option<Timestamp>,
+    wanted: &[Bytes],
+    to_write: bool,
+    found: &mut dyn FnMut(Option<Bytes>),
+) -> Option<()> {
+    // This mutant needs the batch path, where other tasks can interleave.
+    let is_slow = server.env.mutation(Mutant::LatchesOffBeforeReads);
+    if is_slow || !server.env.tasks.is_running() {
+        return None;
+    }
+    let read_ts = Timestamp::from_raw(txn.read_ts);
+    let (start, end) = (wanted.first()?, keys::successor(wanted.last()?));
+    let is_late = server.env.mutation(Mutant::GlanceRememberedLate);
+    if !is_late {
+        wanted.iter().for_each(|key| server.reads.add_key(key, read_ts, Some(&txn.id)));
+    }
+    if wanted.iter().any(|key| server.latches.is_written(key))
+        || to_write && !server.locks.has_nothing(start, &end)
+    {
+        return None;
+    }
+    let findings = server.intents.findings();
+    let eval = server.ranges.begin_here(&Access::read((start, &end), read_ts))?;
+    if server.unread.has(&eval.descriptor) {
+        return None;
+    }
+    let reader = Reader {
+        snapshot: &eval.snapshot,
+        has_intents: server.may_have_intents(&eval.descriptor)
+            || server.intents.findings() != findings
+                && !server.env.mutation(Mutant::GlanceOverIntents),
+        overlay: &BTreeMap::new(),
+        txn_id: &txn.id,
+        sequence: txn.sequence,
+        ignored: &txn.ignored,
+        finished: &BTreeMap::new(),
+        read_ts,
+        uncertainty: server.uncertainty(txn, observed, &eval.lease),
+        dead: &[],
+        dead_min: usize::MAX,
+        locking: to_write,
+    };
+    for key in wanted {
+        // The fallback batch meets the same error and stops the store.
+        let (value, outcome) = reader.value(key).ok()?;
+        if is_late {
+            server.reads.add_key(key, read_ts, Some(&txn.id));
+        }
+        if !outcome.conflicts.is_empty() || outcome.uncertain.is_some() {
+            return None;
+        }
+        observer::report(&server.env, || TxnEvent::Glanced {
+            txn: txn.clone(),
+            key: key.clone(),
+            value: value.clone(),
+        });
+        found(value);
+    }
+    Some(())
 }
