@@ -227,6 +227,13 @@ pub(crate) struct LazyCte {
     pub(crate) op: Option<Box<dyn Subplan>>,
 }
 
+/// The stored rows that a subquery's scan will need (`op::prefetch`).
+pub(crate) struct Prefetched {
+    /// By the start and end of their span.
+    pub(crate) rows: BTreeMap<(bytes::Bytes, bytes::Bytes), txn::rows::Rows>,
+    pub(crate) held: Reservation,
+}
+
 /// Execution state that a portal keeps between fetches.
 pub(crate) struct Shared {
     /// The statement's memory.
@@ -243,6 +250,8 @@ pub(crate) struct Shared {
     pub(crate) correlated: BTreeMap<usize, bool>,
     /// Cached rows of plans that are rescanned.
     pub(crate) materialized: Materialized,
+    /// By the address of the scan.
+    pub(crate) prefetched: BTreeMap<usize, Prefetched>,
     /// Hashed IN lists and arrays.
     pub(crate) value_sets: LookupCache<ValueSet>,
     /// System tables that are looked up for many outer rows.
@@ -278,6 +287,7 @@ impl Shared {
             answers: BTreeMap::new(),
             correlated: BTreeMap::new(),
             materialized: Materialized::new(&pool),
+            prefetched: BTreeMap::new(),
             value_sets: LookupCache::new(),
             row_indexes: LookupCache::new(),
             in_batches: false,

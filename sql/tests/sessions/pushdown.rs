@@ -212,3 +212,23 @@ async fn a_hash_join_filters_the_scan_of_its_probe_input() {
         check(&mut client, query).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn correlated_subqueries_share_their_requests() {
+    let (cluster, mut client, _) = numbers(70).await;
+    // Parent 1 has too many children to be prefetched, and parents above 60 have none.
+    let setup = "create table c (id int primary key, parent int, n int); create index on c (parent);
+        insert into c select g, greatest(1, (g - 60) / 2), g * 7 % 11 from generate_series(1, 181) g";
+    ok(&mut client, setup).await;
+    ok(&mut client, "begin; delete from c where id = 100; insert into c values (0, 65, 3)").await;
+    for query in [
+        "select (select n from c where KEY = nullif(k, 9) order by n desc limit 1) from t",
+        "select a from t, lateral (select array_agg(n order by id) a from c where KEY = k) x",
+    ] {
+        let expected = ok(&mut client, &query.replace("KEY", "parent + 0")).await;
+        let before = cluster.sent().len();
+        assert_eq!(ok(&mut client, &query.replace("KEY", "parent")).await, expected);
+        let requests = cluster.sent().len() - before;
+        assert!(requests < 35, "{query}: {requests} requests");
+    }
+}

@@ -4,8 +4,8 @@ use sql_plan::{JoinKind, Node, node};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 
-use super::Op;
 use super::input::Input;
+use super::{Op, prefetch};
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
 use crate::direct;
@@ -62,11 +62,19 @@ pub(crate) struct Apply {
     types: Vec<SqlType>,
     /// The number of outer rows read so far.
     outer_rows: usize,
+    /// The number of outer rows for which inner rows were prefetched.
+    prefetched: usize,
 }
 
 impl Apply {
     pub(super) fn open(node: &node::Apply) -> Self {
-        Apply { input: Input::new(&node.input), current: None, types: Vec::new(), outer_rows: 0 }
+        Apply {
+            input: Input::new(&node.input),
+            current: None,
+            types: Vec::new(),
+            outer_rows: 0,
+            prefetched: 0,
+        }
     }
 
     pub(super) async fn next(
@@ -92,6 +100,14 @@ impl Apply {
                 let Some(row) = self.input.next(input, run).await? else {
                     break;
                 };
+                let most = enough.saturating_sub(self.outer_rows).min(prefetch::GROUP_ROWS);
+                if self.outer_rows >= self.prefetched
+                    && let Some(scan) = prefetch::scan_of(inner, run)
+                    && let Some(outer) = self.input.upcoming(most.max(FIRST_ROWS))
+                {
+                    self.prefetched = self.outer_rows + outer.len();
+                    Box::pin(prefetch::load(scan, &outer, run)).await?;
+                }
                 self.outer_rows += 1;
                 let rows = Vec::new().into_iter();
                 self.current =

@@ -47,6 +47,11 @@ impl Input {
         }
     }
 
+    /// Returns up to `most` buffered rows, from the one that [`Input::next`] has just returned.
+    pub(super) fn upcoming(&self, most: usize) -> Option<Batch> {
+        self.batch.as_ref()?.slice(self.at.checked_sub(1)?, most)
+    }
+
     /// Returns the next batch, or only its next row if `singly`.
     pub(crate) async fn next_batch(
         &mut self,

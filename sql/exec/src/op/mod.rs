@@ -30,6 +30,7 @@ mod lookup_join;
 mod materialize;
 mod merge_join;
 mod parts;
+mod prefetch;
 mod project;
 mod recursive_union;
 mod sample;

@@ -116,6 +116,10 @@ impl Scan {
             Some(started) => started,
             none => {
                 let mut keys = read::keys(table, index, spans, run).await?;
+                let prefetched = super::prefetch::rows(node, &keys, run);
+                if prefetched.is_some() {
+                    keys.clear();
+                }
                 let is_span = |keys: &Keys| matches!(keys, Keys::Span(..));
                 let mut queue = None;
                 let may_push_down = table.holds_rows(index) || node.is_index_only();
@@ -153,7 +157,7 @@ impl Scan {
                     page,
                     fetch,
                     read: Rows::default(),
-                    rows: Rows::default(),
+                    rows: prefetched.unwrap_or_default(),
                     left,
                     queue,
                     decoder: EntryDecoder::new(node),
