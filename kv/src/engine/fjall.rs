@@ -31,7 +31,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write};
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -51,10 +51,12 @@ use super::fjall_pressure::{MEMTABLE_BYTES, Pressure};
 use super::fjall_reclaim::{self, SnapshotEpochs};
 use super::fjall_repair::repair;
 use super::fjall_rows::RowCache;
+use super::fjall_spans::SpanCache;
 use super::read_pool::{ReadPool, pooled, pooled_scan};
 use super::{
     DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, Visit,
 };
+use crate::keys::Space;
 
 const KEYSPACE: &str = "meridian";
 /// Shorter values are copied, which is cheaper than reference counting and releases their block.
@@ -69,7 +71,7 @@ const PROBE_BYTES: usize = 4 << 20;
 pub struct FjallOptions {
     /// Bytes of the block cache.
     pub cache_bytes: u64,
-    /// Bytes of the row cache.
+    /// Bytes of the row cache and the span cache, which gets a quarter.
     pub row_cache_bytes: u64,
     /// Runs the point reads and seeks that the row cache does not answer.
     pub read_pool: Option<Arc<dyn ReadPool>>,
@@ -120,6 +122,7 @@ pub struct FjallEngine {
     /// Held while applying a batch.
     applying: Mutex<()>,
     rows: Arc<RowCache>,
+    spans: Arc<SpanCache>,
     shown: Mutex<VisibleState>,
     pool: Option<Arc<dyn ReadPool>>,
 }
@@ -154,7 +157,7 @@ impl FjallEngine {
         let (hot, ages) = (Arc::default(), Arc::default());
         let compactor = Compactor::start(&db, &space, &ages, options.compaction_threads)?;
         let (applying, shown) = (Mutex::default(), Mutex::default());
-        let rows = Arc::new(RowCache::new(options.row_cache_bytes));
+        let rows = Arc::new(RowCache::new(options.row_cache_bytes / 4 * 3));
         let pressure = Pressure::new(&db, options.memtable_bytes, options.journal_bytes)?;
         let journal = JournalSync::default();
         Ok(Self {
@@ -169,6 +172,7 @@ impl FjallEngine {
             journal,
             applying,
             rows,
+            spans: Arc::new(SpanCache::new(options.row_cache_bytes / 4)),
             shown,
             pool: options.read_pool.clone(),
         })
@@ -193,6 +197,7 @@ impl FjallEngine {
                 space,
                 hot,
                 rows,
+                spans: self.spans.clone(),
                 pool: self.pool.clone(),
                 _age,
             })
@@ -302,6 +307,7 @@ impl Engine for FjallEngine {
         let before = self.present();
         let batches = before.batches + 1;
         self.rows.write(batches, &ops);
+        self.spans.write(batches, &ops);
         writes.commit().map_err(|error| self.explain(error))?;
         *self.shown() = VisibleState { batches, snapshot: None };
         self.pressure.seal_if_full(&self.db, &self.space).map_err(|error| self.explain(error))
@@ -376,6 +382,7 @@ struct FjallSnapshot {
     space: Keyspace,
     hot: Arc<HotKeys>,
     rows: Arc<RowCache>,
+    spans: Arc<SpanCache>,
     pool: Option<Arc<dyn ReadPool>>,
     /// Dropped after `view`.
     _age: Arc<()>,
@@ -400,36 +407,8 @@ impl FjallSnapshot {
         found.map(|value| value.map(|value| (key, to_bytes(value)))).map_err(Into::into).transpose()
     }
 
-    fn entries(&self, part: Part, reverse: bool) -> EngineIter<'_> {
-        match part {
-            Part::Key(key) => Box::new(self.one(key).into_iter()),
-            Part::Span(span) => Box::new(self.read_span(span, reverse).map(entry)),
-        }
-    }
-}
-
-impl EngineSnapshot for FjallSnapshot {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.rows.get(self.batches, key, || Ok(self.read(key)?.map(to_bytes)))
-    }
-
-    fn scan(&self, range: Range<Bytes>) -> EngineIter<'_> {
-        let mut parts = self.hot.parts(range);
-        match (parts.pop(), parts.is_empty()) {
-            (Some(only), true) => self.entries(only, false),
-            (last, _) => {
-                let parts = parts.into_iter().chain(last);
-                Box::new(parts.flat_map(|part| self.entries(part, false)))
-            }
-        }
-    }
-
-    fn scan_reverse(&self, range: Range<Bytes>) -> EngineIter<'_> {
-        let parts = self.hot.parts(range).into_iter().rev();
-        Box::new(parts.flat_map(|part| self.entries(part, true)))
-    }
-
-    fn visit(
+    /// Visits a span without the span cache.
+    fn visit_stored(
         &self,
         range: Range<Bytes>,
         reverse: bool,
@@ -458,6 +437,60 @@ impl EngineSnapshot for FjallSnapshot {
             }
         }
         Ok(())
+    }
+
+    fn entries(&self, part: Part, reverse: bool) -> EngineIter<'_> {
+        match part {
+            Part::Key(key) => Box::new(self.one(key).into_iter()),
+            Part::Span(span) => Box::new(self.read_span(span, reverse).map(entry)),
+        }
+    }
+}
+
+impl EngineSnapshot for FjallSnapshot {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.rows.get(self.batches, key, || Ok(self.read(key)?.map(to_bytes)))
+    }
+
+    fn scan(&self, mut range: Range<Bytes>) -> EngineIter<'_> {
+        // Most spans have no intents, which the span cache can tell without passing tombstones.
+        if range.start.first() == Some(&(Space::Lock as u8)) {
+            let mut first = range.end.clone();
+            let found = self.visit(range.clone(), false, &mut |key, _| {
+                first = Bytes::copy_from_slice(key);
+                Ok(ControlFlow::Break(()))
+            });
+            match found {
+                Ok(()) => range.start = first,
+                Err(error) => return Box::new(std::iter::once(Err(error))),
+            }
+        }
+        let mut parts = self.hot.parts(range);
+        match (parts.pop(), parts.is_empty()) {
+            (Some(only), true) => self.entries(only, false),
+            (last, _) => {
+                let parts = parts.into_iter().chain(last);
+                Box::new(parts.flat_map(|part| self.entries(part, false)))
+            }
+        }
+    }
+
+    fn scan_reverse(&self, range: Range<Bytes>) -> EngineIter<'_> {
+        let parts = self.hot.parts(range).into_iter().rev();
+        Box::new(parts.flat_map(|part| self.entries(part, true)))
+    }
+
+    fn visit(
+        &self,
+        range: Range<Bytes>,
+        reverse: bool,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), EngineError> {
+        if reverse {
+            return self.visit_stored(range, true, visit);
+        }
+        self.spans
+            .visit(self.batches, range, visit, |part, visit| self.visit_stored(part, false, visit))
     }
 }
 

@@ -22,6 +22,7 @@ mod fjall_pressure;
 mod fjall_reclaim;
 mod fjall_repair;
 mod fjall_rows;
+mod fjall_spans;
 mod read_pool;
 mod run;
 

@@ -56,6 +56,30 @@ pub(crate) fn has_older(
     Ok(newest.is_some_and(|version| version.ts > after))
 }
 
+/// Returns the first key of a half-open span that has a version in `(after, at_most]`.
+pub(crate) fn first_changed(
+    snapshot: &RangeSnapshot,
+    (start, end): (&[u8], &[u8]),
+    after: Timestamp,
+    at_most: Timestamp,
+) -> Result<Option<Bytes>, EngineError> {
+    let mut changed = None;
+    let mut check = |key: &[u8], stored: &[u8]| -> Result<ControlFlow<()>, EngineError> {
+        let ts = VersionRef::of(stored)?.ts;
+        if ts > after && (ts <= at_most || has_older(snapshot, key, at_most, after)?) {
+            changed = Some(Bytes::copy_from_slice(key));
+            return Ok(ControlFlow::Break(()));
+        }
+        Ok(ControlFlow::Continue(()))
+    };
+    if !is_key(start, end) {
+        snapshot.visit(Space::Data, (start, end), false, &mut check)?;
+    } else if let Some(stored) = snapshot.get(Space::Data, start, &[])? {
+        let _ = check(start, &stored)?;
+    }
+    Ok(changed)
+}
+
 /// Returns the newest version at or below `at_most` that `wanted` accepts. `newest` is the key's
 /// newest stored version, and `tombstones` are its range tombstones.
 pub(crate) fn find(

@@ -81,18 +81,8 @@ pub fn refresh(
         return Ok(Refreshed::Changed(Bytes::copy_from_slice(start)));
     }
     let rest = without(range_tombstones.rest_of((start, end), from), dead);
-    let newest = |(start, end): &(Bytes, Bytes)| {
-        layout::newest_of_span(snapshot, start, end, Order::Ascending)
-    };
-    for entry in rest.iter().flat_map(newest) {
-        let (key, newest) = entry?;
-        if newest.ts <= from {
-            continue;
-        }
-        if newest.ts <= to {
-            return Ok(Refreshed::Changed(key));
-        }
-        if layout::has_older(snapshot, &key, to, from)? {
+    for (start, end) in &rest {
+        if let Some(key) = layout::first_changed(snapshot, (start, end), from, to)? {
             return Ok(Refreshed::Changed(key));
         }
     }
