@@ -25,7 +25,7 @@ use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, TableDescript
 use sql_exec::changes::{AffectedConstraint, ChangeLog, ConstraintChanges, Side};
 use sql_exec::row::{encode_key_datum, index_prefix};
 use sql_exec::{OrSql, Row};
-use sql_parse::Name;
+use sql_parse::{Name, Statement};
 use sql_plan::{Node, node};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
@@ -710,8 +710,11 @@ impl StatementContext<'_> {
         types: &[SqlType],
         values: &[Datum],
     ) -> SqlResult<Vec<Row>> {
-        let query = super::own_query(text)?;
-        let plan = self.plan(&query, text, types).await?;
+        let no_query = || SqlError::internal("one query was expected");
+        let parse = |text: &str| sql_parse::parse(text)?.pop().ok_or_else(no_query);
+        let parsed = self.session.engine.parsed_statements.get(text, parse)?;
+        let Statement::Query(query) = &parsed.statement else { return Err(no_query()) };
+        let plan = self.plan(query, text, types).await?;
         let mut rows = Collected::default();
         // A referential action runs BEFORE triggers and defaults as the table's owner.
         let owner = match &plan.root {
