@@ -139,6 +139,19 @@ pub(crate) fn newest_ts_of_span(
     Ok((newest, resume))
 }
 
+/// The newest stored version of every key of a span, in key order. Lazy.
+pub(crate) fn newest_of_span<'s>(
+    snapshot: &'s RangeSnapshot,
+    start: &[u8],
+    end: &[u8],
+    order: Order,
+) -> Entries<'s, Version> {
+    if is_key(start, end) {
+        return one(start, newest(snapshot, start));
+    }
+    order.entries(snapshot, Space::Data, (start, end), Version::decode)
+}
+
 /// An iterator over a span's entries.
 pub(crate) type Entries<'s, T> = Box<dyn Iterator<Item = Result<(Bytes, T), EngineError>> + 's>;
 
