@@ -379,7 +379,7 @@ impl World {
         let dead = self.dead.within((low, high), ts(at));
         let reader = Reader {
             snapshot,
-            has_intents: true,
+            has_intents: !self.model.intents.is_empty() || at.is_multiple_of(2),
             overlay: &overlay,
             txn_id: &OWN,
             sequence: 1,

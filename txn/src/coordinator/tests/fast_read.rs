@@ -127,3 +127,32 @@ async fn fast_lock_blocks_other_writers_and_loses_no_update() {
     stale.commit().await.expect("committed");
     assert_eq!(cluster.server().locked_keys(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn fast_read_of_several_keys_protects_each_of_them() {
+    let keys = ["c", "a", "b", "c"].map(Bytes::from);
+    for written in &keys {
+        let cluster = LocalCluster::new();
+        let gateway = beside(&cluster);
+        let begin = || gateway.begin(TxnOptions::default());
+        // The first regular request loads the range's replicated locks.
+        read(&mut begin()).await;
+        let mut writer = begin();
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        let (mut reader, sent) = (begin(), cluster.sent().len());
+        assert_eq!(reader.get_many(&keys).await, Ok(vec![None; 4]));
+        assert_eq!(cluster.sent().len(), sent);
+
+        // The write is acknowledged before it is applied, so the next read must wait for its latch.
+        cluster.answer_first();
+        cluster.set_apply_delay(Duration::from_millis(50));
+        writer.put(written.clone(), bytes(1)).expect("there is room");
+        assert!(writer.commit().await.expect("committed") > reader.read_ts());
+        let expected: Vec<_> = keys.iter().map(|key| (key == written).then(|| bytes(1))).collect();
+        assert_eq!(begin().get_many(&keys).await, Ok(expected.clone()));
+        let sent = cluster.sent().len();
+        assert_eq!(begin().get_many(&keys).await, Ok(expected));
+        assert_eq!(cluster.sent().len(), sent);
+        assert!(reader.catch_up().await.expect_err("a key that it read has changed").is_retry());
+    }
+}
