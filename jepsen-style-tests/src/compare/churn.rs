@@ -46,6 +46,12 @@ impl Churn {
         Ok(())
     }
 
+    /// False if a concurrent write may rightly change the query's result. SKIP LOCKED omits the
+    /// writer's rows, and the server cannot retry a query string with PREPARE after a conflict.
+    pub(super) fn may_overlap(query: &str, is_prepared: bool) -> bool {
+        !is_prepared && !query.contains("SKIP LOCKED")
+    }
+
     /// Rewrites a few rows across the ranges of one table. Returns an unexpected failure.
     pub(super) async fn write(&self, tables: &[Table]) -> Option<String> {
         let (table, part) = (&self.rng.pick(tables).name, self.rng.below(5));
@@ -57,4 +63,10 @@ impl Churn {
             Response::Refused(_, why) | Response::Nothing(why) => Some(format!("{text}: {why}")),
         }
     }
+}
+
+#[test]
+fn writes_overlap_reads_that_wait_for_locks_but_not_those_that_skip_them() {
+    assert!(Churn::may_overlap("SELECT id FROM t FOR UPDATE", false));
+    assert!(!Churn::may_overlap("SELECT id FROM t FOR NO KEY UPDATE SKIP LOCKED", false));
 }

@@ -151,8 +151,8 @@ impl Pair {
             // Check the original text, as the prepared form ends differently.
             let order = statement.order.as_ref();
             let is_ordered = order.is_some_and(|order| tree.to_string().ends_with(order));
-            // The server cannot retry a query string with PREPARE, so a conflict would fail it.
-            let churn = self.churn.as_ref().filter(|_| !statement.is_prepared);
+            let churn =
+                self.churn.as_ref().filter(|_| Churn::may_overlap(&text, statement.is_prepared));
             let write = async { churn?.write(&self.tables).await };
             let (failure, (ours, theirs)) = tokio::join!(write, self.both(&text));
             if let Some(failure) = failure {
