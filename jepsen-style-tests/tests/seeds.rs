@@ -183,6 +183,16 @@ fn ingested_indexes_match_their_tables_and_the_checker_finds_a_mutant() {
     assert!(!violations(Some(Mutant::LoadPublishedEarly)).is_empty());
 }
 
+#[test]
+fn restores_equal_historical_reads_unless_a_mutant_drops_an_index() {
+    let complaints = |mutant| {
+        let options = SeedOptions { seed: 1, mutant, parts: Parts::Backup, ..Default::default() };
+        run_seed(&options).complaints.concat()
+    };
+    assert_eq!(complaints(None), "");
+    assert!(complaints(Some(Mutant::RestoreSkipsIndexes)).contains("differ"));
+}
+
 /// Mutants of different kinds that any seed finds. `sim --mutants` tests all in an optimised build.
 const QUICK: [Mutant; 5] = [
     Mutant::IntentsPassedOver,

@@ -54,6 +54,10 @@ const LONG_TESTS: &[Task] = &[
     task("sim", "Simulator seeds: --seed FIRST --seeds COUNT", &[harness!("sim")]),
     task("sim-ingestion", "50 seeds of ingestion and span removal", &[harness!("sim --ingestion --seeds 50")]),
     task("sim-recovery", "50 seeds of recovery from a lost majority", &[harness!("sim --recovery --seeds 50")]),
+    task("sim-backup", "50 seeds of backups, restores and database copies", &[harness!("sim --backup --seeds 50")]),
+    task("backup-s3", "Back up a bank to a local S3 server, kill a node and restore (needs rclone)", &[
+        "NO_PROXY=127.0.0.1 cargo test --locked -p meridian --test processes backup_s3 -- --ignored",
+    ]),
     task("mutants", "Check that the simulator finds each deliberate bug", &[harness!("sim --mutants")]),
     task("traces", "Compare the trace hashes of two commits: OLD NEW", &["jepsen-style-tests/traces.sh"]),
     task("compare", "Compare the results of random statements", &[BUILD, harness!("compare")]),

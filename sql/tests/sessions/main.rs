@@ -3,6 +3,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "plays clients, on tokio's paused clock")]
 
+mod backups;
 mod bulk;
 mod clocks;
 mod columns;
