@@ -106,8 +106,9 @@ impl KeyIndex {
                 values.iter().enumerate().map(number).collect()
             }
             (Keys::Rows(keys), Some((_, known))) => {
-                let number = |key: arrow_row::Row<'_>| {
-                    let hash = xxh3_64(key.data());
+                // Hashing first shortens the search loop, so that its cache misses overlap.
+                let hashes: Vec<u64> = keys.iter().map(|key| xxh3_64(key.data())).collect();
+                let number = |(key, hash): (arrow_row::Row<'_>, u64)| {
                     let is_key = |at: &(u64, u32)| at.0 == hash && known.row(at.1 as usize) == key;
                     if let Some(entry) = table.find(hash, is_key) {
                         return entry.1;
@@ -117,7 +118,7 @@ impl KeyIndex {
                     known.push(key);
                     number
                 };
-                keys.iter().map(number).collect()
+                keys.iter().zip(hashes).map(number).collect()
             }
             _ => return Err(SqlError::internal("keys belong to another index")),
         };
