@@ -29,7 +29,7 @@ backup() {
 restore() {
     case $1 in
         postgres) "$bin/pg_restore" --create -d "$(url "$1")" "$work/archive" ;;
-        meridian) admin "$1" "RESTORE DATABASE bulk FROM LATEST IN '$work/backup'" ;;
+        meridian) admin "$1" "RESTORE DATABASE bulk FROM '$work/backup'" ;;
     esac
 }
 
