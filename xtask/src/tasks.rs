@@ -37,7 +37,7 @@ macro_rules! harness {
 const CHECKS: &[Task] = &[
     task("lint", "rustfmt, shellcheck and clippy", &[
         "cargo fmt --all --check",
-        "shellcheck -x cli/benches/workloads.sh cli/packaging/debian/p* cli/benches/sysbench.sh cli/benches/two_clusters.sh cli/clients/migrations.sh",
+        "shellcheck -x cli/benches/bulk.sh cli/benches/workloads.sh cli/packaging/debian/p* cli/benches/sysbench.sh cli/benches/two_clusters.sh cli/clients/migrations.sh",
         "cargo clippy --workspace --all-targets --locked -- -D warnings",
     ]),
     task("doc", "API documentation, with warnings denied", &[
@@ -58,6 +58,7 @@ const LONG_TESTS: &[Task] = &[
     task("backup-s3", "Back up a bank to a local S3 server, kill a node and restore (needs rclone)", &[
         "NO_PROXY=127.0.0.1 cargo test --locked -p meridian --test processes backup_s3 -- --ignored",
     ]),
+    task("sim-bulk-load", "50 seeds of loads and index builds", &[harness!("sim --bulk-load --seeds 50")]),
     task("mutants", "Check that the simulator finds each deliberate bug", &[harness!("sim --mutants")]),
     task("traces", "Compare the trace hashes of two commits: OLD NEW", &["jepsen-style-tests/traces.sh"]),
     task("compare", "Compare the results of random statements", &[BUILD, harness!("compare")]),
@@ -87,6 +88,7 @@ const BENCHMARKS: &[Task] = &[
     task("pgbench", "pgbench, compared with PostgreSQL", &[BUILD, "cli/benches/side_by_side.sh"]),
     task("sysbench", "Stock sysbench, compared with PostgreSQL", &[BUILD, "cli/benches/sysbench.sh"]),
     task("workloads", "Built-in workloads, compared with PostgreSQL: [NAME:SCALE...]", &[BUILD, "cli/benches/workloads.sh"]),
+    task("bulk", "Loads, index builds and backups, compared with PostgreSQL: [ROWS] [load]", &[BUILD, "cli/benches/bulk.sh"]),
     task("queries", "Query shapes, compared with PostgreSQL", &[BUILD, "cli/benches/shapes_side_by_side.sh"]),
     task("idle-ranges", "CPU and memory of idle ranges", &[BUILD, "cli/benches/idle_ranges.sh"]),
     task("many-tables", "Catalog queries with 10,000 tables", &[BUILD, "cli/benches/many_tables.sh"]),

@@ -153,6 +153,21 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
         }
     }
 
+    /// Appends the complete CopyData messages that are already buffered. Many clients send one for
+    /// each row.
+    pub(super) fn join_copy_data(&mut self, first: Bytes) -> Bytes {
+        let mut joined = Vec::new();
+        while let Some(&[b'd', length @ ..]) = self.input.first_chunk::<5>()
+            && let Some(body) = self.input.get(5..=u32::from_be_bytes(length) as usize)
+            && first.len() + joined.len() + body.len() <= READ_BYTES
+        {
+            joined.extend_from_slice(body);
+            let length = 5 + body.len();
+            self.input.advance(length);
+        }
+        if joined.is_empty() { first } else { [&first[..], &joined[..]].concat().into() }
+    }
+
     /// True iff the next message is here already, at least its beginning, and has this tag.
     pub(super) fn next_is(&self, tag: u8) -> bool {
         self.input.first() == Some(&tag)

@@ -42,7 +42,7 @@ where
             let call = match take(frame) {
                 Ok(CopyAction::Nothing) => continue,
                 Ok(CopyAction::Data(data)) => {
-                    let call = self.session.copy_data(data);
+                    let call = self.session.copy_data(self.wire.reader.join_copy_data(data));
                     until_gone(&cancel, &mut self.wire.reader, &self.clock, call).await?
                 }
                 Ok(CopyAction::End) => {

@@ -138,7 +138,11 @@ impl Run<'_> {
     pub(crate) async fn eval_all(&mut self, exprs: &[Expr], row: &[Datum]) -> SqlResult<Row> {
         let mut values = Vec::with_capacity(exprs.len());
         for expr in exprs {
-            values.push(self.eval(expr, row).await?);
+            values.push(match expr {
+                // Most values of an inserted row are plain parameters.
+                Expr::Param(at, _) if *at < self.ctx.params.len() => self.ctx.params[*at].clone(),
+                _ => self.eval(expr, row).await?,
+            });
         }
         Ok(values)
     }

@@ -296,7 +296,7 @@ impl PgSession for FakeSession {
     }
 
     fn copy_data(&mut self, data: Bytes) -> BoxFuture<'_, SqlResult<()>> {
-        if data.starts_with(b"bad") {
+        if data.windows(3).any(|word| word == b"bad") {
             return done(Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, "bad line")));
         }
         self.copied.extend(data);
