@@ -97,7 +97,7 @@ async fn resolve(
             let mut contents = source.image(catalog).await?.contents(database)?;
             let mut ids = Vec::new();
             for name in names {
-                let schemas = cx.session.settings.schemas_of(name);
+                let schemas = cx.session.settings.present().schemas_of(name);
                 let table = selection::find(&contents, &schemas, &name.name)?;
                 ids.push(table.id.0);
                 let (schema, name) = (table.schema.clone(), table.name.clone());

@@ -178,7 +178,9 @@ async fn resolve(
                 1 => backed_up.databases.clone(),
                 _ => vec![named.clone()],
             };
-            tables.extend(names.iter().map(|one| (cx.session.settings.schemas_of(one), &one.name)));
+            tables.extend(
+                names.iter().map(|one| (cx.session.settings.present().schemas_of(one), &one.name)),
+            );
         }
     }
     scope.databases.sort();
