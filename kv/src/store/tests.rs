@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::api::{
     Eval, MAX_BATCH_BYTES, ProposalCallbacks, ProposalOutcome, ProposeError, RangeSnapshot, Ranges,
-    WriteBatch,
+    Urgency, WriteBatch,
 };
 use crate::clock::{Clock, TimeSource, Timestamp};
 use crate::engine::{Engine, EngineBatch};
@@ -439,6 +439,45 @@ fn a_replica_that_is_being_installed_keeps_its_place() {
     // Replacing it now would apply the log reset to p7, which has no data
     // (U7 of `core::uninitialised`).
     assert_eq!(hear(&mut store, 7), "p6 without data, term 6, installing");
+}
+
+impl ProposalCallbacks for Urgency {
+    fn certain(&mut self) {}
+    fn settled(self: Box<Self>, _: ProposalOutcome) {}
+    fn urgency(&self) -> Urgency {
+        *self
+    }
+}
+
+#[test]
+fn urgency_decides_when_a_proposal_wakes_the_loop() {
+    // The clock is frozen, so the background proposal's delay never ends.
+    for (urgency, expected) in [
+        (Urgency::Immediate, [true, false, false]),
+        (Urgency::Grouped, [false, true, false]),
+        (Urgency::Background, [false, false, true]),
+    ] {
+        let (store, _, engine) = store();
+        let (handle, ts) = (store.handle(), Timestamp::from_raw(1));
+        let descriptor = handle.shared.published(FIRST_DATA_RANGE).unwrap().descriptor.clone();
+        let (start, end) = (descriptor.start.clone(), descriptor.end.clone());
+        let eval = Eval {
+            lease: Lease { expiration: u64::MAX, ..Lease::default() },
+            descriptor,
+            snapshot: RangeSnapshot::new(engine.snapshot(), start, end),
+            slot: Arc::<Tracker>::default().enter(1, Some(ts)).unwrap(),
+            gc_threshold: Timestamp::ZERO,
+        };
+        let take_wakeup = || handle.shared.wake.notified().now_or_never().is_some();
+        take_wakeup();
+        let mut proposal = handle.propose(eval, batch(1), ts, Box::new(urgency));
+        let [first_poll, second_poll] = [(); 2].map(|()| {
+            assert!((&mut proposal).now_or_never().is_none());
+            take_wakeup()
+        });
+        drop(proposal);
+        assert_eq!([first_poll, second_poll, take_wakeup()], expected, "{urgency:?}");
+    }
 }
 
 #[test]
