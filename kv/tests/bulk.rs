@@ -142,7 +142,6 @@ fn clearing_frees_tables_and_the_journal() {
     let engine = open(dir.path());
     apply(&engine, |batch| ingest(batch, &mut model, 0..4_000, &rng));
     reclaim(&engine);
-    // These keys lie beyond the last level's, where the leveled strategy cannot merge them.
     apply(&engine, |batch| (4_000..8_000).for_each(|number| put(batch, &mut model, number, &rng)));
     let full = allocated(dir.path());
     apply(&engine, |batch| clear(batch, &mut model, 10..7_990));

@@ -154,6 +154,9 @@ impl FjallEngine {
             .worker_threads(1)
             .open()?;
         let space = db.keyspace(KEYSPACE, || keyspace_options(options))?;
+        if space.approximate_len() == 0 {
+            space.insert(fjall_reclaim::LAST_KEY, "")?;
+        }
         let (hot, ages) = (Arc::default(), Arc::default());
         let compactor = Compactor::start(&db, &space, &ages, options.compaction_threads)?;
         let (applying, shown) = (Mutex::default(), Mutex::default());

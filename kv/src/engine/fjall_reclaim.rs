@@ -5,8 +5,9 @@
 //! using fjall's leveled strategy with zero-capacity upper levels. Only tables that overlap writes
 //! or deletes are rewritten.
 //!
-//! That strategy cannot merge a table whose keys extend beyond those of the next level. Tombstones
-//! are therefore cut into small tables first, and a small store is compacted whole if many remain.
+//! That strategy cannot merge a table whose keys extend beyond those of the next level. Levels are
+//! therefore emptied from the bottom, and the last level ends with [`LAST_KEY`]. A store created
+//! without that key is compacted whole if it is small.
 //!
 //! An obsolete table is deleted once no snapshot can read it. fjall does not expose its oldest
 //! snapshot, so the engine approximates it with epochs (`SnapshotEpochs`), each with a first
@@ -24,10 +25,14 @@ use super::fjall_repair::journals;
 use super::{EngineBatch, EngineError};
 use crate::keys;
 
+/// Sorts after every other key, and is never deleted.
+pub(super) const LAST_KEY: &[u8] = &[0xff; 32];
 /// The size of the tables into which a reclamation cuts level 0.
 const L0_OUTPUT_BYTES: u64 = 1 << 20;
 /// The size of its other tables. One step reads at most 50 times as much.
 const TABLE_BYTES: u64 = 32 << 20;
+/// Replaces [`TABLE_BYTES`] for a table that overlaps more than that.
+const WIDE_TABLE_BYTES: u64 = 256 << 20;
 /// The largest store that is compacted whole. Other compactions and flushes wait meanwhile.
 const WHOLE_BYTES_MAX: u64 = 512 << 20;
 /// The fewest tombstones that justify it.
@@ -101,23 +106,49 @@ pub(super) fn step(
     }
     let tree = &space.tree;
     let before = tree.current_version().id();
-    let is_l0_only = (1..6).all(|level| tree.level_table_count(level) == Some(0));
-    let table_bytes = if is_l0_only { L0_OUTPUT_BYTES } else { TABLE_BYTES };
-    // No level may hold anything but the last.
-    let strategy = Leveled::default().with_l0_threshold(0).with_table_target_size(table_bytes);
+    let levels: Vec<usize> = (1..6).filter(|at| tree.level_table_count(*at) > Some(0)).collect();
     let oldest = ages.turn(db.visible_seqno());
-    tree.compact(Arc::new(strategy), oldest)?;
-    if is_busy() || tree.current_version().id() != before {
-        return Ok(true);
+    let has_room = free_bytes / 2 > space.disk_space().min(50 * WIDE_TABLE_BYTES);
+    for strategy in strategies(&levels, has_room) {
+        tree.compact(Arc::new(strategy), oldest)?;
+        if is_busy() || tree.current_version().id() != before {
+            return Ok(true);
+        }
     }
     let tombstones: u64 = tree.current_version().iter_tables().map(|it| it.tombstone_count()).sum();
     if tombstones >= WHOLE_TOMBSTONES_MIN
         && space.disk_space() <= WHOLE_BYTES_MAX.min(free_bytes / 2)
     {
+        tracing::info!(tombstones, "compacting the whole store");
         tree.major_compact(TABLE_BYTES, oldest)?;
+    }
+    // fjall deletes a sealed journal only at a later flush.
+    if db.journal_count() > 1 {
+        space.rotate_memtable()?;
     }
     delete_obsolete(db, space, ages)?;
     Ok(false)
+}
+
+/// Returns strategies that each move tables out of one level, the deepest first. `levels` lists the
+/// levels between the first and the last that have tables.
+fn strategies(levels: &[usize], has_room: bool) -> Vec<Leveled> {
+    // No level may hold anything but the last.
+    let all_levels = Leveled::default().with_l0_threshold(0);
+    let Some((top, deeper)) = levels.split_first() else {
+        return vec![all_levels.with_table_target_size(L0_OUTPUT_BYTES)];
+    };
+    let one_level = |level: &usize| {
+        // Each ratio gives a level's capacity from that of the level above. Only one is tiny.
+        let mut ratios = vec![1e3; level - top - 1];
+        ratios.extend([1e-30, 1e36, 1.0]);
+        Leveled::default().with_l0_threshold(u8::MAX).with_level_ratio_policy(ratios)
+    };
+    let sizes = [Some(TABLE_BYTES), has_room.then_some(WIDE_TABLE_BYTES)];
+    let sized = |strategy: Leveled| {
+        sizes.into_iter().flatten().map(move |bytes| strategy.clone().with_table_target_size(bytes))
+    };
+    deeper.iter().rev().map(one_level).chain([all_levels]).flat_map(sized).collect()
 }
 
 /// Drops the tree's versions that no snapshot uses, and with them their tables and memtables.
@@ -133,6 +164,36 @@ pub(super) fn delete_obsolete(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn steps_empty_all_upper_levels_without_a_whole_compaction() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Database::builder(dir.path()).open().unwrap();
+        let space = db.keyspace("test", Default::default).unwrap();
+        let (tree, ages) = (&space.tree, SnapshotEpochs::default());
+        // Each table above the last level extends beyond the table below it.
+        for (level, last) in [6, 5, 4, 0].into_iter().zip([LAST_KEY, b"x", b"y", b"z"]) {
+            space.insert("a", "").unwrap();
+            space.insert(last, "").unwrap();
+            tree.flush_active_memtable(0).unwrap();
+            if level > 0 {
+                // Level 0 scores highest if the others exceed their capacity only slightly.
+                let bytes = tree.current_version().iter_tables().map(|it| it.file_size()).min();
+                let push =
+                    Leveled::default().with_l0_threshold(1).with_level_ratio_policy(vec![1.0]);
+                for _ in 0..2 {
+                    space.insert("a", "").unwrap();
+                    tree.flush_active_memtable(0).unwrap();
+                }
+                tree.compact(Arc::new(push.with_table_target_size(bytes.unwrap() * 2 / 3)), 0)
+                    .unwrap();
+            }
+            assert!(tree.level_table_count(level) > Some(0), "level {level} is empty");
+        }
+        while step(&db, &space, &ages, 0, || false).unwrap() {}
+        assert_eq!(tree.level_table_count(6), Some(tree.table_count()));
+        assert_eq!(space.len().unwrap(), 5);
+    }
 
     #[test]
     fn oldest_epoch_with_a_snapshot_counts() {
