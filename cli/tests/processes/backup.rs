@@ -1,14 +1,9 @@
 //! Tests `meridian backup` with directories.
 
-use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use crate::harness::{Node, eventually, free, meridian, text};
-
-const FIXTURE: &[u8] = include_bytes!("../fixtures/backup1/backup.tar.gz");
-const QUERIES: &str = include_str!("../fixtures/backup1/read.sql");
-const RESULTS: &str = include_str!("../fixtures/backup1/read.out");
 
 /// Runs `meridian backup` in a directory. Returns its output, or its errors if it fails.
 pub(crate) fn backup(node: &Node, directory: &Path, arguments: &[&str]) -> Result<String, String> {
@@ -18,31 +13,14 @@ pub(crate) fn backup(node: &Node, directory: &Path, arguments: &[&str]) -> Resul
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
-fn start(directory: &Path, flags: &[&str]) -> Node {
+/// Starts a single node and waits until it serves.
+pub(crate) fn start(directory: &Path, flags: &[&str]) -> Node {
     let ([sql, rpc, http], store) = (free(), directory.join("store"));
     let mut command = meridian(&["start-single-node", "--insecure", "--sql-addr", &sql]);
     command.args(["--rpc-addr", &rpc, "--http-addr", &http]).args(flags).arg("--store").arg(&store);
     let node = Node::spawn(command, &sql, &store);
     node.sql("SELECT 1");
     node
-}
-
-#[test]
-fn an_encrypted_chain_of_format_1_is_restored() {
-    let directory = tempfile::tempdir().unwrap();
-    let (here, audit) = (directory.path(), directory.path().join("audit.log"));
-    let mut tar = Command::new("tar");
-    let mut tar = tar.args(["-xzf", "-", "-C"]).arg(here).stdin(Stdio::piped()).spawn().unwrap();
-    tar.stdin.take().unwrap().write_all(FIXTURE).unwrap();
-    assert!(tar.wait().unwrap().success());
-    std::fs::write(here.join("passphrase"), "it's a fixture\r\n").unwrap();
-    let node = start(here, &["--audit-log", audit.to_str().unwrap()]);
-    backup(&node, here, &["restore", "backup", "--passphrase-file", "passphrase"]).unwrap();
-    assert_eq!(node.sql(QUERIES), RESULTS);
-    let read_audit = || std::fs::read_to_string(&audit).ok().filter(|log| log.contains("RESTORE"));
-    for output in [eventually("the audit event", read_audit), node.log(), node.sql("SHOW JOBS")] {
-        assert!(!output.contains("a fixture"), "{output}");
-    }
 }
 
 #[test]

@@ -8,6 +8,8 @@
 )]
 
 mod authentication;
+mod backup;
+mod backup_s3;
 mod bad_input;
 mod certificates;
 mod clients;
