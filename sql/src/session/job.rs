@@ -58,7 +58,13 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
             let _ = jobs::inherit_builds(&engine.leases, engine.now()).await;
             let _ = sql_schema::staging::sweep(&engine.leases).await;
             let room = (MAX_ADOPTED + 1).saturating_sub(Arc::strong_count(&running));
-            for key in jobs::orphans(&engine.db).await.unwrap_or_default().into_iter().take(room) {
+            let mut orphans = jobs::orphans(&engine.db).await.unwrap_or_default();
+            if orphans.len() > room {
+                // Jobs that need another node's directory must not starve the rest.
+                let first = env.rng.below(orphans.len() as u64);
+                orphans.rotate_left(first as usize);
+            }
+            for key in orphans.into_iter().take(room) {
                 let (engine, counted) = (engine.clone(), running.clone());
                 let task = async move {
                     run(&engine, key).await;
