@@ -164,6 +164,7 @@ pub(super) fn word(request: &Request) -> &'static str {
         RequestKind::CollectTxn(_) => "collect",
         RequestKind::DeleteSpan(_) => "erase",
         RequestKind::ProcessScan(_) => "process",
+        RequestKind::Ingest(_) => "ingest",
         RequestKind::ShowLocks(_) => "show",
         RequestKind::Changes(_) => "changes",
         RequestKind::Stage(_) => "stage",
