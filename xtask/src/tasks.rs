@@ -59,6 +59,7 @@ const LONG_TESTS: &[Task] = &[
         "NO_PROXY=127.0.0.1 cargo test --locked -p meridian --test processes backup_s3 -- --ignored",
     ]),
     task("sim-bulk-load", "50 seeds of loads and index builds", &[harness!("sim --bulk-load --seeds 50")]),
+    task("sim-schedules", "50 seeds of schedules and row-level TTL", &[harness!("sim --schedules --seeds 50")]),
     task("mutants", "Check that the simulator finds each deliberate bug", &[harness!("sim --mutants")]),
     task("traces", "Compare the trace hashes of two commits: OLD NEW", &["jepsen-style-tests/traces.sh"]),
     task("compare", "Compare the results of random statements", &[BUILD, harness!("compare")]),

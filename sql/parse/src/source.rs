@@ -40,7 +40,7 @@ fn instruct_parser() {
 
 /// A text with its tokens.
 pub(crate) struct Text<'a> {
-    pub(crate) text: &'a str,
+    text: &'a str,
     pub(crate) source_map: SourceMap,
     /// Each statement's tokens. The last statement has no semicolon.
     pub(crate) pieces: Vec<StatementTokens>,
@@ -95,6 +95,17 @@ impl<'a> Text<'a> {
     pub(crate) fn source(&self, tokens: &mut Vec<TokenWithSpan>) -> SqlResult<Source<'a>> {
         let mut source_map = self.source_map.clone();
         bounds::check(tokens, &source_map)?;
+        // A scheduled statement is kept as text, and rewritten when that is parsed.
+        if is(tokens.first(), Keyword::CREATE)
+            && matches!(tokens.get(1).map(|token| &token.token),
+                Some(Token::Word(word)) if word.value.eq_ignore_ascii_case("schedule"))
+        {
+            return Ok(Source {
+                text: self.text,
+                source_map: Arc::new(source_map),
+                is_stored: false,
+            });
+        }
         as_of::patch(self.text, tokens, &mut source_map)?;
         only::patch(tokens, &mut source_map);
         patch(tokens);

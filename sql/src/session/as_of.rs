@@ -25,8 +25,6 @@ pub(super) async fn find_time(session: &mut Session, parsed: &Parsed) -> SqlResu
     let as_of = match &parsed.statement {
         // The clause takes effect at EXECUTE.
         Statement::Control(Control::Prepare(_)) => None,
-        // The clause belongs to the scheduled statement.
-        Statement::Ddl(Ddl::CreateSchedule(_)) => None,
         Statement::Execute { name, .. } => {
             let prepared = session.statements.get(name).and_then(|known| known.parsed.as_ref());
             prepared.and_then(|parsed| parsed.as_of.clone())

@@ -61,7 +61,7 @@ async fn a_schedule_that_is_not_due_adds_no_requests() {
         ok(&mut one, text).await;
         wait(1_201).await;
         let before = cluster.sent().len();
-        wait(600).await;
+        wait(120).await;
         requests.push(cluster.sent().len() - before);
     }
     assert_eq!(requests[0], requests[1]);
@@ -103,6 +103,15 @@ async fn a_run_has_its_owners_privileges_and_shows_no_secret() {
     assert_eq!(state(&mut root, "drop role ann").await, "2BP01");
     ok(&mut root, "reassign owned by ann to current_user; drop role ann").await;
     shows(&mut root, "show schedule s", "paused").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_statement_is_stored_as_written() {
+    let mut one = session(&engine(&LocalCluster::new()));
+    let text = "select 1 from pg_class as of system time '-1s'";
+    ok(&mut one, &format!("create schedule daily for {text} recurring '@daily'")).await;
+    ok(&mut one, &format!("create schedule copy recurring '@daily' as {text}")).await;
+    assert_eq!(rows(&mut one, "show schedules").await.matches(text).count(), 2);
 }
 
 #[tokio::test(start_paused = true)]

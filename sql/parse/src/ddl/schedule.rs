@@ -1,7 +1,6 @@
 //! CREATE, PAUSE, RESUME and DROP SCHEDULE.
 
 use sql_values::error::{SqlError, SqlResult};
-use sqlparser::tokenizer::TokenWithSpan;
 
 use crate::cursor::Cursor;
 
@@ -32,20 +31,16 @@ impl CreateSchedule {
     fn parse_rest(cursor: &mut Cursor<'_>) -> SqlResult<Self> {
         let if_not_exists = cursor.eat("if not exists");
         let name = cursor.ident()?;
-        let tokens = cursor.tokens;
-        let (cron, statement);
-        if cursor.eat("for") {
+        let end = cursor.tokens.len();
+        let (cron, statement) = if cursor.eat("for") {
             // CockroachDB's order: FOR statement RECURRING 'cron'.
-            let last_clause = cursor.index.max(tokens.len() - 2);
-            statement = text_until(cursor, tokens.get(last_clause));
-            cursor.index = last_clause;
-            cron = recurring(cursor)?;
+            let statement = text_until(cursor, end - 2)?;
+            (recurring(cursor)?, statement)
         } else {
-            cron = recurring(cursor)?;
+            let cron = recurring(cursor)?;
             cursor.expect("as")?;
-            statement = text_until(cursor, cursor.end);
-            cursor.index = tokens.len();
-        }
+            (cron, text_until(cursor, end)?)
+        };
         Ok(CreateSchedule { name, if_not_exists, cron, statement })
     }
 }
@@ -55,14 +50,13 @@ fn recurring(cursor: &mut Cursor<'_>) -> SqlResult<String> {
     cursor.string().ok_or_else(|| cursor.error())
 }
 
-/// Returns the text between the last consumed token and `end`. The tokens in between cannot delimit
-/// it, because some clauses have already been removed from them.
-fn text_until(cursor: &Cursor<'_>, end: Option<&TokenWithSpan>) -> String {
-    let text = cursor.source.text;
-    let byte = |location| cursor.source.source_map.byte_at(text, location);
-    let start = byte(cursor.tokens[cursor.index - 1].span.end);
-    let end = end.map_or(text.len(), |end| byte(end.span.start));
-    text.get(start..end).unwrap_or_default().trim().to_owned()
+/// Consumes the tokens before index `end`, and returns their text.
+fn text_until(cursor: &mut Cursor<'_>, end: usize) -> SqlResult<String> {
+    if cursor.index >= end {
+        return Err(cursor.error());
+    }
+    let first = std::mem::replace(&mut cursor.index, end);
+    Ok(cursor.source.slice(&cursor.tokens[first], &cursor.tokens[end - 1]).to_owned())
 }
 
 /// PAUSE SCHEDULE, with the schedule's name.
