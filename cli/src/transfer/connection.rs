@@ -52,9 +52,9 @@ pub(super) fn error(failure: Failure) -> anyhow::Error {
     match failure {
         Failure::Connection(error) => error,
         Failure::Sql(report) => {
-            let mut text = format!("{} (SQLSTATE {})", report.message, report.code);
+            let mut text = format!("{} (SQLSTATE {}).", report.message, report.code);
             for line in report.detail.iter().chain(&report.hint) {
-                let _ = write!(text, "\n{line}");
+                let _ = write!(text, " {line}");
             }
             anyhow!(text)
         }

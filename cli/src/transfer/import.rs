@@ -149,9 +149,9 @@ async fn copy(
 fn locate(mut failure: Failure, source: &Source<'_>) -> anyhow::Error {
     let Failure::Sql(report) = &mut failure else { return connection::error(failure) };
     if report.code == INVALID_TEXT_REPRESENTATION {
-        report
-            .hint
-            .get_or_insert("If this text marks a missing value, pass it with --null.".into());
+        report.hint.get_or_insert(
+            "Pass --null if it marks a missing value, or --header-rows if it is a heading.".into(),
+        );
     }
     match report.context.as_deref().and_then(|context| place_of(context, source)) {
         Some(place) => connection::error(failure).context(place),

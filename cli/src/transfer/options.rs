@@ -46,6 +46,9 @@ pub(crate) struct Import {
     /// The table column for each column of the file, in order. A - skips a column.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', allow_hyphen_values = true)]
     pub(super) columns: Vec<String>,
+    /// Skip the columns that the table lacks, instead of stopping.
+    #[arg(long)]
+    pub(super) skip_unknown_columns: bool,
     /// Create these columns as text.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub(super) text: Vec<String>,

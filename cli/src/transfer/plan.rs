@@ -41,7 +41,7 @@ pub(super) fn plan(
     };
     let wanted = wanted_names(source, &headings, &profiles, table)?;
     let mut mappings = match table {
-        Some(table) => map_to_table(wanted, table)?,
+        Some(table) => map_to_table(wanted, table, options.skip_unknown_columns)?,
         None => map_to_new_table(source, wanted, &profiles)?,
     };
     ensure!(!mappings.is_empty(), "the file has no column to import");
@@ -144,6 +144,7 @@ fn wanted_names(
 fn map_to_table(
     wanted: Vec<(usize, String)>,
     table: &[TableColumn],
+    skips_unknown: bool,
 ) -> anyhow::Result<Vec<Mapping>> {
     const REMEDY: &str = "Pass --columns with a name, or - to skip it, for each column of the file";
     let known: Vec<_> = table.iter().map(|column| column.name.clone()).collect();
@@ -152,9 +153,13 @@ fn map_to_table(
         let found = names::find(&heading, &known)
             .or_else(|| names::find(&names::unused(heading.trim(), index, |_| false), &known));
         let Some(TableColumn { name, kind, is_generated }) = found.map(|at| &table[at]) else {
+            if skips_unknown {
+                continue;
+            }
             let (number, heading) = (index + 1, shown(&heading));
             bail!(
-                "column {number}, {heading}, is not among the table's columns {known:?}. {REMEDY}"
+                "column {number}, {heading}, is not among the table's columns {known:?}. \
+                {REMEDY}; or pass --skip-unknown-columns"
             );
         };
         let is_repeated = mappings.iter().any(|mapping| mapping.name == *name);

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
@@ -24,7 +25,7 @@ pub(super) struct Source<'a> {
     path: PathBuf,
     modified: SystemTime,
     /// Keeps the copy of a pipe's content.
-    _spool: Option<tempfile::NamedTempFile>,
+    _spool: Option<File>,
 }
 
 impl<'a> Source<'a> {
@@ -36,9 +37,10 @@ impl<'a> Source<'a> {
         if is_stdin || !path.metadata()?.is_file() {
             let mut pipe: Box<dyn Read> =
                 if is_stdin { Box::new(io::stdin()) } else { Box::new(File::open(&path)?) };
-            let copy = spool.insert(tempfile::NamedTempFile::new()?);
+            let copy = spool.insert(tempfile::tempfile()?);
             io::copy(&mut pipe, copy).context("cannot copy the input to a temporary file")?;
-            path = copy.path().to_owned();
+            // The copy has no name, so that even a killed import leaves no file.
+            path = format!("/proc/self/fd/{}", copy.as_raw_fd()).into();
         }
         let modified = path.metadata()?.modified()?;
         let mut start = Vec::new();

@@ -66,7 +66,8 @@ fn import_reads_files_as_spreadsheets_save_them() {
 #[test]
 fn an_ambiguous_file_stops_and_the_named_option_settles_it() {
     let fixture = Fixture::new();
-    let cases: [(&[u8], &str, &str, &str); 9] = [
+    let cases: [(&[u8], &str, &str, &str); 10] = [
+        (b"a,b\n,kg\nx,1\ny,2\n", "line 2", "--header-rows 2", "(x,1)\n(y,2)\n"),
         (b"a,b\n1,01/02/2024\n", "line 2", "--date-order dmy", "(1,2024-02-01)\n"),
         (b"a,b\n1,31/01/24\n", "line 2", "--date-order dmy", "(1,2024-01-31)\n"),
         (b"a,b\n1,\"1,234\"\n", "line 2", "--decimal point", "(1,1234)\n"),
@@ -98,6 +99,10 @@ fn a_failure_leaves_no_rows_table_or_file() {
         let error = fixture.import("t", file.as_bytes(), "").unwrap_err();
         assert!(error.contains("line 8"), "{error}");
     }
+    let ragged = fixture.import("fresh", b"a,b\n1,2\n3,4,5\n", "").unwrap_err();
+    assert!(ragged.contains("line 3 has 3 fields"), "{ragged}");
+    assert!(fixture.import("t", b"a,b,c\n1,x,y\n", "").unwrap_err().contains("--skip-unknown"));
+    fixture.import("t", b"a,b,c\n1,x,y\n", "--skip-unknown-columns --dry-run").unwrap();
     // The server has received rows by the time the last one fails.
     let long = format!("a,b\n{}2,\0\n", format!("1,{}\n", "x".repeat(1_000)).repeat(300));
     assert!(fixture.import("fresh", long.as_bytes(), "").unwrap_err().contains("line 302"));

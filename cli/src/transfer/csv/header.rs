@@ -43,7 +43,7 @@ fn is_evident_header(rows: &[Record]) -> bool {
 }
 
 /// Returns whether most of a row's values name columns of the table.
-fn names_columns(row: &Record, known: &[String]) -> bool {
+pub(super) fn names_columns(row: &Record, known: &[String]) -> bool {
     let matches = row.values().filter(|text| names::find(text, known).is_some()).count();
     2 * matches > row.values().count()
 }
@@ -96,14 +96,17 @@ pub(super) fn count_titles(
     }
     let (above, table) = rows.split_at(titles);
     let has_only_labels = !table[0].values().any(is_typed);
+    let are_comments = above.iter().all(|row| row.field(0).text.starts_with("# "));
     let is_padded = above.iter().all(|row| row.width() >= width);
     if names_columns(&table[0], known)
         || is_evident_header(table)
-        || has_only_labels && follows_gap(rows, titles)
+        || has_only_labels && (follows_gap(rows, titles) || are_comments)
     {
         Ok(titles)
-    } else if is_padded && rows[0].values().any(is_typed) {
-        // The first data rows end with NULLs.
+    } else if is_padded && rows[0].values().any(is_typed)
+        || rows[0].used_width() > 1 && (is_evident_header(above) || names_columns(&rows[0], known))
+    {
+        // The first data rows end with NULLs, or later ones have surplus fields.
         Ok(0)
     } else if titles == 1 && !is_padded && rows[0].width() > 1 {
         let (line, found, expected) = (table[0].line, table[0].width(), rows[0].width());
@@ -130,7 +133,7 @@ pub(super) fn is_present(rows: &[Record], known: &[String]) -> anyhow::Result<bo
         }
     } else {
         ensure!(
-            body.len() < 3 || !is_evident_header(body) || labelled_columns(body) < 2,
+            !starts_with_subheader(body),
             "line {} may be a second header row, such as units. \
             Pass --header-rows 2, or --header-rows 1 if it is data",
             body[0].line
@@ -148,6 +151,19 @@ pub(super) fn is_present(rows: &[Record], known: &[String]) -> anyhow::Result<bo
         }
     }
     bail!("line {} may be a header or data. Pass --header-rows 1 or --header-rows 0", first.line)
+}
+
+/// Returns whether the first row has only text, some of it above nothing but numbers or dates.
+fn starts_with_subheader(rows: &[Record]) -> bool {
+    let [first, below @ ..] = rows else { return false };
+    let heads_typed_column = |at| {
+        let text = first.field(at).text.trim();
+        let values = || column(below, at).filter(|text| !text.is_empty());
+        (is_label(text) || text == "-" && first.field(0).text.is_empty())
+            && values().count() > 1
+            && values().all(is_typed)
+    };
+    first.width() > 1 && !first.values().any(is_typed) && (0..first.width()).any(heads_typed_column)
 }
 
 /// Returns whether the first row's numbers are all years or dates, above values that are not.

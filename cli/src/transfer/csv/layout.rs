@@ -66,8 +66,12 @@ impl Layout {
             dialect.skip_lines = first.line - 1;
         }
         dialect.is_spaced = is_spaced(rows);
+        // Headings span all header rows, unless one of them names the table's columns.
+        let header = &rows[..header_rows.min(rows.len())];
+        let naming = header.iter().find(|row| header::names_columns(row, known));
+        let header = naming.map_or(header, std::slice::from_ref);
         let heading = |at| {
-            let parts = rows.iter().take(header_rows).map(|row| row.field(at).text);
+            let parts = header.iter().map(|row| row.field(at).text);
             parts.collect::<Vec<_>>().join(" ")
         };
         let min_width = if header_rows == 0 { first.width() } else { first.used_width() };
