@@ -32,7 +32,8 @@ const PATIENCE: Duration = Duration::from_secs(600);
 const SETUP: [&str; 3] = [
     "CREATE TABLE IF NOT EXISTS tick (n INT)",
     "CREATE TABLE IF NOT EXISTS token (id INT PRIMARY KEY, until DATE) WITH (
-        ttl_expiration_expression = 'CASE WHEN pg_sleep(0.2)::text = '''' THEN until END',
+        ttl_expiration_expression =
+            'CASE WHEN until IS NULL THEN NULL WHEN pg_sleep(0.6)::text = '''' THEN until END',
         ttl_job_cron = '*/2 * * * * *', ttl_delete_batch_size = 4)",
     "CREATE SCHEDULE IF NOT EXISTS ticker RECURRING '*/2 * * * * *'
         AS INSERT INTO tick SELECT 1 FROM pg_sleep(0.7)",
