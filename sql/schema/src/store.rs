@@ -571,6 +571,9 @@ impl TxnCatalog {
         }
         let schema_lock = match schema_locks.0.entry(id) {
             Entry::Occupied(schema_lock) => {
+                // The drain would otherwise wait for this transaction's own leases.
+                drop(own);
+                patience.waiter.holdings.leases.remove(&id.0);
                 let schema_lock = schema_lock.into_mut();
                 schema_lock.raise(level, patience).await?;
                 schema_lock

@@ -177,7 +177,7 @@ pub(super) async fn change_with_writes(
         pause(20).await;
     }
     // This transaction's lease keeps the job from publishing.
-    ok(&mut writer, "begin; update t set a = 0 where a = 0").await;
+    ok(&mut writer, "begin isolation level read committed; update t set a = 0 where a = 0").await;
     cluster.set_apply_delay(Duration::ZERO);
     pause(2_000).await;
     let (_, status, rows) = youngest(&mut watcher).await;

@@ -28,7 +28,7 @@ use sql_schema::staging::Staging;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, TextFormat};
-use txn::db::{RowLock, Txn, WaitPolicy};
+use txn::db::{RowLock, Txn, TxnOptions, WaitPolicy};
 use txn::mvcc::Order;
 use txn::version::Gate;
 use txn::{Mutant, Timestamp};
@@ -261,6 +261,11 @@ async fn try_publish(cx: &mut StatementContext<'_>, staging: &Arc<Staging>) -> S
     txn.rely(relied);
     let ignores_rows = txn.mutation(Mutant::LoadReplacesRows);
     let Some(table) = catalog.table_by_id(txn, id).await? else { return Ok(false) };
+    // Rows that were committed after the snapshot must show before the table is locked.
+    let mut present = cx.session.engine.db.begin(TxnOptions::default());
+    if !looks_empty(&mut present, &table).await? && !txn.try_catch_up().await.or_sql()? {
+        return Ok(false);
+    }
     if !(ignores_rows || looks_empty(txn, &table).await?)
         || !catalog.try_begin_change(txn, cx.schema_locks, id).await?
     {
