@@ -7,11 +7,20 @@ use tokio::time::sleep;
 use txn::db::{Config, Db, TxnOptions};
 use txn::testing::LocalCluster;
 
-use super::{engine, ok, session};
+use super::{Session, engine, ok, session};
 
 const CREATE: &str = "create table t (a int primary key, b int unique); \
     insert into t select i, i from generate_series(1, 600) i";
 const COUNT: &str = "select count(*) from t";
+
+/// Only a node that holds leases sweeps, so this uses a table after the pause.
+async fn sweep_after(session: &mut Session, seconds: u64) {
+    sleep(Duration::from_secs(seconds)).await;
+    ok(session, "create table if not exists other (a int)").await;
+    ok(session, "begin; select * from other").await;
+    sleep(Duration::from_secs(12)).await;
+    ok(session, "commit").await;
+}
 
 #[tokio::test(start_paused = true)]
 async fn truncate_by_span_is_transactional() {
@@ -57,8 +66,8 @@ async fn a_dropped_table_keeps_its_gc_age_until_that_has_passed() {
     ok(&mut session, CREATE).await;
     ok(&mut session, "alter table t configure zone using gc.ttlseconds = 60").await;
     ok(&mut session, "drop table t").await;
-    sleep(Duration::from_secs(180)).await;
+    sweep_after(&mut session, 180).await;
     assert_eq!((cluster.count(Space::Erased), zones().await), (1, 1));
-    sleep(Duration::from_secs(400)).await;
+    sweep_after(&mut session, 400).await;
     assert_eq!((cluster.count(Space::Erased), zones().await), (1, 0));
 }

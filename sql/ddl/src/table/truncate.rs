@@ -4,7 +4,7 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_exec::{OrSql, row, store};
 use sql_schema::staging::Staging;
 use sql_statement::context::loads;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlResult, SqlState};
 use txn::db::{RowLock, Txn, WaitPolicy};
 use txn::mvcc::Order;
 
@@ -31,7 +31,11 @@ pub(super) async fn by_span(
     if !open.catalog.try_begin_change(&mut open.txn, changer.cx.schema_locks, table.id).await? {
         return Ok(false);
     }
-    let old = changer.cx.follow_change(table.id).await?;
+    let old = match changer.cx.follow_change(table.id).await {
+        // The table has pending trigger events.
+        Err(error) if error.state == SqlState::OBJECT_IN_USE => return Ok(false),
+        old => old?,
+    };
     if has_job(&old) || ids(&old) != staging.replaced {
         return crate::rows::clear_table(changer, &old).await.map(|()| true);
     }
