@@ -181,11 +181,13 @@ async fn disk_faults_fail_the_statement() {
 
 #[tokio::test(start_paused = true)]
 async fn percentiles_of_more_rows_than_fit_in_memory() {
-    let text = "SELECT percentile_disc(ARRAY[0, 0.5, NULL, 1]) WITHIN GROUP \
-        (ORDER BY nullif(g, 7)::text || repeat('x', 1000)), \
+    let text = "SELECT (percentile_disc(ARRAY[0, NULL, 0.5, 1]) WITHIN GROUP \
+        (ORDER BY lpad(nullif(g, 7)::text, 5) || repeat(' ', 1000)))[3]::int, \
         percentile_cont(0.25) WITHIN GROUP (ORDER BY nullif(g, 7) DESC) \
         FROM generate_series(1, 20001) g";
-    let found = check(&planned(text).unwrap(), 16 << 20, 1 << 20, text).await;
+    let session = session(&TempSpace::in_memory(), 16 << 20, 1 << 20);
+    let found = rows(&session, &planned(text).unwrap()).await.unwrap();
+    assert_eq!(found[0][0].as_i64(), Some(10_001));
     assert_eq!(found[0][1].as_f64(), Some(15_001.25));
 }
 
