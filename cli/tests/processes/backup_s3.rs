@@ -70,8 +70,13 @@ fn a_bank_is_restored_from_s3_after_its_cluster_is_destroyed() {
     let_transfers_run();
 
     // Stopping the S3 server keeps the job from finishing before its node is killed.
-    let job = run(cluster.node(0), &["create", "--detached"]).unwrap();
-    s3.signal("-STOP");
+    let job = eventually("a backup is caught running", || {
+        s3.signal("-CONT");
+        let job = run(cluster.node(0), &["create", "--detached"]).unwrap();
+        s3.signal("-STOP");
+        let_transfers_run();
+        (status(cluster.node(0), &job) == "running").then_some(job)
+    });
     cluster.kill(0);
     assert_eq!(status(cluster.node(1), &job), "running");
     s3.signal("-CONT");
@@ -92,8 +97,10 @@ fn a_bank_is_restored_from_s3_after_its_cluster_is_destroyed() {
 
     let node = Node::start_alone(here, &free());
     node.sql("SELECT 1");
-    let first_in = |path: &Path| std::fs::read_dir(path).unwrap().next().unwrap().unwrap().path();
-    let file = first_in(&first_in(&here.join("s3/bucket/bank/data")));
+    let last_in = |path: &Path| {
+        std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()).max().unwrap()
+    };
+    let file = last_in(&last_in(&here.join("s3/bucket/bank/data")));
     let intact = std::fs::read(&file).unwrap();
     let altered = intact.iter().rev().copied().collect();
     for (problem, contents) in

@@ -28,6 +28,7 @@ mod links;
 mod locks;
 mod migrate_store;
 mod recover;
+mod released_backup;
 mod released_store;
 mod secure;
 mod shapes;

@@ -64,7 +64,7 @@ fn may_contain_backup_secret(text: &str) -> bool {
             _ if token == ";" => (in_backup, has_location) = (false, false),
             _ => {
                 in_backup |= is_any(token, &["backup", "backups", "restore"])
-                    && is_any(previous, &[";", "for", "show", "verify", "expire"]);
+                    && is_any(previous, &[";", "as", "for", "show", "verify", "expire"]);
             }
         }
         previous = token;
@@ -199,7 +199,7 @@ mod tests {
             "BACKUP INTO 's3://b/p?AWS_SECRET_KEY=zz'",
             "SHOW BACKUPS IN 's3://id:secret@b/zz'",
             "BAKUP INTO '/b' WITH encryption_passphrase = 'zz'",
-            "CREATE SCHEDULE s RECURRING '@daily' FOR BACKUP INTO '/b' WITH pasphrase = 'zz'",
+            "CREATE SCHEDULE s RECURRING '@daily' AS BACKUP INTO '/b' WITH pasphrase = 'zz'",
             "ALTR ROLE a PASSWORD 'zz'",
             "DO $$BEGIN EXECUTE format('ALTER ROLE a PASSWORD %L', 'zz'); END$$",
             "SELECT 1 FROM pg_shadow WHERE passwd = 'SCRAM-SHA-256$4096:zz'",

@@ -9,6 +9,7 @@ use sql::session::{Session, SqlEngine, resume_jobs};
 use txn::Env;
 use txn::db::{Config, Db, TxnOptions};
 use txn::testing::{CrashableScope, LocalCluster};
+use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 
 use super::jobs::{comes_to, youngest};
 use super::schema::pause;
@@ -340,4 +341,39 @@ async fn bad_and_unprivileged_statements_are_refused() {
     assert!(store.state().files.is_empty());
     ok(&mut root, "create database x template shared").await;
     ok(&mut root, "drop database x").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_schedule_extends_and_expires_chains() {
+    let (engine, mut root) = new_cluster(&MemoryStore::default());
+    resume_jobs(&engine);
+    let schedule = "create schedule s recurring '* * * * *' as backup into latest in '/b'
+        as of system time '-1ms' with full_after = '90 s', keep = 1, encryption_passphrase = 'zzz'";
+    ok(&mut root, schedule).await;
+    let mut seen = Vec::new();
+    for _ in 0..20 {
+        pause(10_000).await;
+        seen.push(kinds(&mut root, "show backups in '/b'").await.join(" "));
+    }
+    seen.dedup();
+    assert!(seen.windows(3).any(|run| run == ["full", "full incremental", "full"]), "{seen:?}");
+    let shown = ok(&mut root, "show schedules; show jobs").await.concat();
+    assert!(!shown.contains("zzz") && !shown.contains("failed"), "{shown}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn backups_and_copies_wait_for_the_upgrade_to_be_finalized() {
+    let (cluster, version) = (LocalCluster::new(), NodeVersion::new(VersionRange::BUILD));
+    let env = Env { version: version.clone(), ..cluster.env.clone() };
+    let db = Db::new(env.clone(), cluster.clone(), Config::default());
+    let engine = SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES));
+    let mut root = session(&attach(engine, &MemoryStore::default()));
+    let gated = ["backup into '/b'", "restore from '/b'", "create database x template defaultdb"];
+    for text in gated {
+        assert!(run(&mut root, text).await.unwrap_err().message.contains("finalize-upgrade"));
+    }
+    version.activate(ClusterVersion::NEWEST);
+    for text in gated {
+        ok(&mut root, text).await;
+    }
 }
