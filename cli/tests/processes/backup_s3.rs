@@ -12,6 +12,8 @@ use crate::harness::{Cluster, Node, connect, eventually, free};
 
 const ACCOUNTS: u64 = 500;
 const SECRET: &str = "local/test+secret";
+/// How long rclone may miss a change to its directory. Zero makes it spin.
+const LISTING_CACHE: Duration = Duration::from_millis(500);
 
 /// Moves money through any node, and counts the acknowledged transfers.
 async fn transfer(addresses: Vec<String>, done: Arc<AtomicU64>) {
@@ -33,7 +35,8 @@ fn start_s3(root: &Path) -> (Node, String) {
     std::fs::create_dir_all(root.join("bucket")).unwrap();
     let [address] = free();
     let mut command = Command::new("rclone");
-    command.args(["serve", "s3", "--config=", "--dir-cache-time=0s", "--addr", &address]);
+    command.args(["serve", "s3", "--config=", "--addr", &address]);
+    command.arg(format!("--dir-cache-time={LISTING_CACHE:?}"));
     command.arg(format!("--auth-key=tester,{SECRET}")).arg(root);
     let server = Node::spawn(command, &address, root);
     eventually("rclone listens", || std::net::TcpStream::connect(&address).ok());
@@ -110,11 +113,13 @@ fn a_bank_is_restored_from_s3_after_its_cluster_is_destroyed() {
             Some(contents) => std::fs::write(&file, contents).unwrap(),
             None => std::fs::remove_file(&file).unwrap(),
         }
+        std::thread::sleep(LISTING_CACHE);
         let named = format!("{}\" is {problem}", file.file_name().unwrap().display());
         let error = run(&node, &["restore"]).unwrap_err();
         assert!(error.contains(&named), "{error}");
     }
     std::fs::write(&file, intact).unwrap();
+    std::thread::sleep(LISTING_CACHE);
     run(&node, &["restore", "--as-of", &time]).unwrap();
     assert_eq!(node.sql("SELECT * FROM account ORDER BY 1"), expected);
     let totals = node.sql("SELECT sum(balance) FROM account; SELECT count(*) FROM ballast");
