@@ -178,7 +178,8 @@ mod tests {
             tree.flush_active_memtable(0).unwrap();
             if level > 0 {
                 // Level 0 scores highest if the others exceed their capacity only slightly.
-                let bytes = tree.current_version().iter_tables().map(|it| it.file_size()).min();
+                let bytes =
+                    tree.current_version().iter_tables().map(|it| it.metadata.file_size).min();
                 let push =
                     Leveled::default().with_l0_threshold(1).with_level_ratio_policy(vec![1.0]);
                 for _ in 0..2 {
