@@ -12,8 +12,9 @@ rows=${1:-10000000}
 await meridian
 printf '%-10s %10s %10s %10s\n' '' 'COPY ms' rows 'count ms'
 for server in postgres meridian; do
-    seq "$rows" | sed 's/.*/&\t&/' |
-        psql -qAtX -v ON_ERROR_STOP=1 "$(url $server)" -c 'CREATE TABLE large (id int PRIMARY KEY, v int)' -c '\timing on' \
+    # The table gets its first row beforehand, or the COPY would ingest instead of writing intents.
+    seq 2 "$rows" | sed 's/.*/&\t&/' |
+        psql -qAtX -v ON_ERROR_STOP=1 "$(url $server)" -c 'CREATE TABLE large (id int PRIMARY KEY, v int); INSERT INTO large VALUES (1, 1)' -c '\timing on' \
             -c 'COPY large FROM STDIN' -c 'SELECT count(*) FROM large' |
         awk -v server=$server 'BEGIN { printf "%-10s", server } { printf " %10.0f", /^Time/ ? $2 : $1 } END { print "" }'
 done

@@ -18,6 +18,9 @@ use txn::rows::Rows;
 use crate::changer::{SchemaChanger, Table};
 use crate::rows;
 
+/// One request is enough to rule out a table with fewer rows.
+const PROBE_ROWS: usize = 1_500;
+
 /// Returns whether the table has enough rows for ingestion.
 pub(crate) async fn is_worthwhile(
     changer: &mut SchemaChanger<'_>,
@@ -27,7 +30,8 @@ pub(crate) async fn is_worthwhile(
     if changer.dry_run(table.id).is_some() {
         return Ok(false);
     }
-    let mut pages = Pages::new(row::index_span(table.place(), table.primary_id()));
+    let span = row::index_span(table.place(), table.primary_id());
+    let mut pages = Pages::with_first(span, missing.min(PROBE_ROWS));
     while missing > 0 {
         let Some(page) = pages.next(&mut changer.cx.open.txn).await? else { return Ok(false) };
         missing = missing.saturating_sub(page.len());

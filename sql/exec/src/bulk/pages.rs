@@ -31,7 +31,12 @@ pub struct Pages {
 impl Pages {
     /// Starts at the beginning of `span`.
     pub fn new(span: Range<Bytes>) -> Self {
-        Pages { unread: span, limit: FIRST_ROWS }
+        Pages::with_first(span, FIRST_ROWS)
+    }
+
+    /// Like [`Pages::new`], with a first page of `rows` rows.
+    pub fn with_first(span: Range<Bytes>, rows: usize) -> Self {
+        Pages { unread: span, limit: rows }
     }
 
     /// Returns the next page, or `None` at the end. An error leaves the position unchanged.
@@ -39,7 +44,8 @@ impl Pages {
         let span = (self.unread.start.clone(), self.unread.end.clone());
         let rows = txn.scan_rows(span, Order::Ascending, self.limit, None).await.or_sql()?;
         let Some(last) = rows.last_key() else { return Ok(None) };
-        self.unread.start = store::after(last);
+        self.unread.start =
+            if rows.len() < self.limit { self.unread.end.clone() } else { store::after(last) };
         self.limit = (PAGE_BYTES * rows.len() / rows.bytes().max(1)).clamp(1, MAX_ROWS);
         Ok(Some(rows))
     }
