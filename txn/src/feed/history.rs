@@ -58,7 +58,10 @@ impl History {
                 continue;
             }
             if let Some((changes, resume)) = self.read(&window).await? {
-                self.unread.push(Window { keys: resume..end, ..window });
+                // An empty remainder would hide a key's unread intervals from `resume_key`.
+                if resume < end {
+                    self.unread.push(Window { keys: resume..end, ..window });
+                }
                 return Ok(Some(changes));
             }
             if end == successor(&start) {
