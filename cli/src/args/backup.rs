@@ -82,7 +82,7 @@ pub(crate) enum Backup {
 #[derive(Debug, Args)]
 pub(crate) struct Destination {
     /// A directory on the server, or `s3://BUCKET/PREFIX`. A relative path starts in the current
-    /// directory and needs a server on this machine. For S3, AWS_ACCESS_KEY_ID,
+    /// directory and needs a server on this machine. For a bucket, AWS_ACCESS_KEY_ID,
     /// AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN, AWS_REGION and AWS_ENDPOINT come from the URL's
     /// parameters or from the environment.
     #[arg(value_name = "DESTINATION")]

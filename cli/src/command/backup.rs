@@ -145,7 +145,7 @@ fn resolve(location: &str, is_local: bool) -> anyhow::Result<String> {
     path.into_os_string().into_string().ok().context("the destination is not valid UTF-8")
 }
 
-/// Adds the settings that an S3 URL lacks. Credentials come from one source only.
+/// Adds the settings that an `s3://` URL lacks. Credentials come from one source only.
 fn with_environment(url: &str) -> String {
     let query = url.split_once('?').unwrap_or_default().1.to_ascii_uppercase();
     let has = |name: &str| query.split('&').any(|pair| pair.split('=').next() == Some(name));

@@ -1,4 +1,4 @@
-//! Backs up to a local S3 server under a bank workload while a node is killed, destroys the cluster
+//! Backs up to a local bucket under a bank workload while a node is killed, destroys the cluster
 //! and restores a chosen time onto a single node. `cargo xtask backup-s3` runs it.
 
 use std::path::Path;
@@ -72,7 +72,7 @@ fn a_bank_is_restored_from_s3_after_its_cluster_is_destroyed() {
     };
     let_transfers_run();
 
-    // Stopping the S3 server keeps the job from finishing before its node is killed.
+    // Stopping rclone keeps the job from finishing before its node is killed.
     let job = eventually("a backup is caught running", || {
         s3.signal("-CONT");
         let job = run(cluster.node(0), &["create", "--detached"]).unwrap();

@@ -130,7 +130,7 @@ impl Store {
         if let Some(cause) = cause.map(ToString::to_string).filter(|text| !message.contains(text)) {
             message = format!("{message}: {cause}");
         }
-        // After its message, an S3 error may repeat the signed request in several encodings.
+        // After its message, a server's error may repeat the signed request in several encodings.
         if let Some(end) = message.find("</Message>") {
             message.truncate(end);
         }

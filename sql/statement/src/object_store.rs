@@ -1,4 +1,4 @@
-//! The interface to directories and S3 buckets. The node injects a real or a simulated one.
+//! The interface to directories and buckets. The node injects a real or a simulated one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub enum Location {
     S3(S3Location),
 }
 
-/// A prefix in an S3 bucket, and the means to reach it.
+/// A prefix in an S3-compatible bucket, and the means to reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct S3Location {
     /// The bucket's name.
@@ -31,7 +31,7 @@ pub struct S3Location {
     pub credentials: Credentials,
 }
 
-/// The source of S3 credentials.
+/// The source of a bucket's credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Credentials {
     /// The statement gave them.
