@@ -125,6 +125,10 @@ impl WriteExt for Appender {
     }
 
     fn allocate(&mut self, offset: usize, size: usize) -> Result<()> {
+        // No commit waits for the rewrite queue, and an idle log should be small.
+        if matches!(self.handle.id, Some((Queue::Rewrite, _))) {
+            return Ok(());
+        }
         self.file.allocate(offset, size)?;
         self.fresh = (offset, offset + size);
         Ok(())

@@ -9,8 +9,8 @@ use std::path::Path;
 const WINDOW_CALLS: u32 = 20;
 /// The files may hold this many windows of writes: two minutes.
 const WINDOWS_KEPT: u64 = 24;
-/// Each of the two queues preallocates 2 MiB.
-const BYTES_MIN: u64 = 5 << 20;
+/// The active file grows in steps of 2 MiB.
+const BYTES_MIN: u64 = 3 << 20;
 /// Limits the average rate of copying.
 const COPIED_BYTES_PER_WINDOW: u64 = 4 << 20;
 

@@ -423,8 +423,8 @@ impl Applier {
                 done.reports.push(range);
                 continue;
             }
-            // A split shrinks the range but deletes nothing.
-            if gone > 0 && effects.created.is_none() {
+            // A split or a recount shrinks the range but deletes nothing.
+            if gone > 0 && Command::is_batch(&entry.data) {
                 self.shared.removed.fetch_add(gone, Ordering::Relaxed);
             }
             if effects.is_span_cleared {
