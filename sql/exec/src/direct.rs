@@ -93,7 +93,13 @@ pub(crate) async fn write_each(
         // Cached IN lists may depend on the parameters.
         shared.value_sets = LookupCache::new();
         let mut one = Run { txn: run.txn, ctx: &ctx, shared, outer: Vec::new() };
-        match chain(input, &mut one).await {
+        let row = match input {
+            Node::Values(node::Values { rows, .. }) if rows.len() == 1 => {
+                one.eval_all(&rows[0], &[]).await.map(Some)
+            }
+            _ => chain(input, &mut one).await,
+        };
+        match row {
             Ok(Some(row)) if singly => {
                 written
                     .write_all(root, vec![row], run)

@@ -24,15 +24,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt;
+use futures::channel::mpsc::{self, UnboundedReceiver};
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
 use sql_exec::bulk::{self, BulkWriter, Pages};
 use sql_exec::{OrSql, Row, row};
 use sql_schema::jobs::{Job, Status, Task};
 use sql_schema::staging::{Staging, change_log_of};
+use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::db::{Txn, TxnOptions};
 use txn::feed::FeedOptions;
+use txn::rows::Rows;
 use txn::version::Gate;
 use txn::{Mutant, Timestamp};
 
@@ -201,8 +205,10 @@ impl Build {
         let only =
             table.building.iter().find(|index| is_plain && index.id == self.recipe.replaced[0]);
         let mut txn = bulk::snapshot(&changer.cx.session.engine.db, self.snapshot.read_ts());
-        for _ in 0..STEP_PAGES {
-            let page = pages.next(&mut txn).await?;
+        let mut ahead = read_ahead(changer.cx.session.engine, pages.clone(), txn.read_ts());
+        while let Some((page, position)) = ahead.next().await {
+            let page = page?;
+            *pages = position;
             self.is_intact = false;
             let Some(page) = page else {
                 let written = writer.finish(&mut txn, interrupt).await?;
@@ -321,6 +327,27 @@ impl Build {
         job.set_status(Status::Succeeded);
         Ok(())
     }
+}
+
+/// A result of [`Pages::next`], and the position after it.
+type Page = (SqlResult<Option<Rows>>, Pages);
+
+/// Reads the pages of one step in a task of its own, while the caller encodes earlier ones.
+fn read_ahead(engine: &SqlEngine, mut pages: Pages, ts: Timestamp) -> UnboundedReceiver<Page> {
+    let (sender, receiver) = mpsc::unbounded();
+    let (mut txn, tasks) = (bulk::snapshot(&engine.db, ts), engine.env.tasks.clone());
+    let read = async move {
+        for _ in 0..STEP_PAGES {
+            let page = pages.next(&mut txn).await;
+            let is_last = !matches!(page, Ok(Some(_)));
+            if sender.unbounded_send((page, pages.clone())).is_err() || is_last {
+                return;
+            }
+            tasks.give_way().await;
+        }
+    };
+    engine.env.tasks.spawn("index scan", Box::pin(read));
+    receiver
 }
 
 /// Gives stored rows their hidden values, and checks them against the new schema.

@@ -1,7 +1,7 @@
 //! Sorts and ingests the entries of one index.
 //!
-//! Entries leave in *passes*, each in key order. Ascending input needs no sort and makes one pass
-//! per batch. Other input makes a single pass at the end, unless it outgrows the temporary files.
+//! Entries leave in *passes*, each in key order. Ascending input needs no sort and is sent as it
+//! arrives. Other input makes a single pass at the end, unless it outgrows the temporary files.
 
 use bytes::Bytes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -82,8 +82,15 @@ impl IndexWriter {
         self.is_exclusive |= exclusive;
         self.totals.0 += 1;
         self.totals.1.add(&key, &value);
-        self.sorter.push(Record { key: &key, value: &value, row });
-        self.ascending = self.ascending.as_ref().is_some_and(|last| *last < key).then_some(key);
+        let ascends = self.ascending.as_ref().is_some_and(|last| *last < key);
+        // Once a pass has sent the first ascending keys, the following ones skip the sorter.
+        if ascends && !self.highest.is_empty() {
+            self.ingester.push(&key, &value).map_err(from_ingest)?;
+            key[..].clone_into(&mut self.highest);
+        } else {
+            self.sorter.push(Record { key: &key, value: &value, row });
+        }
+        self.ascending = ascends.then_some(key);
         Ok(())
     }
 
@@ -158,7 +165,7 @@ impl IndexWriter {
         if last > self.highest {
             self.highest = last;
         }
-        Ok(())
+        self.ingester.send().await.map_err(from_ingest)
     }
 
     fn note_duplicate(&mut self, entry: RowEntry) {

@@ -23,6 +23,7 @@ pub fn snapshot(db: &Db, ts: Timestamp) -> Txn {
 }
 
 /// The position of an ascending scan.
+#[derive(Clone)]
 pub struct Pages {
     unread: Range<Bytes>,
     limit: usize,

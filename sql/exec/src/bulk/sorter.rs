@@ -15,6 +15,8 @@ use sql_values::temp::TempFile;
 const HEADER_BYTES: usize = 16;
 /// A merge holds one block of each run in memory.
 const BLOCK_BYTES: usize = 64 << 10;
+/// Sorted records that are fetched into the CPU cache together.
+const TOUCHED: usize = 32;
 
 /// An entry and the number of the row that produced it.
 #[derive(Clone, Copy)]
@@ -159,6 +161,11 @@ impl Cursor {
     fn advance(&mut self, file: Option<&TempFile>) -> SqlResult<bool> {
         match &mut self.source {
             Source::Memory(slots) => {
+                // Touching several records at once overlaps their cache misses.
+                if slots.len().is_multiple_of(TOUCHED) {
+                    let ahead = slots.as_slice().iter().take(TOUCHED);
+                    std::hint::black_box(ahead.fold(0, |all, slot| all ^ self.packed[slot.offset]));
+                }
                 let Some(slot) = slots.next() else { return Ok(false) };
                 self.offset = slot.offset;
             }

@@ -8,6 +8,7 @@
 //! - K2. The filter reads only its own row, and the scan has passed every deleted row. The
 //!   deletions therefore need not be hidden from the statement.
 
+use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_plan::{Expr, Node, node};
 use sql_values::error::SqlResult;
@@ -20,7 +21,9 @@ use crate::errors::OrSql;
 use crate::store;
 
 /// Deletions that are sent together.
-const SENT_KEYS: usize = 10_000;
+const SENT_KEYS: usize = 25_000;
+/// Approximate memory of a deferred key, excluding its bytes.
+const KEY_OVERHEAD: usize = 80;
 
 /// Runs the whole DELETE and returns its row count, or returns `None` without effect. `deleted` is
 /// the number of rows whose deletions are buffered.
@@ -83,31 +86,64 @@ async fn delete_all(
     let places: Vec<_> = scan.columns.iter().map(|id| table.position(*id)).collect();
     let scan = Node::Scan(scan);
     let (mut input, mut row) = (Input::new(&scan), vec![Datum::Null; table.columns.len()]);
-    let (most_keys, most_bytes) = run.txn.room();
-    let (mut count, mut keys, mut bytes) = (0, 0, 0);
+    let (mut count, mut deleter) = (0, Deleter::default());
+    // Leaseholders handle neighbouring keys much faster, so secondary keys are sorted first.
+    let (mut deferred, mut held) = (Vec::new(), run.shared.pool.reserve());
     while let Some(values) = input.next(&scan, run).await? {
         for (at, value) in places.iter().zip(values) {
             if let Some(at) = at {
                 row[*at] = value;
             }
         }
+        let mut bytes = 0;
         for index in &table.indexes {
-            let mut delete = |key: bytes::Bytes| {
-                (keys, bytes) = (keys + 1, bytes + key.len());
-                run.txn.delete(key).or_sql()
-            };
-            match table.holds_rows(index) {
-                true => delete(store::entry_key(table, index, &row)?)?,
-                false => entries(table, index, &row)?.try_for_each(|entry| delete(entry.key))?,
+            if table.holds_rows(index) {
+                deleter.delete(store::entry_key(table, index, &row)?, run).await?;
+                continue;
+            }
+            for entry in entries(table, index, &row)? {
+                bytes += KEY_OVERHEAD + entry.key.len();
+                deferred.push(entry.key);
             }
         }
         count += 1;
-        // A statement that fits the buffer may still commit in one phase.
-        let is_sending = count as usize * table.indexes.len() > most_keys;
-        if keys >= most_keys || bytes >= most_bytes || is_sending && keys >= SENT_KEYS {
-            (keys, bytes) = (0, 0);
-            run.txn.send_buffered().await.or_sql()?;
+        if held.grow(bytes).is_err() || run.shared.pool.should_spill(held.bytes()) {
+            deleter.delete_sorted(std::mem::take(&mut deferred), run).await?;
+            held.clear();
         }
     }
+    deleter.delete_sorted(deferred, run).await?;
     Ok(count)
+}
+
+/// Counts the buffered deletions, and sends them in the background.
+#[derive(Default)]
+struct Deleter {
+    keys: usize,
+    bytes: usize,
+    has_sent: bool,
+}
+
+impl Deleter {
+    async fn delete(&mut self, key: Bytes, run: &mut Run<'_>) -> SqlResult<()> {
+        (self.keys, self.bytes) = (self.keys + 1, self.bytes + key.len());
+        run.txn.delete(key).or_sql()?;
+        // A statement that fits the buffer may still commit in one phase.
+        let (keys, bytes) = run.txn.room();
+        if self.keys >= keys || self.bytes >= bytes || self.has_sent && self.keys >= SENT_KEYS {
+            *self = Deleter { has_sent: true, ..Deleter::default() };
+            Box::pin(run.txn.send_buffered()).await.or_sql()?;
+            // Otherwise the sending task may wait on this thread until the next buffer is full.
+            run.ctx.eval.interrupt.give_way().await?;
+        }
+        Ok(())
+    }
+
+    async fn delete_sorted(&mut self, mut keys: Vec<Bytes>, run: &mut Run<'_>) -> SqlResult<()> {
+        keys.sort_unstable();
+        for key in keys {
+            self.delete(key, run).await?;
+        }
+        Ok(())
+    }
 }
