@@ -16,10 +16,6 @@ fn main() {
     let commit = given.or_else(checked_out_commit).unwrap_or_default();
     assert!(commit.chars().all(|c| c.is_ascii_hexdigit()), "{VARIABLE} must be a commit hash");
     println!("cargo::rustc-env={VARIABLE}={commit:.COMMIT_DIGITS$}");
-    if std::env::var("CARGO_CFG_TARGET_OS").is_ok_and(|os| os == "linux") {
-        // `huge_pages` needs addresses and file offsets that agree modulo 2 MiB.
-        println!("cargo::rustc-link-arg-bins=-Wl,-z,max-page-size=0x200000");
-    }
 }
 
 fn checked_out_commit() -> Option<String> {

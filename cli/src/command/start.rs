@@ -65,19 +65,6 @@ pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Moves the code to huge pages in the background. A debug build is too large to be worth it.
-#[cfg(target_os = "linux")]
-fn use_huge_pages() {
-    if cfg!(debug_assertions) {
-        return;
-    }
-    tokio::task::spawn_blocking(|| {
-        if let Err(error) = huge_pages::collapse_executable() {
-            tracing::debug!(%error, "cannot map the executable with huge pages");
-        }
-    });
-}
-
 /// Runs a cluster of one node until it is asked to end.
 pub(crate) fn run_alone(runtime: &Runtime, start: StartSingleNode) -> anyhow::Result<ExitCode> {
     let addresses = [&start.sql_addr, &start.rpc_addr];
@@ -108,8 +95,6 @@ async fn serve(
     limits: SqlLimits,
 ) -> anyhow::Result<ExitCode> {
     options.range_options.column_cache_bytes = limits.sql_memory / CACHE_PART;
-    #[cfg(target_os = "linux")]
-    use_huge_pages();
     let store = options.store.clone();
     let security = options.security.clone();
     let tls = security.as_ref().map(|security| security.tls.clone());
