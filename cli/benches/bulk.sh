@@ -88,10 +88,13 @@ if [ "$mode" = all ]; then
     # Idle ranges truncate their logs.
     sleep "${SETTLE_SECONDS:-30}"
     report "Disk at rest with logs, MiB" "$(kib "$work/pg/data")" "$(kib "$work/one")" 1024
-    measure "DELETE of 30%" sql "DELETE FROM t WHERE id % 10 < 3"
+    measure "DELETE of 30%, with the index" sql "DELETE FROM t WHERE id % 10 < 3"
     agree
     both admin "ALTER DATABASE bulk RENAME TO original"
     measure "RESTORE beside pg_restore" restore
+    agree
+    both sql "DROP INDEX t_k"
+    measure "DELETE of 30%, primary key only" sql "DELETE FROM t WHERE id % 10 < 3"
     scale=$(((rows + 99999) / 100000))
     measure "pgbench -i -s $scale" init_pgbench "$scale"
 fi

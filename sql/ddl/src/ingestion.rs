@@ -51,24 +51,35 @@ pub(crate) async fn stage(
     Ok((staging, writer))
 }
 
-/// Adds stored rows to the writer of a secondary index, decoding only the columns that it needs.
-/// `first` is the number of the first row.
-pub(crate) fn index_page(
+/// Adds stored rows that need no conversion, decoding only the columns that the staged keys and new
+/// NOT NULL constraints need. `first` is the number of the first row.
+pub(crate) fn add_page(
     writer: &mut BulkWriter,
-    (table, index): (&TableDescriptor, &IndexDescriptor),
+    staging: &Staging,
     page: &Rows,
     first: u64,
 ) -> SqlResult<()> {
-    let keys = || table.primary().into_iter().chain([index]).flat_map(|index| &index.key);
+    let table = &*staging.table;
+    let not_null = table.layout.transition.as_ref().map_or(&[][..], |next| &next.not_null);
+    let mut needed = not_null.to_vec();
+    for index in table.maintained().filter(|index| staging.staged.contains(&index.id)) {
+        for part in table.primary_for(index).into_iter().chain([index]) {
+            needed.extend(part.key.iter().map(|(id, _)| *id));
+        }
+    }
     let all = table.columns.iter().map(|column| column.id).enumerate();
     let (places, wanted): (Vec<usize>, Vec<ColumnId>) =
-        all.filter(|(_, id)| keys().any(|(part, _)| part == id)).unzip();
+        all.filter(|(_, id)| needed.contains(id)).unzip();
     let mut row: Row = vec![Datum::Null; table.columns.len()];
     for (number, (_, value)) in (first..).zip(page.iter()) {
         for (at, value) in places.iter().zip(row::decode_wanted(table, &wanted, value)?) {
+            let column = &table.columns[*at];
+            if value.is_null() && not_null.contains(&column.id) {
+                return Err(rows::contains_null(table, &column.name));
+            }
             row[*at] = value;
         }
-        writer.add(&row, number)?;
+        writer.add_stored(&row, Some(value), number)?;
     }
     Ok(())
 }
@@ -105,7 +116,7 @@ pub(crate) async fn backfill(
     let (staging, mut writer) = stage(changer, &old, vec![index.id]).await?;
     let (mut pages, mut count) = (Pages::new(row::index_span(old.place(), old.primary_id())), 0);
     while let Some(page) = pages.next(&mut changer.cx.open.txn).await? {
-        index_page(&mut writer, (&old, index), &page, count)?;
+        add_page(&mut writer, &staging, &page, count)?;
         count += page.len() as u64;
         writer.make_room(changer.cx.session.interrupt).await?;
         changer.cx.session.interrupt.give_way().await?;

@@ -60,7 +60,11 @@ pub(crate) fn entry_key(
     }
 }
 
-fn is_exclusive(table: &TableDescriptor, index: &IndexDescriptor, row: &[Datum]) -> bool {
+pub(crate) fn is_exclusive(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+) -> bool {
     let is_set = |id| table.position(id).and_then(|at| row.get(at)).is_some_and(|v| !v.is_null());
     let mut key = index.key.iter().enumerate();
     index.unique

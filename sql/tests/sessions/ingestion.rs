@@ -72,6 +72,7 @@ const SCRIPTS: &[(usize, &str)] = &[
     (3, "begin; drop table t; create table t (a int, b int, c int); copy; table t; alter table t add primary key (a);
          create index on t ((a % 7)); alter table t alter b type numeric; create unique index on t (b); table t; commit"),
     (2, "copy; create unique index on t (c); begin; create unique index on t (c); commit"),
+(1, "drop table t; create table t (a int, b int, c int); copy 151,,1; alter table t add d int default 5; alter table t add primary key (b); alter table t add primary key (c); alter table t add primary key (a)"),
     (4, "copy; create index on t (c); create unique index on t ((a + 1)) where c = 1"),
 ];
 

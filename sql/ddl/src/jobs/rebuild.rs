@@ -201,9 +201,8 @@ impl Build {
     async fn scan(&mut self, changer: &mut SchemaChanger<'_>) -> SqlResult<()> {
         let Some((pages, writer)) = &mut self.scan else { return Ok(()) };
         let (table, interrupt) = (&self.table, changer.cx.session.interrupt);
-        let is_plain = table.layout.transition.is_none() && self.recipe.computed.is_empty();
-        let only =
-            table.building.iter().find(|index| is_plain && index.id == self.recipe.replaced[0]);
+        let is_plain = self.recipe.computed.is_empty()
+            && table.layout.transition.as_ref().is_none_or(|next| next.checks.is_empty());
         let mut txn = bulk::snapshot(&changer.cx.session.engine.db, self.snapshot.read_ts());
         let mut ahead = read_ahead(changer.cx.session.engine, pages.clone(), txn.read_ts());
         while let Some((page, position)) = ahead.next().await {
@@ -218,8 +217,8 @@ impl Build {
                 (self.scan, self.is_intact) = (None, true);
                 return Ok(());
             };
-            if let Some(index) = only {
-                ingestion::index_page(writer, (table, index), &page, self.rows)?;
+            if is_plain {
+                ingestion::add_page(writer, &self.staging, &page, self.rows)?;
             } else {
                 let rows: SqlResult<_> =
                     page.iter().map(|(_, value)| row::decode_row(table, value)).collect();

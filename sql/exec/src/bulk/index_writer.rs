@@ -14,7 +14,6 @@ use txn::ingest::{Checksum, IngestError, IngestOptions, Ingested, Ingester};
 use super::pages::snapshot;
 use super::sorter::{EntrySorter, Record};
 use crate::errors::{OrSql, from_txn};
-use crate::store::Entry;
 
 /// Maximum runs in one merge.
 const MAX_RUNS: usize = 256;
@@ -74,21 +73,26 @@ impl IndexWriter {
         }
     }
 
-    pub(super) fn push(&mut self, entry: Entry, row: u64) -> SqlResult<()> {
-        let Entry { key, value, exclusive } = entry;
+    pub(super) fn push(
+        &mut self,
+        key: Bytes,
+        value: &[u8],
+        exclusive: bool,
+        row: u64,
+    ) -> SqlResult<()> {
         if value.len() > MAX_VALUE_BYTES {
             return Err(from_txn(TxnError::RowTooLarge { bytes: value.len() }));
         }
         self.is_exclusive |= exclusive;
         self.totals.0 += 1;
-        self.totals.1.add(&key, &value);
+        self.totals.1.add(&key, value);
         let ascends = self.ascending.as_ref().is_some_and(|last| *last < key);
         // Once a pass has sent the first ascending keys, the following ones skip the sorter.
         if ascends && !self.highest.is_empty() {
-            self.ingester.push(&key, &value).map_err(from_ingest)?;
+            self.ingester.push(&key, value).map_err(from_ingest)?;
             key[..].clone_into(&mut self.highest);
         } else {
-            self.sorter.push(Record { key: &key, value: &value, row });
+            self.sorter.push(Record { key: &key, value, row });
         }
         self.ascending = ascends.then_some(key);
         Ok(())

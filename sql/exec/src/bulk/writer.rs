@@ -77,8 +77,27 @@ impl BulkWriter {
 
     /// Buffers a row's entries. Row numbers must ascend.
     pub fn add(&mut self, row: &[Datum], number: u64) -> SqlResult<()> {
+        self.add_stored(row, None, number)
+    }
+
+    /// Like [`BulkWriter::add`]. If the row's `stored` form is given, it is kept as it is, and `row`
+    /// needs only the key columns.
+    pub fn add_stored(
+        &mut self,
+        row: &[Datum],
+        stored: Option<&[u8]>,
+        number: u64,
+    ) -> SqlResult<()> {
+        let table = &*self.table;
         for (index, writer) in &mut self.indexes {
-            entries(&self.table, index, row)?.try_for_each(|entry| writer.push(entry, number))?;
+            if let Some(value) = stored.filter(|_| table.holds_rows(index)) {
+                let key = store::entry_key(table, index, row)?;
+                writer.push(key, value, store::is_exclusive(table, index, row), number)?;
+                continue;
+            }
+            for Entry { key, value, exclusive } in entries(table, index, row)? {
+                writer.push(key, &value, exclusive, number)?;
+            }
         }
         Ok(())
     }
@@ -132,10 +151,14 @@ impl BulkWriter {
         Ok(Err(Box::new(Duplicate { index, row, number: entry.row })))
     }
 
-    /// Reads the finished indexes at `ts` and compares them with the rows that were added.
+    /// Reads the finished secondary indexes at `ts` and compares them with the rows that were
+    /// added. The rows themselves are much larger, and are checked only as acknowledged (B2).
     pub async fn verify(&mut self, ts: Timestamp, interrupt: &Interrupt) -> SqlResult<()> {
         let mut txn = snapshot(&self.db, ts);
         for (index, writer) in &mut self.indexes {
+            if self.table.holds_rows(index) {
+                continue;
+            }
             let mut pages = Pages::new(row::index_span(self.table.place(), index.id));
             let (mut count, mut checksum) = (0, Checksum::default());
             while let Some(page) = pages.next(&mut txn).await? {
