@@ -12,6 +12,7 @@ mod tests;
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -30,6 +31,8 @@ use crate::task::spawn_owned;
 const RUN_BYTES: usize = 8 << 20;
 /// Runs in flight: one being applied, one being replicated and one being evaluated.
 const RUNS_IN_FLIGHT: usize = 3;
+/// The longest wait for a split and scatter. A replica move may queue behind other snapshots.
+const SCATTER_WAIT: Duration = Duration::from_millis(500);
 
 /// How a load treats a key that already has a value. A deleted key counts as absent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -219,16 +222,27 @@ impl Ingester {
             let bytes = run.bytes + run.count * crate::mvcc::VERSION_HEADER_BYTES as u64;
             let target = self.range_bytes_max(&run.start) / 4 * 3;
             if self.since_split > 0 && self.since_split + bytes > target {
-                let split = self.sender.routing().split_and_scatter(run.start.clone());
-                if let Err(error) = split.await {
-                    tracing::debug!(%error, "cannot split and scatter ahead of a load");
-                }
+                split_and_scatter(&self.sender, run.start.clone()).await;
                 self.since_split = 0;
             }
             self.since_split += bytes;
         }
         self.frontier = self.frontier.clone().max(run.end.clone());
     }
+}
+
+/// Starts a split and scatter in the background, and waits briefly for it.
+async fn split_and_scatter(sender: &Sender, key: Bytes) {
+    let (split, (done, finished)) =
+        (sender.routing().split_and_scatter(key), oneshot::channel::<()>());
+    let task = async move {
+        if let Err(error) = split.await {
+            tracing::debug!(%error, "cannot split and scatter ahead of a load");
+        }
+        drop(done);
+    };
+    sender.env.tasks.spawn("scatter", Box::pin(task));
+    sender.env.clock.timeout(SCATTER_WAIT, finished).await;
 }
 
 fn check_pair(key: &[u8], value: &[u8]) -> Result<(), TxnError> {

@@ -4,7 +4,7 @@
 //! within its size, and delete the files that no snapshot reads any more.
 //!
 //! Each ingested table overlaps most of level 1, because it also holds range metadata. During a
-//! bulk load, the threads therefore let twice as many tables gather before they merge them.
+//! bulk load, the threads therefore wait for three times as many tables before they merge them.
 
 #![expect(clippy::disallowed_methods, reason = "the real engine has real threads")]
 
@@ -24,7 +24,7 @@ const L1_BYTES: u64 = 64 << 20;
 /// Tables in level 0 that start a compaction.
 const L0_TABLES: u8 = 4;
 /// Runs in level 0 at which bulk writers wait.
-const L0_RUNS_CONGESTED: usize = 17;
+const L0_RUNS_CONGESTED: usize = 21;
 /// A bulk load counts as finished this long after its last ingestion.
 const BULK_PAUSE: Duration = Duration::from_secs(2);
 /// How often an idle thread looks for work.
@@ -32,7 +32,7 @@ const POLL: Duration = Duration::from_millis(500);
 
 /// The compaction strategy. Both variants have the same level sizes.
 pub(super) fn strategy(is_bulk: bool) -> Arc<Leveled> {
-    let tables = if is_bulk { 2 * L0_TABLES } else { L0_TABLES };
+    let tables = if is_bulk { 3 * L0_TABLES } else { L0_TABLES };
     let strategy = Leveled::default().with_l0_threshold(tables);
     Arc::new(strategy.with_table_target_size(L1_BYTES / u64::from(tables)))
 }

@@ -20,7 +20,7 @@ const MARKER: &[u8] = &[Space::Store as u8, b'~'];
 /// The largest memtable that the writer flushes itself. Other batches wait meanwhile.
 const FLUSH_BYTES_MAX: u64 = 32 << 20;
 /// An ingestion adds up to two runs to level 0, and fjall halts writes at 30.
-const L0_RUNS_MAX: usize = 24;
+const L0_RUNS_MAX: usize = 26;
 /// The length at which fjall creates a journal. A longer one is due to be sealed.
 const JOURNAL_BYTES: u64 = 64 << 20;
 
