@@ -13,6 +13,9 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::batch::{Batch, NONE, column};
 use crate::key_encoder::KeyEncoder;
 
+/// From this size on, the copy that a growing key buffer makes is reserved in advance.
+const LARGE_BYTES: usize = 32 << 20;
+
 /// The keys of a batch, encoded by the [`KeyIndex`] that looks them up.
 pub(crate) enum Keys {
     /// One column that is stored as integers, or no column.
@@ -40,6 +43,8 @@ pub(crate) struct KeyIndex {
     /// The number of the integer key NULL.
     null: u32,
     len: usize,
+    /// The size of the encoded keys, without spare capacity.
+    key_bytes: usize,
     held: Reservation,
 }
 
@@ -51,7 +56,8 @@ impl KeyIndex {
             let rows = encoder.empty();
             encoded = Some((encoder, rows));
         }
-        Ok(KeyIndex { table: HashTable::new(), encoded, null: NONE, len: 0, held: pool.reserve() })
+        let (table, held) = (HashTable::new(), pool.reserve());
+        Ok(KeyIndex { table, encoded, null: NONE, len: 0, key_bytes: 0, held })
     }
 
     /// Number of keys.
@@ -79,7 +85,15 @@ impl KeyIndex {
     /// Returns each row's key number, or [`NONE`] if the key is absent. Adds absent keys while the
     /// index has fewer than `capacity`.
     pub(crate) fn number(&mut self, keys: &Keys, capacity: usize) -> SqlResult<Vec<u32>> {
-        let KeyIndex { table, encoded, null, len, held } = self;
+        let KeyIndex { table, encoded, null, len, key_bytes, held } = self;
+        if let (Keys::Rows(keys), Some((_, known))) = (keys, &*encoded)
+            && *len < capacity
+            && *key_bytes >= LARGE_BYTES
+            // `size` includes the capacity of the offsets, up to two for each key.
+            && *key_bytes + keys.size() + 2 * size_of::<usize>() * *len > known.size()
+        {
+            held.grow(*key_bytes)?;
+        }
         let mut next = || {
             (*len < capacity).then(|| {
                 *len += 1;
@@ -115,6 +129,7 @@ impl KeyIndex {
                     }
                     let Some(number) = next() else { return NONE };
                     table.insert_unique(hash, (hash, number), |entry| entry.0);
+                    *key_bytes += key.data().len();
                     known.push(key);
                     number
                 };
