@@ -4,6 +4,7 @@
 //! The check fails unless 90% of the store's growth, logs included, is free again two minutes after
 //! the GC age. `MERIDIAN` selects another binary.
 
+#![expect(clippy::print_stdout, reason = "the benchmark prints its results")]
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 #![expect(
     clippy::disallowed_methods,

@@ -3,6 +3,7 @@
 //! The rows resemble an order table: integers, a timestamp, a status and a few words. The block
 //! cache is far smaller than the data, so each read decodes its block from the page cache.
 
+#![expect(clippy::print_stdout, reason = "the benchmark prints its results")]
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed benchmark")]
 #![expect(clippy::disallowed_methods, reason = "this measures real time and files")]
 
