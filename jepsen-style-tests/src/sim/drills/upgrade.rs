@@ -6,6 +6,7 @@ use kv::ids::NodeId;
 use kv::range::nodes::MembershipStatus;
 use kv::rpc::{MembershipChange, NodeOperation, NodeReport, NodesAnswer, NodesRequest};
 use kv::version::{ClusterVersion, StoreVersions, VersionRange};
+use node::liveness::{RETRY_MAX, SILENCE_MAX};
 use node::node::Node;
 
 use super::fixture::Fixture;
@@ -67,7 +68,7 @@ pub(super) async fn run(fixture: &Fixture, race: Race) -> Result<(), String> {
         }
     })
     .await;
-    fixture.recover().await?;
+    reconnect(fixture).await?;
 
     finish(fixture).await?;
     match roll_back(fixture, victim).await {
@@ -85,11 +86,11 @@ async fn check_refusals(fixture: &Fixture, victim: NodeId) -> Result<(), String>
     if !roll_back(fixture, victim).await {
         return Err(format!("{victim} cannot return to the previous binary"));
     }
-    fixture.recover().await?;
+    reconnect(fixture).await?;
     expect_refusal("supports only").await?;
     fixture.cluster.crash(victim).await;
     expect_refusal("does not answer").await?;
-    fixture.recover().await?;
+    reconnect(fixture).await?;
     match nodes_where(fixture, |node| node.required != PREVIOUS_BINARY.newest().0).first() {
         Some(id) => Err(format!("a refused finalization changed the store of {id}")),
         None => Ok(()),
@@ -149,7 +150,15 @@ async fn roll_forward(fixture: &Fixture) -> Result<(), String> {
     for id in nodes_where(fixture, |node| node.supported != VersionRange::BUILD) {
         fixture.cluster.crash(id).await;
     }
-    fixture.recover().await
+    reconnect(fixture).await
+}
+
+/// Recovers and waits for the links. A call to a node's previous process can still time out and
+/// close its link, and finalization refuses a node that it cannot reach.
+async fn reconnect(fixture: &Fixture) -> Result<(), String> {
+    fixture.recover().await?;
+    tokio::time::sleep(SILENCE_MAX + RETRY_MAX).await;
+    Ok(())
 }
 
 fn nodes_where(fixture: &Fixture, test: impl Fn(StoreVersions) -> bool) -> Vec<NodeId> {
