@@ -75,7 +75,7 @@ const LONG_TESTS: &[Task] = &[
     ]),
     task("clients", "Drivers and ORMs against a running server: HOST PORT", &["cli/clients/run.sh"]),
     task("soak", "15 minutes of inserts with bounds on resources", &["cargo bench --locked -p meridian --bench soak"]),
-    task("space", "Disk space comes back within two minutes of the GC age", &["cargo bench --locked -p meridian --bench space"]),
+    task("drop-space", "Disk space comes back within two minutes of the GC age", &["cargo bench --locked -p meridian --bench space"]),
     task("block-format", "Size and decoding cost by block size and compression", &["cargo bench --locked -p kv --bench block_format"]),
     task("growth", "Add, lose and remove nodes under load", &[BUILD, "jepsen-style-tests/growth.sh"]),
     task("upgrade", "Rolling upgrade, rollback and finalization under load", &[BUILD, "jepsen-style-tests/upgrade.sh"]),
