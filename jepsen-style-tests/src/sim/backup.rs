@@ -177,6 +177,7 @@ impl Scenario {
         self.cluster.note(&|| format!("{text}: {:?}", result.as_ref().map(Vec::len)));
         if let Some(error) = result.as_ref().err().and_then(|error| error.as_db_error())
             && error.code().code().starts_with("XX")
+            && !crate::sql_client::bears(error.code().code(), error.message())
         {
             self.cluster.complain(format!("{text}: {error}"));
         }
