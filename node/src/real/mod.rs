@@ -16,6 +16,7 @@ pub mod http;
 mod https;
 pub mod inspect;
 pub mod listener;
+pub mod log;
 pub mod machine;
 mod members;
 pub mod migrate;
