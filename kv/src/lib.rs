@@ -11,6 +11,7 @@
 //!   ([`node_status`]) and offline dumps ([`inspect`]).
 //! - The injected environment ([`env`](mod@env)) and simulated storage ([`sim`]).
 //! - A Raft group (`raft`), and the [`store`] that runs many and implements the API in [`api`].
+//! - Diagnostics from every node ([`report`]).
 //! - Routing to the leaseholder ([`router`]) and request handling ([`service`]).
 //!
 //! A gateway's `router` sends a write to the leaseholder's `service`, which passes it to the
@@ -50,5 +51,6 @@ pub mod api;
 mod raft;
 pub mod store;
 
+pub mod report;
 pub mod router;
 pub mod service;

@@ -187,7 +187,7 @@ pub struct RpcRequest {
     /// The request. `None` indicates a newer version and is refused.
     #[prost(
         oneof = "RequestBody",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32, 33, 40, 41, 50, 60"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32, 33, 40, 41, 42, 50, 60"
     )]
     pub body: Option<RequestBody>,
 }
@@ -261,6 +261,9 @@ pub enum RequestBody {
     /// To any node: how far have its replicas applied their logs?
     #[prost(message, tag = "41")]
     Progress(ProgressRequest),
+    /// To any node: produce a diagnostic report. Requires `Gate::Reports`.
+    #[prost(message, tag = "42")]
+    Report(ReportRequest),
     /// To any node: report or raise the cluster versions in its store.
     #[prost(message, tag = "60")]
     Version(VersionRequest),
@@ -288,6 +291,17 @@ pub struct CancelRequest {
     /// The session's secret key.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: Bytes,
+}
+
+/// Asks a node for a diagnostic report: see `crate::report`.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ReportRequest {
+    /// The name under which the handler is registered.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The handler's input.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub argument: Bytes,
 }
 
 /// A request that is to be passed on: see `router::relay`.

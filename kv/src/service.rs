@@ -228,7 +228,9 @@ impl<P: Protocol> Service<P> {
                 let versions = self.store.raise_versions(request).await;
                 versions.map(ResponseBody::Version).map_err(|failure| unknown(&failure.what))
             }
-            Some(RequestBody::Cancel(_)) | None => Err(invalid("a request of an unknown kind")),
+            Some(RequestBody::Cancel(_) | RequestBody::Report(_)) | None => {
+                Err(invalid("a request of an unknown kind"))
+            }
         }
     }
 

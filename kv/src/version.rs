@@ -42,6 +42,7 @@ macro_rules! gates {
 
 gates! {
     Authentication = 2, "passwords and authentication rules";
+    Reports = 2, "monitoring and session control across nodes";
     Statistics = 2, "stored table statistics";
     ClosedRecord = 2, "durable closed timestamps";
     ScanPushdown = 2, "scan pushdown and the column cache";

@@ -15,6 +15,7 @@ use kv::log::RaftLog;
 use kv::placement::{Policy, ResolvedZoneConfig};
 use kv::range::bootstrap::{META_RANGE, initial_ranges};
 use kv::range::descriptor::RangeDescriptor;
+use kv::report::Reports;
 use kv::rpc::{NodeReport, RaftMessage, RequestBody, ResponseBody, RpcRequest, RpcResponse};
 use kv::store::{OpenError, Store, StoreConfig, StoreHandle};
 use sql::auth::audit::AuditLog;
@@ -93,6 +94,7 @@ struct Wiring {
     store: StoreHandle,
     service: Arc<Service>,
     cancels: CancelTable,
+    reports: Reports,
 }
 
 impl Inbound for Wiring {
@@ -106,7 +108,10 @@ impl Inbound for Wiring {
             let body = Some(ResponseBody::Payload(Bytes::new()));
             return Box::pin(std::future::ready(RpcResponse { body }));
         }
-        self.service.serve(from, request)
+        match request.body {
+            Some(RequestBody::Report(request)) => self.reports.serve(request),
+            body => self.service.serve(from, RpcRequest { body }),
+        }
     }
 
     fn store(&self) -> Option<&StoreHandle> {
@@ -183,7 +188,13 @@ impl Node {
             env.tasks.spawn("placement", Box::pin(placement));
         }
         let cancels = CancelTable::new(env.rng.clone()).of_node(env.node_id);
-        let inbound = Arc::new(Wiring { store: handle.clone(), service, cancels: cancels.clone() });
+        db.reports().attach(&handle);
+        let inbound = Arc::new(Wiring {
+            store: handle.clone(),
+            service,
+            cancels: cancels.clone(),
+            reports: db.reports().clone(),
+        });
         let cancels = cancels.forwarding(env.transport.clone());
         Ok(Node {
             env,

@@ -11,6 +11,7 @@ use kv::api::{ResolvedZoneConfig, Routing};
 use kv::clock::Timestamp;
 use kv::env::Env;
 pub use kv::node_status::NodeInfo;
+use kv::report::Reports;
 use kv::rpc::RangeStatus;
 use kv::version::NodeVersion;
 
@@ -61,12 +62,18 @@ impl From<RangeStatus> for RangeInfo {
 #[derive(Clone)]
 pub struct Db {
     sender: Sender,
+    reports: Reports,
 }
 
 impl Db {
     /// A gateway on the node of `env` that reaches the ranges through `routing`.
     pub fn new(env: Env, routing: Arc<dyn Routing<BatchProtocol>>, config: Config) -> Self {
-        Db { sender: Sender::new(env, routing, config) }
+        Db { reports: Reports::new(env.clone()), sender: Sender::new(env, routing, config) }
+    }
+
+    /// Returns the node's diagnostic reports.
+    pub fn reports(&self) -> &Reports {
+        &self.reports
     }
 
     /// The gateway's cluster version, for checking gates.
@@ -77,7 +84,7 @@ impl Db {
     /// Enables fast-path reads of uncontended keys from the local transaction server.
     #[must_use]
     pub fn beside(self, server: Weak<dyn LocalServer>) -> Db {
-        Db { sender: self.sender.beside(server) }
+        Db { sender: self.sender.beside(server), reports: self.reports }
     }
 
     /// Creates an empty set of session locks. `connection` is for diagnostics. Sends nothing.

@@ -59,4 +59,4 @@ mod scripts;
 pub use kv::clock::{Clock, Timestamp};
 pub use kv::env::Env;
 pub use kv::mutant::Mutant;
-pub use kv::version;
+pub use kv::{report, version};

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use crate::env::Env;
 use crate::ids::{NodeId, RangeId, ReplicaId};
 use crate::node_status::list;
-use crate::range::nodes::{MembershipStatus, NodeDescriptor};
+use crate::range::nodes::MembershipStatus;
 use crate::rpc::{
     ProgressAnswer, ProgressRequest, ReplicaProgress, RequestBody, ResponseBody, RpcRequest,
 };
@@ -22,14 +22,7 @@ pub(super) type Answers = BTreeMap<NodeId, ProgressAnswer>;
 
 /// All other nodes of the cluster.
 pub(in crate::service) fn peers(store: &StoreHandle) -> BTreeSet<NodeId> {
-    let nodes = store.nodes();
-    let mut peers = store.shared().supports().neighbours().clone();
-    peers.extend(nodes.iter().map(NodeDescriptor::id));
-    let is_removed = |id| {
-        nodes.get(id).is_some_and(|node| node.membership_status() == MembershipStatus::Removed)
-    };
-    peers.retain(|id| *id != store.node() && !is_removed(*id));
-    peers
+    crate::report::peers(&store.shared(), store.node())
 }
 
 /// The number of nodes that can hold replicas, reachable or not.
