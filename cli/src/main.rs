@@ -21,10 +21,8 @@ use node::real::binary::{Binary, ClusterVersion};
 
 use crate::args::Command;
 
-/// mimalloc returns freed memory to the OS regardless of the thread that ran the statement, and
-/// suits allocation-heavy scans.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
     let args = config::parse();

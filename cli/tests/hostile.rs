@@ -131,6 +131,9 @@ fn unbounded_statements_do_not_harm_other_sessions() {
             assert_eq!(error.code(), Some(&state), "{text}");
             assert!(error.as_db_error().unwrap().hint().is_some(), "{text}");
         }
+        // One value may use a third of the limit. Its earlier buffers must not stay resident.
+        let resident = resident_kib(&node);
+        assert!(resident < RESIDENT_KIB_MAX * 2 / 3, "{resident} KiB");
 
         // All of them at once, several of each.
         let mut running = Vec::new();
