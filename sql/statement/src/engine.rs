@@ -27,6 +27,7 @@ use crate::notify::Hub;
 use crate::object_store::ObjectStores;
 use crate::parse_cache::ParseCache;
 use crate::sequence_queue::SequenceQueues;
+use crate::sequence_reserve::Reserves;
 
 /// Maximum cached plans per node.
 const MAX_PLANS: usize = 4_096;
@@ -70,6 +71,7 @@ pub struct SqlEngine {
     pub(crate) parsed_statements: Arc<ParseCache<Parsed>>,
     templates: Arc<ParseCache<OnceLock<Option<Box<Template>>>>>,
     pub(crate) sequence_queues: Arc<SequenceQueues>,
+    pub(crate) sequence_reserves: Arc<Reserves>,
 }
 
 /// Adapts a node's environment for statement cancellation and yielding.
@@ -214,6 +216,7 @@ impl SqlEngine {
             parsed_statements: Arc::default(),
             templates: Arc::default(),
             sequence_queues: Arc::default(),
+            sequence_reserves: Arc::default(),
         };
         Arc::new(SqlEngine { started: engine.now(), ..engine })
     }

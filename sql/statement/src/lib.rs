@@ -13,6 +13,7 @@ pub mod notify;
 pub mod object_store;
 mod parse_cache;
 mod sequence_queue;
+mod sequence_reserve;
 pub mod sinks;
 pub mod snapshot;
 

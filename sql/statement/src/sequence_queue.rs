@@ -2,8 +2,8 @@
 //!
 //! The call at the head of a sequence's queue reserves a value for every call that waits behind it.
 //! A call may use only a reservation that began after the call did. Values therefore still rise in
-//! real time across nodes, and `setval` takes effect at once. Reserving values for future calls
-//! would break both. A call that is cancelled while it waits can leave a gap.
+//! real time across nodes, and `setval` takes effect at once. A call that is cancelled while it
+//! waits can leave a gap.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};

@@ -163,3 +163,38 @@ async fn an_insert_of_known_size_reserves_its_values_at_once() {
         assert!(commits() - before <= 4, "{rows}");
     }
 }
+
+/// Calls `nextval` until the node reserves ahead. The values must be consecutive from `first`.
+async fn make_busy(session: &mut Session, first: i64) -> i64 {
+    for value in first..first + 505 {
+        assert_eq!(take(session, "select nextval('s')").await, [value]);
+    }
+    first + 504
+}
+
+#[tokio::test(start_paused = true)]
+async fn values_reserved_ahead_keep_their_order_and_go_back() {
+    let cluster = LocalCluster::new();
+    let (mut near, mut far) = (session(&engine(&cluster)), session(&engine(&cluster)));
+    let (next, last_value) = ("select nextval('s')", "select last_value from s");
+    ok(&mut near, "create sequence s").await;
+
+    let last = make_busy(&mut near, 1).await;
+    assert_eq!(take(&mut near, last_value).await, [last]);
+    assert!(take(&mut far, last_value).await[0] > last, "nothing is reserved ahead");
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(take(&mut far, next).await, [last + 1]);
+
+    // A statement that needs a block leaves no gap.
+    let last = make_busy(&mut near, last + 2).await;
+    let many = take(&mut near, "select nextval('s') from generate_series(1, 9)").await;
+    assert_eq!(many, (last + 1..last + 10).collect::<Vec<_>>());
+
+    // Another node's nextval or setval voids the reserve.
+    let last = make_busy(&mut near, last + 10).await;
+    let other = take(&mut far, next).await[0];
+    assert!((last + 1..=last + 33).contains(&other));
+    make_busy(&mut near, other + 1).await;
+    ok(&mut far, "select setval('s', 7)").await;
+    assert_eq!(take(&mut near, next).await, [8]);
+}

@@ -502,7 +502,7 @@ impl<'a> StatementContext<'a> {
         let modes = self.open.modes();
         let open = &mut *self.open;
         let states = match plan.tables.iter().any(|(id, _)| *id == system::SEQUENCES) {
-            true => Box::pin(all_states(&engine.db, &open.catalog, &mut open.txn)).await?,
+            true => Box::pin(all_states(engine, &open.catalog, &mut open.txn)).await?,
             false => BTreeMap::new(),
         };
         let analyses = match plan.looks_up >= CatalogPreload::Objects {

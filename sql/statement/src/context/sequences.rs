@@ -15,6 +15,7 @@
 //! - N4. A transaction that created, altered or restarted a sequence reserves values itself. A
 //!   separate one would block on it and must not see the change.
 //! - N5. Concurrent calls that each need one value share a reservation ([`crate::sequence_queue`]).
+//! - N6. A node reserves values ahead for a busy sequence ([`crate::sequence_reserve`]).
 //!
 //! HAZARD: deadlock detection does not see the wait for the reserving transaction. That transaction
 //! must therefore lock and wait for nothing but its sequence.
@@ -40,6 +41,7 @@ use txn::db::{Db, Txn, TxnError, TxnOptions};
 
 use crate::engine::SqlEngine;
 use crate::sequence_queue::SequenceQueues;
+use crate::sequence_reserve::{IDLE, Reserves, Revision};
 
 /// Maximum block size.
 const MAX_BLOCK: u64 = 1_024;
@@ -119,7 +121,7 @@ struct Taken {
 /// The sequences of a statement.
 pub(crate) struct StatementSequences<'a> {
     pub(crate) db: &'a Db,
-    queues: &'a SequenceQueues,
+    engine: &'a SqlEngine,
     pub(crate) catalog: &'a TxnCatalog,
     pub(crate) session: &'a SessionSequences,
     pub(crate) read_only: bool,
@@ -164,8 +166,53 @@ fn found(stored: Option<Stored>, id: TableId) -> SqlResult<(TableDescriptor, Seq
     Ok((table, state))
 }
 
-/// A reserved block, the new state and, for session-cached values, the descriptor version.
-type ReservedBlock = (Block, SequenceState, Option<u64>);
+/// The result of a reservation.
+struct ReservedBlock {
+    block: Block,
+    revision: Revision,
+    /// True if the values belong in the session's cache (N3).
+    is_cached: bool,
+}
+
+fn revision_of(table: &TableDescriptor, state: SequenceState) -> Revision {
+    Revision { stamp: state.stamp, descriptor_version: table.version }
+}
+
+fn read_revision(
+    txn: &mut Txn,
+    request: Request,
+) -> BoxFuture<'_, Result<SqlResult<Revision>, TxnError>> {
+    Box::pin(async move {
+        let stored = sequence::read(txn, request.database.place(request.id)).await?;
+        let stored = stored.and_then(|stored| found(stored, request.id));
+        Ok(stored.map(|(table, state)| revision_of(&table, state)))
+    })
+}
+
+/// Returns the values that this node reserved ahead (N6). A failure leaves a gap.
+async fn return_reserve(db: &Db, queues: &SequenceQueues, reserves: &Reserves, request: Request) {
+    let _head = queues.wait(request.database, request.id).await;
+    if let Some((value, stamp)) = reserves.surrender((request.database, request.id)) {
+        let request = Request { value, stamp: Some(stamp), ..request };
+        let _ = Box::pin(db.run(TxnOptions::default(), move |txn| set(txn, request))).await;
+    }
+}
+
+/// Starts a task that returns the rest of the reservation with `stamp` if the sequence goes idle.
+fn return_reserve_when_idle(engine: &SqlEngine, request: Request, stamp: u64) {
+    let (db, clock) = (engine.db.clone(), engine.env.clock.clone());
+    let (queues, reserves) = (engine.sequence_queues.clone(), engine.sequence_reserves.clone());
+    let key = (request.database, request.id);
+    let task = async move {
+        while reserves.pending(key) == Some(stamp) {
+            if reserves.is_idle(key, clock.monotonic()) {
+                return return_reserve(&db, &queues, &reserves, request).await;
+            }
+            clock.sleep(IDLE).await;
+        }
+    };
+    engine.env.tasks.spawn("unused sequence values", Box::pin(task));
+}
 
 fn take(
     txn: &mut Txn,
@@ -177,16 +224,18 @@ fn take(
         let taken =
             stored.and_then(|stored| found(stored, request.id)).and_then(|(table, state)| {
                 let Some(sequence) = table.sequence() else { return Err(not_a_sequence(&table)) };
-                let cached = (sequence.cache > 1).then_some(table.version);
-                let size =
-                    if cached.is_some() { sequence.cache.unsigned_abs() } else { request.size };
+                let is_cached = sequence.cache > 1;
+                let size = if is_cached { sequence.cache.unsigned_abs() } else { request.size };
                 let (block, state) = sequence.take(&table.name, state, size)?;
-                Ok((block, state, cached))
+                Ok((
+                    ReservedBlock { block, revision: revision_of(&table, state), is_cached },
+                    state,
+                ))
             });
-        if let Ok((_, state, _)) = &taken {
+        if let Ok((_, state)) = &taken {
             sequence::put(txn, request.database.place(request.id), *state)?;
         }
-        Ok(taken)
+        Ok(taken.map(|(reserved, _)| reserved))
     })
 }
 
@@ -226,7 +275,7 @@ impl<'a> StatementSequences<'a> {
     ) -> Self {
         StatementSequences {
             db: &engine.db,
-            queues: &engine.sequence_queues,
+            engine,
             catalog,
             session,
             read_only,
@@ -365,7 +414,9 @@ impl<'a> StatementSequences<'a> {
         } else {
             sequence::read(&mut self.db.begin(TxnOptions::default()), place).await
         };
-        found(stored.or_sql()??, id).or_else(|error| self.check_no_other(id).and(Err(error)))
+        let (table, state) = found(stored.or_sql()??, id)
+            .or_else(|error| self.check_no_other(id).and(Err(error)))?;
+        Ok((table, self.engine.sequence_reserves.visible((place.database, id), state)))
     }
 
     /// The version of a sequence's descriptor.
@@ -396,8 +447,10 @@ impl<'a> StatementSequences<'a> {
             request.size = request.size.max(announced.min(MAX_BLOCK));
         }
         // The wait in the queue does not observe a lock timeout.
-        let mut head = match request.size == 1 && !is_own && self.lock_timeout.is_none() {
-            true => Some(self.queues.wait(request.database, id).await),
+        let may_queue = !is_own && self.lock_timeout.is_none();
+        let (queues, reserves) = (&self.engine.sequence_queues, &self.engine.sequence_reserves);
+        let mut head = match request.size == 1 && may_queue {
+            true => Some(queues.wait(request.database, id).await),
             false => None,
         };
         if let Some(head) = &mut head {
@@ -406,19 +459,47 @@ impl<'a> StatementSequences<'a> {
                 return self.session.took(id, value, None).map(|()| value);
             }
             request.size = head.demand();
+        } else if may_queue && reserves.pending((request.database, id)).is_some() {
+            return_reserve(self.db, queues, reserves, request).await;
         }
-        let (mut block, state, cached) = self.step(txn, request, take).await?;
+        let ReservedBlock { mut block, revision, is_cached } = match head.is_some() {
+            true => self.take_for_queue(txn, request).await?,
+            false => self.step(txn, request, take).await?,
+        };
         let value = block.next().ok_or_else(|| SqlError::internal("a block without values"))?;
-        let cached = cached.map(|version| Cached { block, version });
+        let cached = is_cached.then_some(Cached { block, version: revision.descriptor_version });
         // Values cached from an uncommitted change would outlive its rollback.
         if cached.is_none() && !is_own {
             if let Some(head) = head {
                 head.share(std::mem::replace(&mut block, Block::EMPTY));
             }
-            self.keep(id, value, block, state.stamp);
+            self.keep(id, value, block, revision.stamp);
         }
         self.session.took(id, value, cached.filter(|_| !is_own))?;
         Ok(value)
+    }
+
+    /// Takes values for the queued calls, from the node's reserve if it is still valid (N6).
+    async fn take_for_queue(&self, txn: &mut Txn, request: Request) -> SqlResult<ReservedBlock> {
+        let (reserves, clock) = (&self.engine.sequence_reserves, &self.engine.env.clock);
+        let key = (request.database, request.id);
+        if reserves.pending(key).is_some() {
+            let revision = self.step(txn, request, read_revision).await?;
+            let block = reserves.issue(key, revision, request.size, clock.monotonic());
+            if !block.is_empty() {
+                return Ok(ReservedBlock { block, revision, is_cached: false });
+            }
+        }
+        let size = request.size + reserves.extra(key, clock.monotonic());
+        let mut reserved = self.step(txn, Request { size, ..request }, take).await?;
+        if !reserved.is_cached {
+            let ReservedBlock { block, revision, .. } = reserved;
+            reserved.block = reserves.refill(key, revision, block, request.size, clock.monotonic());
+            if let Some(stamp) = reserves.pending(key) {
+                return_reserve_when_idle(self.engine, request, stamp);
+            }
+        }
+        Ok(reserved)
     }
 
     /// Keeps the rest of a block for this statement, and doubles the next block's size (N2).
@@ -551,11 +632,11 @@ impl Sequences for StatementSequences<'_> {
 
 /// Returns all sequence states, including this transaction's changes.
 pub(crate) async fn all_states(
-    db: &Db,
+    engine: &SqlEngine,
     catalog: &TxnCatalog,
     txn: &mut Txn,
 ) -> SqlResult<BTreeMap<TableId, SequenceState>> {
-    let mut other = db.begin(TxnOptions::default());
+    let mut other = engine.db.begin(TxnOptions::default());
     let mut states: BTreeMap<_, _> =
         sequence::read_all(&mut other, catalog.database()).await?.into_iter().collect();
     for id in catalog.changed() {
@@ -563,6 +644,9 @@ pub(crate) async fn all_states(
             Some(Stored { state: Some(state), .. }) => drop(states.insert(id, state)),
             _ => drop(states.remove(&id)),
         }
+    }
+    for (id, state) in &mut states {
+        *state = engine.sequence_reserves.visible((catalog.database(), *id), *state);
     }
     Ok(states)
 }
