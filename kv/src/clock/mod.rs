@@ -167,6 +167,11 @@ impl Clock {
         Timestamp::from_raw(self.0.latest_write.load(Ordering::SeqCst))
     }
 
+    /// Returns a lower bound on the offset between this clock and the farthest peer's.
+    pub fn largest_offset(&self) -> Duration {
+        self.steady().peers.largest_offset(self.monotonic())
+    }
+
     /// The peers from which a message has arrived within `period`.
     pub(crate) fn heard_within(&self, period: Duration) -> Vec<NodeId> {
         self.steady().peers.heard_since(self.monotonic().saturating_sub(period))

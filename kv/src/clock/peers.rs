@@ -99,6 +99,13 @@ impl Peers {
         self.seen.get(&peer).map_or((0, 0), |seen| (seen.ahead_ms, seen.course))
     }
 
+    /// Returns a lower bound on the offset from the farthest peer.
+    pub(super) fn largest_offset(&self, now: Duration) -> Duration {
+        let all =
+            self.fresh(Duration::ZERO, now).map(|(_, seen)| seen.ahead_ms.max(seen.behind_ms));
+        Duration::from_millis(all.fold(0, i64::max).unsigned_abs())
+    }
+
     pub(super) fn heard_since(&self, since: Duration) -> Vec<NodeId> {
         self.seen.iter().filter(|(_, seen)| seen.at >= since).map(|(peer, _)| *peer).collect()
     }

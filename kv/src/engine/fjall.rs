@@ -54,7 +54,8 @@ use super::fjall_rows::RowCache;
 use super::fjall_spans::SpanCache;
 use super::read_pool::{ReadPool, pooled, pooled_scan};
 use super::{
-    DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, Visit,
+    DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, EngineStats,
+    Visit,
 };
 use crate::keys::Space;
 
@@ -326,6 +327,16 @@ impl Engine for FjallEngine {
 
     fn sync(&self) -> BoxFuture<'_, Result<(), EngineError>> {
         Box::pin(async { self.sync_with(File::sync_data) })
+    }
+
+    fn stats(&self) -> EngineStats {
+        EngineStats {
+            tables: self.space.table_count() as u64,
+            table_bytes: self.space.disk_space(),
+            level0_runs: self.compactor.level0_runs() as u64,
+            sealed_memtables: self.space.sealed_memtable_count() as u64,
+            cache_bytes: self.db.cache_size(),
+        }
     }
 
     fn space(&self) -> Option<DiskSpace> {

@@ -92,7 +92,11 @@ impl Compactor {
 
     /// Returns true if compactions are too far behind for further ingestions.
     pub(super) fn is_congested(&self) -> bool {
-        self.shared.space.tree.l0_run_count() >= L0_RUNS_CONGESTED
+        self.level0_runs() >= L0_RUNS_CONGESTED
+    }
+
+    pub(super) fn level0_runs(&self) -> usize {
+        self.shared.space.tree.l0_run_count()
     }
 
     /// Fails once a compaction has failed.

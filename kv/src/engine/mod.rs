@@ -84,6 +84,21 @@ pub struct DiskSpace {
     pub total: u64,
 }
 
+/// The size and shape of the engine's tree, for metrics.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct EngineStats {
+    /// Table files.
+    pub tables: u64,
+    /// Their size on disk.
+    pub table_bytes: u64,
+    /// Overlapping runs in level 0. Each adds to the cost of a read.
+    pub level0_runs: u64,
+    /// Full memtables that await a flush.
+    pub sealed_memtables: u64,
+    /// Bytes in the block cache.
+    pub cache_bytes: u64,
+}
+
 /// Entries of a scan, in key order.
 pub type EngineIter<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), EngineError>> + Send + 'a>;
 
@@ -136,6 +151,10 @@ pub trait Engine: Send + Sync {
     fn snapshot(&self) -> Arc<dyn EngineSnapshot>;
     /// Makes durable all batches that were applied before the call.
     fn sync(&self) -> BoxFuture<'_, Result<(), EngineError>>;
+    /// Describes the tree, if the engine has one. May block.
+    fn stats(&self) -> EngineStats {
+        EngineStats::default()
+    }
     /// How full the disk is that the engine lies on, if that is known. May block.
     fn space(&self) -> Option<DiskSpace>;
     /// Runs one blocking step of space reclamation, starting over if `begins`. Returns false when

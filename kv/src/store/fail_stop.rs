@@ -11,7 +11,7 @@ use futures::future::{BoxFuture, FutureExt};
 use raft::eraftpb::Entry;
 
 use crate::engine::{
-    DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineSnapshot, Visit,
+    DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineSnapshot, EngineStats, Visit,
 };
 use crate::ids::RangeId;
 use crate::log::{GroupState, LogBatch, LogError, RaftLog};
@@ -79,6 +79,10 @@ impl Engine for FailStopEngine {
 
     fn is_congested(&self) -> bool {
         self.engine.is_congested()
+    }
+
+    fn stats(&self) -> EngineStats {
+        self.engine.stats()
     }
 
     fn space(&self) -> Option<DiskSpace> {

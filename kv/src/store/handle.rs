@@ -650,6 +650,7 @@ impl StoreHandle {
             return Err(self.refuse_span(range, Some(&published), (start, end)));
         }
         published.load.note(start, end);
+        self.shared.key_sample.note(start);
         self.env.observe(|| {
             Event::Admitted(Admission {
                 range,

@@ -76,6 +76,7 @@ mod shared;
 mod snapshot;
 mod stall;
 mod stamps;
+pub mod stats;
 mod store_liveness;
 mod sync;
 #[cfg(test)]

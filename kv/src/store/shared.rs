@@ -4,6 +4,7 @@
 //! state. Protocols depend on [`Shared`], never the reverse.
 
 mod closed_ts;
+mod counters;
 mod demand;
 mod disk;
 mod notices;
@@ -19,6 +20,7 @@ use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 use bytes::Bytes;
 use tokio::sync::Notify;
 
+use self::counters::{KeySample, LogCounters};
 use self::store_liveness::StoreLiveness;
 use self::views::Views;
 use crate::api::RangeObserver;
@@ -107,6 +109,8 @@ pub(crate) struct Shared {
     /// Set at startup. Weak because the observer may reference the store.
     pub(crate) observed_by: OnceLock<Weak<dyn RangeObserver>>,
     pub(crate) disk: Disk,
+    pub(crate) log_counters: LogCounters,
+    pub(crate) key_sample: KeySample,
     pub(super) lineage: Mutex<Lineage>,
     /// The identity as last written to the engine.
     pub(super) ident: Mutex<StoreIdent>,

@@ -142,10 +142,13 @@ impl Writer {
         let mut writes = Vec::new();
         while self.queue.recv_many(&mut writes, WRITES_MAX).await > 0 {
             let must_sync = writes.iter().any(|write| write.must_sync);
+            let started = must_sync.then(|| self.env.clock.monotonic());
             if let Err(error) = self.log.flush(must_sync).await {
                 self.shared.fail((&error).into());
                 return;
             }
+            let sync = started.map(|started| self.env.clock.monotonic().saturating_sub(started));
+            self.shared.log_counters.note(writes.iter().map(|write| write.bytes).sum(), sync);
             for Write { persisting, after_sync, bytes, .. } in writes.drain(..) {
                 // Notify the core before sending (W2). The channel has room for all pending writes.
                 if self.ended.try_send(Written { persisting, bytes }).is_err() {

@@ -92,6 +92,10 @@ pub(crate) struct Table {
     bytes: u64,
     /// How many of their leases name each holder: a node, and its incarnation.
     leases: BTreeMap<(u64, u64), u64>,
+    /// Counters for `store::stats`.
+    pub(crate) entries_applied: u64,
+    pub(crate) leader_changes: u64,
+    pub(crate) lease_changes: u64,
 }
 
 impl Table {
@@ -134,15 +138,19 @@ impl Table {
         self.changed.insert(self.last_change, range);
     }
 
-    /// Updates the byte and lease totals when `new` replaces `old`.
+    /// Updates the totals when `new` replaces `old`.
     fn count(&mut self, old: Option<&Published>, new: Option<&Published>) {
         let bytes = |shown: Option<&Published>| shown.map_or(0, |shown| shown.size.total());
         self.bytes = self.bytes.wrapping_sub(bytes(old)).wrapping_add(bytes(new));
         let holder = |shown: Option<&Published>| {
             shown?.lease.as_ref().map(|lease| (lease.node_id, lease.incarnation))
         };
+        if let Some((old, new)) = old.zip(new) {
+            self.entries_applied += new.applied_index.saturating_sub(old.applied_index);
+        }
         let (old, new) = (holder(old), holder(new));
         if old != new {
+            self.lease_changes += u64::from(old.is_some() && new.is_some());
             old.into_iter().for_each(|old| *self.leases.entry(old).or_insert(1) -= 1);
             new.into_iter().for_each(|new| *self.leases.entry(new).or_default() += 1);
             self.leases.retain(|_, count| *count > 0);
@@ -204,6 +212,7 @@ impl Table {
             && published.leader != leader
         {
             Arc::make_mut(published).leader = leader;
+            self.leader_changes += u64::from(leader.is_some());
         }
     }
 
