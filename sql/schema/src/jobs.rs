@@ -13,6 +13,7 @@
 //! - J3. Progress commits atomically with the work it records.
 //! - J4. The runner's separate heartbeat only determines when another node may adopt the job.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -36,6 +37,9 @@ use crate::schema_lock::{ALIVE, heartbeat};
 const MAX_ACTIVE: usize = 10_000;
 /// Number of finished jobs retained.
 const MAX_ENDED: usize = 1_000;
+/// The last successful backups of this many targets are retained too, so that monitoring knows
+/// their age however many other jobs have run since.
+const MAX_LAST_BACKUPS: usize = 200;
 /// Maximum stored bytes per error field.
 const MAX_TEXT: usize = 4_096;
 
@@ -303,6 +307,13 @@ impl Job {
         matches!(self.status(), Status::Succeeded | Status::Failed | Status::Canceled)
     }
 
+    /// Returns the targets of a successful backup, such as `CLUSTER` or `DATABASE a, b`.
+    pub fn completed_backup(&self) -> Option<&str> {
+        let rest = self.description.strip_prefix("BACKUP ")?;
+        (matches!(self.task, Some(Task::Transfer(_))) && self.status() == Status::Succeeded)
+            .then(|| rest.rsplit_once(" INTO ").map_or(rest, |(targets, _)| targets))
+    }
+
     /// Returns the error that failed the job.
     pub fn error(&self) -> Option<SqlError> {
         let Failure { state, message, detail, hint, schema, table, constraint, column } =
@@ -407,7 +418,14 @@ pub async fn forget_oldest(db: &Db) -> Result<(), TxnError> {
         scan(&mut db.begin(TxnOptions::default()), keys::ended_jobs(), 2 * MAX_ENDED).await?;
     ended.sort_by_key(|job| std::cmp::Reverse(job.modified));
     let mut txn = db.begin(TxnOptions::default());
-    ended.iter().skip(MAX_ENDED).try_for_each(|job| txn.delete(keys::ended_job(job.id)))?;
+    let mut targets = BTreeSet::new();
+    for (position, job) in ended.iter().enumerate() {
+        let is_last_backup = targets.len() < MAX_LAST_BACKUPS
+            && job.completed_backup().is_some_and(|target| targets.insert(target));
+        if position >= MAX_ENDED && !is_last_backup {
+            txn.delete(keys::ended_job(job.id))?;
+        }
+    }
     txn.commit().await.map(|_| ())
 }
 

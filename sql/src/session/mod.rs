@@ -68,6 +68,7 @@ use portal::{Portal, Prepared};
 use reply::tell;
 use retry::{Attempts, RetryState};
 
+pub use control::overview;
 pub use copy_in::CopyFormat;
 pub use extended::Value;
 pub use job::resume_jobs;

@@ -27,7 +27,7 @@ pub use certificate::{CertificateInfo, end_point_hash, format_time};
 pub use config::provider;
 pub use connector::Connector;
 pub use files::{CertsDir, read_certificates, read_key, read_secret, write_secret};
-pub use node_tls::{NodeTls, SqlTls, TlsOptions};
+pub use node_tls::{Expiry, NodeTls, SqlTls, TlsOptions};
 pub use peer::{Peer, ROOT};
 pub use token::{Token, random_secret};
 

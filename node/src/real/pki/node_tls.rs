@@ -54,6 +54,17 @@ pub struct SqlTls {
     pub end_point: Option<Vec<u8>>,
 }
 
+/// The end of a certificate's validity.
+#[derive(Clone, Copy, Debug)]
+pub struct Expiry {
+    /// `ca` or `node`.
+    pub name: &'static str,
+    /// Unix seconds.
+    pub expires: u64,
+    /// Whether the node renews the certificate by itself.
+    pub is_renewed: bool,
+}
+
 /// The contents of a usable certificate directory.
 struct Material {
     /// The raw files, to detect changes.
@@ -164,6 +175,18 @@ impl NodeTls {
     /// Whether the node has a certificate.
     pub fn has_certificate(&self) -> bool {
         self.active().is_some()
+    }
+
+    /// The expiry of the node's certificate, and the earliest among the trusted CAs.
+    pub fn expiries(&self) -> Vec<Expiry> {
+        let Some(active) = self.active() else { return Vec::new() };
+        let earliest = |name, all: &[CertificateDer<'static>], is_renewed| {
+            let all = all.iter().filter_map(|one| CertificateInfo::parse(one).ok());
+            all.map(|info| info.expires).min().map(|expires| Expiry { name, expires, is_renewed })
+        };
+        let own = std::slice::from_ref(&active.sql.certificate);
+        let own = earliest("node", own, active.material.supplied.is_none());
+        earliest("ca", &active.material.bundle, false).into_iter().chain(own).collect()
     }
 
     /// The cluster and node ID given to [`NodeTls::bind`].

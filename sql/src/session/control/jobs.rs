@@ -69,7 +69,7 @@ impl Run for ShowJobs {
     }
 }
 
-fn job_type(job: &Job) -> &str {
+pub(super) fn job_type(job: &Job) -> &str {
     match &job.task {
         Some(Task::Transfer(statement)) => statement,
         Some(Task::Scheduled(run)) if run.ttl_table.is_some() => "ROW LEVEL TTL",
@@ -78,7 +78,7 @@ fn job_type(job: &Job) -> &str {
     }
 }
 
-fn doing(job: &Job) -> Option<&'static str> {
+pub(super) fn doing(job: &Job) -> Option<&'static str> {
     (job.status() == Status::Running).then_some(match job.task {
         Some(Task::Transfer(_)) if job.progress.is_through => "publishing",
         Some(Task::Transfer(_)) => "copying data",

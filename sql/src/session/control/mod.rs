@@ -7,6 +7,7 @@ mod hba_rules;
 mod jobs;
 mod maintenance;
 mod notification;
+pub mod overview;
 mod prepared;
 mod ranges;
 mod schedules;

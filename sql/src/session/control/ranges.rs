@@ -105,7 +105,7 @@ impl<'t> Tables<'t> {
 }
 
 /// Formats a boundary inside a table.
-fn within(table: &TableDescriptor, key: &[u8]) -> Option<String> {
+pub(super) fn within(table: &TableDescriptor, key: &[u8]) -> Option<String> {
     let of_index = table.maintained().find_map(|index| {
         Some((index, key.strip_prefix(&row::index_prefix(table.place(), index.id)[..])?))
     });
