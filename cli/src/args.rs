@@ -233,9 +233,10 @@ pub(crate) struct RangeArgs {
     pub range_size_max: u64,
     /// Split ranges that receive more requests per second than this, spread over several keys; 0
     /// disables this. A split helps once different nodes serve the halves, but transactions that
-    /// span both need a second commit phase.
-    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
-    pub range_requests_max: u64,
+    /// span both need a second commit phase. [default: 2500, but only in a cluster of several nodes
+    /// and where requests do not span the split]
+    #[arg(long, value_name = "NUMBER")]
+    pub range_requests_max: Option<u64>,
     /// How long to keep old row versions, such as 30s, 5m, 4h or 2d. Versions that a running
     /// transaction may read are kept longer.
     #[arg(long, value_name = "TIME", default_value = "4h", value_parser = parse_age)]

@@ -6,6 +6,7 @@
 //! module of this crate or `txn` may use a clock, timer, thread, socket or file directly.
 
 mod observer;
+mod pacer;
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -19,6 +20,7 @@ use crate::rpc::{RaftMessage, RpcRequest, RpcResponse};
 use crate::version::NodeVersion;
 
 pub use observer::{Admission, Event, Observer, ReplicaStatus, WriteId};
+pub use pacer::Pacer;
 
 /// Random numbers. Each purpose gets its own stream so that one consumer does not shift another.
 pub trait Rng: Send + Sync {
@@ -101,6 +103,11 @@ pub trait TaskScope: Send + Sync {
     /// yield.
     fn hand_over(&self) {}
 
+    /// The node's CPU pacer. Without one, background work only yields.
+    fn pacer(&self) -> Option<&Arc<Pacer>> {
+        None
+    }
+
     /// Returns a delay that simulates thread preemption. Only the single-threaded simulator needs
     /// it.
     fn preemption(&self) -> Option<BoxFuture<'static, ()>> {
@@ -136,6 +143,29 @@ impl Env {
     /// Marks a simulated preemption point: see [`TaskScope::preemption`].
     pub fn preemption(&self) -> OptionFuture<BoxFuture<'static, ()>> {
         self.tasks.preemption().into()
+    }
+
+    /// Yields between two slices of background work, and waits while short requests need the CPU.
+    /// The caller must hold no latches.
+    pub async fn pace(&self) {
+        match self.tasks.pacer() {
+            Some(pacer) => Box::pin(pacer.wait(self, true)).await,
+            None => self.tasks.give_way().await,
+        }
+    }
+
+    /// Like [`Env::pace`], but does not yield unless background work is throttled.
+    pub async fn throttle(&self) {
+        if let Some(pacer) = self.tasks.pacer() {
+            Box::pin(pacer.wait(self, false)).await;
+        }
+    }
+
+    /// See [`Pacer::note_short`].
+    pub fn note_short(&self) {
+        if let Some(pacer) = self.tasks.pacer() {
+            pacer.note_short();
+        }
     }
 
     /// Builds and reports an event if the node has an observer.

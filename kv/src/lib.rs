@@ -4,7 +4,8 @@
 //! The modules in reading order, each depending only on earlier ones:
 //!
 //! - Basics: [`ids`], [`keys`], `sync` (locks and atomics), `torn` (repair of torn files),
-//!   [`clock`], cluster [`version`]s, and deliberate bugs for testing ([`mutant`]).
+//!   [`clock`], cluster [`version`]s, live settings ([`tuning`]), and deliberate bugs for testing
+//!   ([`mutant`]).
 //! - Storage: the [`engine`] holds applied state and the Raft [`log`] holds entries. [`failure`]
 //!   classifies their errors, and [`lineage`] detects outdated copies.
 //! - The [`range`] model, replica [`placement`], node messages ([`rpc`]), status output
@@ -26,6 +27,7 @@ pub mod keys;
 pub mod mutant;
 mod sync;
 mod torn;
+pub mod tuning;
 pub mod version;
 
 pub mod clock;

@@ -46,6 +46,8 @@ gates! {
     Statistics = 2, "stored table statistics";
     ClosedRecord = 2, "durable closed timestamps";
     ScanPushdown = 2, "scan pushdown and the column cache";
+    ClusterSettings = 2, "cluster settings";
+    EventLog = 2, "the stored event log";
     Schedules = 2, "schedules and row-level TTL";
     Ingestion = 2, "bulk ingestion and span removal";
     Backup = 2, "backups, restores and database copies";

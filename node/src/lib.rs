@@ -10,9 +10,11 @@ mod rng;
 pub mod scope;
 
 pub mod auth;
+mod events;
 pub mod inbound;
 pub mod liveness;
 pub mod pg;
+mod settings;
 
 pub mod node;
 pub mod sessions;

@@ -17,7 +17,7 @@ use kv::range::bootstrap::{META_RANGE, initial_ranges};
 use kv::range::descriptor::RangeDescriptor;
 use kv::report::Reports;
 use kv::rpc::{NodeReport, RaftMessage, RequestBody, ResponseBody, RpcRequest, RpcResponse};
-use kv::store::{OpenError, Store, StoreConfig, StoreHandle};
+use kv::store::{OpenError, Store, StoreConfig, StoreHandle, Tuner};
 use sql::auth::audit::AuditLog;
 use txn::api::BatchProtocol;
 use txn::db::{Config, Db};
@@ -27,6 +27,7 @@ use txn::zone_config::Listener;
 
 use crate::inbound::Inbound;
 use crate::pg::CancelTable;
+use crate::settings;
 
 /// The router of transactions' batches.
 pub type Router = kv::router::Router<BatchProtocol>;
@@ -91,10 +92,24 @@ pub struct Node {
 }
 
 struct Wiring {
+    env: Arc<Env>,
     store: StoreHandle,
     service: Arc<Service>,
     cancels: CancelTable,
     reports: Reports,
+}
+
+/// A response of this size is a page of a long scan.
+const PAGE_BYTES: usize = 128 << 10;
+
+/// Classifies another node's request for the CPU pacer. Delaying a page delays the next request.
+async fn paced(env: Arc<Env>, serve: BoxFuture<'static, RpcResponse>) -> RpcResponse {
+    let response = serve.await;
+    match &response.body {
+        Some(ResponseBody::Payload(page)) if page.len() >= PAGE_BYTES => env.throttle().await,
+        _ => env.note_short(),
+    }
+    response
 }
 
 impl Inbound for Wiring {
@@ -110,6 +125,9 @@ impl Inbound for Wiring {
         }
         match request.body {
             Some(RequestBody::Report(request)) => self.reports.serve(request),
+            body @ Some(RequestBody::Range(_)) => {
+                Box::pin(paced(self.env.clone(), self.service.serve(from, RpcRequest { body })))
+            }
             body => self.service.serve(from, RpcRequest { body }),
         }
     }
@@ -145,7 +163,6 @@ impl Node {
         let check_interval = config.store.check_interval;
         let store = Store::open(env.clone(), config.store, engine, log)?;
         let handle = store.handle();
-        handle.set_default_zone_config(terms);
         let meta = meta_range(&handle, &config.members)?;
         let router = Router::new(env.clone(), &handle, meta);
         let ranges = Arc::new(handle.clone());
@@ -154,6 +171,14 @@ impl Node {
         let limit_cache = Arc::new(server.column_cache_limiter());
         let db = Db::new(env.clone(), Arc::new(router.clone()), config.txn)
             .beside(server.local_server());
+        settings::apply_to_store(
+            db.settings(),
+            Tuner::new(&handle),
+            &split_config,
+            terms,
+            policy.dead_after,
+        );
+        settings::apply_to_pacer(db.settings(), &env);
         let service =
             Service::new(handle.clone(), router.clone(), server.clone(), Arc::new(EveryKey));
         let service = Arc::new(service);
@@ -190,6 +215,7 @@ impl Node {
         let cancels = CancelTable::new(env.rng.clone()).of_node(env.node_id);
         db.reports().attach(&handle);
         let inbound = Arc::new(Wiring {
+            env: Arc::new(env.clone()),
             store: handle.clone(),
             service,
             cancels: cancels.clone(),

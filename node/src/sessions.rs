@@ -38,9 +38,11 @@ impl Sessions {
     /// Creates a session factory for `node`. All statements share the budget `memory`.
     pub fn new(node: &Node, memory: Memory) -> Self {
         node.charge_cache_to(&memory);
+        crate::settings::apply_to_memory(node.db().settings(), memory.clone());
         let engine = SqlEngine::new(node.db().clone(), node.env().clone(), memory);
         sql::session::resume_jobs(&engine);
         engine.start_statistics();
+        crate::events::start(node.env(), node.store().clone(), engine.events.clone());
         Sessions { engine, audit: node.audit().clone(), admission: Mutex::default() }
     }
 

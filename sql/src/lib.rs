@@ -52,6 +52,9 @@ pub mod object_store {
 pub use sql_auth as auth;
 pub use sql_exec::row;
 pub use sql_plan as plan;
+pub use sql_schema::events;
+pub use sql_statement::admission::AdmissionStats;
+pub use sql_system::settings::cluster as cluster_settings;
 pub use sql_values::{error, interrupt, memory, stack, temp, types};
 
 /// Creates the processor that runs pushed-down scans in a node's transaction server.

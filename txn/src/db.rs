@@ -17,6 +17,7 @@ use kv::version::NodeVersion;
 
 use crate::api::{BatchProtocol, LocalServer, Span, TxnRecord};
 pub use crate::api::{LockInfo, LockStrength, TxnMeta, WaitPolicy};
+use crate::cluster_settings::ClusterSettings;
 use crate::coordinator::cleanup::Unresolved;
 pub use crate::coordinator::config::{Config, TxnOptions};
 use crate::coordinator::sender::Sender;
@@ -79,6 +80,11 @@ impl Db {
     /// The gateway's cluster version, for checking gates.
     pub fn version(&self) -> &NodeVersion {
         &self.sender.env.version
+    }
+
+    /// This node's copy of the cluster settings.
+    pub fn settings(&self) -> &ClusterSettings {
+        &self.sender.settings
     }
 
     /// Enables fast-path reads of uncontended keys from the local transaction server.

@@ -3,6 +3,7 @@
 //! The modules in reading order, each using only those before it:
 //!
 //! - Mutexes that act as thread switch points in tests (`sync`), and cancellable tasks (`task`).
+//! - A node's copy of the [`cluster_settings`].
 //! - Messages between gateways and leaseholders: [`rows`], [`processor`], [`api`].
 //! - The events that the simulator checks: [`observer`].
 //! - A leaseholder's in-memory state ([`concurrency`]: latches, locks, the timestamp cache) and
@@ -25,6 +26,7 @@
 mod sync;
 mod task;
 
+pub mod cluster_settings;
 pub mod rows;
 
 pub mod processor;

@@ -1,13 +1,15 @@
-//! Stores zone configurations (`kv::placement::zone_config`) and distributes them to all nodes.
+//! Stores zone configurations (`kv::placement::zone_config`) and cluster settings, and distributes
+//! them to all nodes.
 //!
 //! Each rule is a row in the system range, keyed by the start of its span. A transaction that
 //! changes a rule also increments a version counter, the *mark*. Every node polls the mark every
-//! two seconds and reloads all rules when it changes.
+//! second and reloads all rules when it changes. The settings are one row under the same mark.
 //!
 //! - G1. The mark and the rules change in one transaction, so rules read after a mark are at least
 //!   as new as that mark.
 //! - G2. A node that cannot read keeps its previous rules. Until its first read, it neither moves
 //!   replicas nor collects garbage ([`Ranges::zone_configs`]).
+//! - G3. A node applies the settings before the rules, so G2 also covers a cluster-wide GC age.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,14 +25,16 @@ pub use kv::placement::{
 use kv::range::bootstrap::SYSTEM_PREFIX;
 use prost::Message;
 
+use crate::cluster_settings::Values;
 use crate::db::{Db, Txn, TxnError, TxnOptions};
 
 /// The span of the system range that stores the rules.
 const RULES: [[u8; 2]; 2] = [[SYSTEM_PREFIX, 2], [SYSTEM_PREFIX, 3]];
 const MARK: [u8; 2] = [SYSTEM_PREFIX, 3];
+const SETTINGS: [u8; 2] = [SYSTEM_PREFIX, 4];
 const VERSION: u8 = 1;
 /// Poll interval for the mark.
-const INTERVAL: Duration = Duration::from_secs(2);
+const INTERVAL: Duration = Duration::from_secs(1);
 /// Poll interval until the first successful read.
 const HURRY: Duration = Duration::from_millis(200);
 
@@ -44,6 +48,12 @@ struct Row {
     end: Bytes,
     #[prost(message, optional, tag = "2")]
     rule: Option<ZoneConfig>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct SettingsRow {
+    #[prost(btree_map = "string, string", tag = "1")]
+    values: Values,
 }
 
 /// The version of the rule set.
@@ -128,7 +138,7 @@ impl Txn {
         Ok(())
     }
 
-    async fn mark(&mut self, count: impl FnOnce(u64) -> u64) -> Result<(), TxnError> {
+    async fn mark(&mut self, count: impl FnOnce(u64) -> u64) -> Result<Mark, TxnError> {
         let key = Bytes::from_static(&MARK);
         let old = self.get_for_update(key.clone()).await?;
         let old: Mark = old.as_ref().map(decode).transpose()?.unwrap_or_default();
@@ -136,11 +146,63 @@ impl Txn {
         if mark.rules > old.rules && mark.rules > MAX_ZONE_CONFIGS as u64 {
             return Err(TxnError::TooLarge);
         }
-        self.put(key, encode(&mark))
+        self.put(key, encode(&mark)).map(|()| mark)
     }
 }
 
-/// Polls the zone configurations for one node.
+async fn read_settings(txn: &mut Txn) -> Result<Values, TxnError> {
+    let row = txn.get(Bytes::from_static(&SETTINGS)).await?;
+    Ok(row.as_ref().map(decode::<SettingsRow>).transpose()?.unwrap_or_default().values)
+}
+
+/// Reads the mark, and brings the node's settings up to it (G3).
+async fn read_mark(db: &Db, txn: &mut Txn) -> Result<Mark, TxnError> {
+    let mark = txn.get(Bytes::from_static(&MARK)).await?;
+    let mark: Mark = mark.as_ref().map(decode).transpose()?.unwrap_or_default();
+    if mark.changes >= db.settings().revision() {
+        let values = if mark.changes == 0 { Values::new() } else { read_settings(txn).await? };
+        db.settings().publish(mark.changes, values);
+    }
+    Ok(mark)
+}
+
+/// Reads the cluster settings unless the node has done so since it started.
+pub async fn load_settings(db: &Db) -> Result<(), TxnError> {
+    if db.settings().revision() == 0 {
+        let read = db.run(TxnOptions::default(), |txn| {
+            let db = db.clone();
+            Box::pin(async move { read_mark(&db, txn).await })
+        });
+        read.await?;
+    }
+    Ok(())
+}
+
+/// Sets or resets one cluster setting, or resets all. This node applies the change at once.
+pub async fn change_setting(
+    db: &Db,
+    change: Option<(String, Option<String>)>,
+) -> Result<(), TxnError> {
+    let changed = db.run(TxnOptions::default(), |txn| {
+        let change = change.clone();
+        Box::pin(async move {
+            let mark = txn.mark(|rules| rules).await?;
+            let mut row = SettingsRow { values: read_settings(txn).await? };
+            match change {
+                Some((name, Some(value))) => drop(row.values.insert(name, value)),
+                Some((name, None)) => drop(row.values.remove(&name)),
+                None => row.values.clear(),
+            }
+            txn.put(Bytes::from_static(&SETTINGS), encode(&row))?;
+            Ok::<_, TxnError>((mark, row.values))
+        })
+    });
+    let (mark, values) = changed.await?;
+    db.settings().publish(mark.changes, values);
+    Ok(())
+}
+
+/// Polls the zone configurations and settings for one node.
 pub struct Listener {
     /// The node's environment.
     pub env: Env,
@@ -171,8 +233,7 @@ impl Listener {
     /// Returns the mark and all rules if the mark differs from `known`.
     async fn news(&self, known: Option<Mark>) -> Result<Option<(Mark, Vec<SpanConfig>)>, TxnError> {
         let mut txn = self.db.begin(TxnOptions::default());
-        let mark = txn.get(Bytes::from_static(&MARK)).await?;
-        let mark: Mark = mark.as_ref().map(decode).transpose()?.unwrap_or_default();
+        let mark = read_mark(&self.db, &mut txn).await?;
         if known == Some(mark) {
             return Ok(None);
         }

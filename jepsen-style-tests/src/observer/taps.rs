@@ -179,6 +179,10 @@ impl TaskScope for Tapped<dyn TaskScope> {
         self.inner.give_way()
     }
 
+    fn pacer(&self) -> Option<&Arc<kv::env::Pacer>> {
+        self.inner.pacer()
+    }
+
     fn hand_over(&self) {
         self.inner.hand_over();
     }

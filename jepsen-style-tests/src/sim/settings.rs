@@ -175,6 +175,7 @@ pub(super) fn store_config(seed: u64) -> StoreConfig {
         config.range_bytes_max = 16_000 << rng.below(5);
         config.split_interval = Duration::from_millis(200 + rng.below(3_000));
         config.range_requests_max = rng.below(3) * 300;
+        config.load_split = kv::tuning::LoadSplit::Always;
     }
     if rng.below(2) == 0 {
         config.log_entries_max = 10 + rng.below(60);

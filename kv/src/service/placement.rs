@@ -120,6 +120,8 @@ impl<P: Protocol> Service<P> {
                 moving.hosts().clear();
                 continue;
             }
+            let dead_after = self.store.shared().overrides().dead_after;
+            let policy = Policy { dead_after: dead_after.unwrap_or(policy.dead_after), ..policy };
             // Register new and silent nodes before planning.
             let Ok(Some(heard)) = self.judge(&env, &policy).await else { continue };
             let Some(rules) = self.store.shared().zone_configs() else { continue };

@@ -21,10 +21,13 @@ use super::{RangeError, Service};
 use crate::api::{Protocol, Ranges};
 use crate::env::Env;
 use crate::ids::RangeId;
+use crate::range::bootstrap::DATA_PREFIX;
 use crate::range::command::{CommandKind, Recount};
 use crate::range::load::fair_cut;
+use crate::range::nodes::MembershipStatus;
 use crate::range::size::SizeScan;
 use crate::store::{RangeScanner, StoreConfig};
+use crate::tuning::LoadSplit;
 
 /// Versions scanned between yields: about a millisecond of work.
 const SLICE: usize = 4_096;
@@ -36,13 +39,14 @@ const PARTS: u64 = 64;
 const RELIEF: Duration = Duration::from_secs(600);
 /// Consecutive checks in which a range must be overloaded.
 const BUSY_LOOKS: usize = 5;
+/// In [`LoadSplit::Auto`], at most one request in this many may span the split key.
+const SPANNING_PART: usize = 200;
 
 impl<P: Protocol> Service<P> {
     /// Keeps the ranges that this node holds within their bounds.
     pub async fn split_loop(self, env: Env, config: StoreConfig) {
         let interval = config.split_interval;
         let interval_ms = interval.as_millis() as u64;
-        let requests_max = config.range_requests_max.saturating_mul(interval_ms) / 1_000;
         // Unsplittable ranges, with the size at which to retry.
         let mut stuck: BTreeMap<RangeId, u64> = BTreeMap::new();
         // Request samples of overloaded ranges, one per check.
@@ -50,14 +54,17 @@ impl<P: Protocol> Service<P> {
         let (shared, mut looks) = (self.store.shared(), RangeScanner::default());
         loop {
             env.clock.pace(interval).await;
-            if config.range_requests_max > 0 {
-                let samples = self.store.busy_ranges(requests_max);
+            let overrides = shared.overrides();
+            let rate = overrides.range_requests_max.unwrap_or(config.range_requests_max);
+            let mode = overrides.load_split.unwrap_or(config.load_split);
+            if rate > 0 && (mode == LoadSplit::Always || self.has_peers()) {
+                let samples = self.store.busy_ranges(rate.saturating_mul(interval_ms) / 1_000);
                 busy.retain(|range, _| samples.iter().any(|(busy, _)| busy == range));
                 for (range, sample) in samples {
                     let looks = busy.entry(range).or_default();
                     looks.push(sample);
                     if looks.len() == BUSY_LOOKS {
-                        self.relieve(&env, range, &std::mem::take(looks).concat()).await;
+                        self.relieve(&env, range, mode, &std::mem::take(looks).concat()).await;
                     }
                 }
             }
@@ -106,9 +113,20 @@ impl<P: Protocol> Service<P> {
         }
     }
 
+    fn has_peers(&self) -> bool {
+        let nodes = self.store.nodes();
+        nodes.iter().filter(|node| node.membership_status() == MembershipStatus::Member).count() > 1
+    }
+
     /// Splits a range at the key that balances its load, if there is one.
-    async fn relieve(&self, env: &Env, range: RangeId, sample: &[(Bytes, Bytes)]) {
+    async fn relieve(&self, env: &Env, range: RangeId, mode: LoadSplit, sample: &[(Bytes, Bytes)]) {
         let Some(key) = fair_cut(sample).map(|key| self.policy.boundary(&key)) else { return };
+        let spanning = sample.iter().filter(|(start, end)| *start < key && key < *end).count();
+        let is_useful =
+            key.first() >= Some(&DATA_PREFIX) && spanning <= sample.len() / SPANNING_PART;
+        if mode == LoadSplit::Auto && !is_useful {
+            return;
+        }
         let kept_until_ms = env.clock.now().wall_ms() + RELIEF.as_millis() as u64;
         match self.split(range, key, kept_until_ms).await {
             Ok(_) => tracing::info!(%range, "a busy range was split"),
@@ -131,7 +149,7 @@ impl<P: Protocol> Service<P> {
         let Some(state) = state else { return Ok(SplitOutcome::Done) };
         let mut measure = SizeScan::new(view, &state.descriptor, bytes_max / PARTS);
         while measure.slice(SLICE).map_err(broken)? {
-            env.tasks.give_way().await;
+            env.pace().await;
         }
         let difference = measure.size() - state.applied.size;
         if difference != Default::default() || !state.applied.is_counted {

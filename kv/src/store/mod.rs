@@ -82,10 +82,13 @@ mod sync;
 #[cfg(test)]
 mod tests;
 mod truncation;
+mod tuner;
 mod versions;
 pub(crate) mod writer;
 
 use std::time::Duration;
+
+use crate::tuning::LoadSplit;
 
 pub use backpressure::QueuedBytes;
 pub use consistency::Difference;
@@ -98,6 +101,7 @@ pub use open::{OpenError, Store};
 pub(crate) use scanner::RangeScanner;
 pub(crate) use shared::SharedRef;
 pub use stall::{ENDED_AFTER, SUSPECTED_AFTER};
+pub use tuner::Tuner;
 
 /// Settings of a store, the same on every node.
 #[derive(Clone, Debug)]
@@ -133,9 +137,11 @@ pub struct StoreConfig {
     pub follow_interval: Duration,
     /// Bytes of versions that a range has at most; a larger one is split.
     pub range_bytes_max: u64,
-    /// Sustained requests per second above which a range splits, if they span several keys. Zero,
-    /// the default, disables this: unless a lease then moves, a split only adds two-phase commits.
+    /// Sustained requests per second above which a range splits, if they span several keys. Zero
+    /// disables this.
     pub range_requests_max: u64,
+    /// Further conditions for such a split.
+    pub load_split: LoadSplit,
     /// Interval between checks for size- and load-based splits.
     pub split_interval: Duration,
     /// Interval between checks for merges. Zero disables them.
@@ -167,7 +173,8 @@ impl StoreConfig {
             snapshot_bytes_per_second: 64 << 20,
             follow_interval: Duration::from_secs(2),
             range_bytes_max: 128 << 20,
-            range_requests_max: 0,
+            range_requests_max: 2_500,
+            load_split: LoadSplit::Auto,
             split_interval: Duration::from_secs(1),
             merge_interval: Duration::from_secs(10),
             merge_requests_max: 100,

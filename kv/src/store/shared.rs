@@ -35,6 +35,7 @@ use crate::range::nodes::{NodeDescriptor, Nodes};
 use crate::range::state::RangeState;
 use crate::store::backpressure::Credits;
 use crate::sync::Mutex;
+use crate::tuning::Overrides;
 
 pub(crate) use closed_ts::{Changes, ClosedTsReceiver, IdleRanges, LogPosition};
 pub(crate) use demand::{Demand, TopRequester};
@@ -74,6 +75,7 @@ pub(crate) struct Shared {
     demand: Mutex<Demand>,
     /// The default zone configuration, and the per-span ones once loaded.
     rules: Mutex<(Arc<ResolvedZoneConfig>, Option<Arc<ZoneConfigMap>>)>,
+    pub(super) overrides: Mutex<Overrides>,
     /// Ranges to report to the directory.
     reportable: Mutex<BTreeSet<RangeId>>,
     reports: Notify,
@@ -246,7 +248,12 @@ impl Shared {
         self.rules.lock().expect("no panic while rules are held").1.clone()
     }
 
-    /// Sets the default zone configuration, once, before serving.
+    /// Returns the cluster settings that replace the store's configuration.
+    pub(crate) fn overrides(&self) -> Overrides {
+        *self.overrides.lock().expect("no panic while overrides are held")
+    }
+
+    /// Sets the default zone configuration.
     pub(crate) fn set_default_zone_config(&self, terms: ResolvedZoneConfig) {
         self.rules.lock().expect("no panic while rules are held").0 = Arc::new(terms);
     }

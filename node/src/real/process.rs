@@ -16,7 +16,10 @@ use kv::placement::Policy;
 use kv::rpc::NodeReport;
 use kv::service::HealthMonitor;
 use kv::store::StoreConfig;
+use kv::tuning::LoadSplit;
+use sql::cluster_settings::{LOG_LEVEL, MAX_CONNECTIONS};
 use tokio::net::TcpListener;
+use tracing::level_filters::LevelFilter;
 use txn::garbage::GarbageConfig;
 
 use super::binary::Binary;
@@ -74,7 +77,8 @@ pub struct RangeOptions {
     /// Bytes of versions beyond which a range is split.
     pub range_bytes_max: u64,
     /// Requests per second above which a range is split. Zero disables load-based splitting.
-    pub range_requests_max: u64,
+    /// `None` uses the default rate, and splits only where that can help.
+    pub range_requests_max: Option<u64>,
     /// How long old versions are kept.
     pub garbage_age: Duration,
     /// Replica placement policy.
@@ -87,12 +91,12 @@ pub struct RangeOptions {
 
 impl Default for RangeOptions {
     fn default() -> Self {
-        let StoreConfig { range_bytes_max, range_requests_max, .. } = StoreConfig::recommended();
+        let StoreConfig { range_bytes_max, .. } = StoreConfig::recommended();
         let (garbage_age, placement) = (GarbageConfig::default().age, Policy::default());
         let column_cache_bytes = txn::concurrency::CacheConfig::default().column_bytes;
         RangeOptions {
             range_bytes_max,
-            range_requests_max,
+            range_requests_max: None,
             garbage_age,
             placement,
             column_cache_bytes,
@@ -104,8 +108,10 @@ impl Default for RangeOptions {
 impl RangeOptions {
     fn config(&self) -> NodeConfig {
         let RangeOptions { range_bytes_max, range_requests_max, .. } = *self;
-        let recommended = StoreConfig::recommended();
-        let store = StoreConfig { range_bytes_max, range_requests_max, ..recommended };
+        let mut store = StoreConfig { range_bytes_max, ..StoreConfig::recommended() };
+        if let Some(rate) = range_requests_max {
+            (store.range_requests_max, store.load_split) = (rate, LoadSplit::Always);
+        }
         let garbage = GarbageConfig::with_age(self.garbage_age);
         let mut txn = txn::db::Config::default();
         txn.memory.column_bytes = self.column_cache_bytes;
@@ -394,6 +400,12 @@ async fn start<F: SessionFactory>(
     file.remember(membership.clone())?;
     let keep_up = keep_up(node.node().clone(), node.transport(), file, membership, told, connector);
     node.tasks().spawn("members", Box::pin(keep_up));
+    let settings = node.node().db().settings();
+    MAX_CONNECTIONS.show_default(settings, files.sessions);
+    LOG_LEVEL.show_default(settings, LevelFilter::current());
+    settings.subscribe(|values| {
+        super::log::set_level(LOG_LEVEL.text(values).and_then(|level| level.parse().ok()));
+    });
     let factory = sessions(node.node());
     let sql = SqlListener::start(sql, node.node(), node.tasks(), factory, files, tls)?;
     let monitor = HealthMonitor::start(node.node().env(), node.node().store());

@@ -21,7 +21,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use kv::env::TaskScope;
+use kv::env::{Pacer, TaskScope};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -30,6 +30,9 @@ use self::call::{Call, Slot};
 
 /// Time needed to wake a thread.
 const HAND_OVER: Duration = Duration::from_micros(50);
+
+/// The cores that admission control assumes in a simulation.
+const SIMULATED_CORES: usize = 2;
 
 /// How many names of panicked tasks are kept.
 const PANICS_MAX: usize = 64;
@@ -45,6 +48,7 @@ pub struct ScopeHandle {
 struct Inner {
     /// The scope's original runtime, which drives the timers of dedicated threads.
     runtime: Option<Handle>,
+    pacer: Arc<Pacer>,
     state: Mutex<State>,
     paused: AtomicBool,
     /// Lock-free copy of `State::aborted`.
@@ -72,7 +76,12 @@ struct State {
 impl ScopeHandle {
     /// An empty scope on a runtime, or on that of each spawning caller.
     pub(crate) fn new(runtime: Option<Handle>) -> Self {
+        let cores = match runtime {
+            Some(_) => std::thread::available_parallelism().map_or(1, usize::from),
+            None => SIMULATED_CORES,
+        };
         let inner = Inner {
+            pacer: Arc::new(Pacer::new(cores)),
             runtime: runtime.clone(),
             state: Mutex::default(),
             paused: AtomicBool::new(false),
@@ -261,6 +270,10 @@ impl TaskScope for ScopeHandle {
         // Unlike a task that wakes itself, this lets the runtime look at its sockets and timers
         // first.
         Box::pin(tokio::task::yield_now())
+    }
+
+    fn pacer(&self) -> Option<&Arc<Pacer>> {
+        Some(&self.inner.pacer)
     }
 
     fn hand_over(&self) {

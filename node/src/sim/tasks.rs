@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use kv::env::{Rng, TaskScope};
+use kv::env::{Pacer, Rng, TaskScope};
 
 use super::link::chance;
 use crate::scope::ScopeHandle;
@@ -76,6 +76,10 @@ impl SimScope {
 impl TaskScope for SimScope {
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         self.handle.spawn(name, task);
+    }
+
+    fn pacer(&self) -> Option<&Arc<Pacer>> {
+        self.handle.pacer()
     }
 
     fn preemption(&self) -> Option<BoxFuture<'static, ()>> {

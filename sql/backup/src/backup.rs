@@ -86,7 +86,7 @@ impl Output {
 
     /// Saves a checkpoint if one is due and the job can resume at `next`.
     async fn end_page(&mut self, state: &mut JobState<'_>, next: Option<Bytes>) -> SqlResult<()> {
-        state.engine.env.tasks.give_way().await;
+        state.engine.env.pace().await;
         let is_due = state.since_checkpoint() >= self.checkpoint_interval
             || self.done.files.len() >= CHECKPOINT_FILES;
         match is_due && next.is_some() {

@@ -94,7 +94,7 @@ pub(crate) async fn transfer(state: &mut JobState<'_>, plan: &RestorePlan) -> Sq
         } else if ingester.is_full() {
             ingester.send().await.map_err(ingest_error)?;
         }
-        engine.env.tasks.give_way().await;
+        engine.env.pace().await;
     }
     Box::pin(checkpoint(state, &mut ingester, rows, None)).await
 }

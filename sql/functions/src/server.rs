@@ -30,6 +30,11 @@ fn started(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(ctx.session.node_started().map_or(Datum::Null, Datum::TimestampTz))
 }
 
+/// ALTER SYSTEM needs no reload, but scripts written for PostgreSQL request one.
+fn reload_conf(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    Ok(Datum::Bool(true))
+}
+
 fn query(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(ctx.session.statement().map_or(Datum::Null, Datum::text))
 }
@@ -90,6 +95,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2198, "inet_server_addr", &[], INET, host::<false>).stable(),
     scalar(2199, "inet_server_port", &[], INT4, port::<false>).stable(),
     scalar(2560, "pg_postmaster_start_time", &[], TIMESTAMPTZ, started).stable(),
+    scalar(2621, "pg_reload_conf", &[], BOOL, reload_conf).volatile(),
     scalar(2999, "pg_relation_filenode", &[REGCLASS], OID, file_node).stable(),
     scalar(3163, "pg_trigger_depth", &[], INT4, trigger_depth).stable(),
     scalar(3800, "pg_current_logfile", &[], TEXT, always_null).volatile(),

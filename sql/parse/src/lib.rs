@@ -143,6 +143,9 @@ fn statement(
             cursor.index = 1;
             explain::parse(&mut cursor)
         }
+        "alter" if cursor.is_at(1, "system") && !cursor.is_at(3, "hba_rules") => {
+            utility::parse(&mut cursor, &word)?.ok_or_else(|| cursor.error())
+        }
         "create" | "alter" | "drop" | "truncate" | "refresh" | "comment" | "do" | "grant"
         | "revoke" | "reassign" | "pause" | "resume" | "cancel" => {
             cursor.index = 1;

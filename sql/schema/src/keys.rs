@@ -28,6 +28,7 @@
 //! | `y` + a random number | a transaction waits for a schema lock or a lease (`deadlock`) |
 //! | `w` + table id + 1 or 2 | row count or column distributions (`statistics`) |
 //! | `B` + kind + owner | private state of backups and restores (`sql_backup::state`) |
+//! | `E` + slot | an entry of the event log; without a slot, the next slot (`events`) |
 //! | `f` + name | database |
 //! | `p` + database id + holder | a node has sessions in a database |
 //! | `e` + database id + kind + … | `d`, `n`, `s`, `o`, `u`, `v`, `c`, `w` of other databases |
@@ -123,6 +124,21 @@ fn marked(mark: &[u8]) -> Option<DatabaseId> {
         [] => Some(DatabaseId::FIRST),
         mark => Some(DatabaseId(u32::from_be_bytes(mark.try_into().ok()?))),
     }
+}
+
+/// Returns the key of a slot of the event log.
+pub(crate) fn event(slot: u32) -> Bytes {
+    key(b'E', &[&slot.to_be_bytes()])
+}
+
+/// Returns the span of all slots of the event log.
+pub(crate) fn events() -> (Bytes, Bytes) {
+    (event(0), event(u32::MAX))
+}
+
+/// Returns the key that holds the next slot of the event log.
+pub(crate) fn next_event() -> Bytes {
+    key(b'E', &[])
 }
 
 /// Returns a database's key.

@@ -44,6 +44,7 @@ pub mod zone;
 pub mod comments;
 pub mod databases;
 mod descriptor_cache;
+pub mod events;
 mod ids;
 pub mod level;
 pub mod links;

@@ -17,6 +17,7 @@ pub(super) struct SessionAudit {
     pub(super) log: AuditLog,
     /// The running statement's event.
     statement: Option<AuditEvent>,
+    is_setting: bool,
     /// The event for the end of a transaction that has pending statements.
     transaction: Option<AuditEvent>,
     /// A commit was sent and may have taken effect.
@@ -30,6 +31,7 @@ pub(super) fn begin_statement(session: &mut Session, parsed: &Parsed) {
         Statement::Ddl(Ddl::DoBlock(_)) => return,
         Statement::Ddl(ddl) => kind_of(ddl),
         Statement::Control(Control::BackupCommand(_)) => "backup",
+        Statement::Control(Control::SetClusterSetting(_)) => "setting",
         Statement::Control(
             Control::Savepoint(_) | Control::Release(_) | Control::RollbackTo(_),
         ) if session.audit.transaction.is_some() => "savepoint",
@@ -37,11 +39,14 @@ pub(super) fn begin_statement(session: &mut Session, parsed: &Parsed) {
     };
     let event = event(session, kind).with("statement", redact::statement(&parsed.text));
     session.audit.statement = Some(event);
+    session.audit.is_setting = kind == "setting";
 }
 
 /// Records the running statement's success.
 pub(super) fn end_statement(session: &mut Session, is_committed: bool) {
     let Some(statement) = session.audit.statement.take() else { return };
+    // A cluster setting commits on its own.
+    let is_committed = is_committed || session.audit.is_setting;
     let outcome = if is_committed { "success" } else { "pending" };
     session.audit.log.record(statement.with("outcome", outcome));
     if !is_committed {
@@ -49,7 +54,7 @@ pub(super) fn end_statement(session: &mut Session, is_committed: bool) {
     }
 }
 
-fn kind_of(ddl: &Ddl) -> &'static str {
+pub(super) fn kind_of(ddl: &Ddl) -> &'static str {
     match ddl {
         Ddl::CreateRole(_) | Ddl::AlterRole(_) | Ddl::AlterRoleSettings(_) | Ddl::DropRole(_) => {
             "role"

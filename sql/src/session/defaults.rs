@@ -1,17 +1,46 @@
-//! Applying the stored defaults of a session's role and database.
+//! Applying the stored defaults of a session's role, database and cluster.
 
 use std::time::Duration;
 
 use sql_catalog::descriptor::roles::role_of_name;
+use sql_exec::OrSql;
+use sql_exec::sink::ResultSink;
 use sql_schema::store::roles_now;
+use sql_statement::context::transaction::State;
 use sql_values::error::SqlResult;
+use txn::zone_config::load_settings;
 
 use super::Session;
+use super::reply::tell;
 
 /// How long a new connection waits for the defaults.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How far a session has followed the cluster's defaults.
+#[derive(Default)]
+pub(super) struct ClusterDefaults {
+    revision: u64,
+    /// Changed parameters that the client has not been told of.
+    unreported: Vec<(String, String)>,
+}
+
 impl Session {
+    /// Adopts changed cluster defaults, unless a transaction is open.
+    pub(super) fn follow_cluster_defaults(&mut self) {
+        let (settings, known) = (self.engine.db.settings(), &mut self.cluster_defaults);
+        let revision = settings.revision();
+        if revision != known.revision && matches!(self.state, State::Idle) {
+            known.revision = revision;
+            known.unreported.extend(self.settings.adopt_cluster_defaults(&settings.values()));
+        }
+    }
+
+    /// Like [`Session::follow_cluster_defaults`], and reports changed parameters to the client.
+    pub(super) fn report_cluster_defaults(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
+        self.follow_cluster_defaults();
+        tell(sink, &std::mem::take(&mut self.cluster_defaults.unreported))
+    }
+
     /// Applies the defaults stored by ALTER ROLE and ALTER DATABASE.
     ///
     /// An operator must be able to connect while the catalog is unavailable. The session then
@@ -20,6 +49,8 @@ impl Session {
         self.lacks_defaults = true;
         let clock = self.engine.env.clock.clone();
         let _ = clock.timeout(CONNECT_TIMEOUT, Box::pin(self.load_defaults())).await;
+        // The connection reports all parameters when it starts.
+        self.cluster_defaults.unreported.clear();
         self
     }
 
@@ -28,6 +59,7 @@ impl Session {
         if !self.lacks_defaults {
             return Ok(());
         }
+        Box::pin(load_settings(&self.engine.db)).await.or_sql()?;
         let roles = Box::pin(roles_now(&self.engine.db)).await?.unwrap_or_default();
         let (user, bootstrap) = (self.connected.role(), self.connected.bootstrap_name());
         let may_become = |name: &str| {
@@ -37,6 +69,7 @@ impl Session {
         let mut defaults = roles.settings_for(user, self.engine.database);
         defaults.retain(|default| default.name != "role" || may_become(&default.value));
         self.settings.apply_stored(&defaults);
+        self.follow_cluster_defaults();
         self.lacks_defaults = false;
         Ok(())
     }

@@ -162,6 +162,7 @@ fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, (
             if matches!(job.task, Some(jobs::Task::Scheduled(_))) {
                 return Box::pin(scheduled::run(engine, key, id)).await;
             }
+            log_event(engine, &job);
             match Runner::new(engine, job, id).await {
                 Ok(Some(mut runner)) => runner.take_steps().await,
                 Ok(None) => {}
@@ -170,6 +171,12 @@ fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, (
         });
         futures::future::select(steps, pin!(jobs::live(&engine.leases, key, id))).await;
     })
+}
+
+/// Records a job's status in the event log. Omits an error's message, which may quote table data.
+fn log_event(engine: &SqlEngine, job: &Job) {
+    let message = format!("job {} {}: {}", job.id, job.status().name(), job.description);
+    engine.events.record("job", &job.user, &message);
 }
 
 /// Stores the job if its runner still owns it (J2 of `sql_schema::jobs`).
@@ -253,8 +260,10 @@ impl Runner {
         let engine = self.session.engine.clone();
         let mut failures = 0;
         while failures < MAX_FAILURES && self.session.must_end().is_none() {
+            engine.env.throttle().await;
             let step = match jobs::read(&engine.db, self.key).await.or_sql() {
                 Ok(Some(job)) if job.has_ended() => {
+                    log_event(&engine, &job);
                     let db = engine.db.clone();
                     // Failure is harmless: the next finished job prunes again.
                     let forget = async move { drop(jobs::forget_oldest(&db).await) };

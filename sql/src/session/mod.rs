@@ -18,6 +18,7 @@
 //! - S4. A portal returns the rows as of its creation. They are read ahead before its transaction
 //!   writes (`cursor`).
 
+mod admission;
 mod as_of;
 mod audit;
 mod buffer;
@@ -28,6 +29,7 @@ mod copy_lines;
 mod copy_out;
 mod cursor;
 mod defaults;
+mod events;
 mod explain;
 mod extended;
 mod job;
@@ -51,11 +53,11 @@ use sql_parse::{Parsed, Script};
 use sql_schema::activity::{ActivityEntry, ActivityState};
 use sql_schema::store::SchemaLocks;
 use sql_schema::temporary::TemporarySchema;
+use sql_statement::admission::SessionScheduler;
 use sql_statement::context::advisory::SessionAdvisory;
 use sql_statement::context::authority::LoginIdentity;
 use sql_statement::context::sequences::SessionSequences;
 use sql_statement::context::transaction::State;
-use sql_statement::engine::InterruptEnv;
 use sql_statement::notify::Listening;
 use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -138,6 +140,12 @@ pub struct Session {
     settings: Settings,
     /// The stored defaults could not be read yet.
     lacks_defaults: bool,
+    cluster_defaults: defaults::ClusterDefaults,
+    /// The transaction's entries for the event log.
+    events: Vec<events::PendingEvent>,
+    scheduler: SessionScheduler,
+    /// The statement is committing a transaction other than the session's.
+    commits_apart: bool,
     sequences: SessionSequences,
     generator: Generator,
     advisory: SessionAdvisory,
@@ -183,7 +191,8 @@ impl Session {
     ) -> SqlResult<Session> {
         let settings = Settings::new(user, startup)?;
         let statement_time = engine.now();
-        let interrupt = Interrupt::new(InterruptEnv(engine.env.clone()));
+        let scheduler = SessionScheduler::new(&engine.admission);
+        let interrupt = Interrupt::new(scheduler.clone());
         Ok(Session {
             advisory: SessionAdvisory::new(engine.database),
             listening: Listening::new(engine.database),
@@ -195,6 +204,10 @@ impl Session {
             activity_entry: None,
             settings,
             lacks_defaults: false,
+            cluster_defaults: defaults::ClusterDefaults::default(),
+            events: Vec::new(),
+            scheduler,
+            commits_apart: false,
             audit: audit::SessionAudit::default(),
             sequences: SessionSequences::default(),
             generator: Generator::default(),
@@ -264,6 +277,7 @@ impl Session {
 
     /// Records that the session is waiting for its client.
     pub fn note_rest(&mut self) {
+        self.scheduler.end();
         let Some(activity_entry) = &self.activity_entry else { return };
         let doing = match self.status() {
             TxnStatus::Idle => ActivityState::Nothing,
@@ -323,6 +337,7 @@ impl Session {
     /// Runs a simple query, by default in one implicit transaction. Stops at the first error.
     pub async fn simple_query(&mut self, text: &str, sink: &mut dyn ResultSink) -> SqlResult<Step> {
         self.queue = Script::empty();
+        self.report_cluster_defaults(sink)?;
         // As in PostgreSQL, a simple query ends the unnamed statement and portal.
         self.statements.remove("");
         self.portals.remove("");
@@ -436,7 +451,7 @@ impl Session {
     }
 
     fn is_committing(&self) -> bool {
-        matches!(&self.state, State::Open(open) if open.is_committing())
+        self.commits_apart || matches!(&self.state, State::Open(open) if open.is_committing())
     }
 
     /// Waits for advisory lock releases to take effect before acknowledging the statement.
@@ -454,6 +469,7 @@ impl Session {
     fn failed(&mut self, error: SqlError) -> SqlError {
         let error = redact::error(error, "");
         self.audit.failed(&error);
+        self.commits_apart = false;
         self.interrupt.set_timeout(None);
         self.settling = false;
         self.copy = None;
@@ -489,6 +505,7 @@ impl Session {
     /// Resets transaction-scoped state. Returns the parameter changes to report.
     fn end_transaction(&mut self, committed: bool) -> Vec<(String, String)> {
         self.audit.end_transaction(committed);
+        events::end_transaction(self, committed);
         self.state = State::Idle;
         self.schema_locks.clear();
         self.advisory.roll_back(None);
@@ -654,6 +671,7 @@ impl Session {
 
     /// Rolls back and releases all resources after a disconnect.
     pub fn close(&mut self) {
+        self.scheduler.end();
         self.end_transaction(false);
         self.advisory.close();
         self.listening = Listening::new(self.engine.database);

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
 
-use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
 use sql_exec::OrSql;
 use sql_parse::procedural::Block;
@@ -14,15 +12,17 @@ use sql_plan::Plan;
 use sql_planner::bind::Arguments;
 use sql_schema::activity::Activities;
 use sql_schema::databases;
+use sql_schema::events::EventLog;
 use sql_schema::lease::Leases;
 use sql_schema::presence::{Presence, Presences};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::interrupt::{Interrupt, Scheduler};
+use sql_values::interrupt::Interrupt;
 use sql_values::memory::Memory;
 use sql_values::types::{DateOrder, SqlType};
 use txn::Env;
 use txn::db::{Db, TxnOptions};
 
+use crate::admission::{Admission, SessionScheduler};
 use crate::notify::Hub;
 use crate::object_store::ObjectStores;
 use crate::parse_cache::ParseCache;
@@ -38,7 +38,7 @@ const MAX_PLAN_BYTES: usize = MAX_PLANS_BYTES / 64;
 /// Estimated bytes per plan node or expression.
 const PART_BYTES: usize = 160;
 /// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
-const EPOCH_MS: i64 = 946_684_800_000;
+pub const EPOCH_MS: i64 = 946_684_800_000;
 
 /// A node's SQL engine: transaction gateway, schema leases, notifications, plan cache and session
 /// activity. Each handle is scoped to one database, by default the first
@@ -60,6 +60,10 @@ pub struct SqlEngine {
     pub hub: Arc<Hub>,
     /// The node's SQL memory pool.
     pub memory: Memory,
+    /// The node's queue of long queries.
+    pub admission: Arc<Admission>,
+    /// The cluster's event log.
+    pub events: Arc<EventLog>,
     /// The node's sessions, for `pg_stat_activity`.
     pub activities: Arc<Activities>,
     /// The node's access to backup locations, once it has been injected.
@@ -72,27 +76,6 @@ pub struct SqlEngine {
     templates: Arc<ParseCache<OnceLock<Option<Box<Template>>>>>,
     pub(crate) sequence_queues: Arc<SequenceQueues>,
     pub(crate) sequence_reserves: Arc<Reserves>,
-}
-
-/// Adapts a node's environment for statement cancellation and yielding.
-pub struct InterruptEnv(pub Env);
-
-impl Scheduler for InterruptEnv {
-    fn monotonic(&self) -> Duration {
-        self.0.clock.monotonic()
-    }
-
-    fn hand_over(&self) {
-        self.0.tasks.hand_over();
-    }
-
-    fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
-        self.0.clock.sleep(time)
-    }
-
-    fn give_way(&self) -> BoxFuture<'static, ()> {
-        self.0.tasks.give_way()
-    }
 }
 
 /// The plan cache key: all of a plan's inputs except table versions.
@@ -200,6 +183,8 @@ impl SqlEngine {
         let presences = Presences::new(leases.clone(), Arc::clone(&activities));
         let (database, presence) = (DatabaseId::FIRST, None);
         let engine = SqlEngine {
+            admission: Admission::new(env.clone(), memory.clone(), db.settings()),
+            events: EventLog::new(db.clone(), env.clone()),
             database,
             presence,
             presences,
@@ -223,7 +208,7 @@ impl SqlEngine {
 
     /// Lets the node load and refresh table statistics in the background.
     pub fn start_statistics(&self) {
-        let interrupt = Interrupt::new(InterruptEnv(self.env.clone()));
+        let interrupt = Interrupt::new(SessionScheduler::new(&self.admission));
         self.leases.statistics().start(self.memory.clone(), interrupt);
     }
 

@@ -6,6 +6,7 @@
 //!
 //! The modules are listed in reading order.
 
+pub mod admission;
 mod cursors;
 pub mod dry_run;
 pub mod explain;

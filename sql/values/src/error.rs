@@ -235,6 +235,8 @@ states! {
     WRONG_OBJECT_TYPE = "42809";
     /// More memory than the statement may have.
     OUT_OF_MEMORY = "53200";
+    /// Admission control has shed the statement.
+    INSUFFICIENT_RESOURCES = "53000";
     /// A connection limit is reached.
     TOO_MANY_CONNECTIONS = "53300";
     /// The disk has no room.

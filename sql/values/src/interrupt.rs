@@ -59,8 +59,9 @@ pub trait Scheduler: Send + Sync {
     fn hand_over(&self);
     /// Completes after a time.
     fn sleep(&self, time: Duration) -> BoxFuture<'static, ()>;
-    /// Yields until the thread's other runnable tasks have been polled.
-    fn give_way(&self) -> BoxFuture<'static, ()>;
+    /// Yields until the thread's other runnable tasks have been polled, and admission control lets
+    /// the statement continue. `is_long` says that much work follows.
+    fn give_way(&self, is_long: bool) -> BoxFuture<'_, SqlResult<()>>;
 }
 
 /// A session's cancellation and work-counting state. Clones share it.
@@ -205,10 +206,24 @@ impl Interrupt {
 
     /// Yields to other tasks, then checks for an interrupt.
     pub async fn give_way(&self) -> SqlResult<()> {
+        self.end_slice(false).await
+    }
+
+    /// Like [`Interrupt::give_way`], before the statement starts long work in other tasks.
+    pub async fn begin_long_work(&self) -> SqlResult<()> {
+        self.end_slice(true).await
+    }
+
+    /// Starts a full slice without yielding.
+    pub fn begin_slice(&self) {
         let work = self.0.work.swap(0, Ordering::Relaxed);
         self.0.past.fetch_add(u64::from(work), Ordering::Relaxed);
+    }
+
+    async fn end_slice(&self, is_long: bool) -> SqlResult<()> {
+        self.begin_slice();
         if let Some(world) = &self.0.world {
-            world.give_way().await;
+            world.give_way(is_long).await?;
         }
         self.check()
     }

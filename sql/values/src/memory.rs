@@ -62,7 +62,7 @@ pub struct Memory(Arc<Node>);
 
 struct Node {
     used: AtomicUsize,
-    limit: usize,
+    limit: AtomicUsize,
     temp: TempSpace,
     resize_cache: Mutex<Box<dyn Fn(usize) + Send>>,
 }
@@ -75,7 +75,7 @@ impl Memory {
 
     /// Creates a budget of `limit` bytes whose statements spill to `temp`.
     pub fn with_temp(limit: usize, temp: TempSpace) -> Self {
-        let used = AtomicUsize::new(0);
+        let (used, limit) = (AtomicUsize::new(0), AtomicUsize::new(limit));
         Memory(Arc::new(Node { used, limit, temp, resize_cache: Mutex::new(Box::new(|_| {})) }))
     }
 
@@ -87,12 +87,28 @@ impl Memory {
 
     /// `peak` is the larger of the used bytes before and after a change.
     fn adjust_cache(&self, peak: usize) {
-        let (limit, share) = (self.0.limit, self.0.limit / CACHE_PART);
+        let (limit, share) = (self.limit(), self.limit() / CACHE_PART);
         if peak > limit - share {
             // The lock ensures that the last call has the latest value.
             let resize = self.0.resize_cache.lock().unwrap_or_else(PoisonError::into_inner);
             resize(share.min(limit.saturating_sub(self.used())));
         }
+    }
+
+    /// The budget in bytes.
+    pub fn limit(&self) -> usize {
+        self.0.limit.load(Ordering::Relaxed)
+    }
+
+    /// Changes the budget. Statements keep what they hold.
+    pub fn set_limit(&self, bytes: usize) {
+        self.0.limit.store(bytes, Ordering::Relaxed);
+        self.adjust_cache(usize::MAX);
+    }
+
+    /// The storage that statements spill to.
+    pub fn temp(&self) -> &TempSpace {
+        &self.0.temp
     }
 
     /// Bytes that statements have taken.
@@ -102,18 +118,18 @@ impl Memory {
 
     /// Creates a statement's pool, whose operators each spill above `work_mem` bytes.
     pub fn statement(&self, work_mem: usize) -> Pool {
-        let share = (self.0.limit / STATEMENT_PART).max(LEAST_STATEMENT_BYTES);
+        let share = (self.limit() / STATEMENT_PART).max(LEAST_STATEMENT_BYTES);
         Pool::make(work_mem, work_mem.saturating_add(share), Some(self.clone()))
     }
 
     fn take(&self, bytes: usize) -> SqlResult<()> {
         let used = self.0.used.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
-        if used <= self.0.limit {
+        if used <= self.limit() {
             self.adjust_cache(used);
             return Ok(());
         }
         self.give_back(bytes);
-        let limit = self.0.limit;
+        let limit = self.limit();
         Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
             .detail(format!("The statements of this node hold all of their {limit} bytes."))
             .hint("Run fewer large statements at a time, or give the node more with --sql-memory."))
@@ -153,7 +169,7 @@ impl Pool {
     }
 
     fn make(work_mem: usize, share: usize, node: Option<Memory>) -> Self {
-        let budget = node.as_ref().map_or(0, |node| node.0.limit);
+        let budget = node.as_ref().map_or(0, Memory::limit);
         Pool(Arc::new(Statement {
             held: AtomicUsize::new(0),
             scratch: AtomicUsize::new(0),
@@ -188,12 +204,12 @@ impl Pool {
         bytes > self.spill_allowance()
             && (bytes > OPERATOR_BYTES_MAX
                 || self.0.held.load(Ordering::Relaxed) > self.0.work_mem.max(self.0.share / 2)
-                || node.used() > node.0.limit / 3)
+                || node.used() > node.limit() / 3)
     }
 
     /// Returns the bytes that an operator may keep even when memory is short.
     pub fn spill_allowance(&self) -> usize {
-        let share = self.0.node.as_ref().map_or(0, |node| node.0.limit / ALLOWANCE_PART);
+        let share = self.0.node.as_ref().map_or(0, |node| node.limit() / ALLOWANCE_PART);
         share.clamp(FREE_BYTES, LEAST_STATEMENT_BYTES)
     }
 

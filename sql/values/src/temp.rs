@@ -49,18 +49,32 @@ impl RawFile for Vec<u8> {
 pub struct TempSpace {
     storage: Arc<dyn TempStorage>,
     used: Arc<AtomicU64>,
-    quota: u64,
+    quota: Arc<AtomicU64>,
 }
 
 impl TempSpace {
     /// Allows `quota` bytes of files in `storage`.
     pub fn new(storage: impl TempStorage + 'static, quota: u64) -> Self {
-        TempSpace { storage: Arc::new(storage), used: Arc::default(), quota }
+        TempSpace {
+            storage: Arc::new(storage),
+            used: Arc::default(),
+            quota: Arc::new(quota.into()),
+        }
     }
 
     /// Returns a space that keeps its files in memory.
     pub fn in_memory() -> Self {
         TempSpace::new(InMemory, IN_MEMORY_QUOTA)
+    }
+
+    /// Returns the quota in bytes.
+    pub fn quota(&self) -> u64 {
+        self.quota.load(Ordering::Relaxed)
+    }
+
+    /// Changes the quota. Existing files are kept.
+    pub fn set_quota(&self, bytes: u64) {
+        self.quota.store(bytes, Ordering::Relaxed);
     }
 
     /// Returns the size of all files that exist.
@@ -85,7 +99,7 @@ pub struct TempFile {
 impl TempFile {
     /// Appends bytes and returns their offset. The file is unusable after an error.
     pub fn append(&mut self, bytes: &[u8]) -> SqlResult<u64> {
-        let (offset, more, quota) = (self.len, bytes.len() as u64, self.space.quota);
+        let (offset, more, quota) = (self.len, bytes.len() as u64, self.space.quota());
         let take = |used: u64| Some(used + more).filter(|used| *used <= quota);
         if self.space.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_err() {
             let text = format!("temporary files exceed this node's quota of {quota} bytes");

@@ -19,6 +19,7 @@ use kv::range::descriptor::RangeDescriptor;
 use crate::api::{
     BatchProtocol, BatchRequest, BatchResponse, LocalServer, Put, Request, RequestKind, Span,
 };
+use crate::cluster_settings::ClusterSettings;
 use crate::coordinator::config::Config;
 use crate::coordinator::heartbeat_state::FirstHeartbeats;
 use crate::coordinator::running::RunningTxns;
@@ -39,6 +40,7 @@ pub(crate) struct Gateway {
     pub(crate) env: Env,
     pub(crate) config: Arc<Config>,
     pub(crate) first_beats: Arc<FirstHeartbeats>,
+    pub(crate) settings: ClusterSettings,
     pub(crate) running: Arc<RunningTxns>,
     routing: Arc<dyn Routing<BatchProtocol>>,
 }
@@ -156,6 +158,7 @@ impl Sender {
             config: Arc::new(config),
             first_beats: Arc::default(),
             running: Arc::default(),
+            settings: ClusterSettings::default(),
         };
         Sender { gateway: Arc::new(gateway), here: None }
     }

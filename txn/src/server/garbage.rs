@@ -170,6 +170,7 @@ impl ServerState {
             }
             start = next;
             self.env.clock.sleep(PAUSE).await;
+            self.env.throttle().await;
         }
         Ok(bytes + self.collect_keys(part, gc_threshold).await?)
     }
@@ -206,6 +207,7 @@ impl ServerState {
             }
             from = next;
             self.env.clock.sleep(PAUSE).await;
+            self.env.throttle().await;
         }
         if is_clean {
             let mut batch = WriteBatch::default();
@@ -246,6 +248,7 @@ impl ServerState {
             bytes -= batch.growth().history;
             self.remove(eval, batch, vec![guard]).await?;
             self.env.clock.sleep(PAUSE).await;
+            self.env.throttle().await;
         }
         let (start, end) = (range.start.clone(), range.end.clone());
         let span = LatchSpan { start, end, write: true };

@@ -26,6 +26,8 @@ use crate::task::spawn_owned;
 
 /// The most chunks per task.
 const GROUP_CHUNKS: usize = 16;
+/// A request for this many chunks continues a long scan, and is background work.
+const LONG_CHUNKS: u32 = 16;
 /// A request starts no more tasks once its results have this size, or after `MAX_TIME`.
 const TARGET_BYTES: usize = 1 << 20;
 const MAX_TIME: Duration = Duration::from_millis(100);
@@ -71,6 +73,7 @@ async fn process(
     program: &Arc<dyn ScanProgram>,
     scan: &ProcessScan,
 ) -> Result<Processed, RangeError> {
+    let is_long = scan.max_chunks >= LONG_CHUNKS;
     let deadline = server.env.clock.monotonic() + MAX_TIME;
     let (mut next, end) = (scan.span.start.clone(), &scan.span.end);
     let mut chunks_left = scan.max_chunks as usize;
@@ -83,6 +86,9 @@ async fn process(
             let (mut group, mut group_bytes) = (Vec::new(), 0);
             while group.len() < GROUP_CHUNKS && group_bytes < CHUNK_BYTES && !is_late {
                 if unassigned.is_empty() && chunks_left > 0 {
+                    if is_long {
+                        server.env.throttle().await;
+                    }
                     unassigned.extend(reader.step((&next, end), chunks_left).await?);
                     is_blocked = unassigned.is_empty();
                     next = unassigned.back().map_or(end, |last| &last.end).clone();
@@ -91,7 +97,7 @@ async fn process(
                 }
                 let Some(chunk) = unassigned.pop_front() else { break };
                 if !chunk.is_hit {
-                    server.env.tasks.give_way().await;
+                    end_slice(server, is_long).await;
                 }
                 group_bytes += chunk.rows.bytes();
                 group_bytes +=
@@ -102,7 +108,7 @@ async fn process(
             if group.is_empty() {
                 break;
             }
-            let work = compute(server.clone(), program.clone(), group);
+            let work = compute(server.clone(), program.clone(), group, is_long);
             let is_alone = tasks.is_empty() && unassigned.is_empty() && chunks_left == 0;
             tasks.push_back(match is_alone {
                 true => work.boxed(),
@@ -127,16 +133,23 @@ async fn process(
     }
 }
 
+async fn end_slice(server: &ServerState, is_long: bool) {
+    if is_long { server.env.pace().await } else { server.env.tasks.give_way().await }
+}
+
 async fn compute(
     server: Arc<ServerState>,
     program: Arc<dyn ScanProgram>,
     chunks: Vec<Chunk>,
+    is_long: bool,
 ) -> Computed {
     let mut task = program.start()?;
     let mut piece = ScanPiece { end: chunks.last()?.end.clone(), ..ScanPiece::default() };
     for chunk in chunks.into_iter().filter(|chunk| chunk.len > 0) {
         if piece.rows > 0 {
-            server.env.tasks.give_way().await;
+            end_slice(&server, is_long).await;
+        } else if is_long {
+            server.env.throttle().await;
         }
         let len = chunk.len;
         piece.rows += len as u32;

@@ -36,7 +36,7 @@ pub(crate) async fn send_loop(
     loop {
         let order = shared.snapshot_order().await;
         let (range, to) = (order.range, order.to);
-        let sent = match send(&env, &*engine, &config, &order).await {
+        let sent = match send(&env, &*engine, &shared, &config, &order).await {
             Ok(bytes) => {
                 tracing::info!(%range, replica = %to, bytes, "a snapshot was sent");
                 true
@@ -98,6 +98,7 @@ impl OutgoingSnapshot {
 async fn send(
     env: &Env,
     engine: &dyn Engine,
+    shared: &SharedRef,
     config: &StoreConfig,
     order: &SnapshotRequest,
 ) -> Result<usize, SnapshotSendError> {
@@ -115,7 +116,8 @@ async fn send(
         if is_last {
             return Ok(bytes);
         }
-        let pause = len as f64 / config.snapshot_bytes_per_second as f64;
+        let rate = shared.overrides().snapshot_bytes_per_second;
+        let pause = len as f64 / rate.unwrap_or(config.snapshot_bytes_per_second) as f64;
         // Keep pauses below the receiver's silence timeout.
         env.clock.sleep(Duration::from_secs_f64(pause).min(SILENCE_MAX / 2)).await;
     }

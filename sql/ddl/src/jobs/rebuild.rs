@@ -334,7 +334,7 @@ type Page = (SqlResult<Option<Rows>>, Pages);
 /// Reads the pages of one step in a task of its own, while the caller encodes earlier ones.
 fn read_ahead(engine: &SqlEngine, mut pages: Pages, ts: Timestamp) -> UnboundedReceiver<Page> {
     let (sender, receiver) = mpsc::unbounded();
-    let (mut txn, tasks) = (bulk::snapshot(&engine.db, ts), engine.env.tasks.clone());
+    let (mut txn, env) = (bulk::snapshot(&engine.db, ts), engine.env.clone());
     let read = async move {
         for _ in 0..STEP_PAGES {
             let page = pages.next(&mut txn).await;
@@ -342,7 +342,7 @@ fn read_ahead(engine: &SqlEngine, mut pages: Pages, ts: Timestamp) -> UnboundedR
             if sender.unbounded_send((page, pages.clone())).is_err() || is_last {
                 return;
             }
-            tasks.give_way().await;
+            env.pace().await;
         }
     };
     engine.env.tasks.spawn("index scan", Box::pin(read));

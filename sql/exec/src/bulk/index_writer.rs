@@ -110,9 +110,16 @@ impl IndexWriter {
         self.is_exclusive && self.ascending.is_none()
     }
 
+    /// A sort cannot yield. Reporting a large one first moves the thread's other tasks away.
+    fn announce_sort(&self, interrupt: &Interrupt) -> SqlResult<()> {
+        const SCANS_PER_SORT: usize = 16;
+        interrupt.spend_bytes(self.sorter.bytes().saturating_mul(SCANS_PER_SORT))
+    }
+
     /// Empties the buffer into the temporary file or, if that is full, by a pass.
     pub(super) async fn spill(&mut self, pool: &Pool, interrupt: &Interrupt) -> SqlResult<()> {
         if self.sorter.runs() < MAX_RUNS {
+            self.announce_sort(interrupt)?;
             match self.sorter.spill(pool) {
                 Err(error) if error.state == SqlState::CONFIGURATION_LIMIT_EXCEEDED => {}
                 spilled => return spilled,
@@ -123,6 +130,7 @@ impl IndexWriter {
 
     /// Hands all remaining entries to the ingester.
     pub(super) async fn pass(&mut self, interrupt: &Interrupt) -> SqlResult<()> {
+        self.announce_sort(interrupt)?;
         let mut merge = self.sorter.take_sorted()?;
         let mut earlier = None;
         if self.may_have_duplicate() && !self.highest.is_empty() {

@@ -158,8 +158,11 @@ impl PushedScan {
             let results = ScanStream::new(span, compiled.program.clone(), self.chunk_rows);
             Box::new(Stream { results, outputs: 0, held: pool.reserve() })
         });
-        if stream.outputs == READ_AHEAD_AFTER
-            && scan.limit.is_none()
+        let is_long = stream.outputs == READ_AHEAD_AFTER && scan.limit.is_none();
+        if is_long {
+            run.ctx.eval.interrupt.begin_long_work().await?;
+        }
+        if is_long
             // This is true whenever the statement or the node is short of memory.
             && !pool.must_spill(pool.spill_allowance() + 1)
             && stream.held.grow(ScanStream::READ_AHEAD_BYTES).is_ok()

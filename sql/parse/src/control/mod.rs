@@ -3,6 +3,7 @@
 
 mod backup;
 mod cluster;
+mod cluster_settings;
 mod maintenance;
 mod notification;
 mod prepared;
@@ -16,6 +17,7 @@ use sql_values::error::SqlResult;
 
 pub use backup::*;
 pub use cluster::*;
+pub use cluster_settings::*;
 pub use maintenance::*;
 pub use notification::*;
 pub use prepared::*;
@@ -44,9 +46,12 @@ macro_rules! controls {
             Rollback: "rollback" | "abort";
             Savepoint: "savepoint";
             Release: "release";
+            SetClusterSetting: "set" | "reset" | "alter";
             Set: "set";
             BackupCommand: "backup" | "restore" | "show" | "verify" | "expire";
             ShowRanges: "show";
+            ShowClusterSettings: "show";
+            ShowEvents: "show";
             ShowCluster: "show";
             ShowJobs: "show";
             ShowSchedules: "show";

@@ -87,7 +87,7 @@ impl Reset {
 }
 
 /// Parses a setting name, such as `timezone`, `app.user` or TIME ZONE.
-fn setting_name(cursor: &mut Cursor<'_>) -> SqlResult<String> {
+pub(super) fn setting_name(cursor: &mut Cursor<'_>) -> SqlResult<String> {
     if cursor.eat("time zone") {
         return Ok("timezone".into());
     }

@@ -3,6 +3,7 @@
 
 pub(super) mod backup;
 mod cluster;
+mod cluster_settings;
 mod hba_rules;
 mod jobs;
 mod maintenance;

@@ -84,6 +84,10 @@ pub(super) async fn run(engine: &Arc<SqlEngine>, key: JobKey, runner: u64) {
             Ok(Some(job)) if !job.has_ended() && job.runner == Some(runner) => {
                 Box::pin(step(engine, job, &mut attempted)).await
             }
+            // Successful runs can be frequent enough to displace all other events.
+            Ok(Some(job)) if job.has_ended() && job.error().is_some() => {
+                return super::log_event(engine, &job);
+            }
             Ok(_) => return,
             Err(error) => Err(error),
         };

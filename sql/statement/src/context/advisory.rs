@@ -135,6 +135,11 @@ impl SessionAdvisory {
         self.state().notices.push(notice);
     }
 
+    /// Returns true if the session holds no advisory lock.
+    pub fn is_empty(&self) -> bool {
+        self.state().held.is_empty()
+    }
+
     /// Returns and clears whether the last statement changed a session-level lock.
     pub fn has_changed_session(&self) -> bool {
         std::mem::take(&mut self.state().is_changed)

@@ -19,6 +19,7 @@ use sql_catalog::system;
 use sql_plan::{Plan, RequiredPrivilege};
 use sql_schema::store::roles_now;
 use sql_system::settings::ParsedSettings;
+use sql_system::settings::cluster::MAX_CONNECTIONS;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::{FIRST_USER_ID, StatementContext};
@@ -56,8 +57,14 @@ impl Login {
     pub fn check_limits(&self, engine: &SqlEngine, role: &str, database: &str) -> SqlResult<()> {
         let of_role = || engine.activities.count(|other| other.role == self.role);
         let of_database = || engine.activities.count(|other| other.database.0 == engine.database);
+        let of_node = || engine.activities.count(|_| true) as u64;
+        let node_limit = MAX_CONNECTIONS.number(&engine.db.settings().values());
         let (kind, name) = match (self.role_limit, self.database_limit) {
             _ if self.is_superuser => return Ok(()),
+            _ if node_limit.is_some_and(|limit| of_node() >= limit) => {
+                let text = "remaining connection slots are reserved for superusers";
+                return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, text));
+            }
             (Some(limit), _) if of_role() >= limit as usize => ("role", role),
             (_, Some(limit)) if of_database() >= limit as usize => ("database", database),
             _ => return Ok(()),

@@ -4,6 +4,7 @@
 //! ends. [`KNOWN`] documents each setting's meaning in Meridian.
 
 mod assignments;
+pub mod cluster;
 mod keepalive;
 mod list;
 mod stored;
@@ -53,7 +54,9 @@ pub(crate) struct Described {
 /// The settings of a session.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// RESET values that differ from the built-in defaults.
+    /// The cluster's defaults.
+    cluster: Arc<BTreeMap<String, String>>,
+    /// RESET values from the client, the role or the database.
     start: BTreeMap<String, String>,
     /// The source of each value in `start` that is a default of the role or the database.
     sources: BTreeMap<String, &'static str>,
@@ -193,9 +196,13 @@ impl Settings {
     /// A setting's value.
     pub fn get(&self, name: &str) -> Option<String> {
         let key = canonical(name);
-        let maps = [&self.local, &self.session, &self.start];
+        let maps = [&self.local, &self.session, &self.start, &*self.cluster];
         let value = maps.into_iter().find_map(|map| map.get(&key)).cloned();
         value.or_else(|| find(&key).map(|known| known.default.to_owned()))
+    }
+
+    fn reset_value(&self, key: &str) -> Option<&String> {
+        self.start.get(key).or_else(|| self.cluster.get(key))
     }
 
     fn is_on(&self, name: &str) -> bool {
@@ -248,7 +255,7 @@ impl Settings {
     /// Validates and normalizes a value. `None` yields the session's initial value.
     pub fn checked(&self, name: &str, value: Option<&str>) -> SqlResult<String> {
         let key = canonical(name);
-        match (value, self.start.get(&key), find(&key)) {
+        match (value, self.reset_value(&key), find(&key)) {
             (Some(value), ..) => check(&key, value, self.get(&key).as_deref()),
             (None, Some(first), _) => Ok(first.clone()),
             (None, None, Some(known)) => Ok(known.default.to_owned()),
@@ -522,7 +529,7 @@ impl Settings {
             _ => value.to_owned(),
         };
         let key = known.name.to_ascii_lowercase();
-        let start = self.start.get(&key).map_or(known.default, String::as_str);
+        let start = self.reset_value(&key).map_or(known.default, String::as_str);
         let is_set = self.local.contains_key(&key) || self.session.contains_key(&key);
         let is_start = self.start.contains_key(&key);
         let (vartype, range, values): (_, _, &[&str]) = match known.kind {
@@ -547,6 +554,7 @@ impl Settings {
             source: match (is_set, is_start) {
                 (true, _) => "session",
                 (false, true) => self.sources.get(&key).copied().unwrap_or("client"),
+                (false, false) if self.cluster.contains_key(&key) => "configuration file",
                 (false, false) => "default",
             },
             range,

@@ -238,7 +238,7 @@ fn amount(
 }
 
 /// Formats a quantity in the largest unit that divides it.
-fn shown(unit: Unit, base: u64) -> String {
+pub(super) fn shown(unit: Unit, base: u64) -> String {
     if base == 0 {
         return "0".into();
     }

@@ -1,0 +1,257 @@
+//! Shares a node's CPU between short requests and background work.
+//!
+//! Background work (jobs and long statements) calls the pacer between slices of a millisecond or
+//! two. A controller task, which runs only while both kinds of work are present, selects a mode:
+//!
+//! | Short requests | Mode | Background work |
+//! |---|---|---|
+//! | none | free | only yields |
+//! | few | interleaved | runs one slice per core between two polls of the sockets |
+//! | many | throttled | runs on all cores in brief bursts, and pauses in between |
+//!
+//! Clients that wait for their answers send few requests while scans delay them. The controller
+//! therefore measures demand during a pause. It pauses less often each time that it finds none.
+//!
+//! - P1. A task holds nothing of the pacer's while it computes or waits for anything else, so
+//!   pacing cannot deadlock. Callers must not hold latches.
+//! - P2. Waiters run in arrival order, and none waits longer than [`WAIT_MAX`].
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Semaphore;
+
+use super::Env;
+use crate::clock::Clock;
+
+/// The length of a burst. With one slice, it bounds the delay of a short request.
+const BURST: Duration = Duration::from_millis(3);
+/// A burst also ends after this many slices per core, because simulated work takes no time.
+const BURST_SLICES: usize = 256;
+/// A burst that overruns lengthens the next pause, but counts for no more than this.
+const BURST_CHARGED_MAX: Duration = Duration::from_millis(8);
+/// The shortest pause in which demand is measured.
+const PROBE: Duration = Duration::from_millis(2);
+/// The bounds of the interval between probes.
+const CALM_MIN: Duration = Duration::from_millis(8);
+const CALM_MAX: Duration = Duration::from_millis(256);
+/// The controller ends after this many intervals that lack one kind of work.
+const QUIET_INTERVALS: u32 = 8;
+/// Short requests per second and core from which background work is throttled.
+const BUSY_RATE: usize = 400;
+/// See P2. Far below the timeout of a request.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// A node's CPU pacer. Background work uses it through [`Env::pace`] and [`Env::throttle`].
+pub struct Pacer {
+    cores: usize,
+    share_percent: AtomicU32,
+    /// Short requests since the last reset. It saturates, so a node without background work only
+    /// reads it.
+    short: AtomicU32,
+    paused_micros: AtomicU64,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    mode: Mode,
+    /// Background work has called since the controller last looked.
+    has_work: bool,
+    burst_end: Duration,
+    burst_slices: usize,
+}
+
+#[derive(Clone, Default)]
+enum Mode {
+    #[default]
+    Free,
+    /// A task holds a permit while it yields.
+    Interleaved(Arc<Semaphore>),
+    /// A permit starts a burst.
+    Throttled(Arc<Semaphore>),
+}
+
+impl Pacer {
+    /// The default share of the time for which throttled work runs.
+    pub const DEFAULT_SHARE_PERCENT: u32 = 25;
+
+    /// Creates a pacer for a runtime with this many threads.
+    pub fn new(cores: usize) -> Self {
+        Pacer {
+            cores,
+            share_percent: AtomicU32::new(Self::DEFAULT_SHARE_PERCENT),
+            short: AtomicU32::new(0),
+            paused_micros: AtomicU64::new(0),
+            state: Mutex::default(),
+        }
+    }
+
+    /// The number of threads that run statements.
+    pub fn cores(&self) -> usize {
+        self.cores
+    }
+
+    /// Sets the share of throttled work. 100 disables pacing.
+    pub fn set_share_percent(&self, percent: u32) {
+        self.share_percent.store(percent.clamp(1, 100), Relaxed);
+    }
+
+    /// Counts a finished short statement or request.
+    pub fn note_short(&self) {
+        if (self.short.load(Relaxed) as usize) < self.cores * BUSY_RATE {
+            self.short.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// The total time for which background work was paused.
+    pub fn paused(&self) -> Duration {
+        Duration::from_micros(self.paused_micros.load(Relaxed))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_enabled(&self) -> bool {
+        self.share_percent.load(Relaxed) < 100
+    }
+
+    fn interleaved(&self) -> Mode {
+        Mode::Interleaved(Arc::new(Semaphore::new(self.cores)))
+    }
+
+    /// Makes all waiters follow a new mode.
+    fn set_mode(&self, mode: Mode) {
+        let old = std::mem::replace(&mut self.state().mode, mode);
+        if let Mode::Interleaved(turns) | Mode::Throttled(turns) = old {
+            turns.close();
+        }
+    }
+
+    fn begin_burst(&self, clock: &Clock) {
+        let mut state = self.state();
+        state.burst_end = clock.monotonic() + BURST;
+        state.burst_slices = BURST_SLICES * self.cores;
+    }
+
+    /// Returns the mode for the caller's next slice, or `None` during a burst.
+    fn enter(self: &Arc<Self>, env: &Env) -> Option<Mode> {
+        let mut state = self.state();
+        state.has_work = true;
+        match state.mode {
+            Mode::Free if self.is_enabled() && self.short.swap(0, Relaxed) > 0 => {
+                state.mode = self.interleaved();
+                drop(state);
+                let controller = Controller { pacer: self.clone(), clock: env.clock.clone() };
+                env.tasks.spawn("pacer", Box::pin(controller.run()));
+                Some(Mode::Free)
+            }
+            Mode::Throttled(_)
+                if state.burst_slices > 0 && env.clock.monotonic() < state.burst_end =>
+            {
+                state.burst_slices -= 1;
+                None
+            }
+            _ => Some(state.mode.clone()),
+        }
+    }
+
+    /// Waits until the caller may run a slice. Unless it `yields`, only throttling delays it.
+    pub(super) async fn wait(self: &Arc<Self>, env: &Env, yields: bool) {
+        let turn = async {
+            while let Some(mode) = self.enter(env) {
+                match mode {
+                    Mode::Throttled(turns) => {
+                        let Ok(permit) = turns.acquire().await else { continue };
+                        permit.forget();
+                        self.begin_burst(&env.clock);
+                    }
+                    _ if !yields => {}
+                    Mode::Free => return true,
+                    Mode::Interleaved(turns) => {
+                        let Ok(_permit) = turns.acquire().await else { continue };
+                        env.tasks.give_way().await;
+                    }
+                }
+                break;
+            }
+            false
+        };
+        match env.clock.timeout(WAIT_MAX, turn).await {
+            // Outside the timeout, so that the free mode needs no timer.
+            Some(true) => env.tasks.give_way().await,
+            Some(false) => {}
+            None => self.begin_burst(&env.clock),
+        }
+    }
+}
+
+/// Selects the mode. Dropping it releases all waiters.
+struct Controller {
+    pacer: Arc<Pacer>,
+    clock: Clock,
+}
+
+impl Controller {
+    async fn run(self) {
+        let pacer = &self.pacer;
+        let (mut calm, mut quiet) = (CALM_MIN, 0);
+        while quiet < QUIET_INTERVALS && pacer.is_enabled() {
+            self.clock.sleep(calm).await;
+            calm = (2 * calm).min(CALM_MAX);
+            let has_work = std::mem::take(&mut pacer.state().has_work);
+            if pacer.short.swap(0, Relaxed) == 0 || !has_work {
+                quiet += 1;
+            } else {
+                quiet = 0;
+                if self.throttle_while_busy().await {
+                    calm = CALM_MIN;
+                }
+            }
+            // This also replaces the permits of futures that are no longer polled.
+            pacer.set_mode(pacer.interleaved());
+        }
+    }
+
+    /// Alternates pauses and bursts. Returns false if the first pause finds too little demand.
+    async fn throttle_while_busy(&self) -> bool {
+        let (pacer, turns) = (&self.pacer, Arc::new(Semaphore::new(0)));
+        pacer.set_mode(Mode::Throttled(turns.clone()));
+        // The running slices end, and the requests that they delayed are served.
+        self.clock.sleep(PROBE / 2).await;
+        let (mut pause, mut quiet, mut was_busy) = (PROBE, 0, false);
+        while quiet < QUIET_INTERVALS && pacer.is_enabled() && self.is_busy_during(pause).await {
+            was_busy = true;
+            let began = self.clock.monotonic();
+            pacer.begin_burst(&self.clock);
+            turns.add_permits(pacer.cores);
+            let has_waiters = turns.forget_permits(pacer.cores) < pacer.cores;
+            self.clock.sleep(BURST).await;
+            let has_work = std::mem::take(&mut pacer.state().has_work);
+            quiet = if has_work || has_waiters { 0 } else { quiet + 1 };
+            // The timer is late if the slices occupied all threads.
+            let took = self.clock.monotonic().saturating_sub(began).min(BURST_CHARGED_MAX);
+            let share = pacer.share_percent.load(Relaxed);
+            pause = (took * (100 - share) / share).max(PROBE / 2);
+        }
+        was_busy
+    }
+
+    async fn is_busy_during(&self, pause: Duration) -> bool {
+        let (pacer, micros) = (&self.pacer, pause.as_micros() as u64);
+        pacer.short.store(0, Relaxed);
+        self.clock.sleep(pause).await;
+        pacer.paused_micros.fetch_add(micros, Relaxed);
+        u64::from(pacer.short.load(Relaxed)) * 1_000_000
+            >= (pacer.cores * BUSY_RATE) as u64 * micros
+    }
+}
+
+impl Drop for Controller {
+    fn drop(&mut self) {
+        self.pacer.set_mode(Mode::Free);
+    }
+}

@@ -1,0 +1,291 @@
+//! Admission control for statements.
+//!
+//! Every statement starts at once. One that outlasts its first slices is *long*: the node's pacer
+//! treats it as background work. A long query also needs a slot, and queues for one while it still
+//! holds little memory.
+//!
+//! - Q1. A slot expires after [`SLOT_TIME`]. Its query continues, but no longer keeps others out.
+//!   A query that sleeps, or waits for a lock or its client, therefore cannot block the queue.
+//! - Q2. While memory is short, a query that keeps computing keeps its slot.
+//! - Q3. A session that holds locks or has written never queues.
+//! - Q4. A query leaves the queue at its deadline. It is shed only if the queue is too long.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use sql_system::settings::cluster::{self, ClusterSettings};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::interrupt::Scheduler;
+use sql_values::memory::Memory;
+use tokio::sync::Notify;
+use txn::Env;
+
+/// Yields after which a statement is long, unless the session's previous one was.
+const FREE_YIELDS: u32 = 2;
+const SLOT_TIME: Duration = Duration::from_secs(1);
+const SLOTS_PER_CORE: usize = 4;
+const QUEUE_LENGTH: usize = 64;
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A node's admission counters.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AdmissionStats {
+    /// Long queries that hold a slot.
+    pub running: u64,
+    /// Queries that wait for a slot.
+    pub queued: u64,
+    /// Queries that have received a slot.
+    pub admitted: u64,
+    /// Queries that were refused.
+    pub shed: u64,
+    /// The total time in the queue.
+    pub wait_micros: u64,
+}
+
+/// A node's queue of long queries.
+pub struct Admission {
+    env: Env,
+    memory: Memory,
+    queue: Mutex<Queue>,
+}
+
+#[derive(Default)]
+struct Queue {
+    slots: usize,
+    length_max: usize,
+    timeout: Duration,
+    last_ticket: u64,
+    waiting: BTreeMap<u64, Arc<Notify>>,
+    /// The expiry of each slot, by ticket.
+    running: BTreeMap<u64, Duration>,
+    stats: AdmissionStats,
+}
+
+impl Queue {
+    fn wake_first(&self) {
+        if let Some(first) = self.waiting.values().next() {
+            first.notify_one();
+        }
+    }
+}
+
+impl Admission {
+    /// Creates a queue that follows the cluster settings.
+    pub(crate) fn new(env: Env, memory: Memory, settings: &ClusterSettings) -> Arc<Self> {
+        let slots = env.tasks.pacer().map_or(0, |pacer| SLOTS_PER_CORE * pacer.cores());
+        cluster::LONG_STATEMENTS.show_default(settings, slots);
+        cluster::QUEUE_LENGTH.show_default(settings, QUEUE_LENGTH);
+        cluster::QUEUE_TIMEOUT.show_default(settings, QUEUE_TIMEOUT.as_millis());
+        let admission = Arc::new(Admission { env, memory, queue: Mutex::default() });
+        let weak = Arc::downgrade(&admission);
+        settings.subscribe(move |values| {
+            let Some(admission) = weak.upgrade() else { return };
+            let count = |setting: &cluster::NodeSetting| Some(setting.number(values)? as usize);
+            let mut queue = admission.queue();
+            queue.slots = count(&cluster::LONG_STATEMENTS).unwrap_or(slots);
+            queue.length_max = count(&cluster::QUEUE_LENGTH).unwrap_or(QUEUE_LENGTH);
+            queue.timeout = cluster::QUEUE_TIMEOUT.duration(values).unwrap_or(QUEUE_TIMEOUT);
+            queue.wake_first();
+        });
+        admission
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the counters.
+    pub fn stats(&self) -> AdmissionStats {
+        let queue = self.queue();
+        let (running, queued) = (queue.running.len() as u64, queue.waiting.len() as u64);
+        AdmissionStats { running, queued, ..queue.stats }
+    }
+
+    /// Waits for a slot for at most `patience`, and returns its ticket.
+    async fn admit(&self, patience: Duration) -> SqlResult<u64> {
+        let (clock, wake) = (&self.env.clock, Arc::new(Notify::new()));
+        let arrived = clock.monotonic();
+        let (ticket, deadline) = {
+            let mut queue = self.queue();
+            queue.last_ticket += 1;
+            let ticket = queue.last_ticket;
+            queue.waiting.insert(ticket, wake.clone());
+            // The waiting queries must not take the memory of the running ones.
+            let is_full = queue.waiting.len() > queue.length_max
+                && self.memory.used() > self.memory.limit() / 4 * 3;
+            (ticket, if is_full { arrived } else { arrived + queue.timeout.min(patience) })
+        };
+        let _waiting = Waiting { admission: self, ticket, arrived };
+        while let Some(wait) = self.try_admit(ticket, deadline)? {
+            clock.timeout(wait, wake.notified()).await;
+        }
+        Ok(ticket)
+    }
+
+    /// Takes a slot, or returns how long to wait before the next attempt.
+    fn try_admit(&self, ticket: u64, deadline: Duration) -> SqlResult<Option<Duration>> {
+        let (now, mut queue) = (self.env.clock.monotonic(), self.queue());
+        queue.running.retain(|_, expiry| *expiry > now);
+        let is_first = queue.waiting.keys().next() == Some(&ticket);
+        let has_slot = queue.slots == 0 || is_first && queue.running.len() < queue.slots;
+        if !has_slot && now < deadline {
+            let expiry = queue.running.values().min().filter(|_| is_first);
+            return Ok(Some(expiry.map_or(deadline, |expiry| deadline.min(*expiry)) - now));
+        }
+        if !has_slot && queue.waiting.len() > queue.length_max {
+            queue.stats.shed += 1;
+            return Err(SqlError::new(SqlState::INSUFFICIENT_RESOURCES, "the node is overloaded")
+                .detail(format!("{} long queries are waiting to run.", queue.waiting.len()))
+                .hint("Retry the transaction after a pause, or on another node."));
+        }
+        queue.running.insert(ticket, now + SLOT_TIME);
+        queue.stats.admitted += 1;
+        Ok(None)
+    }
+
+    /// Renews a slot if memory is short (Q2). Operators start to spill at a third.
+    fn renew(&self, ticket: u64) {
+        if self.memory.used() > self.memory.limit() / 4 {
+            self.queue().running.insert(ticket, self.env.clock.monotonic() + SLOT_TIME);
+        }
+    }
+
+    fn release(&self, ticket: u64) {
+        let mut queue = self.queue();
+        queue.running.remove(&ticket);
+        queue.wake_first();
+    }
+}
+
+/// Leaves the queue when dropped, also on cancellation.
+struct Waiting<'a> {
+    admission: &'a Admission,
+    ticket: u64,
+    arrived: Duration,
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        let waited = self.admission.env.clock.monotonic().saturating_sub(self.arrived);
+        let mut queue = self.admission.queue();
+        queue.waiting.remove(&self.ticket);
+        queue.stats.wait_micros += waited.as_micros() as u64;
+        queue.wake_first();
+    }
+}
+
+/// Schedules one session's statements. Outside a statement, as in a job, all work is background
+/// work. Clones share the state, which only the session's task changes.
+#[derive(Clone)]
+pub struct SessionScheduler(Arc<SessionState>);
+
+struct SessionState {
+    admission: Arc<Admission>,
+    is_running: AtomicBool,
+    was_long: AtomicBool,
+    yields: AtomicU32,
+    /// The microseconds for which the statement may queue. Zero: it needs no slot.
+    patience: AtomicU64,
+    /// The ticket of the statement's slot, or zero.
+    ticket: AtomicU64,
+}
+
+impl SessionScheduler {
+    /// Creates the scheduler of a session or a background task.
+    pub fn new(admission: &Arc<Admission>) -> Self {
+        SessionScheduler(Arc::new(SessionState {
+            admission: admission.clone(),
+            is_running: AtomicBool::new(false),
+            was_long: AtomicBool::new(false),
+            yields: AtomicU32::new(0),
+            patience: AtomicU64::new(0),
+            ticket: AtomicU64::new(0),
+        }))
+    }
+
+    /// Begins a statement. It queues for at most half of its `timeout`, to leave it time to run.
+    pub fn begin(&self, may_queue: bool, timeout: Option<Duration>) {
+        self.end();
+        let patience = timeout.map_or(u64::MAX, |timeout| timeout.as_micros() as u64 / 2);
+        self.0.patience.store(if may_queue { patience } else { 0 }, Relaxed);
+        self.0.yields.store(0, Relaxed);
+        self.0.is_running.store(true, Relaxed);
+    }
+
+    /// Returns whether the previous statement was long.
+    pub fn was_long(&self) -> bool {
+        self.0.was_long.load(Relaxed)
+    }
+
+    /// Ends the running statement, if any.
+    pub fn end(&self) {
+        self.0.end();
+    }
+}
+
+impl SessionState {
+    fn end(&self) {
+        if !self.is_running.load(Relaxed) {
+            return;
+        }
+        self.is_running.store(false, Relaxed);
+        let yields = self.yields.load(Relaxed);
+        self.was_long.store(yields > FREE_YIELDS, Relaxed);
+        if yields == 0 {
+            self.admission.env.note_short();
+        } else if let ticket @ 1.. = self.ticket.swap(0, Relaxed) {
+            self.admission.release(ticket);
+        }
+    }
+
+    async fn give_way(&self, is_long: bool) -> SqlResult<()> {
+        let admission = &self.admission;
+        if self.is_running.load(Relaxed) {
+            let weight = if is_long { FREE_YIELDS + 1 } else { 1 };
+            let yields = self.yields.load(Relaxed).saturating_add(weight);
+            self.yields.store(yields, Relaxed);
+            if yields <= FREE_YIELDS && !self.was_long.load(Relaxed) {
+                admission.env.tasks.give_way().await;
+                return Ok(());
+            }
+            match (self.ticket.load(Relaxed), self.patience.load(Relaxed)) {
+                (_, 0) => {}
+                (0, patience) => {
+                    let ticket = admission.admit(Duration::from_micros(patience)).await?;
+                    self.ticket.store(ticket, Relaxed);
+                }
+                (ticket, _) => admission.renew(ticket),
+            }
+        }
+        admission.env.pace().await;
+        Ok(())
+    }
+}
+
+impl Drop for SessionState {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+impl Scheduler for SessionScheduler {
+    fn monotonic(&self) -> Duration {
+        self.0.admission.env.clock.monotonic()
+    }
+
+    fn hand_over(&self) {
+        self.0.admission.env.tasks.hand_over();
+    }
+
+    fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
+        self.0.admission.env.clock.sleep(time)
+    }
+
+    fn give_way(&self, is_long: bool) -> BoxFuture<'_, SqlResult<()>> {
+        Box::pin(self.0.give_way(is_long))
+    }
+}
