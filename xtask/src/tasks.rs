@@ -91,6 +91,9 @@ const BENCHMARKS: &[Task] = &[
     task("workloads", "Built-in workloads, compared with PostgreSQL: [NAME:SCALE...]", &[BUILD, "cli/benches/workloads.sh"]),
     task("bulk", "Loads, index builds and backups, compared with PostgreSQL: [ROWS] [load]", &[BUILD, "cli/benches/bulk.sh"]),
     task("queries", "Query shapes, compared with PostgreSQL", &[BUILD, "cli/benches/shapes_side_by_side.sh"]),
+    task("admission", "Point reads beside scans and jobs, overload, and the cost of monitoring", &[
+        "cargo test --release --locked -p meridian --test processes admission_benchmark -- --ignored --nocapture",
+    ]),
     task("idle-ranges", "CPU and memory of idle ranges", &[BUILD, "cli/benches/idle_ranges.sh"]),
     task("many-tables", "Catalog queries with 10,000 tables", &[BUILD, "cli/benches/many_tables.sh"]),
     task("space", "Disk space after deletes", &[BUILD, "cli/benches/space.sh"]),

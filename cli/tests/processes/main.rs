@@ -7,12 +7,14 @@
     reason = "processes have real ports, and take real time"
 )]
 
+mod admission_benchmark;
 mod authentication;
 mod backup;
 mod backup_s3;
 mod bad_input;
 mod certificates;
 mod clients;
+mod cluster_settings;
 mod debug;
 mod disconnect;
 mod disk;

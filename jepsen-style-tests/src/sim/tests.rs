@@ -2,8 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod admission;
 mod bulk_load;
 mod clock_steps;
+mod cluster_settings;
 mod costs;
 mod moves;
 mod read_only;

@@ -6,6 +6,7 @@
 mod backups;
 mod bulk;
 mod clocks;
+mod cluster_settings;
 mod columns;
 mod copy;
 mod copy_files;

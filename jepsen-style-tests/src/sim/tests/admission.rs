@@ -1,0 +1,100 @@
+//! The CPU pacer and the queue of long queries. Sleeps stand in for computation.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use futures::future::{join, join_all};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::costs::plain_seed;
+use super::{holder, in_the_world};
+use crate::sim::cluster::Cluster;
+use crate::sim::wire_client::WireClient;
+
+const MS: Duration = Duration::from_millis(1);
+const LONG: &str = "SELECT count(*) FROM generate_series(1, 10000)";
+
+/// Returns the SQLSTATE of a failure, and the whole seconds that the statement took.
+async fn run(client: &mut WireClient, text: &str) -> (Option<String>, u64) {
+    let start = Instant::now();
+    let error = client.query(text).await.unwrap().error;
+    (error.map(|(state, _)| state), start.elapsed().as_secs())
+}
+
+#[tokio::test(start_paused = true)]
+async fn background_work_is_throttled_only_beside_many_short_statements() {
+    in_the_world(async {
+        let cluster = Cluster::start(plain_seed(), None, None).await;
+        let at = holder(&cluster).await;
+        let env = cluster.node(at).unwrap().0.env().clone();
+        let mut client = WireClient::open(&cluster, at).await.unwrap();
+        // Counts the slices of each task in a second, beside two statements after each pause.
+        let mut slices = async |tasks: usize, pause: Duration| -> Vec<u32> {
+            let (counts, end) = (vec![Cell::new(0); tasks], Instant::now() + 1_000 * MS);
+            let work = counts.iter().map(async |count| {
+                while Instant::now() < end {
+                    env.pace().await;
+                    sleep(MS).await;
+                    count.set(count.get() + 1);
+                }
+            });
+            let statements = async {
+                while Instant::now() < end {
+                    assert_eq!(run(&mut client, "SHOW jit; SHOW jit").await.0, None);
+                    sleep(pause).await;
+                }
+            };
+            join(join_all(work), statements).await;
+            counts.iter().map(Cell::get).collect()
+        };
+        let beside_few = slices(1, 100 * MS).await[0];
+        assert!(beside_few > 950, "{beside_few}");
+        sleep(3_000 * MS).await;
+        slices(1, MS).await;
+        // Six tasks share a quarter of two cores.
+        let beside_many = slices(6, MS).await;
+        assert!(beside_many.iter().all(|count| (60..130).contains(count)), "{beside_many:?}");
+        let afterwards = slices(1, 1_000 * MS).await[0];
+        assert!(afterwards > 950, "{afterwards}");
+        cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_queries_queue_and_are_shed_but_never_blocked() {
+    in_the_world(async {
+        let cluster = Cluster::start(plain_seed(), None, None).await;
+        let at = holder(&cluster).await;
+        let open = async || WireClient::open(&cluster, at).await.unwrap();
+        let (mut admin, mut writer) = (open().await, open().await);
+        for text in [
+            "CREATE TABLE t (k int PRIMARY KEY)",
+            "SET CLUSTER SETTING admission.long_statements = 1",
+            "SET CLUSTER SETTING admission.queue_length = 1",
+            "SET CLUSTER SETTING admission.queue_timeout = '2500ms'",
+        ] {
+            assert_eq!(run(&mut admin, text).await.0, None);
+        }
+        assert_eq!(run(&mut writer, "BEGIN; INSERT INTO t VALUES (1)").await.0, None);
+        let sleeper = format!("SELECT pg_sleep(count / 2000) FROM ({LONG}) AS s");
+        let crowd = (0..6).map(async |_| run(&mut open().await, &sleeper).await);
+        let others = async {
+            sleep(200 * MS).await;
+            assert_eq!(run(&mut admin, "SELECT 1").await, (None, 0));
+            assert_eq!(run(&mut writer, LONG).await, (None, 0), "it has written");
+            // A client that disconnects leaves the queue.
+            assert!(timeout(100 * MS, run(&mut open().await, LONG)).await.is_err());
+        };
+        let (mut results, ()) = join(join_all(crowd), others).await;
+        results.sort();
+        // A slot expires each second. At the deadline, the queue is shed down to its length.
+        let shed = (Some("53000".to_owned()), 2);
+        assert_eq!(results, [(None, 5), (None, 6), (None, 7), (None, 7), shed.clone(), shed]);
+        for _ in 0..2 {
+            assert_eq!(run(&mut admin, LONG).await, (None, 0), "the slot is free");
+        }
+        cluster.stop().await;
+    })
+    .await;
+}

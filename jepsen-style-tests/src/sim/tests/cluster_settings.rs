@@ -1,0 +1,102 @@
+//! Cluster settings and events across nodes, and splitting by load.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv::api::Ranges;
+use kv::placement::Policy;
+use tokio::time::sleep;
+use txn::db::TxnOptions;
+
+use super::costs::plain_seed;
+use super::{KEY, holder, in_the_world};
+use crate::sim::cluster::Cluster;
+use crate::sim::settings::{NODES, growth_of};
+use crate::sim::wire_client::WireClient;
+
+/// Returns a statement's rows, one on each line.
+async fn rows(client: &mut WireClient, text: &str) -> String {
+    let answer = client.query(text).await.unwrap();
+    assert_eq!(answer.error, None, "{text}");
+    let line = |row: Vec<Option<String>>| row.into_iter().flatten().collect::<Vec<_>>().join(" ");
+    answer.rows.into_iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// Starts a cluster that keeps a registry of its nodes.
+async fn start() -> Cluster {
+    let mut growth = growth_of(plain_seed());
+    // Replicas stay on the founders.
+    (growth.founders, growth.policy) = (&NODES, Policy { moves_max: 0, ..Policy::default() });
+    let cluster = Cluster::start_with(plain_seed(), None, None, Some(growth)).await;
+    sleep(Duration::from_secs(8)).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn settings_and_events_reach_all_nodes_and_survive_failures() {
+    in_the_world(async {
+        let (cluster, [a, b, c]) = (start().await, NODES);
+        let open = async |id| WireClient::open(&cluster, id).await.unwrap();
+        let (mut admin, mut client) = (open(a).await, open(b).await);
+        let gc_age = |id| Some(cluster.node(id)?.0.store().zone_configs()?.of(KEY).garbage_age);
+        let two_days = Some(Some(Duration::from_secs(48 * 3_600)));
+        rows(&mut admin, "ALTER SYSTEM SET timezone = 'Asia/Tokyo'").await;
+        rows(&mut admin, "SET CLUSTER SETTING gc.age = '2d'").await;
+        sleep(Duration::from_secs(2)).await;
+        let epoch = "SELECT to_timestamp(0)";
+        assert_eq!(rows(&mut client, epoch).await, "1970-01-01 09:00:00+09");
+        assert_eq!(NODES.map(gc_age), [two_days; 3]);
+
+        rows(&mut admin, "SET CLUSTER SETTING node.dead_after = '8s'").await;
+        cluster.crash(c).await;
+        sleep(Duration::from_secs(14)).await;
+        cluster.restart(c);
+        // The node never works with its own, shorter GC age.
+        while gc_age(c).is_none() {
+            sleep(Duration::from_millis(1)).await;
+        }
+        assert_eq!(gc_age(c), two_days);
+        assert_eq!(rows(&mut open(c).await, epoch).await, "1970-01-01 09:00:00+09");
+        sleep(Duration::from_secs(4)).await;
+        let events = rows(&mut client, "SHOW EVENTS").await;
+        for event in ["3 node_joined", "setting root gc.age = 2d", "3 node_down", "3 node_up"] {
+            assert_eq!(events.matches(event).count(), 1, "{event} in {events}");
+        }
+
+        cluster.crash(a).await;
+        cluster.crash(c).await;
+        sleep(Duration::from_secs(3)).await;
+        assert_eq!(rows(&mut client, "SHOW CLUSTER SETTING gc.age").await, "2d");
+        assert_eq!(rows(&mut client, "SHOW EVENTS").await, events);
+        cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_range_splits_unless_commits_would_span_both_halves() {
+    in_the_world(async {
+        let cluster = start().await;
+        let at = holder(&cluster).await;
+        let mut admin = WireClient::open(&cluster, at).await.unwrap();
+        rows(&mut admin, "SET CLUSTER SETTING range.requests_max = 20").await;
+        let db = cluster.node(at).unwrap().0.db().clone();
+        let key = |n: u8| Bytes::from([KEY, &[n]].concat());
+        for (writes, ranges) in [(true, 1), (false, 2)] {
+            for _ in 0..50 {
+                let mut txn = db.begin(TxnOptions::default());
+                for n in 0..8 {
+                    txn.get(key(n)).await.unwrap();
+                }
+                if writes {
+                    [0, 7].into_iter().for_each(|n| txn.put(key(n), "v".into()).unwrap());
+                }
+                txn.commit().await.unwrap();
+                sleep(Duration::from_millis(250)).await;
+            }
+            assert_eq!(db.ranges(key(0)..key(8)).await.unwrap().len(), ranges);
+        }
+        cluster.stop().await;
+    })
+    .await;
+}
