@@ -67,6 +67,8 @@ impl Output {
         let mut file = File { number: repository.env.rng.next_u64(), ..File::default() };
         let path = file.path(&self.header.id);
         self.uploads.push_back(task::spawn(&self.repository.env, async move {
+            // Compressing a file cannot yield.
+            repository.env.tasks.hand_over();
             let bytes = writer.encode(&repository.env, &cipher, &path);
             (file.bytes, file.checksum) = (bytes.len() as u64, checksum(&bytes).to_vec());
             file.entries = writer.count;

@@ -41,6 +41,8 @@ impl Command for Ingest {
         let stamp = Timestamp::from_raw(self.stamp);
         admit(stamp, evaluation)?;
         check_unlocked(&self.run, evaluation)?;
+        // Checking and proposing a run cannot yield.
+        server.env.tasks.hand_over();
         let mut result = IngestResult::default();
         match compare(self, evaluation) {
             Ok(Some(run)) => {
