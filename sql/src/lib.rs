@@ -53,6 +53,7 @@ pub use sql_auth as auth;
 pub use sql_exec::row;
 pub use sql_plan as plan;
 pub use sql_schema::events;
+pub use sql_schema::monitoring;
 pub use sql_statement::admission::AdmissionStats;
 pub use sql_system::settings::cluster as cluster_settings;
 pub use sql_values::{error, interrupt, memory, stack, temp, types};

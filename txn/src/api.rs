@@ -4,7 +4,6 @@
 //! A batch is evaluated on one range, in order and atomically: either all its requests take effect
 //! in one replicated command, or none does and the response carries an error.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -86,8 +85,8 @@ pub trait LocalServer: Send + Sync {
     /// effect, if a batch is needed.
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead>;
 
-    /// Returns the connections that block `connection` on this node, for diagnostics.
-    fn blockers(&self, connection: i32) -> BTreeSet<i32>;
+    /// Lists the locks that requests on this node wait for, for diagnostics.
+    fn contended_locks(&self) -> Vec<ContendedLock>;
 }
 
 /// The result of a fast-path read.
@@ -413,6 +412,14 @@ pub struct LockInfo {
     /// The client's connection ID.
     #[prost(int32, tag = "4")]
     pub connection: i32,
+}
+
+/// A holder or a waiter of a key that somebody waits for.
+pub struct ContendedLock {
+    /// The held or awaited lock.
+    pub lock: LockInfo,
+    /// The connections that block a waiter.
+    pub blockers: Vec<i32>,
 }
 
 /// A transaction waits for another.
@@ -923,6 +930,9 @@ pub struct BatchError {
     /// How long this delivery of the batch has waited.
     #[prost(uint32, tag = "5")]
     pub waited_ms: u32,
+    /// For `RefreshFailed`, the key that another transaction wrote. Requires `Gate::Reports`.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub conflict_key: Bytes,
 }
 
 /// Batch errors, classified by the coordinator's reaction.

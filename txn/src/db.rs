@@ -1,6 +1,5 @@
 //! The gateway's transactional key-value API.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,14 +15,14 @@ use kv::rpc::RangeStatus;
 use kv::version::NodeVersion;
 
 use crate::api::{BatchProtocol, LocalServer, Span, TxnRecord};
-pub use crate::api::{LockInfo, LockStrength, TxnMeta, WaitPolicy};
+pub use crate::api::{ContendedLock, LockInfo, LockStrength, TxnMeta, WaitPolicy};
 use crate::cluster_settings::ClusterSettings;
 use crate::coordinator::cleanup::Unresolved;
 pub use crate::coordinator::config::{Config, TxnOptions};
 use crate::coordinator::sender::Sender;
 pub use crate::coordinator::{
-    BodyError, CommitDeadline, Isolation, LockWaitObserver, ReadLog, Released, RowLock, Savepoint,
-    ScanStream, SessionLocks, Suspended, Txn, TxnError,
+    BodyError, CommitDeadline, Isolation, LockWaitObserver, ReadLog, Released, RetryCause, RowLock,
+    Savepoint, ScanStream, SessionLocks, Suspended, Txn, TxnError,
 };
 use crate::coordinator::{list_locks, report_wait};
 use crate::feed::{Feed, FeedOptions};
@@ -103,9 +102,9 @@ impl Db {
         list_locks(&self.sender, Span { start, end }).await
     }
 
-    /// Returns the connections that block `connection` on this node. See [`Txn::set_connection`].
-    pub fn blockers(&self, connection: i32) -> BTreeSet<i32> {
-        self.sender.here().map(|here| here.blockers(connection)).unwrap_or_default()
+    /// Lists the locks that requests wait for in this node's ranges. See [`Txn::set_connection`].
+    pub fn contended_locks(&self) -> Vec<ContendedLock> {
+        self.sender.here().map(|here| here.contended_locks()).unwrap_or_default()
     }
 
     /// Tells the deadlock detector, in the background, that `waiter` waits for `holder` outside the

@@ -15,7 +15,7 @@ use kv::ids::NodeId;
 use kv::range::nodes::NODES_MAX;
 use kv::rpc::{CancelRequest, RequestBody, RpcRequest};
 use sql::interrupt::{Interrupt, Reason};
-use sql::session::{Addresses, Remote, TlsInfo};
+use sql::session::{Addresses, PID_BLOCK, PID_BLOCKS, Remote, TlsInfo};
 use tokio::sync::Notify;
 
 /// Length of a secret in version 3.0 of the protocol.
@@ -23,13 +23,8 @@ pub const KEY_BYTES: usize = 4;
 /// Length of a secret from version 3.2 on.
 pub const LONG_KEY_BYTES: usize = 32;
 
-/// Size of each node's block of pids. Lock wait reporting and session termination need pids that
-/// are unique across the cluster. Nodes whose IDs are equal modulo `NODES` share a block.
-const NUMBERS: u32 = 1 << 20;
-const NODES: u64 = 1 << 11;
-
 // Positive as a signed number, as a process id is.
-const _: () = assert!(NODES * NUMBERS as u64 == 1 << 31);
+const _: () = assert!(PID_BLOCKS * PID_BLOCK as u64 == 1 << 31);
 
 /// A flag that another task can raise.
 #[derive(Default)]
@@ -162,7 +157,7 @@ impl CancelTable {
     pub fn of_node(self, node: NodeId) -> Self {
         {
             let mut state = self.lock();
-            state.before = u32::try_from(node.0 % NODES).unwrap_or(0) * NUMBERS;
+            state.before = u32::try_from(node.0 % PID_BLOCKS).unwrap_or(0) * PID_BLOCK;
             state.last_pid = state.before;
         }
         self
@@ -181,7 +176,7 @@ impl CancelTable {
         let request = CancelRequest { pid, key: Bytes::copy_from_slice(key) };
         let request = RpcRequest { body: Some(RequestBody::Cancel(request)) };
         // Several node ids share each block of numbers. Calls to unknown nodes fail at once.
-        let owners = (u64::from(pid / NUMBERS)..=NODES_MAX as u64).step_by(NODES as usize);
+        let owners = (u64::from(pid / PID_BLOCK)..=NODES_MAX as u64).step_by(PID_BLOCKS as usize);
         let calls = owners.map(|node| transport.call(NodeId(node), request.clone()));
         futures::future::join_all(calls).await;
     }
@@ -198,7 +193,7 @@ impl CancelTable {
         // The loop ends because there are far fewer connections than pids.
         let mut pid = state.last_pid;
         loop {
-            pid = if pid - state.before == NUMBERS - 1 { state.before } else { pid } + 1;
+            pid = if pid - state.before == PID_BLOCK - 1 { state.before } else { pid } + 1;
             if !state.connections.contains_key(&pid) {
                 break;
             }
@@ -270,13 +265,13 @@ mod tests {
     #[test]
     fn no_two_nodes_give_the_same_number() {
         let mut all = std::collections::BTreeSet::new();
-        for node in [0, 1, 2, NODES - 1] {
+        for node in [0, 1, 2, PID_BLOCKS - 1] {
             let table = CancelTable::new(os_rng().unwrap()).of_node(NodeId(node));
             let first = table.register(KEY_BYTES).pid;
             // The last number is followed by the first.
-            table.lock().last_pid = first + NUMBERS - 3;
+            table.lock().last_pid = first + PID_BLOCK - 3;
             let last = table.register(KEY_BYTES).pid;
-            assert_eq!((last - first, table.register(KEY_BYTES).pid), (NUMBERS - 2, first));
+            assert_eq!((last - first, table.register(KEY_BYTES).pid), (PID_BLOCK - 2, first));
             assert!(first > 0 && i32::try_from(last).is_ok());
             assert!(all.insert(first) && all.insert(last));
         }

@@ -9,3 +9,5 @@ pub mod audit;
 pub mod redact;
 pub mod rules;
 pub mod scram;
+
+pub mod normalize;

@@ -10,7 +10,7 @@ use sql_values::error::SqlError;
 use crate::verifier;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+pub(crate) enum Kind {
     Literal,
     Comment,
     Space,
@@ -75,9 +75,21 @@ fn may_contain_backup_secret(text: &str) -> bool {
 /// Masks the literals and drops the comments of a statement that may contain a password. The time
 /// of VALID UNTIL stays.
 pub fn statement(text: &str) -> Cow<'_, str> {
-    if !may_contain_password(text) {
-        return Cow::Borrowed(text);
-    }
+    if may_contain_password(text) { masked(text).into() } else { text.into() }
+}
+
+/// As [`statement`], but also masks a statement that may pass a key or a password to pgcrypto.
+pub fn with_keys_masked(text: &str) -> Cow<'_, str> {
+    let takes_key = |word: &str| {
+        is_any(
+            word,
+            &["crypt", "hmac", "encrypt", "decrypt", "encrypt_iv", "decrypt_iv", "dearmor"],
+        ) || word.get(..4).is_some_and(|start| is_any(start, &["pgp_"]))
+    };
+    if text.split(|c| !is_word(c)).any(takes_key) { masked(text).into() } else { statement(text) }
+}
+
+fn masked(text: &str) -> String {
     let (mut masked, mut previous) = (String::new(), "");
     for (kind, token) in tokens(text) {
         masked.push_str(match kind {
@@ -89,7 +101,7 @@ pub fn statement(text: &str) -> Cow<'_, str> {
             previous = token;
         }
     }
-    Cow::Owned(masked)
+    masked
 }
 
 /// Removes quoted source text from an error if `statement` or the error's context may contain a
@@ -111,7 +123,7 @@ fn begins_role_statement(first: &str, second: &str) -> bool {
     is_any(first, &["create", "alter"]) && is_any(second, &["role", "user", "group"])
 }
 
-fn is_any(word: &str, keywords: &[&str]) -> bool {
+pub(crate) fn is_any(word: &str, keywords: &[&str]) -> bool {
     keywords.iter().any(|keyword| word.eq_ignore_ascii_case(keyword))
 }
 
@@ -120,7 +132,7 @@ fn is_word(c: char) -> bool {
 }
 
 /// Splits the whole text into tokens. An unterminated token extends to the end.
-fn tokens(mut rest: &str) -> impl Iterator<Item = (Kind, &str)> {
+pub(crate) fn tokens(mut rest: &str) -> impl Iterator<Item = (Kind, &str)> {
     // The continuation of an `E'...'` literal on the next line has escapes too.
     let mut has_escapes = false;
     std::iter::from_fn(move || {

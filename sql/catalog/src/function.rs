@@ -10,6 +10,7 @@ mod registry;
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::pin::Pin;
 use std::sync::Mutex;
 
 pub use registry::{Builtins, CastValue, Defaults, Output, Registry};
@@ -45,11 +46,10 @@ pub trait SessionState: Sync {
     fn channels(&self) -> Vec<String>;
     /// Returns the used fraction of the notification queue, from 0 to 1.
     fn unheard(&self) -> f64;
-    /// The connections for which a connection waits.
-    fn blockers(&self, connection: i32) -> Vec<i32>;
-    /// Cancels another connection's statement, or terminates the connection if `ends`. Returns
-    /// false if it does not exist.
-    fn signal(&self, connection: i32, ends: bool) -> SqlResult<bool>;
+    /// Runs a monitoring function, which may ask other nodes.
+    fn monitor(&self, _: MonitorRequest) -> PendingValue<'_> {
+        Box::pin(async { Err(SqlError::unsupported("a monitoring function in this context")) })
+    }
     /// The two ends of the session's connection, if that is over a network.
     fn addresses(&self) -> Option<Addresses> {
         None
@@ -70,6 +70,26 @@ pub trait SessionState: Sync {
     fn generator(&self) -> Option<&Generator> {
         None
     }
+}
+
+/// A function result that is not ready yet.
+pub type PendingValue<'a> = Pin<Box<dyn Future<Output = SqlResult<Datum>> + Send + 'a>>;
+
+/// A call of a monitoring function. Process IDs identify sessions.
+#[derive(Clone, Debug, PartialEq)]
+pub enum MonitorRequest {
+    /// Lists the sessions that a session waits for.
+    Blockers(i32),
+    /// Tests whether a session waits for any of the given ones.
+    IsBlockedBy(i32, Vec<Datum>),
+    /// Cancels a session's statement.
+    Cancel(i32),
+    /// Terminates a session, and waits up to this many milliseconds for its end.
+    Terminate(i32, u64),
+    /// Discards the statement statistics of a role, a database and a query ID. Zero means any.
+    ResetStatements(u32, u32, i64),
+    /// Resets the counters of the current database.
+    ResetCounters,
 }
 
 /// A session's random generator state; `None` until seeded.
@@ -102,14 +122,6 @@ impl SessionState for NoSession {
 
     fn unheard(&self) -> f64 {
         0.0
-    }
-
-    fn blockers(&self, _: i32) -> Vec<i32> {
-        Vec::new()
-    }
-
-    fn signal(&self, _: i32, _: bool) -> SqlResult<bool> {
-        Ok(false)
     }
 }
 
@@ -357,6 +369,8 @@ pub enum ExecutorRequest {
     Written(Box<UserFunctionCall>),
     /// Changes a session setting.
     Setting(Box<SettingChange>),
+    /// Calls a monitoring function.
+    Monitor(Box<MonitorRequest>),
 }
 
 /// The arguments of `set_config`.

@@ -19,7 +19,10 @@ pub enum CatalogPreload {
 }
 
 /// Name prefixes of `pg_` functions that do not read the catalog.
-const ABOUT_NONE: [&str; 9] = [
+const ABOUT_NONE: [&str; 12] = [
+    "pg_blocking_pids",
+    "pg_cancel_backend",
+    "pg_terminate_backend",
     "pg_advisory",
     "pg_try_advisory",
     "pg_sleep",

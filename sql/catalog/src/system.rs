@@ -49,7 +49,7 @@ fn type_of(name: &str) -> SqlType {
 /// `pg_sequences`, which shows the state of all sequences.
 pub const SEQUENCES: TableId = TableId(12_008);
 
-/// `pg_locks`, which shows advisory locks.
+/// `pg_locks`.
 pub const LOCKS: TableId = TableId(12_013);
 
 /// `pg_prepared_statements`, which lists the current session's prepared statements.
@@ -105,8 +105,12 @@ pub fn tables(schema: &str) -> Vec<Arc<TableDescriptor>> {
 }
 
 /// Extensions whose functions are built in: oid, name, version.
-pub const EXTENSIONS: [(u32, &str, &str); 3] =
-    [(13_537, "plpgsql", "1.0"), (15_498, "pgcrypto", "1.3"), (15_499, "uuid-ossp", "1.1")];
+pub const EXTENSIONS: [(u32, &str, &str); 4] = [
+    (13_537, "plpgsql", "1.0"),
+    (15_497, "pg_stat_statements", "1.10"),
+    (15_498, "pgcrypto", "1.3"),
+    (15_499, "uuid-ossp", "1.1"),
+];
 
 /// The built-in schemas and their OIDs.
 pub const SCHEMAS: [(&str, u32); 3] =

@@ -7,10 +7,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use sql_catalog::descriptor::trigger::{Event, TriggerDescriptor};
 use sql_catalog::descriptor::{ColumnId, Deferral, TableDescriptor, TableId};
 use sql_catalog::statistics::RowChanges;
-use sql_plan::TransitionLayout;
+use sql_plan::{TransitionLayout, node};
 use sql_values::error::SqlResult;
 use sql_values::memory::{Pool, Reservation, row_bytes};
 use sql_values::types::Datum;
+
+use crate::access::{Access, AccessKey};
 
 /// The side of a constraint that a write affects. Variants are in processing order: referential
 /// actions precede checks.
@@ -134,7 +136,7 @@ struct Inner {
     held: Reservation,
     calls: TriggerQueue,
     calls_held: Reservation,
-    counts: BTreeMap<TableId, RowChanges>,
+    accesses: BTreeMap<AccessKey, Access>,
 }
 
 impl ChangeLog {
@@ -146,7 +148,7 @@ impl ChangeLog {
             held: pool.reserve(),
             calls,
             calls_held: pool.reserve(),
-            counts: BTreeMap::new(),
+            accesses: BTreeMap::new(),
         };
         ChangeLog { inner: Mutex::new(inner), is_replica: false }
     }
@@ -173,14 +175,40 @@ impl ChangeLog {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts written rows for the table's statistics. `growth` is the change in its row count.
+    /// Counts rows that were written in the same way. `growth` is the change in the row count.
     pub(crate) fn count(&self, table: TableId, modified: u64, growth: i64) {
-        *self.inner().counts.entry(table).or_default() += RowChanges { growth, modified };
+        let mut inner = self.inner();
+        let access = inner.accesses.entry(AccessKey { table, index: 0 }).or_default();
+        match growth {
+            1.. => access.inserted += modified,
+            0 => access.updated += modified,
+            _ => access.deleted += modified,
+        }
     }
 
-    /// Takes the counts of written rows.
-    pub fn take_counts(&self) -> BTreeMap<TableId, RowChanges> {
-        std::mem::take(&mut self.inner().counts)
+    /// Counts executions of a scan, and the rows that it read.
+    pub(crate) fn count_reads(&self, scan: &node::Scan, scans: usize, rows: usize) {
+        let mut inner = self.inner();
+        let access = inner.accesses.entry(AccessKey::of(scan)).or_default();
+        access.scans += scans as u64;
+        access.rows_read += rows as u64;
+    }
+
+    /// Passes the use of each table and index to `observe`, and returns the counts of written rows.
+    pub fn take_counts(
+        &self,
+        observe: &dyn Fn(AccessKey, Access),
+    ) -> BTreeMap<TableId, RowChanges> {
+        let mut counts = BTreeMap::new();
+        for (key, access) in std::mem::take(&mut self.inner().accesses) {
+            observe(key, access);
+            let modified = access.inserted + access.updated + access.deleted;
+            if modified > 0 {
+                let growth = access.inserted as i64 - access.deleted as i64;
+                counts.insert(key.table, RowChanges { growth, modified });
+            }
+        }
+        counts
     }
 
     /// Marks an event as started on a table. Returns false if it was already started.

@@ -1,7 +1,7 @@
 //! Converts transaction errors to SQL errors.
 
-use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::TxnError;
+use sql_values::error::{ErrorObject, RetryReason, SqlError, SqlResult, SqlState};
+use txn::db::{RetryCause, TxnError};
 
 const COULD_NOT_LOCK: &str = "could not obtain lock on row";
 
@@ -13,14 +13,25 @@ pub(crate) fn of_table(error: SqlError, table: &str) -> SqlError {
     SqlError { message: format!("{COULD_NOT_LOCK} in relation \"{table}\""), ..error }
 }
 
+fn retry_fields(cause: RetryCause) -> ErrorObject {
+    let (reason, conflict_key) = match cause {
+        RetryCause::Conflict(key) => (RetryReason::Conflict, Some(key.to_vec())),
+        RetryCause::Pushed => (RetryReason::Pushed, None),
+        RetryCause::Aborted => (RetryReason::Aborted, None),
+        RetryCause::Other => (RetryReason::Other, None),
+    };
+    ErrorObject { retry_reason: Some(reason), conflict_key, ..ErrorObject::default() }
+}
+
 /// A transaction's error as PostgreSQL would report it.
 pub fn from_txn(error: TxnError) -> SqlError {
     match error {
-        TxnError::Retry { reason } => SqlError::new(
+        TxnError::Retry { reason, cause } => SqlError::new(
             SqlState::SERIALIZATION_FAILURE,
             "could not serialize access due to concurrent transactions",
         )
         .detail(reason)
+.about(retry_fields(*cause))
         .hint("The transaction might succeed if retried."),
         TxnError::DeadlineExceeded => SqlError::new(
             SqlState::SERIALIZATION_FAILURE,

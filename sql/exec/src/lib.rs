@@ -52,6 +52,7 @@ mod batch_policy;
 
 pub mod profile;
 
+pub mod access;
 pub mod changes;
 mod context;
 mod eval;

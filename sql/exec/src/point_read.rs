@@ -9,6 +9,7 @@ use sql_values::interrupt::Interrupt;
 use sql_values::types::Datum;
 use txn::db::Txn;
 
+use crate::access::AccessKey;
 use crate::errors::{OrSql, of_table};
 use crate::row::Row;
 use crate::spans::simple_point_key;
@@ -46,6 +47,11 @@ impl<'p> PointRead<'p> {
         let index = scan.table.index(scan.index)?;
         let key = simple_point_key(&scan.table, index, &scan.spans, params)?;
         Some(PointRead { scan, index, key, projection })
+    }
+
+    /// Returns the index that it reads.
+    pub fn access_key(&self) -> AccessKey {
+        AccessKey::of(self.scan)
     }
 
     /// Reads the row, if it exists.

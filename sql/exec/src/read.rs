@@ -178,12 +178,16 @@ pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult
             keys = row_keys(table, index, &Box::pin(points(keys, ReadMode::Plain, run)).await?)?;
         }
         let matched = Box::pin(matcher.lock(Candidates::Points(keys), 1, 1, run)).await;
-        let rows = matched.map_err(named)?.rows;
+        let matched = matched.map_err(named)?;
+        run.ctx.changes.count_reads(node, 1, matched.page.len());
+        let rows = matched.rows;
         let row =
             rows.iter().next().map(|(_, stored)| store::decode_columns(table, columns, stored));
         return row.transpose();
     }
-    let Some(entry) = point(key, how.of_entries(table, index), run).await.map_err(named)? else {
+    let entry = point(key, how.of_entries(table, index), run).await.map_err(named)?;
+    run.ctx.changes.count_reads(node, 1, entry.is_some().into());
+    let Some(entry) = entry else {
         return Ok(None);
     };
     let row = if table.holds_rows(index) {

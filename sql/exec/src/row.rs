@@ -90,6 +90,23 @@ pub fn table_prefix(table: QualifiedTableId) -> Vec<u8> {
     out
 }
 
+/// Returns the user table that a key belongs to, if any.
+pub fn table_of_key(key: &[u8]) -> Option<QualifiedTableId> {
+    let (first, rest) = key.split_first()?;
+    let mut bytes = rest.iter().copied();
+    let mut next_id = || {
+        let id =
+            ordered::take_integer(|| bytes.next().ok_or_else(|| corrupted("a key is cut short")));
+        u32::try_from(id.ok()?).ok()
+    };
+    let database = match *first {
+        DATA_PREFIX => DatabaseId::FIRST,
+        DATABASES_PREFIX => DatabaseId(next_id()?),
+        _ => return None,
+    };
+    Some(database.place(TableId(next_id()?)))
+}
+
 /// Returns an index's key prefix.
 pub fn index_prefix(table: QualifiedTableId, index: IndexId) -> Vec<u8> {
     let mut out = table_prefix(table);

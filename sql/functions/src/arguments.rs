@@ -34,6 +34,7 @@ static NAMES: [(&str, &[&str]); 24] = [
     ("make_timestamptz", &["year", "month", "mday", "hour", "min", "sec", "timezone"]),
     ("normalize", &["", ""]),
     ("parse_ident", &["str", "strict"]),
+    ("pg_stat_statements_reset", &["userid", "dbid", "queryid"]),
     ("pg_terminate_backend", &["pid", "timeout"]),
 ];
 
@@ -49,6 +50,10 @@ pub(crate) fn defaults(function: &str) -> Option<Vec<(Datum, SqlType)>> {
         "normalize" | "is_normalized" => vec![(Datum::text("NFC"), SqlType::Text)],
         "jsonb_insert" | "json_populate_record" | "json_populate_recordset" => vec![truth(false)],
         "jsonb_set" | "parse_ident" => vec![truth(true)],
+        "pg_stat_statements_reset" => {
+            let any = (Datum::Oid(0), SqlType::Oid);
+            vec![any.clone(), any, (Datum::Int8(0), SqlType::Int8)]
+        }
         "pg_terminate_backend" => vec![(Datum::Int8(0), SqlType::Int8)],
         "jsonb_set_lax" => vec![truth(true), (Datum::text("use_json_null"), SqlType::Text)],
         "make_interval" => {

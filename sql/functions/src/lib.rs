@@ -97,6 +97,7 @@ mod sequence;
 
 mod address;
 mod advisory;
+mod monitoring;
 mod session;
 
 mod privilege;

@@ -298,32 +298,6 @@ fn backend_pid(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Int4(ctx.backend_pid))
 }
 
-fn blocking_pids(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let blockers = ctx.session.blockers(int4(args, 0)?);
-    Ok(Datum::Array(blockers.into_iter().map(Datum::Int4).collect()))
-}
-
-fn cancel_backend(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    ctx.session.signal(int4(args, 0)?, false).map(Datum::Bool)
-}
-
-fn terminate_backend(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    if args.get(1).is_some_and(|wait| matches!(wait, Datum::Int8(..0))) {
-        let text = "\"timeout\" must not be negative";
-        return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, text));
-    }
-    ctx.session.signal(int4(args, 0)?, true).map(Datum::Bool)
-}
-
-/// Tests whether a session is blocked by any of the given ones. PostgreSQL's isolation tester calls
-/// this.
-fn is_blocked_by(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let blockers = ctx.session.blockers(int4(args, 0)?);
-    let Datum::Array(others) = &args[1] else { return Ok(Datum::Null) };
-    let is_one = |other: &Datum| matches!(other, Datum::Int4(pid) if blockers.contains(pid));
-    Ok(Datum::Bool(others.iter().any(is_one)))
-}
-
 fn table_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     match relation(ctx, oid(args, 0)?)? {
         Some((table, _)) => visible(ctx, &table).map(Datum::Bool),
@@ -620,15 +594,11 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2082, "pg_operator_is_visible", &[OID], BOOL, operator_is_visible).stable(),
     scalar(2083, "pg_opclass_is_visible", &[OID], BOOL, class_is_visible).stable(),
     scalar(2093, "pg_conversion_is_visible", &[OID], BOOL, always_null).stable(),
-    scalar(2096, "pg_terminate_backend", &[INT4, INT8], BOOL, terminate_backend).volatile(),
-    scalar(2171, "pg_cancel_backend", &[INT4], BOOL, cancel_backend).volatile(),
     scalar(2507, "pg_get_indexdef", &[OID, INT4, BOOL], TEXT, get_indexdef).stable(),
     scalar(2509, "pg_get_expr", &[PG_NODE_TREE, OID, BOOL], TEXT, get_expr).stable(),
-    scalar(2561, "pg_blocking_pids", &[INT4], INT4_ARRAY, blocking_pids).volatile(),
     scalar(2854, "pg_my_temp_schema", &[], OID, my_temp_schema).stable(),
     scalar(2855, "pg_is_other_temp_schema", &[OID], BOOL, is_other_temp_schema).stable(),
     scalar(3294, "current_setting", &[TEXT, BOOL], TEXT, current_setting).stable(),
-    scalar(3378, "pg_isolation_test_session_is_blocked", &[INT4, INT4_ARRAY], BOOL, is_blocked_by).volatile(),
     scalar(3403, "pg_statistics_obj_is_visible", &[OID], BOOL, always_null).stable(),
     scalar(3432, "gen_random_uuid", &[], UUID, gen_random_uuid).volatile(),
     scalar(3493, "to_regtype", &[TEXT], REGTYPE, to_regtype).stable(),

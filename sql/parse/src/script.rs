@@ -133,7 +133,13 @@ impl Script {
         let statement = super::statement(&source, tokens, end.as_ref());
         let statement = statement.map_err(|error| super::unsupported::explained(error, again))?;
         let as_of = source.source_map.as_of();
-        Ok(Parsed { text, statement, as_of, _held: Some(TreeReservation::new(bytes)) })
+        Ok(Parsed {
+            text,
+            statement,
+            as_of,
+            query_id: Default::default(),
+            _held: Some(TreeReservation::new(bytes)),
+        })
     }
 
     fn parse_later(&self, later: &DeferredStatement) -> SqlResult<Parsed> {

@@ -3,8 +3,8 @@
 
 use std::fmt;
 use std::ops::Deref;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
+use std::sync::{Arc, OnceLock};
 
 use sql_values::memory::Reservation;
 use sql_values::stack::Tree;
@@ -22,6 +22,8 @@ pub struct Parsed {
     pub statement: Statement,
     /// The AS OF SYSTEM TIME clause.
     pub as_of: Option<Arc<AsOf>>,
+    /// Caches the ID for the statement statistics. The instances of a template share it.
+    pub query_id: Arc<OnceLock<i64>>,
     /// Memory reserved for the tree. `None` if an enclosing statement holds the reservation.
     pub(crate) _held: Option<TreeReservation>,
 }

@@ -26,11 +26,9 @@ impl Effects {
         }
         match (&function.body, function.name) {
             (Body::UserFunction(_), _) => Effects::Tables,
+            (_, "pg_blocking_pids" | "pg_isolation_test_session_is_blocked") => Effects::None,
             (_, "nextval") => Effects::Sequence,
-            (Body::Request(_), _)
-            | (_, "pg_notify" | "pg_cancel_backend" | "pg_terminate_backend" | "setseed") => {
-                Effects::Session
-            }
+            (Body::Request(_), _) | (_, "pg_notify" | "setseed") => Effects::Session,
             _ => Effects::None,
         }
     }

@@ -3,7 +3,7 @@
 //! Each session updates its own entry, independently of other sessions. Readers visit all entries.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
@@ -12,6 +12,38 @@ pub use sql_catalog::function::Addresses;
 
 /// Bytes that are kept of a statement's text: PostgreSQL's `track_activity_query_size`.
 const QUERY_BYTES: usize = 1_024;
+
+/// The size of each node's block of process IDs, which must be unique across the cluster.
+pub const PID_BLOCK: u32 = 1 << 20;
+/// The number of blocks. Nodes whose IDs are equal modulo this number share a block.
+pub const PID_BLOCKS: u64 = 1 << 11;
+
+/// How a transaction holds a table, or waits for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum TableLock {
+    /// Holds a lease for reads.
+    Reads = 0,
+    /// Holds a lease for writes.
+    Writes = 1,
+    /// Holds the schema lock.
+    Changes = 2,
+    /// Waits for a lease for reads.
+    WaitsToRead = 3,
+    /// Waits for a lease for writes.
+    WaitsToWrite = 4,
+    /// Waits for the schema lock.
+    WaitsToChange = 5,
+    /// Holds the schema lock, and waits for all leases.
+    DrainsAll = 6,
+    /// Holds the schema lock, and waits for the leases of writers.
+    DrainsWriters = 7,
+}
+
+/// A transaction whose table locks other sessions can list.
+pub(crate) trait TableLocks: Send + Sync {
+    fn list(&self) -> Vec<(u32, TableLock)>;
+}
 
 /// A session's state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -78,6 +110,8 @@ pub struct ClientCertificate {
 pub struct Activity {
     /// The login role.
     pub role: u32,
+    /// The name that the client logged in with.
+    pub user: Arc<str>,
     /// The database's ID and name.
     pub database: (DatabaseId, Arc<str>),
     /// The client's `application_name`.
@@ -94,6 +128,9 @@ pub struct Activity {
     pub statement: Option<i64>,
     /// The beginning of that statement's text.
     pub query: String,
+    /// That statement's ID in the statement statistics.
+    pub query_id: Option<i64>,
+    locks: Option<Weak<dyn TableLocks>>,
     /// `None` if the session has no connection and so cannot be signalled.
     pub connection: Option<Arc<dyn Remote>>,
 }
@@ -114,6 +151,11 @@ fn open<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Activity {
+    /// Lists the table locks of the open transaction, with the tables' IDs.
+    pub(crate) fn table_locks(&self) -> Vec<(u32, TableLock)> {
+        self.locks.as_ref().and_then(Weak::upgrade).map(|locks| locks.list()).unwrap_or_default()
+    }
+
     /// Returns the endpoints of a network connection.
     pub fn addresses(&self) -> Option<Addresses> {
         self.connection.as_ref()?.addresses()
@@ -125,11 +167,13 @@ impl Activities {
     pub fn enter(
         self: &Arc<Self>,
         number: i32,
+        user: &str,
         database: (DatabaseId, Arc<str>),
         now: i64,
     ) -> ActivityEntry {
         let own = Arc::new(Mutex::new(Activity {
             role: BOOTSTRAP_ROLE,
+            user: user.into(),
             database,
             application: "".into(),
             connected: now,
@@ -138,6 +182,8 @@ impl Activities {
             transaction: None,
             statement: None,
             query: String::new(),
+            query_id: None,
+            locks: None,
             connection: None,
         }));
         open(&self.0).insert(number, own.clone());
@@ -179,9 +225,14 @@ impl ActivityEntry {
         open(&self.own).connection = Some(connection);
     }
 
+    pub(crate) fn set_locks(&self, locks: Weak<dyn TableLocks>) {
+        open(&self.own).locks = Some(locks);
+    }
+
     /// Records the start of a statement.
-    pub fn begin(&self, now: i64, text: &str, application: &Arc<str>) {
+    pub fn begin(&self, now: i64, text: &str, query_id: Option<i64>, application: &Arc<str>) {
         let mut own = open(&self.own);
+        own.query_id = query_id;
         own.query.clear();
         own.query.push_str(&text[..text.floor_char_boundary(QUERY_BYTES)]);
         if !Arc::ptr_eq(&own.application, application) {

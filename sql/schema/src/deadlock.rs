@@ -14,6 +14,7 @@ use std::time::Duration;
 use sql_catalog::descriptor::TableId;
 use txn::db::{LockWaitObserver, TxnError, TxnMeta, TxnOptions};
 
+use crate::activity::{TableLock, TableLocks};
 use crate::codec::{self, invalid};
 use crate::keys;
 use crate::lease::Leases;
@@ -207,15 +208,35 @@ impl Drop for Detector {
 pub(crate) struct Holder {
     leases: Arc<Leases>,
     holdings: Mutex<Holdings>,
+    /// The table that the transaction waits for, for `pg_locks`.
+    awaited: Mutex<Option<(u32, TableLock)>>,
 }
 
 impl Holder {
     pub(crate) fn new(leases: Arc<Leases>) -> Arc<Self> {
-        Arc::new(Holder { leases, holdings: Mutex::default() })
+        Arc::new(Holder { leases, holdings: Mutex::default(), awaited: Mutex::default() })
+    }
+
+    pub(crate) fn awaited(&self) -> MutexGuard<'_, Option<(u32, TableLock)>> {
+        self.awaited.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn holdings(&self) -> MutexGuard<'_, Holdings> {
         self.holdings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl TableLocks for Holder {
+    fn list(&self) -> Vec<(u32, TableLock)> {
+        let Holdings { leases, schema_locks } = self.holdings().clone();
+        let leases = leases.into_iter().map(|(table, level)| {
+            (
+                table,
+                if level == Level::Structure as i32 { TableLock::Reads } else { TableLock::Writes },
+            )
+        });
+        let changes = schema_locks.into_iter().map(|table| (table, TableLock::Changes));
+        leases.chain(changes).chain(*self.awaited()).collect()
     }
 }
 

@@ -69,6 +69,7 @@ pub mod schedules;
 pub mod store;
 
 pub mod image;
+pub mod monitoring;
 pub mod temporary;
 pub mod view;
 

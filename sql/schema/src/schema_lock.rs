@@ -43,8 +43,9 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
+use crate::activity::TableLock;
 use crate::codec::{self, Fence, Heartbeat, invalid};
-use crate::deadlock::{Detector, Verdict, Waiter};
+use crate::deadlock::{Detector, Holder, Verdict, Waiter};
 use crate::keys;
 use crate::lease::{Leases, MAX_LEASES};
 use crate::lease_state::{Lease, LeaseRecord};
@@ -83,6 +84,8 @@ pub(crate) struct WaitOptions {
     /// The transaction cannot go on without a lease, so it waits for a shut schema lock even in a
     /// standoff.
     pub(crate) needs_lease: bool,
+    /// Shows the wait in `pg_locks`.
+    pub(crate) holder: Weak<Holder>,
 }
 
 /// How a wait for a schema lock has ended.
@@ -105,6 +108,14 @@ struct Wait<'l> {
     pause: Duration,
     /// Start of a possible mutual wait.
     idle_since: Option<Duration>,
+    /// The level of the awaited lease, unless the caller wants the schema lock itself.
+    lease: Option<Level>,
+}
+
+impl Drop for Wait<'_> {
+    fn drop(&mut self) {
+        self.show(None);
+    }
 }
 
 impl<'l> Wait<'l> {
@@ -112,7 +123,21 @@ impl<'l> Wait<'l> {
         let since = leases.env().clock.monotonic();
         patience.waiter.table = table.0;
         let detector = Detector::new(leases, patience.waiter.clone());
-        Wait { leases, patience, detector, since, pause: FIRST_PAUSE, idle_since: None }
+        Wait {
+            leases,
+            patience,
+            detector,
+            since,
+            pause: FIRST_PAUSE,
+            idle_since: None,
+            lease: None,
+        }
+    }
+
+    fn show(&self, lock: Option<TableLock>) {
+        if let Some(holder) = self.patience.holder.upgrade() {
+            *holder.awaited() = lock.map(|lock| (self.patience.waiter.table, lock));
+        }
     }
 
     /// Begins to wait for the leases that a level affects or, without one, for the schema lock.
@@ -125,6 +150,15 @@ impl<'l> Wait<'l> {
     /// Backs off, or fails with 55P03 or 40P01. Returns false if the caller must release its schema
     /// lock.
     async fn pause(&mut self) -> SqlResult<bool> {
+        let waiter = &self.patience.waiter;
+        self.show(Some(match (self.lease, waiter.drains.map(|_| waiter.drains())) {
+            (Some(Level::Structure), _) => TableLock::WaitsToRead,
+            (Some(_), _) => TableLock::WaitsToWrite,
+            (None, None) => TableLock::WaitsToChange,
+            (None, Some(Level::Structure)) => TableLock::DrainsAll,
+            (None, Some(Level::Writes)) => TableLock::DrainsWriters,
+            (None, Some(Level::Privileges)) => TableLock::Changes,
+        }));
         match self.detector.poll().await {
             Some(Verdict::Requeue) => return Ok(false),
             Some(Verdict::Abort) => {
@@ -179,6 +213,7 @@ pub(crate) async fn pass(
         return Ok(WaitOutcome::Open);
     };
     let mut wait = Wait::new(leases, table, patience);
+    wait.lease = Some(level);
     loop {
         if !schema_lock.is_shut_for(level)
             && wait.patience.waiter.holdings.block(table, schema_lock.level)

@@ -363,6 +363,8 @@ impl Session {
             self.finish_implicit(sink).await?;
         }
         sink.complete(&format!("COPY {}", copy.rows))?;
+        self.recorder.note_rows(copy.rows);
+        self.recorder.succeed(matches!(self.state, State::Idle));
         self.settle_locks().await;
         Ok(())
     }

@@ -144,7 +144,7 @@ impl Session {
         }
         self.check_not_failed(statement)?;
         sink.text_style(self.settings.present().style);
-        self.note_statement(&parsed.text);
+        self.note_statement(parsed);
         as_of::find_time(self, parsed).await?;
         self.note_side_effects(statement);
         self.note_whether_alone();
@@ -155,6 +155,7 @@ impl Session {
         let mut attempts = Attempts::for_statement(self, statement);
         // A portal that has returned rows cannot be retried.
         let was_begun = self.portals.get(name).is_some_and(|portal| portal.is_begun());
+        self.recorder.note_resumed(was_begun);
         self.begin_statement(Some(name)).await?;
         let tag = loop {
             let error = match self.attempt_portal(name, max, last, sink).await {
@@ -179,6 +180,8 @@ impl Session {
                 open.end_statement();
             }
         }
+        tag.iter().for_each(|tag| self.recorder.note_tag(tag));
+        self.recorder.succeed(matches!(self.state, State::Idle));
         self.settle_locks().await;
         match tag {
             Some(tag) => sink.complete(&tag)?,
@@ -245,6 +248,7 @@ impl Session {
         let (given, more) = self.take_rows_timed(name, max, sink).await?;
         self.apply_call_effects(sink)?;
         if more {
+            self.recorder.note_rows(given);
             self.make_certain().await?;
             return Ok(None);
         }

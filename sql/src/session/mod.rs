@@ -51,11 +51,13 @@ use sql_catalog::function::Generator;
 use sql_ddl::SchemaChanger;
 use sql_parse::{Parsed, Script};
 use sql_schema::activity::{ActivityEntry, ActivityState};
+use sql_schema::monitoring::Recorder;
 use sql_schema::store::SchemaLocks;
 use sql_schema::temporary::TemporarySchema;
 use sql_statement::admission::SessionScheduler;
 use sql_statement::context::advisory::SessionAdvisory;
 use sql_statement::context::authority::LoginIdentity;
+use sql_statement::context::conflict;
 use sql_statement::context::sequences::SessionSequences;
 use sql_statement::context::transaction::State;
 use sql_statement::notify::Listening;
@@ -78,7 +80,9 @@ pub use portal::Description;
 pub use retry::MAX_SCOPE_ATTEMPTS;
 pub use root_password::set_initial_root_password;
 pub use sql_exec::sink::{Notice, ResultSink};
-pub use sql_schema::activity::{Addresses, ClientCertificate, Remote, TlsInfo};
+pub use sql_schema::activity::{
+    Addresses, ClientCertificate, PID_BLOCK, PID_BLOCKS, Remote, TlsInfo,
+};
 pub use sql_statement::context::authority::{Login, login};
 pub use sql_statement::engine::SqlEngine;
 pub use sql_statement::notify::Notification;
@@ -137,6 +141,7 @@ pub struct Session {
     /// The `pg_stat_activity` entry, if the session has a connection ID.
     activity_entry: Option<ActivityEntry>,
     audit: audit::SessionAudit,
+    recorder: Box<Recorder>,
     settings: Settings,
     /// The stored defaults could not be read yet.
     lacks_defaults: bool,
@@ -194,6 +199,11 @@ impl Session {
         let scheduler = SessionScheduler::new(&engine.admission);
         let interrupt = Interrupt::new(scheduler.clone());
         Ok(Session {
+            recorder: Box::new(Recorder::new(
+                engine.monitor.clone(),
+                user,
+                (engine.database, database),
+            )),
             advisory: SessionAdvisory::new(engine.database),
             listening: Listening::new(engine.database),
             engine,
@@ -239,6 +249,7 @@ impl Session {
     /// Sets the login role.
     pub fn of_role(mut self, login: Login) -> Session {
         self.connected.set_role(login);
+        self.recorder.set_role(self.connected.role());
         self.settings.know_superuser(login.is_superuser);
         self.activity_entry
             .iter()
@@ -249,8 +260,10 @@ impl Session {
     /// Sets the connection ID and registers the session's activity.
     pub fn with_number(mut self, number: u32) -> Session {
         self.number = i32::try_from(number).unwrap_or(0);
+        self.recorder.connect(self.number);
         let activity_entry = self.engine.activities.enter(
             self.number,
+            self.connected.name(),
             (self.engine.database, self.database.as_str().into()),
             self.engine.now(),
         );
@@ -267,11 +280,24 @@ impl Session {
     }
 
     /// Records the start of a statement.
-    fn note_statement(&mut self, text: &str) {
+    fn note_statement(&mut self, parsed: &Parsed) {
         self.statement_time = self.engine.now();
         self.settling = false;
+        let present = self.settings.present();
+        let query_id =
+            self.recorder.begin(parsed, present.tracks_statements, present.log_min_duration);
+        self.show_active(&parsed.text, query_id);
+    }
+
+    /// Shows a statement in `pg_stat_activity`.
+    fn show_active(&self, text: &str, query_id: Option<i64>) {
         if let Some(activity_entry) = &self.activity_entry {
-            activity_entry.begin(self.statement_time, text, &self.settings.present().application);
+            activity_entry.begin(
+                self.statement_time,
+                text,
+                query_id,
+                &self.settings.present().application,
+            );
         }
     }
 
@@ -284,7 +310,9 @@ impl Session {
             TxnStatus::InBlock => ActivityState::Block,
             TxnStatus::Failed => ActivityState::FailedBlock,
         };
-        activity_entry.rest(self.engine.now(), doing);
+        // The statement's duration saves a reading of the node's shared clock.
+        let ended = self.recorder.rest().map(|took| self.statement_time + took.as_micros() as i64);
+        activity_entry.rest(ended.unwrap_or_else(|| self.engine.now()), doing);
     }
 
     /// Returns a handle with which other tasks cancel the running statement or check whether it is
@@ -467,7 +495,7 @@ impl Session {
     /// Handles an error: rolls back an implicit transaction or marks a block as failed (T2 and
     /// T4 of `sql_statement::context::transaction`).
     fn failed(&mut self, error: SqlError) -> SqlError {
-        let error = redact::error(error, "");
+        let error = self.with_conflict(redact::error(error, ""));
         self.audit.failed(&error);
         self.commits_apart = false;
         self.interrupt.set_timeout(None);
@@ -480,6 +508,7 @@ impl Session {
                 let savepoint = open.depth().checked_sub(1).filter(|_| !dead);
                 if dead || open.give_back() {
                     self.schema_locks.clear();
+                    open.catalog.set_schema_locks(&self.schema_locks);
                 }
                 self.advisory.roll_back(savepoint);
                 self.state = State::Failed((!dead).then_some(open));
@@ -496,15 +525,23 @@ impl Session {
             self.forbid_scope_retry();
         }
         self.advisory.settle();
+        self.recorder.fail(&error, matches!(self.state, State::Idle));
         match error.state {
             SqlState::SERIALIZATION_FAILURE => error.hint(RETRY_HINT),
             _ => error,
         }
     }
 
+    /// Names the table and key of a serialization failure, while the transaction still knows them.
+    fn with_conflict(&self, error: SqlError) -> SqlError {
+        let State::Open(open) = &self.state else { return error };
+        conflict::describe(error, &open.catalog, &self.connected, self.settings.present())
+    }
+
     /// Resets transaction-scoped state. Returns the parameter changes to report.
     fn end_transaction(&mut self, committed: bool) -> Vec<(String, String)> {
         self.audit.end_transaction(committed);
+        self.recorder.end_transaction(committed);
         events::end_transaction(self, committed);
         self.state = State::Idle;
         self.schema_locks.clear();
@@ -549,6 +586,7 @@ impl Session {
             (prepared, _) => prepared,
         };
         if let Err(error) = prepared {
+            let error = self.with_conflict(error);
             self.roll_back(sink)?;
             return Err(error);
         }
@@ -567,6 +605,7 @@ impl Session {
             self.retry.commits += 1;
             self.listening.committed(*ts, &open.notes);
         }
+        let result = result.map_err(|error| self.with_conflict(error));
         // Keep the schema locks for a retry. Without a retry, `failed` releases them.
         let again = result.as_ref().is_err_and(SqlError::asks_for_another_attempt);
         let schema_locks = again.then(|| std::mem::take(&mut self.schema_locks));

@@ -249,6 +249,11 @@ impl Session {
         }
         if let Some(parsed) = &parsed {
             self.statement_time = self.engine.now();
+            if !self.recorder.is_running() {
+                // Planning for a Parse message may wait for a schema change.
+                self.recorder.rest();
+                self.show_active(&parsed.text, None);
+            }
             as_of::find_time(self, parsed).await?;
         }
         let text = parsed.as_ref().map_or("", |parsed| parsed.text.as_str());
@@ -448,6 +453,7 @@ impl Session {
         let plan = plan_of(&mut self.statement_context()?, prepared, query).await?;
         check_same(prepared, query, &plan)?;
         listing::capture(self, &plan);
+        self.recorder.note_plan(&plan);
         if plan.writes {
             self.read_ahead().await?;
         }

@@ -112,11 +112,15 @@ impl Attempts {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<bool> {
         self.failed += 1;
-        Ok(session.may_succeed_on_retry(error)
+        let restarts = session.may_succeed_on_retry(error)
             && has_input
             && self.failed < self.limit
             && (sink.can_discard() || session.mutation(Mutant::RowsSentAgain))
-            && Box::pin(session.restart(self.failed)).await?)
+            && Box::pin(session.restart(self.failed)).await?;
+        if restarts {
+            session.recorder.retry_statement(error);
+        }
+        Ok(restarts)
     }
 
     /// Counts a failure of a step without output, such as planning or a deferred check. Returns
@@ -311,6 +315,7 @@ impl Session {
 
     /// Rolls back the scope and opens a higher-priority transaction for its retry.
     pub async fn retry_scope(&mut self, attempt: u32, sink: &mut dyn ResultSink) -> SqlResult<()> {
+        self.recorder.retry_scope();
         self.roll_back(sink)?;
         back_off(&self.engine.env, attempt).await;
         let modes = self.settings.present().modes;

@@ -77,7 +77,7 @@ impl Session {
             self.find_schema_of_user().await?;
         }
         sink.text_style(self.settings.present().style);
-        self.note_statement(&parsed.text);
+        self.note_statement(parsed);
         audit::begin_statement(self, parsed);
         as_of::find_time(self, parsed).await?;
         self.note_side_effects(&parsed.statement);
@@ -102,6 +102,9 @@ impl Session {
                     }
                     let is_committed = matches!(self.state, State::Idle);
                     audit::end_statement(self, is_committed);
+                    if step == Step::Done {
+                        self.recorder.succeed(is_committed);
+                    }
                     self.settle_locks().await;
                     return Ok(step);
                 }
@@ -196,6 +199,7 @@ impl Session {
         let longest = self.changing.then_some(CHANGE_LOCK_TIMEOUT);
         open.txn.set_lock_timeout(lock_timeout.into_iter().chain(longest).min());
         open.txn.set_connection(self.number);
+        self.activity_entry.iter().for_each(|entry| open.catalog.show_locks(entry));
         if open.read_only && open.explicit {
             open.txn.declare_read_only();
         }
@@ -238,6 +242,9 @@ impl Session {
             Statement::Query(query) => self.run_query(query, &parsed.text, mode, sink).await?,
             Statement::Execute { name, arguments } => {
                 let (prepared, params) = self.prepared_call(name, arguments).await?;
+                if let Some(parsed) = &prepared.parsed {
+                    self.recorder.attribute_to(parsed);
+                }
                 let mode = Mode { types: &prepared.types, params: &params, last: false };
                 match prepared.statement() {
                     Some(Statement::Query(query)) => {
@@ -315,6 +322,7 @@ impl Session {
         if mode.last || as_of::is_single_statement(self) {
             self.finish_implicit(sink).await?;
         }
+        self.recorder.note_tag(&tag);
         sink.complete(&tag)?;
         Ok(Step::Done)
     }
@@ -369,6 +377,7 @@ impl Session {
             self.read_ahead().await?;
         }
         listing::capture(self, &plan);
+        self.recorder.note_plan(&plan);
         let affected = self.statement_context()?.run(&plan, params, sink).await?;
         self.apply_loads(false).await?;
         Ok(match query.kind {

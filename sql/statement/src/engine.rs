@@ -14,6 +14,7 @@ use sql_schema::activity::Activities;
 use sql_schema::databases;
 use sql_schema::events::EventLog;
 use sql_schema::lease::Leases;
+use sql_schema::monitoring::Monitor;
 use sql_schema::presence::{Presence, Presences};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
@@ -66,6 +67,8 @@ pub struct SqlEngine {
     pub events: Arc<EventLog>,
     /// The node's sessions, for `pg_stat_activity`.
     pub activities: Arc<Activities>,
+    /// The node's SQL counters, and its view of the cluster's activity.
+    pub monitor: Arc<Monitor>,
     /// The node's access to backup locations, once it has been injected.
     pub object_stores: Arc<OnceLock<Arc<dyn ObjectStores>>>,
     /// When it was made, in microseconds since 2000.
@@ -180,6 +183,7 @@ impl SqlEngine {
         let leases = Leases::new(db.clone(), env.clone(), sql_schema::sweep);
         let hub = Hub::new(db.clone(), env.clone());
         let (activities, plans) = (Arc::default(), Arc::default());
+        let monitor = Monitor::new(&db, env.clone(), Arc::clone(&activities));
         let presences = Presences::new(leases.clone(), Arc::clone(&activities));
         let (database, presence) = (DatabaseId::FIRST, None);
         let engine = SqlEngine {
@@ -194,6 +198,7 @@ impl SqlEngine {
             hub,
             memory,
             activities,
+            monitor,
             object_stores: Arc::default(),
             started: 0,
             plans,

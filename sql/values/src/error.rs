@@ -313,6 +313,32 @@ pub struct ErrorObject {
     pub routine: Option<String>,
     /// A notice's severity, overriding the one implied by its code.
     pub severity: Option<&'static str>,
+    /// The cause of a serialization failure. Not sent to the client.
+    pub retry_reason: Option<RetryReason>,
+    /// The encoded key of a serialization failure, until the session has checked who may see it.
+    pub conflict_key: Option<Vec<u8>>,
+}
+
+/// The causes of retries that metrics distinguish.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RetryReason {
+    /// Another transaction changed data that was read.
+    Conflict,
+    /// The transaction's timestamp had to advance, and could not.
+    Pushed,
+    /// Another transaction aborted this one.
+    Aborted,
+    /// The transaction was a deadlock victim.
+    Deadlock,
+    /// A schema changed, or a schema lease or lock expired.
+    Schema,
+    /// Anything else.
+    Other,
+}
+
+impl RetryReason {
+    /// The metric label of each variant, in order.
+    pub const LABELS: [&str; 6] = ["conflict", "pushed", "aborted", "deadlock", "schema", "other"];
 }
 
 impl SqlError {
@@ -374,6 +400,17 @@ impl SqlError {
     /// True if a conflict aborted the transaction and a retry may succeed.
     pub fn asks_for_another_attempt(&self) -> bool {
         [SqlState::SERIALIZATION_FAILURE, SqlState::DEADLOCK_DETECTED].contains(&self.state)
+    }
+
+    /// Classifies an error that asks for another attempt. The transaction layer marks its errors;
+    /// the other serialization failures come from the catalog.
+    pub fn retry_reason(&self) -> Option<RetryReason> {
+        let marked = self.object.as_ref().and_then(|object| object.retry_reason);
+        match self.state {
+            SqlState::SERIALIZATION_FAILURE => marked.or(Some(RetryReason::Schema)),
+            SqlState::DEADLOCK_DETECTED => Some(RetryReason::Deadlock),
+            _ => None,
+        }
     }
 
     /// True if this notice has severity WARNING, the default outside classes 00 and 42.

@@ -30,12 +30,13 @@
 //! replicated ones, and a discovered intent evicts unreplicated entries without waiters. Each
 //! request adds at most one waiter, and each lock has a bounded list of numbers.
 
+mod contention;
 mod replicated;
 mod transfer;
 
 pub use transfer::TxnLocks;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -266,33 +267,6 @@ impl LockTable {
             let before = key.before(txn_id, strength, place.number);
             Some(Blocked { wake, holders, before, asks })
         })
-    }
-
-    /// Returns the connections that block `connection` as holders or earlier waiters, for
-    /// diagnostics.
-    pub fn blockers(&self, connection: i32) -> BTreeSet<i32> {
-        let mut blockers = BTreeSet::new();
-        for state in self.0.shards.each(ShardSet::ALL) {
-            let places = state.places.range((connection, 0)..=(connection, u64::MAX));
-            for (key, number) in places.map(|(_, place)| place) {
-                let Some(key) = state.keys.get(key) else { continue };
-                let Some(waiter) = key.queue.get(number) else {
-                    let writers = key.holders.iter().filter(|holder| holder.intent);
-                    blockers.extend(writers.map(|holder| holder.txn.connection));
-                    continue;
-                };
-                if key.admits(&waiter.txn.id, waiter.strength, Some(*number)) {
-                    continue;
-                }
-                let holders = key.in_the_way(&waiter.txn.id, waiter.strength);
-                blockers.extend(holders.iter().map(|holder| holder.txn.connection));
-                let earlier = key.queue.range(..*number).map(|(_, earlier)| earlier);
-                let earlier = earlier.filter(|other| other.strength.conflicts(waiter.strength));
-                blockers.extend(earlier.map(|other| other.txn.connection));
-            }
-        }
-        blockers.remove(&connection);
-        blockers
     }
 
     /// Returns the holders that a transaction waits for in a key's queue.

@@ -72,7 +72,7 @@ use kv::range::descriptor::RangeDescriptor;
 
 use super::cleanup::{Outcome, Unresolved, commit_resolving};
 use super::deadline::CommitDeadline;
-use super::error::TxnError;
+use super::error::{RetryCause, TxnError};
 use super::heartbeat::{Heartbeater, aborted_error, status};
 use super::sender::{Answer, Backoff, FanOutDeadline, request, writes};
 use super::spans::named_or_covered;
@@ -322,7 +322,10 @@ impl Txn {
                 Attempt::TooLarge => return Err(TxnError::TooLarge),
             }
         }
-        Err(TxnError::retry("the commit timestamp was pushed too many times"))
+        Err(TxnError::retry_for(
+            RetryCause::Pushed,
+            "the commit timestamp was pushed too many times",
+        ))
     }
 
     /// Writes every buffered write as an intent. The anchor must be held.
@@ -384,7 +387,10 @@ impl Txn {
             wait.turn();
             if refresh_ts > Timestamp::ZERO {
                 if moves == self.sender.config.max_refreshes {
-                    return Err(TxnError::retry("the writes were pushed too many times"));
+                    return Err(TxnError::retry_for(
+                        RetryCause::Pushed,
+                        "the writes were pushed too many times",
+                    ));
                 }
                 moves += 1;
                 self.refresh_reads(refresh_ts, self.op_deadline()).await?;

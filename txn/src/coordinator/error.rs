@@ -1,9 +1,24 @@
 //! Transaction errors, classified by how the caller should react.
 
+use bytes::Bytes;
 use kv::api::SendError;
 use kv::failure::Failure;
 
 use crate::api::{BatchError, ErrorKind, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+
+/// Why a transaction must restart, for diagnostics.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum RetryCause {
+    /// Another transaction wrote this key after it was read. Empty if the key is unknown.
+    Conflict(Bytes),
+    /// The timestamp had to advance, and could not.
+    Pushed,
+    /// Another transaction aborted this one.
+    Aborted,
+    /// Anything else.
+    #[default]
+    Other,
+}
 
 /// Why an operation of a transaction failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -14,6 +29,8 @@ pub enum TxnError {
     Retry {
         /// A human-readable cause.
         reason: String,
+        /// The kind of cause.
+        cause: Box<RetryCause>,
     },
     /// The commit may have happened or may still happen. Report this, and never retry
     /// automatically.
@@ -80,7 +97,12 @@ pub enum TxnError {
 impl TxnError {
     /// The error that asks for a new attempt.
     pub(crate) fn retry(reason: impl Into<String>) -> Self {
-        TxnError::Retry { reason: reason.into() }
+        Self::retry_for(RetryCause::Other, reason)
+    }
+
+    /// As [`TxnError::retry`], with a specific cause.
+    pub(crate) fn retry_for(cause: RetryCause, reason: impl Into<String>) -> Self {
+        TxnError::Retry { reason: reason.into(), cause: Box::new(cause) }
     }
 
     /// Returns the SQLSTATE.
@@ -110,10 +132,11 @@ impl TxnError {
 
     /// Converts a batch error that no refresh will handle.
     pub(crate) fn from_server(error: &BatchError) -> Self {
+        let retry = |cause| TxnError::retry_for(cause, error.message.clone());
         match ErrorKind::try_from(error.kind) {
-            Ok(ErrorKind::RetryAt | ErrorKind::RefreshFailed | ErrorKind::Aborted) => {
-                TxnError::retry(error.message.clone())
-            }
+            Ok(ErrorKind::RetryAt) => retry(RetryCause::Pushed),
+            Ok(ErrorKind::RefreshFailed) => retry(RetryCause::Conflict(error.conflict_key.clone())),
+            Ok(ErrorKind::Aborted) => retry(RetryCause::Aborted),
             Ok(ErrorKind::DeadlineExceeded) => TxnError::DeadlineExceeded,
             Ok(ErrorKind::LockTimeout) => TxnError::LockTimeout,
             Ok(ErrorKind::Locked) => TxnError::Locked,

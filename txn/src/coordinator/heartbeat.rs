@@ -14,7 +14,7 @@ use kv::api::SendError;
 use kv::env::Env;
 
 use super::deadline::CommitDeadline;
-use super::error::TxnError;
+use super::error::{RetryCause, TxnError};
 use super::heartbeat_state::{Due, FirstHeartbeats, HeartbeatState};
 use super::sender::{Sender, request};
 use crate::api::{
@@ -105,7 +105,7 @@ impl Drop for Heartbeater {
 
 /// Returns the error for operations of an aborted transaction.
 pub(crate) fn aborted_error() -> TxnError {
-    TxnError::retry("the transaction was aborted by another")
+    TxnError::retry_for(RetryCause::Aborted, "the transaction was aborted by another")
 }
 
 /// Sends a heartbeat now and after every interval.

@@ -83,7 +83,7 @@ use kv::version::NodeVersion;
 
 pub use buffer::Savepoint;
 pub use deadline::CommitDeadline;
-pub use error::{BodyError, TxnError};
+pub use error::{BodyError, RetryCause, TxnError};
 pub use flush::Suspended;
 pub use isolation::Isolation;
 use read::SpanPage;

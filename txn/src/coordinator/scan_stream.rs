@@ -43,6 +43,7 @@ pub struct ScanStream {
     scan: ProcessScan,
     may_read_ahead: bool,
     reading: Option<Reading>,
+    last_rows: u32,
 }
 
 /// The requests and results that belong to one snapshot.
@@ -85,7 +86,12 @@ impl ScanStream {
     pub fn new((start, end): (Bytes, Bytes), program: Bytes, chunk_rows: u32) -> Self {
         let span = Span { start: bound(start), end: bound(end) };
         let scan = ProcessScan { span, program, chunk_rows, max_chunks: 1, limit: None };
-        ScanStream { scan, may_read_ahead: false, reading: None }
+        ScanStream { scan, may_read_ahead: false, reading: None, last_rows: 0 }
+    }
+
+    /// Returns the number of rows that were read to produce the last output.
+    pub fn last_rows(&self) -> u32 {
+        self.last_rows
     }
 
     /// Lets the stream read several ranges in the background.
@@ -138,6 +144,7 @@ impl ScanStream {
                     log.note_piece(&piece);
                 }
                 self.scan.span.start = piece.end;
+                self.last_rows = piece.rows;
                 return Ok(Some(piece.output));
             }
             reading.requester.scan.limit = limit;

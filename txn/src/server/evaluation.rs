@@ -8,6 +8,7 @@ use kv::api::{DiskShortage, Eval, MAX_BATCH_BYTES, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::mutant::Mutant;
+use kv::version::Gate;
 
 use super::ServerState;
 use super::markers::committed_record;
@@ -96,6 +97,18 @@ pub(super) fn error(kind: ErrorKind, retry_ts: Timestamp, message: &str) -> Stop
         kind: kind as i32,
         retry_ts: retry_ts.raw(),
         message: message.into(),
+        ..BatchError::default()
+    })
+}
+
+/// Builds the error for a refresh that another transaction's write to `key` prevents.
+pub(super) fn refresh_failed(server: &ServerState, key: &[u8], message: &str) -> Stop {
+    let key = if server.env.version.is_active(Gate::Reports) { key } else { &[] };
+    Stop::Error(BatchError {
+        kind: ErrorKind::RefreshFailed as i32,
+        retry_ts: Timestamp::ZERO.raw(),
+        message: message.into(),
+        conflict_key: Bytes::copy_from_slice(key),
         ..BatchError::default()
     })
 }

@@ -20,7 +20,7 @@ use kv::keys;
 use kv::mutant::Mutant;
 
 use super::ServerState;
-use crate::api::{FastRead, LocalServer, LockMode, TxnMeta};
+use crate::api::{ContendedLock, FastRead, LocalServer, LockMode, TxnMeta};
 use crate::mvcc::Reader;
 use crate::observer::{self, TxnEvent};
 
@@ -53,8 +53,8 @@ impl LocalServer for ServerState {
         super::fast_lock::try_lock(self, txn, key, mode)
     }
 
-    fn blockers(&self, connection: i32) -> BTreeSet<i32> {
-        self.locks.blockers(connection)
+    fn contended_locks(&self) -> Vec<ContendedLock> {
+        self.locks.contended()
     }
 }
 

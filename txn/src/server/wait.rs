@@ -34,7 +34,7 @@ use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::RangeError;
 use tokio::sync::oneshot;
 
-use super::evaluation::{Conflict, Mode, Stop, error};
+use super::evaluation::{Conflict, Mode, Stop, error, refresh_failed};
 use super::{Attempt, ServerState};
 use crate::api::{
     BatchError, BatchRequest, BreakWait, ErrorKind, PushTxn, Request, RequestKind, Response, Span,
@@ -115,14 +115,14 @@ impl ServerState {
                 if attempt.recall(self, &found) {
                     return Ok(());
                 }
-                let Some((_, intent)) = found.first() else { return Ok(()) };
+                let Some((key, intent)) = found.first() else { return Ok(()) };
                 let pushed = self.push(Some(txn), &intent.txn, intent.local_ts()).await;
                 if attempt.learn(self, &intent.txn.id, pushed.map(|(record, _)| record)) {
                     return Ok(());
                 }
-                Err(WaitError::Stop(error(
-                    ErrorKind::RefreshFailed,
-                    Timestamp::ZERO,
+                Err(WaitError::Stop(refresh_failed(
+                    self,
+                    key,
                     "a concurrent transaction is changing data that was read",
                 )))
             }

@@ -21,8 +21,27 @@ pub const ROLES: TableId = TableId(1_260);
 /// The role that owns schema `public`. It represents the database owner.
 pub const DATABASE_OWNER: u32 = 6_171;
 
-/// The name of `DATABASE_OWNER`.
-pub const DATABASE_OWNER_NAME: &str = "pg_database_owner";
+/// The role for monitoring tools. It is a member of [`READ_ALL_STATS`].
+pub const MONITOR: u32 = 3_373;
+
+/// The role that sees the sessions and statements of all roles.
+pub const READ_ALL_STATS: u32 = 3_375;
+
+/// The role that may cancel and terminate all sessions but those of superusers.
+pub const SIGNAL_BACKEND: u32 = 4_200;
+
+/// The roles that exist without being stored, apart from the bootstrap role.
+pub const PREDEFINED: [(u32, &str); 4] = [
+    (DATABASE_OWNER, "pg_database_owner"),
+    (MONITOR, "pg_monitor"),
+    (READ_ALL_STATS, "pg_read_all_stats"),
+    (SIGNAL_BACKEND, "pg_signal_backend"),
+];
+
+/// Returns the name of a role in [`PREDEFINED`].
+pub fn predefined_name(oid: u32) -> Option<&'static str> {
+    PREDEFINED.iter().find(|(known, _)| *known == oid).map(|(_, name)| *name)
+}
 
 /// The bootstrap role's name, as seen by other roles.
 pub const BOOTSTRAP_NAME: &str = "root";
@@ -249,13 +268,15 @@ impl Roles {
             let mut all = BTreeSet::from([role]);
             let mut next = vec![role];
             while let Some(member) = next.pop() {
-                let inherits = self.role(member).is_some_and(|role| role.options.inherit);
+                let inherits =
+                    member == MONITOR || self.role(member).is_some_and(|role| role.options.inherit);
                 if is_inherited && !inherits {
                     continue;
                 }
                 let found = self.members.iter().filter(|known| known.member == member);
                 let owner = (member == self.database.owner).then_some(DATABASE_OWNER);
-                for other in found.map(|known| known.role).chain(owner) {
+                let implied = (member == MONITOR).then_some(READ_ALL_STATS);
+                for other in found.map(|known| known.role).chain(owner).chain(implied) {
                     if all.insert(other) {
                         next.push(other);
                     }
@@ -388,8 +409,9 @@ impl Authority {
 pub fn name_of_role(roles: Option<&Roles>, bootstrap: &str, oid: u32) -> Option<String> {
     match oid {
         BOOTSTRAP_ROLE => Some(bootstrap.to_owned()),
-        DATABASE_OWNER => Some(DATABASE_OWNER_NAME.to_owned()),
-        oid => roles?.role(oid).map(|role| role.name.clone()),
+        oid => predefined_name(oid)
+            .or_else(|| Some(roles?.role(oid)?.name.as_str()))
+            .map(str::to_owned),
     }
 }
 
@@ -398,6 +420,6 @@ pub fn role_of_name(roles: Option<&Roles>, bootstrap: &str, name: &str) -> Optio
     match roles.and_then(|roles| roles.named(name)) {
         Some(role) => Some(role.oid),
         None if name == bootstrap => Some(BOOTSTRAP_ROLE),
-        None => (name == DATABASE_OWNER_NAME).then_some(DATABASE_OWNER),
+        None => PREDEFINED.iter().find(|(_, known)| *known == name).map(|(oid, _)| *oid),
     }
 }

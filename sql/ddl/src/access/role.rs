@@ -2,7 +2,9 @@
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights};
-use sql_catalog::descriptor::roles::{DATABASE_OWNER, Membership, ROLES, Role, RoleOptions, Roles};
+use sql_catalog::descriptor::roles::{
+    DATABASE_OWNER, Membership, ROLES, Role, RoleOptions, Roles, predefined_name,
+};
 use sql_parse::{AlterRole, AlterRoleAction, CreateRole, DropRole, RoleSpec};
 use sql_schema::level::Level;
 use sql_schema::store::descriptors_of;
@@ -71,7 +73,7 @@ impl Run for AlterRole {
         let role = changer.role_of(&self.role).await?;
         if let AlterRoleAction::Options(attributes, login) = &self.action {
             let is_own_password = role == changer.cx.current_role.role
-                && role != DATABASE_OWNER
+                && predefined_name(role).is_none()
                 && login.password.is_some()
                 && attributes.is_empty()
                 && !login.has_limits();

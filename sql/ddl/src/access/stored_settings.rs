@@ -1,13 +1,13 @@
 //! ALTER ROLE and ALTER DATABASE with SET or RESET: the defaults of new sessions.
 
 use sql_catalog::descriptor::database::DatabaseId;
-use sql_catalog::descriptor::roles::{DATABASE_OWNER, DATABASE_OWNER_NAME, StoredSetting};
+use sql_catalog::descriptor::roles::{StoredSetting, predefined_name};
 use sql_parse::{
     AlterDatabaseSettings, AlterRoleSettings, Reset, RoleSpec, SetValue, SettingClause,
 };
 use sql_statement::context::authority::denied;
 use sql_statement::context::set_config::check_may_set;
-use sql_system::settings::REPLICATION_ROLE;
+use sql_system::settings::is_for_superusers;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::changer::{Done, Run, SchemaChanger};
@@ -97,7 +97,7 @@ async fn reset_all(
     let changed = changer.change_roles(|roles| {
         roles.settings.retain(|known| {
             (known.role, known.database) != (role, database)
-                || known.name == REPLICATION_ROLE && !is_superuser
+                || is_for_superusers(&known.name) && !is_superuser
         });
         Ok(())
     });
@@ -108,8 +108,8 @@ async fn reset_all(
 /// non-superuser.
 async fn alterable_role(changer: &mut SchemaChanger<'_>, spec: &RoleSpec) -> SqlResult<u32> {
     let role = changer.role_of(spec).await?;
-    if role == DATABASE_OWNER {
-        let text = format!("role name \"{DATABASE_OWNER_NAME}\" is reserved");
+    if let Some(name) = predefined_name(role) {
+        let text = format!("role name \"{name}\" is reserved");
         return Err(SqlError::new(SqlState::RESERVED_NAME, text));
     }
     let table = changer.cx.roles().await?;

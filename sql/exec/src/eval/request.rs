@@ -132,6 +132,7 @@ impl Run<'_> {
                 self.ctx.routines.set_config(self.txn, *change).await
             }
             ExecutorRequest::Advisory(request) => self.ctx.locks.ask(self.txn, request).await,
+            ExecutorRequest::Monitor(request) => self.ctx.eval.session.monitor(*request).await,
             ExecutorRequest::Sleep(micros) => {
                 self.ctx.eval.interrupt.wait(Duration::from_micros(micros)).await?;
                 Ok(Datum::text(""))

@@ -136,6 +136,7 @@ impl LookupJoin {
         }
         run.ctx.eval.interrupt.spend(count as u32)?;
         self.new_lookups = count;
+        run.ctx.changes.count_reads(scan, count, 0);
         self.waiting = outer.slice(count, outer.len());
         self.output = outer.slice(0, count).map(|group| JoinOutput::new(node.kind, group));
         Ok(())
@@ -162,6 +163,7 @@ impl InnerRows {
             self.owners = owners;
         }
         let Some(batch) = self.decoder.batch(scan, &mut self.rows, run)? else { return Ok(0) };
+        run.ctx.changes.count_reads(scan, 0, batch.len());
         let passes = match &scan.filter {
             Some(filter) => holds_for(filter, &batch, run).await?,
             None => vec![true; batch.len()],

@@ -16,7 +16,7 @@ mod merge;
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_catalog::descriptor::IndexDescriptor;
 use sql_plan::node;
 use sql_values::error::{SqlError, SqlResult};
 use txn::mvcc::Order;
@@ -115,6 +115,7 @@ impl Scan {
         let started = match &mut self.started {
             Some(started) => started,
             none => {
+                run.ctx.changes.count_reads(node, 1, 0);
                 let mut keys = read::keys(table, index, spans, run).await?;
                 let prefetched = super::prefetch::rows(node, &keys, run);
                 if prefetched.is_some() {
@@ -167,11 +168,12 @@ impl Scan {
         while started.left > 0 {
             let exact = filter.is_none();
             let matcher = Matcher::of(node, run);
+            let is_counted = matcher.is_some();
             let filter = filter.as_ref().filter(|_| matcher.is_none());
             if let Some(matcher) = matcher
                 && started.rows.is_empty()
             {
-                if Box::pin(started.lock_matching(matcher, table, index, run)).await? {
+                if Box::pin(started.lock_matching(matcher, node, index, run)).await? {
                     continue;
                 }
                 return Ok(None);
@@ -217,6 +219,9 @@ impl Scan {
             }
             let batch = started.decoder.batch(node, &mut started.rows, run)?;
             let Some(batch) = batch else { continue };
+            if !is_counted {
+                run.ctx.changes.count_reads(node, 0, batch.len());
+            }
             let batch = match filter {
                 Some(filter) => run.select(filter, batch).await?,
                 None => Some(batch),
@@ -320,11 +325,11 @@ impl ScanState {
     async fn lock_matching(
         &mut self,
         matcher: Matcher<'_>,
-        table: &TableDescriptor,
+        node: &node::Scan,
         index: &IndexDescriptor,
         run: &mut Run<'_>,
     ) -> SqlResult<bool> {
-        let page = self.page.min(MAX_ROWS);
+        let (table, page) = (&node.table, self.page.min(MAX_ROWS));
         let order = if self.reverse { Order::Descending } else { Order::Ascending };
         let candidates = match self.candidates.take() {
             Some(candidates) => candidates,
@@ -343,6 +348,7 @@ impl ScanState {
             },
         };
         let matched = matcher.lock(candidates, page, self.left, run).await?;
+        run.ctx.changes.count_reads(node, 0, matched.page.len());
         self.page = next_count(page, &matched.page, MAX_ROWS);
         (self.rows, self.candidates) = (matched.rows, matched.rest);
         Ok(true)

@@ -178,6 +178,7 @@ impl PushedScan {
             return Ok(Step::Page);
         };
         stream.outputs += 1;
+        run.ctx.changes.count_reads(scan, 0, stream.results.last_rows() as usize);
         match stream.results.resume_key() {
             Some(key) => *start = key.clone(),
             None => {

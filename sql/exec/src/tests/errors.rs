@@ -11,7 +11,7 @@ use crate::from_txn;
 #[test]
 fn errors_of_the_transaction_keep_their_codes() {
     for error in [
-        TxnError::Retry { reason: "because".into() },
+        TxnError::Retry { reason: "because".into(), cause: Box::default() },
         TxnError::DeadlineExceeded,
         TxnError::Ambiguous,
         TxnError::Unavailable,

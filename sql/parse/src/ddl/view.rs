@@ -170,7 +170,7 @@ impl CreateTableAs {
         }
         let query = Box::new(query::parse(cursor.source, tokens, cursor.end)?);
         let (statement, as_of) = (Statement::Query(query), cursor.source.source_map.as_of());
-        let query = Parsed { text, statement, as_of, _held: None };
+        let query = Parsed { text, statement, as_of, query_id: Default::default(), _held: None };
         let (columns, query) = (Vec::new(), Box::new(query));
         let (if_not_exists, with_data) = (false, true);
         Ok(Some(CreateTableAs { name, persistence, if_not_exists, with_data, columns, query }))
@@ -183,7 +183,10 @@ fn execute_with_tail(cursor: &mut Cursor<'_>) -> SqlResult<(Box<Parsed>, Option<
     let statement = query::execute(&mut Cursor { tokens, ..*cursor })?;
     cursor.index = cursor.tokens.len();
     let (text, as_of) = (String::new(), None);
-    Ok((Box::new(Parsed { text, statement, as_of, _held: None }), tail))
+    Ok((
+        Box::new(Parsed { text, statement, as_of, query_id: Default::default(), _held: None }),
+        tail,
+    ))
 }
 
 /// DROP VIEW, DROP MATERIALIZED VIEW.
@@ -322,7 +325,13 @@ fn recursive(name: &str, columns: &[String], query: &str) -> SqlResult<Box<Parse
     let text =
         format!("WITH RECURSIVE {name}({columns}) AS ({query}\n) SELECT {columns} FROM {name}");
     let query = Box::new(crate::parse_query(&text)?);
-    Ok(Box::new(Parsed { text, statement: Statement::Query(query), as_of: None, _held: None }))
+    Ok(Box::new(Parsed {
+        text,
+        statement: Statement::Query(query),
+        as_of: None,
+        query_id: Default::default(),
+        _held: None,
+    }))
 }
 
 /// Parses the remaining tokens as a query, followed by an optional DATA or CHECK OPTION clause.

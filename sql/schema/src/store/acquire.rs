@@ -19,6 +19,7 @@ use txn::db::{Isolation, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
 use txn::version::NodeVersion;
 
 use super::{TxnCatalog, Used, concurrent_change, find_name};
+use crate::activity::ActivityEntry;
 use crate::deadlock::Waiter;
 use crate::lease_state::Lease;
 use crate::level::Level;
@@ -275,6 +276,15 @@ impl TxnCatalog {
         txn.observe_lock_waits(self.holder.clone());
     }
 
+    /// Lets `pg_locks` list the transaction's table locks under a session.
+    pub fn show_locks(&self, session: &ActivityEntry) {
+        // Only sessions and waits refer to the holder weakly.
+        if Arc::weak_count(&self.holder) == 0 {
+            let locks = Arc::downgrade(&self.holder);
+            session.set_locks(locks);
+        }
+    }
+
     pub(super) fn patience(&self, txn: &Txn) -> WaitOptions {
         let used = self.used.iter().filter(|(id, used)| **id != ROLES && !used.is_browsed);
         let holds = used.map(|(id, _)| id).chain(&self.changing).copied().collect();
@@ -284,7 +294,13 @@ impl TxnCatalog {
             can_restart: self.statement.is_first,
             ..Waiter::default()
         };
-        WaitOptions { limit: self.lock_timeout, holds, waiter, needs_lease: false }
+        WaitOptions {
+            limit: self.lock_timeout,
+            holds,
+            waiter,
+            needs_lease: false,
+            holder: Arc::downgrade(&self.holder),
+        }
     }
 
     /// Takes a lease, and says whether it had to wait for a change. Without a lease the next change

@@ -12,15 +12,17 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Privileges, Rights, Securable};
 use sql_catalog::descriptor::roles::{
-    Authority, BOOTSTRAP_NAME, ROLES, Roles, name_of_role, role_of_name,
+    Authority, BOOTSTRAP_NAME, MONITOR, READ_ALL_STATS, ROLES, Roles, SIGNAL_BACKEND, name_of_role,
+    role_of_name,
 };
 use sql_catalog::descriptor::{ColumnId, DescriptorKind, ObjectKind, TableDescriptor};
 use sql_catalog::system;
 use sql_plan::{Plan, RequiredPrivilege};
 use sql_schema::store::roles_now;
-use sql_system::settings::ParsedSettings;
 use sql_system::settings::cluster::MAX_CONNECTIONS;
+use sql_system::settings::{ParsedSettings, is_for_superusers};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::version::Gate;
 
 use super::{FIRST_USER_ID, StatementContext};
 use crate::engine::SqlEngine;
@@ -45,8 +47,8 @@ pub struct Login {
 impl Login {
     /// Fails with 42501 if the client's startup options include a setting for superusers.
     pub fn check_startup(&self, options: &[(String, String)]) -> SqlResult<()> {
-        let name = sql_system::settings::REPLICATION_ROLE;
-        if !self.is_superuser && options.iter().any(|(option, _)| option.eq_ignore_ascii_case(name))
+        if !self.is_superuser
+            && let Some((name, _)) = options.iter().find(|(name, _)| is_for_superusers(name))
         {
             return Err(denied(format!("permission denied to set parameter \"{name}\"")));
         }
@@ -291,7 +293,14 @@ impl StatementContext<'_> {
     /// Resolves a role name, or fails with 42704.
     pub fn role_named(&self, roles: &Roles, name: &str) -> SqlResult<u32> {
         let bootstrap = self.session.identity.connected.bootstrap_name();
-        role_of_name(Some(roles), bootstrap, name).ok_or_else(|| {
+        let role = role_of_name(Some(roles), bootstrap, name);
+        if matches!(role, Some(MONITOR | READ_ALL_STATS | SIGNAL_BACKEND)) {
+            let gate = self.session.engine.env.version.require(Gate::Reports);
+            gate.map_err(|error| {
+                SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, error.to_string())
+            })?;
+        }
+        role.ok_or_else(|| {
             let text = format!("role \"{name}\" does not exist");
             SqlError::new(SqlState::UNDEFINED_OBJECT, text)
         })

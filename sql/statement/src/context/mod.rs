@@ -5,10 +5,12 @@
 
 pub mod advisory;
 pub mod authority;
+pub mod conflict;
 mod constraints;
 mod descriptors;
 pub mod explain;
 pub mod loads;
+mod monitoring;
 pub mod nested;
 mod plan_cache;
 mod plan_writes;
@@ -23,14 +25,17 @@ mod triggers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::{Object, ObjectKind, TableDescriptor, TableId};
-use sql_catalog::function::{Addresses, EvalContext, Generator, SessionState};
+use sql_catalog::function::{
+    Addresses, EvalContext, Generator, MonitorRequest, PendingValue, SessionState,
+};
 use sql_catalog::{CatalogPreload, system};
 use sql_exec as exec;
+use sql_exec::access::Access;
 use sql_exec::bulk::Load;
 use sql_exec::changes::ChangeLog;
 use sql_exec::sink::ResultSink;
@@ -41,7 +46,8 @@ use sql_parse::{Name, Query, Statement};
 use sql_plan::{Expr, Node, Plan, node};
 use sql_planner::bind::{self, Arguments, Environment};
 use sql_schema::keys;
-use sql_schema::store::{Missing, SchemaLocks, concurrent_change};
+use sql_schema::monitoring::Snapshot;
+use sql_schema::store::{Missing, SchemaLocks, TxnCatalog, concurrent_change};
 use sql_schema::temporary::TemporarySchema;
 use sql_schema::view::{Identity, StatementCatalog};
 use sql_system::settings::{Assignments, Modes, ParsedSettings, Settings};
@@ -57,7 +63,7 @@ use crate::engine::{Shape, SqlEngine};
 use crate::notify::{Listening, NotifyActions};
 use crate::sinks::{Collected, Named, append_names};
 use advisory::{SessionAdvisory, StatementAdvisory};
-use authority::{CurrentRole, SessionIdentity, denied};
+use authority::{CurrentRole, SessionIdentity};
 use plan_writes::{inserted, verb, writes_itself};
 use routines::{Depth, StatementRoutines};
 use sequences::{SessionSequences, StatementSequences, all_states};
@@ -100,6 +106,8 @@ struct SessionView<'a> {
     bound: Option<Arc<Authority>>,
     trigger_depth: i32,
     notes: Mutex<&'a mut NotifyActions>,
+    catalog: Option<&'a TxnCatalog>,
+    locks: OnceLock<Arc<Snapshot>>,
 }
 
 impl SessionState for SessionView<'_> {
@@ -123,8 +131,11 @@ impl SessionState for SessionView<'_> {
         self.session.engine.hub.fullness()
     }
 
-    fn blockers(&self, connection: i32) -> Vec<i32> {
-        self.session.engine.db.blockers(connection).into_iter().collect()
+    fn monitor(&self, request: MonitorRequest) -> PendingValue<'_> {
+        let (session, catalog, bound) = (&self.session, self.catalog, self.bound.as_deref());
+        Box::pin(
+            monitoring::MonitorCall { session, catalog, bound, locks: &self.locks }.run(request),
+        )
     }
 
     fn addresses(&self) -> Option<Addresses> {
@@ -145,28 +156,6 @@ impl SessionState for SessionView<'_> {
 
     fn generator(&self) -> Option<&Generator> {
         Some(self.session.generator)
-    }
-
-    fn signal(&self, connection: i32, ends: bool) -> SqlResult<bool> {
-        let Some(other) = self.session.engine.activities.find(connection) else { return Ok(false) };
-        if self.bound.as_ref().is_some_and(|bound| !bound.has_role(other.role)) {
-            return Err(denied(match (other.role == BOOTSTRAP_ROLE, ends) {
-                (true, true) => "must be a superuser to terminate superuser process",
-                (true, false) => "must be a superuser to cancel superuser query",
-                (false, true) => {
-                    "must be a member of the role whose process is being terminated or member of pg_signal_backend"
-                }
-                (false, false) => {
-                    "must be a member of the role whose query is being canceled or member of pg_signal_backend"
-                }
-            }));
-        }
-        let Some(connection) = &other.connection else { return Ok(false) };
-        match ends {
-            true => connection.end(),
-            false => connection.cancel(),
-        }
-        Ok(true)
     }
 }
 
@@ -483,16 +472,19 @@ impl<'a> StatementContext<'a> {
         if !self.open.catalog.staged.loads.is_empty() {
             Box::pin(loads::before_plan(self, plan)).await?;
         }
+        let (engine, pid) = (self.session.engine, self.session.connection_id);
+        let count = |key, access| engine.monitor.count_access(pid, engine.database, key, access);
         if self.session.temporary.is_none()
             && let RunMode::Run(sink) = &mut mode
             && let Some(read) = exec::PointRead::of(plan, params)
         {
+            let key = read.access_key();
             let row = read.row(&mut self.open.txn, self.session.interrupt).await?;
+            count(key, Access { scans: 1, rows_read: row.is_some().into(), ..Access::default() });
             row.iter().try_for_each(|row| sink.row(row))?;
             exec::let_leave(&mut self.open.txn, &mut **sink).await?;
             return Ok(RunResult::Count(row.is_some().into()));
         }
-        let engine = self.session.engine;
         let settings = self.session.settings;
         let present = settings.present();
         let is_copy = matches!(mode, RunMode::Each(..));
@@ -509,6 +501,12 @@ impl<'a> StatementContext<'a> {
             true => Box::pin(statistics::load(open, plan, params, &engine.memory)).await?,
             false => BTreeMap::new(),
         };
+        let request = monitoring::request_of(plan);
+        let cluster = match request {
+            Some(request) => Some(Box::pin(monitoring::gather(&self.session, request)).await),
+            None => None,
+        };
+        let known_locks = cluster.clone().filter(|_| request.is_some_and(|request| request.locks));
         let reads_locks = plan.tables.iter().any(|(id, _)| *id == system::LOCKS);
         let locks = match reads_locks {
             true => engine.db.locks(keys::all_advisory()).await.or_sql()?,
@@ -527,7 +525,7 @@ impl<'a> StatementContext<'a> {
             analyses,
             locks,
             session: open.shown.clone(),
-            activities: &engine.activities,
+            cluster,
             bound: bound.clone(),
         };
         let rights = bound.clone();
@@ -582,6 +580,8 @@ impl<'a> StatementContext<'a> {
             assignments: &open.assignments,
             bound: rights,
             trigger_depth: self.calls.triggers,
+            catalog: open.past().is_none().then_some(&open.catalog),
+            locks: known_locks.map_or_else(OnceLock::new, OnceLock::from),
             notes: Mutex::new(&mut open.notes),
         };
         let context = ExecContext {
@@ -615,8 +615,9 @@ impl<'a> StatementContext<'a> {
         if let Some(inner) = routines.end(&mut open.txn) {
             open.join(*inner, &engine.memory)?;
         }
+        let written = changes.take_counts(&count);
         if plan.writes && done.is_ok() {
-            open.catalog.statistics.count(changes.take_counts());
+            open.catalog.statistics.count(written);
             open.constraints.take(changes);
         }
         done

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql_catalog::function::SettingChange;
 use sql_schema::store::schema_exists;
-use sql_system::settings::{Assignment, REPLICATION_ROLE, Settings};
+use sql_system::settings::{Assignment, Settings, is_for_superusers};
 use sql_values::error::SqlResult;
 
 use super::StatementContext;
@@ -45,7 +45,7 @@ async fn has_schema(cx: &mut StatementContext<'_>, role: &str) -> SqlResult<bool
 
 /// Fails with 42501 if only superusers may change the setting and the current role is not one.
 pub async fn check_may_set(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<()> {
-    if name == REPLICATION_ROLE && cx.current_role().await?.bound.is_some() {
+    if is_for_superusers(name) && cx.current_role().await?.bound.is_some() {
         return Err(denied(format!("permission denied to set parameter \"{name}\"")));
     }
     Ok(())

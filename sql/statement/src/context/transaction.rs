@@ -395,7 +395,10 @@ impl OpenTxn {
         self.committing = true;
         let mut result = self.txn.commit().await;
         if result == Err(TxnError::Ambiguous) && self.txn.mutation(Mutant::UnknownSaidRetry) {
-            result = Err(TxnError::Retry { reason: "the outcome is unknown".into() });
+            result = Err(TxnError::Retry {
+                reason: "the outcome is unknown".into(),
+                cause: Box::default(),
+            });
         }
         self.committing = false;
         if result != Err(TxnError::Ambiguous) {

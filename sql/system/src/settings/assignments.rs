@@ -10,8 +10,15 @@ use sql_values::error::SqlResult;
 
 use super::{Change, Settings};
 
-/// The setting that switches off foreign keys and ordinary triggers. Only superusers may set it.
+/// The setting that switches off foreign keys and ordinary triggers.
 pub const REPLICATION_ROLE: &str = "session_replication_role";
+
+/// True if only superusers may change the setting.
+pub fn is_for_superusers(name: &str) -> bool {
+    [REPLICATION_ROLE, "log_min_duration_statement", "pg_stat_statements.track"]
+        .iter()
+        .any(|known| name.eq_ignore_ascii_case(known))
+}
 
 /// A validated change of one setting.
 #[derive(Clone)]

@@ -205,6 +205,7 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("lc_numeric", "C", Kind::Locale),
     known("lc_time", "C", Kind::Locale),
     known("lock_timeout", "0", Kind::Amount(Unit::Time, 0)),
+    known("log_min_duration_statement", "-1", Kind::Amount(Unit::Time, -1)),
     known("maintenance_work_mem", "64MB", Kind::Amount(Unit::Memory, 1_024)),
     known("max_identifier_length", "63", Kind::Internal),
     known("max_index_keys", "32", Kind::Internal),
@@ -219,6 +220,7 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("parallel_setup_cost", "1000", COST),
     known("parallel_tuple_cost", "0.1", COST),
     known("password_encryption", "scram-sha-256", Kind::OneOf(&["scram-sha-256"])),
+    known("pg_stat_statements.track", "top", Kind::OneOf(&["none", "top", "all"])),
     known(
         "plan_cache_mode",
         "auto",

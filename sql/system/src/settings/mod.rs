@@ -24,7 +24,7 @@ use sql_values::types::TextStyle;
 use list::{KNOWN, Kind, SettingDef, Unit};
 use value::{AMOUNT_MAX, LEVELS};
 
-pub use assignments::{Assignment, Assignments, REPLICATION_ROLE};
+pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, is_for_superusers};
 pub use keepalive::Keepalive;
 pub use value::{level_name, level_named};
 
@@ -96,6 +96,10 @@ pub struct ParsedSettings {
     pub lock_timeout: Option<Duration>,
     /// How long the client may be silent in a transaction.
     pub idle_in_transaction_timeout: Option<Duration>,
+    /// `log_min_duration_statement`, unless it is off.
+    pub log_min_duration: Option<Duration>,
+    /// `pg_stat_statements.track` is not `none`.
+    pub tracks_statements: bool,
     /// The options of the client's socket.
     pub keepalive: Keepalive,
     /// The role from SET SESSION AUTHORIZATION.
@@ -344,6 +348,11 @@ impl Settings {
                 .unwrap_or(0),
             statement_timeout: self.time("statement_timeout"),
             lock_timeout: self.time("lock_timeout"),
+            log_min_duration: self
+                .get("log_min_duration_statement")
+                .and_then(|value| value::in_base(Unit::Time, &value))
+                .map(Duration::from_millis),
+            tracks_statements: self.get("pg_stat_statements.track").as_deref() != Some("none"),
             idle_in_transaction_timeout: self.time("idle_in_transaction_session_timeout"),
             keepalive: Keepalive::from_settings(|name| self.get(name)),
             session_role: self.said("session_authorization"),

@@ -234,7 +234,7 @@ fn amount(
     }
     let name = unit.base();
     check_range(known.name, &format!(" {name}"), base, min, AMOUNT_MAX)?;
-    Ok(shown(unit, base as u64))
+    Ok(if base < 0.0 { base.to_string() } else { shown(unit, base as u64) })
 }
 
 /// Formats a quantity in the largest unit that divides it.

@@ -1,50 +1,48 @@
-//! `pg_stat_activity`: the sessions of this node.
+//! `pg_stat_activity`: the sessions of all nodes.
 
-use sql_catalog::function::EvalContext;
+use std::net::SocketAddr;
+
 use sql_schema::activity::ActivityState;
+use sql_schema::monitoring::Snapshot;
 use sql_values::types::{Datum, Network};
 
-use super::{Builder, SystemTables, text};
+use super::{Builder, HIDDEN, SystemTables, text};
 
-impl SystemTables<'_> {
-    /// Adds a row per session. Details require the privileges of that session's role.
-    pub(super) fn sessions(&self, rows: &mut Builder<'_>, ctx: &EvalContext<'_>) {
-        let time = |micros: Option<i64>| micros.map_or(Datum::Null, Datum::TimestampTz);
-        for (number, of_it) in self.activities.all() {
-            let known = [
-                ("datid", Datum::Oid(of_it.database.0.0)),
-                ("datname", text(of_it.database.1.clone())),
-                ("pid", Datum::Int4(number)),
-                ("usesysid", Datum::Oid(of_it.role)),
-                ("usename", text(rows.known.name(of_it.role))),
-                ("application_name", text(of_it.application.clone())),
-            ];
-            if self.bound.as_ref().is_some_and(|bound| !bound.has_role(of_it.role)) {
-                let hidden = [("query", text("<insufficient privilege>"))];
-                rows.add(&[&known[..], &hidden].concat());
-                continue;
-            }
-            let is_blocked = !ctx.session.blockers(number).is_empty();
-            let waits = match of_it.doing {
-                ActivityState::Statement if is_blocked => Some(("Lock", "tuple")),
-                ActivityState::Statement => None,
-                _ => Some(("Client", "ClientRead")),
-            };
-            let client = of_it.addresses().map(|both| both.client);
-            let shown = [
-                ("client_addr", client.map_or(Datum::Null, |end| Network::host(end.ip()))),
-                ("client_port", client.map_or(Datum::Null, |end| Datum::Int4(end.port().into()))),
-                ("backend_start", time(Some(of_it.connected))),
-                ("xact_start", time(of_it.transaction)),
-                ("query_start", time(of_it.statement)),
-                ("state_change", time(Some(of_it.since))),
-                ("wait_event_type", waits.map_or(Datum::Null, |(kind, _)| text(kind))),
-                ("wait_event", waits.map_or(Datum::Null, |(_, event)| text(event))),
-                ("state", text(of_it.doing.name())),
-                ("query", text(sql_auth::redact::statement(&of_it.query))),
-                ("backend_type", text("client backend")),
-            ];
-            rows.add(&[&known[..], &shown].concat());
+/// Adds a row per session, with details if the current role may see them.
+pub(super) fn rows(tables: &SystemTables<'_>, cluster: &Snapshot, rows: &mut Builder<'_>) {
+    let time = |micros: Option<i64>| micros.map_or(Datum::Null, Datum::TimestampTz);
+    for session in &cluster.sessions {
+        let public = [
+            ("datid", Datum::Oid(session.database_id)),
+            ("datname", text(session.database.as_str())),
+            ("pid", Datum::Int4(session.pid)),
+            ("usesysid", Datum::Oid(session.role)),
+            ("usename", text(rows.known.name(session.role))),
+            ("application_name", text(session.application.as_str())),
+        ];
+        if !tables.may_see(session.role) {
+            rows.add(&[&public[..], &[("query", text(HIDDEN))]].concat());
+            continue;
         }
+        let wait = match session.state == ActivityState::Statement.name() {
+            true => session.awaited_lock.as_deref().map(|kind| ("Lock", kind)),
+            false => Some(("Client", "ClientRead")),
+        };
+        let client = session.client.parse::<SocketAddr>().ok();
+        let details = [
+            ("client_addr", client.map_or(Datum::Null, |end| Network::host(end.ip()))),
+            ("client_port", client.map_or(Datum::Null, |end| Datum::Int4(end.port().into()))),
+            ("backend_start", time(Some(session.connected))),
+            ("xact_start", time(session.transaction)),
+            ("query_start", time(session.statement)),
+            ("state_change", time(Some(session.since))),
+            ("wait_event_type", wait.map_or(Datum::Null, |(kind, _)| text(kind))),
+            ("wait_event", wait.map_or(Datum::Null, |(_, event)| text(event))),
+            ("state", text(session.state.as_str())),
+            ("query_id", session.query_id.map_or(Datum::Null, Datum::Int8)),
+            ("query", text(session.query.as_str())),
+            ("backend_type", text("client backend")),
+        ];
+        rows.add(&[&public[..], &details].concat());
     }
 }

@@ -5,6 +5,7 @@ mod activity;
 mod column_statistics;
 mod dependencies;
 mod information_schema;
+mod locks;
 mod lookup;
 mod objects;
 pub mod operator_classes;
@@ -14,21 +15,22 @@ mod routines;
 mod security;
 mod sequences;
 mod session_objects;
+mod statements;
 mod statistics;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sql_catalog::descriptor::roles::Authority;
+use sql_catalog::descriptor::roles::{Authority, READ_ALL_STATS};
 use sql_catalog::descriptor::sequence::SequenceState;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, TableId};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{is_virtual_schema, tables};
 use sql_exec::{Row, ScanHints, VirtualTables};
-use sql_schema::activity::Activities;
+use sql_schema::monitoring::Snapshot;
 use sql_schema::statistics::{Record, Summary};
 use sql_values::error::SqlResult;
-use sql_values::types::{Datum, Form, UserType};
+use sql_values::types::{Datum, Form, Numeric, UserType};
 use txn::db::LockInfo;
 
 use crate::settings::Settings;
@@ -48,10 +50,25 @@ pub struct SystemTables<'a> {
     /// Session state for [`sql_catalog::system::PREPARED`] or [`sql_catalog::system::CURSORS`], if
     /// read.
     pub session: Option<Arc<SessionObjects>>,
-    /// This node's session activity.
-    pub activities: &'a Activities,
+    /// The cluster's activity, if the statement reads a monitoring view.
+    pub cluster: Option<Arc<Snapshot>>,
     /// The current role's privileges; `None` for a superuser.
     pub bound: Option<Arc<Authority>>,
+}
+
+impl SystemTables<'_> {
+    /// True if the current role may see the sessions and statements of `role`.
+    fn may_see(&self, role: u32) -> bool {
+        self.bound.as_ref().is_none_or(|own| own.has_role(role) || own.has_role(READ_ALL_STATS))
+    }
+}
+
+/// Replaces a statement that the current role may not see.
+const HIDDEN: &str = "<insufficient privilege>";
+
+/// Converts the time of a reset, which is zero if there has been none.
+fn reset_time(micros: i64) -> Datum {
+    if micros == 0 { Datum::Null } else { Datum::TimestampTz(micros) }
 }
 
 /// OIDs of built-in objects.
@@ -114,7 +131,21 @@ struct Builder<'t> {
     known: roles::RoleView,
 }
 
-impl Builder<'_> {
+impl<'t> Builder<'t> {
+    /// Returns a zero for each counter column, for the work that only PostgreSQL does.
+    fn zeros(&self) -> Vec<(&'t str, Datum)> {
+        let zero = |column: &'t ColumnDescriptor| {
+            let value = match column.ty.form() {
+                Form::Int8 => Datum::Int8(0),
+                Form::Float8 => Datum::Float8(0.0),
+                Form::Numeric => Datum::Numeric(Numeric::ZERO),
+                _ => return None,
+            };
+            Some((column.name.as_str(), value))
+        };
+        self.table.columns.iter().filter_map(zero).collect()
+    }
+
     /// The oid of the schema that a table is in.
     fn schema_of(&self, table: &TableDescriptor) -> Datum {
         Datum::Oid(self.schemas.get(&table.schema).copied().unwrap_or_default())
@@ -221,6 +252,7 @@ impl VirtualTables for SystemTables<'_> {
             "information_schema" => information_schema::rows(&mut rows, ctx)?,
             _ if table.name == "pg_stat_ssl" => security::tls_sessions(self, &mut rows)?,
             _ if table.name == "pg_hba_file_rules" => security::hba_rules(self, &mut rows)?,
+            _ if table.name == "pg_locks" => locks::rows(self, &mut rows),
             _ if table.name == "pg_stats" => column_statistics::rows(self, &mut rows, ctx)?,
             _ if self.statistics(&mut rows, ctx)? => {}
             _ if self.relations(&mut rows, ctx)? || self.sequences(&mut rows, ctx)? => {}

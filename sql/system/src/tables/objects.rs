@@ -4,17 +4,15 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
-use sql_catalog::function::{AdvisoryKey, Body, CastContext, CastMethod, EvalContext, Function};
+use sql_catalog::function::{Body, CastContext, CastMethod, EvalContext, Function};
 use sql_catalog::system::{EXTENSIONS, ZONE_LABEL, is_view};
 use sql_functions::{io, registry};
 use sql_schema::comments::PG_DATABASE;
-use sql_schema::keys;
 use sql_values::error::SqlResult;
 use sql_values::types::datetime::{SECOND, abbreviations};
 use sql_values::types::{
     CollationDef, DEFAULT_COLLATION, Datum, Form, Interval, SqlType, UserType, Zone,
 };
-use txn::db::{LockInfo, LockStrength};
 
 use super::routines::{self, volatility};
 use super::{
@@ -77,7 +75,6 @@ impl SystemTables<'_> {
                     ]);
                 }
             }
-            "pg_locks" => self.locks.iter().for_each(|lock| advisory_lock(rows, lock)),
             "pg_extension" | "pg_available_extensions" | "pg_available_extension_versions" => {
                 extensions(rows)
             }
@@ -550,27 +547,5 @@ fn database(rows: &mut Builder<'_>, database: &Database) {
         ("dattablespace", Datum::Oid(oids::TABLESPACE)),
         ("datcollate", text("C")),
         ("datctype", text("C")),
-    ]);
-}
-
-/// Adds a lock as PostgreSQL shows it, with a 64-bit key split into two halves.
-fn advisory_lock(rows: &mut Builder<'_>, lock: &LockInfo) {
-    let Some((database, key)) = keys::advisory_of(&lock.key) else { return };
-    let (class, object, kind) = match key {
-        AdvisoryKey::One(number) => ((number >> 32) as u32, number as u32, 1),
-        AdvisoryKey::Two(one, other) => (one as u32, other as u32, 2),
-        AdvisoryKey::Table(_) | AdvisoryKey::TableUpkeep(_) | AdvisoryKey::Snapshot(_) => return,
-    };
-    let is_shared = lock.strength() == LockStrength::Share;
-    rows.add(&[
-        ("locktype", text("advisory")),
-        ("database", Datum::Oid(database.0)),
-        ("classid", Datum::Oid(class)),
-        ("objid", Datum::Oid(object)),
-        ("objsubid", Datum::Int2(kind)),
-        ("pid", Datum::Int4(lock.connection)),
-        ("mode", text(if is_shared { "ShareLock" } else { "ExclusiveLock" })),
-        ("granted", Datum::Bool(lock.granted)),
-        ("fastpath", Datum::Bool(false)),
     ]);
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::rights::{AclDisplay, BOOTSTRAP_ROLE, Grant, Rights, Securable};
 use sql_catalog::descriptor::roles::{
-    Authority, DATABASE_OWNER, Role, RoleOptions, Roles, name_of_role, role_of_name,
+    Authority, PREDEFINED, Role, RoleOptions, Roles, name_of_role, role_of_name,
 };
 use sql_catalog::function::EvalContext;
 use sql_values::types::Datum;
@@ -133,8 +133,12 @@ pub(super) fn rows(rows: &mut Builder<'_>) -> bool {
             let first =
                 |oid, options, known: &RoleView| Role { oid, name: known.name(oid), options };
             let bootstrap = first(BOOTSTRAP_ROLE, SUPERUSER, &rows.known);
-            let owner = first(DATABASE_OWNER, GROUP, &rows.known);
-            [bootstrap, owner].iter().chain(&all.roles).for_each(|known| role(rows, known));
+            let predefined = PREDEFINED.map(|(oid, _)| first(oid, GROUP, &rows.known));
+            [bootstrap]
+                .iter()
+                .chain(&predefined)
+                .chain(&all.roles)
+                .for_each(|known| role(rows, known));
         }
         "pg_auth_members" => {
             for known in &all.members {

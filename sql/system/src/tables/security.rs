@@ -2,33 +2,21 @@
 
 use sql_auth::rules::{self, Word};
 use sql_values::error::SqlResult;
-use sql_values::types::{Datum, SqlType, TextFormat};
+use sql_values::types::{Datum, TextFormat};
 
 use super::{Builder, SystemTables, text};
 
-/// Adds a row for each of this node's sessions whose role's privileges the reader has.
+/// Adds a row for each session that the current role may see.
 pub(super) fn tls_sessions(tables: &SystemTables<'_>, rows: &mut Builder<'_>) -> SqlResult<()> {
-    for (pid, session) in tables.activities.all() {
-        if tables.bound.as_ref().is_some_and(|bound| !bound.has_role(session.role)) {
-            continue;
-        }
-        let tls = session.connection.as_ref().and_then(|connection| connection.tls());
-        let mut values = vec![("pid", Datum::Int4(pid)), ("ssl", Datum::Bool(tls.is_some()))];
-        if let Some(tls) = tls {
-            values.extend([
-                ("version", text(tls.version)),
-                ("cipher", text(tls.cipher.as_str())),
-                ("bits", Datum::Int4(tls.bits)),
-            ]);
-        }
-        if let Some(client) = tls.and_then(|tls| tls.client.as_ref()) {
-            let serial =
-                Datum::parse_text(SqlType::Numeric(None), &client.serial, &TextFormat::UTC)?;
-            values.extend([
-                ("client_dn", text(client.subject.as_str())),
-                ("client_serial", serial),
-                ("issuer_dn", text(client.issuer.as_str())),
-            ]);
+    let sessions = tables.cluster.iter().flat_map(|cluster| &cluster.sessions);
+    for session in sessions.filter(|session| tables.may_see(session.role)) {
+        let mut values =
+            vec![("pid", Datum::Int4(session.pid)), ("ssl", Datum::Bool(!session.tls.is_empty()))];
+        for column in &rows.table.columns {
+            if let Some((name, value)) = session.tls.get_key_value(&column.name) {
+                values
+                    .push((name.as_str(), Datum::parse_text(column.ty, value, &TextFormat::UTC)?));
+            }
         }
         rows.add(&values);
     }

@@ -1,14 +1,16 @@
-//! The `pg_stat_…` and `pg_statio_…` views. Each object has a row, but its counters are NULL unless
-//! table statistics provide them.
+//! The `pg_stat_…` and `pg_statio_…` views. Each object has a row, in which the counters that
+//! Meridian does not keep are NULL.
 
 use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::database::Database;
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{is_view, is_virtual_schema};
+use sql_schema::monitoring::{Counter, Counters, Snapshot};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
 use super::relations::named_indexes;
-use super::{Builder, SystemTables, all_tables, text};
+use super::{Builder, SystemTables, activity, all_tables, reset_time, statements, text};
 
 /// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
 const EPOCH_MS: i64 = 946_684_800_000;
@@ -25,26 +27,27 @@ impl SystemTables<'_> {
         let Some(about) = beginnings.find_map(|beginning| view.strip_prefix(beginning)) else {
             return Ok(false);
         };
+        let nothing = Snapshot::default();
+        let cluster = self.cluster.as_deref().unwrap_or(&nothing);
         match (about, about.split_once('_')) {
-            ("activity", _) => self.sessions(rows, ctx),
-            ("ssl" | "gssapi", _) => {
-                for (number, _) in self.activities.all() {
-                    let [ssl, known, hidden] = ["ssl", "gss_authenticated", "encrypted"]
-                        .map(|name| (name, Datum::Bool(false)));
-                    rows.add(&[("pid", Datum::Int4(number)), ssl, known, hidden]);
+            ("activity", _) => activity::rows(self, cluster, rows),
+            ("statements", _) => statements::rows(self, cluster, rows),
+            ("statements_info", _) => statements::info(cluster, rows),
+            ("gssapi", _) => {
+                for session in &cluster.sessions {
+                    let [known, hidden] =
+                        ["gss_authenticated", "encrypted"].map(|name| (name, Datum::Bool(false)));
+                    rows.add(&[("pid", Datum::Int4(session.pid)), known, hidden]);
                 }
             }
+            // Meridian has neither process, but monitoring tools require one row.
+            ("bgwriter" | "archiver", _) => {
+                let mut values = rows.zeros();
+                values.push(("stats_reset", reset_time(ctx.session.node_started().unwrap_or(0))));
+                rows.add(&values);
+            }
             ("database" | "database_conflicts", _) => {
-                let sessions = self.activities.all();
-                for database in ctx.catalog.databases() {
-                    let own =
-                        sessions.iter().filter(|(_, session)| session.database.0 == database.id);
-                    rows.add(&[
-                        ("datid", Datum::Oid(database.id.0)),
-                        ("datname", text(database.name.as_str())),
-                        ("numbackends", Datum::Int4(own.count() as i32)),
-                    ]);
-                }
+                ctx.catalog.databases().iter().for_each(|one| database(rows, one, cluster));
             }
             (
                 _,
@@ -57,7 +60,7 @@ impl SystemTables<'_> {
                     let is_of_them =
                         whose == "all" || (whose == "sys") == is_virtual_schema(&table.schema);
                     if is_of_them && rows.may_want(&table) {
-                        relation(rows, &table, kind);
+                        relation(rows, &table, kind, cluster);
                     }
                 }
             }
@@ -67,7 +70,37 @@ impl SystemTables<'_> {
     }
 }
 
-fn relation(rows: &mut Builder<'_>, table: &TableDescriptor, kind: &str) {
+fn count(counters: &Counters, counter: Counter) -> Datum {
+    Datum::Int8(counters.get(counter) as i64)
+}
+
+fn database(rows: &mut Builder<'_>, database: &Database, cluster: &Snapshot) {
+    let id = database.id.0;
+    let keys = (id, 0, 0)..=(id, u32::MAX, u32::MAX);
+    let all = cluster.total(keys.clone(), |_| true);
+    let indexed = cluster.total(keys, |key| key.2 != 0);
+    let sessions = cluster.sessions.iter().filter(|session| session.database_id == id);
+    rows.add(&[
+        ("datid", Datum::Oid(id)),
+        ("datname", text(database.name.as_str())),
+        ("numbackends", Datum::Int4(sessions.count() as i32)),
+        ("xact_commit", count(&all, Counter::Commits)),
+        ("xact_rollback", count(&all, Counter::Rollbacks)),
+        ("tup_returned", count(&all, Counter::RowsRead)),
+        ("tup_fetched", count(&indexed, Counter::RowsRead)),
+        ("tup_inserted", count(&all, Counter::Inserted)),
+        ("tup_updated", count(&all, Counter::Updated)),
+        ("tup_deleted", count(&all, Counter::Deleted)),
+        ("deadlocks", count(&all, Counter::Deadlocks)),
+        ("sessions", count(&all, Counter::Sessions)),
+        ("active_time", Datum::Float8(all.get(Counter::ActiveMicros) as f64 / 1_000.0)),
+        ("stats_reset", reset_time(all.get(Counter::ResetAt) as i64)),
+    ]);
+}
+
+fn relation(rows: &mut Builder<'_>, table: &TableDescriptor, kind: &str, cluster: &Snapshot) {
+    let key = |index| (table.place().database.0, table.id.0, index);
+    let total = |first, last| cluster.total(key(first)..=key(last), |_| true);
     let own = [
         ("relid", Datum::Oid(table.id.0)),
         ("schemaname", text(table.schema.as_str())),
@@ -75,12 +108,23 @@ fn relation(rows: &mut Builder<'_>, table: &TableDescriptor, kind: &str) {
     ];
     match (kind, table.sequence().is_some()) {
         ("sequences", true) => rows.add(&own),
+        ("tables", false) if !is_view(table) && rows.table.name.contains("_xact_") => {
+            rows.add(&own)
+        }
         ("tables", false) if !is_view(table) => {
+            let (direct, indexed) = (total(0, 0), total(1, u32::MAX));
             let summary = rows.summary(table);
             let time = |unix_ms: Option<u64>| {
                 unix_ms.map_or(Datum::Null, |ms| Datum::TimestampTz((ms as i64 - EPOCH_MS) * 1_000))
             };
             let more = [
+                ("seq_scan", count(&direct, Counter::Scans)),
+                ("seq_tup_read", count(&direct, Counter::RowsRead)),
+                ("idx_scan", count(&indexed, Counter::Scans)),
+                ("idx_tup_fetch", count(&indexed, Counter::RowsRead)),
+                ("n_tup_ins", count(&direct, Counter::Inserted)),
+                ("n_tup_upd", count(&direct, Counter::Updated)),
+                ("n_tup_del", count(&direct, Counter::Deleted)),
                 ("n_live_tup", Datum::Int8(summary.rows() as i64)),
                 ("n_mod_since_analyze", Datum::Int8(summary.modified as i64)),
                 ("last_analyze", time(summary.manual_ms)),
@@ -90,9 +134,13 @@ fn relation(rows: &mut Builder<'_>, table: &TableDescriptor, kind: &str) {
         }
         ("indexes", false) => {
             for index in named_indexes(table) {
+                let counters = total(index.oid, index.oid);
                 let more = [
                     ("indexrelid", Datum::Oid(index.oid)),
                     ("indexrelname", text(index.name.as_str())),
+                    ("idx_scan", count(&counters, Counter::Scans)),
+                    ("idx_tup_read", count(&counters, Counter::RowsRead)),
+                    ("idx_tup_fetch", count(&counters, Counter::RowsRead)),
                 ];
                 rows.add(&[&own[..], &more].concat());
             }

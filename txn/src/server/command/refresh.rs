@@ -4,9 +4,9 @@ use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 
 use super::{BatchContext, Command};
-use crate::api::{ErrorKind, Refresh, Response};
+use crate::api::{Refresh, Response};
 use crate::mvcc::{self, Refreshed};
-use crate::server::evaluation::{Conflict, Evaluation, Stop, error};
+use crate::server::evaluation::{Conflict, Evaluation, Stop, refresh_failed};
 use crate::server::plan::Plan;
 
 impl Command for Refresh {
@@ -42,9 +42,9 @@ impl Command for Refresh {
             Refreshed::Intents(_) if evaluation.server.env.mutation(Mutant::RefreshOverIntents) => {
                 Ok(Response::default())
             }
-            Refreshed::Changed(_) => Err(error(
-                ErrorKind::RefreshFailed,
-                Timestamp::ZERO,
+            Refreshed::Changed(key) => Err(refresh_failed(
+                evaluation.server,
+                &key,
                 "a concurrent transaction changed data that was read",
             )),
             Refreshed::Intents(found) => {

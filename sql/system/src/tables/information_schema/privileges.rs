@@ -5,7 +5,7 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::rights::{
     BOOTSTRAP_ROLE, EVERYBODY, Grant, Privileges, Rights, Securable,
 };
-use sql_catalog::descriptor::roles::DATABASE_OWNER;
+use sql_catalog::descriptor::roles::PREDEFINED;
 use sql_catalog::function::EvalContext;
 use sql_values::error::SqlResult;
 use sql_values::types::UserType;
@@ -16,7 +16,8 @@ use crate::tables::{Builder, all_tables, all_types, text};
 
 pub(super) fn enabled_roles(rows: &mut Builder<'_>, _: &EvalContext<'_>) -> SqlResult<()> {
     let made = rows.known.roles.roles.iter().map(|role| role.oid);
-    let mut all: Vec<u32> = [BOOTSTRAP_ROLE, DATABASE_OWNER].into_iter().chain(made).collect();
+    let mut all: Vec<u32> =
+        [BOOTSTRAP_ROLE].into_iter().chain(PREDEFINED.map(|(oid, _)| oid)).chain(made).collect();
     all.retain(|oid| rows.known.own.has_role(*oid));
     for oid in all {
         rows.add(&[("role_name", text(rows.known.name(oid)))]);

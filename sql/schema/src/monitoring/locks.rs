@@ -1,0 +1,124 @@
+//! Lists locks and the sessions that block each waiter.
+//!
+//! A leaseholder knows the blockers of its keys. Table locks are schema leases and schema locks,
+//! which each gateway reports for its own sessions, so the reader matches their waits to holders.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::function::AdvisoryKey;
+use sql_exec::row;
+use txn::db::{ContendedLock, LockStrength};
+
+use crate::activity::TableLock;
+use crate::keys;
+
+/// A table lock, or a lock on a key that somebody waits for.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct LockEntry {
+    /// The session, or zero for internal work.
+    #[prost(int32, tag = "1")]
+    pub pid: i32,
+    /// False if the session waits for the lock.
+    #[prost(bool, tag = "2")]
+    pub granted: bool,
+    /// PostgreSQL's name for the lock mode.
+    #[prost(string, tag = "3")]
+    pub mode: String,
+    /// PostgreSQL's lock type: `tuple`, `relation`, `advisory` or `object`.
+    #[prost(string, tag = "4")]
+    pub kind: String,
+    /// The database's OID, or zero.
+    #[prost(uint32, tag = "5")]
+    pub database: u32,
+    /// The table's OID, or zero.
+    #[prost(uint32, tag = "6")]
+    pub table: u32,
+    /// The locked key, if any. It contains user data.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub key: Bytes,
+    /// The sessions that a waiter waits for.
+    #[prost(int32, repeated, tag = "8")]
+    pub blockers: Vec<i32>,
+    #[prost(enumeration = "TableLock", optional, tag = "9")]
+    table_lock: Option<i32>,
+}
+
+impl LockEntry {
+    pub(super) fn of_key(ContendedLock { lock, blockers }: ContendedLock) -> Self {
+        // PostgreSQL's tuple lock modes.
+        let mode = match lock.strength() {
+            LockStrength::Update => "AccessExclusiveLock",
+            LockStrength::NoKeyUpdate => "ExclusiveLock",
+            LockStrength::Share => "RowShareLock",
+            LockStrength::KeyShare => "AccessShareLock",
+        };
+        let (kind, database, table) = subject(&lock.key);
+        LockEntry {
+            pid: lock.connection,
+            granted: lock.granted,
+            mode: mode.into(),
+            kind: kind.into(),
+            database,
+            table,
+            key: lock.key,
+            blockers,
+            table_lock: None,
+        }
+    }
+
+    pub(super) fn of_table(pid: i32, database: u32, table: u32, lock: TableLock) -> Self {
+        let (mode, granted) = match lock {
+            TableLock::Reads => ("AccessShareLock", true),
+            TableLock::Writes => ("RowExclusiveLock", true),
+            TableLock::Changes => ("AccessExclusiveLock", true),
+            TableLock::WaitsToRead => ("AccessShareLock", false),
+            TableLock::WaitsToWrite => ("RowExclusiveLock", false),
+            TableLock::WaitsToChange | TableLock::DrainsAll => ("AccessExclusiveLock", false),
+            TableLock::DrainsWriters => ("ShareRowExclusiveLock", false),
+        };
+        let (mode, kind, table_lock) = (mode.into(), "relation".into(), Some(lock.into()));
+        LockEntry { pid, granted, mode, kind, database, table, table_lock, ..LockEntry::default() }
+    }
+}
+
+/// Returns a key's lock type, database and table.
+fn subject(key: &Bytes) -> (&'static str, u32, u32) {
+    if let Some(table) = row::table_of_key(key) {
+        return ("tuple", table.database.0, table.id.0);
+    }
+    // The keys of LOCK TABLE end with the table's ID, and omit the database.
+    let id = key.last_chunk().map_or(0, |id| u32::from_be_bytes(*id));
+    let of_table = [AdvisoryKey::Table(id), AdvisoryKey::TableUpkeep(id)];
+    if of_table.into_iter().any(|lock| keys::advisory(DatabaseId::FIRST, lock) == *key) {
+        return ("relation", 0, id);
+    }
+    match keys::advisory_of(key).filter(|_| key.starts_with(&keys::all_advisory().0)) {
+        Some((database, _)) => ("advisory", database.0, 0),
+        None => ("object", 0, 0),
+    }
+}
+
+/// Fills in the databases and blockers of waits for tables, given the locks of all nodes.
+pub(super) fn link_table_waits(locks: &mut [LockEntry]) {
+    use TableLock::{Changes, DrainsAll, DrainsWriters, Reads, Writes};
+    let mut databases = BTreeMap::new();
+    let mut sessions = BTreeMap::<_, Vec<i32>>::new();
+    for lock in locks.iter().filter(|lock| lock.table_lock.is_some()) {
+        sessions.entry((lock.table, lock.table_lock())).or_default().push(lock.pid);
+        databases.insert(lock.table, lock.database);
+    }
+    for lock in locks.iter_mut().filter(|lock| lock.database == 0) {
+        lock.database = databases.get(&lock.table).copied().unwrap_or(0);
+    }
+    for waiter in locks.iter_mut().filter(|lock| lock.table_lock.is_some() && !lock.granted) {
+        let conflicts: &[TableLock] = match waiter.table_lock() {
+            DrainsAll => &[Reads, Writes],
+            DrainsWriters => &[Writes],
+            _ => &[Changes, DrainsAll, DrainsWriters],
+        };
+        let others = conflicts.iter().filter_map(|lock| sessions.get(&(waiter.table, *lock)));
+        waiter.blockers = others.flatten().copied().filter(|pid| *pid != waiter.pid).collect();
+    }
+}

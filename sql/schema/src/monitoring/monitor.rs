@@ -1,0 +1,243 @@
+//! A node's monitoring state, and both ends of the requests for it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesOrdered;
+use prost::Message;
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_exec::access::{Access, AccessKey};
+use txn::Env;
+use txn::db::Db;
+use txn::report::ReportError;
+
+use super::counters::{Counter, CounterMap, Counters};
+use super::lock;
+use super::locks::LockEntry;
+use super::metrics::SqlMetrics;
+use super::snapshot::{Command, CounterRow, NodeAnswer, Request, SessionInfo, Snapshot};
+use super::statements::{StatementInfo, StatementTable};
+use crate::activity::{Activities, ActivityState, PID_BLOCK, PID_BLOCKS};
+
+const REPORT: &str = "sql.monitor";
+/// How long a view waits for a node.
+const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a signal or a reset waits. Operators need them most when a node is busy.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
+/// The most table locks that a node lists.
+const MAX_TABLE_LOCKS: usize = 100_000;
+const SHARDS: usize = 16;
+
+/// The counters of some sessions. The alignment gives each shard its own cache lines.
+#[derive(Default)]
+#[repr(align(128))]
+pub(super) struct Shard {
+    pub(super) metrics: SqlMetrics,
+    pub(super) counters: CounterMap,
+}
+
+/// A list from all nodes that answered.
+pub struct Gathered<T> {
+    /// The items of all roles.
+    pub items: Vec<T>,
+    /// The nodes that did not answer.
+    pub missing: Vec<u64>,
+}
+
+impl<T> Gathered<T> {
+    fn new(items: Vec<T>, missing: &[(u64, ReportError)]) -> Self {
+        Gathered { items, missing: missing.iter().map(|(node, _)| *node).collect() }
+    }
+}
+
+/// A node's SQL counters, and its access to those of other nodes.
+pub struct Monitor {
+    db: Db,
+    pub(super) env: Env,
+    activities: Arc<Activities>,
+    shards: [Mutex<Shard>; SHARDS],
+    pub(super) statements: Mutex<StatementTable>,
+}
+
+impl Monitor {
+    /// Creates the monitor and lets it answer other nodes.
+    pub fn new(db: &Db, env: Env, activities: Arc<Activities>) -> Arc<Self> {
+        let monitor = Arc::new(Monitor {
+            db: db.clone(),
+            env,
+            activities,
+            shards: Default::default(),
+            statements: Mutex::default(),
+        });
+        let weak = Arc::downgrade(&monitor);
+        db.reports().register(REPORT, move |request| Box::pin(serve(weak.clone(), request)));
+        monitor
+    }
+
+    pub(super) fn shard(&self, pid: i32) -> MutexGuard<'_, Shard> {
+        lock(&self.shards[pid.unsigned_abs() as usize % SHARDS])
+    }
+
+    /// Counts a session's use of a table or an index.
+    pub fn count_access(&self, pid: i32, database: DatabaseId, key: AccessKey, access: Access) {
+        let mut shard = self.shard(pid);
+        shard.metrics.rows_written += access.inserted + access.updated + access.deleted;
+        let counters = shard.counters.of((database.0, key.table.0, key.index));
+        counters.add(Counter::Scans, access.scans);
+        counters.add(Counter::RowsRead, access.rows_read);
+        counters.add(Counter::Inserted, access.inserted);
+        counters.add(Counter::Updated, access.updated);
+        counters.add(Counter::Deleted, access.deleted);
+    }
+
+    /// Returns this node's metrics.
+    pub fn metrics(&self) -> SqlMetrics {
+        let states = [
+            ("active", ActivityState::Statement),
+            ("idle", ActivityState::Nothing),
+            ("idle_in_transaction", ActivityState::Block),
+            ("idle_in_failed_transaction", ActivityState::FailedBlock),
+        ];
+        let count = |state| self.activities.count(|session| session.doing == state) as u64;
+        let sessions = states.map(|(label, state)| (label, count(state))).into();
+        let mut metrics = SqlMetrics { sessions, ..SqlMetrics::default() };
+        self.shards.iter().for_each(|shard| metrics.merge(&lock(shard).metrics));
+        metrics
+    }
+
+    /// Lists the cluster's sessions with their blockers.
+    pub async fn sessions(&self) -> Gathered<SessionInfo> {
+        let all = self.gather(Request { sessions: true, locks: true, ..Request::default() }).await;
+        Gathered::new(all.sessions, &all.missing)
+    }
+
+    /// Lists the cluster's table locks and contended keys.
+    pub async fn locks(&self) -> Gathered<LockEntry> {
+        let all = self.gather(Request { locks: true, ..Request::default() }).await;
+        Gathered::new(all.locks, &all.missing)
+    }
+
+    /// Lists the cluster's statement statistics.
+    pub async fn statements(&self) -> Gathered<StatementInfo> {
+        let all = self.gather(Request { statements: true, ..Request::default() }).await;
+        Gathered::new(all.statements.into_values().collect(), &all.missing)
+    }
+
+    /// Sends a request to the nodes that it concerns, and combines the answers that arrive in time.
+    pub async fn gather(&self, request: Request) -> Snapshot {
+        let is_view = request.pid.is_none() && request.command.is_none();
+        let timeout = if is_view { VIEW_TIMEOUT } else { COMMAND_TIMEOUT };
+        let block = request.pid.map(|pid| u64::from(pid.cast_unsigned() / PID_BLOCK));
+        let reports = self.db.reports();
+        let mut calls = FuturesOrdered::new();
+        for node in reports.nodes() {
+            if node != self.env.node_id && block.is_none_or(|block| block == node.0 % PID_BLOCKS) {
+                let call = reports.ask(node, REPORT, request.encode_to_vec().into(), timeout);
+                calls.push_back(async move { (node.0, call.await) });
+            }
+        }
+        let mut snapshot = Snapshot::default();
+        snapshot.add(self.answer(&request));
+        while let Some((node, answer)) = calls.next().await {
+            let malformed = |error: prost::DecodeError| ReportError::Failed(error.to_string());
+            match answer.and_then(|bytes| NodeAnswer::decode(bytes).map_err(malformed)) {
+                Ok(answer) => snapshot.add(answer),
+                Err(error) => snapshot.missing.push((node, error)),
+            }
+        }
+        snapshot.link_waits();
+        snapshot
+    }
+
+    fn answer(&self, request: &Request) -> NodeAnswer {
+        let mut answer =
+            NodeAnswer { has_signalled: self.run_command(request), ..Default::default() };
+        let sessions = match request.pid {
+            Some(pid) => self.activities.find(pid).map(|one| (pid, one)).into_iter().collect(),
+            None if request.sessions || request.locks => self.activities.all(),
+            None => Vec::new(),
+        };
+        if request.sessions {
+            let node = self.env.node_id.0;
+            answer.sessions =
+                sessions.iter().map(|(pid, of)| SessionInfo::new(node, *pid, of)).collect();
+        }
+        if request.locks {
+            let table_locks = sessions.iter().flat_map(|(pid, session)| {
+                let locks = session.table_locks().into_iter();
+                locks.map(|(table, lock)| {
+                    LockEntry::of_table(*pid, session.database.0.0, table, lock)
+                })
+            });
+            answer.locks.extend(table_locks.take(MAX_TABLE_LOCKS));
+            answer.locks.extend(self.db.contended_locks().into_iter().map(LockEntry::of_key));
+        }
+        if request.statements {
+            let table = lock(&self.statements);
+            (answer.evictions, answer.statements_reset_at) = (table.evictions, table.reset_at);
+            let entries: Vec<_> = table.entries.values().cloned().collect();
+            drop(table);
+            let all = entries.into_iter().map(|entry| entry.info());
+            answer.statements = all.filter(|info| info.calls > 0).collect();
+        }
+        if request.counters {
+            answer.counters = self.counter_rows();
+        }
+        answer
+    }
+
+    fn counter_rows(&self) -> Vec<CounterRow> {
+        let mut all = BTreeMap::<_, Counters>::new();
+        for shard in &self.shards {
+            for (key, counters) in &lock(shard).counters.0 {
+                all.entry(*key).or_default().merge(counters.values());
+            }
+        }
+        let rows = all.into_iter().map(|((database, table, index), counters)| CounterRow {
+            database,
+            table,
+            index,
+            values: counters.values().to_vec(),
+        });
+        rows.collect()
+    }
+
+    /// Returns whether the command signalled a session.
+    fn run_command(&self, request: &Request) -> bool {
+        match request.command {
+            Some(Command::Signal(signal)) => {
+                let session = request.pid.and_then(|pid| self.activities.find(pid));
+                let session = session.filter(|session| session.connected == signal.connected);
+                let Some(connection) = session.and_then(|one| one.connection) else { return false };
+                match signal.terminates {
+                    true => connection.end(),
+                    false => connection.cancel(),
+                }
+                return true;
+            }
+            Some(Command::ResetStatements(filter)) => {
+                lock(&self.statements).reset(filter, request.time);
+            }
+            Some(Command::ResetCounters(database)) => {
+                for shard in &self.shards {
+                    let counters = &mut lock(shard).counters;
+                    counters.0.retain(|key, _| key.0 != database);
+                    counters
+                        .of((database, 0, 0))
+                        .add(Counter::ResetAt, request.time.unsigned_abs());
+                }
+            }
+            None => {}
+        }
+        false
+    }
+}
+
+async fn serve(monitor: Weak<Monitor>, request: Bytes) -> Result<Bytes, String> {
+    let monitor = monitor.upgrade().ok_or("the node is shutting down")?;
+    let request = Request::decode(request).map_err(|error| error.to_string())?;
+    Ok(monitor.answer(&request).encode_to_vec().into())
+}

@@ -1,0 +1,313 @@
+//! Records one session's statements, transactions, errors and retries, and logs slow statements.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use sql_auth::{normalize, redact};
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
+use sql_parse::{Parsed, Statement};
+use sql_plan::Plan;
+use sql_values::error::{RetryReason, SqlError, SqlState};
+
+use super::counters::Counter;
+use super::lock;
+use super::metrics::{StatementKind, error_class};
+use super::monitor::{Monitor, Shard};
+use super::statements::{Entry, MAX_QUERY_BYTES, StatementInfo};
+
+/// The most statement entries that a session refers to.
+const MAX_CACHED: usize = 256;
+/// Bytes of a statement that are logged.
+const MAX_LOGGED_BYTES: usize = 8 << 10;
+
+/// The statement in progress.
+struct Running {
+    started: Duration,
+    kind: StatementKind,
+    entry: Option<Arc<Entry>>,
+    rows: u64,
+    retries: u32,
+    resumes: bool,
+    is_tracked: bool,
+    log_after: Option<Duration>,
+    /// Set if the statement has ended a transaction: whether that committed.
+    outcome: Option<bool>,
+}
+
+/// An error that the server may yet hide by retrying a whole query string or pipeline.
+struct Failure {
+    state: SqlState,
+    reason: Option<RetryReason>,
+    entry: Option<Arc<Entry>>,
+}
+
+/// A session's connection to its node's [`Monitor`].
+pub struct Recorder {
+    monitor: Arc<Monitor>,
+    /// Zero for an internal session, which records nothing.
+    pid: i32,
+    /// The session's role and database.
+    identity: Box<StatementInfo>,
+    entries: BTreeMap<i64, Weak<Entry>>,
+    running: Option<Running>,
+    /// The running statement's text, if it may be logged.
+    text: String,
+    transaction_started: Option<Duration>,
+    failure: Option<Failure>,
+    last_duration: Option<Duration>,
+}
+
+impl Recorder {
+    /// Creates a recorder that does nothing until [`Recorder::connect`].
+    pub fn new(monitor: Arc<Monitor>, user: &str, (id, database): (DatabaseId, &str)) -> Self {
+        let identity = Box::new(StatementInfo {
+            role: BOOTSTRAP_ROLE,
+            user: user.to_owned(),
+            database_id: id.0,
+            database: database.to_owned(),
+            ..StatementInfo::default()
+        });
+        Recorder {
+            monitor,
+            pid: 0,
+            identity,
+            entries: BTreeMap::new(),
+            running: None,
+            text: String::new(),
+            transaction_started: None,
+            failure: None,
+            last_duration: None,
+        }
+    }
+
+    /// Counts a client's session and starts recording.
+    pub fn connect(&mut self, pid: i32) {
+        self.pid = pid;
+        let mut shard = self.monitor.shard(pid);
+        shard.metrics.sessions_opened += 1;
+        self.count(&mut shard, Counter::Sessions, 1);
+    }
+
+    /// Sets the login role, before the first statement.
+    pub fn set_role(&mut self, role: u32) {
+        self.identity.role = role;
+    }
+
+    /// True between the start and the end of a statement.
+    pub fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    /// Starts a statement, which is logged if it lasts `log_after`. Returns its query ID if it
+    /// `is_tracked` in the statement statistics.
+    pub fn begin(
+        &mut self,
+        parsed: &Parsed,
+        is_tracked: bool,
+        log_after: Option<Duration>,
+    ) -> Option<i64> {
+        if self.pid == 0 {
+            return None;
+        }
+        self.count_failure();
+        if log_after.is_some() {
+            let end = parsed.text.floor_char_boundary(MAX_LOGGED_BYTES);
+            parsed.text[..end].clone_into(&mut self.text);
+        }
+        let started = self.monitor.env.clock.monotonic();
+        self.transaction_started.get_or_insert(started);
+        self.running = Some(Running {
+            started,
+            kind: StatementKind::Other,
+            entry: None,
+            rows: 0,
+            retries: 0,
+            resumes: false,
+            is_tracked,
+            log_after,
+            outcome: None,
+        });
+        self.attribute_to(parsed)
+    }
+
+    /// Counts the running statement as `parsed`, and returns its query ID. EXECUTE counts as the
+    /// statement that it runs.
+    pub fn attribute_to(&mut self, parsed: &Parsed) -> Option<i64> {
+        let running = self.running.as_mut()?;
+        running.kind = StatementKind::of(&parsed.statement);
+        if !running.is_tracked || matches!(parsed.statement, Statement::Execute { .. }) {
+            return None;
+        }
+        let query_id = *parsed.query_id.get_or_init(|| normalize::query_id(&parsed.text));
+        let cached = self.entries.get(&query_id).and_then(Weak::upgrade);
+        let cached = cached.filter(|entry| !entry.is_removed());
+        let entry = cached.unwrap_or_else(|| self.load_entry(query_id, &parsed.text));
+        self.running.as_mut()?.entry = Some(entry);
+        Some(query_id)
+    }
+
+    fn load_entry(&mut self, query_id: i64, text: &str) -> Arc<Entry> {
+        let key = (self.identity.role, self.identity.database_id, query_id);
+        let known = lock(&self.monitor.statements).entries.get(&key).cloned();
+        let entry = known.unwrap_or_else(|| {
+            let query = normalize::text(text, MAX_QUERY_BYTES);
+            let description = StatementInfo { query_id, query, ..(*self.identity).clone() };
+            lock(&self.monitor.statements).insert(description)
+        });
+        if self.entries.len() >= MAX_CACHED {
+            self.entries.clear();
+        }
+        self.entries.insert(query_id, Arc::downgrade(&entry));
+        entry
+    }
+
+    /// Offers the running statement's plan as a sample.
+    pub fn note_plan(&self, plan: &Plan) {
+        if let Some(Running { entry: Some(entry), started, .. }) = &self.running {
+            entry.sample_plan(plan, *started);
+        }
+    }
+
+    /// Notes whether the running statement continues a suspended portal.
+    pub fn note_resumed(&mut self, resumes: bool) {
+        self.running.iter_mut().for_each(|running| running.resumes = resumes);
+    }
+
+    /// Notes the rows that the running statement has returned or written.
+    pub fn note_rows(&mut self, rows: u64) {
+        self.running.iter_mut().for_each(|running| running.rows = rows);
+    }
+
+    /// Takes the running statement's row count from its command tag.
+    pub fn note_tag(&mut self, tag: &str) {
+        let digits = tag.bytes().rev().take_while(u8::is_ascii_digit).count();
+        self.note_rows(tag[tag.len() - digits..].parse().unwrap_or(0));
+    }
+
+    /// Counts a retry of the running statement.
+    pub fn retry_statement(&mut self, error: &SqlError) {
+        let Some(running) = &mut self.running else { return };
+        running.retries += 1;
+        running.outcome = None;
+        running.entry.iter().for_each(|entry| entry.count_retry());
+        self.count_conflict(error.retry_reason(), true);
+    }
+
+    /// Counts the last failure as a retry, because the client will not see it.
+    pub fn retry_scope(&mut self) {
+        let Some(failure) = self.failure.take() else { return };
+        failure.entry.iter().for_each(|entry| entry.count_retry());
+        self.count_conflict(failure.reason, true);
+    }
+
+    /// Notes the end of a transaction.
+    pub fn end_transaction(&mut self, committed: bool) {
+        if let Some(running) = &mut self.running {
+            running.outcome.get_or_insert(committed);
+        } else if let Some(started) = self.transaction_started.take() {
+            let duration = self.monitor.env.clock.monotonic().saturating_sub(started);
+            self.count_transaction(&mut self.monitor.shard(self.pid), duration, committed);
+            self.last_duration = None;
+        }
+    }
+
+    /// Ends the running statement successfully. `is_idle` says that no transaction is open.
+    pub fn succeed(&mut self, is_idle: bool) {
+        self.finish(None, is_idle);
+    }
+
+    /// Notes an error, which ends the running statement if there is one.
+    pub fn fail(&mut self, error: &SqlError, is_idle: bool) {
+        let entry = self.finish(Some(error.state), is_idle);
+        if self.pid != 0 {
+            let (state, reason) = (error.state, error.retry_reason());
+            self.failure.get_or_insert(Failure { state, reason, entry });
+        }
+    }
+
+    /// Notes that the client has its answer. Returns the duration of the statement that has just
+    /// ended, if any.
+    pub fn rest(&mut self) -> Option<Duration> {
+        self.count_failure();
+        self.last_duration.take()
+    }
+
+    fn finish(&mut self, error: Option<SqlState>, is_idle: bool) -> Option<Arc<Entry>> {
+        let running = self.running.take()?;
+        let now = self.monitor.env.clock.monotonic();
+        let duration = now.saturating_sub(running.started);
+        let micros = duration.as_micros() as u64;
+        self.last_duration = Some(duration);
+        if let (Some(entry), None) = (&running.entry, error) {
+            entry.record(micros, running.rows, running.resumes);
+        }
+        let is_slow = running.log_after.is_some_and(|limit| duration >= limit);
+        if is_slow {
+            self.log(&running, micros, error);
+        }
+        let mut shard = self.monitor.shard(self.pid);
+        shard.metrics.statements[running.kind as usize].1.record(micros);
+        shard.metrics.slow_statements += u64::from(is_slow);
+        if running.kind == StatementKind::Select {
+            shard.metrics.rows_returned += running.rows;
+        }
+        self.count(&mut shard, Counter::ActiveMicros, micros);
+        if let Some(committed) = running.outcome.or(is_idle.then_some(error.is_none()))
+            && let Some(started) = self.transaction_started.take()
+        {
+            self.count_transaction(&mut shard, now.saturating_sub(started), committed);
+        }
+        running.entry
+    }
+
+    fn log(&self, running: &Running, micros: u64, error: Option<SqlState>) {
+        tracing::warn!(
+            duration_ms = micros as f64 / 1_000.0,
+            pid = self.pid,
+            user = self.identity.user.as_str(),
+            database = self.identity.database.as_str(),
+            rows = running.rows,
+            retries = running.retries,
+            sqlstate = error.map(|state| state.0),
+            statement = &*redact::with_keys_masked(&self.text),
+            "slow statement"
+        );
+    }
+
+    fn count(&self, shard: &mut Shard, counter: Counter, amount: u64) {
+        shard.counters.of((self.identity.database_id, 0, 0)).add(counter, amount);
+    }
+
+    fn count_transaction(&self, shard: &mut Shard, duration: Duration, committed: bool) {
+        shard.metrics.transactions.record(duration.as_micros() as u64);
+        shard.metrics.commits += u64::from(committed);
+        shard.metrics.rollbacks += u64::from(!committed);
+        self.count(shard, if committed { Counter::Commits } else { Counter::Rollbacks }, 1);
+    }
+
+    fn count_failure(&mut self) {
+        let Some(failure) = self.failure.take() else { return };
+        self.monitor.shard(self.pid).metrics.errors[error_class(failure.state)].1 += 1;
+        self.count_conflict(failure.reason, false);
+    }
+
+    fn count_conflict(&self, reason: Option<RetryReason>, is_retried: bool) {
+        let Some(reason) = reason else { return };
+        let shard = &mut *self.monitor.shard(self.pid);
+        let counts =
+            if is_retried { &mut shard.metrics.retries } else { &mut shard.metrics.conflicts };
+        counts[reason as usize].1 += 1;
+        self.count(shard, Counter::Deadlocks, (reason == RetryReason::Deadlock).into());
+    }
+}
+
+/// A statement whose client has given up is often the slow one.
+impl Drop for Recorder {
+    fn drop(&mut self) {
+        self.finish(Some(SqlState::QUERY_CANCELED), true);
+        self.end_transaction(false);
+        self.count_failure();
+    }
+}

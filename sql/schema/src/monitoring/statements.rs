@@ -1,0 +1,235 @@
+//! A node's statement statistics, for `pg_stat_statements`.
+//!
+//! Sessions keep references to the entries that they use and update them atomically, so only the
+//! first use of a statement takes the table's lock.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use sql_plan::Plan;
+
+use super::lock;
+use super::plan_outline::outline;
+
+/// The most entries on a node. With [`MAX_QUERY_BYTES`] and plans, they fit into one report.
+const MAX_ENTRIES: usize = 4_000;
+/// Bytes that are kept of a statement's text.
+pub(super) const MAX_QUERY_BYTES: usize = 2_048;
+/// Seconds between two samples of a statement's plan.
+const PLAN_SECONDS: u64 = 10;
+
+/// The statistics of the statements that share a role, a database and a normalized text.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct StatementInfo {
+    /// The login role's OID.
+    #[prost(uint32, tag = "1")]
+    pub role: u32,
+    /// The login role's name.
+    #[prost(string, tag = "2")]
+    pub user: String,
+    /// The database's OID.
+    #[prost(uint32, tag = "3")]
+    pub database_id: u32,
+    /// The database's name.
+    #[prost(string, tag = "4")]
+    pub database: String,
+    /// A hash of the normalized text, equal on all nodes.
+    #[prost(sfixed64, tag = "5")]
+    pub query_id: i64,
+    /// The text, with parameters in place of literals.
+    #[prost(string, tag = "6")]
+    pub query: String,
+    /// The outline of a sampled plan, or empty.
+    #[prost(string, tag = "7")]
+    pub plan: String,
+    /// Successful executions.
+    #[prost(uint64, tag = "8")]
+    pub calls: u64,
+    /// Rows returned or written.
+    #[prost(uint64, tag = "9")]
+    pub rows: u64,
+    /// Automatic retries.
+    #[prost(uint64, tag = "10")]
+    pub retries: u64,
+    /// The sum of the durations.
+    #[prost(uint64, tag = "11")]
+    pub total_micros: u64,
+    /// The shortest duration.
+    #[prost(uint64, tag = "12")]
+    pub min_micros: u64,
+    /// The longest duration.
+    #[prost(uint64, tag = "13")]
+    pub max_micros: u64,
+    /// The sum of the squared durations.
+    #[prost(double, tag = "14")]
+    pub squared_micros: f64,
+}
+
+type Key = (u32, u32, i64);
+
+impl StatementInfo {
+    pub(super) fn key(&self) -> Key {
+        (self.role, self.database_id, self.query_id)
+    }
+
+    pub(super) fn merge(&mut self, other: &StatementInfo) {
+        self.calls += other.calls;
+        self.rows += other.rows;
+        self.retries += other.retries;
+        self.total_micros += other.total_micros;
+        self.min_micros = self.min_micros.min(other.min_micros);
+        self.max_micros = self.max_micros.max(other.max_micros);
+        self.squared_micros += other.squared_micros;
+    }
+}
+
+/// Selects the entries to reset. A zero matches everything.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct StatementFilter {
+    /// The role's OID.
+    #[prost(uint32, tag = "1")]
+    pub role: u32,
+    /// The database's OID.
+    #[prost(uint32, tag = "2")]
+    pub database: u32,
+    /// The query ID.
+    #[prost(sfixed64, tag = "3")]
+    pub query_id: i64,
+}
+
+/// The live counters of a [`StatementInfo`].
+#[derive(Default)]
+pub(super) struct Entry {
+    /// The fields that are not counters.
+    description: Mutex<StatementInfo>,
+    calls: AtomicU64,
+    rows: AtomicU64,
+    retries: AtomicU64,
+    total: AtomicU64,
+    min: AtomicU64,
+    max: AtomicU64,
+    /// The bits of a float.
+    squares: AtomicU64,
+    /// When the next plan is sampled, in monotonic seconds.
+    plan_due: AtomicU64,
+    is_removed: AtomicBool,
+}
+
+impl Entry {
+    /// True after a reset or an eviction.
+    pub(super) fn is_removed(&self) -> bool {
+        self.is_removed.load(Relaxed)
+    }
+
+    /// Records an execution. A portal that `resumes` adds only time and rows.
+    pub(super) fn record(&self, micros: u64, rows: u64, resumes: bool) {
+        self.total.fetch_add(micros, Relaxed);
+        self.rows.fetch_add(rows, Relaxed);
+        if resumes {
+            return;
+        }
+        if micros < self.min.load(Relaxed) {
+            self.min.fetch_min(micros, Relaxed);
+        }
+        if micros > self.max.load(Relaxed) {
+            self.max.fetch_max(micros, Relaxed);
+        }
+        let add = |sum| Some((f64::from_bits(sum) + (micros as f64).powi(2)).to_bits());
+        // The closure never declines.
+        let _ = self.squares.fetch_update(Relaxed, Relaxed, add);
+        self.calls.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn count_retry(&self) {
+        self.retries.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn sample_plan(&self, plan: &Plan, now: Duration) {
+        if now.as_secs() >= self.plan_due.load(Relaxed) {
+            self.plan_due.store(now.as_secs() + PLAN_SECONDS, Relaxed);
+            lock(&self.description).plan = outline(plan);
+        }
+    }
+
+    pub(super) fn info(&self) -> StatementInfo {
+        StatementInfo {
+            calls: self.calls.load(Relaxed),
+            rows: self.rows.load(Relaxed),
+            retries: self.retries.load(Relaxed),
+            total_micros: self.total.load(Relaxed),
+            min_micros: self.min.load(Relaxed),
+            max_micros: self.max.load(Relaxed),
+            squared_micros: f64::from_bits(self.squares.load(Relaxed)),
+            ..lock(&self.description).clone()
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct StatementTable {
+    pub(super) entries: BTreeMap<Key, Arc<Entry>>,
+    /// How often the table was full since `reset_at`.
+    pub(super) evictions: u64,
+    /// The last complete reset in microseconds since 2000, or zero.
+    pub(super) reset_at: i64,
+}
+
+impl StatementTable {
+    /// Finds or creates an entry.
+    pub(super) fn insert(&mut self, description: StatementInfo) -> Arc<Entry> {
+        if self.entries.len() >= MAX_ENTRIES {
+            self.evict();
+        }
+        let entry = self.entries.entry(description.key()).or_insert_with(|| {
+            let (description, min) = (Mutex::new(description), u64::MAX.into());
+            Arc::new(Entry { description, min, ..Entry::default() })
+        });
+        entry.clone()
+    }
+
+    /// Removes the tenth with the least total time. Running statements go last.
+    fn evict(&mut self) {
+        let rank = |entry: &Arc<Entry>| (Arc::strong_count(entry) > 1, entry.total.load(Relaxed));
+        let mut all: Vec<_> = self.entries.iter().map(|(key, entry)| (rank(entry), *key)).collect();
+        all.sort_unstable();
+        for (_, key) in all.into_iter().take(MAX_ENTRIES / 10) {
+            if let Some(entry) = self.entries.remove(&key) {
+                entry.is_removed.store(true, Relaxed);
+            }
+        }
+        self.evictions += 1;
+    }
+
+    pub(super) fn reset(&mut self, filter: StatementFilter, now: i64) {
+        self.entries.retain(|&(role, database, query_id), entry| {
+            let matches = [0, role].contains(&filter.role)
+                && [0, database].contains(&filter.database)
+                && [0, query_id].contains(&filter.query_id);
+            entry.is_removed.store(matches, Relaxed);
+            !matches
+        });
+        if filter == StatementFilter::default() {
+            (self.evictions, self.reset_at) = (0, now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn eviction_keeps_expensive_and_running_statements() {
+        let mut table = StatementTable::default();
+        let mut insert = |query_id| table.insert(StatementInfo { query_id, ..Default::default() });
+        let running = insert(1);
+        insert(2).record(1_000, 0, false);
+        (3..6_000).for_each(|query_id| insert(query_id).record(1, 0, false));
+        assert_eq!(insert(2).info().total_micros, 1_000);
+        assert!(!running.is_removed());
+        assert!(table.entries.len() <= MAX_ENTRIES && table.evictions > 0);
+    }
+}

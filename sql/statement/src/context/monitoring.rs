@@ -1,0 +1,149 @@
+//! Gathers the data of the monitoring views, and authorizes and runs the monitoring functions.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use sql_catalog::descriptor::roles::{Authority, ROLES, SIGNAL_BACKEND};
+use sql_catalog::function::MonitorRequest;
+use sql_catalog::system;
+use sql_plan::Plan;
+use sql_schema::monitoring::{Command, Request, Signal, Snapshot, StatementFilter};
+use sql_schema::store::TxnCatalog;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
+
+use super::SessionContext;
+use super::authority::denied;
+
+/// How often `pg_terminate_backend` checks whether the session has ended.
+const POLL_MILLIS: u64 = 50;
+
+/// Returns the request for the monitoring views that a plan reads, if it reads any.
+pub(super) fn request_of(plan: &Plan) -> Option<Request> {
+    let mut request = Request::default();
+    let system_tables = plan.tables.iter().filter(|(id, _)| id.0 < super::FIRST_USER_ID);
+    for table in system_tables.filter_map(|(id, _)| system::table_by_id(*id)) {
+        match table.name.as_str() {
+            "pg_stat_activity" => (request.sessions, request.locks) = (true, true),
+            "pg_stat_ssl" | "pg_stat_gssapi" => request.sessions = true,
+            "pg_locks" => request.locks = true,
+            "pg_stat_statements" | "pg_stat_statements_info" => request.statements = true,
+            "pg_stat_database" => (request.sessions, request.counters) = (true, true),
+            "pg_stat_all_tables" | "pg_stat_all_indexes" => request.counters = true,
+            "pg_stat_user_tables" | "pg_stat_user_indexes" => request.counters = true,
+            _ => {}
+        }
+    }
+    (request != Request::default()).then_some(request)
+}
+
+/// Asks the nodes, and warns the client about each one that did not answer.
+pub(super) async fn gather(session: &SessionContext<'_>, request: Request) -> Arc<Snapshot> {
+    let snapshot = session.engine.monitor.gather(request).await;
+    for (node, error) in &snapshot.missing {
+        let text = format!("the result does not cover node {node}: {error}");
+        session.advisory.say(SqlError::new(SqlState::WARNING, text));
+    }
+    Arc::new(snapshot)
+}
+
+/// The context of a monitoring function.
+pub(super) struct MonitorCall<'a> {
+    pub(super) session: &'a SessionContext<'a>,
+    /// `None` in a historical transaction, whose roles may be out of date.
+    pub(super) catalog: Option<&'a TxnCatalog>,
+    /// The current role's privileges; `None` for a superuser.
+    pub(super) bound: Option<&'a Authority>,
+    /// The cluster's locks, gathered at most once for each statement.
+    pub(super) locks: &'a OnceLock<Arc<Snapshot>>,
+}
+
+impl MonitorCall<'_> {
+    pub(super) async fn run(self, request: MonitorRequest) -> SqlResult<Datum> {
+        match request {
+            MonitorRequest::Blockers(pid) => {
+                Ok(Datum::Array(self.blockers(pid).await.into_iter().collect()))
+            }
+            MonitorRequest::IsBlockedBy(pid, others) => {
+                Ok(Datum::Bool(self.blockers(pid).await.iter().any(|one| others.contains(one))))
+            }
+            MonitorRequest::Cancel(pid) => self.signal(pid, false).await.map(Datum::Bool),
+            MonitorRequest::Terminate(pid, millis) => {
+                let is_sent = self.signal(pid, true).await?;
+                Ok(Datum::Bool(is_sent && (millis == 0 || self.has_ended(pid, millis).await?)))
+            }
+            MonitorRequest::ResetStatements(role, database, query_id) => {
+                let filter = StatementFilter { role, database, query_id };
+                self.reset("pg_stat_statements_reset", Command::ResetStatements(filter)).await
+            }
+            MonitorRequest::ResetCounters => {
+                let database = self.session.engine.database.0;
+                self.reset("pg_stat_reset", Command::ResetCounters(database)).await
+            }
+        }
+    }
+
+    async fn blockers(&self, pid: i32) -> Vec<Datum> {
+        let snapshot = match self.locks.get() {
+            Some(snapshot) => snapshot,
+            None => {
+                let new = gather(self.session, Request { locks: true, ..Request::default() }).await;
+                self.locks.get_or_init(|| new)
+            }
+        };
+        snapshot.blockers.get(&pid).into_iter().flatten().copied().map(Datum::Int4).collect()
+    }
+
+    async fn find(&self, pid: i32) -> Arc<Snapshot> {
+        gather(self.session, Request { sessions: true, pid: Some(pid), ..Request::default() }).await
+    }
+
+    async fn signal(&self, pid: i32, terminates: bool) -> SqlResult<bool> {
+        let found = self.find(pid).await;
+        let Some(target) = found.sessions.first() else { return Ok(false) };
+        self.check_may_signal(target.role, terminates)?;
+        let command = Some(Command::Signal(Signal { connected: target.connected, terminates }));
+        let request = Request { pid: Some(pid), command, ..Request::default() };
+        Ok(gather(self.session, request).await.has_signalled)
+    }
+
+    fn check_may_signal(&self, role: u32, terminates: bool) -> SqlResult<()> {
+        let Some(bound) = self.bound.filter(|bound| !bound.has_role(role)) else { return Ok(()) };
+        let roles = self.catalog.and_then(|catalog| catalog.known_by_id(ROLES));
+        let target = roles.and_then(|table| table.roles()?.role(role));
+        Err(denied(match (target.is_none_or(|target| target.options.superuser), terminates) {
+            (true, true) => "must be a superuser to terminate superuser process",
+            (true, false) => "must be a superuser to cancel superuser query",
+            _ if bound.has_role(SIGNAL_BACKEND) => return Ok(()),
+            (false, true) => {
+                "must be a member of the role whose process is being terminated or member of pg_signal_backend"
+            }
+            (false, false) => {
+                "must be a member of the role whose query is being canceled or member of pg_signal_backend"
+            }
+        }))
+    }
+
+    /// Waits for up to `millis` until a session is gone.
+    async fn has_ended(&self, pid: i32, millis: u64) -> SqlResult<bool> {
+        for _ in 0..millis.div_ceil(POLL_MILLIS) {
+            self.session.interrupt.wait(Duration::from_millis(POLL_MILLIS.min(millis))).await?;
+            let found = self.find(pid).await;
+            if found.sessions.is_empty() {
+                return Ok(found.missing.is_empty());
+            }
+        }
+        let text = format!("backend with PID {pid} did not terminate within {millis} milliseconds");
+        self.session.advisory.say(SqlError::new(SqlState::WARNING, text));
+        Ok(false)
+    }
+
+    async fn reset(&self, function: &str, command: Command) -> SqlResult<Datum> {
+        if self.bound.is_some() {
+            return Err(denied(format!("permission denied for function {function}")));
+        }
+        let time = self.session.engine.now();
+        gather(self.session, Request { time, command: Some(command), ..Request::default() }).await;
+        Ok(Datum::text(""))
+    }
+}
