@@ -3,6 +3,8 @@
 //! `MERIDIAN` selects the binary, `ROWS` the table size, and `PARTS` some of `mixed`, `overload`,
 //! `statistics` and `cluster`. The clients do little besides system calls, so the figures do not
 //! depend on how this test was compiled. Linux only.
+//!
+//! Metrics cannot be switched off. To measure their cost, set `BASELINE` to a binary without them.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, Read, Write};
@@ -192,16 +194,29 @@ fn overload(node: &Node) {
     }
 }
 
-fn statistics(node: &Node) {
-    wait_until_idle(node);
-    let rate = |state: &str| {
-        node.sql(&format!("SET CLUSTER SETTING sql.statement_statistics = {state}"));
-        load_for(node, 8, POINT_READ, 300).rate
-    };
-    let mut costs = [(); 21].map(|()| 100.0 * (1.0 - rate("on") / rate("off")));
+/// Prints the median loss in many brief comparisons, each of which returns a ratio of rates.
+fn print_cost(name: &str, ratio: impl Fn() -> f64) {
+    let mut costs = [(); 21].map(|()| 100.0 * (1.0 - ratio()));
     costs.sort_by(f64::total_cmp);
     let (low, median, high) = (costs[5], costs[10], costs[15]);
-    eprintln!("cost of statement statistics: {median:.1}% (quartiles {low:.1}% and {high:.1}%)");
+    eprintln!("{name}: {median:.1}% (quartiles {low:.1}% and {high:.1}%)");
+}
+
+fn statistics(node: &Node, store: &std::path::Path, rows: u32) {
+    let rate = |node: &Node| load_for(node, 8, POINT_READ, 250).rate;
+    if let Some(binary) = std::env::var_os("BASELINE") {
+        let ([sql], mut command) = (free(), std::process::Command::new(binary));
+        command.args(["start-single-node", "--insecure", "--sql-addr", &sql, "--store"]).arg(store);
+        let baseline = Node::spawn(command, &sql, store);
+        create_table(&baseline, rows);
+        print_cost("loss of point reads against BASELINE", || rate(node) / rate(&baseline));
+    }
+    let tracking = |what: &str| {
+        node.sql(&format!("SET CLUSTER SETTING pg_stat_statements.track = '{what}'"));
+        rate(node)
+    };
+    print_cost("cost of statement statistics", || tracking("top") / tracking("none"));
+    node.sql("RESET CLUSTER SETTING pg_stat_statements.track");
 }
 
 fn cluster(directory: &std::path::Path) {
@@ -235,14 +250,14 @@ fn admission_benchmark() {
     let limit = format!(r#"set -- "$@" --sql-memory {SQL_MEMORY_MIB}MiB"#);
     let node = Node::start_after(&limit, directory.path(), &free());
     create_table(&node, rows);
+    if wants("statistics") {
+        statistics(&node, &directory.path().join("baseline"), rows);
+    }
     if wants("mixed") {
         mixed(&node, &directory.path().join("backups"));
     }
     if wants("overload") {
         overload(&node);
-    }
-    if wants("statistics") {
-        statistics(&node);
     }
     drop(node);
     if wants("cluster") {

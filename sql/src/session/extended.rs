@@ -13,7 +13,7 @@ use super::portal::{Description, Portal, parameters};
 use super::reply::{unknown_cursor, unknown_statement};
 use super::retry::Attempts;
 use super::row_buffer::RowBuffer;
-use super::{Mode, ResultSink, Session, Step, TxnStatus, as_of};
+use super::{Mode, ResultSink, Session, Step, TxnStatus, admission, as_of};
 
 pub use parameters::Value;
 
@@ -21,6 +21,7 @@ impl Session {
     /// Prepares a statement. The binder infers parameters whose type OID is zero.
     pub async fn parse(&mut self, name: &str, text: &str, oids: &[u32]) -> SqlResult<()> {
         self.in_text = false;
+        self.follow_cluster_defaults();
         let result = self.try_parse(name, text, oids).await;
         result.map_err(|error| self.failed(error))
     }
@@ -43,6 +44,7 @@ impl Session {
 
     /// Makes a portal of a statement and the values of its parameters.
     pub async fn bind(&mut self, portal: &str, statement: &str, values: &[Value]) -> SqlResult<()> {
+        self.follow_cluster_defaults();
         let result = self.try_bind(portal, statement, values).await;
         result.map_err(|error| self.failed(error))
     }
@@ -114,6 +116,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Step> {
         self.in_text = false;
+        self.report_cluster_defaults(sink)?;
         let result = self.try_execute(name, max_rows, last, sink).await;
         result.map_err(|error| self.failed(error))
     }
@@ -145,6 +148,7 @@ impl Session {
         self.check_not_failed(statement)?;
         sink.text_style(self.settings.present().style);
         self.note_statement(parsed);
+        admission::begin_statement(self, statement);
         as_of::find_time(self, parsed).await?;
         self.note_side_effects(statement);
         self.note_whether_alone();

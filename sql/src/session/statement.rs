@@ -14,7 +14,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use super::cursor::plpgsql;
 use super::portal::{self, check_same, current_of, gives_rows, listing};
 use super::retry::{Attempts, CHANGE_LOCK_TIMEOUT};
-use super::{Mode, Session, Step, as_of, audit, control, explain};
+use super::{Mode, Session, Step, admission, as_of, audit, control, events, explain};
 
 impl Session {
     /// Runs a statement.
@@ -79,6 +79,7 @@ impl Session {
         sink.text_style(self.settings.present().style);
         self.note_statement(parsed);
         audit::begin_statement(self, parsed);
+        admission::begin_statement(self, &parsed.statement);
         as_of::find_time(self, parsed).await?;
         self.note_side_effects(&parsed.statement);
         let mut attempts = Attempts::for_statement(self, &parsed.statement);
@@ -102,6 +103,7 @@ impl Session {
                     }
                     let is_committed = matches!(self.state, State::Idle);
                     audit::end_statement(self, is_committed);
+                    events::end_statement(self, parsed);
                     if step == Step::Done {
                         self.recorder.succeed(is_committed);
                     }

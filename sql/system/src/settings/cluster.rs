@@ -56,8 +56,6 @@ node_settings! {
         "Data per second that a node sends to new replicas";
     SQL_MEMORY = "sql.memory", Kind::Amount(Unit::Memory, 16 << 10),
         "Memory for all statements of a node";
-    STATEMENT_STATISTICS = "sql.statement_statistics", Kind::Bool,
-        "Whether nodes collect statistics for each statement";
     TEMP_STORAGE = "sql.temp_storage", Kind::Amount(Unit::Memory, 16 << 10),
         "Temporary files of all statements of a node";
 }
@@ -68,6 +66,7 @@ const COMMON_DEFAULTS: &[&str] = &[
     "idle_in_transaction_session_timeout",
     "lock_timeout",
     "log_min_duration_statement",
+    "pg_stat_statements.track",
     "statement_timeout",
     "TimeZone",
     "work_mem",

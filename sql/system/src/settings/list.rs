@@ -207,6 +207,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("lock_timeout", "0", Kind::Amount(Unit::Time, 0)),
     known("log_min_duration_statement", "-1", Kind::Amount(Unit::Time, -1)),
     known("maintenance_work_mem", "64MB", Kind::Amount(Unit::Memory, 1_024)),
+    // Only the cluster setting of this name changes it.
+    known("max_connections", "1000", Kind::Internal),
     known("max_identifier_length", "63", Kind::Internal),
     known("max_index_keys", "32", Kind::Internal),
     known("max_parallel_maintenance_workers", "2", Kind::Integer(0, 1024)),
