@@ -58,6 +58,9 @@ const LONG_TESTS: &[Task] = &[
     task("backup-s3", "Back up a bank to a local S3 server, kill a node and restore (needs rclone)", &[
         "NO_PROXY=127.0.0.1 cargo test --locked -p meridian --test processes backup_s3 -- --ignored",
     ]),
+    task("postgres-exporter", "Scrape a node (needs prometheus-postgres-exporter and curl)", &[
+        "cargo test --locked -p meridian --test processes postgres_exporter -- --ignored",
+    ]),
     task("sim-bulk-load", "50 seeds of loads and index builds", &[harness!("sim --bulk-load --seeds 50")]),
     task("sim-schedules", "50 seeds of schedules and row-level TTL", &[harness!("sim --schedules --seeds 50")]),
     task("mutants", "Check that the simulator finds each deliberate bug", &[harness!("sim --mutants")]),

@@ -7,6 +7,7 @@
     reason = "processes have real ports, and take real time"
 )]
 
+mod activity;
 mod admission_benchmark;
 mod authentication;
 mod backup;

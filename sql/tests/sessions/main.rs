@@ -19,6 +19,7 @@ mod ingestion;
 mod jobs;
 mod locks;
 mod logins;
+mod monitoring;
 mod parameters;
 mod passwords;
 mod pushdown;
