@@ -46,6 +46,11 @@ impl Sessions {
         Sessions { engine, audit: node.audit().clone(), admission: Mutex::default() }
     }
 
+    /// Returns the state that the sessions share.
+    pub(crate) fn engine(&self) -> &Arc<SqlEngine> {
+        &self.engine
+    }
+
     /// Gives BACKUP and RESTORE access to directories and buckets.
     #[must_use]
     pub fn with_object_stores(self, stores: Arc<dyn ObjectStores>) -> Self {

@@ -80,7 +80,7 @@ fn stage_prefix(root: &Path, binary: &Path, prefix: &Path) -> io::Result<()> {
     for name in ["README.md", "CHANGELOG.md", "LICENSE", "docs"] {
         copy(&root.join(name), &doc.join(name))?;
     }
-    for name in ["meridian.toml", "meridian.service"] {
+    for name in ["meridian.toml", "meridian.service", "monitoring"] {
         copy(&root.join("cli/packaging").join(name), &doc.join("examples").join(name))?;
     }
     Ok(())

@@ -77,6 +77,9 @@ const LONG_TESTS: &[Task] = &[
         "cli/clients/migrations.sh",
     ]),
     task("clients", "Drivers and ORMs against a running server: HOST PORT", &["cli/clients/run.sh"]),
+    task("prometheus", "Scrape three nodes, kill two and check the alerts (needs prometheus)", &[
+        "cargo test --locked -p meridian --test processes prometheus_scrapes -- --ignored",
+    ]),
     task("soak", "15 minutes of inserts with bounds on resources", &["cargo bench --locked -p meridian --bench soak"]),
     task("drop-space", "Disk space comes back within two minutes of the GC age", &["cargo bench --locked -p meridian --bench space"]),
     task("block-format", "Size and decoding cost by block size and compression", &["cargo bench --locked -p kv --bench block_format"]),

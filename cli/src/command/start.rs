@@ -128,6 +128,9 @@ async fn serve(
         }
         process = Process::start(options, sessions) => process?,
     };
+    if let Some(health) = &health {
+        health.attach(process.monitor());
+    }
     let mut prepare = Box::pin(async {
         match &login {
             Some(login) => login.prepare(&process).await,

@@ -20,6 +20,7 @@ pub mod log;
 pub mod machine;
 mod members;
 pub mod migrate;
+pub mod monitor;
 pub mod node;
 mod object_stores;
 pub mod pki;

@@ -1,5 +1,6 @@
 //! A node as an operator sees it: a store directory, two ports, and a SIGTERM at the end.
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
@@ -14,7 +15,6 @@ use kv::ids::NodeId;
 pub use kv::placement::Locality;
 use kv::placement::Policy;
 use kv::rpc::NodeReport;
-use kv::service::HealthMonitor;
 use kv::store::StoreConfig;
 use kv::tuning::LoadSplit;
 use sql::cluster_settings::{LOG_LEVEL, MAX_CONNECTIONS};
@@ -27,6 +27,7 @@ use super::files::FileBudget;
 use super::http::{Health, Readiness};
 use super::listener::SqlListener;
 use super::members::keep_up;
+use super::monitor::Monitor;
 use super::node::{RealNode, RealOptions, StartError, check_format};
 use super::pki::NodeTls;
 use super::rpc::Address;
@@ -37,6 +38,7 @@ use super::setup::{
 use super::{audit_file, os_rng, ports};
 use crate::node::{Node, NodeConfig};
 use crate::pg::SessionFactory;
+use crate::sessions::Sessions;
 
 /// How long a stop waits for running statements.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
@@ -149,10 +151,10 @@ pub struct Process<F> {
     node: RealNode,
     rpc: Address,
     sql: SqlListener<F>,
-    monitor: HealthMonitor,
+    monitor: Arc<Monitor>,
 }
 
-impl<F: SessionFactory> Process<F> {
+impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
     /// Starts a node, waiting for cluster creation or admission. `sessions` builds the session
     /// factory.
     pub async fn start(
@@ -232,6 +234,11 @@ impl<F: SessionFactory> Process<F> {
         self.sql.factory()
     }
 
+    /// Returns the node's measurements, for [`Health::attach`].
+    pub fn monitor(&self) -> &Arc<Monitor> {
+        &self.monitor
+    }
+
     /// The node.
     pub fn node(&self) -> &RealNode {
         &self.node
@@ -281,7 +288,7 @@ impl<F: SessionFactory> Process<F> {
 
 /// Starts an in-process cluster. Each node gets a store under `directory`, free ports and its own
 /// zone. The first uses `sql_address` if available.
-pub async fn start_cluster<F: SessionFactory>(
+pub async fn start_cluster<F: SessionFactory + Borrow<Sessions>>(
     directory: &Path,
     nodes: u64,
     sql_address: SocketAddr,
@@ -363,7 +370,7 @@ fn membership_of(
     Ok(known)
 }
 
-async fn start<F: SessionFactory>(
+async fn start<F: SessionFactory + Borrow<Sessions>>(
     directory: PathBuf,
     mut file: StoreFile,
     (node_id, membership, told): (NodeId, Membership, BTreeSet<Address>),
@@ -407,8 +414,9 @@ async fn start<F: SessionFactory>(
         super::log::set_level(LOG_LEVEL.text(values).and_then(|level| level.parse().ok()));
     });
     let factory = sessions(node.node());
+    let engine = Borrow::<Sessions>::borrow(&factory).engine().clone();
+    let monitor = Monitor::start(node.node(), engine, tls.clone());
     let sql = SqlListener::start(sql, node.node(), node.tasks(), factory, files, tls)?;
-    let monitor = HealthMonitor::start(node.node().env(), node.node().store());
     Ok(Process { node, rpc: address, sql, monitor })
 }
 

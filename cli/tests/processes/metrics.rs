@@ -1,0 +1,151 @@
+//! `/metrics`, and the alert rules and dashboard that use it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::process::Command;
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
+
+use crate::harness::{Cluster, Node, eventually, free};
+use crate::http::send;
+use crate::secure::{SecureCluster, path, succeeds};
+
+const ALERTS: &str = include_str!("../../packaging/monitoring/alerts.yml");
+const DASHBOARD: &str = include_str!("../../packaging/monitoring/grafana.json");
+
+/// Waits for a scrape that includes the job and disk metrics, which are read in the background.
+fn complete_scrape(cluster: &SecureCluster) -> String {
+    eventually("a complete scrape", || {
+        let reply = send(cluster.http_address(0), Some(&cluster.ca()), "GET /metrics", &[], "")?;
+        let is_complete = reply.head.contains("version=0.0.4")
+            && ["meridian_jobs", "meridian_disk_capacity"]
+                .iter()
+                .all(|name| reply.body.contains(name));
+        is_complete.then_some(reply.body)
+    })
+}
+
+fn series(scrape: &str) -> BTreeMap<String, f64> {
+    let lines = scrape.lines().filter(|line| !line.starts_with('#'));
+    let pairs = lines.map(|line| line.rsplit_once(' ').unwrap());
+    pairs.map(|(name, value)| (name.to_owned(), value.parse().unwrap())).collect()
+}
+
+fn words<'t>(text: &'t str, prefix: &str) -> BTreeSet<&'t str> {
+    let all = text.split(|c: char| !c.is_alphanumeric() && c != '_');
+    all.filter(|word| word.starts_with(prefix) && word.len() > prefix.len()).collect()
+}
+
+#[test]
+fn the_manual_covers_every_alert() {
+    for page in [
+        include_str!("../../../docs/operations.md"),
+        include_str!("../../../docs/troubleshooting.md"),
+    ] {
+        assert_eq!(words(page, "Meridian"), words(ALERTS, "Meridian"));
+    }
+}
+
+#[test]
+fn a_fixed_set_of_series_counts_the_work_and_feeds_all_rules_and_panels() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = SecureCluster::start(directory.path(), 1);
+    cluster.sql(0, &format!("BACKUP INTO '{}'", path(&directory.path().join("backup"))));
+    let first = complete_scrape(&cluster);
+    let used = &words(ALERTS, "meridian_") | &words(DASHBOARD, "meridian_");
+    assert_eq!(&used - &words(&first, "meridian_"), BTreeSet::new());
+
+    cluster.sql(0, "CREATE TABLE t (a int); INSERT INTO t VALUES (1); INSERT INTO t VALUES (2)");
+    let (before, after) = (series(&first), series(&complete_scrape(&cluster)));
+    assert!(before.keys().eq(after.keys()));
+    let growth = |name: &str| after[name] - before[name];
+    assert_eq!(growth("meridian_sql_statement_duration_seconds_count{kind=\"insert\"}"), 2.0);
+    assert!(growth("meridian_raft_log_syncs_total") > 0.0);
+    assert!(growth("meridian_raft_entries_applied_total") > 0.0);
+    let backup = after["meridian_backup_last_success_timestamp_seconds{scope=\"cluster\"}"];
+    assert!((0.0..3_600.0).contains(&(backup - after["process_start_time_seconds"])));
+}
+
+#[test]
+fn each_range_is_counted_once_while_nodes_fail() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(directory.path());
+    for (live, expected) in [(3, [1.0, 0.0, 0.0]), (2, [1.0, 1.0, 0.0]), (1, [1.0, 0.0, 1.0])] {
+        eventually(&format!("the range counts of {live} nodes"), || {
+            let scrape = |index| {
+                let reply = send(cluster.http_address(index), None, "GET /metrics", &[], "")?;
+                (reply.status == 200).then(|| series(&reply.body))
+            };
+            let all: Vec<_> = (0..live).map(scrape).collect::<Option<_>>()?;
+            let shares = ["", "_under_replicated", "_unavailable"].map(|suffix| {
+                let counts = all.iter().map(|node| node[&format!("meridian_ranges{suffix}")]);
+                counts.sum::<f64>() / all[0]["meridian_replicas"]
+            });
+            let is_noticed = all[0]["meridian_nodes_unreachable"] == (3 - live) as f64;
+            (shares == expected && is_noticed).then_some(())
+        });
+        cluster.kill(live - 1);
+    }
+}
+
+#[test]
+#[ignore = "needs prometheus and promtool: cargo xtask prometheus"]
+fn prometheus_scrapes_three_nodes_and_fires_alerts() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = SecureCluster::start(directory.path(), 3);
+    cluster.sql(0, &format!("BACKUP INTO '{}'", path(&directory.path().join("backup"))));
+    let file = |name: &str, contents: &str| {
+        let file = directory.path().join(name);
+        fs::write(&file, contents).unwrap();
+        file
+    };
+    let targets = [0, 1, 2].map(|index| cluster.http_address(index).to_owned());
+    let config = json!({
+        "global": { "scrape_interval": "2s", "evaluation_interval": "1s" },
+        "rule_files": [file("alerts.yml", ALERTS)],
+        "scrape_configs": [{
+            "job_name": "meridian",
+            "scheme": "https",
+            "tls_config": { "ca_file": cluster.ca() },
+            "static_configs": [{ "targets": targets }],
+        }],
+    });
+    let config = file("prometheus.yml", &config.to_string());
+    let scrape = File::open(file("metrics", &complete_scrape(&cluster))).unwrap();
+    succeeds(Command::new("promtool").args(["check", "metrics"]).stdin(scrape).output().unwrap());
+    succeeds(Command::new("promtool").args(["check", "config", path(&config)]).output().unwrap());
+
+    let ([address], data) = (free(), directory.path().join("prometheus"));
+    let mut command = Command::new("prometheus");
+    command.args(["--config.file", path(&config), "--storage.tsdb.path", path(&data)]);
+    command.args(["--web.listen-address", &address]);
+    let _prometheus = Node::spawn(command, &address, &data);
+    let await_result = |query: &str| {
+        let request =
+            format!("GET /api/v1/query?query={}", utf8_percent_encode(query, NON_ALPHANUMERIC));
+        eventually(query, || {
+            let reply =
+                send(&address, None, &request, &[], "").filter(|reply| reply.status == 200)?;
+            reply.json()["data"]["result"].get(0).map(drop)
+        });
+    };
+    await_result("sum(up) == 3 and min(meridian_replicas) == sum(meridian_ranges)");
+    // The machine's own disk may be nearly full or slow.
+    await_result("absent(ALERTS{alertname!~'MeridianDisk.*'})");
+    let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap().iter();
+    for target in panels.filter_map(|panel| panel["targets"].as_array()).flatten() {
+        let query = target["expr"].as_str().unwrap();
+        await_result(&query.replace("$job", "meridian").replace("$__rate_interval", "1m"));
+    }
+
+    let firing = |labels: &str| format!("ALERTS{{alertstate='firing',{labels}}}");
+    cluster.kill(2);
+    await_result(&firing(&format!("alertname='MeridianNodeDown',instance='{}'", targets[2])));
+    await_result(&firing("alertname='MeridianNodeUnreachable'"));
+    await_result("ALERTS{alertname='MeridianRangesUnderReplicated'}");
+    await_result("count(ALERTS{alertstate='firing'}) == 2");
+    cluster.kill(1);
+    await_result(&firing("alertname='MeridianRangesUnavailable'"));
+}

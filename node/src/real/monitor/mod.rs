@@ -1,0 +1,161 @@
+//! Measures a node, for Prometheus and the console.
+//!
+//! Each layer counts its own work. This module reads those counters on request, and samples some of
+//! them into a [`history`]. It writes nothing, and a lost quorum delays it only briefly ([`cached`]).
+
+pub(super) mod cached;
+mod exposition;
+pub(super) mod history;
+mod metrics;
+pub(super) mod reports;
+mod usage;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use kv::engine::{DiskSpace, EngineStats};
+use kv::service::{HealthMonitor, HealthReport};
+use kv::store::stats::{self, RangeHealth};
+use sql::session::SqlEngine;
+use sql::session::overview::{JobInfo, list_jobs};
+use tokio::sync::{Semaphore, oneshot};
+
+use self::cached::{Cached, Reading};
+use self::history::{History, SAMPLE_SECONDS, Sample};
+use super::pki::{Expiry, NodeTls};
+use crate::node::Node;
+
+type Storage = (EngineStats, Option<DiskSpace>);
+
+/// A node's measurements.
+pub struct Monitor {
+    pub(super) node: Node,
+    pub(super) engine: Arc<SqlEngine>,
+    pub(super) tls: Option<Arc<NodeTls>>,
+    health: HealthMonitor,
+    /// Unix seconds.
+    started: u64,
+    history: Mutex<History>,
+    storage: Cached<Storage>,
+    jobs: Cached<Vec<JobInfo>>,
+    /// Scrapes need no login, so only one runs at a time.
+    scrapes: Arc<Semaphore>,
+}
+
+#[derive(Default)]
+struct RangeCounts {
+    all: u64,
+    unavailable: u64,
+    under_replicated: u64,
+    led: u64,
+}
+
+impl Monitor {
+    /// Starts sampling and answering other nodes. Both end with the node.
+    pub(super) fn start(
+        node: &Node,
+        engine: Arc<SqlEngine>,
+        tls: Option<Arc<NodeTls>>,
+    ) -> Arc<Self> {
+        let monitor = Arc::new(Monitor {
+            node: node.clone(),
+            engine,
+            tls,
+            health: HealthMonitor::start(node.env(), node.store()),
+            started: node.env().clock.now_us() / 1_000_000,
+            history: Mutex::default(),
+            storage: Cached::default(),
+            jobs: Cached::default(),
+            scrapes: Arc::new(Semaphore::new(1)),
+        });
+        reports::register(&monitor);
+        node.env().tasks.spawn("monitor", Box::pin(monitor.clone().sample()));
+        monitor
+    }
+
+    /// Samples at multiples of the period, so that the points of all nodes line up.
+    async fn sample(self: Arc<Self>) {
+        let (clock, store) = (&self.node.env().clock, self.node.store());
+        let period = SAMPLE_SECONDS * 1_000_000;
+        loop {
+            let now = clock.now_us();
+            let due = (now + period / 4).next_multiple_of(period);
+            clock.sleep(Duration::from_micros(due - now)).await;
+            let sample = Sample::take(due / 1_000_000, store, &self.engine);
+            self.history().record(sample, store);
+        }
+    }
+
+    /// Runs an HTTP request's work beside statements, where it cannot delay heartbeats. It keeps
+    /// its permit even if the client disconnects. Returns `None` if the node stops.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        permits: &Arc<Semaphore>,
+        work: BoxFuture<'static, T>,
+    ) -> Option<T> {
+        let permit = permits.clone().acquire_owned().await.ok()?;
+        let (sender, result) = oneshot::channel();
+        let task = async move {
+            let _permit = permit;
+            let _ = sender.send(work.await);
+        };
+        self.node.env().tasks.spawn("http.request", Box::pin(task));
+        result.await.ok()
+    }
+
+    /// Returns the metrics in Prometheus's text format, or `None` if the node stops.
+    pub(super) async fn scrape(self: Arc<Self>) -> Option<Result<String, String>> {
+        let monitor = self.clone();
+        self.run(&self.scrapes, Box::pin(async move { metrics::scrape(&monitor).await })).await
+    }
+
+    /// Returns the latest result of the health checks.
+    pub(super) fn report(&self) -> HealthReport {
+        self.health.report()
+    }
+
+    /// Returns the cluster's jobs.
+    pub(super) async fn jobs(&self, max_age: Duration) -> Reading<Vec<JobInfo>> {
+        let db = self.node.db().clone();
+        let read = Box::pin(async move { list_jobs(&db).await.map_err(|error| error.message) });
+        self.jobs.get(self.node.env(), max_age, read).await
+    }
+
+    async fn storage(&self) -> Option<Arc<Storage>> {
+        let store = self.node.store().clone();
+        let read = Box::pin(async move {
+            let result = tokio::task::spawn_blocking(move || stats::storage(&store)).await;
+            result.map_err(|error| error.to_string())
+        });
+        self.storage.get(self.node.env(), Duration::from_secs(1), read).await.value
+    }
+
+    fn not_ready(&self) -> Option<String> {
+        self.node.trouble().or(self.report().not_ready)
+    }
+
+    fn certificates(&self) -> Vec<Expiry> {
+        self.tls.as_ref().map(|tls| tls.expiries()).unwrap_or_default()
+    }
+
+    fn range_counts(&self) -> RangeCounts {
+        let mut counts = RangeCounts::default();
+        for range in stats::ranges(self.node.store()).iter().filter(|range| range.is_counted_here) {
+            counts.all += 1;
+            counts.unavailable += u64::from(range.health == RangeHealth::Unavailable);
+            counts.under_replicated += u64::from(range.health == RangeHealth::UnderReplicated);
+            counts.led += u64::from(range.leader == Some(self.node.env().node_id));
+        }
+        counts
+    }
+
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Converts a `timestamptz`, in microseconds since 2000, to Unix seconds.
+pub(super) fn unix_seconds(micros: i64) -> f64 {
+    micros as f64 / 1e6 + 946_684_800.0
+}

@@ -1,0 +1,164 @@
+//! The reports that a node gives to the consoles and debug bundles of all nodes.
+//!
+//! Builds may differ during an upgrade, so fields can be added but must keep their meaning.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv::range::descriptor::RangeDescriptor;
+use kv::store::stats::{self, RangeHealth, RangeStats};
+use prost::Message;
+use serde_json::{Value, json};
+
+use super::history::{HeatColumn, SAMPLE_SECONDS};
+use super::{Monitor, metrics};
+
+/// Prometheus's text format.
+const METRICS: &str = "metrics";
+/// A JSON object with the node's current state.
+pub(in crate::real) const SUMMARY: &str = "console.summary";
+/// A JSON array of points. The argument is a number of seconds, in decimal.
+pub(in crate::real) const SERIES: &str = "console.series";
+/// A [`RangesReport`].
+pub(in crate::real) const RANGES: &str = "console.ranges";
+/// A JSON array of the node's replicas, without their keys.
+const REPLICAS: &str = "replicas";
+
+/// The most ranges that the console lists.
+pub(in crate::real) const RANGES_MAX: usize = 1_000;
+
+/// A node's part of the console's Ranges page.
+#[derive(Clone, PartialEq, Message)]
+pub(in crate::real) struct RangesReport {
+    /// The number of ranges that the node counts.
+    #[prost(uint64, tag = "1")]
+    pub(in crate::real) total: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub(in crate::real) ranges: Vec<RangeRow>,
+    #[prost(message, repeated, tag = "3")]
+    pub(in crate::real) heat: Vec<HeatColumn>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(in crate::real) struct RangeRow {
+    #[prost(message, required, tag = "1")]
+    pub(in crate::real) descriptor: RangeDescriptor,
+    #[prost(string, tag = "2")]
+    pub(in crate::real) health: String,
+    #[prost(uint64, optional, tag = "3")]
+    pub(in crate::real) leaseholder: Option<u64>,
+    #[prost(uint64, tag = "4")]
+    pub(in crate::real) bytes: u64,
+    /// Requests during the heat map's latest column.
+    #[prost(uint64, tag = "5")]
+    pub(in crate::real) requests: u64,
+}
+
+/// Keeps the ranges that matter most: unavailable, then under-replicated, then busy ones.
+pub(in crate::real) fn keep_notable(ranges: &mut Vec<RangeRow>) {
+    ranges.sort_by_key(|row| {
+        let is = |health| row.health == health_name(health);
+        let urgency =
+            (is(RangeHealth::Unavailable), is(RangeHealth::UnderReplicated), row.requests);
+        (Reverse(urgency), row.descriptor.range_id)
+    });
+    ranges.truncate(RANGES_MAX);
+}
+
+pub(super) fn register(monitor: &Arc<Monitor>) {
+    for name in [METRICS, SUMMARY, SERIES, RANGES, REPLICAS] {
+        let weak = Arc::downgrade(monitor);
+        monitor.node.db().reports().register(name, move |argument| {
+            let monitor = weak.upgrade();
+            Box::pin(async move {
+                match monitor {
+                    Some(monitor) => answer(&monitor, name, &argument).await,
+                    None => Err("the node is stopping".to_owned()),
+                }
+            })
+        });
+    }
+}
+
+async fn answer(monitor: &Monitor, name: &str, argument: &[u8]) -> Result<Bytes, String> {
+    let json: Value = match name {
+        METRICS => return metrics::scrape(monitor).await.map(Bytes::from),
+        RANGES => return Ok(ranges(monitor).encode_to_vec().into()),
+        SUMMARY => summary(monitor).await,
+        SERIES => {
+            let seconds = serde_json::from_slice(argument).map_err(|_| "invalid period")?;
+            monitor.history().series(seconds).into()
+        }
+        _ => stats::ranges(monitor.node.store()).iter().map(replica).collect(),
+    };
+    Ok(json.to_string().into())
+}
+
+async fn summary(monitor: &Monitor) -> Value {
+    let disk = monitor.storage().await.and_then(|storage| storage.1);
+    let (totals, ranges) = (stats::totals(monitor.node.store()), monitor.range_counts());
+    let certificates = monitor
+        .certificates()
+        .into_iter()
+        .map(|one| json!({ "name": one.name, "expires": one.expires, "renewed": one.is_renewed }));
+    let latest = monitor.history().series(3 * SAMPLE_SECONDS).pop();
+    let clock = &monitor.node.env().clock;
+    json!({
+        "started": monitor.started,
+        "trouble": monitor.not_ready(),
+        "draining": totals.is_draining,
+        "replicas": totals.replicas,
+        "leases": totals.leases,
+        "bytes": totals.bytes,
+        "ranges": ranges.all,
+        "unavailable": ranges.unavailable,
+        "underReplicated": ranges.under_replicated,
+        "disk": disk.map(|disk| json!({ "free": disk.free, "total": disk.total })),
+        "full": totals.is_full,
+        "clockOffset": clock.largest_offset().as_secs_f64(),
+        "maxOffset": clock.max_offset().as_secs_f64(),
+        "certificates": Value::from_iter(certificates),
+        "latest": latest,
+    })
+}
+
+fn ranges(monitor: &Monitor) -> RangesReport {
+    let all = stats::ranges(monitor.node.store());
+    let history = monitor.history();
+    let row = |range: &RangeStats| RangeRow {
+        descriptor: (*range.descriptor).clone(),
+        health: health_name(range.health).to_owned(),
+        leaseholder: range.leaseholder.map(|node| node.0),
+        bytes: range.bytes,
+        requests: history.requests(range.descriptor.id()),
+    };
+    let mut ranges: Vec<RangeRow> =
+        all.iter().filter(|range| range.is_counted_here).map(row).collect();
+    let total = ranges.len() as u64;
+    keep_notable(&mut ranges);
+    RangesReport { total, ranges, heat: history.heat.iter().cloned().collect() }
+}
+
+fn replica(range: &RangeStats) -> Value {
+    let descriptor = &range.descriptor;
+    json!({
+        "range": descriptor.range_id,
+        "generation": descriptor.generation,
+        "replicas": Value::from_iter(descriptor.replicas.iter().map(|one| one.node().0)),
+        "voters": Value::from_iter(descriptor.voters().map(|one| one.node().0)),
+        "leader": range.leader.map(|node| node.0),
+        "leaseholder": range.leaseholder.map(|node| node.0),
+        "applied_index": range.applied_index,
+        "bytes": range.bytes,
+        "health": health_name(range.health),
+    })
+}
+
+fn health_name(health: RangeHealth) -> &'static str {
+    match health {
+        RangeHealth::Unavailable => "unavailable",
+        RangeHealth::UnderReplicated => "under-replicated",
+        RangeHealth::Healthy => "healthy",
+    }
+}
