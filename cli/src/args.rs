@@ -359,8 +359,7 @@ pub(crate) struct Start {
     /// when that is 0.0.0.0).
     #[arg(long, value_name = "ADDR")]
     pub advertise_addr: Option<String>,
-    /// The address for the HTTP checks /health, /health?ready=1 and /health?replicated=1. [default:
-    /// disabled]
+    /// The address for the web console, /metrics and the /health checks. [default: disabled]
     #[arg(long, value_name = "ADDR")]
     pub http_addr: Option<String>,
     /// RPC addresses to join. For an existing cluster, list one or more of its nodes. For a new
@@ -395,8 +394,7 @@ pub(crate) struct StartSingleNode {
     /// The address for other nodes and for the `node` command.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:0")]
     pub rpc_addr: String,
-    /// The address for the HTTP checks /health, /health?ready=1 and /health?replicated=1. [default:
-    /// disabled]
+    /// The address for the web console, /metrics and the /health checks. [default: disabled]
     #[arg(long, value_name = "ADDR")]
     pub http_addr: Option<String>,
     #[command(flatten)]

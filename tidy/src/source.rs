@@ -107,7 +107,7 @@ fn walk(dir: &Path, files: &mut Vec<PathBuf>) {
         let path = entry.expect("readable").path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if path.is_dir() {
-            if name != "target" && !name.starts_with('.') {
+            if !matches!(name, "target" | "node_modules") && !name.starts_with('.') {
                 walk(&path, files);
             }
         } else if path.extension().is_some_and(|found| found == "rs" || found == "md") {

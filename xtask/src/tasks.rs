@@ -25,6 +25,8 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Task> {
 }
 
 const BUILD: &str = "cargo build --release --locked -p meridian";
+const INSTALL_CONSOLE_TOOLS: &str = "cd node/console && npm ci";
+const LINT_CONSOLE: &str = "cd node/console && npm run lint && npm test";
 
 /// Builds a command line that runs the harness from a release build.
 macro_rules! harness {
@@ -35,11 +37,14 @@ macro_rules! harness {
 
 #[rustfmt::skip]
 const CHECKS: &[Task] = &[
-    task("lint", "rustfmt, shellcheck and clippy", &[
+    task("lint", "rustfmt, shellcheck, lint-console and clippy", &[
         "cargo fmt --all --check",
         "shellcheck -x cli/benches/bulk.sh cli/benches/workloads.sh cli/packaging/debian/p* cli/benches/sysbench.sh cli/benches/two_clusters.sh cli/clients/migrations.sh",
+        INSTALL_CONSOLE_TOOLS,
+        LINT_CONSOLE,
         "cargo clippy --workspace --all-targets --locked -- -D warnings",
     ]),
+    task("lint-console", "ESLint, tsc and unit tests of the web console (needs npm)", &[INSTALL_CONSOLE_TOOLS, LINT_CONSOLE]),
     task("doc", "API documentation, with warnings denied", &[
         "RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --document-private-items --locked",
     ]),
@@ -79,6 +84,11 @@ const LONG_TESTS: &[Task] = &[
     task("clients", "Drivers and ORMs against a running server: HOST PORT", &["cli/clients/run.sh"]),
     task("prometheus", "Scrape three nodes, kill two and check the alerts (needs prometheus)", &[
         "cargo test --locked -p meridian --test processes prometheus_scrapes -- --ignored",
+    ]),
+    task("console", "The web console in a headless browser (needs Node.js 20 and chromium)", &[
+        "cargo build --locked -p meridian",
+        INSTALL_CONSOLE_TOOLS,
+        "cd node/console && npm run test:browser",
     ]),
     task("soak", "15 minutes of inserts with bounds on resources", &["cargo bench --locked -p meridian --bench soak"]),
     task("drop-space", "Disk space comes back within two minutes of the GC age", &["cargo bench --locked -p meridian --bench space"]),

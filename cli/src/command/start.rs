@@ -153,6 +153,7 @@ async fn serve(
     if let Some(health) = &health {
         let scheme = if tls.is_some() { "https" } else { "http" };
         report!("  http:  {scheme}://{}/health", health.address());
+        report!("  console: {scheme}://{}/", health.address());
     }
     if let Some((cluster_id, _)) = tls.and_then(|tls| tls.member()) {
         report!("  cluster: {cluster_id:016x}");

@@ -16,6 +16,7 @@ mod bad_input;
 mod certificates;
 mod clients;
 mod cluster_settings;
+mod console;
 mod debug;
 mod disconnect;
 mod disk;

@@ -4,7 +4,8 @@
 //!   nor a lost quorum can lock the operator out.
 //! - I2. An unknown role, a missing password, a wrong one and an expired one produce the same
 //!   exchange and the same error. Only the audit log tells them apart.
-//! - I3. Each login reads the committed roles descriptor, so a change applies on all nodes at once.
+//! - I3. Each SQL login reads the committed roles descriptor, so a change applies on all nodes at
+//!   once.
 
 mod throttle;
 
@@ -41,6 +42,13 @@ pub(crate) struct Credential {
     pub(crate) verifier: Verifier,
     /// Why no password can succeed.
     obstacle: Option<&'static str>,
+}
+
+impl Credential {
+    /// Returns whether the right password would succeed.
+    pub(crate) fn is_usable(&self) -> bool {
+        self.obstacle.is_none()
+    }
 }
 
 /// A refused password.
@@ -118,6 +126,20 @@ impl Authenticator {
         };
         let matches = credential.verifier.matches(password);
         self.judge(&connection, &credential, matches).map_err(|refusal| refusal.error)
+    }
+
+    /// Applies the rules in `roles` to a console login, and returns the password that it needs.
+    /// `trust` does not waive the password.
+    pub(crate) fn console_credential(
+        &self,
+        roles: &Roles,
+        connection: &Connection<'_>,
+    ) -> SqlResult<Credential> {
+        choose_method(roles, connection, None)?;
+        Ok(match roles.named(connection.role) {
+            Some(role) if !role.options.login => mock(roles, connection.role, "NOLOGIN"),
+            _ => self.credential(roles, connection.role),
+        })
     }
 
     async fn roles(&self) -> SqlResult<Roles> {

@@ -5,6 +5,7 @@
 //! ends.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -52,22 +53,28 @@ impl GuardedListener {
         GuardedListener { listener, scope, permits: Arc::new(Semaphore::new(connections)) }
     }
 
-    async fn next(&self) -> Guarded {
+    async fn next(&self) -> (Guarded, SocketAddr) {
         let permit = self.permits.clone().acquire_owned().await.expect("it is never closed");
-        Guarded::new(accept(&self.listener).await, self.scope.clone(), permit)
+        loop {
+            let io = accept(&self.listener).await;
+            // A socket without a peer address is already closed.
+            if let Ok(client) = io.peer_addr() {
+                return (Guarded::new(io, self.scope.clone(), permit), client);
+            }
+        }
     }
 }
 
 impl axum::serve::Listener for GuardedListener {
     type Io = Guarded;
-    type Addr = ();
+    type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> (Guarded, ()) {
-        (self.next().await, ())
+    async fn accept(&mut self) -> (Guarded, SocketAddr) {
+        self.next().await
     }
 
-    fn local_addr(&self) -> io::Result<()> {
-        Ok(())
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
     }
 }
 

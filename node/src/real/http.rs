@@ -6,26 +6,33 @@
 //! - `GET /health?replicated=1`: the same, but also 503 while a range on this node is
 //!   under-replicated. For rolling restarts; a load balancer would drop every surviving node.
 //! - `GET /metrics`: this node's metrics for Prometheus.
+//! - `/`, `/assets/` and `/api/`: the web console.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
 use axum::Router;
-use axum::extract::{RawQuery, State};
-use axum::http::{StatusCode, header};
+use axum::extract::{ConnectInfo, RawQuery, Request, State};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::serve::ListenerExt;
 use kv::env::TaskScope;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::RealScope;
+use super::console::{self, Console, NOT_RUNNING};
 use super::guard::GuardedListener;
 use super::https::HttpsListener;
 use super::monitor::Monitor;
 use super::pki::NodeTls;
+
+/// With a lower limit on connections, browsers may not keep theirs: a few idle ones would block
+/// health checks.
+const KEEP_ALIVE_CONNECTIONS: usize = 256;
 
 /// Whether clients may be sent here.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +48,7 @@ pub enum Readiness {
 /// The HTTP server. Dropping it closes the port.
 pub struct Health {
     readiness: watch::Sender<Readiness>,
-    monitor: watch::Sender<Weak<Monitor>>,
+    console: watch::Sender<Weak<Console>>,
     address: SocketAddr,
     _scope: RealScope,
 }
@@ -57,28 +64,34 @@ impl Health {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
         let (readiness, state) = watch::channel(Readiness::NotReady("starting".into()));
-        let monitor = watch::Sender::new(Weak::<Monitor>::new());
+        let (console, attached) = watch::channel(Weak::<Console>::new());
         let router: Router = Router::new()
             .route("/health", get(health).with_state(Arc::new(state)))
-            .route("/metrics", get(metrics).with_state(monitor.subscribe()));
+            .route("/metrics", get(metrics))
+            .fallback(pages)
+            .with_state(Site { attached, keeps_alive: connections >= KEEP_ALIVE_CONNECTIONS });
+        let service = router.into_make_service_with_connect_info::<SocketAddr>();
         let scope = RealScope::new(Handle::current());
         let listener = GuardedListener::new(listener, scope.handle(), connections);
         let server = async move {
+            // axum passes on the client's address only from a listener that is wrapped by `tap_io`.
             let served = match tls {
-                Some(tls) => axum::serve(HttpsListener::new(listener, tls), router).await,
-                None => axum::serve(listener, router).await,
+                Some(tls) => {
+                    axum::serve(HttpsListener::new(listener, tls).tap_io(|_| ()), service).await
+                }
+                None => axum::serve(listener.tap_io(|_| ()), service).await,
             };
             if let Err(error) = served {
                 tracing::error!(%error, "the HTTP port is closed");
             }
         };
         scope.handle().spawn("http", Box::pin(server));
-        Ok(Health { readiness, monitor, address, _scope: scope })
+        Ok(Health { readiness, console, address, _scope: scope })
     }
 
     /// Serves a started node until it stops or another is attached.
     pub fn attach(&self, monitor: &Arc<Monitor>) {
-        self.monitor.send_replace(Arc::downgrade(monitor));
+        self.console.send_replace(Console::start(monitor));
     }
 
     /// Returns the listen address.
@@ -92,18 +105,37 @@ impl Health {
     }
 }
 
-async fn metrics(State(monitor): State<watch::Receiver<Weak<Monitor>>>) -> Response {
-    let Some(monitor) = monitor.borrow().upgrade() else { return not_running() };
-    match monitor.scrape().await {
-        Some(Ok(text)) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
-        Some(Err(why)) => (StatusCode::INTERNAL_SERVER_ERROR, why).into_response(),
-        None => not_running(),
+#[derive(Clone)]
+struct Site {
+    attached: watch::Receiver<Weak<Console>>,
+    keeps_alive: bool,
+}
+
+impl Site {
+    fn console(&self) -> Option<Arc<Console>> {
+        self.attached.borrow().upgrade()
     }
 }
 
-fn not_running() -> Response {
-    let why = "the node is starting, stopping or waiting to join a cluster";
-    (StatusCode::SERVICE_UNAVAILABLE, why).into_response()
+async fn metrics(State(site): State<Site>) -> Response {
+    let Some(console) = site.console() else { return NOT_RUNNING.into_response() };
+    match console.monitor.clone().scrape().await {
+        Some(Ok(text)) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
+        Some(Err(why)) => (StatusCode::INTERNAL_SERVER_ERROR, why).into_response(),
+        None => NOT_RUNNING.into_response(),
+    }
+}
+
+async fn pages(
+    State(site): State<Site>,
+    ConnectInfo(client): ConnectInfo<SocketAddr>,
+    request: Request,
+) -> Response {
+    let mut response = console::serve(site.console(), client.ip(), request).await;
+    if !site.keeps_alive {
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    }
+    response
 }
 
 async fn health(

@@ -1,6 +1,7 @@
 //! TLS on the HTTP port.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,12 +17,14 @@ use super::pki::NodeTls;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
+type Accepted = (TlsStream<Guarded>, SocketAddr);
+
 /// Runs handshakes concurrently, so that a slow client does not delay health checks. The inner
 /// listener bounds their number.
 pub(super) struct HttpsListener {
     inner: GuardedListener,
     tls: Arc<NodeTls>,
-    handshakes: FuturesUnordered<BoxFuture<'static, io::Result<TlsStream<Guarded>>>>,
+    handshakes: FuturesUnordered<BoxFuture<'static, io::Result<Accepted>>>,
 }
 
 impl HttpsListener {
@@ -32,26 +35,26 @@ impl HttpsListener {
 
 impl Listener for HttpsListener {
     type Io = TlsStream<Guarded>;
-    type Addr = ();
+    type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> (Self::Io, ()) {
+    async fn accept(&mut self) -> Accepted {
         loop {
             tokio::select! {
                 biased;
                 Some(result) = self.handshakes.next() => match result {
-                    Ok(stream) => return (stream, ()),
+                    Ok(accepted) => return accepted,
                     Err(error) => tracing::debug!(%error, "HTTPS handshake failed"),
                 },
-                (io, ()) = self.inner.accept() => {
+                (io, client) = self.inner.accept() => {
                     let handshake = TlsAcceptor::from(self.tls.http()).accept(io);
                     let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake);
-                    self.handshakes.push(Box::pin(async { handshake.await? }));
+                    self.handshakes.push(Box::pin(async move { Ok((handshake.await??, client)) }));
                 }
             }
         }
     }
 
-    fn local_addr(&self) -> io::Result<()> {
-        Ok(())
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.inner.local_addr()
     }
 }

@@ -9,6 +9,7 @@
 mod audit_file;
 pub mod binary;
 mod client_socket;
+mod console;
 mod disk_reads;
 pub mod files;
 mod guard;

@@ -109,7 +109,7 @@ async fn response<T: AsyncRead + AsyncWrite + Unpin + Send>(
 
 /// Writes logins to the audit log.
 #[derive(Default)]
-pub(super) struct LoginAudit {
+pub(crate) struct LoginAudit {
     log: AuditLog,
     failures: Mutex<Failures>,
 }
@@ -122,7 +122,7 @@ struct Failures {
 }
 
 impl LoginAudit {
-    pub(super) fn new(log: AuditLog) -> Self {
+    pub(crate) fn new(log: AuditLog) -> Self {
         LoginAudit { log, failures: Mutex::default() }
     }
 
@@ -155,7 +155,7 @@ impl LoginAudit {
     }
 
     /// Applies the limit on recorded failures, and reports those that the last window omitted.
-    fn admits(&self, is_failure: bool, now: Duration) -> bool {
+    pub(crate) fn admits(&self, is_failure: bool, now: Duration) -> bool {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         if now >= failures.window_end {
             if failures.omitted > 0 {

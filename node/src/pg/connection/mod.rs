@@ -31,7 +31,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::formats::PortalFormats;
 pub use self::login::Arrival;
-use self::login::{Attempt, LoginAudit};
+use self::login::Attempt;
+pub(crate) use self::login::LoginAudit;
 use self::pipeline::Pipeline;
 use super::cancel::{CancelHandle, CancelTable, Registration, Signal};
 use super::codec::backend::{self, Severity};

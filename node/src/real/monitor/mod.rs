@@ -1,7 +1,7 @@
 //! Measures a node, for Prometheus and the console.
 //!
 //! Each layer counts its own work. This module reads those counters on request, and samples some of
-//! them into a [`history`]. It writes nothing, and a lost quorum delays it only briefly ([`cached`]).
+//! them into a [`history`]. It writes nothing, and a lost quorum delays it only briefly.
 
 pub(super) mod cached;
 mod exposition;

@@ -1,0 +1,126 @@
+//! The console's API: logins, privileges and outages. `cargo xtask console` tests its pages.
+
+use serde_json::json;
+
+use crate::harness::{Node, eventually, free};
+use crate::http::{Reply, send};
+use crate::secure::{SecureCluster, path, sql_at};
+
+const HEADER: &str = "X-Meridian-Console: 1";
+const OWN_PAGES: [&str; 3] = ["statements", "sessions", "jobs"];
+const CLUSTER_PAGES: [&str; 5] = ["overview", "series?seconds=60", "ranges", "settings", "events"];
+
+fn request(cluster: &SecureCluster, line: &str, headers: &[&str], body: &str) -> Reply {
+    send(cluster.http_address(0), Some(&cluster.ca()), line, headers, body).unwrap()
+}
+
+fn get(cluster: &SecureCluster, cookie: &str, page: &str) -> Reply {
+    request(cluster, &format!("GET /api/{page}"), &[HEADER, cookie], "")
+}
+
+/// Returns the `Cookie` header of a new session, or the refusal.
+fn log_in(cluster: &SecureCluster, user: &str, password: &str) -> Result<String, String> {
+    let form = json!({ "user": user, "password": password }).to_string();
+    let reply = request(cluster, "POST /api/login", &[HEADER], &form);
+    let cookie = reply.head.lines().find_map(|line| line.strip_prefix("set-cookie: "));
+    let (cookie, attributes) = cookie.ok_or(reply.body)?.split_once("; ").unwrap();
+    assert_eq!(attributes, "Path=/; Secure; HttpOnly; SameSite=Strict");
+    Ok(format!("Cookie: other=1; {cookie}"))
+}
+
+#[test]
+fn a_role_sees_only_its_own_work_and_only_while_it_could_log_in() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = SecureCluster::start(directory.path(), 1);
+    cluster.sql(0, "CREATE USER app PASSWORD 'one'; CREATE TABLE payroll (a int)");
+    cluster.sql(0, &format!("BACKUP INTO '{}'", path(&directory.path().join("payroll"))));
+    cluster.sql(0, "SELECT * FROM payroll");
+    sql_at(&cluster.url_as(0, "app", "one"), "SELECT 1 AS by_app");
+
+    assert!(request(&cluster, "GET /", &[], "").head.contains("default-src 'none'"));
+    assert_eq!(request(&cluster, "GET /other", &[], "").status, 404);
+    assert_eq!(request(&cluster, "POST /api/login", &[], "{}").status, 403);
+    assert_eq!(request(&cluster, "POST /api/login", &[HEADER], "[").status, 400);
+    for user in ["app", "nobody"] {
+        let refusal = format!("password authentication failed for user \"{user}\"");
+        assert_eq!(log_in(&cluster, user, "wrong"), Err(refusal));
+    }
+    let root = log_in(&cluster, "root", &cluster.password()).unwrap();
+    let app = log_in(&cluster, "app", "one").unwrap();
+    for (pages, status) in [(&OWN_PAGES[..], 200), (&CLUSTER_PAGES[..], 403)] {
+        for page in pages {
+            let cookies = [root.as_str(), app.as_str(), "Cookie: __Host-meridian-n1=guess"];
+            assert_eq!(cookies.map(|one| get(&cluster, one, page).status), [200, status, 401]);
+        }
+    }
+    for page in ["statements", "jobs"] {
+        eventually(page, || get(&cluster, &root, page).body.contains("payroll").then_some(()));
+        assert!(!get(&cluster, &app, page).body.contains("payroll"));
+    }
+    eventually("own", || get(&cluster, &app, "statements").body.contains("by_app").then_some(()));
+    eventually("the database counts as backed up", || {
+        get(&cluster, &root, "overview").json()["backups"]["databases"][0]["last"].as_f64()
+    });
+
+    cluster.sql(0, "GRANT pg_monitor TO app");
+    eventually("granted", || {
+        get(&cluster, &app, "statements").body.contains("payroll").then_some(())
+    });
+    assert_eq!(
+        CLUSTER_PAGES.map(|page| get(&cluster, &app, page).status),
+        [200, 200, 403, 403, 403]
+    );
+
+    cluster.sql(0, "ALTER ROLE app PASSWORD 'two'");
+    let renewed = log_in(&cluster, "app", "two").unwrap();
+    assert_eq!(get(&cluster, &app, "viewer").status, 401);
+    cluster.sql(0, "ALTER ROLE app NOLOGIN");
+    eventually("revoked", || (get(&cluster, &renewed, "viewer").status == 401).then_some(()));
+    log_in(&cluster, "app", "two").unwrap_err();
+    request(&cluster, "POST /api/logout", &[HEADER, &root], "");
+    assert_eq!(get(&cluster, &root, "viewer").status, 401);
+    eventually("the login is audited", || {
+        let log = std::fs::read_to_string(cluster.store(0).join("audit.log")).ok()?;
+        log.lines()
+            .any(|line| line.contains("console_login") && line.contains("nobody"))
+            .then_some(())
+    });
+}
+
+#[test]
+fn logins_and_pages_work_without_a_majority() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = SecureCluster::start(directory.path(), 3);
+    let root = eventually("a login", || log_in(&cluster, "root", &cluster.password()).ok());
+    let await_health = |cluster: &SecureCluster, health: &str| {
+        eventually(health, || {
+            let page = get(cluster, &root, "ranges").json();
+            let all = page["ranges"].as_array()?;
+            let matches =
+                all.iter().all(|one| one["health"] == health && one["replicas"][2].is_u64());
+            (all.len() >= 3 && matches).then_some(())
+        });
+    };
+    await_health(&cluster, "healthy");
+    cluster.kill(1);
+    cluster.kill(2);
+    await_health(&cluster, "unavailable");
+    let again = log_in(&cluster, "root", &cluster.password()).unwrap();
+    for page in OWN_PAGES.into_iter().chain(CLUSTER_PAGES) {
+        assert_eq!(get(&cluster, &again, page).status, 200, "{page}");
+    }
+    let overview = get(&cluster, &again, "overview").json();
+    let reachable = [0, 1, 2].map(|index| overview["nodes"][index]["reachable"].as_bool());
+    assert_eq!(reachable, [true, false, false].map(Some));
+}
+
+#[test]
+fn an_insecure_console_needs_no_login_but_a_local_host_name() {
+    let (directory, addresses) = (tempfile::tempdir().unwrap(), free());
+    let _node = Node::start_alone(directory.path(), &addresses);
+    let status =
+        |host| Some(send(&addresses[2], None, "GET /api/viewer", &[HEADER, host], "")?.status);
+    eventually("started", || status("Host: localhost").filter(|status| *status == 200));
+    let hosts = ["Host: 127.0.0.1:80", "Host: [::1]:80", "Host: db.example"];
+    assert_eq!(hosts.map(status), [200, 200, 403].map(Some));
+}

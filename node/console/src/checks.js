@@ -1,0 +1,148 @@
+// Judges the cluster's state. The thresholds match cli/packaging/monitoring/alerts.yml.
+
+import { bytes, duration, latency, list, nodeName, percent, plural } from './format.js';
+
+export const DISK_WARNING = 0.85;
+const BACKUP_WARNING = 25 * 3600;
+const EXPIRY_WARNING = 30 * 86_400;
+const RENEWAL_WARNING = 600;
+
+/** @typedef {[tone: Tone, value: string, detail: string]} Result */
+
+/**
+ * Returns the summaries of the nodes that answered.
+ * @param {Overview} overview
+ */
+const reports = ({ nodes }) => nodes.flatMap(({ id, summary }) => (summary ? [{ id, ...summary }] : []));
+
+/**
+ * @param {Overview} overview
+ * @param {(summary: Summary) => number | null | undefined} of
+ */
+const total = (overview, of) => reports(overview).reduce((sum, report) => sum + (of(report) ?? 0), 0);
+
+/** @param {Summary | null} summary */
+export const diskUsed = (summary) => summary?.disk && 1 - summary.disk.free / summary.disk.total;
+
+/**
+ * @param {Overview} overview
+ * @returns {Result}
+ */
+function liveness(overview) {
+  const { nodes } = overview;
+  const down = nodes.filter((node) => !node.reachable).map((node) => nodeName(node.id));
+  const value = `${nodes.length - down.length} of ${nodes.length} live`;
+  if (down.length) return ['critical', value, `Cannot reach ${list(down)}`];
+  for (const { id, summary, error } of nodes) {
+    const trouble = summary ? summary.trouble : `no report (${error})`;
+    if (trouble) return ['warning', value, `${nodeName(id)}: ${trouble}`];
+  }
+  const skewed = reports(overview).find((report) => report.clockOffset > report.maxOffset / 2);
+  if (skewed) return ['warning', value, `Clocks differ by ${latency(skewed.clockOffset)}`];
+  return ['good', value, 'All nodes are ready for clients'];
+}
+
+/**
+ * Returns `result`, unless a live node has not reported.
+ * @param {Overview} overview
+ * @param {Result} result
+ */
+function ifComplete({ nodes }, result) {
+  const isComplete = nodes.every((node) => node.summary || !node.reachable);
+  return isComplete ? result : /** @type {Result} */ (['neutral', 'Unknown', 'Not all nodes have reported']);
+}
+
+/**
+ * @param {Overview} overview
+ * @returns {Result}
+ */
+function availability(overview) {
+  const lost = total(overview, (report) => report.unavailable);
+  if (lost) return ['critical', `${plural(lost, 'range')} unavailable`, 'Restore nodes to regain a majority'];
+  const ranges = plural(total(overview, (report) => report.ranges), 'range');
+  return ifComplete(overview, ['good', 'All ranges available', `${ranges} have a majority of their replicas`]);
+}
+
+/**
+ * @param {Overview} overview
+ * @returns {Result}
+ */
+function replication(overview) {
+  const short = total(overview, (report) => report.underReplicated + report.unavailable);
+  if (short) return ['warning', `${short} under-replicated`, 'Restore or add a node before stopping another'];
+  if (overview.nodes.length < 3) return ['neutral', 'Not replicated', 'Replication needs three nodes'];
+  const replicas = plural(total(overview, (report) => report.replicas), 'replica');
+  return ifComplete(overview, ['good', 'Fully replicated', `${replicas}, none missing`]);
+}
+
+/**
+ * @param {Overview} overview
+ * @returns {Result}
+ */
+function capacity(overview) {
+  const all = reports(overview).sort((a, b) => (diskUsed(b) ?? 0) - (diskUsed(a) ?? 0));
+  const full = all.filter((report) => report.full).map((report) => nodeName(report.id));
+  if (full.length) return ['critical', 'Disk full', `Ranges on ${list(full)} reject writes`];
+  const used = diskUsed(all[0]);
+  if (used == null) return ['neutral', 'Unknown', 'No node reports the size of its disk'];
+  const detail = `${bytes(all[0].disk?.free)} free on ${nodeName(all[0].id)}, the fullest disk`;
+  return [used > DISK_WARNING ? 'warning' : 'good', `${percent(used)} used`, detail];
+}
+
+/**
+ * @param {Overview} overview
+ * @returns {Result}
+ */
+function certificates(overview) {
+  const [first] = reports(overview)
+    .flatMap(({ id, certificates }) => certificates.map((one) => ({ ...one, id, left: one.expires - overview.now })))
+    .filter((one) => !one.renewed || one.left < RENEWAL_WARNING)
+    .sort((a, b) => a.left - b.left);
+  if (!first) return ifComplete(overview, ['neutral', 'No TLS', 'The cluster runs in insecure mode']);
+  const name = first.name === 'ca' ? 'the CA certificate' : `the certificate of ${nodeName(first.id)}`;
+  if (first.left <= 0) return ['critical', 'Expired', `Replace ${name}`];
+  if (first.left < EXPIRY_WARNING) return ['warning', `Expires in ${duration(first.left)}`, `Replace ${name}`];
+  return ['good', `Valid for ${duration(first.left)}`, `Next to replace: ${name}`];
+}
+
+/**
+ * @param {Overview} overview
+ * @returns {Result}
+ */
+function backup({ backups, now }) {
+  if (!backups) return ['neutral', 'Unknown', 'The job records have not been read'];
+  if (backups.failed) return ['warning', 'Last backup failed', 'Its job has the error'];
+  if (!backups.databases.length) return ['neutral', 'Nothing to back up', 'No database has tables'];
+  const ages = backups.databases.map(({ last }) => now - (last ?? 0));
+  const due = backups.databases.filter((_, index) => ages[index] > BACKUP_WARNING).map(({ name }) => name);
+  if (due.length) return ['warning', 'Not backed up', `No backup of ${list(due)} in 25 hours`];
+  return ['good', `${duration(Math.max(...ages))} ago`, 'Every database has a recent backup'];
+}
+
+/**
+ * @param {Overview} overview
+ * @returns {Check[]}
+ */
+export function checks(overview) {
+  /** @type {[title: string, page: string, Result][]} */
+  const all = [
+    ['Nodes', 'nodes', liveness(overview)],
+    ['Availability', 'ranges', availability(overview)],
+    ['Replication', 'ranges', replication(overview)],
+    ['Disk space', 'nodes', capacity(overview)],
+    ['Certificates', 'nodes', certificates(overview)],
+    ['Backups', 'jobs', backup(overview)],
+  ];
+  return all.map(([title, page, [tone, value, detail]]) => ({ title, page, tone, value, detail }));
+}
+
+/**
+ * Sums up all checks.
+ * @param {Overview} overview
+ * @returns {[Tone, string]}
+ */
+export function verdict(overview) {
+  const problems = checks(overview).filter(({ tone }) => tone === 'warning' || tone === 'critical');
+  if (problems.some(({ tone }) => tone === 'critical')) return ['critical', plural(problems.length, 'problem')];
+  return problems.length ? ['warning', plural(problems.length, 'warning')] : ['good', 'Cluster healthy'];
+}

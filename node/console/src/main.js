@@ -1,0 +1,107 @@
+// The frame around the pages: navigation, the cluster's status and polling.
+
+import { explain, get, needsLogin, poll, post } from './api.js';
+import { verdict } from './checks.js';
+import { el, patch } from './dom.js';
+import { nodeName } from './format.js';
+import { logIn } from './login.js';
+import { events } from './pages/events.js';
+import { jobs } from './pages/jobs.js';
+import { nodes } from './pages/nodes.js';
+import { overview } from './pages/overview.js';
+import { ranges } from './pages/ranges.js';
+import { sessions } from './pages/sessions.js';
+import { settings } from './pages/settings.js';
+import { statements } from './pages/statements.js';
+import { badge, brand, icon, notice } from './widgets.js';
+
+const OVERVIEW_INTERVAL = 1000;
+const RETRY_INTERVAL = 2000;
+
+const PAGES = [
+  { title: 'Overview', open: overview, needs: 'monitor', about: 'Health and load of the cluster' },
+  { title: 'Nodes', open: nodes, needs: 'monitor', about: 'Status and live measurements of each node' },
+  { title: 'Ranges', open: ranges, needs: 'superuser', about: 'Where data is stored, and which keys are busy' },
+  { title: 'Statements', open: statements, about: 'Statistics and plans from all nodes' },
+  { title: 'Sessions', open: sessions, about: 'Connections and lock waits on all nodes' },
+  { title: 'Jobs', open: jobs, about: 'Backups, schedules and schema changes' },
+  { title: 'Settings', open: settings, needs: 'superuser', about: 'Change these with SET CLUSTER SETTING' },
+  { title: 'Events', open: events, needs: 'superuser', about: 'Recent changes to the cluster' },
+].map((page) => ({ ...page, id: page.title.toLowerCase() }));
+
+/** Waits until the node answers and the visitor has logged in. */
+async function identify() {
+  for (;;) {
+    try {
+      return await get('viewer');
+    } catch (error) {
+      if (needsLogin(error)) {
+        await logIn();
+      } else {
+        document.body.replaceChildren(el('main', 'login', brand(), el('p', 'card', explain(error))));
+        await new Promise((resolve) => setTimeout(resolve, RETRY_INTERVAL));
+      }
+    }
+  }
+}
+
+const viewer = await identify();
+const pages = PAGES.filter(({ needs }) => !needs || (needs === 'monitor' ? viewer.monitor : viewer.superuser));
+const navigation = el('nav', { 'aria-label': 'Pages' });
+const heading = el('div');
+const health = el('a', { class: 'verdict', href: '#overview', 'aria-live': 'polite' });
+const failure = el('div', { role: 'alert' });
+const outlet = el('div');
+const logOut = el('button', '', 'Log out');
+
+/** @type {{view: View, polling: AbortController} | undefined} */
+let current;
+/** @type {Overview | undefined} */
+let latest;
+
+/**
+ * Shows or clears the page's error.
+ * @param {unknown} error
+ */
+function report(error) {
+  // Reloading also drops the data of the session that ended.
+  if (needsLogin(error)) return location.reload();
+  patch(failure, error !== null && notice('critical', `${explain(error)} The data below is out of date.`));
+  outlet.classList.toggle('stale', error !== null);
+}
+
+function showPage() {
+  const page = pages.find(({ id }) => location.hash === `#${id}`) ?? pages[0];
+  current?.polling.abort();
+  current = { view: page.open(), polling: new AbortController() };
+  document.title = `${page.title} · Meridian`;
+  patch(heading, el('h1', '', page.title), el('p', 'muted', page.about));
+  patch(navigation, pages.map(({ id, title }) =>
+    el('a', { href: `#${id}`, 'aria-current': id === page.id ? 'page' : 'false' }, icon(id), title)));
+  outlet.replaceChildren(el('div', 'stack', current.view.content));
+  navigation.querySelector('[aria-current=page]')?.scrollIntoView({ block: 'nearest', inline: 'center' });
+  scrollTo(0, 0);
+  if (latest) current.view.showOverview?.(latest);
+  poll(current.view.refresh, current.view.interval, current.polling.signal, report);
+}
+
+async function refreshOverview() {
+  latest = await get('overview');
+  patch(health, badge(...verdict(latest)));
+  current?.view.showOverview?.(latest);
+}
+
+const place = el('small', '', `Served by ${nodeName(viewer.node)} · times in UTC`);
+const account = el('div', 'account', el('b', '', viewer.user), viewer.secure ? logOut : 'Insecure mode', place);
+document.body.replaceChildren(
+  el('aside', '', brand(), navigation, account),
+  el('main', 'stack', el('header', '', heading, health), failure, outlet),
+);
+logOut.addEventListener('click', () => post('logout').then(() => location.reload(), report));
+addEventListener('hashchange', showPage);
+showPage();
+if (viewer.monitor) {
+  poll(refreshOverview, OVERVIEW_INTERVAL, new AbortController().signal, (error) => {
+    if (error) patch(health, badge('neutral', 'Status unknown'));
+  });
+}

@@ -1,0 +1,116 @@
+// A table with sorting, filtering and paging. On a phone, each row becomes a block.
+
+import { el, patch } from './dom.js';
+import { count } from './format.js';
+import { card, openDetails } from './widgets.js';
+
+const PAGE_ROWS = 50;
+
+/**
+ * @param {unknown} a
+ * @param {unknown} b
+ */
+function compare(a, b) {
+  if (a == null || b == null) return Number(b == null) - Number(a == null);
+  return typeof a === 'number' ? a - Number(b) : String(a).localeCompare(String(b));
+}
+
+/** @template Row */
+export class Table {
+  /** @type {Row[] | null} */
+  #rows = null;
+  /** @type {Row[]} */
+  #shown = [];
+  #limit = PAGE_ROWS;
+  #sort = { column: -1, descending: false };
+  #body = el('div', 'table');
+  #filter = el('input', { type: 'search', placeholder: 'Filter', 'aria-label': 'Filter' });
+  #options;
+
+  /** @param {TableOptions<Row>} options */
+  constructor(options) {
+    this.#options = options;
+    this.element = card(options.title, options.filter && this.#filter, this.#body);
+    this.#filter.addEventListener('input', () => this.#draw());
+    this.#body.addEventListener('click', ({ target }) => {
+      const button = target instanceof Element && target.closest('button');
+      if (button) this.#press(button.name, Number(button.value));
+    });
+    this.#draw();
+  }
+
+  /** @param {Row[] | null} rows Null while the rows are unknown. */
+  update(rows) {
+    this.#rows = rows;
+    this.#draw();
+  }
+
+  /**
+   * @param {string} action
+   * @param {number} index
+   */
+  #press(action, index) {
+    const { columns, details } = this.#options;
+    if (action === 'details') {
+      openDetails(this.element, details?.(this.#shown[index]));
+    } else if (action === 'more') {
+      this.#limit += PAGE_ROWS;
+    } else {
+      const descending = this.#sort.column === index ? !this.#sort.descending : columns[index].kind === 'number';
+      this.#sort = { column: index, descending };
+    }
+    this.#draw();
+  }
+
+  #draw() {
+    const { columns, empty } = this.#options;
+    if (!this.#rows) return patch(this.#body, el('p', 'empty loading', 'Loading…'));
+    const text = this.#filter.value.trim().toLowerCase();
+    const rows = this.#rows.filter((row) => columns.map(({ value }) => value(row)).join(' ').toLowerCase().includes(text));
+    if (!rows.length) return patch(this.#body, el('p', 'empty', text ? 'Nothing matches the filter.' : empty));
+
+    const key = columns[this.#sort.column]?.value;
+    if (key) rows.sort((a, b) => compare(key(a), key(b)) * (this.#sort.descending ? -1 : 1));
+    this.#shown = rows.slice(0, this.#limit);
+    const hidden = rows.length - this.#shown.length;
+    const head = el('thead', '', el('tr', '', columns.map((column, index) => this.#heading(column, index))));
+    patch(
+      this.#body,
+      el('table', '', head, el('tbody', '', this.#shown.map((row, index) => this.#row(row, index)))),
+      hidden > 0 && el('button', { class: 'more', name: 'more' }, `Show more (${count(hidden)} left)`),
+    );
+  }
+
+  /**
+   * @param {Column<Row>} column
+   * @param {number} index
+   */
+  #heading({ title, kind }, index) {
+    const direction = this.#sort.descending ? 'descending' : 'ascending';
+    const attributes = { class: kind ?? '', 'aria-sort': this.#sort.column === index ? direction : 'none' };
+    return el('th', attributes, el('button', { name: 'sort', value: index }, title));
+  }
+
+  /**
+   * @param {Row} row
+   * @param {number} index
+   */
+  #row(row, index) {
+    const cells = this.#options.columns.map(({ title, kind, value, cell = value }) => {
+      const content = cell(row) ?? '–';
+      const button = kind === 'main' && this.#options.details && el('button', { name: 'details', value: index }, content);
+      return el('td', { class: kind ?? '', 'data-label': title }, button || content);
+    });
+    return el('tr', '', cells);
+  }
+}
+
+/**
+ * Defines a column of formatted numbers.
+ * @template Row
+ * @param {string} title
+ * @param {(row: Row) => number | null | undefined} value
+ * @returns {Column<Row>}
+ */
+export const numeric = (title, value, format = count) =>
+  ({ title, value, kind: 'number', cell: (row) => format(value(row)) });

@@ -1,0 +1,181 @@
+// The responses of node/src/real/console, and the types that pages share.
+// Times are Unix seconds, and durations are seconds.
+
+/** The response of each path below `/api/`. */
+interface Api {
+  viewer: { user: string; superuser: boolean; monitor: boolean; secure: boolean; node: number };
+  overview: Overview;
+  series: { nodes: { id: number; points: Point[] | null }[] };
+  ranges: Gathered & { ranges: RangeRow[]; heat: Heat; problem: string | null };
+  statements: Gathered & { statements: Statement[] };
+  sessions: Gathered & { sessions: Session[] };
+  jobs: { jobs: Job[] | null; schedules: Schedule[] | null; problem: string | null };
+  settings: { settings: Setting[] };
+  events: { events: ClusterEvent[] };
+}
+
+interface Gathered {
+  /** The number of rows before the list was truncated. */
+  total: number;
+  /** The nodes that did not answer. */
+  missing: number[];
+}
+
+interface Overview {
+  now: number;
+  nodes: ClusterNode[];
+  backups: { databases: { name: string; last: number | null }[]; failed: boolean } | null;
+}
+
+interface ClusterNode {
+  id: number;
+  address: string;
+  locality: string;
+  build: string;
+  leaving: boolean;
+  reachable: boolean;
+  /** Why there is no summary. */
+  error: string | null;
+  summary: Summary | null;
+}
+
+interface Summary {
+  started: number;
+  /** Why the node is not ready. */
+  trouble: string | null;
+  draining: boolean;
+  replicas: number;
+  leases: number;
+  bytes: number;
+  ranges: number;
+  unavailable: number;
+  underReplicated: number;
+  disk: { free: number; total: number } | null;
+  full: boolean;
+  clockOffset: number;
+  maxOffset: number;
+  certificates: { name: string; expires: number; renewed: boolean }[];
+  latest: Point | null;
+}
+
+type Measure =
+  | 'statements' | 'p50' | 'p99' | 'commits' | 'retries' | 'errors'
+  | 'sessions' | 'cpu' | 'memory' | 'leases' | 'bytes' | 'logSync';
+type Point = { time: number } & Record<Measure, number | null>;
+
+interface RangeRow {
+  id: number;
+  tables: string[];
+  start: string | null;
+  health: string;
+  leaseholder: number | null;
+  replicas: number[];
+  bytes: number;
+  rate: number;
+}
+
+interface Heat {
+  /** The end of the last column. */
+  end: number;
+  step: number;
+  rows: { table: string; from: string | null; rates: number[] }[];
+}
+
+interface Statement {
+  id: string;
+  user: string;
+  database: string;
+  query: string;
+  plan: string;
+  calls: number;
+  rows: number;
+  retries: number;
+  time: number;
+  max: number;
+}
+
+interface Session {
+  pid: number;
+  node: number;
+  user: string;
+  database: string;
+  application: string;
+  client: string;
+  state: string;
+  connected: number;
+  since: number;
+  transaction: number | null;
+  query: string;
+  blockers: number[];
+}
+
+interface Job {
+  id: number;
+  kind: string;
+  description: string;
+  user: string;
+  status: string;
+  phase: string | null;
+  rows: number;
+  created: number;
+  finished: number | null;
+  error: string | null;
+}
+
+interface Schedule {
+  name: string;
+  cron: string;
+  description: string;
+  next: number | null;
+  status: string | null;
+}
+
+type Setting = Record<'name' | 'value' | 'default' | 'kind' | 'source' | 'description', string>;
+
+interface ClusterEvent {
+  time: number;
+  node: number;
+  kind: string;
+  user: string;
+  message: string;
+}
+
+type Tone = 'good' | 'warning' | 'critical' | 'info' | 'neutral';
+/** Strings and numbers become text nodes. */
+type Content = Node | string | number | null | undefined | false | Content[];
+
+/** A page while it is shown. */
+interface View {
+  content: Content;
+  refresh(): Promise<void>;
+  /** Milliseconds between refreshes. */
+  interval: number;
+  showOverview?(overview: Overview): void;
+}
+
+interface Column<Row> {
+  title: string;
+  /** Used for sorting and filtering, and shown unless there is a `cell`. */
+  value(row: Row): string | number | null | undefined;
+  cell?(row: Row): Content;
+  /** Numbers align right. The main column takes the remaining width. */
+  kind?: 'number' | 'main';
+}
+
+interface TableOptions<Row> {
+  title: string;
+  empty: string;
+  columns: Column<Row>[];
+  filter?: boolean;
+  /** Makes the main column a button that opens a dialog with this content. */
+  details?(row: Row): Content;
+}
+
+interface Check {
+  title: string;
+  tone: Tone;
+  value: string;
+  detail: string;
+  /** The page with more information. */
+  page: string;
+}

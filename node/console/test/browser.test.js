@@ -1,0 +1,203 @@
+// Drives the console of a loaded three-node cluster in headless Chromium.
+//
+// MERIDIAN     the binary under test
+// CHROMIUM     the browser; by default `chromium` on the PATH
+// SCREENSHOTS  a directory that receives a picture of each page
+// FROM_DISK    if set, the browser gets the files in src/ instead of the embedded ones
+
+import assert from 'node:assert/strict';
+import { execSync } from 'node:child_process';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { chromium } from 'playwright-core';
+import { Cluster } from './cluster.js';
+
+const DESKTOP = { width: 1400, height: 860 };
+const PHONE = { width: 390, height: 844 };
+
+/** What each page must show: a selector and text within it. */
+const EXPECTED = {
+  Overview: ['.check.good', 'Every database has a recent backup'],
+  Nodes: ['[aria-label="Statements per second"]:has(.line.color-2)', 'n3'],
+  Ranges: ['.heat', 'defaultdb.<script>'],
+  Statements: ['td', 'FROM "<script>"'],
+  Sessions: ['td[data-label="Blocked by"]', '<img src=x>'],
+  Jobs: ['td', 'BACKUP CLUSTER'],
+  Settings: ['tr:has(.badge.info)', 'statement_timeout'],
+  Events: ['td', '<script>'],
+};
+
+/**
+ * Creates tables and keeps all nodes busy.
+ * @param {Cluster} cluster
+ */
+async function startWorkload(cluster) {
+  const statements = [
+    'CREATE TABLE accounts (id int PRIMARY KEY, balance int)',
+    'INSERT INTO accounts SELECT i, 100 FROM generate_series(0, 499) i',
+    'CREATE TABLE orders (id int PRIMARY KEY, account int)',
+    'CREATE TABLE "<script>" (id int PRIMARY KEY, note text)',
+    'INSERT INTO "<script>" VALUES (1), (2)',
+    "CREATE USER app PASSWORD 'secret'",
+    "SET CLUSTER SETTING statement_timeout = '1h'",
+    `CREATE SCHEDULE yearly RECURRING '30 2 1 1 *' AS BACKUP INTO '${cluster.directory}/backup'`,
+  ];
+  for (const statement of statements) await cluster.sql(0, statement);
+  const account = () => Math.floor(500 * Math.random() ** 3);
+  let order = 0;
+  cluster.load(0, () => `SELECT balance FROM accounts WHERE id = ${account()}`);
+  cluster.load(1, () => `INSERT INTO orders VALUES (${order++}, ${account()})`);
+  cluster.load(2, () => `SELECT id FROM ${Math.random() < 0.2 ? '"<script>"' : 'accounts'} WHERE id = 2`);
+}
+
+/**
+ * Leaves a session of the second node waiting for one of the first.
+ * @param {Cluster} cluster
+ */
+async function startLockWait(cluster) {
+  const holder = cluster.connect(0);
+  await holder('BEGIN');
+  await holder(`UPDATE "<script>" SET note = '<img src=x>' WHERE id = 1`);
+  cluster.connect(1)('DELETE FROM "<script>" WHERE id = 1');
+}
+
+/**
+ * Opens a page that adds script errors, policy violations and foreign requests to `faults`.
+ * @param {import('playwright-core').Browser} browser
+ * @param {string} url
+ * @param {string[]} faults
+ */
+async function openPage(browser, url, faults) {
+  // The browser does not know the test cluster's CA.
+  const page = await browser.newPage({ viewport: DESKTOP, ignoreHTTPSErrors: true });
+  page.setDefaultTimeout(90_000);
+  page.on('pageerror', (error) => faults.push(error.message));
+  page.on('request', (request) => request.url().startsWith(url) || faults.push(request.url()));
+  page.on('console', (message) => /Policy|Trusted|Error:/.test(message.text()) && faults.push(message.text()));
+  if (process.env.FROM_DISK) {
+    const sources = fileURLToPath(new URL('../src/', import.meta.url));
+    await page.route(`${url}assets/**`, (route) =>
+      route.fulfill({ path: route.request().url().replace(`${url}assets/`, sources) }));
+  }
+  await page.goto(url);
+  return page;
+}
+
+test('the console of a three-node cluster', async (t) => {
+  const cluster = new Cluster();
+  t.after(() => cluster.stop());
+  while (cluster.nodes.length < 3) await cluster.addNode();
+  const browser = await chromium.launch({
+    executablePath: process.env.CHROMIUM ?? execSync('command -v chromium').toString().trim(),
+    args: ['--disable-gpu', '--disable-quic', '--disable-background-networking', '--disable-component-update'],
+  });
+  t.after(() => browser.close());
+  /** @type {string[]} */
+  const faults = [];
+  const page = await openPage(browser, `https://${cluster.nodes[0].http}/`, faults);
+
+  /**
+   * @param {string} selector
+   * @param {string} hasText
+   */
+  const see = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
+  /** @param {string} name */
+  const press = (name) => page.getByRole('button', { name }).first().click();
+  /** @param {string} name */
+  async function capture(name) {
+    if (process.env.SCREENSHOTS) await page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}.png`) });
+  }
+  /** @param {string} name */
+  async function visit(name) {
+    await page.getByRole('navigation').getByRole('link', { name }).click();
+    await see('h1', name);
+  }
+  /**
+   * @param {string} user
+   * @param {string} password
+   */
+  async function logIn(user, password) {
+    await page.getByLabel('User').fill(user);
+    await page.getByLabel('Password').fill(password);
+    await press('Log in');
+  }
+
+  await t.test('needs the right password', async () => {
+    await logIn('root', 'wrong');
+    await see('[role=alert]', 'Password authentication failed');
+    await capture('login');
+    await logIn('root', cluster.password);
+    await see('.check', 'Fully replicated');
+  });
+
+  await t.test('names a database without a backup', async () => {
+    await startWorkload(cluster);
+    await see('.check.warning', 'No backup of defaultdb');
+    await cluster.sql(0, `BACKUP INTO '${cluster.directory}/backup'`);
+  });
+
+  await startLockWait(cluster);
+  for (const [device, viewport] of Object.entries({ phone: PHONE, desktop: DESKTOP })) {
+    await t.test(`shows every page on a ${device}, with names and queries as text`, async () => {
+      await page.setViewportSize(viewport);
+      for (const [name, [selector, text]] of Object.entries(EXPECTED)) {
+        await visit(name);
+        await see(selector, text);
+        await capture(`${device}-${name.toLowerCase()}`);
+        assert.equal(await page.locator('main script, main img, .stale').count(), 0, name);
+        assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), viewport.width, name);
+      }
+    });
+  }
+
+  await t.test('filters statements and shows a plan', async () => {
+    await visit('Statements');
+    await page.getByLabel('Filter').fill('select balance');
+    await press('SELECT balance');
+    assert.equal(await page.locator('tbody tr').count(), 1);
+    await see('dialog pre:last-child', 'accounts');
+    await capture('plan');
+    await press('Close');
+  });
+
+  await t.test('offers an ordinary role only its own work', async () => {
+    await press('Log out');
+    await logIn('app', 'secret');
+    await visit('Sessions');
+    await see('.empty', 'No client is connected');
+    assert.deepEqual(await page.locator('nav a').allTextContents(), ['Statements', 'Sessions', 'Jobs']);
+    await press('Log out');
+    await logIn('root', cluster.password);
+  });
+
+  await t.test('shows a killed node within five seconds', async (t) => {
+    await visit('Overview');
+    await see('.check', '3 of 3 live');
+    const killed = Date.now();
+    cluster.nodes[2].process.kill('SIGKILL');
+    await page.getByText('Cannot reach n3').waitFor({ timeout: 5000 });
+    t.diagnostic(`shown after ${Date.now() - killed} ms`);
+    await see('.check.warning', 'under-replicated');
+    await capture('node-down');
+  });
+
+  await t.test('logs in and shows every page without a majority', async () => {
+    cluster.nodes[1].process.kill('SIGKILL');
+    await press('Log out');
+    await logIn('root', cluster.password);
+    await see('.check.critical', 'ranges unavailable');
+    await page.emulateMedia({ colorScheme: 'dark' });
+    for (const name of Object.keys(EXPECTED)) {
+      await visit(name);
+      await see('td', '');
+      await capture(`outage-${name.toLowerCase()}`);
+    }
+  });
+
+  await t.test('marks its data as out of date when its own node stops', async () => {
+    cluster.nodes[0].process.kill('SIGKILL');
+    await see('[role=alert]', 'out of date');
+  });
+  assert.deepEqual(faults, []);
+});

@@ -1,0 +1,69 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { checks, verdict } from '../src/checks.js';
+
+const DAY = 86_400;
+const NOW = 1000 * DAY;
+
+/** @type {Summary} */
+const HEALTHY = {
+  started: 0,
+  trouble: null,
+  draining: false,
+  replicas: 3,
+  leases: 1,
+  bytes: 0,
+  ranges: 1,
+  unavailable: 0,
+  underReplicated: 0,
+  disk: { free: 50, total: 100 },
+  full: false,
+  clockOffset: 0,
+  maxOffset: 0.5,
+  certificates: [
+    { name: 'ca', expires: NOW + 31 * DAY, renewed: false },
+    { name: 'node', expires: NOW + DAY, renewed: true },
+  ],
+  latest: null,
+};
+
+/**
+ * Returns three nodes, of which the last differs.
+ * @param {Partial<Summary> | null} last
+ * @returns {Overview}
+ */
+function cluster(last) {
+  const common = { address: '', locality: '', build: '', leaving: false, reachable: true, error: null };
+  const summaries = [HEALTHY, HEALTHY, last && { ...HEALTHY, ...last }];
+  const nodes = summaries.map((summary, index) => ({ ...common, id: index + 1, summary }));
+  return { now: NOW, nodes, backups: { databases: [{ name: 'shop', last: NOW - DAY }], failed: false } };
+}
+
+/** @param {Overview} overview */
+const findings = (overview) =>
+  checks(overview).filter(({ tone }) => tone !== 'good').map(({ title, tone }) => `${title} ${tone}`).join(', ');
+
+test('a problem on one node shows in the matching check', () => {
+  /** @type {[Partial<Summary> | null, string][]} */
+  const cases = [
+    [{}, ''],
+    [{ unavailable: 1 }, 'Availability critical, Replication warning'],
+    [{ underReplicated: 1 }, 'Replication warning'],
+    [{ disk: { free: 14, total: 100 } }, 'Disk space warning'],
+    [{ full: true }, 'Disk space critical'],
+    [{ clockOffset: 0.3 }, 'Nodes warning'],
+    [{ certificates: [{ name: 'node', expires: NOW + 29 * DAY, renewed: false }] }, 'Certificates warning'],
+    [{ certificates: [{ name: 'node', expires: NOW, renewed: true }] }, 'Certificates critical'],
+    [null, 'Nodes warning, Availability neutral, Replication neutral'],
+  ];
+  for (const [last, expected] of cases) assert.equal(findings(cluster(last)), expected);
+});
+
+test('every database needs a recent backup', () => {
+  for (const last of [null, NOW - 2 * DAY]) {
+    const overview = cluster({});
+    overview.backups?.databases.push({ name: 'other', last });
+    assert.equal(findings(overview), 'Backups warning');
+    assert.deepEqual(verdict(overview), ['warning', '1 warning']);
+  }
+});

@@ -1,0 +1,133 @@
+//! The data of the pages that mirror SQL views. A role gets only rows that it may see in full.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use sql::session::overview::list_schedules;
+
+use super::Console;
+use super::login::Viewer;
+use crate::real::monitor::unix_seconds;
+
+/// The most rows in a list.
+const ROWS_MAX: usize = 1_000;
+const JOBS_MAX_AGE: Duration = Duration::from_secs(2);
+const SCHEDULES_MAX_AGE: Duration = Duration::from_secs(10);
+
+pub(super) async fn statements(console: &Console, viewer: &Viewer) -> Value {
+    let mut all = console.monitor.engine.monitor.statements().await;
+    all.items.retain(|item| viewer.sees_activity_of(item.role));
+    all.items.sort_by_key(|item| Reverse(item.total_micros));
+    let rows = all.items.iter().take(ROWS_MAX).map(|item| {
+        json!({
+            // A JavaScript number cannot hold 64 bits.
+            "id": item.query_id.to_string(),
+            "user": item.user,
+            "database": item.database,
+            "query": item.query,
+            "plan": item.plan,
+            "calls": item.calls,
+            "rows": item.rows,
+            "retries": item.retries,
+            "time": item.total_micros as f64 / 1e6,
+            "max": item.max_micros as f64 / 1e6,
+        })
+    });
+    json!({ "statements": Value::from_iter(rows), "total": all.items.len(), "missing": all.missing })
+}
+
+pub(super) async fn sessions(console: &Console, viewer: &Viewer) -> Value {
+    let mut all = console.monitor.engine.monitor.sessions().await;
+    all.items.retain(|item| viewer.sees_activity_of(item.role));
+    let blockers: BTreeSet<i32> =
+        all.items.iter().flat_map(|item| &item.blockers).copied().collect();
+    all.items.sort_by_key(|item| {
+        (!blockers.contains(&item.pid), item.blockers.is_empty(), item.state == "idle", item.pid)
+    });
+    let rows = all.items.iter().take(ROWS_MAX).map(|item| {
+        json!({
+            "pid": item.pid,
+            "node": item.node,
+            "user": item.user,
+            "database": item.database,
+            "application": item.application,
+            "client": item.client,
+            "state": item.state,
+            "connected": unix_seconds(item.connected),
+            "since": unix_seconds(item.since),
+            "transaction": item.transaction.map(unix_seconds),
+            "query": item.query,
+            "blockers": item.blockers,
+        })
+    });
+    json!({ "sessions": Value::from_iter(rows), "total": all.items.len(), "missing": all.missing })
+}
+
+pub(super) async fn jobs(console: &Console, viewer: &Viewer) -> Value {
+    let (monitor, db) = (&console.monitor, console.monitor.node.db().clone());
+    let read = Box::pin(async move { list_schedules(&db).await.map_err(|error| error.message) });
+    let schedules = console.schedules.get(monitor.node.env(), SCHEDULES_MAX_AGE, read);
+    let (jobs, schedules) = tokio::join!(monitor.jobs(JOBS_MAX_AGE), schedules);
+    let problem = jobs.problem.or(schedules.problem);
+    let jobs = jobs.value.map(|all| {
+        let shown = all.iter().filter(|info| viewer.authority.has_role(info.job.role));
+        Value::from_iter(shown.take(ROWS_MAX).map(|info| {
+            json!({
+                "id": info.job.id,
+                "kind": info.kind,
+                "description": info.job.description,
+                "user": info.job.user,
+                "status": info.job.status().name(),
+                "phase": info.phase,
+                "rows": info.job.progress.rows,
+                "created": unix_seconds(info.job.created),
+                "finished": info.job.has_ended().then(|| unix_seconds(info.job.modified)),
+                "error": info.job.error().map(|error| error.message),
+            })
+        }))
+    });
+    let schedules = schedules.value.map(|all| {
+        let shown = all.iter().filter(|schedule| viewer.authority.has_role(schedule.owner));
+        Value::from_iter(shown.map(|schedule| {
+            json!({
+                "name": schedule.name,
+                "cron": schedule.cron,
+                "description": schedule.description,
+                "next": schedule.next_run.map(unix_seconds),
+                "status": schedule.last_status,
+            })
+        }))
+    });
+    json!({ "jobs": jobs, "schedules": schedules, "problem": problem })
+}
+
+pub(super) fn settings(console: &Console) -> Value {
+    let all = sql::cluster_settings::describe(console.monitor.node.db().settings());
+    let rows = all.iter().map(|setting| {
+        json!({
+            "name": setting.name,
+            "value": setting.value,
+            "default": setting.default,
+            "kind": setting.kind,
+            "source": setting.source,
+            "description": setting.description,
+        })
+    });
+    json!({ "settings": Value::from_iter(rows) })
+}
+
+pub(super) async fn events(console: &Console) -> Value {
+    let all = console.monitor.engine.events.recent().await;
+    let rows = all.iter().take(ROWS_MAX).map(|event| {
+        json!({
+            "time": event.unix_ms as f64 / 1e3,
+            "node": event.node,
+            "kind": event.kind,
+            "user": event.user,
+            "message": event.message,
+        })
+    });
+    json!({ "events": Value::from_iter(rows) })
+}

@@ -1,0 +1,147 @@
+//! Logs roles in with their SQL passwords, and checks each later request against the roles again.
+//!
+//! While the roles cannot be read, both use the last copy that this node read. That lets an
+//! operator in during an outage, and is acceptable only because the console changes nothing.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use futures::future::BoxFuture;
+use sql::auth::audit::AuditEvent;
+use sql::auth::rules::Connection;
+use sql::auth::verifier::random_bytes;
+use sql::catalog::descriptor::database::FIRST_NAME;
+use sql::catalog::descriptor::roles::{
+    Authority, BOOTSTRAP_NAME, READ_ALL_STATS, Roles, role_of_name,
+};
+use sql::error::{SqlError, SqlResult, SqlState};
+
+use super::tokens::{Grant, Tokens};
+use crate::auth::{Authenticator, Refusal};
+use crate::node::Node;
+use crate::pg::connection::LoginAudit;
+use crate::real::monitor::cached::Cached;
+
+/// Requests read the roles at most this often.
+const ROLES_MAX_AGE: Duration = Duration::from_secs(2);
+/// A login waits this long for the current roles, which covers a lease failover.
+const ROLES_WAIT: Duration = Duration::from_secs(3);
+
+/// The role that sent a request.
+pub(super) struct Viewer {
+    pub(super) name: String,
+    pub(super) authority: Authority,
+}
+
+impl Viewer {
+    pub(super) fn new(roles: &Roles, name: &str) -> Option<Viewer> {
+        let role = role_of_name(Some(roles), BOOTSTRAP_NAME, name)?;
+        Some(Viewer { name: name.to_owned(), authority: roles.authority(role) })
+    }
+
+    /// Returns whether the viewer may see a role's sessions and statements.
+    pub(super) fn sees_activity_of(&self, role: u32) -> bool {
+        self.authority.has_role(role) || self.authority.has_role(READ_ALL_STATS)
+    }
+}
+
+pub(super) struct Logins {
+    node: Node,
+    authenticator: Authenticator,
+    audit: LoginAudit,
+    roles: Cached<Roles>,
+    tokens: Mutex<Tokens>,
+}
+
+impl Logins {
+    pub(super) fn new(node: &Node) -> Logins {
+        Logins {
+            node: node.clone(),
+            authenticator: Authenticator::new(node.db().clone(), node.env().clone()),
+            audit: LoginAudit::new(node.audit().clone()),
+            roles: Cached::default(),
+            tokens: Mutex::default(),
+        }
+    }
+
+    /// Checks a password, audits the attempt and returns a new token.
+    pub(super) async fn log_in(
+        &self,
+        user: &str,
+        password: &str,
+        client: IpAddr,
+    ) -> SqlResult<String> {
+        let (env, result) = (self.node.env(), self.check(user, password, client).await);
+        if self.audit.admits(result.is_err(), env.clock.monotonic()) {
+            let event = AuditEvent::new("console_login").with("user", user).with("client", client);
+            self.node.audit().record(match &result {
+                Ok(_) => event.with("outcome", "success"),
+                Err(refusal) => event.with("outcome", "failure").with("reason", refusal.reason),
+            });
+        }
+        let grant = result.map_err(|refusal| refusal.error)?;
+        let token = BASE64_URL_SAFE_NO_PAD.encode(random_bytes::<32>(|| env.rng.next_u64()));
+        self.tokens().insert(&token, grant, Instant::now());
+        Ok(token)
+    }
+
+    async fn check(&self, user: &str, password: &str, client: IpAddr) -> Result<Grant, Refusal> {
+        let began = Instant::now();
+        if let Ok(Ok(roles)) = tokio::time::timeout(ROLES_WAIT, self.read_roles()).await {
+            self.roles.put(began, Arc::new(roles));
+        }
+        let Some(roles) = self.roles.last() else {
+            let text = "this node has not been able to read the roles since it started";
+            let error = SqlError::new(SqlState::CANNOT_CONNECT_NOW, text).hint("Try another node.");
+            return Err(Refusal { error, reason: "roles unavailable" });
+        };
+        let connection = connection(user, client);
+        let credential = self.authenticator.console_credential(&roles, &connection);
+        let credential = credential.map_err(|error| Refusal { error, reason: "access rules" })?;
+        let (verifier, password) = (credential.verifier.clone(), password.to_owned());
+        let matches = tokio::task::spawn_blocking(move || verifier.matches(&password)).await;
+        self.authenticator.judge(&connection, &credential, matches.unwrap_or(false))?;
+        Ok(Grant { user: user.to_owned(), verifier: credential.verifier.encode() })
+    }
+
+    pub(super) fn log_out(&self, token: &str) {
+        self.tokens().remove(token);
+    }
+
+    /// Returns a token's role. Ends the session if the same login would now be refused.
+    pub(super) async fn viewer(&self, token: &str, client: IpAddr) -> Option<Viewer> {
+        let grant = self.tokens().get(token, Instant::now())?;
+        let roles = self.recent_roles().await?;
+        let current =
+            self.authenticator.console_credential(&roles, &connection(&grant.user, client));
+        if !current.is_ok_and(|now| now.is_usable() && now.verifier.encode() == grant.verifier) {
+            self.log_out(token);
+            return None;
+        }
+        Viewer::new(&roles, &grant.user)
+    }
+
+    /// Refreshes the copy of the roles if possible, and returns it.
+    pub(super) async fn recent_roles(&self) -> Option<Arc<Roles>> {
+        self.roles.get(self.node.env(), ROLES_MAX_AGE, self.read_roles()).await.value
+    }
+
+    fn read_roles(&self) -> BoxFuture<'static, Result<Roles, String>> {
+        let db = self.node.db().clone();
+        Box::pin(async move {
+            let roles = sql::catalog::roles_now(&db).await;
+            roles.map(Option::unwrap_or_default).map_err(|error| error.message)
+        })
+    }
+
+    fn tokens(&self) -> MutexGuard<'_, Tokens> {
+        self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Access rules treat the console as a TLS connection to the initial database.
+fn connection(role: &str, address: IpAddr) -> Connection<'_> {
+    Connection { role, database: FIRST_NAME, address, is_encrypted: true }
+}

@@ -1,0 +1,246 @@
+//! The web console: static files, and a read-only JSON API below `/api/`.
+//!
+//! The API is private to the embedded pages. `node/console/src/types.d.ts` describes its responses.
+//! Every API request needs [`REQUEST_HEADER`], which a page of another origin cannot send, because
+//! this server grants no CORS preflight. That also protects the login from request forgery.
+
+mod assets;
+mod cluster;
+mod heat_map;
+mod lists;
+mod login;
+mod tokens;
+
+use std::net::IpAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use serde_json::{Value, json};
+use sql::catalog::descriptor::roles::{BOOTSTRAP_NAME, MONITOR, Roles};
+use sql::session::overview::{KeyNames, ScheduleInfo};
+use tokio::sync::Semaphore;
+
+use self::login::{Logins, Viewer};
+use super::monitor::Monitor;
+use super::monitor::cached::Cached;
+
+const REQUEST_HEADER: &str = "x-meridian-console";
+const RESPONSE_HEADERS: [(&str, &str); 5] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+         connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+         require-trusted-types-for 'script'; trusted-types 'none'",
+    ),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+    ("referrer-policy", "no-referrer"),
+    ("cache-control", "no-store"),
+];
+const LOGIN_BYTES_MAX: usize = 8 << 10;
+const USER_BYTES_MAX: usize = 128;
+const CONCURRENT_LOGINS: usize = 2;
+const CONCURRENT_READS: usize = 8;
+/// Includes receiving the body and waiting for a turn.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// The interval at which an unused console renews its copy of the roles.
+const ROLES_REFRESH: Duration = Duration::from_secs(10);
+
+/// A status with its message.
+type Refused = (StatusCode, &'static str);
+
+pub(super) const NOT_RUNNING: Refused = (
+    StatusCode::SERVICE_UNAVAILABLE,
+    "the node is starting, stopping or waiting to join a cluster",
+);
+const NOT_FOUND: Refused = (StatusCode::NOT_FOUND, "");
+
+/// The console of a running node.
+pub(super) struct Console {
+    pub(super) monitor: Arc<Monitor>,
+    /// `None` on an insecure node, where every visitor is root.
+    logins: Option<Arc<Logins>>,
+    names: Cached<KeyNames>,
+    schedules: Cached<Vec<ScheduleInfo>>,
+    login_permits: Arc<Semaphore>,
+    read_permits: Arc<Semaphore>,
+}
+
+impl Console {
+    /// Creates a console that one of the node's tasks owns, so that it ends with the node.
+    pub(super) fn start(monitor: &Arc<Monitor>) -> Weak<Console> {
+        let console = Arc::new(Console {
+            monitor: monitor.clone(),
+            logins: monitor.tls.is_some().then(|| Arc::new(Logins::new(&monitor.node))),
+            names: Cached::default(),
+            schedules: Cached::default(),
+            login_permits: Arc::new(Semaphore::new(CONCURRENT_LOGINS)),
+            read_permits: Arc::new(Semaphore::new(CONCURRENT_READS)),
+        });
+        let weak = Arc::downgrade(&console);
+        let owner = async move {
+            loop {
+                if let Some(logins) = &console.logins {
+                    logins.recent_roles().await;
+                }
+                console.monitor.node.env().clock.pace(ROLES_REFRESH).await;
+            }
+        };
+        monitor.node.env().tasks.spawn("console", Box::pin(owner));
+        weak
+    }
+
+    /// Cookies ignore ports, so the name tells apart nodes that share a host.
+    fn cookie_prefix(&self) -> String {
+        format!("__Host-meridian-{}=", self.monitor.node.env().node_id)
+    }
+
+    fn token(&self, headers: &HeaderMap) -> String {
+        let prefix = self.cookie_prefix();
+        let lines =
+            headers.get_all(header::COOKIE).into_iter().filter_map(|line| line.to_str().ok());
+        let mut cookies = lines.flat_map(|line| line.split(';'));
+        cookies
+            .find_map(|cookie| cookie.trim().strip_prefix(&prefix))
+            .unwrap_or_default()
+            .to_owned()
+    }
+
+    /// Sets the session cookie, or deletes it.
+    fn set_cookie(&self, token: Option<&str>) -> Response {
+        let (prefix, value) = (self.cookie_prefix(), token.unwrap_or("; Max-Age=0"));
+        let cookie = format!("{prefix}{value}; Path=/; Secure; HttpOnly; SameSite=Strict");
+        (StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response()
+    }
+}
+
+/// Answers a request for any path that has no other route.
+pub(super) async fn serve(
+    console: Option<Arc<Console>>,
+    client: IpAddr,
+    request: Request,
+) -> Response {
+    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+    let asset = assets::find(request.uri().path()).filter(|_| is_read);
+    let is_api = request.uri().path().starts_with("/api/");
+    let mut response = match (asset, console) {
+        (Some((kind, text)), _) => ([(header::CONTENT_TYPE, kind)], text).into_response(),
+        _ if !is_api => return StatusCode::NOT_FOUND.into_response(),
+        (None, None) => NOT_RUNNING.into_response(),
+        (None, Some(console)) => {
+            let result = tokio::time::timeout(REQUEST_TIMEOUT, api(console, client, request)).await;
+            let timed_out = (StatusCode::SERVICE_UNAVAILABLE, "the request timed out");
+            result.unwrap_or(Err(timed_out)).into_response()
+        }
+    };
+    for (name, value) in RESPONSE_HEADERS {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+async fn api(console: Arc<Console>, client: IpAddr, request: Request) -> Result<Response, Refused> {
+    let (head, body) = request.into_parts();
+    if !head.headers.contains_key(REQUEST_HEADER) {
+        return Err((StatusCode::FORBIDDEN, "the request lacks the X-Meridian-Console header"));
+    }
+    let token = console.token(&head.headers);
+    let viewer = match (head.method.as_str(), head.uri.path(), &console.logins) {
+        ("POST", "/api/login", Some(logins)) => {
+            return log_in(&console, logins.clone(), client, body).await;
+        }
+        ("POST", "/api/logout", Some(logins)) => {
+            logins.log_out(&token);
+            return Ok(console.set_cookie(None));
+        }
+        ("GET", _, Some(logins)) => logins.viewer(&token, client).await,
+        ("GET", _, None) if has_local_host(&head.headers) => {
+            Viewer::new(&Roles::default(), BOOTSTRAP_NAME)
+        }
+        ("GET", _, None) => {
+            let why = "open an insecure node's console by IP address, or by a name without dots";
+            return Err((StatusCode::FORBIDDEN, why));
+        }
+        _ => return Err(NOT_FOUND),
+    };
+    let viewer = viewer.ok_or((StatusCode::UNAUTHORIZED, "log in first"))?;
+    let work = Box::pin(read(console.clone(), viewer, head.uri));
+    let json = console.monitor.run(&console.read_permits, work).await.ok_or(NOT_RUNNING)??;
+    Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
+}
+
+/// Without a login, a website could read the API by pointing its own name at this node (DNS
+/// rebinding). Such a name always has a dot.
+fn has_local_host(headers: &HeaderMap) -> bool {
+    let host = headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    host.is_some_and(|host| !host.host().contains('.') || host.host().parse::<IpAddr>().is_ok())
+}
+
+async fn log_in(
+    console: &Console,
+    logins: Arc<Logins>,
+    client: IpAddr,
+    body: Body,
+) -> Result<Response, Refused> {
+    let body = to_bytes(body, LOGIN_BYTES_MAX).await;
+    let body = body.or(Err((StatusCode::PAYLOAD_TOO_LARGE, "a login may have at most 8 KiB")))?;
+    let form: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let user = form["user"].as_str().filter(|user| user.len() <= USER_BYTES_MAX);
+    let (Some(user), Some(password)) = (user, form["password"].as_str()) else {
+        return Err((
+            StatusCode::BAD_REQUEST,
+            "expected a password and a user of at most 128 bytes",
+        ));
+    };
+    let (user, password) = (user.to_owned(), password.to_owned());
+    let work = Box::pin(async move { logins.log_in(&user, &password, client).await });
+    Ok(match console.monitor.run(&console.login_permits, work).await.ok_or(NOT_RUNNING)? {
+        Ok(token) => console.set_cookie(Some(&token)),
+        Err(error) => {
+            let hint = error.hint.map(|hint| format!(". {hint}")).unwrap_or_default();
+            (StatusCode::UNAUTHORIZED, error.message + &hint).into_response()
+        }
+    })
+}
+
+async fn read(console: Arc<Console>, viewer: Viewer, uri: Uri) -> Result<String, Refused> {
+    let env = console.monitor.node.env();
+    let mut data = match uri.path() {
+        "/api/viewer" => json!({
+            "user": viewer.name,
+            "superuser": viewer.authority.is_superuser,
+            "monitor": viewer.authority.has_role(MONITOR),
+            "secure": console.logins.is_some(),
+            "node": env.node_id.0,
+        }),
+        "/api/statements" => Box::pin(lists::statements(&console, &viewer)).await,
+        "/api/sessions" => Box::pin(lists::sessions(&console, &viewer)).await,
+        "/api/jobs" => lists::jobs(&console, &viewer).await,
+        _ if !viewer.authority.has_role(MONITOR) => {
+            return Err((StatusCode::FORBIDDEN, "permission denied for this page"));
+        }
+        "/api/overview" => cluster::overview(&console).await,
+        "/api/series" => {
+            let seconds =
+                uri.query().and_then(|query| query.strip_prefix("seconds=")?.parse().ok());
+            let seconds = seconds.ok_or((StatusCode::BAD_REQUEST, "expected ?seconds=NUMBER"))?;
+            cluster::series(&console, seconds).await
+        }
+        // Keys and events contain user data.
+        _ if !viewer.authority.is_superuser => {
+            return Err((StatusCode::FORBIDDEN, "only superusers may see this page"));
+        }
+        "/api/ranges" => cluster::ranges(&console).await,
+        "/api/settings" => lists::settings(&console),
+        "/api/events" => Box::pin(lists::events(&console)).await,
+        _ => return Err(NOT_FOUND),
+    };
+    // Pages compute ages from this time, because the browser's clock may be wrong.
+    data["now"] = (env.clock.now_us() as f64 / 1e6).into();
+    Ok(data.to_string())
+}
