@@ -10,6 +10,7 @@ mod rng;
 pub mod scope;
 
 pub mod auth;
+pub mod discovery;
 mod events;
 pub mod inbound;
 pub mod liveness;
@@ -23,3 +24,4 @@ pub mod real;
 pub mod sim;
 
 pub use sql::auth::audit;
+pub use sql::session::spans;

@@ -11,6 +11,7 @@ use sql::interrupt::Interrupt;
 pub use sql::memory::{CACHE_PART, DEFAULT_NODE_BYTES, Memory};
 use sql::object_store::ObjectStores;
 use sql::plan::OutputColumn;
+use sql::session::spans::{self, Work, traced};
 use sql::session::{
     CopyFormat, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine, TxnStatus, Value,
     login,
@@ -75,7 +76,8 @@ impl SessionFactory for Sessions {
 impl Sessions {
     /// Opens a session: 28000 for an unknown user, 3D000 for an unknown database, in PostgreSQL's
     /// order.
-    async fn admit(&self, startup: Startup) -> SqlResult<NodeSession> {
+    async fn admit(&self, mut startup: Startup) -> SqlResult<NodeSession> {
+        crate::discovery::answer(self.engine.db.reports(), &mut startup.settings).await;
         let Startup { user, settings, number, .. } = &startup;
         let database = startup.database_name();
         // Root can enter the initial database without any reads, so an operator can repair a broken
@@ -192,7 +194,8 @@ impl PgSession for NodeSession {
         text: &'a str,
         sink: &'a mut dyn ResultSink,
     ) -> BoxFuture<'a, SqlResult<Step>> {
-        Box::pin(async move { self.0.simple_query(text, sink).await.map(step) })
+        let span = spans::statement(&self.0, Work::Text(text));
+        traced(span, Box::pin(async move { self.0.simple_query(text, sink).await.map(step) }))
     }
 
     fn parse<'a>(
@@ -237,7 +240,11 @@ impl PgSession for NodeSession {
         last: bool,
         sink: &'a mut dyn ResultSink,
     ) -> BoxFuture<'a, SqlResult<Step>> {
-        Box::pin(async move { self.0.execute(portal, max_rows, last, sink).await.map(step) })
+        let span = spans::statement(&self.0, Work::Portal(portal));
+        traced(
+            span,
+            Box::pin(async move { self.0.execute(portal, max_rows, last, sink).await.map(step) }),
+        )
     }
 
     fn close_statement(&mut self, name: &str) {
@@ -249,7 +256,8 @@ impl PgSession for NodeSession {
     }
 
     fn sync(&mut self) -> BoxFuture<'_, SqlResult<()>> {
-        Box::pin(self.0.sync())
+        let span = spans::sync(&self.0);
+        traced(span, Box::pin(self.0.sync()))
     }
 
     fn begin_retry_scope(&mut self) -> bool {
@@ -277,7 +285,8 @@ impl PgSession for NodeSession {
     }
 
     fn copy_done<'a>(&'a mut self, sink: &'a mut dyn ResultSink) -> BoxFuture<'a, SqlResult<Step>> {
-        Box::pin(async move { self.0.copy_done(sink).await.map(step) })
+        let span = spans::statement(&self.0, Work::Text("COPY"));
+        traced(span, Box::pin(async move { self.0.copy_done(sink).await.map(step) }))
     }
 
     fn copy_fail(&mut self, why: SqlError) -> BoxFuture<'_, SqlError> {

@@ -6,6 +6,7 @@
 //! - [`labels`]: invariant labels are unique per file, and every cited label exists.
 //! - [`lengths`]: files and functions stay within length limits.
 //! - [`methods`]: a type's methods stay within a few files.
+//! - [`messages`]: code that handles user data logs only constant messages.
 //! - [`links`]: links in the manual lead to existing pages and headings.
 //!
 //! There is no list of exceptions. Move, rename or split code that breaks a rule.
@@ -24,6 +25,8 @@ mod labels;
 mod lengths;
 #[cfg(test)]
 mod links;
+#[cfg(test)]
+mod messages;
 #[cfg(test)]
 mod methods;
 #[cfg(test)]

@@ -10,6 +10,8 @@ static LOG: OnceLock<&'static dyn ProcessLog> = OnceLock::new();
 
 /// The log of a process.
 pub trait ProcessLog: Sync {
+    /// Returns the level that the process started with.
+    fn initial_level(&self) -> LevelFilter;
     /// Overrides the level that the process started with, or restores it.
     fn set_level(&self, level: Option<LevelFilter>);
     /// Returns recent entries as JSON lines, without user data.
@@ -19,6 +21,11 @@ pub trait ProcessLog: Sync {
 /// Registers the process's log. Only the first call has an effect.
 pub fn install(log: &'static dyn ProcessLog) {
     LOG.get_or_init(|| log);
+}
+
+/// Returns the level of `--log`.
+pub fn initial_level() -> LevelFilter {
+    LOG.get().map_or(LevelFilter::OFF, |log| log.initial_level())
 }
 
 /// Changes the log level at once. `None` restores the level of `--log`.

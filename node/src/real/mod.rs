@@ -10,6 +10,7 @@ mod audit_file;
 pub mod binary;
 mod client_socket;
 mod console;
+mod diagnostics;
 mod disk_reads;
 pub mod files;
 mod guard;

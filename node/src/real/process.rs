@@ -19,7 +19,6 @@ use kv::store::StoreConfig;
 use kv::tuning::LoadSplit;
 use sql::cluster_settings::{LOG_LEVEL, MAX_CONNECTIONS};
 use tokio::net::TcpListener;
-use tracing::level_filters::LevelFilter;
 use txn::garbage::GarbageConfig;
 
 use super::binary::Binary;
@@ -276,6 +275,11 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
         }
     }
 
+    /// Stops the node as a crash would, without closing sessions or transferring leases.
+    pub async fn kill(self) {
+        self.node.stop().await;
+    }
+
     /// Closes sessions, transfers leases and stops the node.
     pub async fn stop(self) {
         self.sql.stop(STOP_PATIENCE).await;
@@ -405,17 +409,19 @@ async fn start<F: SessionFactory + Borrow<Sessions>>(
         .map_err(|error| ProcessError::Start(directory, error))?;
     file.founded()?;
     file.remember(membership.clone())?;
+    let cluster_id = membership.cluster_id;
     let keep_up = keep_up(node.node().clone(), node.transport(), file, membership, told, connector);
     node.tasks().spawn("members", Box::pin(keep_up));
     let settings = node.node().db().settings();
     MAX_CONNECTIONS.show_default(settings, files.sessions);
-    LOG_LEVEL.show_default(settings, LevelFilter::current());
+    LOG_LEVEL.show_default(settings, super::log::initial_level());
     settings.subscribe(|values| {
         super::log::set_level(LOG_LEVEL.text(values).and_then(|level| level.parse().ok()));
     });
     let factory = sessions(node.node());
     let engine = Borrow::<Sessions>::borrow(&factory).engine().clone();
     let monitor = Monitor::start(node.node(), engine, tls.clone());
+    super::diagnostics::register(&monitor, cluster_id, address, sql.local_addr()?);
     let sql = SqlListener::start(sql, node.node(), node.tasks(), factory, files, tls)?;
     Ok(Process { node, rpc: address, sql, monitor })
 }

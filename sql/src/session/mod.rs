@@ -39,6 +39,7 @@ mod reply;
 mod retry;
 mod root_password;
 mod row_buffer;
+pub mod spans;
 mod statement;
 
 use std::collections::BTreeMap;
@@ -596,7 +597,9 @@ impl Session {
         // If the commit fails, dropping these cancels the jobs in case it applied after all.
         let jobs = job::PendingJob::all(&self.engine, &mut open.jobs);
         self.audit.may_have_committed = true;
+        let span = spans::commit();
         let result = open.commit().await;
+        drop(span);
         self.audit.may_have_committed = result
             .as_ref()
             .is_err_and(|error| error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN);

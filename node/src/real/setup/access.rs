@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kv::ids::NodeId;
 use kv::range::nodes::MembershipStatus;
+use kv::report::Reports;
 use kv::store::StoreHandle;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Request, Status};
@@ -74,19 +75,21 @@ impl Action {
 pub struct Access {
     audit: AuditLog,
     member: Option<Arc<(Authenticator, StoreHandle)>>,
+    /// A member's reports, for debug bundles.
+    pub(super) reports: Option<Reports>,
 }
 
 impl Access {
     /// For a node that is not a member yet.
     pub fn waiting(audit: AuditLog) -> Access {
-        Access { audit, member: None }
+        Access { audit, member: None, reports: None }
     }
 
     /// For a running member.
     pub fn member(node: &Node) -> Access {
         let authenticator = Authenticator::new(node.db().clone(), node.env().clone());
         let member = Some(Arc::new((authenticator, node.store().clone())));
-        Access { audit: node.audit().clone(), member }
+        Access { audit: node.audit().clone(), member, reports: Some(node.db().reports().clone()) }
     }
 
     /// Runs `serve` if the caller has the action's right. Audits denials, and all requests other

@@ -9,7 +9,8 @@ use kv::rpc::{MembershipChange, NodeOperation, NodesRequest};
 pub use kv::rpc::{Obstacles, UpgradeStatus};
 use tonic::Status;
 
-use super::client::{ask_token, nodes};
+use super::client::{ask_token, diagnose, nodes};
+use super::proto::DiagnoseReply;
 use crate::real::RealTime;
 use crate::real::pki::Connector;
 use crate::real::rpc::Address;
@@ -19,7 +20,8 @@ use crate::real::rpc::Address;
 #[error("the node at {address}: {message}")]
 pub struct AdminError {
     address: Address,
-    message: String,
+    /// The cause, without the address.
+    pub message: String,
 }
 
 /// A change that an operator wants of a node.
@@ -75,6 +77,15 @@ pub async fn create_token(
     tls: Option<&Connector>,
 ) -> Result<String, AdminError> {
     ask_token(address, ttl, tls).await.map_err(|why| said(address, &why))
+}
+
+/// Lists the nodes, and fetches the debug bundle files of `node`, through the node at `address`.
+pub async fn diagnostics(
+    address: Address,
+    node: Option<u64>,
+    tls: Option<&Connector>,
+) -> Result<DiagnoseReply, AdminError> {
+    diagnose(address, node, tls).await.map_err(|why| said(address, &why))
 }
 
 /// Checks whether stopping `node` would make a range unavailable.

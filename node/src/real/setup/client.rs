@@ -13,7 +13,8 @@ use super::Membership;
 use super::access::with_login;
 use super::proto::setup_client::SetupClient;
 use super::proto::{
-    EnrollReply, EnrollRequest, InitRequest, ProbeReply, ProbeRequest, TokenRequest,
+    DiagnoseReply, DiagnoseRequest, EnrollReply, EnrollRequest, InitRequest, ProbeReply,
+    ProbeRequest, TokenRequest,
 };
 use crate::real::pki::Connector;
 use crate::real::rpc::{self, Address};
@@ -122,6 +123,18 @@ pub(super) async fn ask_token(
     let mut client = connect(address, INIT_TIMEOUT, tls).await?;
     let request = with_login(TokenRequest { ttl_seconds: ttl.as_secs() }, tls);
     Ok(explained(address, client.create_token(request).await, tls).await?.token)
+}
+
+/// Asks a member for the list of nodes, and for the bundle files of one.
+pub(super) async fn diagnose(
+    address: Address,
+    node_id: Option<u64>,
+    tls: Option<&Connector>,
+) -> Result<DiagnoseReply, Status> {
+    let client = connect(address, INIT_TIMEOUT, tls).await?;
+    let mut client = client.max_decoding_message_size(2 * kv::report::MAX_REPORT_BYTES);
+    let request = with_login(DiagnoseRequest { node_id }, tls);
+    explained(address, client.diagnose(request).await, tls).await
 }
 
 async fn connect(

@@ -52,7 +52,7 @@ use kv::version::{ClusterVersion, UnsupportedVersion};
 pub use access::Access;
 pub use admin::{
     AdminError, Change, Condition, NodeInfo, Obstacles, UpgradeStatus, change_node, check_removal,
-    check_stop, create_token, finalize_upgrade, node_infos, upgrade_status,
+    check_stop, create_token, diagnostics, finalize_upgrade, node_infos, upgrade_status,
 };
 pub use client::{InitError, init};
 pub use file::{StoreFile, StoreState};

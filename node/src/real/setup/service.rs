@@ -11,9 +11,10 @@ use tonic::{Request, Response, Status};
 use super::access::{Access, Action, Right};
 use super::proto::setup_server::Setup;
 use super::proto::{
-    EnrollReply, EnrollRequest, InitReply, InitRequest, ProbeReply, ProbeRequest, TokenReply,
-    TokenRequest,
+    DiagnoseReply, DiagnoseRequest, DiagnosticFile, EnrollReply, EnrollRequest, InitReply,
+    InitRequest, ProbeReply, ProbeRequest, TokenReply, TokenRequest,
 };
+use crate::real::diagnostics::collect;
 use crate::real::pki::NodeTls;
 
 type Reply<T> = Result<Response<T>, Status>;
@@ -74,6 +75,24 @@ impl<H: SetupHandler> Setup for SetupService<H> {
         };
         let action = Action::new(Right::Enroll, "enroll").on(NodeId(node_id));
         self.access.guard(action, request, serve).await
+    }
+
+    async fn diagnose(&self, request: Request<DiagnoseRequest>) -> Reply<DiagnoseReply> {
+        let node = request.get_ref().node_id.map(NodeId);
+        let serve = |_| async move {
+            let waiting = || Status::unavailable("the node is not a member of a cluster yet");
+            let reports = self.access.reports.as_ref().ok_or_else(waiting)?;
+            let files = match node {
+                Some(node) => collect(reports, node).await,
+                None => Ok(Vec::new()),
+            };
+            let files = files.map_err(|why| Status::unavailable(why.to_string()))?;
+            let files =
+                files.into_iter().map(|(name, text)| DiagnosticFile { name, text }).collect();
+            let nodes = reports.nodes().into_iter().map(|node| node.0).collect();
+            Ok(Response::new(DiagnoseReply { nodes, files }))
+        };
+        self.access.guard(Action::new(Right::Inspect, "bundle"), request, serve).await
     }
 
     async fn create_token(&self, request: Request<TokenRequest>) -> Reply<TokenReply> {
