@@ -1,17 +1,20 @@
 //! The command line.
 
 mod backup;
+mod observe;
 mod recover;
 mod security;
 
+use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args as ClapArgs, Parser, Subcommand};
+use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use node::real::process::Locality;
 use tracing::level_filters::LevelFilter;
 
 pub(crate) use self::backup::{Backup, Transfer};
+pub(crate) use self::observe::{Bundle, LogArgs, LogFormat};
 pub(crate) use self::recover::Recover;
 pub(crate) use self::security::{Cert, CertCommand, IssueArgs, OperatorArgs, Secret, SecurityArgs};
 
@@ -27,6 +30,8 @@ pub(crate) struct Args {
     /// otherwise warn]
     #[arg(long, global = true, value_name = "LEVEL")]
     log: Option<LevelFilter>,
+    #[command(flatten)]
+    pub logging: LogArgs,
     /// Act as an earlier binary that supports no later cluster version. For tests.
     #[arg(long, global = true, hide = true, value_name = "VERSION", value_parser = clap::value_parser!(u32).range(1..))]
     pub max_cluster_version: Option<u32>,
@@ -39,6 +44,8 @@ impl Args {
     pub(crate) fn log(&self) -> LevelFilter {
         let default = match self.command {
             Command::Start(_) | Command::StartSingleNode(_) => LevelFilter::INFO,
+            // The warnings about a killed node would overwrite the prompt.
+            Command::Demo(ref demo) if demo.statements.is_interactive() => LevelFilter::ERROR,
             Command::Backup(_)
             | Command::Cert(_)
             | Command::Debug(_)
@@ -82,7 +89,7 @@ pub(crate) enum Command {
     Backup(Backup),
     /// Load and run benchmarks, optionally beside a second server.
     Workload(crate::workload::Workload),
-    /// Inspect or repair the store of a stopped node.
+    /// Collect a debug bundle, or inspect or repair the store of a stopped node.
     Debug(Debug),
     /// Convert the stores of a stopped cluster from format 1.
     MigrateStore(MigrateStore),
@@ -129,8 +136,10 @@ pub(crate) struct Debug {
     pub command: DebugCommand,
 }
 
-#[derive(Clone, Copy, Debug, Subcommand)]
+#[derive(Debug, Subcommand)]
 pub(crate) enum DebugCommand {
+    /// Collect logs, settings, metrics and range states from all running nodes, without user data.
+    Bundle(Bundle),
     /// Show each range's bounds, replicas, lease, and log and applied positions.
     Ranges,
     /// Show the entries of a range's Raft log.
@@ -223,6 +232,27 @@ pub(crate) struct Statements {
     /// Run the statements in a file, after those of -e, and exit. Use - for stdin.
     #[arg(short = 'f', long = "file", value_name = "FILE")]
     pub file: Option<PathBuf>,
+    /// The format of results. [default: table on a terminal, otherwise tsv]
+    #[arg(long, value_name = "FORMAT")]
+    pub format: Option<Format>,
+}
+
+impl Statements {
+    /// Returns whether the statements come from a person at a terminal.
+    pub(crate) fn is_interactive(&self) -> bool {
+        self.execute.is_empty() && self.file.is_none() && std::io::stdin().is_terminal()
+    }
+}
+
+/// The format of the shell's results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Format {
+    #[value(alias = "aligned")]
+    Table,
+    Csv,
+    Json,
+    Markdown,
+    Tsv,
 }
 
 /// Range settings. Use the same values on all nodes.
@@ -338,6 +368,16 @@ pub(crate) struct Demo {
     /// The address for SQL clients. If the port is in use, a free one is chosen.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:26257")]
     pub sql_addr: String,
+    /// The address of the web console. If the port is in use, a free one is chosen. [default:
+    /// 127.0.0.1:8080 with an interactive shell, otherwise disabled]
+    #[arg(long, value_name = "ADDR")]
+    pub http_addr: Option<String>,
+    /// Load sample data into the schema "bank".
+    #[arg(long)]
+    pub sample: bool,
+    /// Load the sample data and run transfers in the background.
+    #[arg(long)]
+    pub workload: bool,
     #[command(flatten)]
     pub range_options: RangeArgs,
     #[command(flatten)]

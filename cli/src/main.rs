@@ -10,7 +10,7 @@ mod args;
 mod client;
 mod command;
 mod config;
-mod library_log;
+mod logging;
 mod shell;
 mod transfer;
 mod workload;
@@ -26,19 +26,15 @@ static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
     let args = config::parse();
-    tracing_subscriber::fmt()
-        .with_max_level(args.log())
-        .with_writer(std::io::stderr)
-        .with_ansi(false)
-        // Its report of a failed write goes to stderr too, and panics if that disk is full.
-        .log_internal_errors(false)
-        .init();
-    library_log::install(args.log());
     let cap = args.max_cluster_version.map(ClusterVersion);
     Binary::new(env!("MERIDIAN_BUILD_COMMIT"), cap).install();
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&error.into()),
+    };
+    let exporter = match logging::install(&runtime, args.log(), &args.logging) {
+        Ok(exporter) => exporter,
+        Err(error) => return fail(&error),
     };
     let outcome = match args.command {
         Command::Backup(backup) => command::backup::run(&runtime, backup),
@@ -57,10 +53,13 @@ fn main() -> ExitCode {
         Command::Export(options) => transfer::export::run(&runtime, &options),
         Command::Sql(sql) => command::sql::run(&runtime, sql),
     };
+    if let Some(exporter) = exporter {
+        runtime.block_on(exporter.finish());
+    }
     outcome.unwrap_or_else(|error| fail(&error))
 }
 
 fn fail(error: &anyhow::Error) -> ExitCode {
-    eprintln!("meridian: {error:#}");
+    logging::report(tracing::Level::ERROR, format_args!("meridian: {error:#}"));
     ExitCode::FAILURE
 }

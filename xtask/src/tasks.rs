@@ -75,6 +75,9 @@ const LONG_TESTS: &[Task] = &[
     task("handshakes", "10,000 malformed or slow SQL handshakes", &[
         "MERIDIAN_HANDSHAKES=10000 cargo test --locked -p meridian --test processes malformed_and_slow -- --nocapture",
     ]),
+    task("terminal", "The interactive shell and the demo (needs tmux and less)", &[
+        "cargo test --locked -p meridian --test processes terminal:: -- --ignored",
+    ]),
     task("shapes", "Very deep, wide and long statements", &[BUILD, harness!("shapes")]),
     task("crash", "Kill a node and verify acknowledged writes", &[BUILD, harness!("crash")]),
     task("migrations", "Random migration histories, compared with PostgreSQL", &[

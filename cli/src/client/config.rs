@@ -1,5 +1,6 @@
 //! Connection settings. Each comes from the URL, else from its `PG*` variable, else a default.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -54,8 +55,8 @@ pub(super) enum Binding {
 }
 
 /// A server to try.
-#[derive(Clone)]
-pub(super) struct Server {
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Server {
     /// The name that the certificate and the password file must match.
     pub host: String,
     /// The name or address to dial.
@@ -63,19 +64,39 @@ pub(super) struct Server {
     pub port: u16,
 }
 
+impl Server {
+    /// Parses `host:port`.
+    pub(crate) fn parse(text: &str) -> Option<Server> {
+        let (host, port) = text.rsplit_once(':')?;
+        let host = host.trim_matches(['[', ']']).to_owned();
+        Some(Server { address: host.clone(), host, port: port.parse().ok()? })
+    }
+}
+
+impl fmt::Display for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.host.contains(':') {
+            true => write!(f, "[{}]:{}", self.host, self.port),
+            false => write!(f, "{}:{}", self.host, self.port),
+        }
+    }
+}
+
 /// Validated connection settings.
 #[derive(Clone)]
 pub(crate) struct Config {
     parameters: Parameters,
     home: Option<PathBuf>,
-    pub(super) servers: Vec<Server>,
+    pub servers: Vec<Server>,
     pub(super) ssl_mode: SslMode,
     pub(super) binding: Binding,
     /// Start TLS without an SSLRequest.
     pub(super) is_direct: bool,
     pub(super) timeout: Option<Duration>,
     /// Session settings from the environment.
-    pub(super) settings: Vec<(&'static str, String)>,
+    pub settings: Vec<(&'static str, String)>,
+    /// The password of an earlier login, which overrides all other sources.
+    pub known_password: Option<Vec<u8>>,
     /// Ask for a missing password on the terminal.
     pub may_prompt: bool,
 }
@@ -130,15 +151,45 @@ impl Config {
                 .collect(),
             home: variable("HOME").map(PathBuf::from),
             parameters,
+            known_password: None,
             may_prompt: false,
         })
+    }
+
+    /// Returns these settings with another database, user, host or port. The password carries over
+    /// only to the same user on the same server.
+    pub(crate) fn retarget(mut self, target: [Option<&str>; 4]) -> anyhow::Result<Config> {
+        let [database, user, host, port] = target;
+        let before = (self.user().to_owned(), self.servers.clone());
+        for (name, value) in [("dbname", database), ("user", user)] {
+            self.parameters.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+        }
+        for server in &mut self.servers {
+            if let Some(host) = host {
+                (server.host, server.address) = (host.to_owned(), host.to_owned());
+            }
+            server.port = port.map_or(Ok(server.port), str::parse).context("invalid port")?;
+        }
+        if before.0 != self.user() || before.1 != self.servers {
+            self.parameters.remove("password");
+            self.known_password = None;
+        }
+        Ok(self)
+    }
+
+    /// Like [`Config::retarget`], with the target in a connection string.
+    pub(crate) fn retarget_to(self, text: &str) -> anyhow::Result<Config> {
+        let mut given = connection_string::parse(text)?;
+        let target = ["dbname", "user", "host", "port"].map(|name| given.remove(name));
+        ensure!(given.is_empty(), "only dbname, user, host and port can be replaced");
+        self.retarget(target.each_ref().map(Option::as_deref))
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.parameters.get(name).map(String::as_str)
     }
 
-    pub(super) fn user(&self) -> &str {
+    pub(crate) fn user(&self) -> &str {
         self.get("user").unwrap_or(node::sessions::USER)
     }
 
@@ -222,6 +273,21 @@ mod tests {
             target("postgresql://v:a%3F@b/@a:2/d?keepalives=1", &variables),
             "v:a?@b/@a:2/d"
         );
+    }
+
+    #[test]
+    fn the_last_value_of_a_repeated_keyword_applies() {
+        assert_eq!(target("host=a port=1 port=2 host=b", &[]), "root:@b:2/defaultdb");
+        assert_eq!(target("postgres://a:1/d?port=2&dbname=e", &[]), "root:@a:2/e");
+        assert_eq!(target("user=u user=''", &[]), "root:@127.0.0.1:26257/defaultdb");
+    }
+
+    #[test]
+    fn a_password_is_reused_only_for_the_same_user_and_server() {
+        let config = Config::new("postgres://u:p@a:1/d", |_| None).unwrap();
+        let is_reused = |to| config.clone().retarget_to(to).unwrap().get("password").is_some();
+        let targets = ["dbname=e user=u", "user=v", "host=b", "port=2"];
+        assert_eq!(targets.map(is_reused), [true, false, false, false]);
     }
 
     #[test]

@@ -80,7 +80,8 @@ async fn start(
     let mut client = Client {
         address: socket.peer_addr()?,
         stream: tls::negotiate(socket, &server.host, config).await?,
-        host: server.host.clone(),
+        server: server.clone(),
+        password: None,
         config: config.clone(),
         input: BytesMut::new(),
         key: (0, 0),
@@ -98,6 +99,7 @@ async fn start(
                 Some(origin) => error.context(format!("with the password from {origin}")),
                 None => error,
             })?;
+            client.password = Some(bytes);
         }
         _ => bail!("the server requires an unsupported authentication method"),
     }

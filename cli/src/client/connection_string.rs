@@ -13,16 +13,13 @@ pub(super) fn strip_scheme(text: &str) -> Option<&str> {
     text.strip_prefix("postgresql://").or_else(|| text.strip_prefix("postgres://"))
 }
 
-/// Returns the parameters that have a value. Hosts and ports are comma-separated lists.
+/// Returns the parameters that have a value. Hosts and ports are comma-separated lists. As in
+/// libpq, the last of several values for one name applies.
 pub(super) fn parse(text: &str) -> anyhow::Result<Parameters> {
     let pairs = strip_scheme(text).map_or_else(|| pairs(text), url)?;
     let mut parameters = Parameters::new();
-    for (name, value) in pairs.into_iter().filter(|(_, value)| !value.is_empty()) {
-        match parameters.get_mut(&name) {
-            Some(list) if name == "host" || name == "port" => list.extend([",", &value]),
-            _ => drop(parameters.insert(name, value)),
-        }
-    }
+    parameters.extend(pairs);
+    parameters.retain(|_, value| !value.is_empty());
     Ok(parameters)
 }
 

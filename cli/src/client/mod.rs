@@ -10,22 +10,30 @@ mod tls;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator;
 use postgres_protocol::message::backend::{ErrorFields, Message};
 use postgres_protocol::message::frontend::{self, CopyData};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-pub(crate) use config::Config;
+pub(crate) use config::{Config, Server};
 pub(crate) use connect::connect;
 pub(crate) use password::prompt as prompt_password;
 pub(crate) use prepared::Parameter;
 
 /// How much of a COPY is sent at once.
 const COPY_BYTES: usize = 64 << 10;
+
+/// The idle time before a TCP keepalive probe, and between probes.
+const KEEPALIVE: Duration = Duration::from_secs(3);
+
+/// The values of a row in text form; `None` is NULL.
+pub(crate) type Row = Vec<Option<String>>;
 
 /// A column of a result.
 #[derive(PartialEq)]
@@ -43,7 +51,7 @@ pub(crate) enum Event {
     /// Rows with these columns follow.
     Columns(Vec<Column>),
     /// A row; `None` is NULL.
-    Row(Vec<Option<String>>),
+    Row(Row),
     /// The statement completed with this command tag.
     Complete(String),
     /// Data of a COPY TO STDOUT.
@@ -84,9 +92,10 @@ pub(crate) struct Client {
     stream: tls::Stream,
     input: BytesMut,
     address: SocketAddr,
-    /// The server's name and the settings, for cancel requests.
-    host: String,
-    config: Arc<Config>,
+    pub server: Server,
+    pub config: Arc<Config>,
+    /// The password of this login, for further connections.
+    pub password: Option<Vec<u8>>,
     key: (i32, i32),
     /// The database name, for the prompt.
     pub database: String,
@@ -99,6 +108,64 @@ impl Client {
     /// Returns whether the server was reached through the loopback interface.
     pub(crate) fn is_local(&self) -> bool {
         self.address.ip().is_loopback()
+    }
+
+    /// Returns the settings for another connection to the same server. It never prompts.
+    pub(crate) fn sibling(&self) -> Config {
+        let mut config = Config::clone(&self.config);
+        config.servers = vec![self.server.clone()];
+        config.known_password = self.password.clone();
+        config.may_prompt = false;
+        config
+    }
+
+    /// Returns the TLS version and cipher suite of an encrypted connection.
+    pub(crate) fn encryption(&self) -> Option<String> {
+        let tls::Stream::Right(stream) = &self.stream else { return None };
+        let session = stream.get_ref().1;
+        let (version, cipher) = (session.protocol_version()?, session.negotiated_cipher_suite()?);
+        Some(format!("{version:?}, {:?}", cipher.suite()))
+    }
+
+    /// Makes the connection fail if the server's machine stops answering.
+    pub(crate) fn enable_keepalive(&self) -> std::io::Result<()> {
+        let socket = match &self.stream {
+            tls::Stream::Left(socket) => socket,
+            tls::Stream::Right(stream) => stream.get_ref().0,
+        };
+        let probes = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
+        SockRef::from(socket).set_tcp_keepalive(&probes)
+    }
+
+    /// Fails if the server has closed this idle connection. Sends nothing.
+    pub(crate) async fn check_open(&mut self) -> anyhow::Result<()> {
+        loop {
+            let message = tokio::select! {
+                biased;
+                message = self.message() => message?,
+                () = std::future::ready(()) => return Ok(()),
+            };
+            if let Message::ErrorResponse(body) = message {
+                let report = report(body.fields())?;
+                bail!("{} (SQLSTATE {})", report.message, report.code);
+            }
+        }
+    }
+
+    /// Runs statements and returns all their rows.
+    pub(crate) async fn rows(&mut self, text: &str) -> anyhow::Result<Vec<Row>> {
+        let mut rows = Vec::new();
+        let collect = |event| {
+            if let Event::Row(row) = event {
+                rows.push(row);
+            }
+            Ok(())
+        };
+        match self.query(text, collect, || Ok(None)).await {
+            Ok(()) => Ok(rows),
+            Err(Failure::Sql(report)) => bail!("{} (SQLSTATE {})", report.message, report.code),
+            Err(Failure::Connection(error)) => Err(error),
+        }
     }
 
     /// Runs the statements in `text`. `data` supplies the lines of a COPY FROM STDIN, then `None`.
@@ -197,7 +264,7 @@ impl Client {
     /// Returns a future that cancels the running statement over a separate connection.
     pub(crate) fn canceller(&self) -> impl Future<Output = anyhow::Result<()>> + use<> {
         let (address, key) = (self.address, self.key);
-        let (host, config) = (self.host.clone(), self.config.clone());
+        let (host, config) = (self.server.host.clone(), self.config.clone());
         async move {
             let socket = TcpStream::connect(address).await?;
             let mut stream = tls::negotiate(socket, &host, &config).await?;

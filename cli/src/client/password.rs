@@ -31,6 +31,9 @@ pub(crate) fn prompt(label: &str) -> anyhow::Result<Option<String>> {
 
 /// Returns the configured password for a server.
 pub(super) fn find(config: &Config, server: &Server) -> Option<Password> {
+    if let Some(bytes) = config.known_password.clone() {
+        return Some(Password { bytes, origin: None });
+    }
     if let Some(password) = config.get("password") {
         return Some(password.into());
     }

@@ -1,4 +1,4 @@
-//! `meridian debug`: inspects or repairs the store of a stopped node.
+//! `meridian debug`: collects diagnostics, and inspects or repairs the store of a stopped node.
 
 use std::io::{BufWriter, ErrorKind, Write};
 use std::process::ExitCode;
@@ -21,6 +21,7 @@ pub(crate) fn run(runtime: &Runtime, debug: &Debug) -> anyhow::Result<ExitCode> 
         written.is_ok() && left > 0
     };
     match debug.command {
+        DebugCommand::Bundle(ref bundle) => return super::bundle::run(runtime, bundle),
         DebugCommand::Ranges => store()?.ranges(&mut line)?,
         DebugCommand::RaftLog { range } => store()?.raft_log(RangeId(range), &mut line)?,
         DebugCommand::Keys { range } => store()?.keys(range.map(RangeId), &describe, &mut line)?,

@@ -1,6 +1,7 @@
 //! One module per subcommand.
 
 pub(crate) mod backup;
+mod bundle;
 pub(crate) mod cert;
 mod credentials;
 pub(crate) mod debug;

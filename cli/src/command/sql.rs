@@ -14,5 +14,5 @@ pub(crate) fn run(runtime: &Runtime, sql: Sql) -> anyhow::Result<ExitCode> {
     let mut config = Config::new(url, |name| std::env::var(name).ok())?;
     config.may_prompt = !sql.no_password;
     let client = runtime.block_on(connect(config))?;
-    shell::run(runtime, client, &sql.statements)
+    shell::run(runtime, client, &sql.statements, None)
 }

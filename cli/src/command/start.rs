@@ -1,7 +1,6 @@
 //! `meridian start` and `meridian start-single-node`.
 
 use std::collections::BTreeSet;
-use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -25,10 +24,10 @@ const STOP_MAX: Duration = Duration::from_secs(15);
 /// How long a node delays reporting that it is ready while it sets root's first password.
 const PASSWORD_WAIT: Duration = Duration::from_secs(5);
 
-/// As `eprintln!`, but does not panic when stderr is a file on a full disk.
+/// Prints a line for the operator, in the log's format.
 macro_rules! report {
-    ($($argument:tt)*) => {
-        drop(writeln!(std::io::stderr(), $($argument)*))
+    ($level:ident, $($argument:tt)*) => {
+        crate::logging::report(tracing::Level::$level, format_args!($($argument)*))
     };
 }
 
@@ -145,45 +144,49 @@ async fn serve(
         }
     };
     let env = process.node().node().env();
-    report!("meridian node {} is ready", env.node_id);
+    report!(INFO, "meridian node {} is ready", env.node_id);
     let sql = process.sql_address();
-    report!("  sql:   {}", login.as_ref().map_or_else(|| url(sql), |login| login.url(sql.port())));
-    report!("  rpc:   {}", process.rpc_address());
-    report!("  store: {}", store.display());
+    report!(
+        INFO,
+        "  sql:   {}",
+        login.as_ref().map_or_else(|| url(sql), |login| login.url(sql.port()))
+    );
+    report!(INFO, "  rpc:   {}", process.rpc_address());
+    report!(INFO, "  store: {}", store.display());
     if let Some(health) = &health {
         let scheme = if tls.is_some() { "https" } else { "http" };
-        report!("  http:  {scheme}://{}/health", health.address());
-        report!("  console: {scheme}://{}/", health.address());
+        report!(INFO, "  http:  {scheme}://{}/health", health.address());
+        report!(INFO, "  console: {scheme}://{}/", health.address());
     }
     if let Some((cluster_id, _)) = tls.and_then(|tls| tls.member()) {
-        report!("  cluster: {cluster_id:016x}");
+        report!(INFO, "  cluster: {cluster_id:016x}");
     }
     let status = tokio::select! {
         biased;
         ended = &mut end => {
             ended?;
-            report!("stopping");
+            report!(INFO, "stopping");
             if let Some(health) = &health {
                 health.set(Readiness::NotReady("stopping".into()));
             }
             ExitCode::SUCCESS
         }
         why = process.failed(health.as_ref()) => {
-            report!("meridian: the store has stopped: {why}. {}", why.remedy());
+            report!(ERROR, "meridian: the store has stopped: {why}. {}", why.remedy());
             if let Some(security) = &security
                 && let Err(error) = security.secrets.erase_if_removed(&why)
             {
-                report!("meridian: cannot delete the keys in the store: {error}");
+                report!(ERROR, "meridian: cannot delete the keys in the store: {error}");
             }
             ExitCode::FAILURE
         }
         Err(error) = prepare => {
-            report!("meridian: cannot save root's password: {error:#}");
+            report!(ERROR, "meridian: cannot save root's password: {error:#}");
             ExitCode::FAILURE
         }
     };
     if tokio::time::timeout(STOP_MAX, process.stop()).await.is_err() {
-        report!("meridian: shutdown timed out; exiting without waiting");
+        report!(ERROR, "meridian: shutdown timed out; exiting without waiting");
         std::process::exit(1);
     }
     Ok(status)

@@ -22,9 +22,19 @@ impl FilteredHistory {
     }
 }
 
+/// Covers connection strings in `\c`, and variables that are named after passwords.
+fn is_sensitive(entry: &str) -> bool {
+    let has_login = |line: &str| {
+        let (command, rest) = line.trim_start().split_once(' ').unwrap_or_default();
+        matches!(command, "\\c" | "\\connect" | "\\set")
+            && (rest.to_lowercase().contains("pass") || rest.contains("://") && rest.contains('@'))
+    };
+    may_contain_password(entry) || entry.lines().any(has_login)
+}
+
 impl History for FilteredHistory {
     fn save(&mut self, item: HistoryItem) -> Result<HistoryItem> {
-        if may_contain_password(&item.command_line) { Ok(item) } else { self.0.save(item) }
+        if is_sensitive(&item.command_line) { Ok(item) } else { self.0.save(item) }
     }
 
     fn load(&self, id: HistoryItemId) -> Result<HistoryItem> {
@@ -73,7 +83,13 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("history");
         let mut history = FilteredHistory::open(path.clone()).unwrap();
-        for line in ["ALTER USER a\nPASSWORD 'x';", "SELECT 1;", "CREATE ROLE a PASSWORD x;"] {
+        for line in [
+            "ALTER USER a\nPASSWORD 'x';",
+            "SELECT 1;",
+            "\\c postgres://u:x@h",
+            "\\c password=x",
+            "CREATE ROLE a PASSWORD x;",
+        ] {
             history.save(HistoryItem::from_command_line(line)).unwrap();
         }
         history.sync().unwrap();

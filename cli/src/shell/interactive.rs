@@ -1,113 +1,95 @@
-//! The interactive shell: line editing, history and completion.
+//! The interactive shell: line editing, history and the prompt.
 
 use std::borrow::Cow;
-use std::collections::VecDeque;
-use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::bail;
 use reedline::{
-    ColumnarMenu, DefaultCompleter, EditCommand, Emacs, KeyCode, KeyModifiers, MenuBuilder, Prompt,
+    ColumnarMenu, EditCommand, Emacs, HistoryItem, KeyCode, KeyModifiers, MenuBuilder, Prompt,
     PromptEditMode, PromptHistorySearch, Reedline, ReedlineEvent, ReedlineMenu, Signal,
     ValidationResult, Validator, default_emacs_keybindings,
 };
-use tokio::runtime::Runtime;
 
+use super::complete::SqlCompleter;
 use super::highlight::SqlHighlighter;
 use super::history::FilteredHistory;
-use super::keywords::KEYWORDS;
-use super::{Settings, meta, run_statement, split};
-use crate::client::Client;
+use super::source::{Item, Source};
+use super::{Outcome, Shell, run_source, split};
 
 const MENU: &str = "completion";
 
 /// Reads and runs statements until the user quits.
-pub(crate) fn run(
-    runtime: &Runtime,
-    mut client: Client,
-    mut settings: Settings,
-) -> anyhow::Result<ExitCode> {
+pub(super) fn run(shell: &mut Shell<'_>) -> anyhow::Result<ExitCode> {
+    let client = &shell.client;
     eprintln!("Connected to {} (server {}). \\? for help.", client.database, client.version);
     let mut editor = editor();
-    let mut data_editor = data_editor();
+    // A Ctrl-C that just misses its statement must not end the session.
+    shell.interrupt.hold();
     loop {
-        let prompt = ShellPrompt { database: client.database.clone(), status: client.status };
-        let text = match editor.read_line(&prompt)? {
-            Signal::Success(text) => text,
-            Signal::CtrlC => continue,
-            Signal::CtrlD => return Ok(ExitCode::SUCCESS),
-            _ => continue,
-        };
-        if let Some(line) = text.trim_start().strip_prefix('\\') {
-            match meta::parse(line) {
-                meta::Meta::Quit => return Ok(ExitCode::SUCCESS),
-                command => {
-                    meta::run(runtime, &mut client, &mut settings, command)?;
+        shell.failover.refresh(shell.runtime, &shell.client);
+        // Any statement may have changed the catalog, so each prompt gets a new completer.
+        editor = editor.with_completer(Box::new(SqlCompleter::new(shell)));
+        let text = match shell.edited.take() {
+            Some(edited) if edited.is_saved && is_complete(&edited.text) => {
+                editor.history_mut().save(HistoryItem::from_command_line(&edited.text))?;
+                edited.text
+            }
+            edited => {
+                if let Some(edited) = edited {
+                    editor.run_edit_commands(&[EditCommand::InsertString(edited.text)]);
+                }
+                let status =
+                    if shell.failover.awaits_rollback { b'E' } else { shell.client.status };
+                let prompt = ShellPrompt { database: shell.client.database.clone(), status };
+                match editor.read_line(&prompt)? {
+                    Signal::Success(text) => text,
+                    Signal::CtrlD => return Ok(ExitCode::SUCCESS),
+                    _ => continue,
                 }
             }
-            continue;
-        }
-        let mut rest = text.as_str();
-        while let Some(end) = split::end_of_statement(rest) {
-            let (statement, after) = rest.split_at(end);
-            rest = after;
-            let data = typed_data(&mut data_editor);
-            if !run_statement(runtime, &mut client, &settings, statement.trim(), data)? {
-                break;
-            }
+        };
+        // A history file that cannot be written must not stop the statement.
+        let _ = editor.sync_history();
+        let text = as_command(&text).unwrap_or(text);
+        let mut source = match has_copy_data(&text) {
+            true => Source::reader(text.as_bytes()),
+            false => Source::text(&text),
+        };
+        // The completer's connection would keep the database in use.
+        editor = editor.with_completer(Box::new(SqlCompleter::new(shell)));
+        shell.interrupt.end();
+        match run_source(shell, &mut source) {
+            Ok(Outcome::Quit) => return Ok(ExitCode::SUCCESS),
+            Ok(_) => {}
+            Err(error) => eprintln!("{error:#}"),
         }
     }
 }
 
-/// Returns a reader for typed or pasted COPY data. Ctrl-C aborts the COPY.
-fn typed_data(editor: &mut Reedline) -> impl FnMut() -> anyhow::Result<Option<Vec<u8>>> {
-    let mut is_begun = false;
-    // A paste may be many lines.
-    let mut lines = VecDeque::new();
-    move || {
-        if !is_begun {
-            eprintln!(
-                "The data, a row a line, and \\. on a line of its own (or Ctrl-D) at the end; Ctrl-C \
-                 gives up:"
-            );
-            is_begun = true;
-        }
-        while lines.is_empty() {
-            match editor.read_line(&DataPrompt)? {
-                Signal::Success(text) => lines.extend(text.split('\n').map(str::to_owned)),
-                Signal::CtrlD => return Ok(None),
-                _ => bail!("canceled by user"),
-            }
-        }
-        let line = lines.pop_front().unwrap_or_default();
-        let is_over = line.trim_end_matches('\r') == "\\.";
-        Ok((!is_over).then(|| (line + "\n").into_bytes()))
+/// Translates `help`, `quit` and `exit`, and `\q` in an unfinished statement.
+fn as_command(text: &str) -> Option<String> {
+    let words = text.trim().trim_end_matches(';').to_ascii_lowercase();
+    let abandons = matches!(split::first_command(text), Some((_, "q" | "quit")))
+        && split::end_of_statement(text).is_none();
+    match words.split_once(' ').unwrap_or((&words, "")) {
+        ("quit" | "exit", "") => Some("\\q".to_owned()),
+        ("help", "") => Some("\\?".to_owned()),
+        ("help", topic) => Some(format!("\\h {topic}")),
+        _ => abandons.then(|| "\\q".to_owned()),
     }
 }
 
-/// The prompt for COPY data, as in psql.
-struct DataPrompt;
+/// Recognises a pasted COPY statement with its data.
+fn has_copy_data(text: &str) -> bool {
+    text.lines().any(|line| line == "\\.") && split::has_statement(text, "copy")
+}
 
-impl Prompt for DataPrompt {
-    fn render_prompt_left(&self) -> Cow<'_, str> {
-        Cow::Borrowed("")
-    }
-
-    fn render_prompt_right(&self) -> Cow<'_, str> {
-        Cow::Borrowed("")
-    }
-
-    fn render_prompt_indicator(&self, _: PromptEditMode) -> Cow<'_, str> {
-        Cow::Borrowed(">> ")
-    }
-
-    fn render_prompt_multiline_indicator(&self) -> Cow<'_, str> {
-        Cow::Borrowed(">> ")
-    }
-
-    fn render_prompt_history_search_indicator(&self, _: PromptHistorySearch) -> Cow<'_, str> {
-        Cow::Borrowed(">> ")
-    }
+/// Returns whether the input ends with a whole statement or a command.
+fn is_complete(text: &str) -> bool {
+    let mut source = Source::text(text);
+    let last = std::iter::from_fn(|| source.next().ok().flatten()).last();
+    let is_open =
+        matches!(last, Some(Item::Statement(last)) if split::end_of_statement(&last).is_none());
+    !is_open || as_command(text).is_some() || has_copy_data(text)
 }
 
 fn editor() -> Reedline {
@@ -117,31 +99,22 @@ fn editor() -> Reedline {
         ReedlineEvent::MenuNext,
     ]);
     keys.add_binding(KeyModifiers::NONE, KeyCode::Tab, complete);
-    let mut completer = DefaultCompleter::new_with_wordlen(Vec::new(), 2);
-    completer.insert(KEYWORDS.iter().map(|word| (*word).to_owned()).collect());
-    completer.insert(KEYWORDS.iter().map(|word| word.to_lowercase()).collect());
+    keys.add_binding(KeyModifiers::SHIFT, KeyCode::BackTab, ReedlineEvent::MenuPrevious);
+    let menu = ColumnarMenu::default().with_name(MENU).with_marker("?> ").with_word_chars("_\"/.");
     let editor = Reedline::create()
         .with_validator(Box::new(WholeStatement))
         .with_highlighter(Box::new(SqlHighlighter))
-        .with_completer(Box::new(completer))
-        .with_menu(ReedlineMenu::EngineCompleter(Box::new(ColumnarMenu::default().with_name(MENU))))
+        .with_menu(ReedlineMenu::EngineCompleter(Box::new(menu)))
+        .with_quick_completions(true)
+        .with_partial_completions(true)
+        .use_bracketed_paste(true)
         .with_edit_mode(Box::new(Emacs::new(keys)));
-    match history_file().and_then(FilteredHistory::open) {
+    match std::env::home_dir()
+        .and_then(|home| FilteredHistory::open(home.join(".meridian_history")))
+    {
         Some(history) => editor.with_history(Box::new(history)),
         None => editor,
     }
-}
-
-/// Creates the editor for COPY data, in which Tab inserts a column separator.
-fn data_editor() -> Reedline {
-    let mut keys = default_emacs_keybindings();
-    let tab = ReedlineEvent::Edit(vec![EditCommand::InsertChar('\t')]);
-    keys.add_binding(KeyModifiers::NONE, KeyCode::Tab, tab);
-    Reedline::create().with_edit_mode(Box::new(Emacs::new(keys))).use_bracketed_paste(true)
-}
-
-fn history_file() -> Option<PathBuf> {
-    std::env::home_dir().map(|home| home.join(".meridian_history"))
 }
 
 /// Makes Enter submit the input only after a complete statement or meta-command.
@@ -149,13 +122,7 @@ struct WholeStatement;
 
 impl Validator for WholeStatement {
     fn validate(&self, text: &str) -> ValidationResult {
-        if text.trim_start().starts_with('\\') || split::is_blank(text) {
-            return ValidationResult::Complete;
-        }
-        match split::is_blank(&text[split::end_of_last(text)..]) {
-            true => ValidationResult::Complete,
-            false => ValidationResult::Incomplete,
-        }
+        if is_complete(text) { ValidationResult::Complete } else { ValidationResult::Incomplete }
     }
 }
 
@@ -188,5 +155,22 @@ impl Prompt for ShellPrompt {
 
     fn render_prompt_history_search_indicator(&self, search: PromptHistorySearch) -> Cow<'_, str> {
         Cow::Owned(format!("(search: {}) ", search.term))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn enter_submits_only_complete_input() {
+        for text in
+            ["", "a; -- b", "\\d 'x", "Quit", "help copy", "a \\watch 1", "a\n\\q", "a; \\x"]
+        {
+            assert!(is_complete(text), "{text}");
+        }
+        for text in ["a", "a; b", "a ';", "a '\\g", "a '\n\\q", "select\nquit", "\\x\na"] {
+            assert!(!is_complete(text), "{text}");
+        }
     }
 }

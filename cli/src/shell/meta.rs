@@ -1,157 +1,168 @@
 //! Meta-commands: backslash commands that the shell itself handles.
 
-use tokio::runtime::Runtime;
+use std::fs::File;
+use std::io::{self, BufReader, Write};
 
-use super::output::Layout;
-use super::{Settings, run_statement};
-use crate::client::Client;
+use anyhow::{Context, anyhow, bail, ensure};
 
-const HELP: &str = "\
-\\q          leave
-\\d [TABLE]  tables, or a table's columns and indexes
-\\dt         tables
-\\timing [on|off]  say how long statements take, or stop saying it
-\\x [on|off]       a line a value, or tables again
-\\?          this
-A statement ends with a semicolon, and may take several lines. Ctrl-C cancels it.";
+use super::files::{self, Stream};
+use super::source::Source;
+use super::statement::{self, CopyData};
+use super::variables::boolean;
+use super::{
+    Outcome, Shell, buffer, copy, describe, help, login, pager, pset, reconnect, run_source,
+};
 
-const TABLES: &str = "\
-SELECT n.nspname AS \"Schema\", c.relname AS \"Name\" \
-FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
-WHERE c.relkind = 'r' AND n.nspname <> 'pg_catalog' AND n.nspname <> 'information_schema' \
-ORDER BY 1, 2";
+/// Maximum nesting of `\i`.
+const SCRIPTS_MAX: usize = 32;
 
-/// A command.
-pub(crate) enum Meta {
-    Quit,
-    Help,
-    /// `\restrict` and `\unrestrict`, with which pg_dump keeps a script from running programs or
-    /// touching files. This shell has no such commands to disable.
-    Restrict,
-    Tables,
-    Table(String),
-    /// Turns timing on or off. `None` toggles it.
-    Timing(Option<bool>),
-    /// Turns expanded output on or off. `None` toggles it.
-    Expanded(Option<bool>),
-    /// An invalid command, with its error message.
-    Wrong(String),
-    Unknown(String),
-}
+/// The commands that work after `\restrict`, with which pg_dump keeps the text of an untrusted
+/// server from running programs or touching files.
+const UNRESTRICTED: [&str; 11] =
+    ["q", "quit", "?", "h", "help", "d", "dt", "timing", "x", "restrict", "unrestrict"];
 
-/// Reads a command, without its backslash.
-pub(crate) fn parse(line: &str) -> Meta {
+/// Runs a command, given without its backslash.
+pub(super) fn run(
+    shell: &mut Shell<'_>,
+    line: &str,
+    data: CopyData<'_>,
+) -> anyhow::Result<Outcome> {
     let line = line.trim().trim_end_matches(';').trim_end();
-    let (word, argument) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-    match (word, argument.trim()) {
-        ("q" | "quit", _) => Meta::Quit,
-        ("?" | "h" | "help", _) => Meta::Help,
-        ("d" | "dt", "") => Meta::Tables,
-        ("d" | "dt", name) => Meta::Table(name.to_owned()),
-        ("restrict" | "unrestrict", _) => Meta::Restrict,
-        ("timing", value) => switch(word, value, Meta::Timing),
-        ("x", value) => switch(word, value, Meta::Expanded),
-        _ => Meta::Unknown(line.to_owned()),
-    }
-}
-
-/// Parses an optional Boolean argument in psql's syntax.
-fn switch(word: &str, value: &str, command: fn(Option<bool>) -> Meta) -> Meta {
-    match value.to_ascii_lowercase().as_str() {
-        "" => command(None),
-        "on" | "true" | "yes" | "t" | "y" | "1" => command(Some(true)),
-        "off" | "of" | "false" | "no" | "f" | "n" | "0" => command(Some(false)),
-        _ => Meta::Wrong(format!("unrecognized value \"{value}\" for \\{word}: Boolean expected")),
-    }
-}
-
-/// Runs a command. False if it has failed.
-pub(crate) fn run(
-    runtime: &Runtime,
-    client: &mut Client,
-    settings: &mut Settings,
-    command: Meta,
-) -> anyhow::Result<bool> {
-    match command {
-        Meta::Quit | Meta::Restrict => {}
-        Meta::Help => eprintln!("{HELP}"),
-        Meta::Timing(wanted) => {
-            settings.timing = wanted.unwrap_or(!settings.timing);
-            eprintln!("Timing is {}.", if settings.timing { "on" } else { "off" });
+    let (name, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+    let rest = rest.trim();
+    let outcome = match name {
+        _ if shell.restriction.is_some() && !UNRESTRICTED.contains(&name) => {
+            Err(anyhow!("\\{name} is not allowed between \\restrict and \\unrestrict"))
         }
-        Meta::Expanded(wanted) => {
-            let is_wanted = wanted.unwrap_or(settings.layout != Layout::Expanded);
-            settings.layout = if is_wanted { Layout::Expanded } else { Layout::Table };
-            eprintln!("Expanded display is {}.", if is_wanted { "on" } else { "off" });
-        }
-        Meta::Tables => return run_statement(runtime, client, settings, TABLES, no_data),
-        Meta::Table(name) => {
-            for statement in describe(&name) {
-                if !run_statement(runtime, client, settings, &statement, no_data)? {
-                    return Ok(false);
+        "q" | "quit" => return Ok(Outcome::Quit),
+        "d" | "dt" if shell.style.is_verbatim => {
+            for query in describe::brief::queries(rest) {
+                if !statement::run(shell, &query, data)? {
+                    return Ok(Outcome::Failed);
                 }
             }
+            Ok(true)
         }
-        Meta::Wrong(what) => {
-            eprintln!("{what}");
-            return Ok(false);
+        _ => dispatch(shell, name, rest, line, data),
+    };
+    Ok(outcome.inspect_err(|error| eprintln!("{error:#}")).unwrap_or(false).into())
+}
+
+/// Runs the commands that read their own arguments. Returns false after reporting a failure.
+fn dispatch(
+    shell: &mut Shell<'_>,
+    name: &str,
+    rest: &str,
+    line: &str,
+    data: CopyData<'_>,
+) -> anyhow::Result<bool> {
+    match name {
+        "?" => help::commands(shell)?,
+        "h" | "help" => help::syntax(shell, rest)?,
+        "restrict" => shell.restriction = shell.restriction.take().or(Some(rest.to_owned())),
+        "unrestrict" => shell.restriction = shell.restriction.take().filter(|key| key != rest),
+        "timing" => {
+            shell.timing = if rest.is_empty() { !shell.timing } else { boolean("\\timing", rest)? };
+            eprintln!("Timing is {}.", if shell.timing { "on" } else { "off" });
         }
-        Meta::Unknown(line) => {
-            eprintln!("unknown command \\{line}; \\? lists them");
-            return Ok(false);
+        "x" => pset::set(shell, "expanded", Some(rest).filter(|rest| !rest.is_empty()))?,
+        "copy" => return copy::run(shell, rest, data),
+        "o" | "out" => {
+            let target = buffer::open_target(shell, rest)?;
+            std::mem::replace(&mut shell.redirect, target).map(Stream::close).transpose()?;
+        }
+        "g" | "gx" => return buffer::send(shell, rest, name == "gx", data),
+        "!" => {
+            let command = if rest.is_empty() { "exec \"${SHELL:-sh}\"" } else { rest };
+            let status = shell.interrupt.run_program(&mut files::program(command))?;
+            ensure!(status.success(), "the command failed: {status}");
+        }
+        _ if describe::is_command(name) => return describe::run(shell, name, rest),
+        _ => {
+            let Some(usage) = help::usage(short_name(name)) else {
+                bail!("unknown command \\{line}; \\? lists them");
+            };
+            let words = shell.variables.arguments(rest)?;
+            let words: Vec<&str> = words.iter().map(String::as_str).collect();
+            return with_arguments(shell, short_name(name), &words, usage);
         }
     }
     Ok(true)
 }
 
-/// Supplies no COPY data: meta-commands never run COPY.
-fn no_data() -> anyhow::Result<Option<Vec<u8>>> {
-    Ok(None)
+/// Maps the long name of a command to its short one.
+fn short_name(name: &str) -> &str {
+    match name {
+        "connect" => "c",
+        "edit" => "e",
+        "include" => "i",
+        "include_relative" => "ir",
+        "print" => "p",
+        "reset" => "r",
+        name => name,
+    }
 }
 
-/// Returns the queries that list a table's columns, indexes and check constraints.
-fn describe(name: &str) -> [String; 3] {
-    let (schema, table) = name.split_once('.').unwrap_or(("", name));
-    let fold = |name: &str| match name.strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
-        Some(quoted) => quoted.replace("\"\"", "\""),
-        None => name.to_lowercase(),
+fn with_arguments(
+    shell: &mut Shell<'_>,
+    name: &str,
+    words: &[&str],
+    usage: &str,
+) -> anyhow::Result<bool> {
+    let first = words.first().copied();
+    match (name, words) {
+        ("c", _) => {
+            // The rest of a script must never run in the wrong database.
+            login::connect_to(shell, words).inspect_err(|_| shell.must_stop = true)?;
+        }
+        ("conninfo", []) => pager::show(shell, &login::describe(&shell.client))?,
+        ("password", [] | [_]) => return login::set_password(shell, first),
+        ("i" | "ir", [file]) => return include(shell, file, name == "ir"),
+        ("e", [] | [_]) => buffer::edit(shell, first)?,
+        ("p", []) => pager::show(shell, &format!("{}\n", shell.buffer))?,
+        ("r", []) => shell.buffer.clear(),
+        ("gset", [] | [_]) => return buffer::store(shell, first.unwrap_or_default()),
+        ("watch", _) => return buffer::watch(shell, words),
+        ("echo", _) => writeln!(io::stdout(), "{}", words.join(" "))?,
+        ("set", []) => pager::show(shell, &shell.variables.list())?,
+        ("set", [name, value @ ..]) => shell.variables.set(name, Some(value.concat()))?,
+        ("unset", [name]) => shell.variables.set(name, None)?,
+        ("pset", []) => pager::show(shell, &pset::list(shell))?,
+        ("pset", [name] | [name, _]) => pset::set(shell, name, words.get(1).copied())?,
+        ("t", [] | [_]) => pset::set(shell, "tuples_only", first)?,
+        ("demo", _) => demo(shell, words)?,
+        _ => bail!("usage: {usage}"),
+    }
+    Ok(true)
+}
+
+/// Runs a script. As in psql, `\q` ends only that script.
+fn include(shell: &mut Shell<'_>, file: &str, is_relative: bool) -> anyhow::Result<bool> {
+    ensure!(shell.scripts.len() < SCRIPTS_MAX, "scripts are nested more than {SCRIPTS_MAX} deep");
+    let path = match shell.scripts.last().and_then(|script| script.parent()) {
+        Some(directory) if is_relative => directory.join(files::path(file)),
+        _ => files::path(file),
     };
-    let literal = |name: &str| format!("'{}'", fold(name).replace('\'', "''"));
-    let within = |alias: &str| match schema {
-        "" => String::new(),
-        schema => format!(" AND {alias}.nspname = {}", literal(schema)),
-    };
-    let (table, within) = (literal(table), within("n"));
-    [
-        format!(
-            "SELECT a.attname AS \"Column\", \
-             pg_catalog.format_type(a.atttypid, a.atttypmod) AS \"Type\", \
-             CASE WHEN a.attnotnull THEN 'not null' ELSE '' END AS \"Nullable\", \
-             coalesce(pg_catalog.pg_get_expr(d.adbin, d.adrelid), '') AS \"Default\" \
-             FROM pg_catalog.pg_attribute a \
-             JOIN pg_catalog.pg_class c ON c.oid = a.attrelid \
-             JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
-             LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = c.oid AND d.adnum = a.attnum \
-             WHERE c.relname = {table}{within} AND a.attnum > 0 AND NOT a.attisdropped \
-             ORDER BY a.attnum"
-        ),
-        format!(
-            "SELECT i.relname AS \"Index\", \
-             CASE WHEN x.indisprimary THEN 'primary key' WHEN x.indisunique THEN 'unique' \
-             ELSE '' END AS \"Kind\", \
-             substring(pg_catalog.pg_get_indexdef(i.oid) FROM ' USING (.*)') AS \"Definition\" \
-             FROM pg_catalog.pg_index x \
-             JOIN pg_catalog.pg_class c ON c.oid = x.indrelid \
-             JOIN pg_catalog.pg_class i ON i.oid = x.indexrelid \
-             JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
-             WHERE c.relname = {table}{within} ORDER BY 1"
-        ),
-        format!(
-            "SELECT k.conname AS \"Check\", pg_catalog.pg_get_constraintdef(k.oid) AS \"Definition\" \
-             FROM pg_catalog.pg_constraint k \
-             JOIN pg_catalog.pg_class c ON c.oid = k.conrelid \
-             JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
-             WHERE k.contype = 'c' AND c.relname = {table}{within} ORDER BY 1"
-        ),
-    ]
+    let name = path.display().to_string();
+    let mut source = Source::reader(BufReader::new(File::open(&path).context(name.clone())?));
+    shell.scripts.push(path);
+    let outcome = run_source(shell, &mut source);
+    shell.scripts.pop();
+    // A dump that stopped early must not leave its caller restricted.
+    shell.restriction = None;
+    let has_failed = outcome.context(name.clone())? == Outcome::Failed;
+    if let Some(line) = source.item_line.filter(|_| has_failed) {
+        eprintln!("{name} stopped at line {line}.");
+    }
+    Ok(!has_failed)
+}
+
+fn demo(shell: &mut Shell<'_>, words: &[&str]) -> anyhow::Result<()> {
+    let demo = shell.demo.as_mut().context("\\demo works only in \"meridian demo\"")?;
+    let (text, servers) = (demo.command(words)?, demo.servers());
+    pager::show(shell, &text)?;
+    if servers.contains(&(shell.client.server.clone(), false)) {
+        reconnect::recover(shell, &anyhow!("its node was killed"), None);
+    }
+    Ok(())
 }

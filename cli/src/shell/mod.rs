@@ -1,59 +1,144 @@
 //! The SQL shell: runs statements from the command line, a file, stdin or a terminal.
 //!
-//! Only results go to stdout: as a table on a terminal, otherwise as tab-separated rows. All other
-//! output goes to stderr. A script stops at its first error with exit status 1.
+//! Only results go to stdout: by default as a table on a terminal, otherwise as tab-separated rows.
+//! All other output goes to stderr. A script stops at its first error with exit status 1.
 
+mod buffer;
+mod complete;
+mod copy;
+mod describe;
+mod files;
+mod help;
 mod highlight;
 mod history;
 mod interactive;
 mod interrupt;
 mod keywords;
 mod lines;
+mod login;
 mod meta;
 mod output;
+mod pager;
+mod progress;
+mod pset;
+mod reconnect;
 mod source;
 mod split;
+mod statement;
+mod typed_data;
+mod variables;
 
 use std::fs::File;
 use std::io::{self, BufReader, IsTerminal};
+use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Instant;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use tokio::runtime::Runtime;
 
-use crate::args::Statements;
-use crate::client::{Client, Failure, Report};
+use crate::args::{Format, Statements};
+use crate::client::{Client, Server};
 
 use interrupt::Interrupt;
-use output::{Layout, Printer};
 use source::{Item, Source};
 
-/// Output settings and Ctrl-C state.
-struct Settings {
-    layout: Layout,
+/// The cluster that `\demo` controls.
+pub(crate) trait DemoCluster {
+    /// Runs a `\demo` command and returns its output.
+    fn command(&mut self, words: &[&str]) -> anyhow::Result<String>;
+    /// Returns each node's SQL address, and whether the node is running.
+    fn servers(&self) -> Vec<(Server, bool)>;
+}
+
+/// The state of a shell.
+struct Shell<'a> {
+    runtime: &'a Runtime,
+    client: Client,
+    failover: reconnect::Failover,
+    demo: Option<&'a mut dyn DemoCluster>,
+    is_interactive: bool,
+    /// Whether `\c` may ask for a password.
+    may_prompt: bool,
+    interrupt: Interrupt,
+    /// The script must stop even if it ignores errors, for example after Ctrl-C.
+    must_stop: bool,
+    style: output::Style,
+    pager: pager::Mode,
+    /// The target of `\o`.
+    redirect: Option<files::Stream>,
     /// Print each statement's duration.
     timing: bool,
-    interrupt: Interrupt,
+    variables: variables::Variables,
+    /// The last statement, for `\g`, `\watch` and `\e`.
+    buffer: String,
+    /// The result of `\e`, for the next prompt.
+    edited: Option<buffer::Edited>,
+    /// The session's search path, once a statement has set it. Completion uses it.
+    search_path: Option<String>,
+    /// The script files that are running, outermost first.
+    scripts: Vec<PathBuf>,
+    /// The key of `\restrict`.
+    restriction: Option<String>,
+}
+
+/// The outcome of a statement, command or script.
+#[derive(PartialEq, Eq)]
+enum Outcome {
+    Done,
+    /// Stopped at `\q`.
+    Quit,
+    /// Stopped at an error, which has been reported.
+    Failed,
+}
+
+impl From<bool> for Outcome {
+    fn from(is_done: bool) -> Outcome {
+        if is_done { Outcome::Done } else { Outcome::Failed }
+    }
 }
 
 /// Runs statements from the arguments or stdin, or opens an interactive shell.
-pub(crate) fn run(
-    runtime: &Runtime,
-    mut client: Client,
+pub(crate) fn run<'a>(
+    runtime: &'a Runtime,
+    client: Client,
     statements: &Statements,
+    demo: Option<&'a mut dyn DemoCluster>,
 ) -> anyhow::Result<ExitCode> {
-    let is_terminal = io::stdout().is_terminal();
-    let layout = if is_terminal { Layout::Table } else { Layout::Values };
-    let interrupt = Interrupt::listen().context("cannot install the Ctrl-C handler")?;
-    let mut settings = Settings { layout, timing: false, interrupt };
+    let (is_interactive, is_terminal) = (statements.is_interactive(), io::stdout().is_terminal());
+    let format = statements.format.unwrap_or(if is_terminal { Format::Table } else { Format::Tsv });
+    let mut shell = Shell {
+        runtime,
+        failover: reconnect::Failover::new(&client),
+        may_prompt: client.config.may_prompt,
+        client,
+        demo,
+        is_interactive,
+        interrupt: Interrupt::listen().context("cannot install the Ctrl-C handler")?,
+        must_stop: false,
+        style: output::Style::new(format, !is_interactive && statements.format.is_none()),
+        pager: pager::Mode::On,
+        redirect: None,
+        timing: false,
+        variables: variables::Variables::default(),
+        buffer: String::new(),
+        edited: None,
+        search_path: None,
+        scripts: statements.file.iter().cloned().collect(),
+        restriction: None,
+    };
+    let status = match is_interactive {
+        true => interactive::run(&mut shell)?,
+        false => run_scripts(&mut shell, statements)?,
+    };
+    shell.redirect.map(files::Stream::close).transpose()?;
+    Ok(status)
+}
+
+fn run_scripts(shell: &mut Shell<'_>, statements: &Statements) -> anyhow::Result<ExitCode> {
     let with_stdin = match &statements.file {
         Some(file) => file.as_os_str() == "-",
         None => statements.execute.is_empty(),
     };
-    if with_stdin && statements.file.is_none() && io::stdin().is_terminal() {
-        return interactive::run(runtime, client, settings);
-    }
     let mut sources: Vec<Source<'_>> =
         statements.execute.iter().map(|text| Source::text(text)).collect();
     match &statements.file {
@@ -65,131 +150,44 @@ pub(crate) fn run(
         _ => {}
     }
     for mut source in sources {
-        match run_script(runtime, &mut client, &mut settings, &mut source)? {
-            ScriptOutcome::Whole => {}
-            ScriptOutcome::Quit => break,
-            ScriptOutcome::Failed => return Ok(ExitCode::FAILURE),
+        match run_source(shell, &mut source)? {
+            Outcome::Done => {}
+            Outcome::Quit => break,
+            Outcome::Failed => {
+                if let Some(line) = source.item_line {
+                    eprintln!("The script stopped at line {line}.");
+                }
+                return Ok(ExitCode::FAILURE);
+            }
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// The outcome of a script.
-enum ScriptOutcome {
-    /// Ran to the end.
-    Whole,
-    /// Stopped at `\q`.
-    Quit,
-    /// Stopped at an error.
-    Failed,
-}
-
-/// Runs a script up to its first error.
-fn run_script(
-    runtime: &Runtime,
-    client: &mut Client,
-    settings: &mut Settings,
-    source: &mut Source<'_>,
-) -> anyhow::Result<ScriptOutcome> {
+/// Runs a script, or the input at a prompt, up to its first error.
+fn run_source(shell: &mut Shell<'_>, source: &mut Source<'_>) -> anyhow::Result<Outcome> {
     while let Some(item) = source.next()? {
-        let line = source.line();
-        let is_done = match item {
-            Item::Statement(statement) => {
-                run_statement(runtime, client, settings, &statement, source.data())?
+        source.item_line = source.line();
+        shell.must_stop = false;
+        let is_typed = shell.is_interactive && source.item_line.is_none();
+        let (mut typed, mut inline) = (typed_data::reader(), source.data());
+        let data: statement::CopyData<'_> = if is_typed { &mut typed } else { &mut inline };
+        let outcome = match item {
+            Item::Statement(text) => {
+                shell.buffer = text;
+                buffer::run(shell, data)?.into()
             }
-            Item::Command(command) => match meta::parse(&command) {
-                meta::Meta::Quit => return Ok(ScriptOutcome::Quit),
-                command => meta::run(runtime, client, settings, command)?,
-            },
+            Item::Buffer(text) => {
+                shell.buffer = text;
+                Outcome::Done
+            }
+            Item::Command(line) => meta::run(shell, &line, data)?,
         };
-        if !is_done {
-            if let Some(line) = line {
-                eprintln!("The script stopped at line {line}.");
-            }
-            return Ok(ScriptOutcome::Failed);
+        match outcome {
+            Outcome::Done => {}
+            Outcome::Failed if shell.variables.ignores_errors() && !shell.must_stop => {}
+            outcome => return Ok(outcome),
         }
     }
-    Ok(ScriptOutcome::Whole)
-}
-
-/// Runs one statement and prints its result. `data` supplies lines for COPY FROM STDIN. Returns
-/// false if the statement failed or was interrupted.
-fn run_statement(
-    runtime: &Runtime,
-    client: &mut Client,
-    settings: &Settings,
-    statement: &str,
-    mut data: impl FnMut() -> anyhow::Result<Option<Vec<u8>>>,
-) -> anyhow::Result<bool> {
-    let interrupt = &settings.interrupt;
-    interrupt.begin();
-    let data = || {
-        let line = data()?;
-        if interrupt.is_raised() {
-            bail!("canceled by user");
-        }
-        Ok(line)
-    };
-    let begun = Instant::now();
-    let mut printer = Printer::new(settings.layout);
-    let canceller = client.canceller();
-    let outcome = runtime.block_on(async {
-        let query = client.query(statement, |event| printer.event(event), data);
-        let mut query = std::pin::pin!(query);
-        let cancel = async {
-            if tokio::signal::ctrl_c().await.is_ok() {
-                // The statement's own response reports the outcome.
-                let _ = canceller.await;
-            }
-            std::future::pending::<()>().await;
-        };
-        tokio::select! {
-            biased;
-            outcome = &mut query => outcome,
-            () = cancel => Ok(()),
-        }
-    });
-    let is_interrupted = interrupt.end();
-    // Print rows that arrived before an error.
-    printer.finish()?;
-    match outcome {
-        Ok(()) => {}
-        Err(Failure::Sql(report)) => {
-            show_error(&report, statement);
-            return Ok(false);
-        }
-        Err(Failure::Connection(error)) => return Err(error),
-    }
-    if settings.timing {
-        eprintln!("Time: {:.3} ms", begun.elapsed().as_secs_f64() * 1e3);
-    }
-    // Ctrl-C stops the script even if it came too late to cancel this statement.
-    Ok(!is_interrupted)
-}
-
-/// Prints an error to stderr.
-fn show_error(report: &Report, statement: &str) {
-    eprintln!("{}: {}", report.severity, report.message);
-    eprintln!("SQLSTATE: {}", report.code);
-    if let Some(position) = report.position
-        && !sql_auth::redact::may_contain_password(statement)
-    {
-        let before: String = statement.chars().take(position.saturating_sub(1)).collect();
-        let line = before.replace("\r\n", "\n").split(['\n', '\r']).count();
-        let start = before.rfind(['\n', '\r']).map_or(0, |end| end + 1);
-        let text = statement[start..].split(['\n', '\r']).next().unwrap_or_default();
-        let label = format!("LINE {line}: ");
-        eprintln!("{label}{text}");
-        let column = output::width(&label) + output::width(&before[start..]);
-        eprintln!("{}^", " ".repeat(column));
-    }
-    if let Some(detail) = &report.detail {
-        eprintln!("DETAIL: {detail}");
-    }
-    if let Some(hint) = &report.hint {
-        eprintln!("HINT: {hint}");
-    }
-    if let Some(context) = &report.context {
-        eprintln!("CONTEXT: {context}");
-    }
+    Ok(Outcome::Done)
 }

@@ -6,13 +6,18 @@ use std::io::{self, BufRead};
 use anyhow::Context;
 
 use super::lines;
-use super::split::{end_of_statement, is_blank, skip_blank};
+use super::split::{end_of_statement, first_command, is_blank, is_one_of, skip_blank};
+
+/// The commands that may take the place of a statement's semicolon.
+const BUFFER_COMMANDS: &str = "g gx gset watch e edit r reset";
 
 /// One item of a script.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Item {
     /// A statement. The last one may be unterminated.
     Statement(String),
+    /// A statement that ends at a command, such as `\watch`, which decides what happens to it.
+    Buffer(String),
     /// A command of the shell, without its backslash.
     Command(String),
 }
@@ -26,6 +31,8 @@ pub(super) struct Source<'a> {
     data_on_stdin: bool,
     /// Number of lines read so far.
     line: u64,
+    /// The line on which the running item ends, not counting its COPY data.
+    pub item_line: Option<u64>,
 }
 
 impl<'a> Source<'a> {
@@ -36,12 +43,19 @@ impl<'a> Source<'a> {
             more: Box::new(io::empty()),
             data_on_stdin: true,
             line: 0,
+            item_line: None,
         }
     }
 
     /// Creates a streaming source. The producer may wait for results before it writes more.
     pub(super) fn reader(more: impl BufRead + 'a) -> Source<'a> {
-        Source { pending: String::new(), more: Box::new(more), data_on_stdin: false, line: 0 }
+        Source {
+            pending: String::new(),
+            more: Box::new(more),
+            data_on_stdin: false,
+            line: 0,
+            item_line: None,
+        }
     }
 
     /// The next statement or command; `None` at the end.
@@ -63,16 +77,24 @@ impl<'a> Source<'a> {
             return Ok(Some(Item::Command(line.trim()[1..].to_owned())));
         }
         loop {
-            if let Some(end) = end_of_statement(&self.pending) {
+            let end = end_of_statement(&self.pending);
+            let first = &self.pending[..end.unwrap_or(self.pending.len())];
+            if let Some((at, name)) = first_command(first)
+                && is_one_of(name, BUFFER_COMMANDS)
+            {
+                return Ok(Some(Item::Buffer(self.pending.drain(..at).collect())));
+            }
+            if let Some(end) = end {
                 return Ok(Some(Item::Statement(self.pending.drain(..end).collect())));
             }
-            // Rescan only after another semicolon arrives: a statement may have a million lines.
+            // Rescan only after a possible end arrives: a statement may have a million lines.
             loop {
                 let before = self.pending.len();
                 if !self.read_line()? {
                     return Ok(Some(Item::Statement(std::mem::take(&mut self.pending))));
                 }
-                if self.pending[before..].contains(';') {
+                let line = &self.pending[before..];
+                if line.contains(';') || line.contains("\\g") || line.contains("\\watch") {
                     break;
                 }
             }

@@ -91,13 +91,40 @@ impl Body {
     }
 }
 
-/// Where the last whole statement ends; zero if there is none.
-pub(crate) fn end_of_last(text: &str) -> usize {
-    let mut end = 0;
-    while let Some(length) = end_of_statement(&text[end..]) {
-        end += length;
-    }
-    end
+/// Returns each token with its offset and text. An unterminated token extends to the end.
+pub(crate) fn tokens(text: &str) -> impl Iterator<Item = (Token, usize, &str)> {
+    let mut at = 0;
+    std::iter::from_fn(move || {
+        let start = at;
+        let (kind, end) = (at < text.len()).then(|| token(text, at))?;
+        at = end.unwrap_or(text.len());
+        Some((kind, start, &text[start..at]))
+    })
+}
+
+/// Like [`tokens`], without white space and comments.
+pub(crate) fn code_tokens(text: &str) -> impl Iterator<Item = (Token, usize, &str)> {
+    tokens(text).filter(|(kind, _, text)| *kind != Token::Comment && !text.trim().is_empty())
+}
+
+/// Returns whether `word` is in a space-separated list, in any case.
+pub(crate) fn is_one_of(word: &str, list: &str) -> bool {
+    list.split(' ').any(|known| word.eq_ignore_ascii_case(known))
+}
+
+/// Returns whether a statement in `text` begins with one of the space-separated `keywords`.
+pub(crate) fn has_statement(text: &str, keywords: &str) -> bool {
+    let mut previous = Token::Semicolon;
+    code_tokens(text).any(|(kind, _, word)| {
+        std::mem::replace(&mut previous, kind) == Token::Semicolon && is_one_of(word, keywords)
+    })
+}
+
+/// Returns the offset and name of the first backslash command outside quotes and comments.
+pub(crate) fn first_command(text: &str) -> Option<(usize, &str)> {
+    let mut tokens = text.contains('\\').then(|| tokens(text))?;
+    let (_, at, _) = tokens.find(|(_, _, text)| *text == "\\")?;
+    Some((at, tokens.next()?.2))
 }
 
 /// True iff there is nothing but blanks and comments.
@@ -206,6 +233,7 @@ mod tests {
         }
         assert!(is_blank(" -- a\n /* b /* c */ */ "));
         assert!(!is_blank("-- a\n1"));
-        assert_eq!(end_of_last("a; b ';' ; c"), "a; b ';' ;".len());
+        assert!(has_statement("select 1; /* c */ Commit", "end commit"));
+        assert!(!has_statement("select case when a then '; end' end", "end commit"));
     }
 }

@@ -28,8 +28,13 @@ impl Log for Forwarder {
 }
 
 /// Call once, with the level of the node's log.
-pub(crate) fn install(level: LevelFilter) {
+pub(super) fn install(level: LevelFilter) {
     log::set_logger(&Forwarder).expect("no other logger is installed");
+    set_level(level);
+}
+
+/// Follows a change of the node's level.
+pub(super) fn set_level(level: LevelFilter) {
     log::set_max_level(match level {
         LevelFilter::TRACE => log::LevelFilter::Debug,
         LevelFilter::DEBUG => log::LevelFilter::Info,

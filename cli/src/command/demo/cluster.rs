@@ -1,0 +1,266 @@
+//! The demo's nodes, and the `\demo` commands that control them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use node::node::Node;
+use node::real::files::FileBudget;
+use node::real::http::{Health, Readiness};
+use node::real::process::{Process, ProcessOptions, RangeOptions, start_cluster};
+use node::real::setup::node_infos;
+use node::real::temp_files;
+use node::sessions::{DEFAULT_NODE_BYTES, Memory, Sessions};
+use tokio::runtime::Runtime;
+use tokio::time::timeout;
+
+use super::bank::{self, Workload};
+use crate::args::Demo;
+use crate::client::Server;
+use crate::command::resolve;
+use crate::command::start::url;
+use crate::command::table::align;
+use crate::shell::DemoCluster;
+
+const NODES_MAX: usize = 9;
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// Without a majority, `\demo ls` omits the counts after this time.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+struct Member {
+    sql: SocketAddr,
+    rpc: SocketAddr,
+    /// `None` after a kill.
+    process: Option<Process<Sessions>>,
+}
+
+/// A cluster inside this process.
+pub(super) struct Cluster<'a> {
+    runtime: &'a Runtime,
+    directory: &'a Path,
+    ranges: RangeOptions,
+    /// The address of `--sql-addr`, with port zero.
+    any_port: SocketAddr,
+    members: BTreeMap<u64, Member>,
+    console: Option<Health>,
+    workload: Option<Workload>,
+}
+
+fn sessions(node: &Node, store: &Path) -> Sessions {
+    let temp = temp_files::open(store, temp_files::DEFAULT_QUOTA);
+    Sessions::new(node, Memory::with_temp(DEFAULT_NODE_BYTES, temp))
+        .with_object_stores(node::real::object_stores())
+}
+
+impl<'a> Cluster<'a> {
+    /// Starts the founding nodes, and those that an earlier `\demo add` left in the directory.
+    pub(super) fn start(
+        runtime: &'a Runtime,
+        directory: &'a Path,
+        demo: &Demo,
+    ) -> anyhow::Result<Self> {
+        let (sql, ranges) =
+            (runtime.block_on(resolve(&demo.sql_addr))?, RangeOptions::from(demo.range_options));
+        let open = |node: &Node| sessions(node, &directory.join(node.env().node_id.to_string()));
+        let processes =
+            runtime.block_on(start_cluster(directory, demo.nodes, sql, &ranges, open))?;
+        let (any_port, members) = (SocketAddr::new(sql.ip(), 0), BTreeMap::new());
+        let mut cluster = Cluster {
+            runtime,
+            directory,
+            ranges,
+            any_port,
+            members,
+            console: None,
+            workload: None,
+        };
+        for (id, process) in (1..).zip(processes) {
+            cluster.insert(id, process)?;
+        }
+        while directory.join(format!("n{}/data", cluster.members.len() + 1)).exists() {
+            cluster.start_node(cluster.members.len() as u64 + 1)?;
+        }
+        Ok(cluster)
+    }
+
+    /// Returns the connection URLs of the running nodes.
+    pub(super) fn urls(&self) -> Vec<String> {
+        self.running().map(|process| url(process.sql_address())).collect()
+    }
+
+    /// Serves the console at `address`, or on a free port if that one is taken.
+    pub(super) fn serve_console(&mut self, address: &str) -> anyhow::Result<SocketAddr> {
+        let connections = FileBudget::acquire(1)?.side_connections;
+        let listen = |address| self.runtime.block_on(Health::listen(address, connections, None));
+        let wanted = self.runtime.block_on(resolve(address))?;
+        let console = listen(wanted).or_else(|_| listen(SocketAddr::new(wanted.ip(), 0)));
+        let address = self
+            .console
+            .insert(console.with_context(|| format!("cannot listen on {address}"))?)
+            .address();
+        self.redirect();
+        Ok(address)
+    }
+
+    /// Stops the workload and all nodes.
+    pub(super) fn stop(self) {
+        drop((self.workload, self.console));
+        for process in self.members.into_values().filter_map(|member| member.process) {
+            self.runtime.block_on(process.stop());
+        }
+    }
+
+    fn running(&self) -> impl Iterator<Item = &Process<Sessions>> {
+        self.members.values().filter_map(|member| member.process.as_ref())
+    }
+
+    /// Points the console and the workload at running nodes.
+    fn redirect(&self) {
+        let _context = self.runtime.enter();
+        match (&self.console, self.running().next()) {
+            (Some(console), Some(process)) => {
+                console.attach(process.monitor());
+                console.set(Readiness::Ready);
+            }
+            (Some(console), None) => {
+                console.set(Readiness::NotReady("no node is running".into()));
+            }
+            (None, _) => {}
+        }
+        if let Some(workload) = &self.workload {
+            workload.set_urls(self.urls());
+        }
+    }
+
+    fn insert(&mut self, id: u64, process: Process<Sessions>) -> anyhow::Result<()> {
+        let (sql, rpc) = (process.sql_address(), process.rpc_address().to_string().parse()?);
+        self.members.insert(id, Member { sql, rpc, process: Some(process) });
+        self.redirect();
+        Ok(())
+    }
+
+    /// Starts a node on its store, which may be new. It keeps its ports if they are still free.
+    fn start_node(&mut self, id: u64) -> anyhow::Result<String> {
+        let (store, earlier) = (self.directory.join(format!("n{id}")), self.members.get(&id));
+        let or_any = |address: Option<SocketAddr>| {
+            address
+                .filter(|address| std::net::TcpListener::bind(address).is_ok())
+                .unwrap_or(self.any_port)
+        };
+        let options = ProcessOptions {
+            store: store.clone(),
+            sql_address: or_any(earlier.map(|member| member.sql)),
+            rpc_address: or_any(earlier.map(|member| member.rpc)),
+            advertised: None,
+            join: Some(self.running().map(Process::rpc_address).collect::<BTreeSet<_>>()),
+            locality: format!("zone=z{id}").parse()?,
+            range_options: self.ranges.clone(),
+            files: FileBudget::acquire(self.members.len() + 1)?,
+            security: None,
+            audit_log: None,
+        };
+        let start = Box::pin(Process::start(options, |node| sessions(node, &store)));
+        let started = self.runtime.block_on(async { timeout(START_TIMEOUT, start).await });
+        let process = started.with_context(|| format!("n{id} did not start in time"))??;
+        let message = format!("n{id} is running at {}.\n", process.sql_address());
+        self.insert(id, process)?;
+        Ok(message)
+    }
+
+    /// Stops a node as a crash would. Returns false if it was not running.
+    fn kill(&mut self, id: u64) -> bool {
+        let process = self.members.get_mut(&id).and_then(|member| member.process.take());
+        self.redirect();
+        process.map(|process| self.runtime.block_on(process.kill())).is_some()
+    }
+
+    fn id(&self, text: &str) -> anyhow::Result<u64> {
+        let id = text.strip_prefix('n').unwrap_or(text).parse().ok();
+        id.filter(|id| self.members.contains_key(id)).with_context(|| {
+            format!("no node \"{text}\": the nodes are 1 to {}", self.members.len())
+        })
+    }
+
+    fn has_majority(&self) -> bool {
+        self.running().count() * 2 > self.members.len()
+    }
+
+    fn list(&self) -> String {
+        let infos = self.runtime.block_on(async {
+            let address = self.running().next()?.rpc_address();
+            timeout(STATUS_TIMEOUT, Box::pin(node_infos(address, None))).await.ok()?.ok()
+        });
+        let mut rows =
+            vec![["node", "status", "sql", "rpc", "replicas", "leases"].map(String::from)];
+        for (id, member) in &self.members {
+            let info =
+                infos.iter().flatten().find(|info| info.id == *id && member.process.is_some());
+            rows.push([
+                format!("n{id}"),
+                if member.process.is_some() { "running" } else { "killed" }.to_owned(),
+                member.sql.to_string(),
+                member.rpc.to_string(),
+                info.map_or("-".to_owned(), |info| info.replicas.to_string()),
+                info.map_or("-".to_owned(), |info| info.leases.to_string()),
+            ]);
+        }
+        let mut text = align(&rows);
+        text.extend(
+            self.console
+                .as_ref()
+                .map(|console| format!("Console: http://{}/\n", console.address())),
+        );
+        text.extend(self.workload.as_ref().map(Workload::summary));
+        text
+    }
+}
+
+impl DemoCluster for Cluster<'_> {
+    fn command(&mut self, words: &[&str]) -> anyhow::Result<String> {
+        if let ["add" | "load" | "workload"] | ["workload", "on"] = words {
+            ensure!(self.has_majority(), "too many nodes are down: use \\demo restart first");
+        }
+        Ok(match words {
+            [] | ["ls"] => self.list(),
+            ["kill", node] => {
+                let id = self.id(node)?;
+                ensure!(self.kill(id), "n{id} is not running");
+                let effect =
+                    if self.has_majority() { "" } else { " Statements now wait for a majority." };
+                format!("Killed n{id}.{effect} \\demo restart {id} brings it back.\n")
+            }
+            ["restart", node] => {
+                let id = self.id(node)?;
+                ensure!(
+                    self.members[&id].process.is_none(),
+                    "n{id} is running: use \\demo kill {id} first"
+                );
+                self.start_node(id)?
+            }
+            ["add"] => {
+                ensure!(self.members.len() < NODES_MAX, "a demo has at most {NODES_MAX} nodes");
+                self.start_node(self.members.len() as u64 + 1)?
+            }
+            ["load"] => self.runtime.block_on(bank::load(&self.urls()[0]))?.to_owned(),
+            ["workload"] | ["workload", "on"] => {
+                ensure!(self.workload.is_none(), "the workload is already running");
+                let loaded = self.command(&["load"])?;
+                self.workload = Some(Workload::start(self.runtime, self.urls()));
+                loaded + "Transfers between the accounts are running. \\demo ls counts them.\n"
+            }
+            ["workload", "off"] => {
+                self.workload.take().context("no workload is running")?.summary()
+            }
+            _ => bail!("usage: \\demo ls | kill N | restart N | add | load | workload on|off"),
+        })
+    }
+
+    fn servers(&self) -> Vec<(Server, bool)> {
+        let server = |member: &Member| {
+            Some((Server::parse(&member.sql.to_string())?, member.process.is_some()))
+        };
+        self.members.values().filter_map(server).collect()
+    }
+}

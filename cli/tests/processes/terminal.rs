@@ -1,0 +1,151 @@
+//! Drives the interactive shell in a tmux server on a private socket.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::harness::{Cluster, eventually, free, health, meridian, text};
+
+struct Terminal {
+    directory: PathBuf,
+}
+
+impl Terminal {
+    fn open(directory: &Path, arguments: &[&str]) -> Terminal {
+        let (terminal, binary) = (Terminal { directory: directory.to_owned() }, meridian(&[]));
+        let session =
+            ["new-session", "-d", "-x", "120", "-y", "30", binary.get_program().to_str().unwrap()];
+        terminal.tmux(&[&session[..], arguments].concat()).unwrap();
+        terminal.shows("defaultdb=>");
+        terminal
+    }
+
+    fn tmux(&self, arguments: &[&str]) -> Option<String> {
+        let mut command = Command::new("tmux");
+        command.args(["-f", "/dev/null", "-S"]).arg(self.directory.join("tmux")).args(arguments);
+        command.current_dir(&self.directory).env("HOME", &self.directory).env_remove("TMUX");
+        command.env("PAGER", "less -Ppaging").env("VISUAL", "sed -i s/before/after/");
+        let output = command.output().expect("tmux is installed");
+        output.status.success().then(|| text(&output.stdout))
+    }
+
+    fn screen(&self) -> String {
+        self.tmux(&["capture-pane", "-p", "-J"]).unwrap_or_default()
+    }
+
+    fn shows(&self, expected: &str) {
+        eventually(expected, || self.screen().contains(expected).then_some(()));
+    }
+
+    fn keys(&self, keys: &str) {
+        // tmux takes a final semicolon for a separator.
+        let keys = keys.strip_suffix(';').map_or(keys.to_owned(), |keys| format!("{keys}\\;"));
+        self.tmux(&["send-keys", &keys]).unwrap();
+    }
+
+    /// Waits for an empty prompt, clears the screen, and types.
+    fn begin(&self, input: &str) {
+        eventually("a prompt", || self.screen().trim_end().ends_with('>').then_some(()));
+        self.keys("C-l");
+        eventually("a clear screen", || (self.screen().trim().lines().count() == 1).then_some(()));
+        self.keys(input);
+        self.shows(input);
+    }
+
+    fn enter(&self, input: &str, expected: &str) {
+        self.begin(input);
+        self.keys("Enter");
+        self.shows(expected);
+    }
+
+    fn quit(&self) {
+        self.enter("quit", "");
+        eventually("the shell ends", || self.tmux(&["has-session"]).is_none().then_some(()));
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        eprintln!("{}", self.screen());
+        self.tmux(&["kill-server"]);
+    }
+}
+
+#[test]
+#[ignore = "needs tmux and less"]
+fn the_shell_completes_copies_pages_cancels_and_reconnects() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(directory.path());
+    cluster
+        .node(0)
+        .sql("CREATE SCHEMA shop; CREATE TABLE shop.orders (id int PRIMARY KEY, \"Remark\" text)");
+    std::fs::write(directory.path().join("rows.csv"), "1,NULL\n2,\n").unwrap();
+    let shell = Terminal::open(directory.path(), &["sql", "--url", &cluster.node(0).url()]);
+
+    for (typed, completed) in [
+        ("select * from sho", "from shop."),
+        ("select * from shop.or", "shop.orders"),
+        ("select 1 from shop.orders o where o.rem", "o.\"Remark\""),
+        ("select generate_ser", "generate_series("),
+        ("\\copy t from row", "rows.csv"),
+    ] {
+        shell.begin(typed);
+        shell.keys("Tab");
+        shell.shows(completed);
+        shell.keys("C-c");
+    }
+    shell.enter("\\copy shop.orders from rows.csv csv", "COPY 2");
+    shell.enter("select * from shop.orders order by 1;", "  1 | 'NULL'\n  2 | NULL\n");
+    shell.enter("\\h trunc", "RESTART IDENTITY");
+    shell.enter("select upper('before') \\g", "BEFORE");
+    shell.enter("\\e", "AFTER");
+
+    shell.enter("select generate_series(1, 500);", "paging");
+    shell.keys("G");
+    shell.shows("(500 rows)");
+    shell.keys("q");
+
+    shell.enter("select pg_sleep(600);", "Ctrl-C cancels");
+    shell.keys("C-c");
+    shell.shows("SQLSTATE: 57014");
+    shell.enter("\\copy shop.orders (id) from program 'sleep 1; seq 10 20000; sleep 600'", "");
+    shell.shows("sent 64.00 KiB");
+    shell.keys("C-c");
+    shell.shows("SQLSTATE: 57014");
+    shell.enter("select 6 * 7 \\watch 600", "(1 row)");
+    shell.keys("C-c");
+
+    // The URL names one node, so the shell must have discovered the others.
+    shell.enter("begin; delete from shop.orders; select pg_sleep(600);", "DELETE 2");
+    cluster.kill(0);
+    shell.shows("The open transaction was rolled back.");
+    shell.shows("Reconnected to");
+    shell.enter("insert into shop.orders values (3);", "Enter ROLLBACK first");
+    shell.enter("rollback;", "ROLLBACK");
+    shell.enter("select count(*) || ' left' from shop.orders;", " 2 left");
+    shell.quit();
+}
+
+#[test]
+#[ignore = "needs tmux"]
+fn the_demo_follows_its_guide() {
+    let (directory, [sql, http]) = (tempfile::tempdir().unwrap(), free());
+    let shell = Terminal::open(
+        directory.path(),
+        &["demo", "--store", "s", "--sql-addr", &sql, "--http-addr", &http],
+    );
+    shell.shows(&format!("Console: http://{http}/"));
+    shell.enter("\\demo workload on", "Transfers between");
+    shell.enter("\\demo kill 1", "Reconnected to");
+    shell.enter("select now() as killed \\gset", "");
+    eventually("a transfer after the kill", || {
+        shell.enter(
+            "select 'n=' || count(*) from bank.transfers where created > :'killed';",
+            "(1 row)",
+        );
+        (!shell.screen().contains("n=0")).then_some(())
+    });
+    shell.enter("SELECT sum(balance) FROM bank.accounts;", " 1000000");
+    assert_eq!(health(&http, "ready=1").unwrap().0, 200);
+    shell.enter("\\demo restart 1", "n1 is running");
+    shell.quit();
+}
