@@ -117,7 +117,7 @@ pub(crate) fn run(runtime: &Runtime, command: Backup) -> anyhow::Result<ExitCode
     let Statement { head, as_of, options } = statement;
     let with = if options.is_empty() { "" } else { "WITH" };
     let execute = vec![format!("{head} {location} {as_of} {with} {}", options.join(", "))];
-    shell::run(runtime, client, &Statements { execute, file: None })
+    shell::run(runtime, client, &Statements { execute, ..Statements::default() }, None)
         .context("the outcome is unknown; a job that has started continues (see SHOW JOBS)")
 }
 
