@@ -7,7 +7,7 @@ const PATH: &[&str] = &["target", "path", "vars", "silent"];
 
 /// Argument names, in order, of the functions that support named notation. PostgreSQL names the
 /// arguments of more functions, but those names are rarely used.
-static NAMES: [(&str, &[&str]); 24] = [
+static NAMES: [(&str, &[&str]); 25] = [
     ("is_normalized", &["", ""]),
     ("json_populate_record", &["base", "from_json", "use_json_as_text"]),
     ("json_populate_recordset", &["base", "from_json", "use_json_as_text"]),

@@ -11,7 +11,7 @@
 //!   snapshot ([`super::intents`]). Without a latch, an intent in the snapshot could be resolved
 //!   and the range marked free in between.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kv::api::Access;
