@@ -25,7 +25,11 @@ export const now = () => Date.now() / 1000 + clockOffset;
  */
 async function request(path, options) {
   const headers = { 'X-Meridian-Console': '1' };
-  const response = await fetch(`api/${path}`, { ...options, headers, signal: AbortSignal.timeout(TIMEOUT_MS) });
+  const response = await fetch(`api/${path}`, {
+    ...options,
+    headers,
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  });
   if (!response.ok) throw new Refusal(response.status, await response.text());
   return response;
 }
@@ -42,7 +46,8 @@ export async function get(path, query = '') {
 }
 
 /** @param {'login' | 'logout'} path */
-export const post = (path, body = {}) => request(path, { method: 'POST', body: JSON.stringify(body) });
+export const post = (path, body = {}) =>
+  request(path, { method: 'POST', body: JSON.stringify(body) });
 
 /** @param {unknown} error */
 export const needsLogin = (error) => error instanceof Refusal && error.status === 401;
@@ -52,7 +57,8 @@ export const needsLogin = (error) => error instanceof Refusal && error.status ==
  * @param {unknown} error
  */
 export function explain(error) {
-  if (!(error instanceof Refusal)) return 'This node does not answer. Try the console of another node.';
+  if (!(error instanceof Refusal))
+    return 'This node does not answer. Try the console of another node.';
   return `${error.message[0].toUpperCase()}${error.message.slice(1).replace(/\.$/, '')}.`;
 }
 
@@ -65,11 +71,16 @@ export function explain(error) {
  */
 export async function poll(work, interval, signal, report) {
   while (!signal.aborted) {
-    const error = await work().then(() => null, (error) => error);
+    const error = await work().then(
+      () => null,
+      (error) => error,
+    );
     if (!signal.aborted) report(error);
     await new Promise((resolve) => setTimeout(resolve, interval));
     if (document.hidden) {
-      await new Promise((resolve) => document.addEventListener('visibilitychange', resolve, { once: true }));
+      await new Promise((resolve) =>
+        document.addEventListener('visibilitychange', resolve, { once: true }),
+      );
     }
   }
 }

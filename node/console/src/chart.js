@@ -80,12 +80,21 @@ export class Charts {
       const [legend, time] = [el('div', 'legend'), el('small')];
       plot.addEventListener('pointermove', ({ clientX }) => {
         const { left, width } = plot.getBoundingClientRect();
-        this.#point(Math.min(1, Math.max(0, (clientX - left - MARGIN.left) / (width - MARGIN.left - MARGIN.right))));
+        this.#point(
+          Math.min(
+            1,
+            Math.max(0, (clientX - left - MARGIN.left) / (width - MARGIN.left - MARGIN.right)),
+          ),
+        );
       });
       plot.addEventListener('pointerleave', () => this.#point(null));
       return { measure, plot, legend, time, element: card(title, time, plot, legend) };
     });
-    this.element = el('div', 'charts', this.#charts.map(({ element }) => element));
+    this.element = el(
+      'div',
+      'charts',
+      this.#charts.map(({ element }) => element),
+    );
     new ResizeObserver(() => requestAnimationFrame(() => this.#draw())).observe(this.element);
   }
 
@@ -93,10 +102,17 @@ export class Charts {
     const { nodes } = await get('series', `?seconds=${this.seconds}`);
     // A node's history is lost when it stops, so the page keeps what it has already received.
     this.#end = now();
-    this.#nodes = new Map(nodes.map(({ id, points }) => {
-      const earlier = (this.#nodes.get(id) ?? []).filter(({ time }) => time < (points?.[0]?.time ?? Infinity));
-      return [id, [...earlier, ...(points ?? [])].filter(({ time }) => time >= this.#end - this.seconds)];
-    }));
+    this.#nodes = new Map(
+      nodes.map(({ id, points }) => {
+        const earlier = (this.#nodes.get(id) ?? []).filter(
+          ({ time }) => time < (points?.[0]?.time ?? Infinity),
+        );
+        return [
+          id,
+          [...earlier, ...(points ?? [])].filter(({ time }) => time >= this.#end - this.seconds),
+        ];
+      }),
+    );
     this.#draw();
   }
 
@@ -116,36 +132,67 @@ export class Charts {
     const selected = start + period * (this.#cursor ?? 1);
     const width = this.#charts[0].plot.clientWidth - MARGIN.left - MARGIN.right;
     if (width <= 0) return;
-    const x = (/** @type {number} */ time) => (MARGIN.left + ((time - start) / period) * width).toFixed(1);
+    const x = (/** @type {number} */ time) =>
+      (MARGIN.left + ((time - start) / period) * width).toFixed(1);
     const step = TIME_STEPS.find((seconds) => (seconds / period) * width > 75) ?? 3600;
     const times = [];
-    for (let time = Math.ceil(start / step) * step; time < this.#end - period / 30; time += step) times.push(time);
+    for (let time = Math.ceil(start / step) * step; time < this.#end - period / 30; time += step)
+      times.push(time);
 
     for (const { measure, plot, legend, time } of this.#charts) {
       const [, format, smallestAxis] = MEASURES[measure];
-      const levels = ticks(all.reduce((max, one) => Math.max(max, one[measure] ?? 0), smallestAxis), format === bytes);
+      const levels = ticks(
+        all.reduce((max, one) => Math.max(max, one[measure] ?? 0), smallestAxis),
+        format === bytes,
+      );
       const scale = (HEIGHT - MARGIN.top - MARGIN.bottom) / levels[levels.length - 1];
-      const y = (/** @type {number} */ value) => (HEIGHT - MARGIN.bottom - value * scale).toFixed(1);
+      const y = (/** @type {number} */ value) =>
+        (HEIGHT - MARGIN.bottom - value * scale).toFixed(1);
       const grid = levels.map((level) => [
         svg('path', { class: 'grid', d: `M${MARGIN.left} ${y(level)}h${width}` }),
-        svg('text', { x: MARGIN.left - 8, y: y(level), dy: 4, 'text-anchor': 'end' }, format(level)),
+        svg(
+          'text',
+          { x: MARGIN.left - 8, y: y(level), dy: 4, 'text-anchor': 'end' },
+          format(level),
+        ),
       ]);
       const labels = times.map((at) =>
-        svg('text', { x: x(at), y: HEIGHT - 6, 'text-anchor': 'middle' }, timeOfDay(at).slice(0, step < 60 ? 8 : 5)));
-      const lines = nodes.map(([id, points]) => segments(points, measure, gap).map((segment) => {
-        const path = `M${segment.map((one) => `${x(one.time)} ${y(one.value)}`).join('L')}h0`;
-        return [
-          svg('path', { class: `area ${nodeColor(id)}`, d: `${path}V${y(0)}H${x(segment[0].time)}z` }),
-          svg('path', { class: `line ${nodeColor(id)}`, d: path }),
-        ];
-      }));
+        svg(
+          'text',
+          { x: x(at), y: HEIGHT - 6, 'text-anchor': 'middle' },
+          timeOfDay(at).slice(0, step < 60 ? 8 : 5),
+        ),
+      );
+      const lines = nodes.map(([id, points]) =>
+        segments(points, measure, gap).map((segment) => {
+          const path = `M${segment.map((one) => `${x(one.time)} ${y(one.value)}`).join('L')}h0`;
+          return [
+            svg('path', {
+              class: `area ${nodeColor(id)}`,
+              d: `${path}V${y(0)}H${x(segment[0].time)}z`,
+            }),
+            svg('path', { class: `line ${nodeColor(id)}`, d: path }),
+          ];
+        }),
+      );
       const hasCursor = this.#cursor !== null;
-      patch(plot, grid, labels, lines, hasCursor && svg('path', { class: 'cursor', d: `M${x(selected)} 0V${y(0)}` }));
+      patch(
+        plot,
+        grid,
+        labels,
+        lines,
+        hasCursor && svg('path', { class: 'cursor', d: `M${x(selected)} 0V${y(0)}` }),
+      );
       patch(time, hasCursor && timeOfDay(selected));
-      patch(legend, nodes.map(([id, points]) => {
-        const point = points.findLast((one) => one.time <= selected + gap / 5 && one.time > selected - gap);
-        return el('span', '', nodeLabel(id), format(point?.[measure]));
-      }));
+      patch(
+        legend,
+        nodes.map(([id, points]) => {
+          const point = points.findLast(
+            (one) => one.time <= selected + gap / 5 && one.time > selected - gap,
+          );
+          return el('span', '', nodeLabel(id), format(point?.[measure]));
+        }),
+      );
     }
   }
 }

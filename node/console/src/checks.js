@@ -13,13 +13,15 @@ const RENEWAL_WARNING = 600;
  * Returns the summaries of the nodes that answered.
  * @param {Overview} overview
  */
-const reports = ({ nodes }) => nodes.flatMap(({ id, summary }) => (summary ? [{ id, ...summary }] : []));
+const reports = ({ nodes }) =>
+  nodes.flatMap(({ id, summary }) => (summary ? [{ id, ...summary }] : []));
 
 /**
  * @param {Overview} overview
  * @param {(summary: Summary) => number | null | undefined} of
  */
-const total = (overview, of) => reports(overview).reduce((sum, report) => sum + (of(report) ?? 0), 0);
+const total = (overview, of) =>
+  reports(overview).reduce((sum, report) => sum + (of(report) ?? 0), 0);
 
 /** @param {Summary | null} summary */
 export const diskUsed = (summary) => summary?.disk && 1 - summary.disk.free / summary.disk.total;
@@ -49,7 +51,9 @@ function liveness(overview) {
  */
 function ifComplete({ nodes }, result) {
   const isComplete = nodes.every((node) => node.summary || !node.reachable);
-  return isComplete ? result : /** @type {Result} */ (['neutral', 'Unknown', 'Not all nodes have reported']);
+  return isComplete
+    ? result
+    : /** @type {Result} */ (['neutral', 'Unknown', 'Not all nodes have reported']);
 }
 
 /**
@@ -58,9 +62,21 @@ function ifComplete({ nodes }, result) {
  */
 function availability(overview) {
   const lost = total(overview, (report) => report.unavailable);
-  if (lost) return ['critical', `${plural(lost, 'range')} unavailable`, 'Restore nodes to regain a majority'];
-  const ranges = plural(total(overview, (report) => report.ranges), 'range');
-  return ifComplete(overview, ['good', 'All ranges available', `${ranges} have a majority of their replicas`]);
+  if (lost)
+    return [
+      'critical',
+      `${plural(lost, 'range')} unavailable`,
+      'Restore nodes to regain a majority',
+    ];
+  const ranges = plural(
+    total(overview, (report) => report.ranges),
+    'range',
+  );
+  return ifComplete(overview, [
+    'good',
+    'All ranges available',
+    `${ranges} have a majority of their replicas`,
+  ]);
 }
 
 /**
@@ -69,9 +85,18 @@ function availability(overview) {
  */
 function replication(overview) {
   const short = total(overview, (report) => report.underReplicated + report.unavailable);
-  if (short) return ['warning', `${short} under-replicated`, 'Restore or add a node before stopping another'];
-  if (overview.nodes.length < 3) return ['neutral', 'Not replicated', 'Replication needs three nodes'];
-  const replicas = plural(total(overview, (report) => report.replicas), 'replica');
+  if (short)
+    return [
+      'warning',
+      `${short} under-replicated`,
+      'Restore or add a node before stopping another',
+    ];
+  if (overview.nodes.length < 3)
+    return ['neutral', 'Not replicated', 'Replication needs three nodes'];
+  const replicas = plural(
+    total(overview, (report) => report.replicas),
+    'replica',
+  );
   return ifComplete(overview, ['good', 'Fully replicated', `${replicas}, none missing`]);
 }
 
@@ -95,13 +120,18 @@ function capacity(overview) {
  */
 function certificates(overview) {
   const [first] = reports(overview)
-    .flatMap(({ id, certificates }) => certificates.map((one) => ({ ...one, id, left: one.expires - overview.now })))
+    .flatMap(({ id, certificates }) =>
+      certificates.map((one) => ({ ...one, id, left: one.expires - overview.now })),
+    )
     .filter((one) => !one.renewed || one.left < RENEWAL_WARNING)
     .sort((a, b) => a.left - b.left);
-  if (!first) return ifComplete(overview, ['neutral', 'No TLS', 'The cluster runs in insecure mode']);
-  const name = first.name === 'ca' ? 'the CA certificate' : `the certificate of ${nodeName(first.id)}`;
+  if (!first)
+    return ifComplete(overview, ['neutral', 'No TLS', 'The cluster runs in insecure mode']);
+  const name =
+    first.name === 'ca' ? 'the CA certificate' : `the certificate of ${nodeName(first.id)}`;
   if (first.left <= 0) return ['critical', 'Expired', `Replace ${name}`];
-  if (first.left < EXPIRY_WARNING) return ['warning', `Expires in ${duration(first.left)}`, `Replace ${name}`];
+  if (first.left < EXPIRY_WARNING)
+    return ['warning', `Expires in ${duration(first.left)}`, `Replace ${name}`];
   return ['good', `Valid for ${duration(first.left)}`, `Next to replace: ${name}`];
 }
 
@@ -114,7 +144,9 @@ function backup({ backups, now }) {
   if (backups.failed) return ['warning', 'Last backup failed', 'Its job has the error'];
   if (!backups.databases.length) return ['neutral', 'Nothing to back up', 'No database has tables'];
   const ages = backups.databases.map(({ last }) => now - (last ?? 0));
-  const due = backups.databases.filter((_, index) => ages[index] > BACKUP_WARNING).map(({ name }) => name);
+  const due = backups.databases
+    .filter((_, index) => ages[index] > BACKUP_WARNING)
+    .map(({ name }) => name);
   if (due.length) return ['warning', 'Not backed up', `No backup of ${list(due)} in 25 hours`];
   return ['good', `${duration(Math.max(...ages))} ago`, 'Every database has a recent backup'];
 }
@@ -143,6 +175,9 @@ export function checks(overview) {
  */
 export function verdict(overview) {
   const problems = checks(overview).filter(({ tone }) => tone === 'warning' || tone === 'critical');
-  if (problems.some(({ tone }) => tone === 'critical')) return ['critical', plural(problems.length, 'problem')];
-  return problems.length ? ['warning', plural(problems.length, 'warning')] : ['good', 'Cluster healthy'];
+  if (problems.some(({ tone }) => tone === 'critical'))
+    return ['critical', plural(problems.length, 'problem')];
+  return problems.length
+    ? ['warning', plural(problems.length, 'warning')]
+    : ['good', 'Cluster healthy'];
 }

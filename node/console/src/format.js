@@ -3,7 +3,8 @@
 /** @typedef {(value: number | null | undefined) => string} Format */
 
 /** @type {(format: (value: number) => string) => Format} */
-const optional = (format) => (value) => (value == null || !Number.isFinite(value) ? '–' : format(value));
+const optional = (format) => (value) =>
+  value == null || !Number.isFinite(value) ? '–' : format(value);
 /** @param {number} value */
 const rounded = (value) => Number(value.toPrecision(3));
 const COMPACT = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
@@ -34,7 +35,9 @@ export const latency = optional((seconds) => {
 });
 
 /** Formats Unix seconds as `2001-02-03 04:05:06`, in UTC like the logs. */
-export const dateTime = optional((time) => new Date(time * 1000).toISOString().slice(0, 19).replace('T', ' '));
+export const dateTime = optional((time) =>
+  new Date(time * 1000).toISOString().slice(0, 19).replace('T', ' '),
+);
 export const timeOfDay = optional((time) => dateTime(time).slice(11));
 export const nodeName = optional((id) => `n${id}`);
 
@@ -48,4 +51,5 @@ export const plural = (amount, noun) => `${count(amount)} ${noun}${amount === 1 
  * Joins the first few items.
  * @param {string[]} items
  */
-export const list = (items) => items.slice(0, 3).join(', ') + (items.length > 3 ? ` and ${items.length - 3} more` : '');
+export const list = (items) =>
+  items.slice(0, 3).join(', ') + (items.length > 3 ? ` and ${items.length - 3} more` : '');

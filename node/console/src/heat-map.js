@@ -5,7 +5,13 @@ import { compact, timeOfDay } from './format.js';
 import { card } from './widgets.js';
 
 /** From cold to hot. */
-const COLORS = [[20, 28, 62], [58, 60, 170], [176, 62, 160], [248, 118, 82], [255, 226, 120]];
+const COLORS = [
+  [20, 28, 62],
+  [58, 60, 170],
+  [176, 62, 160],
+  [248, 118, 82],
+  [255, 226, 120],
+];
 const COLUMNS_MIN = 12;
 const ROW_HEIGHT = 8;
 const BAND_HEIGHT_MIN = 22;
@@ -29,7 +35,11 @@ function color(fraction) {
  * @param {Content} cells
  */
 const grid = (columns, rows, height, cells) =>
-  svg('svg', { class: 'cells', viewBox: `0 0 ${columns} ${rows}`, height, preserveAspectRatio: 'none' }, cells);
+  svg(
+    'svg',
+    { class: 'cells', viewBox: `0 0 ${columns} ${rows}`, height, preserveAspectRatio: 'none' },
+    cells,
+  );
 
 export class HeatMap {
   #bands = el('div', 'heat');
@@ -55,30 +65,45 @@ export class HeatMap {
     const { table, from, rates } = rows[row];
     const next = rows[row + 1]?.table === table && rows[row + 1].from;
     const keys = [table, from && ` from ${from}`, next && ` up to ${next}`];
-    return [`${timeOfDay(end - age * step)} · about ${compact(rates.at(-1 - age))} requests/s · `, keys];
+    return [
+      `${timeOfDay(end - age * step)} · about ${compact(rates.at(-1 - age))} requests/s · `,
+      keys,
+    ];
   }
 
   /** @param {Heat} heat */
   update(heat) {
     this.#heat = heat;
     const { rows, end, step } = heat;
-    if (!rows.length) return patch(this.#bands, el('p', 'empty', 'No requests have been sampled yet.'));
+    if (!rows.length)
+      return patch(this.#bands, el('p', 'empty', 'No requests have been sampled yet.'));
     const max = Math.max(1, ...rows.flatMap(({ rates }) => rates));
     const columns = Math.max(COLUMNS_MIN, rows[0].rates.length);
     const starts = [...rows.keys()].filter((index) => rows[index].table !== rows[index - 1]?.table);
     const bands = starts.map((first, index) => {
       const band = rows.slice(first, starts[index + 1]);
-      const cells = band.map(({ rates }, y) => rates.map((rate, column) => {
-        const age = rates.length - 1 - column;
-        const place = { x: columns - 1 - age, y, width: 1, height: 1 };
-        return svg('rect', { ...place, fill: color(rate / max), 'data-row': first + y, 'data-age': age });
-      }));
+      const cells = band.map(({ rates }, y) =>
+        rates.map((rate, column) => {
+          const age = rates.length - 1 - column;
+          const place = { x: columns - 1 - age, y, width: 1, height: 1 };
+          return svg('rect', {
+            ...place,
+            fill: color(rate / max),
+            'data-row': first + y,
+            'data-age': age,
+          });
+        }),
+      );
       const height = Math.max(BAND_HEIGHT_MIN, band.length * ROW_HEIGHT);
       return [el('code', '', band[0].table), grid(columns, band.length, height, cells)];
     });
-    const times = [3, 2, 1, 0].map((third) => el('small', '', timeOfDay(end - (columns * step * third) / 3)));
+    const times = [3, 2, 1, 0].map((third) =>
+      el('small', '', timeOfDay(end - (columns * step * third) / 3)),
+    );
     patch(this.#bands, bands, el('div', 'times', times));
-    const shades = Array.from({ length: 32 }, (_, x) => svg('rect', { x, width: 1, height: 1, fill: color(x / 31) }));
+    const shades = Array.from({ length: 32 }, (_, x) =>
+      svg('rect', { x, width: 1, height: 1, fill: color(x / 31) }),
+    );
     patch(this.#scale, '0', grid(shades.length, 1, 8, shades), `${compact(max)}/s`);
   }
 }

@@ -9,13 +9,31 @@ import { brand, notice } from './widgets.js';
  * @returns {Promise<void>}
  */
 export function logIn() {
-  const user = el('input', { name: 'user', autocomplete: 'username', autocapitalize: 'none', required: '' });
-  const password = el('input', { name: 'password', type: 'password', autocomplete: 'current-password', required: '' });
-  const [failure, submit] = [el('div', { role: 'alert' }), el('button', 'button primary', 'Log in')];
+  const user = el('input', {
+    name: 'user',
+    autocomplete: 'username',
+    autocapitalize: 'none',
+    required: '',
+  });
+  const password = el('input', {
+    name: 'password',
+    type: 'password',
+    autocomplete: 'current-password',
+    required: '',
+  });
+  const [failure, submit] = [
+    el('div', { role: 'alert' }),
+    el('button', 'button primary', 'Log in'),
+  ];
   const form = el(
     'form',
     'card',
-    el('div', '', el('h1', '', 'Log in to the console'), el('p', 'muted', 'Use your SQL user name and password.')),
+    el(
+      'div',
+      '',
+      el('h1', '', 'Log in to the console'),
+      el('p', 'muted', 'Use your SQL user name and password.'),
+    ),
     el('label', '', 'User', user),
     el('label', '', 'Password', password),
     failure,

@@ -20,12 +20,27 @@ const RETRY_INTERVAL = 2000;
 
 const PAGES = [
   { title: 'Overview', open: overview, needs: 'monitor', about: 'Health and load of the cluster' },
-  { title: 'Nodes', open: nodes, needs: 'monitor', about: 'Status and live measurements of each node' },
-  { title: 'Ranges', open: ranges, needs: 'superuser', about: 'Where data is stored, and which keys are busy' },
+  {
+    title: 'Nodes',
+    open: nodes,
+    needs: 'monitor',
+    about: 'Status and live measurements of each node',
+  },
+  {
+    title: 'Ranges',
+    open: ranges,
+    needs: 'superuser',
+    about: 'Where data is stored, and which keys are busy',
+  },
   { title: 'Statements', open: statements, about: 'Statistics and plans from all nodes' },
   { title: 'Sessions', open: sessions, about: 'Connections and lock waits on all nodes' },
   { title: 'Jobs', open: jobs, about: 'Backups, schedules and schema changes' },
-  { title: 'Settings', open: settings, needs: 'superuser', about: 'Change these with SET CLUSTER SETTING' },
+  {
+    title: 'Settings',
+    open: settings,
+    needs: 'superuser',
+    about: 'Change these with SET CLUSTER SETTING',
+  },
   { title: 'Events', open: events, needs: 'superuser', about: 'Recent changes to the cluster' },
 ].map((page) => ({ ...page, id: page.title.toLowerCase() }));
 
@@ -38,7 +53,9 @@ async function identify() {
       if (needsLogin(error)) {
         await logIn();
       } else {
-        document.body.replaceChildren(el('main', 'login', brand(), el('p', 'card', explain(error))));
+        document.body.replaceChildren(
+          el('main', 'login', brand(), el('p', 'card', explain(error))),
+        );
         await new Promise((resolve) => setTimeout(resolve, RETRY_INTERVAL));
       }
     }
@@ -46,7 +63,9 @@ async function identify() {
 }
 
 const viewer = await identify();
-const pages = PAGES.filter(({ needs }) => !needs || (needs === 'monitor' ? viewer.monitor : viewer.superuser));
+const pages = PAGES.filter(
+  ({ needs }) => !needs || (needs === 'monitor' ? viewer.monitor : viewer.superuser),
+);
 const navigation = el('nav', { 'aria-label': 'Pages' });
 const heading = el('div');
 const health = el('a', { class: 'verdict', href: '#overview', 'aria-live': 'polite' });
@@ -66,7 +85,10 @@ let latest;
 function report(error) {
   // Reloading also drops the data of the session that ended.
   if (needsLogin(error)) return location.reload();
-  patch(failure, error !== null && notice('critical', `${explain(error)} The data below is out of date.`));
+  patch(
+    failure,
+    error !== null && notice('critical', `${explain(error)} The data below is out of date.`),
+  );
   outlet.classList.toggle('stale', error !== null);
 }
 
@@ -76,10 +98,21 @@ function showPage() {
   current = { view: page.open(), polling: new AbortController() };
   document.title = `${page.title} · Meridian`;
   patch(heading, el('h1', '', page.title), el('p', 'muted', page.about));
-  patch(navigation, pages.map(({ id, title }) =>
-    el('a', { href: `#${id}`, 'aria-current': id === page.id ? 'page' : 'false' }, icon(id), title)));
+  patch(
+    navigation,
+    pages.map(({ id, title }) =>
+      el(
+        'a',
+        { href: `#${id}`, 'aria-current': id === page.id ? 'page' : 'false' },
+        icon(id),
+        title,
+      ),
+    ),
+  );
   outlet.replaceChildren(el('div', 'stack', current.view.content));
-  navigation.querySelector('[aria-current=page]')?.scrollIntoView({ block: 'nearest', inline: 'center' });
+  navigation
+    .querySelector('[aria-current=page]')
+    ?.scrollIntoView({ block: 'nearest', inline: 'center' });
   scrollTo(0, 0);
   if (latest) current.view.showOverview?.(latest);
   poll(current.view.refresh, current.view.interval, current.polling.signal, report);
@@ -92,7 +125,13 @@ async function refreshOverview() {
 }
 
 const place = el('small', '', `Served by ${nodeName(viewer.node)} · times in UTC`);
-const account = el('div', 'account', el('b', '', viewer.user), viewer.secure ? logOut : 'Insecure mode', place);
+const account = el(
+  'div',
+  'account',
+  el('b', '', viewer.user),
+  viewer.secure ? logOut : 'Insecure mode',
+  place,
+);
 document.body.replaceChildren(
   el('aside', '', brand(), navigation, account),
   el('main', 'stack', el('header', '', heading, health), failure, outlet),

@@ -56,7 +56,8 @@ export class Table {
     } else if (action === 'more') {
       this.#limit += PAGE_ROWS;
     } else {
-      const descending = this.#sort.column === index ? !this.#sort.descending : columns[index].kind === 'number';
+      const descending =
+        this.#sort.column === index ? !this.#sort.descending : columns[index].kind === 'number';
       this.#sort = { column: index, descending };
     }
     this.#draw();
@@ -66,18 +67,43 @@ export class Table {
     const { columns, empty } = this.#options;
     if (!this.#rows) return patch(this.#body, el('p', 'empty loading', 'Loading…'));
     const text = this.#filter.value.trim().toLowerCase();
-    const rows = this.#rows.filter((row) => columns.map(({ value }) => value(row)).join(' ').toLowerCase().includes(text));
-    if (!rows.length) return patch(this.#body, el('p', 'empty', text ? 'Nothing matches the filter.' : empty));
+    const rows = this.#rows.filter((row) =>
+      columns
+        .map(({ value }) => value(row))
+        .join(' ')
+        .toLowerCase()
+        .includes(text),
+    );
+    if (!rows.length)
+      return patch(this.#body, el('p', 'empty', text ? 'Nothing matches the filter.' : empty));
 
     const key = columns[this.#sort.column]?.value;
     if (key) rows.sort((a, b) => compare(key(a), key(b)) * (this.#sort.descending ? -1 : 1));
     this.#shown = rows.slice(0, this.#limit);
     const hidden = rows.length - this.#shown.length;
-    const head = el('thead', '', el('tr', '', columns.map((column, index) => this.#heading(column, index))));
+    const head = el(
+      'thead',
+      '',
+      el(
+        'tr',
+        '',
+        columns.map((column, index) => this.#heading(column, index)),
+      ),
+    );
     patch(
       this.#body,
-      el('table', '', head, el('tbody', '', this.#shown.map((row, index) => this.#row(row, index)))),
-      hidden > 0 && el('button', { class: 'more', name: 'more' }, `Show more (${count(hidden)} left)`),
+      el(
+        'table',
+        '',
+        head,
+        el(
+          'tbody',
+          '',
+          this.#shown.map((row, index) => this.#row(row, index)),
+        ),
+      ),
+      hidden > 0 &&
+        el('button', { class: 'more', name: 'more' }, `Show more (${count(hidden)} left)`),
     );
   }
 
@@ -87,7 +113,10 @@ export class Table {
    */
   #heading({ title, kind }, index) {
     const direction = this.#sort.descending ? 'descending' : 'ascending';
-    const attributes = { class: kind ?? '', 'aria-sort': this.#sort.column === index ? direction : 'none' };
+    const attributes = {
+      class: kind ?? '',
+      'aria-sort': this.#sort.column === index ? direction : 'none',
+    };
     return el('th', attributes, el('button', { name: 'sort', value: index }, title));
   }
 
@@ -98,7 +127,10 @@ export class Table {
   #row(row, index) {
     const cells = this.#options.columns.map(({ title, kind, value, cell = value }) => {
       const content = cell(row) ?? '–';
-      const button = kind === 'main' && this.#options.details && el('button', { name: 'details', value: index }, content);
+      const button =
+        kind === 'main' &&
+        this.#options.details &&
+        el('button', { name: 'details', value: index }, content);
       return el('td', { class: kind ?? '', 'data-label': title }, button || content);
     });
     return el('tr', '', cells);
@@ -112,5 +144,9 @@ export class Table {
  * @param {(row: Row) => number | null | undefined} value
  * @returns {Column<Row>}
  */
-export const numeric = (title, value, format = count) =>
-  ({ title, value, kind: 'number', cell: (row) => format(value(row)) });
+export const numeric = (title, value, format = count) => ({
+  title,
+  value,
+  kind: 'number',
+  cell: (row) => format(value(row)),
+});

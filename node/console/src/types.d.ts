@@ -59,8 +59,18 @@ interface Summary {
 }
 
 type Measure =
-  | 'statements' | 'p50' | 'p99' | 'commits' | 'retries' | 'errors'
-  | 'sessions' | 'cpu' | 'memory' | 'leases' | 'bytes' | 'logSync';
+  | 'statements'
+  | 'p50'
+  | 'p99'
+  | 'commits'
+  | 'retries'
+  | 'errors'
+  | 'sessions'
+  | 'cpu'
+  | 'memory'
+  | 'leases'
+  | 'bytes'
+  | 'logSync';
 type Point = { time: number } & Record<Measure, number | null>;
 
 interface RangeRow {

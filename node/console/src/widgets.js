@@ -48,9 +48,14 @@ const NODE_COLORS = 8;
 
 /** @param {string} name */
 export const icon = (name) =>
-  svg('svg', { class: 'icon', viewBox: '0 0 20 20', 'aria-hidden': 'true' }, svg('path', { d: ICONS[name] }));
+  svg(
+    'svg',
+    { class: 'icon', viewBox: '0 0 20 20', 'aria-hidden': 'true' },
+    svg('path', { d: ICONS[name] }),
+  );
 
-export const brand = () => el('div', 'brand', el('img', { src: 'assets/icon.svg', alt: '' }), 'Meridian');
+export const brand = () =>
+  el('div', 'brand', el('img', { src: 'assets/icon.svg', alt: '' }), 'Meridian');
 
 /**
  * @param {Tone} tone
@@ -76,7 +81,12 @@ export const nodeLabel = (id) => el('span', `node ${nodeColor(id)}`, nodeName(id
  * @param {Tone} tone
  */
 export const meter = (label, fraction, tone = 'info') =>
-  el('span', `meter ${tone}`, label, el('progress', { value: fraction || 0, 'aria-hidden': 'true' }));
+  el(
+    'span',
+    `meter ${tone}`,
+    label,
+    el('progress', { value: fraction || 0, 'aria-hidden': 'true' }),
+  );
 
 /**
  * @param {string} title
@@ -84,14 +94,25 @@ export const meter = (label, fraction, tone = 'info') =>
  * @param {Content[]} content
  */
 export const card = (title, tools, ...content) =>
-  el('section', { class: 'card', 'aria-label': title }, el('header', '', el('h2', '', title), tools), content);
+  el(
+    'section',
+    { class: 'card', 'aria-label': title },
+    el('header', '', el('h2', '', title), tools),
+    content,
+  );
 
 /**
  * Lists values under their labels.
  * @param {Record<string, Content>} values
  */
 export const facts = (values) =>
-  el('dl', 'facts', Object.entries(values).map(([key, value]) => el('div', '', el('dt', '', key), el('dd', '', value))));
+  el(
+    'dl',
+    'facts',
+    Object.entries(values).map(([key, value]) =>
+      el('div', '', el('dt', '', key), el('dd', '', value)),
+    ),
+  );
 
 /**
  * @param {string} title
@@ -111,7 +132,8 @@ export const notice = (tone, text) => el('p', `notice ${tone}`, text);
  * @param {number} shown
  */
 export const omissions = ({ missing, total }, shown) => [
-  missing.length > 0 && notice('warning', `This page has no data from ${list(missing.map(nodeName))}.`),
+  missing.length > 0 &&
+    notice('warning', `This page has no data from ${list(missing.map(nodeName))}.`),
   total > shown && notice('info', `This page has the top ${count(shown)} of ${count(total)} rows.`),
 ];
 
@@ -123,7 +145,10 @@ export const omissions = ({ missing, total }, shown) => [
 export function openDetails(owner, content) {
   const close = el('button', 'button', 'Close');
   const dialog = el('dialog', '', card('Details', close, el('div', 'details', content)));
-  dialog.addEventListener('click', ({ target }) => (target === dialog || target === close) && dialog.close());
+  dialog.addEventListener(
+    'click',
+    ({ target }) => (target === dialog || target === close) && dialog.close(),
+  );
   dialog.addEventListener('close', () => dialog.remove());
   owner.append(dialog);
   dialog.showModal();

@@ -48,7 +48,10 @@ async function startWorkload(cluster) {
   let order = 0;
   cluster.load(0, () => `SELECT balance FROM accounts WHERE id = ${account()}`);
   cluster.load(1, () => `INSERT INTO orders VALUES (${order++}, ${account()})`);
-  cluster.load(2, () => `SELECT id FROM ${Math.random() < 0.2 ? '"<script>"' : 'accounts'} WHERE id = 2`);
+  cluster.load(
+    2,
+    () => `SELECT id FROM ${Math.random() < 0.2 ? '"<script>"' : 'accounts'} WHERE id = 2`,
+  );
 }
 
 /**
@@ -74,11 +77,15 @@ async function openPage(browser, url, faults) {
   page.setDefaultTimeout(90_000);
   page.on('pageerror', (error) => faults.push(error.message));
   page.on('request', (request) => request.url().startsWith(url) || faults.push(request.url()));
-  page.on('console', (message) => /Policy|Trusted|Error:/.test(message.text()) && faults.push(message.text()));
+  page.on(
+    'console',
+    (message) => /Policy|Trusted|Error:/.test(message.text()) && faults.push(message.text()),
+  );
   if (process.env.FROM_DISK) {
     const sources = fileURLToPath(new URL('../src/', import.meta.url));
     await page.route(`${url}assets/**`, (route) =>
-      route.fulfill({ path: route.request().url().replace(`${url}assets/`, sources) }));
+      route.fulfill({ path: route.request().url().replace(`${url}assets/`, sources) }),
+    );
   }
   await page.goto(url);
   return page;
@@ -90,7 +97,12 @@ test('the console of a three-node cluster', async (t) => {
   while (cluster.nodes.length < 3) await cluster.addNode();
   const browser = await chromium.launch({
     executablePath: process.env.CHROMIUM ?? execSync('command -v chromium').toString().trim(),
-    args: ['--disable-gpu', '--disable-quic', '--disable-background-networking', '--disable-component-update'],
+    args: [
+      '--disable-gpu',
+      '--disable-quic',
+      '--disable-background-networking',
+      '--disable-component-update',
+    ],
   });
   t.after(() => browser.close());
   /** @type {string[]} */
@@ -106,7 +118,8 @@ test('the console of a three-node cluster', async (t) => {
   const press = (name) => page.getByRole('button', { name }).first().click();
   /** @param {string} name */
   async function capture(name) {
-    if (process.env.SCREENSHOTS) await page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}.png`) });
+    if (process.env.SCREENSHOTS)
+      await page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}.png`) });
   }
   /** @param {string} name */
   async function visit(name) {
@@ -146,7 +159,11 @@ test('the console of a three-node cluster', async (t) => {
         await see(selector, text);
         await capture(`${device}-${name.toLowerCase()}`);
         assert.equal(await page.locator('main script, main img, .stale').count(), 0, name);
-        assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), viewport.width, name);
+        assert.equal(
+          await page.evaluate(() => document.documentElement.scrollWidth),
+          viewport.width,
+          name,
+        );
       }
     });
   }
@@ -166,7 +183,11 @@ test('the console of a three-node cluster', async (t) => {
     await logIn('app', 'secret');
     await visit('Sessions');
     await see('.empty', 'No client is connected');
-    assert.deepEqual(await page.locator('nav a').allTextContents(), ['Statements', 'Sessions', 'Jobs']);
+    assert.deepEqual(await page.locator('nav a').allTextContents(), [
+      'Statements',
+      'Sessions',
+      'Jobs',
+    ]);
     await press('Log out');
     await logIn('root', cluster.password);
   });

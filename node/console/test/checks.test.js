@@ -33,15 +33,29 @@ const HEALTHY = {
  * @returns {Overview}
  */
 function cluster(last) {
-  const common = { address: '', locality: '', build: '', leaving: false, reachable: true, error: null };
+  const common = {
+    address: '',
+    locality: '',
+    build: '',
+    leaving: false,
+    reachable: true,
+    error: null,
+  };
   const summaries = [HEALTHY, HEALTHY, last && { ...HEALTHY, ...last }];
   const nodes = summaries.map((summary, index) => ({ ...common, id: index + 1, summary }));
-  return { now: NOW, nodes, backups: { databases: [{ name: 'shop', last: NOW - DAY }], failed: false } };
+  return {
+    now: NOW,
+    nodes,
+    backups: { databases: [{ name: 'shop', last: NOW - DAY }], failed: false },
+  };
 }
 
 /** @param {Overview} overview */
 const findings = (overview) =>
-  checks(overview).filter(({ tone }) => tone !== 'good').map(({ title, tone }) => `${title} ${tone}`).join(', ');
+  checks(overview)
+    .filter(({ tone }) => tone !== 'good')
+    .map(({ title, tone }) => `${title} ${tone}`)
+    .join(', ');
 
 test('a problem on one node shows in the matching check', () => {
   /** @type {[Partial<Summary> | null, string][]} */
@@ -52,7 +66,10 @@ test('a problem on one node shows in the matching check', () => {
     [{ disk: { free: 14, total: 100 } }, 'Disk space warning'],
     [{ full: true }, 'Disk space critical'],
     [{ clockOffset: 0.3 }, 'Nodes warning'],
-    [{ certificates: [{ name: 'node', expires: NOW + 29 * DAY, renewed: false }] }, 'Certificates warning'],
+    [
+      { certificates: [{ name: 'node', expires: NOW + 29 * DAY, renewed: false }] },
+      'Certificates warning',
+    ],
     [{ certificates: [{ name: 'node', expires: NOW, renewed: true }] }, 'Certificates critical'],
     [null, 'Nodes warning, Availability neutral, Replication neutral'],
   ];

@@ -13,7 +13,8 @@ import { promisify } from 'node:util';
 /** @typedef {import('node:child_process').ChildProcess} Process */
 
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
-const BINARY = process.env.MERIDIAN ?? resolve(ROOT, process.env.CARGO_TARGET_DIR ?? 'target', 'debug/meridian');
+const BINARY =
+  process.env.MERIDIAN ?? resolve(ROOT, process.env.CARGO_TARGET_DIR ?? 'target', 'debug/meridian');
 
 async function freeAddress() {
   const server = createServer().listen(0, '127.0.0.1');
@@ -44,15 +45,31 @@ export class Cluster {
   async addNode() {
     const index = this.nodes.length;
     const [sql, rpc, http] = await Promise.all([freeAddress(), freeAddress(), freeAddress()]);
-    const flags = ['--sql-addr', sql, '--rpc-addr', rpc, '--http-addr', http, '--locality', `zone=${'abc'[index]}`];
-    if (index > 0) flags.push('--join', this.nodes[0].rpc, '--token-file', this.#secret('join-token'));
-    const process = spawn(BINARY, ['start', '--store', join(this.directory, `store${index}`), ...flags]);
+    const flags = [
+      '--sql-addr',
+      sql,
+      '--rpc-addr',
+      rpc,
+      '--http-addr',
+      http,
+      '--locality',
+      `zone=${'abc'[index]}`,
+    ];
+    if (index > 0)
+      flags.push('--join', this.nodes[0].rpc, '--token-file', this.#secret('join-token'));
+    const process = spawn(BINARY, [
+      'start',
+      '--store',
+      join(this.directory, `store${index}`),
+      ...flags,
+    ]);
     let log = '';
     process.stderr.on('data', (text) => (log += text));
     this.nodes.push({ sql, rpc, http, process });
     const deadline = Date.now() + 60_000;
     while (!(await this.sql(index, 'SELECT 1').catch(() => false))) {
-      if (process.exitCode !== null || Date.now() > deadline) throw new Error(`the node did not start:\n${log}`);
+      if (process.exitCode !== null || Date.now() > deadline)
+        throw new Error(`the node did not start:\n${log}`);
       await sleep(250);
     }
   }
@@ -60,7 +77,11 @@ export class Cluster {
   /** @param {number} index */
   #shell(index) {
     const login = `root:${encodeURIComponent(this.password)}@${this.nodes[index].sql}`;
-    return ['sql', '--url', `postgresql://${login}/defaultdb?sslmode=verify-full&sslrootcert=${this.#secret('ca.crt')}`];
+    return [
+      'sql',
+      '--url',
+      `postgresql://${login}/defaultdb?sslmode=verify-full&sslrootcert=${this.#secret('ca.crt')}`,
+    ];
   }
 
   /**

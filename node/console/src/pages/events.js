@@ -13,10 +13,18 @@ const EVENTS = {
   filter: true,
   columns: [
     { title: 'Time', value: (event) => dateTime(event.time) },
-    { title: 'Kind', value: kindOf, cell: (event) => badge(event.user ? 'info' : 'neutral', kindOf(event)) },
+    {
+      title: 'Kind',
+      value: kindOf,
+      cell: (event) => badge(event.user ? 'info' : 'neutral', kindOf(event)),
+    },
     { title: 'Event', kind: 'main', value: (event) => event.message },
     { title: 'User', value: (event) => event.user || null },
-    { title: 'Node', value: (event) => nodeName(event.node), cell: (event) => nodeLabel(event.node) },
+    {
+      title: 'Node',
+      value: (event) => nodeName(event.node),
+      cell: (event) => nodeLabel(event.node),
+    },
   ],
 };
 

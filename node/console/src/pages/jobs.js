@@ -37,7 +37,11 @@ const JOBS = {
   ],
 };
 
-const BACKUPS = { ...JOBS, title: 'Backups and restores', empty: "No backups. Take one with BACKUP INTO 'location'." };
+const BACKUPS = {
+  ...JOBS,
+  title: 'Backups and restores',
+  empty: "No backups. Take one with BACKUP INTO 'location'.",
+};
 
 /** @type {TableOptions<Schedule>} */
 const SCHEDULES = {
@@ -45,10 +49,23 @@ const SCHEDULES = {
   empty: 'No schedules. CREATE SCHEDULE runs a backup or another statement regularly.',
   columns: [
     { title: 'Name', value: (row) => row.name },
-    { title: 'Statement', kind: 'main', value: (row) => row.description, cell: (row) => el('code', '', row.description) },
+    {
+      title: 'Statement',
+      kind: 'main',
+      value: (row) => row.description,
+      cell: (row) => el('code', '', row.description),
+    },
     { title: 'Recurrence', value: (row) => row.cron, cell: (row) => el('code', '', row.cron) },
-    { title: 'Last run', value: (row) => row.status, cell: (row) => row.status && status(row.status) },
-    numeric('Next run', (row) => row.next, (time) => (time == null ? 'paused' : dateTime(time))),
+    {
+      title: 'Last run',
+      value: (row) => row.status,
+      cell: (row) => row.status && status(row.status),
+    },
+    numeric(
+      'Next run',
+      (row) => row.next,
+      (time) => (time == null ? 'paused' : dateTime(time)),
+    ),
   ],
 };
 
@@ -64,7 +81,10 @@ export function jobs() {
     interval: 2000,
     async refresh() {
       const data = await get('jobs');
-      patch(notices, data.problem && notice('warning', `Jobs may be missing or out of date: ${data.problem}`));
+      patch(
+        notices,
+        data.problem && notice('warning', `Jobs may be missing or out of date: ${data.problem}`),
+      );
       backups.update(data.jobs && data.jobs.filter(isBackupOrRestore));
       others.update(data.jobs && data.jobs.filter((job) => !isBackupOrRestore(job)));
       schedules.update(data.schedules);

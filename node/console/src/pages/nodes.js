@@ -81,7 +81,11 @@ export function nodes() {
     charts.refresh().catch(() => {});
   });
   return {
-    content: [table.element, el('header', '', el('h2', '', 'Measurements'), period), charts.element],
+    content: [
+      table.element,
+      el('header', '', el('h2', '', 'Measurements'), period),
+      charts.element,
+    ],
     interval: 2000,
     refresh: () => charts.refresh(),
     showOverview: (overview) => table.update(overview.nodes),

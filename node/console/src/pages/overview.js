@@ -14,7 +14,11 @@ function tile({ title, tone, value, detail, page }) {
 
 /** @returns {View} */
 export function overview() {
-  const [tiles, charts, table] = [el('div', 'checks'), new Charts(['statements', 'p99']), new Table(NODES)];
+  const [tiles, charts, table] = [
+    el('div', 'checks'),
+    new Charts(['statements', 'p99']),
+    new Table(NODES),
+  ];
   return {
     content: [tiles, charts.element, table.element],
     interval: 2000,

@@ -16,7 +16,10 @@ const RANGES = {
       title: 'Contents',
       kind: 'main',
       value: (range) => range.tables.join(' '),
-      cell: ({ tables, start }) => [el('code', '', tables.join(', ')), start && el('small', '', `from ${start}`)],
+      cell: ({ tables, start }) => [
+        el('code', '', tables.join(', ')),
+        start && el('small', '', `from ${start}`),
+      ],
     },
     { title: 'Status', value: (range) => range.health, cell: (range) => status(range.health) },
     {
@@ -24,7 +27,14 @@ const RANGES = {
       value: (range) => range.leaseholder,
       cell: (range) => range.leaseholder && nodeLabel(range.leaseholder),
     },
-    { title: 'Replicas', value: (range) => [...range.replicas].sort((a, b) => a - b).map(nodeName).join(' ') },
+    {
+      title: 'Replicas',
+      value: (range) =>
+        [...range.replicas]
+          .sort((a, b) => a - b)
+          .map(nodeName)
+          .join(' '),
+    },
     numeric('Size', (range) => range.bytes, bytes),
     numeric('Requests/s', (range) => range.rate, compact),
   ],
@@ -38,7 +48,9 @@ export function ranges() {
     interval: 5000,
     async refresh() {
       const data = await get('ranges');
-      const names = data.problem && notice('warning', `Table names may be missing or out of date: ${data.problem}`);
+      const names =
+        data.problem &&
+        notice('warning', `Table names may be missing or out of date: ${data.problem}`);
       patch(notices, omissions(data, data.ranges.length), names);
       heatMap.update(data.heat);
       table.update(data.ranges);

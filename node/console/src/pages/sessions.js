@@ -8,8 +8,10 @@ import { codeBlock, facts, nodeLabel, omissions, status } from '../widgets.js';
 const stateOf = (session) => (session.blockers.length ? 'blocked' : session.state);
 
 /** @param {Session} session */
-const brief = ({ query, pid, user, node, state }) =>
-  [el('code', '', query), el('small', '', `${pid} · ${user} on ${nodeName(node)} · ${state}`)];
+const brief = ({ query, pid, user, node, state }) => [
+  el('code', '', query),
+  el('small', '', `${pid} · ${user} on ${nodeName(node)} · ${state}`),
+];
 
 /** @param {Session} session */
 const details = (session) => [
@@ -34,7 +36,12 @@ const WAITS = {
   title: 'Lock waits',
   empty: 'No session is waiting for a lock.',
   columns: [
-    { title: 'Waiting', kind: 'main', value: ({ waiter }) => waiter.pid, cell: ({ waiter }) => brief(waiter) },
+    {
+      title: 'Waiting',
+      kind: 'main',
+      value: ({ waiter }) => waiter.pid,
+      cell: ({ waiter }) => brief(waiter),
+    },
     {
       title: 'Blocked by',
       kind: 'main',
@@ -57,8 +64,10 @@ const SESSIONS = {
       title: 'Latest statement',
       kind: 'main',
       value: (row) => `${row.query} ${row.user} ${row.database} ${row.application}`,
-      cell: ({ query, user, database, application }) =>
-        [el('code', '', query), el('small', '', [user, database, application].filter(Boolean).join(' · '))],
+      cell: ({ query, user, database, application }) => [
+        el('code', '', query),
+        el('small', '', [user, database, application].filter(Boolean).join(' · ')),
+      ],
     },
     { title: 'Node', value: (row) => nodeName(row.node), cell: (row) => nodeLabel(row.node) },
     { title: 'State', value: stateOf, cell: (row) => status(stateOf(row)) },
@@ -81,13 +90,20 @@ export function sessions() {
       /** @param {string} state */
       const inState = (state) => all.filter((session) => stateOf(session).startsWith(state)).length;
       patch(notices, omissions(data, all.length));
-      patch(summary, facts({
-        Sessions: data.total,
-        Active: inState('active'),
-        'Idle in transaction': inState('idle in'),
-        Blocked: inState('blocked'),
-      }));
-      waits.update(all.flatMap((waiter) => waiter.blockers.map((pid) => ({ waiter, pid, blocker: byPid.get(pid) }))));
+      patch(
+        summary,
+        facts({
+          Sessions: data.total,
+          Active: inState('active'),
+          'Idle in transaction': inState('idle in'),
+          Blocked: inState('blocked'),
+        }),
+      );
+      waits.update(
+        all.flatMap((waiter) =>
+          waiter.blockers.map((pid) => ({ waiter, pid, blocker: byPid.get(pid) })),
+        ),
+      );
       table.update(all);
     },
   };

@@ -34,7 +34,11 @@ export function settings() {
     interval: 2000,
     async refresh() {
       const data = await get('settings');
-      table.update(data.settings.sort((a, b) => Number(a.source === 'default') - Number(b.source === 'default')));
+      table.update(
+        data.settings.sort(
+          (a, b) => Number(a.source === 'default') - Number(b.source === 'default'),
+        ),
+      );
     },
   };
 }

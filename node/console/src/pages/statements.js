@@ -16,7 +16,12 @@ const STATEMENTS = {
       value: (row) => `${row.query} ${row.user} ${row.database}`,
       cell: (row) => [el('code', '', row.query), el('small', '', `${row.user} · ${row.database}`)],
     },
-    { title: 'Total time', kind: 'number', value: (row) => row.time, cell: (row) => meter(latency(row.time), row.share) },
+    {
+      title: 'Total time',
+      kind: 'number',
+      value: (row) => row.time,
+      cell: (row) => meter(latency(row.time), row.share),
+    },
     numeric('Calls', (row) => row.calls),
     numeric('Mean', (row) => row.time / row.calls, latency),
     numeric('Max', (row) => row.max, latency),
@@ -39,7 +44,11 @@ const STATEMENTS = {
 
 /** @returns {View} */
 export function statements() {
-  const [notices, summary, table] = [el('div', 'stack'), el('div', 'card summary'), new Table(STATEMENTS)];
+  const [notices, summary, table] = [
+    el('div', 'stack'),
+    el('div', 'card summary'),
+    new Table(STATEMENTS),
+  ];
   return {
     content: [notices, summary, table.element],
     interval: 5000,
@@ -49,12 +58,15 @@ export function statements() {
       const sum = (field) => data.statements.reduce((total, row) => total + row[field], 0);
       const time = sum('time');
       patch(notices, omissions(data, data.statements.length));
-      patch(summary, facts({
-        'Distinct statements': count(data.statements.length),
-        Calls: count(sum('calls')),
-        'Mean time': latency(time / sum('calls')),
-        Retries: count(sum('retries')),
-      }));
+      patch(
+        summary,
+        facts({
+          'Distinct statements': count(data.statements.length),
+          Calls: count(sum('calls')),
+          'Mean time': latency(time / sum('calls')),
+          Retries: count(sum('retries')),
+        }),
+      );
       table.update(data.statements.map((row) => ({ ...row, share: row.time / time })));
     },
   };
