@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use kv::clock::{Clock, Timestamp};
-use kv::engine::{DiskSpace, Engine, EngineBatch, EngineError, EngineSnapshot};
+use kv::engine::{DiskSpace, Engine, EngineBatch, EngineError, EngineSnapshot, EngineStats};
 use kv::env::{Env, Event, RpcError, TaskScope, Transport};
 use kv::ids::{NodeId, RangeId};
 use kv::log::{GroupState, LogBatch, LogError, RaftLog};
@@ -268,6 +268,10 @@ impl Engine for Tapped<dyn Engine> {
 
     fn snapshot(&self) -> Arc<dyn EngineSnapshot> {
         self.inner.snapshot()
+    }
+
+    fn stats(&self) -> EngineStats {
+        self.inner.stats()
     }
 
     fn space(&self) -> Option<DiskSpace> {
