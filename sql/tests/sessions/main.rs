@@ -16,6 +16,7 @@ mod enums;
 mod explain;
 mod indexed;
 mod ingestion;
+mod job_history;
 mod jobs;
 mod locks;
 mod logins;

@@ -1,0 +1,35 @@
+//! Which finished jobs are retained.
+
+use sql::session::overview::list_jobs;
+use sql_schema::jobs::{self, Job, Status, Task};
+use txn::db::TxnOptions;
+use txn::testing::LocalCluster;
+
+use super::engine;
+
+#[tokio::test(start_paused = true)]
+async fn the_last_backup_of_each_target_outlasts_newer_jobs() {
+    let engine = engine(&LocalCluster::new());
+    let backups =
+        ["BACKUP CLUSTER INTO /x", "BACKUP CLUSTER INTO /y", "BACKUP DATABASE ab, c INTO /x"];
+    let mut txn = engine.db.begin(TxnOptions::default());
+    for id in 0..1_004_u32 {
+        let backup = backups.get(id as usize).copied();
+        let job = Job {
+            id,
+            task: backup.map(|_| Task::Transfer("BACKUP".into())),
+            description: backup.unwrap_or_default().into(),
+            status: Status::Succeeded as i32,
+            modified: id.into(),
+            ..Job::default()
+        };
+        jobs::put(&mut txn, &job).unwrap();
+    }
+    txn.commit().await.unwrap();
+    jobs::forget_oldest(&engine.db).await.unwrap();
+    let all = list_jobs(&engine.db).await.unwrap();
+    let covering = ["a", "ab", "c"].map(|name| {
+        Vec::from_iter(all.iter().filter(|info| info.backs_up(name)).map(|info| info.job.id))
+    });
+    assert_eq!((all.len(), covering), (1_002, [vec![1], vec![2, 1], vec![2, 1]]));
+}
