@@ -105,6 +105,8 @@ fn logins_and_pages_work_without_a_majority() {
     cluster.kill(1);
     cluster.kill(2);
     await_health(&cluster, "unavailable");
+    // After a restart, only the local replica has the roles.
+    cluster.restart(0);
     let again = log_in(&cluster, "root", &cluster.password()).unwrap();
     for page in OWN_PAGES.into_iter().chain(CLUSTER_PAGES) {
         assert_eq!(get(&cluster, &again, page).status, 200, "{page}");

@@ -114,6 +114,7 @@ pub(super) fn check_format(directory: &Path) -> Result<(), StartError> {
 /// A running node. Dropping it stops it without waiting.
 pub struct RealNode {
     node: Node,
+    pub(super) engine: Arc<dyn Engine>,
     transport: Arc<RealTransport>,
     scope: RealScope,
     /// Where statements are run; stopped last.
@@ -201,7 +202,7 @@ impl RealNode {
             mutant: None,
         };
         let config = NodeConfig { members, ..options.config };
-        let node = Node::start(env, config, engine, log).map_err(explain)?;
+        let node = Node::start(env, config, engine.clone(), log).map_err(explain)?;
         if let Some((task, why)) = scope.handle().unstarted() {
             return Err(StartError::Thread(task, why));
         }
@@ -223,7 +224,7 @@ impl RealNode {
             transport.set_address(peer, address);
         }
         transport.listen(listener, Access::member(&node))?;
-        Ok(RealNode { node, transport, scope, _work: work })
+        Ok(RealNode { node, engine, transport, scope, _work: work })
     }
 
     /// The node's tasks that are not statements: on the runtime that the node was started on.

@@ -420,7 +420,7 @@ async fn start<F: SessionFactory + Borrow<Sessions>>(
     });
     let factory = sessions(node.node());
     let engine = Borrow::<Sessions>::borrow(&factory).engine().clone();
-    let monitor = Monitor::start(node.node(), engine, tls.clone());
+    let monitor = Monitor::start(&node, engine, tls.clone());
     super::diagnostics::register(&monitor, cluster_id, address, sql.local_addr()?);
     let sql = SqlListener::start(sql, node.node(), node.tasks(), factory, files, tls)?;
     Ok(Process { node, rpc: address, sql, monitor })

@@ -219,6 +219,11 @@ pub(crate) fn descriptor(database: DatabaseId, id: TableId) -> Bytes {
     own(if id == ROLES { DatabaseId::FIRST } else { database }, b'd', &[&id.0.to_be_bytes()])
 }
 
+/// Returns the key of the roles descriptor.
+pub fn roles() -> Bytes {
+    descriptor(DatabaseId::FIRST, ROLES)
+}
+
 /// Returns the span of all descriptors.
 pub(crate) fn descriptors(database: DatabaseId) -> (Bytes, Bytes) {
     all_own(database, b'd', &[])

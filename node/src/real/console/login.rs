@@ -1,14 +1,18 @@
 //! Logs roles in with their SQL passwords, and checks each later request against the roles again.
 //!
-//! While the roles cannot be read, both use the last copy that this node read. That lets an
-//! operator in during an outage, and is acceptable only because the console changes nothing.
+//! While the roles cannot be read, both use the last copy that this node read, or else its
+//! local replica. That lets an operator in during an outage, and is acceptable only because the
+//! console changes nothing.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use futures::future::BoxFuture;
+use kv::api::RangeSnapshot;
+use kv::engine::Engine;
+use kv::keys::{Space, successor};
 use sql::auth::audit::AuditEvent;
 use sql::auth::rules::Connection;
 use sql::auth::verifier::random_bytes;
@@ -17,11 +21,13 @@ use sql::catalog::descriptor::roles::{
     Authority, BOOTSTRAP_NAME, READ_ALL_STATS, Roles, role_of_name,
 };
 use sql::error::{SqlError, SqlResult, SqlState};
+use txn::mvcc::Version;
 
 use super::tokens::{Grant, Tokens};
 use crate::auth::{Authenticator, Refusal};
 use crate::node::Node;
 use crate::pg::connection::LoginAudit;
+use crate::real::monitor::Monitor;
 use crate::real::monitor::cached::Cached;
 
 /// Requests read the roles at most this often.
@@ -49,6 +55,7 @@ impl Viewer {
 
 pub(super) struct Logins {
     node: Node,
+    engine: Arc<dyn Engine>,
     authenticator: Authenticator,
     audit: LoginAudit,
     roles: Cached<Roles>,
@@ -56,9 +63,11 @@ pub(super) struct Logins {
 }
 
 impl Logins {
-    pub(super) fn new(node: &Node) -> Logins {
+    pub(super) fn new(monitor: &Monitor) -> Logins {
+        let node = &monitor.node;
         Logins {
             node: node.clone(),
+            engine: monitor.store_engine.clone(),
             authenticator: Authenticator::new(node.db().clone(), node.env().clone()),
             audit: LoginAudit::new(node.audit().clone()),
             roles: Cached::default(),
@@ -92,8 +101,16 @@ impl Logins {
         if let Ok(Ok(roles)) = tokio::time::timeout(ROLES_WAIT, self.read_roles()).await {
             self.roles.put(began, Arc::new(roles));
         }
+        if self.roles.last().is_none() {
+            let engine = self.engine.clone();
+            if let Ok(Some(roles)) =
+                tokio::task::spawn_blocking(move || local_roles(&*engine)).await
+            {
+                self.roles.put(began, Arc::new(roles));
+            }
+        }
         let Some(roles) = self.roles.last() else {
-            let text = "this node has not been able to read the roles since it started";
+            let text = "the roles are unavailable, and this node has no replica of them";
             let error = SqlError::new(SqlState::CANNOT_CONNECT_NOW, text).hint("Try another node.");
             return Err(Refusal { error, reason: "roles unavailable" });
         };
@@ -139,6 +156,14 @@ impl Logins {
     fn tokens(&self) -> MutexGuard<'_, Tokens> {
         self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Returns the newest committed roles in the local store, if it has a replica of them.
+fn local_roles(engine: &dyn Engine) -> Option<Roles> {
+    let key = sql::catalog::roles_key();
+    let snapshot = RangeSnapshot::new(engine.snapshot(), key.clone(), successor(&key));
+    let version = Version::decode(snapshot.get(Space::Data, &key, &[]).ok()??).ok()?;
+    sql::catalog::decode_table(&version.value?).ok()?.roles().cloned()
 }
 
 /// Access rules treat the console as a TLS connection to the initial database.

@@ -76,7 +76,7 @@ impl Console {
     pub(super) fn start(monitor: &Arc<Monitor>) -> Weak<Console> {
         let console = Arc::new(Console {
             monitor: monitor.clone(),
-            logins: monitor.tls.is_some().then(|| Arc::new(Logins::new(&monitor.node))),
+            logins: monitor.tls.is_some().then(|| Arc::new(Logins::new(monitor))),
             names: Cached::default(),
             schedules: Cached::default(),
             login_permits: Arc::new(Semaphore::new(CONCURRENT_LOGINS)),

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use kv::engine::{DiskSpace, EngineStats};
+use kv::engine::{DiskSpace, Engine, EngineStats};
 use kv::service::{HealthMonitor, HealthReport};
 use kv::store::stats::{self, RangeHealth};
 use sql::session::SqlEngine;
@@ -23,6 +23,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 use self::cached::{Cached, Reading};
 use self::history::{History, SAMPLE_SECONDS, Sample};
+use super::node::RealNode;
 use super::pki::{Expiry, NodeTls};
 use crate::node::Node;
 
@@ -31,6 +32,7 @@ type Storage = (EngineStats, Option<DiskSpace>);
 /// A node's measurements.
 pub struct Monitor {
     pub(super) node: Node,
+    pub(super) store_engine: Arc<dyn Engine>,
     pub(super) engine: Arc<SqlEngine>,
     pub(super) tls: Option<Arc<NodeTls>>,
     health: HealthMonitor,
@@ -54,12 +56,14 @@ struct RangeCounts {
 impl Monitor {
     /// Starts sampling and answering other nodes. Both end with the node.
     pub(super) fn start(
-        node: &Node,
+        real: &RealNode,
         engine: Arc<SqlEngine>,
         tls: Option<Arc<NodeTls>>,
     ) -> Arc<Self> {
+        let node = real.node();
         let monitor = Arc::new(Monitor {
             node: node.clone(),
+            store_engine: real.engine.clone(),
             engine,
             tls,
             health: HealthMonitor::start(node.env(), node.store()),
