@@ -9,8 +9,8 @@ use anyhow::Context;
 use super::options::Target;
 use crate::client::{self, Client, Config, Event, Failure, Parameter};
 
-/// Each COPY carries about this much, so a load of any size uses small transactions.
-const COPY_BYTES: usize = 2 << 20;
+/// The approximate size of one message of COPY data.
+const CHUNK_BYTES: usize = 64 << 10;
 /// Rows between two progress lines of a load.
 const PROGRESS_ROWS: u64 = 250_000;
 
@@ -148,21 +148,23 @@ impl Connection {
         rows: impl Iterator<Item = impl ToString>,
     ) -> anyhow::Result<()> {
         let statement = format!("COPY {table} FROM STDIN (DELIMITER '|')");
-        let (mut rows, mut data, mut count) = (rows.peekable(), Vec::new(), 0_u64);
-        while let Some(row) = rows.next() {
-            data.extend(row.to_string().trim_end_matches('|').bytes().chain([b'\n']));
-            count += 1;
-            let is_last = rows.peek().is_none();
-            if is_last || data.len() >= COPY_BYTES {
-                let mut chunks = data.chunks(64 << 10).map(<[u8]>::to_vec);
-                let copied = self.client.query(&statement, |_| Ok(()), || Ok(chunks.next())).await;
-                copied.map_err(error).with_context(|| format!("cannot load {table}"))?;
-                data.clear();
+        let (mut rows, mut count) = (rows.peekable(), 0_u64);
+        let next_chunk = || {
+            let mut data = Vec::new();
+            while data.len() < CHUNK_BYTES
+                && let Some(row) = rows.next()
+            {
+                data.extend(row.to_string().trim_end_matches('|').bytes().chain([b'\n']));
+                count += 1;
+                if rows.peek().is_none() || count.is_multiple_of(PROGRESS_ROWS) {
+                    eprintln!("  {table}: {count} rows");
+                }
             }
-            if is_last || count.is_multiple_of(PROGRESS_ROWS) {
-                eprintln!("  {table}: {count} rows");
-            }
-        }
+            Ok((!data.is_empty()).then_some(data))
+        };
+        // One statement for the whole table lets Meridian ingest it.
+        let copied = self.client.query(&statement, |_| Ok(()), next_chunk).await;
+        copied.map_err(error).with_context(|| format!("cannot load {table}"))?;
         Ok(())
     }
 }
