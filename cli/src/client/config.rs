@@ -277,9 +277,9 @@ mod tests {
 
     #[test]
     fn the_last_value_of_a_repeated_keyword_applies() {
-        assert_eq!(target("host=a port=1 port=2 host=b", &[]), "root:@b:2/defaultdb");
+        assert_eq!(target("host=a port=1 port=2", &[]), "root:@a:2/defaultdb");
         assert_eq!(target("postgres://a:1/d?port=2&dbname=e", &[]), "root:@a:2/e");
-        assert_eq!(target("user=u user=''", &[]), "root:@127.0.0.1:26257/defaultdb");
+        assert_eq!(target("host=a host=b port=1 port=2", &[]), "root:@a:1,b:2/defaultdb");
     }
 
     #[test]

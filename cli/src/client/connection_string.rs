@@ -14,12 +14,20 @@ pub(super) fn strip_scheme(text: &str) -> Option<&str> {
 }
 
 /// Returns the parameters that have a value. Hosts and ports are comma-separated lists. As in
-/// libpq, the last of several values for one name applies.
+/// libpq, the last of several values for one name applies. Unlike there, repeated hosts and their
+/// ports form lists, which existing connection strings rely on.
 pub(super) fn parse(text: &str) -> anyhow::Result<Parameters> {
     let pairs = strip_scheme(text).map_or_else(|| pairs(text), url)?;
     let mut parameters = Parameters::new();
-    parameters.extend(pairs);
-    parameters.retain(|_, value| !value.is_empty());
+    let hosts = pairs.iter().filter(|(name, value)| name == "host" && !value.is_empty());
+    let has_several_hosts = hosts.flat_map(|(_, list)| list.split(',')).count() > 1;
+    for (name, value) in pairs.into_iter().filter(|(_, value)| !value.is_empty()) {
+        let is_list = has_several_hosts && (name == "host" || name == "port");
+        match parameters.get_mut(&name) {
+            Some(list) if is_list => list.extend([",", &value]),
+            _ => drop(parameters.insert(name, value)),
+        }
+    }
     Ok(parameters)
 }
 
