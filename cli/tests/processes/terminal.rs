@@ -96,7 +96,7 @@ fn the_shell_completes_copies_pages_cancels_and_reconnects() {
     shell.enter("\\copy shop.orders from rows.csv csv", "COPY 2");
     shell.enter("select * from shop.orders order by 1;", "  1 | 'NULL'\n  2 | NULL\n");
     shell.enter("\\h trunc", "RESTART IDENTITY");
-    shell.enter("select upper('before') \\g", "BEFORE");
+    shell.enter("select upper('before');", "BEFORE");
     shell.enter("\\e", "AFTER");
 
     shell.enter("select generate_series(1, 500);", "paging");

@@ -1,13 +1,10 @@
-//! The files of a debug bundle. Each is a report that its node produces without user data.
+//! Reports a node's identity, log and settings for debug bundles, without user data.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{join_all, ready};
-use kv::ids::NodeId;
-use kv::report::{ReportError, Reports};
+use futures::future::ready;
 use serde_json::{Value, json};
 use sql::cluster_settings::{Described, describe};
 
@@ -15,23 +12,10 @@ use super::binary::Binary;
 use super::log;
 use super::monitor::Monitor;
 use super::rpc::Address;
+use super::setup::bundle::{LOG, NODE, SETTINGS};
 use crate::node::Node;
 
-const TIMEOUT: Duration = Duration::from_secs(15);
-const NODE: &str = "bundle.node";
-const LOG: &str = "bundle.log";
-const SETTINGS: &str = "bundle.settings";
-
 type JsonReport = dyn Fn(&Node) -> Value + Send + Sync;
-
-/// File names and their reports. The monitor registers the last two.
-const FILES: [(&str, &str); 5] = [
-    ("node.json", NODE),
-    ("log.jsonl", LOG),
-    ("settings.json", SETTINGS),
-    ("metrics.txt", "metrics"),
-    ("ranges.json", "replicas"),
-];
 
 /// Registers this node's reports, and announces its SQL address.
 pub(super) fn register(monitor: &Arc<Monitor>, cluster_id: u64, rpc: Address, sql: SocketAddr) {
@@ -74,21 +58,4 @@ fn setting(setting: &Described) -> Value {
     let is_free_text = setting.kind == "string" && setting.value != setting.default;
     let value = if is_free_text { "[redacted]" } else { &setting.value };
     json!({"name": setting.name, "value": value, "default": setting.default, "source": setting.source})
-}
-
-/// Returns a node's files by name. A report that fails becomes a file that says so, unless all do.
-pub(super) async fn collect(
-    reports: &Reports,
-    node: NodeId,
-) -> Result<Vec<(String, String)>, ReportError> {
-    let calls = FILES.map(|(_, report)| Box::pin(reports.ask(node, report, Bytes::new(), TIMEOUT)));
-    let answers = join_all(calls).await;
-    if let Some(Err(error)) = answers.first().filter(|_| answers.iter().all(Result::is_err)) {
-        return Err(error.clone());
-    }
-    let files = FILES.iter().zip(answers).map(|((name, _), answer)| match answer {
-        Ok(text) => ((*name).to_owned(), String::from_utf8_lossy(&text).into_owned()),
-        Err(error) => (format!("{name}.error"), format!("{error}\n")),
-    });
-    Ok(files.collect())
 }

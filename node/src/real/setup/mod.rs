@@ -27,6 +27,7 @@
 
 mod access;
 mod admin;
+pub(super) mod bundle;
 mod client;
 mod file;
 mod founders;

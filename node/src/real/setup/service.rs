@@ -9,12 +9,12 @@ use kv::rpc::{NodeOperation, NodesAnswer, NodesRequest};
 use tonic::{Request, Response, Status};
 
 use super::access::{Access, Action, Right};
+use super::bundle::collect;
 use super::proto::setup_server::Setup;
 use super::proto::{
     DiagnoseReply, DiagnoseRequest, DiagnosticFile, EnrollReply, EnrollRequest, InitReply,
     InitRequest, ProbeReply, ProbeRequest, TokenReply, TokenRequest,
 };
-use crate::real::diagnostics::collect;
 use crate::real::pki::NodeTls;
 
 type Reply<T> = Result<Response<T>, Status>;
