@@ -558,7 +558,11 @@ impl Settings {
                 Kind::Amount(unit, _) | Kind::SocketOption(Some(unit)) => Some(unit.base()),
                 _ => None,
             },
-            context: if known.kind == Kind::Internal { "internal" } else { "user" },
+            context: match known.kind {
+                Kind::Internal => "internal",
+                _ if is_for_superusers(known.name) => "superuser",
+                _ => "user",
+            },
             vartype,
             source: match (is_set, is_start) {
                 (true, _) => "session",

@@ -146,6 +146,8 @@ impl SystemTables<'_> {
                         ("name", text(setting.name)),
                         ("setting", text(setting.setting.as_str())),
                         ("unit", setting.unit.map_or(Datum::Null, text)),
+                        // Settings have no descriptions, but monitoring tools reject NULL.
+                        ("short_desc", text("")),
                         ("context", text(setting.context)),
                         ("vartype", text(setting.vartype)),
                         ("source", text(setting.source)),
