@@ -3,7 +3,9 @@
 //! This crate is independent of functions, catalogs, plans, transactions and the network. The
 //! modules are listed in reading order.
 
+pub mod case;
 pub mod error;
+pub mod extension;
 pub mod identifier;
 pub mod secret;
 pub mod stack;
@@ -11,7 +13,9 @@ pub mod stack;
 pub mod encoding;
 pub mod interrupt;
 pub mod temp;
+pub mod trigram;
 pub mod types;
 pub mod unsupported;
 
+pub mod distance;
 pub mod memory;

@@ -14,7 +14,7 @@ use std::hash::{Hash, Hasher};
 
 pub use icu::IcuOrder;
 
-use super::{Collation, SqlType, kept};
+use super::{Collation, SqlType, TypeId, kept};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::identifier::quoted_identifier;
 
@@ -60,6 +60,8 @@ pub struct NamedCollation {
     pub def: CollationDef,
     /// The ICU collator, or `None` for byte order.
     pub order: Option<IcuOrder>,
+    /// The order of `citext` under the ICU collator.
+    folded: Option<IcuOrder>,
 }
 
 impl CollationDef {
@@ -98,7 +100,8 @@ impl CollationDef {
     pub fn kept(self) -> SqlResult<&'static NamedCollation> {
         let order =
             self.is_icu.then(|| IcuOrder::new(&self.locale, self.is_deterministic)).transpose()?;
-        kept(format!("collation {self:?}"), NamedCollation { def: self, order })
+        let folded = order.as_ref().map(|order| IcuOrder::folded(order.text())).transpose()?;
+        kept(format!("collation {self:?}"), NamedCollation { def: self, order, folded })
     }
 }
 
@@ -262,9 +265,25 @@ impl SqlType {
         }
     }
 
-    /// Returns the ICU collator, or `None` for byte order.
+    /// True for `citext`, and for its arrays and domains.
+    #[inline]
+    pub fn ignores_case(self) -> bool {
+        match self {
+            SqlType::Citext => true,
+            SqlType::Array(element) => element.id == TypeId::Citext,
+            SqlType::Collated(ty) => ty.over.ignores_case(),
+            SqlType::Domain(domain) => domain.over.ignores_case(),
+            _ => false,
+        }
+    }
+
+    /// Returns the collator, or `None` for byte order.
     #[inline]
     pub fn text_order(self) -> Option<&'static IcuOrder> {
+        if self.ignores_case() {
+            let collated = self.collation().and_then(|collation| collation.folded.as_ref());
+            return Some(collated.unwrap_or(&icu::FOLDED_BYTES));
+        }
         self.collation()?.order.as_ref()
     }
 

@@ -2,6 +2,7 @@
 
 use super::definition::{Form, TypeDef};
 use super::{ElementType, SqlType, TypeId, UserType};
+use crate::extension::Extension;
 
 impl SqlType {
     /// Every type without modifiers, arrays included, in order of oid: the rows of `pg_type`.
@@ -34,10 +35,21 @@ impl SqlType {
         SqlType::find(|def| def.array_oid == oid && oid != 0).map(TypeId::array)
     }
 
-    /// Looks up a type by `typname` or SQL name, with `[]` for an array and no modifier.
+    /// Returns the extension that provides this type or its element type.
+    pub fn extension(self) -> Option<Extension> {
+        Extension::of_oid(self.oid())
+    }
+
+    /// Looks up a type of `pg_catalog` by `typname` or SQL name, with `[]` for an array and no
+    /// modifier.
     pub fn from_name(name: &str) -> Option<SqlType> {
+        SqlType::from_any_name(name).filter(|ty| ty.extension().is_none())
+    }
+
+    /// Like [`SqlType::from_name`], but also finds the types of extensions.
+    pub fn from_any_name(name: &str) -> Option<SqlType> {
         if let Some(element) = name.strip_suffix("[]") {
-            return SqlType::from_name(element)?.array();
+            return SqlType::from_any_name(element)?.array();
         }
         // SQL's `char` is not the type that pg_type calls char.
         if let Some(id) = SqlType::find(|def| def.aliases.contains(&name)) {
@@ -205,9 +217,13 @@ impl SqlType {
         matches!(self.form(), Form::Text | Form::Padded)
     }
 
-    /// True for the `reg` types.
+    /// True for the `reg` types whose names are in the catalog.
     pub fn is_named(self) -> bool {
-        self.is_oid() && self.underlying() != SqlType::Oid
+        self.is_oid()
+            && !matches!(
+                self.underlying(),
+                SqlType::Oid | SqlType::RegConfig | SqlType::RegDictionary
+            )
     }
 
     /// True for the `reg` types and arrays of them.
@@ -240,9 +256,9 @@ mod tests {
         for ty in SqlType::all() {
             assert_ne!(ty.oid(), 0, "{ty:?}");
             assert_eq!(SqlType::from_oid(ty.oid()), Some(ty));
-            assert_eq!(SqlType::from_name(&ty.name()), Some(ty), "{}", ty.name());
+            assert_eq!(SqlType::from_any_name(&ty.name()), Some(ty), "{}", ty.name());
             if ty != SqlType::InternalChar && !matches!(ty, SqlType::Array(_)) {
-                assert_eq!(SqlType::from_name(&ty.typname()), Some(ty), "{}", ty.typname());
+                assert_eq!(SqlType::from_any_name(&ty.typname()), Some(ty), "{}", ty.typname());
             }
             if let Some(array) = ty.array() {
                 assert_eq!(array.element(), Some(ty));

@@ -7,6 +7,7 @@ mod bit;
 mod boolean;
 mod bytea;
 mod catalog;
+mod citext;
 mod collation;
 mod compare;
 mod composite;
@@ -17,6 +18,7 @@ mod domain;
 mod enumeration;
 mod float;
 mod hash;
+pub mod hstore;
 mod identity;
 mod integer;
 pub mod json;
@@ -32,12 +34,17 @@ mod range;
 mod range_type;
 mod record;
 mod refcursor;
+pub mod regconfig;
 mod snapshot;
 mod string;
 mod style;
 mod text;
+mod tid;
+pub mod tsquery;
+pub mod tsvector;
 mod user;
 mod uuid;
+pub mod vector;
 mod void;
 mod wire;
 mod xid;
@@ -288,6 +295,26 @@ types! {
     Trigger = void::TRIGGER;
     /// `cstring`: the argument of input functions and the result of output functions.
     CString = void::CSTRING;
+    /// `tid`: a row identifier.
+    Tid = tid::TID;
+    /// `tsvector`: a document for text search.
+    TsVector = tsvector::TSVECTOR;
+    /// `tsquery`: a text search query.
+    TsQuery = tsquery::TSQUERY;
+    /// `regconfig`: a text search configuration.
+    RegConfig = regconfig::REGCONFIG;
+    /// `regdictionary`: a text search dictionary.
+    RegDictionary = regconfig::REGDICTIONARY;
+    /// `citext`: case-insensitive text.
+    Citext = citext::CITEXT;
+    /// `hstore`.
+    Hstore = hstore::HSTORE;
+    /// `vector`, with its dimensions if declared.
+    Vector(Option<u32>) = vector::VECTOR;
+    /// `halfvec`, with its dimensions if declared.
+    HalfVec(Option<u32>) = vector::HALFVEC;
+    /// `sparsevec`, with its dimensions if declared.
+    SparseVec(Option<u32>) = vector::SPARSEVEC;
 }
 
 /// An array's element type, with its modifier.

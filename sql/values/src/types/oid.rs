@@ -115,7 +115,7 @@ pub(super) static REGCOLLATION: TypeDef = TypeDef {
     ..named(SqlType::RegCollation, 4191, "regcollation")
 };
 
-const fn named(ty: SqlType, oid: u32, typname: &'static str) -> TypeDef {
+pub(super) const fn named(ty: SqlType, oid: u32, typname: &'static str) -> TypeDef {
     TypeDef {
         len: 4,
         category: 'N',
@@ -124,7 +124,7 @@ const fn named(ty: SqlType, oid: u32, typname: &'static str) -> TypeDef {
     }
 }
 
-const CODEC: Codec = Codec {
+pub(super) const CODEC: Codec = Codec {
     parse: |ty, text, _| parse(ty, text).map(Datum::Oid),
     write,
     receive: |_, bytes, _| Ok(Datum::Oid(u32::from_be_bytes(wire::exactly(bytes)?))),

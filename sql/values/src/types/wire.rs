@@ -15,6 +15,11 @@ pub(super) fn too_short() -> SqlError {
     SqlError::new(SqlState::PROTOCOL_VIOLATION, "insufficient data left in message")
 }
 
+/// Fails if input remains after a value.
+pub(super) fn check_consumed(rest: &[u8]) -> SqlResult<()> {
+    exactly::<0>(rest).map(drop)
+}
+
 /// Returns the input as an array. Fails unless it has exactly `N` bytes.
 pub(super) fn exactly<const N: usize>(bytes: &[u8]) -> SqlResult<[u8; N]> {
     if bytes.len() > N {

@@ -1,15 +1,19 @@
-//! ICU collators, opened by the locale names that PostgreSQL accepts.
+//! ICU collators, opened by the locale names that PostgreSQL accepts, and the order of `citext`.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVariable, Strength};
 use icu_collator::{CollatorBorrowed, CollatorPreferences};
 use icu_locale_core::Locale;
 
+use crate::case::{fold, fold_char};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// Prefix that marks a nondeterministic collator in its text form.
 const LOOSE: char = '~';
+/// Prefix that marks an order of lower-cased text.
+const FOLDED: &str = "^";
 /// Separates a sort key from the original text. Sorts below every sort key byte.
 const SEPARATOR: u8 = 0;
 
@@ -38,14 +42,24 @@ const OLD_WORDS: [(&str, &str); 21] = [
     ("no", "false"),
 ];
 
-/// An ICU collator.
+#[allow(clippy::large_enum_variant, reason = "boxing would allocate for each sort key")]
+enum Rule {
+    Icu(CollatorBorrowed<'static>),
+    /// Compares lower-cased text in another order, or bytewise.
+    Folded(Option<Box<IcuOrder>>),
+}
+
+/// The order of `citext` in the database collation.
+pub(super) static FOLDED_BYTES: IcuOrder = IcuOrder::folded_bytes();
+
+/// An order of strings other than that of their bytes.
 pub struct IcuOrder {
-    collator: CollatorBorrowed<'static>,
+    rule: Rule,
     /// True if ties are broken bytewise, so that only identical strings are equal.
     pub is_deterministic: bool,
     /// True if the language has dotless `ı` and dotted `İ`.
     pub is_turkic: bool,
-    text: String,
+    text: Cow<'static, str>,
 }
 
 /// Converts to BCP 47: `de_DE.utf8@collation=phonebook` becomes `de-de-u-co-phonebk`.
@@ -109,11 +123,31 @@ impl IcuOrder {
         let collator =
             CollatorBorrowed::try_new(CollatorPreferences::from(&parsed), options_of(&parsed)?);
         Ok(IcuOrder {
-            collator: collator.map_err(|error| invalid(&error))?,
+            rule: Rule::Icu(collator.map_err(|error| invalid(&error))?),
             is_deterministic,
             is_turkic: matches!(parsed.id.language.as_str(), "tr" | "az"),
-            text: if is_deterministic { parsed.to_string() } else { format!("{LOOSE}{parsed}") },
+            text: Cow::Owned(if is_deterministic {
+                parsed.to_string()
+            } else {
+                format!("{LOOSE}{parsed}")
+            }),
         })
+    }
+
+    const fn folded_bytes() -> IcuOrder {
+        let text = Cow::Borrowed(FOLDED);
+        IcuOrder { rule: Rule::Folded(None), is_deterministic: false, is_turkic: false, text }
+    }
+
+    /// Returns the case-insensitive variant of the ICU collator with this text form.
+    pub(super) fn folded(inner: &str) -> SqlResult<IcuOrder> {
+        let rule = Rule::Folded(Some(Box::new(IcuOrder::of_icu_text(inner)?)));
+        Ok(IcuOrder { rule, text: format!("{FOLDED}{inner}").into(), ..IcuOrder::folded_bytes() })
+    }
+
+    /// True for an order of `citext`.
+    pub fn is_folded(&self) -> bool {
+        matches!(self.rule, Rule::Folded(_))
     }
 
     /// Returns a canonical text form for passing the collator to functions. Aliases share the same
@@ -124,23 +158,38 @@ impl IcuOrder {
 
     /// See [`IcuOrder::text`].
     pub fn of_text(text: &str) -> SqlResult<IcuOrder> {
+        match text.strip_prefix(FOLDED) {
+            Some("") => Ok(IcuOrder::folded_bytes()),
+            Some(inner) => IcuOrder::folded(inner),
+            None => IcuOrder::of_icu_text(text),
+        }
+    }
+
+    fn of_icu_text(text: &str) -> SqlResult<IcuOrder> {
         IcuOrder::new(text.trim_start_matches(LOOSE), !text.starts_with(LOOSE))
     }
 
     /// Compares two strings.
     pub fn compare(&self, a: &str, b: &str) -> Ordering {
-        match a == b {
-            true => Ordering::Equal,
-            false if self.is_deterministic => self.collator.compare(a, b).then_with(|| a.cmp(b)),
-            false => self.collator.compare(a, b),
+        match &self.rule {
+            _ if a == b => Ordering::Equal,
+            Rule::Icu(icu) if self.is_deterministic => icu.compare(a, b).then_with(|| a.cmp(b)),
+            Rule::Icu(icu) => icu.compare(a, b),
+            Rule::Folded(None) => a.chars().map(fold_char).cmp(b.chars().map(fold_char)),
+            Rule::Folded(Some(inner)) => inner.compare(&fold(a), &fold(b)),
         }
     }
 
     /// Returns a sort key, identical for strings that compare equal. Indexes store these keys
     /// (`docs/internals/storage-format.md`).
     pub fn key(&self, text: &str) -> Vec<u8> {
+        let collator = match &self.rule {
+            Rule::Icu(collator) => collator,
+            Rule::Folded(None) => return fold(text).into_owned().into_bytes(),
+            Rule::Folded(Some(inner)) => return inner.key(&fold(text)),
+        };
         let mut key = Vec::with_capacity(3 * text.len() + 8);
-        let Ok(()) = self.collator.write_sort_key_to(text, &mut key);
+        let Ok(()) = collator.write_sort_key_to(text, &mut key);
         if self.is_deterministic {
             key.push(SEPARATOR);
             key.extend_from_slice(text.as_bytes());

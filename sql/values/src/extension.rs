@@ -1,0 +1,74 @@
+//! The extensions that CREATE EXTENSION installs. Their members are compiled in and have fixed
+//! OIDs, in one block for each extension. Installing an extension makes their names visible.
+
+/// An installable extension.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs, reason = "`name` identifies each")]
+pub enum Extension {
+    BtreeGin,
+    BtreeGist,
+    Citext,
+    Hstore,
+    Trigram,
+    Unaccent,
+    Vector,
+}
+
+impl Extension {
+    /// All extensions, by name.
+    pub const ALL: [Extension; 7] = [
+        Extension::BtreeGin,
+        Extension::BtreeGist,
+        Extension::Citext,
+        Extension::Hstore,
+        Extension::Trigram,
+        Extension::Unaccent,
+        Extension::Vector,
+    ];
+
+    fn properties(self) -> [&'static str; 3] {
+        match self {
+            Extension::BtreeGin => ["btree_gin", "1.3", "scalar columns in GIN indexes"],
+            Extension::BtreeGist => ["btree_gist", "1.7", "scalar columns in GiST indexes"],
+            Extension::Citext => ["citext", "1.6", "case-insensitive text"],
+            Extension::Hstore => ["hstore", "1.8", "maps from text keys to text values"],
+            Extension::Trigram => ["pg_trgm", "1.6", "similarity search with trigrams"],
+            Extension::Unaccent => ["unaccent", "1.1", "removal of diacritics"],
+            Extension::Vector => ["vector", "0.8.1", "vectors and nearest-neighbor search"],
+        }
+    }
+
+    /// The name in SQL and in stored descriptors.
+    pub fn name(self) -> &'static str {
+        self.properties()[0]
+    }
+
+    /// The upstream version whose interface Meridian provides.
+    pub fn version(self) -> &'static str {
+        self.properties()[1]
+    }
+
+    /// The description in `pg_available_extensions`.
+    pub fn comment(self) -> &'static str {
+        self.properties()[2]
+    }
+
+    /// Looks up an extension by name.
+    pub fn named(name: &str) -> Option<Extension> {
+        Extension::ALL.into_iter().find(|extension| extension.name() == name)
+    }
+
+    /// Returns the extension that a type, function, operator or operator class belongs to.
+    pub fn of_oid(oid: u32) -> Option<Extension> {
+        Some(match oid / 100 {
+            140 => Extension::Citext,
+            141 => Extension::Hstore,
+            142 => Extension::Trigram,
+            143 => Extension::Unaccent,
+            144 => Extension::BtreeGin,
+            145 => Extension::BtreeGist,
+            146..=149 => Extension::Vector,
+            _ => return None,
+        })
+    }
+}
