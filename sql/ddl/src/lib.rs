@@ -45,6 +45,7 @@ mod jobs;
 mod objects;
 
 mod cascade;
+mod nested;
 
 pub use access::login::set_initial_root_password;
 pub use changer::SchemaChanger;
@@ -52,5 +53,6 @@ pub use dispatch::{changes_schemas, run, runs_alone};
 pub use jobs::backfill::{complete_job, revert_job, validate_batch, write_batch};
 pub use jobs::expire::expire_batch;
 pub use jobs::rebuild::Rebuild;
+pub use nested::run_nested;
 pub use objects::database::prepare_copy;
 pub use table::temporary::{drop_temporary, end_temporary};

@@ -79,6 +79,8 @@ pub enum PathItem {
     Name(String),
     /// Consecutive subscripts, each an expression.
     Subscripts(Vec<String>),
+    /// The lower and upper bounds of an array slice. An omitted bound is empty.
+    Slice(Vec<[String; 2]>),
 }
 
 /// Parses the target of an assignment.

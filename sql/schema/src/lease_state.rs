@@ -1,7 +1,7 @@
 //! A node's schema leases and the transactions that use them. See `lease` for the invariants.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{TableDescriptor, TableId};
@@ -57,7 +57,22 @@ pub(crate) struct Lease {
     pub(crate) start: Timestamp,
     pub(crate) end: Timestamp,
     /// Follows the renewals of the lease.
-    pub(crate) deadline: Arc<CommitDeadline>,
+    pub(crate) deadline: CommitDeadline,
+    /// The reference that counts as one user. Clones share it.
+    usage: Arc<Mutex<Option<Arc<CommitDeadline>>>>,
+}
+
+impl Lease {
+    /// Takes the use away from all clones, so that dropping the result ends it.
+    pub(crate) fn into_sole(self) -> Lease {
+        let usage = self.usage.lock().unwrap_or_else(PoisonError::into_inner).take();
+        Lease { usage: Arc::new(Mutex::new(usage)), ..self }
+    }
+
+    /// True if a clone has taken the use away.
+    pub(crate) fn is_surrendered(&self) -> bool {
+        self.usage.lock().unwrap_or_else(PoisonError::into_inner).is_none()
+    }
 }
 
 /// A lease that has been written to the catalog.
@@ -145,7 +160,8 @@ impl Held {
     pub(crate) fn begin_use(&self, taken: &Taken, level: Level) -> Option<Lease> {
         let Taken { table, start, end, .. } = taken.clone();
         let users = &self.uses.get(&epoch_of(&table, level))?.users;
-        Some(Lease { table, level, start, end, deadline: users.clone() })
+        let usage = Arc::new(Mutex::new(Some(users.clone())));
+        Some(Lease { table, level, start, end, deadline: CommitDeadline::clone(users), usage })
     }
 
     /// Removes the leases that have ended.

@@ -13,6 +13,7 @@ mod acquire;
 mod browse;
 mod by_key;
 mod dependents;
+mod fork;
 mod locks;
 mod publish;
 
@@ -133,6 +134,11 @@ impl SchemaLocks {
     /// How long the victim of a deadlock waits before it takes its schema locks again.
     pub const GIVE_WAY: Duration = schema_lock::GIVE_WAY;
 
+    /// True if the session holds no schema lock.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Releases all schema locks.
     pub fn clear(&mut self) {
         self.0.clear();
@@ -177,6 +183,8 @@ pub struct TxnCatalog {
     holder: Arc<Holder>,
     /// Descriptors that writes have obeyed and that no lease protects. The commit checks them.
     unleased_writes: BTreeMap<TableId, Arc<TableDescriptor>>,
+    /// A function has run DDL or LOCK TABLE with this state.
+    has_nested_change: bool,
     /// The transaction may have intents on the keys of names.
     has_written_names: bool,
     /// User-defined schemas and their OIDs, if loaded.
@@ -220,6 +228,7 @@ impl TxnCatalog {
             change_level: Level::Structure,
             unleased_writes: BTreeMap::new(),
             searches: Searches::default(),
+            has_nested_change: false,
             has_written_names: false,
             schemas: None,
             temporary: None,
@@ -247,59 +256,6 @@ impl TxnCatalog {
 
     fn place(&self, id: TableId) -> QualifiedTableId {
         self.database.place(id)
-    }
-
-    /// Copies the state for nested statements.
-    pub fn fork(&self) -> TxnCatalog {
-        TxnCatalog {
-            leases: self.leases.clone(),
-            statistics: self.statistics.clone(),
-            staged: self.staged.clone(),
-            database: self.database,
-            presence: self.presence.clone(),
-            databases: None,
-            used: self.used.clone(),
-            names: self.names.clone(),
-            changing: self.changing.clone(),
-            entered: BTreeMap::new(),
-            fenced: BTreeSet::new(),
-            created: self.created.clone(),
-            locked: self.locked.clone(),
-            loaded: self.loaded,
-            browsed_keys: BTreeSet::new(),
-            statement: self.statement,
-            change_level: Level::Structure,
-            holder: self.holder.clone(),
-            unleased_writes: BTreeMap::new(),
-            searches: Searches::default(),
-            has_written_names: self.has_written_names,
-            schemas: self.schemas.clone(),
-            temporary: self.temporary.clone(),
-            comments: None,
-            is_past: self.is_past,
-            committing: false,
-            lock_timeout: self.lock_timeout,
-            pending_drops: Vec::new(),
-            maker: self.maker.clone(),
-        }
-    }
-
-    /// Merges a fork back, so that the commit depends on its descriptors too (C1).
-    pub fn join(&mut self, mut other: TxnCatalog) {
-        std::mem::swap(&mut self.statistics, &mut other.statistics);
-        for (id, used) in std::mem::take(&mut other.used) {
-            let protection =
-                |used: &Used| (used.leases().count(), !used.is_browsed, used.is_in_use);
-            if self.used.get(&id).is_none_or(|own| protection(own) < protection(&used)) {
-                self.used.insert(id, used);
-            }
-        }
-        for (id, table) in std::mem::take(&mut other.unleased_writes) {
-            self.unleased_writes.entry(id).or_insert(table);
-        }
-        for (name, id) in std::mem::take(&mut other.names) {
-            self.names.entry(name).or_insert(id);
-        }
     }
 
     /// Switches to historical reads. The transaction must not have read yet.
@@ -602,7 +558,9 @@ impl TxnCatalog {
     fn surrender_leases(&mut self, id: TableId) -> Vec<Lease> {
         self.holder.holdings().leases.remove(&id.0);
         let Some(used) = self.used.get_mut(&id) else { return Vec::new() };
-        let (lease, write_lease) = (used.lease.take(), used.write_lease.take());
+        // The catalogs of calling statements have clones, for which the change must not wait.
+        let [lease, write_lease] =
+            [used.lease.take(), used.write_lease.take()].map(|lease| lease.map(Lease::into_sole));
         // Objects that the transaction has created may name any role.
         let needed = if id == ROLES { &lease } else { &write_lease };
         let Some(needed) = needed.as_ref().filter(|_| used.is_in_use) else { return Vec::new() };
@@ -846,6 +804,10 @@ impl TxnCatalog {
         }
         for used in self.used.values_mut() {
             for lease in used.lease.iter_mut().chain(&mut used.write_lease) {
+                // A function gave the lease up and was cancelled before its fork was merged.
+                if lease.is_surrendered() {
+                    return Err(concurrent_change());
+                }
                 if let Some(end) = self.leases.extended(lease).await {
                     lease.end = lease.end.max(end);
                 }

@@ -6,6 +6,7 @@
 use sql_auth::audit::{AuditEvent, AuditLog};
 use sql_auth::redact;
 use sql_parse::{Control, Ddl, Parsed, Statement};
+use sql_statement::LoggedChange;
 use sql_statement::context::authority::SessionIdentity;
 use sql_values::error::{SqlError, SqlState};
 
@@ -54,6 +55,16 @@ pub(super) fn end_statement(session: &mut Session, is_committed: bool) {
     }
 }
 
+/// Records a statement that a function has run.
+pub(super) fn record_nested(session: &mut Session, change: &LoggedChange) {
+    if session.audit.log.is_enabled() {
+        let statement =
+            event_as(session, change.kind, &change.role).with("statement", &change.text);
+        session.audit.log.record(statement.with("outcome", "pending"));
+        session.audit.transaction = Some(event(session, "transaction"));
+    }
+}
+
 pub(super) fn kind_of(ddl: &Ddl) -> &'static str {
     match ddl {
         Ddl::CreateRole(_) | Ddl::AlterRole(_) | Ddl::AlterRoleSettings(_) | Ddl::DropRole(_) => {
@@ -71,10 +82,14 @@ pub(super) fn kind_of(ddl: &Ddl) -> &'static str {
 
 fn event(session: &Session, kind: &'static str) -> AuditEvent {
     let identity = SessionIdentity { connected: &session.connected, definer: None };
+    event_as(session, kind, identity.name(session.settings.present()))
+}
+
+fn event_as(session: &Session, kind: &'static str, role: &str) -> AuditEvent {
     AuditEvent::new(kind)
         .with("session", session.number)
         .with("user", session.connected.name())
-        .with("role", identity.name(session.settings.present()))
+        .with("role", role)
         .with("database", &session.database)
 }
 

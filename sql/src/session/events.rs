@@ -3,6 +3,7 @@
 use sql_auth::redact;
 use sql_parse::{Control, Ddl, Parsed, Statement};
 use sql_schema::events::{CAPACITY, abbreviated};
+use sql_statement::LoggedChange;
 use sql_statement::context::transaction::State;
 
 use super::{Session, audit};
@@ -36,6 +37,17 @@ pub(super) fn end_statement(session: &mut Session, parsed: &Parsed) {
             pending.iter_mut().for_each(|event| event.depth = event.depth.min(depth));
         }
         _ => {}
+    }
+}
+
+/// Notes a statement that a function has run within `depth` savepoints.
+pub(super) fn note_nested(session: &mut Session, change: &LoggedChange, depth: usize) {
+    if !change.is_temporary && session.events.len() < CAPACITY {
+        session.events.push(PendingEvent {
+            kind: change.kind,
+            text: abbreviated(&change.text),
+            depth,
+        });
     }
 }
 

@@ -13,7 +13,7 @@ use super::portal::{Description, Portal, parameters};
 use super::reply::{unknown_cursor, unknown_statement};
 use super::retry::Attempts;
 use super::row_buffer::RowBuffer;
-use super::{Mode, ResultSink, Session, Step, TxnStatus, admission, as_of};
+use super::{Mode, ResultSink, Session, Step, TxnStatus, admission, as_of, procedure};
 
 pub use parameters::Value;
 
@@ -135,7 +135,7 @@ impl Session {
             return Ok(Step::Done);
         };
         let statement = &parsed.statement;
-        if !matches!(statement, Statement::Query(_)) {
+        if !matches!(statement, Statement::Query(_)) || procedure::may_commit(self, statement) {
             let in_batches = max_rows > 0 && prepared.columns.is_some();
             if in_batches || portal.tag.is_some() {
                 return Box::pin(self.execute_in_batches(name, max_rows, last, sink)).await;
@@ -212,7 +212,9 @@ impl Session {
             let mut buffer = Buffer { sink: &mut *sink, rows: RowBuffer::default(), tag: None };
             self.timed(parsed, mode, &mut buffer).await?;
             let Buffer { rows, tag, .. } = buffer;
-            let portal = self.portals.get_mut(name).ok_or_else(|| unknown_cursor(name))?;
+            // A procedure's COMMIT closes the portal.
+            let reopened = || Box::new(Portal::new(prepared.clone(), Vec::new()));
+            let portal = self.portals.entry(name.to_owned()).or_insert_with(reopened);
             portal.kept = rows;
             portal.end = Some(Ok(()));
             portal.tag = Some(tag.unwrap_or_default());

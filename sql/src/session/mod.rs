@@ -33,8 +33,10 @@ mod events;
 mod explain;
 mod extended;
 mod job;
+mod nested_ddl;
 mod notify;
 mod portal;
+mod procedure;
 mod reply;
 mod retry;
 mod root_password;
@@ -181,6 +183,9 @@ pub struct Session {
     /// The statement has finished and is waiting for its advisory lock releases to take effect.
     settling: bool,
     retry: RetryState,
+    /// Set once the running CALL or DO has ended a transaction.
+    procedure: Option<Box<procedure::Resumption>>,
+    nested_ddl: nested_ddl::NestedDdl,
     /// Number of statements in the running simple query.
     text_len: usize,
     /// Set if the session executes a schedule's statement.
@@ -236,6 +241,8 @@ impl Session {
             has_changed_schemas: false,
             settling: false,
             retry: RetryState::default(),
+            procedure: None,
+            nested_ddl: nested_ddl::NestedDdl::default(),
             text_len: 0,
             fence: None,
         })
@@ -243,6 +250,7 @@ impl Session {
 
     /// Records the session's DDL, role and privilege statements in `log`.
     pub fn with_audit(mut self, log: AuditLog) -> Session {
+        self.nested_ddl.audit_log = log.clone();
         self.audit.log = log;
         self
     }
@@ -498,6 +506,8 @@ impl Session {
     fn failed(&mut self, error: SqlError) -> SqlError {
         let error = self.with_conflict(redact::error(error, ""));
         self.audit.failed(&error);
+        self.procedure = None;
+        nested_ddl::adopt_temporary(self);
         self.commits_apart = false;
         self.interrupt.set_timeout(None);
         self.settling = false;

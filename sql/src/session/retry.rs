@@ -6,6 +6,7 @@
 //! | statement or portal | [`Attempts::restart_statement`] | statement or transaction start |
 //! | internal step at READ COMMITTED | [`Attempts::may_repeat_step`] | the step's start |
 //! | multi-statement query or pipeline | [`Session::can_retry`] | the retry scope's start |
+//! | CALL or DO | [`Attempts::restart_statement`] | its last COMMIT or ROLLBACK |
 //! | job step | [`is_transient`] | the job's checkpoint |
 //!
 //! After a serialization failure, `statement` retries only a transaction's first statement, because
@@ -111,6 +112,13 @@ impl Attempts {
         has_input: bool,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<bool> {
+        if session.procedure.as_mut().is_some_and(|call| std::mem::take(&mut call.is_new)) {
+            self.failed = 0;
+        }
+        if !session.schema_locks.is_empty() {
+            // A function may have changed the schema.
+            self.limit = self.limit.max(MAX_CHANGE_ATTEMPTS);
+        }
         self.failed += 1;
         let restarts = session.may_succeed_on_retry(error)
             && has_input
@@ -287,7 +295,7 @@ impl Session {
             && open.is_deadlock_victim
         {
             open.give_back();
-            if self.changing {
+            if self.changing || !self.schema_locks.is_empty() {
                 self.schema_locks.clear();
                 self.engine.env.clock.sleep(SchemaLocks::GIVE_WAY).await;
             }
@@ -299,8 +307,10 @@ impl Session {
                 open.begin_statement().await?;
             }
             State::Idle if self.retry.was_alone => {
-                let modes = self.settings.present().modes;
-                let time = self.statement_time;
+                let (modes, time) = match &self.procedure {
+                    Some(call) => (call.modes, call.started),
+                    None => (self.settings.present().modes, self.statement_time),
+                };
                 let mut open = OpenTxn::begin_again(&self.engine, false, modes, time, attempt);
                 open.begin_statement().await?;
                 self.state = State::Open(open);

@@ -14,7 +14,9 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use super::cursor::plpgsql;
 use super::portal::{self, check_same, current_of, gives_rows, listing};
 use super::retry::{Attempts, CHANGE_LOCK_TIMEOUT};
-use super::{Mode, Session, Step, admission, as_of, audit, control, events, explain};
+use super::{
+    Mode, Session, Step, admission, as_of, audit, control, events, explain, nested_ddl, procedure,
+};
 
 impl Session {
     /// Runs a statement.
@@ -29,7 +31,7 @@ impl Session {
             return Box::pin(self.run_apart(parsed, mode, sink)).await;
         }
         let step = self.run_attempts(parsed, mode, sink).await;
-        self.changing = false;
+        (self.changing, self.procedure) = (false, None);
         step
     }
 
@@ -193,6 +195,7 @@ impl Session {
 
     /// Returns the statement context, opening a transaction if needed.
     pub(crate) fn statement_context(&mut self) -> SqlResult<StatementContext<'_>> {
+        nested_ddl::adopt_temporary(self);
         self.ensure_open();
         let State::Open(open) = &mut self.state else {
             return Err(SqlError::internal("no open transaction"));
@@ -228,6 +231,7 @@ impl Session {
             advisory: &self.advisory,
             listening: &self.listening,
             temporary: self.temporary.as_ref(),
+            ddl: &self.nested_ddl,
         };
         Ok(StatementContext::new(session, open, &mut self.schema_locks))
     }
@@ -241,6 +245,9 @@ impl Session {
         self.note_whether_alone();
         self.changing = changes_schema(&parsed.statement);
         let tag = match &parsed.statement {
+            statement if procedure::may_commit(self, statement) => {
+                Box::pin(procedure::run(self, parsed, mode, sink)).await?
+            }
             Statement::Query(query) => self.run_query(query, &parsed.text, mode, sink).await?,
             Statement::Execute { name, arguments } => {
                 let (prepared, params) = self.prepared_call(name, arguments).await?;
@@ -356,7 +363,7 @@ impl Session {
         }
     }
 
-    async fn run_query(
+    pub(super) async fn run_query(
         &mut self,
         query: &Query,
         text: &str,
@@ -396,6 +403,7 @@ impl Session {
     /// Hands the notices, setting changes and cursors of function calls to the session.
     pub(super) fn apply_call_effects(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         self.tell_notices(sink)?;
+        nested_ddl::end_statement(self);
         let State::Open(open) = &mut self.state else { return Ok(()) };
         for assignment in open.assignments.replace(Vec::new()) {
             if let Some((name, value)) = assignment.apply(&mut self.settings)? {
@@ -406,7 +414,7 @@ impl Session {
     }
 }
 
-/// True for DDL. DO is dispatched like DDL, but only runs queries.
+/// True for DDL. DO is dispatched like DDL, but each of its statements decides for itself.
 fn changes_schema(statement: &Statement) -> bool {
     matches!(statement, Statement::Ddl(change) if !matches!(change, Ddl::DoBlock(_)))
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sql_values::error::SqlError;
+use sql_values::memory::Reservation;
 
 use crate::cursors::Cursors;
 
@@ -19,6 +20,22 @@ pub struct Shared {
     pub cursors: Cursors,
     /// By role name, whether a schema of that name exists.
     pub(crate) user_schemas: BTreeMap<String, bool>,
+    /// The DDL that the running statement's functions have run and not rolled back.
+    pub schema_changes: Vec<LoggedChange>,
+    /// Their memory.
+    pub schema_changes_held: Option<Reservation>,
+}
+
+/// A function's DDL statement, kept for the audit log and the event log.
+pub struct LoggedChange {
+    /// The kind of event.
+    pub kind: &'static str,
+    /// The statement, without passwords.
+    pub text: String,
+    /// The role that ran it.
+    pub role: String,
+    /// It created a temporary object.
+    pub is_temporary: bool,
 }
 
 /// One line of an error context.

@@ -112,6 +112,12 @@ impl Cursors {
         Ok(name)
     }
 
+    /// Carries a loop's cursor over from the previous transaction.
+    pub(crate) fn restore(&mut self, name: String, cursor: Cursor) {
+        self.opened = self.opened.max(cursor.number);
+        self.open.insert(name, cursor);
+    }
+
     pub(crate) fn get(&mut self, name: &str) -> SqlResult<&mut Cursor> {
         self.open.get_mut(name).ok_or_else(|| {
             SqlError::new(

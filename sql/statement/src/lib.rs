@@ -24,3 +24,5 @@ pub mod engine;
 pub mod context;
 
 pub mod plpgsql;
+
+pub use call_state::LoggedChange;

@@ -13,4 +13,4 @@ mod range;
 mod routine;
 mod schema;
 pub(crate) mod types;
-mod view;
+pub(crate) mod view;

@@ -23,6 +23,7 @@ use sql_planner::bind::{self, Environment};
 use sql_statement::context::authority::denied;
 use sql_statement::context::nested::is_utility;
 use sql_statement::context::routines::{arguments_of, is_row, query_of, statements_of};
+use sql_statement::context::schema_change;
 use sql_statement::context::set_config::check_may_set;
 use sql_statement::plpgsql::validate;
 use sql_system::settings::Settings;
@@ -421,7 +422,7 @@ async fn check_body(
         // Errors depend on the argument types. Use sample types only to detect writes.
         let types: Vec<SqlType> = routine.inputs().map(|input| example(input.ty)).collect();
         let before = changer.cx.arguments.replace(arguments_of(name, routine));
-        let mut writes = false;
+        let mut writes = statements.iter().any(schema_change::applies_to);
         for statement in statements.iter().filter(|statement| !is_utility(statement)) {
             let query = query_of(statement)?;
             let plain = |environment: &Environment<'_>| sql_planner::plan(query, environment);
@@ -453,7 +454,7 @@ async fn check_statements(
         let text = format!("return type mismatch in function declared to return {}", result.name());
         invalid(text).detail(detail)
     };
-    let mut writes = false;
+    let mut writes = statements.iter().any(schema_change::applies_to);
     for (at, statement) in statements.iter().enumerate() {
         if is_utility(statement) && (at + 1 < statements.len() || result == SqlType::Void) {
             continue;

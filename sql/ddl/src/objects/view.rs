@@ -11,11 +11,12 @@ use sql_parse::{
     PersistenceSpec, Refresh, Statement, ViewCheck,
 };
 use sql_plan::{Expr, Node, OutputColumn, node};
+use sql_planner::bind::Arguments;
 use sql_planner::bind::{Environment, QueryDescription, Writable};
 use sql_statement::context::{quoted, undefined};
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::SqlType;
+use sql_values::types::{Datum, SqlType};
 
 use crate::changer::{Done, Run, SchemaChanger, Table};
 use crate::errors::{notice, taken};
@@ -39,19 +40,41 @@ impl Run for CreateTableAs {
     const SHOWS_PLACES: bool = true;
 
     async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let told = skip_existing(changer, &self.name, self.persistence, self.if_not_exists).await?;
-        if let Some(told) = told {
-            return Ok((Self::NAME.into(), vec![told]));
-        }
-        let described = describe(changer, &self.query).await?;
-        let columns = named(&described, &self.columns, "too many column names were specified")?;
-        let table = create_plain_table(changer, &self.name, &columns, self.persistence).await?;
-        let tag = match self.with_data {
-            true => format!("SELECT {}", fill(changer, &table, &self.query.text).await?),
-            false => Self::NAME.into(),
-        };
-        Ok((tag, Vec::new()))
+        create_table_as(changer, self, None, (&[], &[])).await
     }
+}
+
+/// Runs CREATE TABLE AS. In a function, the query may use variables as its parameters.
+pub(crate) async fn create_table_as(
+    changer: &mut SchemaChanger<'_>,
+    create: &CreateTableAs,
+    variables: Option<Arc<Arguments>>,
+    parameters: (&[SqlType], &[Datum]),
+) -> SqlResult<Done> {
+    let told =
+        skip_existing(changer, &create.name, create.persistence, create.if_not_exists).await?;
+    if let Some(told) = told {
+        return Ok((CreateTableAs::NAME.into(), vec![told]));
+    }
+    let output = match &create.query.statement {
+        Statement::Query(query) if !parameters.0.is_empty() => {
+            let mut cx = changer.cx.as_role(None);
+            cx.arguments.clone_from(&variables);
+            let plan = cx.plan(query, &create.query.text, parameters.0).await?;
+            cx.check_definition(&plan.required_privileges, false).await?;
+            plan.columns.clone()
+        }
+        _ => describe(changer, &create.query).await?.columns,
+    };
+    let columns = named(&output, &create.columns, "too many column names were specified")?;
+    let table = create_plain_table(changer, &create.name, &columns, create.persistence).await?;
+    if !create.with_data {
+        return Ok((CreateTableAs::NAME.into(), Vec::new()));
+    }
+    let mut changer = changer.as_role(None);
+    changer.cx.arguments = variables;
+    let count = fill(&mut changer, &table, &create.query.text, parameters).await?;
+    Ok((format!("SELECT {count}"), Vec::new()))
 }
 
 impl Run for DropView {
@@ -103,8 +126,8 @@ impl Run for Refresh {
 type Column = (String, SqlType);
 
 /// Returns a query's columns, renaming the leading ones to `names`.
-fn named(described: &QueryDescription, names: &[String], too_many: &str) -> SqlResult<Vec<Column>> {
-    if names.len() > described.columns.len() {
+fn named(output: &[OutputColumn], names: &[String], too_many: &str) -> SqlResult<Vec<Column>> {
+    if names.len() > output.len() {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, too_many));
     }
     let column = |(at, column): (usize, &OutputColumn)| {
@@ -112,7 +135,7 @@ fn named(described: &QueryDescription, names: &[String], too_many: &str) -> SqlR
         let ty = if column.ty == SqlType::Unknown { SqlType::Text } else { column.ty };
         (name, ty)
     };
-    Ok(described.columns.iter().enumerate().map(column).collect())
+    Ok(output.iter().enumerate().map(column).collect())
 }
 
 /// Fails with 42701 for a duplicate name or 42P16 for a pseudo-type.
@@ -232,7 +255,7 @@ async fn create_view(changer: &mut SchemaChanger<'_>, create: &CreateView) -> Sq
     let tag = || "CREATE VIEW".to_owned();
     let described = describe(changer, &create.query).await?;
     let too_many = "CREATE VIEW specifies more column names than columns";
-    let columns = named(&described, &create.columns, too_many)?;
+    let columns = named(&described.columns, &create.columns, too_many)?;
     check_columns(&columns)?;
     let text = spelled_out(changer, &create.query.text).await?;
     let mut view = described.definition(&text);
@@ -307,7 +330,7 @@ async fn create_materialized_view(
     }
     let described = describe(changer, &create.query).await?;
     let too_many = "too many column names were specified";
-    let columns = named(&described, &create.columns, too_many)?;
+    let columns = named(&described.columns, &create.columns, too_many)?;
     let read = |name: &ViewName| changer.cx.open.catalog.known_by_id(name.table);
     if described.names.iter().filter_map(read).any(|table| table.is_temporary()) {
         let text = "materialized views must not use temporary tables or views";
@@ -316,7 +339,7 @@ async fn create_materialized_view(
     let table = create_plain_table(changer, &create.name, &columns, create.persistence).await?;
     let mut count = 0;
     if create.with_data {
-        count = fill(changer, &table, &create.query.text).await?;
+        count = fill(changer, &table, &create.query.text, (&[], &[])).await?;
     }
     let text = spelled_out(changer, &create.query.text).await?;
     let mut view = definition::view(changer, &table, described.definition(&text)).await?;
@@ -373,10 +396,11 @@ async fn fill(
     changer: &mut SchemaChanger<'_>,
     table: &TableDescriptor,
     query: &str,
+    parameters: (&[SqlType], &[Datum]),
 ) -> SqlResult<u64> {
     // The query may end in a comment.
     let text = format!("insert into {} select * from ({query}\n) q", quoted(table));
-    changer.cx.run_filling(table.id, &text).await
+    sql_statement::context::fill::run(&mut changer.cx, table.id, &text, parameters).await
 }
 
 /// Gives a materialized view the rows of its query.

@@ -317,13 +317,20 @@ impl<'t> Reader<'t> {
     pub(super) fn path(&mut self) -> SqlResult<Vec<PathItem>> {
         let mut path = vec![PathItem::Name(self.expect_name()?)];
         loop {
-            let mut subscripts = Vec::new();
+            let (mut bounds, mut is_slice) = (Vec::new(), false);
             while self.eat("[") {
-                subscripts.push(self.until(&["]"]));
+                let first = self.until(&["]", ":"]);
+                is_slice |= self.is(":");
+                bounds.push(match self.eat(":") {
+                    true => [first, self.until(&["]"])],
+                    false => ["1".to_owned(), first],
+                });
                 self.expect("]")?;
             }
-            if !subscripts.is_empty() {
-                path.push(PathItem::Subscripts(subscripts));
+            if is_slice {
+                path.push(PathItem::Slice(bounds));
+            } else if !bounds.is_empty() {
+                path.push(PathItem::Subscripts(bounds.into_iter().map(|[_, at]| at).collect()));
             }
             if !self.eat(".") {
                 return Ok(path);

@@ -39,10 +39,10 @@ fn depends_on(user: &TableDescriptor, object: &TableDescriptor) -> bool {
 }
 
 /// What a transaction needs to validate its searches.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Searches {
     /// The descriptors as the first search saw them.
-    seen: Option<BTreeMap<TableId, Arc<TableDescriptor>>>,
+    seen: Option<Arc<BTreeMap<TableId, Arc<TableDescriptor>>>>,
     /// The committed versions of the descriptors that the transaction changes, and whether each was
     /// taken over after the first search.
     changed: BTreeMap<TableId, (Arc<TableDescriptor>, bool)>,
@@ -78,7 +78,7 @@ impl TxnCatalog {
         self.browse(txn).await?;
         if self.searches.seen.is_none() {
             self.searches.seen =
-                Some(self.known().map(|table| (table.id, table.clone())).collect());
+                Some(Arc::new(self.known().map(|table| (table.id, table.clone())).collect()));
         }
         Ok(())
     }

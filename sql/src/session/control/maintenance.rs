@@ -3,8 +3,8 @@
 use sql_ddl::SchemaChanger;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Analyze, Checkpoint, Cluster, LockTable, Name, Reindex, Vacuum};
-use sql_statement::context::{statistics, undefined};
-use sql_values::error::{SqlResult, SqlState};
+use sql_statement::context::{StatementContext, statistics, undefined};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::{Run, Tag};
 use crate::session::Session;
@@ -15,7 +15,7 @@ impl Run for Vacuum {
         session.forbid_transaction("VACUUM")?;
         match self.analyze {
             true => analyze(session, &self.tables, sink).await?,
-            false => check_tables(session, &self.tables).await?,
+            false => check_tables(&mut session.statement_context()?, &self.tables).await?,
         }
         Ok("VACUUM".into())
     }
@@ -43,27 +43,8 @@ impl Run for Reindex {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
         // Indexes always match their table, so nothing is rebuilt.
         match &self.name {
-            Some(name) if self.index => {
-                let found = SchemaChanger::new(&mut session.statement_context()?)
-                    .index_or_primary(name, true)
-                    .await;
-                let (table, _) = found.map_err(|error| match error.state {
-                    SqlState::UNDEFINED_OBJECT => undefined(name),
-                    _ => error,
-                })?;
-                as_current_role(session).await?.check_owns(&table)?;
-            }
             Some(name) => {
-                let mut cx = as_current_role(session).await?;
-                let table = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
-                cx.check_owns(&table)?;
-                if table.is_view() {
-                    let text = format!("\"{}\" is not a table or materialized view", table.name);
-                    return Err(sql_values::error::SqlError::new(
-                        SqlState::WRONG_OBJECT_TYPE,
-                        text,
-                    ));
-                }
+                check_reindex(&mut session.statement_context()?, name, self.index).await?
             }
             None => session.forbid_transaction("REINDEX")?,
         }
@@ -74,7 +55,7 @@ impl Run for Reindex {
 impl Run for Cluster {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
         // Rows are in the order of their primary key, always.
-        check_tables(session, &self.tables).await?;
+        check_tables(&mut session.statement_context()?, &self.tables).await?;
         Ok("CLUSTER".into())
     }
 }
@@ -95,16 +76,38 @@ impl Run for LockTable {
     }
 }
 
-async fn as_current_role(
-    session: &mut Session,
-) -> SqlResult<sql_statement::context::StatementContext<'_>> {
+async fn as_current_role(session: &mut Session) -> SqlResult<StatementContext<'_>> {
     let mut cx = session.statement_context()?;
     cx.current_role = cx.current_role().await?;
     Ok(cx)
 }
 
-async fn check_tables(session: &mut Session, tables: &[Name]) -> SqlResult<()> {
-    let mut cx = session.statement_context()?;
+/// Checks that the target of REINDEX exists and belongs to the current role.
+pub(in crate::session) async fn check_reindex(
+    cx: &mut StatementContext<'_>,
+    name: &Name,
+    is_index: bool,
+) -> SqlResult<()> {
+    let table = match is_index {
+        true => match SchemaChanger::new(cx).index_or_primary(name, true).await {
+            Err(error) if error.state == SqlState::UNDEFINED_OBJECT => return Err(undefined(name)),
+            found => found?.0,
+        },
+        false => cx.find_table(name).await?.ok_or_else(|| undefined(name))?,
+    };
+    cx.current_role = cx.current_role().await?;
+    cx.check_owns(&table)?;
+    if table.is_view() {
+        let text = format!("\"{}\" is not a table or materialized view", table.name);
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+    }
+    Ok(())
+}
+
+pub(in crate::session) async fn check_tables(
+    cx: &mut StatementContext<'_>,
+    tables: &[Name],
+) -> SqlResult<()> {
     for name in tables {
         cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
     }

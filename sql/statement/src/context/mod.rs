@@ -9,6 +9,7 @@ pub mod conflict;
 mod constraints;
 mod descriptors;
 pub mod explain;
+pub mod fill;
 pub mod loads;
 mod monitoring;
 pub mod nested;
@@ -16,6 +17,7 @@ mod plan_cache;
 mod plan_writes;
 mod redact;
 pub mod routines;
+pub mod schema_change;
 pub mod sequences;
 pub mod set_config;
 pub mod statistics;
@@ -186,6 +188,8 @@ pub struct SessionContext<'a> {
     pub listening: &'a Listening,
     /// The session's temporary schema, if any.
     pub temporary: Option<&'a TemporarySchema>,
+    /// Runs the schema changes of functions.
+    pub ddl: &'a dyn schema_change::DdlRunner,
 }
 
 /// A statement's execution context.
@@ -549,6 +553,8 @@ impl<'a> StatementContext<'a> {
             catalog: &open.catalog,
             constraints: &open.constraints,
             call_state: &open.call_state,
+            active_tables: &open.active_tables,
+            has_locked_table: open.has_locked_table,
             assignments: &open.assignments,
             past,
             modes,
@@ -560,7 +566,8 @@ impl<'a> StatementContext<'a> {
             session: self.session,
             outer,
             calls: self.calls,
-            tables: &plan.tables,
+            plan,
+            schema_locks: tokio::sync::Mutex::new(&mut *self.schema_locks),
             inner: Mutex::default(),
             has_changed_settings: false.into(),
         };
@@ -613,7 +620,7 @@ impl<'a> StatementContext<'a> {
         sequences.give_back().await;
         open.copy_clock = open.copy_clock.max(told.load(Ordering::Relaxed));
         if let Some(inner) = routines.end(&mut open.txn) {
-            open.join(*inner, &engine.memory)?;
+            open.join(*inner, done.is_err(), &engine.memory)?;
         }
         let written = changes.take_counts(&count);
         if plan.writes && done.is_ok() {
@@ -723,20 +730,6 @@ impl<'a> StatementContext<'a> {
         let mut plan = self.bind(&own_query(text)?, &[]).await?;
         plan.required_privileges.clear();
         Ok(Arc::new(plan))
-    }
-
-    /// Fills a new table from a user's query and returns the row count. Checks privileges on the
-    /// sources only, since the table's may already have been assigned to other roles.
-    pub async fn run_filling(&mut self, table: TableId, text: &str) -> SqlResult<u64> {
-        self.load_named(text).await?;
-        let mut plan = self.bind(&own_query(text)?, &[]).await?;
-        self.load_names(&plan, false).await?;
-        plan.required_privileges.retain(|need| need.table != table);
-        // The query reads at the transaction's isolation level, like any other.
-        let relied = self.open.txn.rely(false);
-        let filled = self.run(&Arc::new(plan), &[], &mut Collected::default()).await;
-        self.open.txn.rely(relied);
-        filled
     }
 
     /// Binds an internal query only to report errors.

@@ -7,9 +7,10 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use sql_catalog::function::SettingChange;
 use sql_exec::{Execution, OrSql, Row};
-use sql_parse::{Control, Parsed, Query, Reset, SetValue, Show, Statement};
+use sql_parse::{Control, Ddl, Parsed, Query, Reset, SetValue, Show, Statement};
 use sql_plan::{Node, Plan, node};
 use sql_planner::bind;
 use sql_system::settings::Settings;
@@ -17,7 +18,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
 
-use super::{StatementContext, explain, set_config};
+use super::{StatementContext, explain, schema_change, set_config};
 use crate::engine::Shape;
 
 /// Rows that are fetched at a time.
@@ -47,26 +48,33 @@ pub(crate) struct Outcome {
 
 /// The 0A000 for a statement that functions cannot run.
 pub(crate) fn refusal(statement: &Parsed) -> SqlError {
+    SqlError::unsupported(format!("{} in a function", command_name(statement)))
+}
+
+fn command_name(statement: &Parsed) -> String {
     let mut words = statement.text.split_whitespace().map(str::to_uppercase);
     let mut name = words.next().unwrap_or_default();
     if matches!(name.as_str(), "CREATE" | "ALTER" | "DROP" | "SET" | "RESET") {
         name = format!("{name} {}", words.next().unwrap_or_default());
     }
-    SqlError::unsupported(format!("{name} in a function"))
+    name
 }
 
 /// True for the statements other than queries that functions can run.
 pub fn is_utility(statement: &Parsed) -> bool {
-    matches!(
-        statement.statement,
-        Statement::Control(
-            Control::Set(_)
-                | Control::Reset(Reset(Some(_)))
-                | Control::Show(_)
-                | Control::Notify(_)
-                | Control::SetConstraints(_)
+    schema_change::applies_to(statement)
+        || matches!(
+            statement.statement,
+            Statement::Control(
+                Control::Set(_)
+                    | Control::Reset(Reset(Some(_)))
+                    | Control::Show(_)
+                    | Control::Notify(_)
+                    | Control::Listen(_)
+                    | Control::Unlisten(_)
+                    | Control::SetConstraints(_)
+            )
         )
-    )
 }
 
 fn check_volatile(cx: &StatementContext<'_>, command: &str) -> SqlResult<()> {
@@ -87,7 +95,12 @@ pub(crate) async fn run(
 ) -> SqlResult<Outcome> {
     let query = match &statement.statement {
         Statement::Query(query) => query,
-        Statement::Explain { .. } => return Box::pin(run_explain(cx, statement, types)).await,
+        Statement::Explain { .. } => {
+            return Box::pin(run_explain(cx, statement, (types, params))).await;
+        }
+        _ if schema_change::applies_to(statement) => {
+            return Box::pin(run_change(cx, statement, (types, params))).await;
+        }
         _ => return Box::pin(run_utility(cx, statement)).await,
     };
     if statement.as_of.is_some() {
@@ -202,25 +215,56 @@ fn with_position(
     Ok(Some([params, state.cursors.get(&name)?.key(&name, table)?].concat()))
 }
 
-/// Runs EXPLAIN without ANALYZE, which functions use to estimate row counts.
+/// Runs DO, DDL or a statement on whole tables.
+async fn run_change(
+    cx: &mut StatementContext<'_>,
+    statement: &Parsed,
+    parameters: (&[SqlType], &[Datum]),
+) -> SqlResult<Outcome> {
+    check_volatile(cx, &command_name(statement))?;
+    let count = match &statement.statement {
+        Statement::Ddl(Ddl::DoBlock(block)) => {
+            let mut cx = cx.as_role(None);
+            cx.calls = cx.calls.deeper(false)?;
+            run_block(&mut cx, &block.0).await.map(|()| 0)?
+        }
+        _ => schema_change::run(cx, statement, parameters).await?,
+    };
+    Ok(Outcome {
+        plan: None,
+        columns: Vec::new(),
+        rows: Vec::new(),
+        count,
+        held: cx.memory().reserve(),
+    })
+}
+
+/// Erases the type of the recursive future.
+fn run_block<'f>(cx: &'f mut StatementContext<'_>, text: &'f str) -> BoxFuture<'f, SqlResult<()>> {
+    Box::pin(cx.run_block(text))
+}
+
 async fn run_explain(
     cx: &mut StatementContext<'_>,
     parsed: &Parsed,
-    types: &[SqlType],
+    (types, params): (&[SqlType], &[Datum]),
 ) -> SqlResult<Outcome> {
     let Statement::Explain { options, statement } = &parsed.statement else {
         return Err(refusal(parsed));
     };
-    let (Statement::Query(query), false) = (&**statement, options.analyze) else {
-        return Err(SqlError::unsupported("EXPLAIN ANALYZE or EXPLAIN EXECUTE in a function"));
+    let Statement::Query(query) = &**statement else {
+        return Err(SqlError::unsupported("EXPLAIN EXECUTE in a function"));
     };
+    if options.analyze {
+        check_volatile(cx, "EXPLAIN")?;
+    }
     let settings = set_config::current(cx).await?;
     let cx = &mut set_config::using(cx, settings.as_deref());
     let clock = &cx.session.engine.env.clock;
     let started = clock.monotonic();
     let plan = cx.plan(query, &parsed.text, types).await?;
     let planning_time = clock.monotonic().saturating_sub(started);
-    let values = explain::explain(cx, &plan, &[], options, planning_time).await?;
+    let values = explain::explain(cx, &plan, params, options, planning_time).await?;
     let rows: Vec<Row> = values.into_iter().map(|value| vec![value]).collect();
     let (column, mut held) = (crate::explain::column(options), cx.memory().reserve());
     rows.iter().try_for_each(|row| held.grow_row(row))?;
@@ -268,6 +312,14 @@ async fn run_utility(cx: &mut StatementContext<'_>, statement: &Parsed) -> SqlRe
                 notify.channel.clone(),
                 notify.payload.clone(),
             )?;
+        }
+        Control::Listen(listen) => {
+            check_volatile(cx, "LISTEN")?;
+            cx.open.notes.listen(&cx.session.engine.memory, listen.0.clone())?;
+        }
+        Control::Unlisten(unlisten) => {
+            check_volatile(cx, "UNLISTEN")?;
+            cx.open.notes.unlisten(&cx.session.engine.memory, unlisten.0.clone())?;
         }
         Control::SetConstraints(set) => {
             check_volatile(cx, "SET CONSTRAINTS")?;

@@ -34,7 +34,7 @@ use super::authority::Definer;
 use super::nested::{self, Wanted};
 use super::set_config::{self, Clauses};
 use super::transaction::{OpenTxn, Outer};
-use super::{SessionContext, StatementContext};
+use super::{SessionContext, StatementContext, schema_change};
 use crate::call_state::Location;
 use crate::engine::Shape;
 
@@ -122,8 +122,9 @@ pub(crate) struct StatementRoutines<'a> {
     pub(crate) outer: Outer<'a>,
     /// The enclosing function calls.
     pub(crate) calls: Depth,
-    /// The statement's tables and their versions.
-    pub(crate) tables: &'a [(TableId, u64)],
+    /// The calling statement.
+    pub(crate) plan: &'a Plan,
+    pub(crate) schema_locks: tokio::sync::Mutex<&'a mut SchemaLocks>,
     pub(crate) inner: Mutex<Progress>,
     pub(crate) has_changed_settings: AtomicBool,
 }
@@ -197,14 +198,15 @@ impl StatementRoutines<'_> {
             }
             progress.calls += 1;
             calls.count_call(progress.calls);
-            progress
-                .open
-                .take()
-                .unwrap_or_else(|| OpenTxn::within(self.session.engine, &self.outer))
+            progress.open.take().unwrap_or_else(|| {
+                let mut open = OpenTxn::within(self.session.engine, &self.outer);
+                open.active_tables.extend(schema_change::tables_of(self.plan));
+                open
+            })
         };
-        let mut schema_locks = SchemaLocks::default();
+        let mut schema_locks = self.schema_locks.lock().await;
         if let Some(unwritten) = unwritten.as_deref_mut() {
-            unwritten.know_reads(self.tables.iter().map(|(id, _)| *id));
+            unwritten.know_reads(self.plan.tables.iter().map(|(id, _)| *id));
             inner.unwritten = Some(std::mem::take(unwritten));
         }
         let latest_setting = self.outer.assignments.latest();
@@ -228,8 +230,8 @@ impl StatementRoutines<'_> {
         if let (Some(place), Some(unwritten)) = (unwritten, inner.unwritten.take()) {
             *place = unwritten;
         }
-        let values = values?;
         self.progress().open = Some(inner);
+        let values = values?;
         if self.outer.assignments.latest() != latest_setting {
             self.has_changed_settings.store(true, Ordering::Relaxed);
         }

@@ -82,6 +82,7 @@ struct Mark {
     notes: usize,
     assignments: Vec<Assignment>,
     cursors: u64,
+    schema_changes: usize,
     /// Shared with the savepoint before, if nothing has been set since.
     settings: Arc<Saved>,
     /// Bytes of the settings that it and those before it keep.
@@ -139,6 +140,8 @@ pub struct OpenTxn {
     pub notes: NotifyActions,
     /// In a trigger function, the calling statement's buffered writes.
     pub(crate) unwritten: Option<BufferedWrites>,
+    /// The tables that the calling statements are reading or writing.
+    pub(crate) active_tables: Vec<TableId>,
     savepoints: Vec<Mark>,
     /// At READ COMMITTED, the savepoint and notification count at statement start.
     mark: Option<(Savepoint, usize)>,
@@ -153,6 +156,8 @@ pub(crate) struct Outer<'a> {
     pub(crate) constraints: &'a Constraints,
     pub(crate) assignments: &'a Assignments,
     pub(crate) call_state: &'a CallState,
+    pub(crate) active_tables: &'a [TableId],
+    pub(crate) has_locked_table: bool,
     pub(crate) past: Option<HistoricalRead>,
     pub(crate) modes: Modes,
     pub(crate) started: i64,
@@ -210,6 +215,7 @@ impl OpenTxn {
             is_deadlock_victim: false,
             notes: NotifyActions::default(),
             unwritten: None,
+            active_tables: Vec::new(),
             savepoints: Vec::new(),
             mark: None,
             past: None,
@@ -239,6 +245,8 @@ impl OpenTxn {
         open.constraints = outer.constraints.fork();
         open.assignments = outer.assignments.clone();
         open.call_state = outer.call_state.clone();
+        open.active_tables = outer.active_tables.to_vec();
+        open.has_locked_table = outer.has_locked_table;
         open.past = outer.past.clone();
         (open.below, open.statements) = (outer.depth, 1);
         open.shown = outer.shown.clone();
@@ -263,9 +271,31 @@ impl OpenTxn {
         Ok(())
     }
 
-    /// Merges the state of nested statements.
-    pub(crate) fn join(&mut self, inner: OpenTxn, memory: &Memory) -> SqlResult<()> {
+    /// Merges the state of nested statements. After a failure, only their locks and leases remain.
+    pub(crate) fn join(
+        &mut self,
+        inner: OpenTxn,
+        has_failed: bool,
+        memory: &Memory,
+    ) -> SqlResult<()> {
+        // A deferred trigger's rows have the columns that the table had when it was queued.
+        let is_reshaped = |id: &TableId| {
+            let [old, new] = [&self.catalog, &inner.catalog]
+                .map(|catalog| catalog.known_by_id(*id).map(|table| &table.columns));
+            self.constraints.triggers.are_of(*id) && (old != new || old.is_none())
+        };
+        let has_events =
+            inner.catalog.has_nested_change() && inner.catalog.changed().any(|id| is_reshaped(&id));
         self.catalog.join(inner.catalog);
+        self.has_locked_table |= inner.has_locked_table;
+        if has_failed {
+            return Ok(());
+        }
+        if has_events {
+            let text = "cannot change a table that has pending trigger events";
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, text));
+        }
+        self.jobs.extend(inner.jobs);
         self.constraints.join(inner.constraints);
         self.temporary.extend(inner.temporary);
         self.uses_temporary |= inner.uses_temporary;
@@ -377,6 +407,7 @@ impl OpenTxn {
         self.catalog.forget_read();
         self.assignments.replace(Vec::new());
         self.call_state.lock().cursors.rewind();
+        self.call_state.lock().schema_changes.clear();
         self.jobs.clear();
         self.notes.truncate(notes);
         self.restarts = self.restarts.saturating_add(1);
@@ -433,6 +464,7 @@ impl OpenTxn {
             // Flush earlier writes, so that a rollback to this savepoint keeps them.
             unwritten.give(&mut self.txn)?;
         }
+        let schema_changes = self.call_state.lock().schema_changes.len();
         self.savepoints.push(Mark {
             name: name.to_owned(),
             savepoint: self.txn.savepoint().or_sql()?,
@@ -441,6 +473,7 @@ impl OpenTxn {
             read_only: self.read_only,
             notes: self.notes.len(),
             assignments: self.assignments.so_far(),
+            schema_changes,
             cursors: self.call_state.lock().cursors.mark(),
             settings,
             settings_size,
@@ -481,6 +514,7 @@ impl OpenTxn {
         self.notes.truncate(self.savepoints[at].notes);
         self.assignments.replace(self.savepoints[at].assignments.clone());
         self.call_state.lock().cursors.close_since(self.savepoints[at].cursors);
+        self.call_state.lock().schema_changes.truncate(self.savepoints[at].schema_changes);
         self.txn.released().await;
         Ok(at)
     }
@@ -493,6 +527,7 @@ impl OpenTxn {
     /// After an error, rolls back to the last savepoint at once, so that others need not wait for
     /// the client, as in PostgreSQL. Without a savepoint, rolls back fully and returns true.
     pub fn give_back(&mut self) -> bool {
+        self.active_tables.clear();
         match self.savepoints.last() {
             // This fails only if the transaction was aborted, which released everything.
             Some(last) => drop(self.txn.rollback_to(last.savepoint)),

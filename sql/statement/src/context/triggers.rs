@@ -175,7 +175,9 @@ impl StatementContext<'_> {
         let arguments = self.arguments.take();
         self.calls = within;
         self.calls.count_call(outside.triggers.calls);
+        self.open.active_tables.push(firing.table.id);
         let done = self.run_trigger(firing).await;
+        self.open.active_tables.pop();
         self.calls = around;
         self.arguments = arguments;
         let own = std::mem::replace(&mut self.open.constraints, outside);

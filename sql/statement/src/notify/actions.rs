@@ -64,8 +64,11 @@ impl NotifyActions {
 
     /// Queues the notifications from `others`.
     pub(crate) fn join(&mut self, memory: &Memory, others: &NotifyActions) -> SqlResult<()> {
-        let mut said = others.said();
-        said.try_for_each(|said| self.say(memory, said.0.clone(), said.1.clone()))
+        others.steps.iter().try_for_each(|step| match step {
+            Step::Say(said) => self.say(memory, said.0.clone(), said.1.clone()),
+            Step::Listen(channel) => self.listen(memory, channel.clone()),
+            Step::Unlisten(channel) => self.unlisten(memory, channel.clone()),
+        })
     }
 
     /// Queues a LISTEN.

@@ -8,6 +8,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
 use super::loops::{LoopControl, turn};
+use super::procedure::{CursorLoop, Position};
 use super::values::{Variable, unknown_variable};
 use super::{Flow, Interpreter};
 use crate::context::nested::{Outcome, Wanted};
@@ -178,25 +179,35 @@ impl Interpreter<'_, '_> {
         rows: &Rows,
         steps: &[Step],
     ) -> SqlResult<Flow> {
-        let at = self.place_of(variable)?.variable;
-        let (before, name) = (self.variables.len(), self.variables[at].value.clone());
-        // A recursive call finds the cursor's name in use by its caller's loop.
-        if self
-            .cursor_name(variable)?
-            .is_some_and(|name| self.cx.open.call_state.lock().cursors.open.contains_key(&name))
-        {
-            self.variables[at].value = Datum::Null;
-        }
-        self.open(variable, rows, true).await?;
-        if let [target] = targets {
-            let Some(PathItem::Name(record)) = target_path(target)?.pop() else {
-                return Err(unknown_variable(target));
-            };
-            self.label = label.unwrap_or_default().to_owned();
-            self.declare(Variable::record(&record))?;
-        }
+        let (at, before, name) = match self.resuming.pop() {
+            Some(Position::Cursor(CursorLoop { variable, before, value, name, cursor })) => {
+                self.cx.open.call_state.lock().cursors.restore(name, cursor);
+                (variable, before, value)
+            }
+            _ => {
+                let at = self.place_of(variable)?.variable;
+                let (before, name) = (self.variables.len(), self.variables[at].value.clone());
+                // A recursive call finds the cursor's name in use by its caller's loop.
+                if self.cursor_name(variable)?.is_some_and(|name| {
+                    self.cx.open.call_state.lock().cursors.open.contains_key(&name)
+                }) {
+                    self.variables[at].value = Datum::Null;
+                }
+                self.open(variable, rows, true).await?;
+                if let [target] = targets {
+                    let Some(PathItem::Name(record)) = target_path(target)?.pop() else {
+                        return Err(unknown_variable(target));
+                    };
+                    self.label = label.unwrap_or_default().to_owned();
+                    self.declare(Variable::record(&record))?;
+                }
+                (at, before, name)
+            }
+        };
         let (mut was_run, mut ended) = (false, Flow::Next);
-        while self.advance(variable, FetchDirection::Relative(1), targets).await? > 0 {
+        while !self.resuming.is_empty()
+            || self.advance(variable, FetchDirection::Relative(1), targets).await? > 0
+        {
             was_run = true;
             if let LoopControl::Over(flow) = turn(self.steps(steps).await?, label) {
                 ended = flow;
@@ -204,6 +215,17 @@ impl Interpreter<'_, '_> {
             }
         }
         self.forget(before);
+        if let Flow::Suspend(checkpoint) = &mut ended {
+            let (value, name) = (name.clone(), self.open_cursor_name(variable)?);
+            let cursor = self.cx.open.call_state.lock().cursors.get(&name)?.clone();
+            checkpoint.path.push(Position::Cursor(CursorLoop {
+                variable: at,
+                before,
+                value,
+                name,
+                cursor,
+            }));
+        }
         self.close(variable)?;
         self.variables[at].value = name;
         self.set_found(was_run)?;

@@ -1,9 +1,12 @@
 //! Conditions and loops.
 
+use std::sync::Arc;
+
 use sql_parse::procedural::{Action, Rows, Step};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Array, Datum, SqlType};
 
+use super::procedure::Position;
 use super::values::Variable;
 use super::{Flow, Interpreter};
 use crate::engine::Shape;
@@ -43,6 +46,24 @@ impl Interpreter<'_, '_> {
         branches: &[(Vec<String>, Vec<Step>)],
         otherwise: Option<&[Step]>,
     ) -> SqlResult<Flow> {
+        let index = match self.resumed_index() {
+            Some(index) => index,
+            None => self.branch_of(value, branches).await?,
+        };
+        let Some(steps) = branches.get(index).map(|(_, steps)| steps.as_slice()).or(otherwise)
+        else {
+            let error = SqlError::new(SqlState("20000"), "case not found");
+            return Err(error.hint("CASE statement is missing ELSE part."));
+        };
+        Ok(self.steps(steps).await?.at(|| Position::Index(index)))
+    }
+
+    /// Returns the index of the first WHEN that matches, or their number if none does.
+    async fn branch_of(
+        &mut self,
+        value: Option<&str>,
+        branches: &[(Vec<String>, Vec<Step>)],
+    ) -> SqlResult<usize> {
         /// The internal variable that holds the CASE operand.
         const VALUE: &str = "__Case__Variable__";
         let before = self.variables.len();
@@ -50,7 +71,7 @@ impl Interpreter<'_, '_> {
             let (value, ty) = self.value(value, None).await?;
             self.declare(Variable::new(VALUE, ty, value))?;
         }
-        for (values, steps) in branches {
+        for (index, (values, _)) in branches.iter().enumerate() {
             for wanted in values {
                 let condition = match value {
                     Some(_) => format!("\"{VALUE}\" = ({wanted})"),
@@ -58,18 +79,12 @@ impl Interpreter<'_, '_> {
                 };
                 if self.holds(&condition).await? {
                     self.forget(before);
-                    return self.steps(steps).await;
+                    return Ok(index);
                 }
             }
         }
         self.forget(before);
-        match otherwise {
-            Some(steps) => self.steps(steps).await,
-            None => {
-                let error = SqlError::new(SqlState("20000"), "case not found");
-                Err(error.hint("CASE statement is missing ELSE part."))
-            }
-        }
+        Ok(branches.len())
     }
 
     /// LOOP, and WHILE.
@@ -79,7 +94,7 @@ impl Interpreter<'_, '_> {
         condition: Option<&String>,
         steps: &[Step],
     ) -> SqlResult<Flow> {
-        while self.holds_if(condition.map(String::as_str)).await? {
+        while !self.resuming.is_empty() || self.holds_if(condition.map(String::as_str)).await? {
             self.cx.session.interrupt.spend(1)?;
             if let LoopControl::Over(flow) = turn(self.steps(steps).await?, label) {
                 return Ok(flow);
@@ -104,27 +119,33 @@ impl Interpreter<'_, '_> {
         let Action::Count { label, variable, is_reverse, bounds, step, steps } = action else {
             return Err(SqlError::internal("expected an integer FOR loop"));
         };
-        let from = self.bound(&bounds[0], "lower bound").await?;
-        let to = self.bound(&bounds[1], "upper bound").await?;
-        let by = match step {
-            Some(step) => self.bound(step, "BY value").await?,
-            None => 1,
+        let (from, to, by, before) = match self.resuming.pop() {
+            Some(Position::Count { at, to, by, variable }) => (at, to, by, variable),
+            _ => {
+                let from = self.bound(&bounds[0], "lower bound").await?;
+                let to = self.bound(&bounds[1], "upper bound").await?;
+                let by = match step {
+                    Some(step) => self.bound(step, "BY value").await?,
+                    None => 1,
+                };
+                if by <= 0 {
+                    let text = "BY value of FOR loop must be greater than zero";
+                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+                }
+                self.label = label.clone().unwrap_or_default();
+                self.declare(Variable::new(variable, SqlType::Int4, Datum::Null))?;
+                (from, to, if *is_reverse { -by } else { by }, self.variables.len() - 1)
+            }
         };
-        if by <= 0 {
-            let text = "BY value of FOR loop must be greater than zero";
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
-        }
-        let by = if *is_reverse { -by } else { by };
         let is_within = |at: i64| if *is_reverse { at >= to } else { at <= to };
-        let before = self.variables.len();
-        self.label = label.clone().unwrap_or_default();
-        self.declare(Variable::new(variable, SqlType::Int4, Datum::Null))?;
         let (mut at, mut was_run, mut ended) = (from, false, Flow::Next);
         while is_within(at) {
             was_run = true;
-            self.variables[before].value = i32::try_from(at).map_or(Datum::Null, Datum::Int4);
+            if self.resuming.is_empty() {
+                self.variables[before].value = i32::try_from(at).map_or(Datum::Null, Datum::Int4);
+            }
             if let LoopControl::Over(flow) = turn(self.steps(steps).await?, label.as_deref()) {
-                ended = flow;
+                ended = flow.at(|| Position::Count { at, to, by, variable: before });
                 break;
             }
             at += by;
@@ -145,17 +166,22 @@ impl Interpreter<'_, '_> {
         if let Rows::Cursor(cursor, _) = rows {
             return Box::pin(self.each_of_cursor(label, targets, cursor, rows, steps)).await;
         }
-        let outcome = self.rows_of(rows, Shape::Plain).await?.1;
-        let (columns, rows) = (outcome.columns, outcome.rows);
+        let (outcome, first) = match self.resuming.pop() {
+            Some(Position::Row(outcome, index)) => (outcome, index),
+            _ => (Arc::new(self.rows_of(rows, Shape::Plain).await?.1), 0),
+        };
+        let (columns, rows) = (&outcome.columns, &outcome.rows);
         let was_run = !rows.is_empty();
         let mut ended = Flow::Next;
         if !was_run {
-            self.put(targets, &columns, None).await?;
+            self.put(targets, columns, None).await?;
         }
-        for row in rows {
-            self.put(targets, &columns, Some(row)).await?;
+        for (index, row) in rows.iter().enumerate().skip(first) {
+            if self.resuming.is_empty() {
+                self.put(targets, columns, Some(row.clone())).await?;
+            }
             if let LoopControl::Over(flow) = turn(self.steps(steps).await?, label) {
-                ended = flow;
+                ended = flow.at(|| Position::Row(outcome.clone(), index));
                 break;
             }
         }
@@ -171,7 +197,11 @@ impl Interpreter<'_, '_> {
         (array, slice): &(String, usize),
         steps: &[Step],
     ) -> SqlResult<Flow> {
-        let (array, ty) = self.value(array, None).await?;
+        let (operand, first) = match self.resuming.pop() {
+            Some(Position::Element(operand, index)) => (operand, index),
+            _ => (self.value(array, None).await?, 0),
+        };
+        let (array, ty) = (&operand.0, operand.1);
         let element = ty.element();
         let (Datum::Array(array), Some(element)) = (array, element) else {
             let text = match element {
@@ -192,7 +222,7 @@ impl Interpreter<'_, '_> {
         };
         let size: usize =
             dimensions[outer..].iter().map(|dimension| dimension.len as usize).product();
-        for values in array.chunks(size.max(1)) {
+        for (index, values) in array.chunks(size.max(1)).enumerate().skip(first) {
             let (value, ty) = match slice {
                 0 => (values[0].clone(), element),
                 _ => (
@@ -200,9 +230,11 @@ impl Interpreter<'_, '_> {
                     ty,
                 ),
             };
-            self.put_value(targets, value, ty).await?;
+            if self.resuming.is_empty() {
+                self.put_value(targets, value, ty).await?;
+            }
             if let LoopControl::Over(flow) = turn(self.steps(steps).await?, label) {
-                ended = flow;
+                ended = flow.at(|| Position::Element(operand.clone(), index));
                 break;
             }
         }

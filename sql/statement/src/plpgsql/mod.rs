@@ -8,9 +8,11 @@
 //! - M4. WHEN OTHERS does not catch unsupported-feature errors, or the function would report
 //!   success without having done what it does on PostgreSQL.
 
+mod assignment;
 mod conditions;
 mod cursors;
 mod loops;
+pub mod procedure;
 mod raise;
 mod result;
 mod simple;
@@ -37,6 +39,7 @@ use crate::call_state::{Frame, Location};
 use crate::context::StatementContext;
 use crate::context::nested::Wanted;
 use crate::context::routines::is_row;
+use procedure::{Checkpoint, Position};
 use values::Variable;
 
 pub use validation::validate;
@@ -49,6 +52,18 @@ enum Flow {
     Continue(Option<String>),
     /// RETURN, with its value.
     Return(Option<Datum>),
+    /// COMMIT or ROLLBACK. Each enclosing statement adds its position to the checkpoint.
+    Suspend(Box<Checkpoint>),
+}
+
+impl Flow {
+    /// Records where a suspended call continues within a statement.
+    fn at(mut self, position: impl FnOnce() -> Position) -> Flow {
+        if let Flow::Suspend(checkpoint) = &mut self {
+            checkpoint.path.push(position());
+        }
+        self
+    }
 }
 
 /// A call that is under way.
@@ -77,6 +92,10 @@ pub(crate) struct Interpreter<'m, 'w> {
     count: u64,
     /// The error being handled.
     caught: Option<SqlError>,
+    /// The procedure or DO block, if it may end the transaction.
+    procedure: Option<procedure::Source>,
+    /// While a call resumes, the positions that it has yet to enter. The outermost is last.
+    resuming: Vec<Position>,
 }
 
 /// The variable that records whether the last statement processed a row.
@@ -104,7 +123,7 @@ fn name_of(action: &Action) -> &'static str {
         Action::Raise(_) => "RAISE",
         Action::Assert(..) => "ASSERT",
         Action::Perform(_) => "PERFORM",
-        Action::Sql(..) => "SQL statement",
+        Action::Sql(text, _) => procedure::keyword_of(text).unwrap_or("SQL statement"),
         Action::Execute(..) => "EXECUTE",
         Action::Diagnostics(true, _) => "GET STACKED DIAGNOSTICS",
         Action::Diagnostics(..) => "GET DIAGNOSTICS",
@@ -133,11 +152,38 @@ impl StatementContext<'_> {
         call: &UserFunctionCall,
     ) -> SqlResult<Vec<Datum>> {
         let block = self.session.engine.parsed_bodies.get(&routine.text, Block::read)?;
+        let mut interpreter = Interpreter::for_call(self, routine, call).await?;
+        let values = interpreter.run(&block, routine).await?;
+        // Unwrap a record if the caller expects a single scalar column.
+        let is_wanted_whole = matches!(call.result.as_slice(), [ty] if !is_row(*ty));
+        let value = |value: Datum| match value {
+            Datum::Record(fields) if is_wanted_whole => {
+                fields.first().cloned().unwrap_or(Datum::Null)
+            }
+            value => value,
+        };
+        Ok(values.into_iter().map(value).collect())
+    }
+
+    /// DO.
+    pub async fn run_block(&mut self, text: &str) -> SqlResult<()> {
+        let block = validate(text, None)?;
+        Interpreter::for_block(self)?.body(&block).await.map(|_| ())
+    }
+}
+
+impl<'m, 'w> Interpreter<'m, 'w> {
+    /// Begins a call, with its parameters declared.
+    async fn for_call(
+        cx: &'m mut StatementContext<'w>,
+        routine: &RoutineDescriptor,
+        call: &UserFunctionCall,
+    ) -> SqlResult<Self> {
         let types: Vec<String> = routine.inputs().map(|input| input.ty.name()).collect();
         let signature = format!("{}({})", call.function.name, types.join(","));
-        let result = self.result_type(call).await?;
+        let result = cx.result_type(call).await?;
         let mut interpreter =
-            Interpreter::of(self, signature, result::columns_of(call, result), result);
+            Interpreter::of(cx, signature, result::columns_of(call, result), result);
         let mut given = call.args.iter().zip(&call.types);
         let mut columns = interpreter
             .columns
@@ -170,29 +216,25 @@ impl StatementContext<'_> {
         } else if routine.outputs().next().is_some() {
             interpreter.returns_nothing = Some("with OUT parameters");
         }
-        let values = interpreter.run(&block, routine).await?;
-        // Unwrap a record if the caller expects a single scalar column.
-        let is_wanted_whole = matches!(call.result.as_slice(), [ty] if !is_row(*ty));
-        let value = |value: Datum| match value {
-            Datum::Record(fields) if is_wanted_whole => {
-                fields.first().cloned().unwrap_or(Datum::Null)
-            }
-            value => value,
-        };
-        Ok(values.into_iter().map(value).collect())
+        Ok(interpreter)
     }
 
-    /// DO.
-    pub async fn run_block(&mut self, text: &str) -> SqlResult<()> {
-        let block = validate(text, None)?;
+    /// Begins a DO block.
+    fn for_block(cx: &'m mut StatementContext<'w>) -> SqlResult<Self> {
         let mut interpreter =
-            Interpreter::of(self, "inline_code_block".to_owned(), None, SqlType::Void);
+            Interpreter::of(cx, "inline_code_block".to_owned(), None, SqlType::Void);
         interpreter.declare(Variable::new(FOUND, SqlType::Bool, Datum::Bool(false)))?;
-        interpreter.body(&block).await.map(|_| ())
+        Ok(interpreter)
     }
-}
 
-impl<'m, 'w> Interpreter<'m, 'w> {
+    /// Returns the statement or branch at which a call resumes, if it is resuming.
+    fn resumed_index(&mut self) -> Option<usize> {
+        match self.resuming.pop()? {
+            Position::Index(index) => Some(index),
+            _ => None,
+        }
+    }
+
     fn of(
         cx: &'m mut StatementContext<'w>,
         signature: String,
@@ -217,6 +259,8 @@ impl<'m, 'w> Interpreter<'m, 'w> {
             returns_nothing: (result == SqlType::Void).then_some("returning void"),
             count: 0,
             caught: None,
+            procedure: None,
+            resuming: Vec::new(),
         }
     }
 
@@ -243,14 +287,15 @@ impl<'m, 'w> Interpreter<'m, 'w> {
             if steps.is_empty() {
                 pace(self.cx.session.interrupt).await?;
             }
-            for step in steps {
+            let first = self.resumed_index().unwrap_or(0);
+            for (index, step) in steps.iter().enumerate().skip(first) {
                 pace(self.cx.session.interrupt).await?;
                 let outer = self.move_to(step.line, name_of(&step.action));
                 let flow =
                     self.step(&step.action).await.map_err(|error| self.frame.locate(error))?;
                 self.frame.move_to(outer);
                 if !matches!(flow, Flow::Next) {
-                    return Ok(flow);
+                    return Ok(flow.at(|| Position::Index(index)));
                 }
             }
             Ok(Flow::Next)
@@ -263,12 +308,16 @@ impl<'m, 'w> Interpreter<'m, 'w> {
             Action::Block(block) => return self.block(block).await,
             Action::Assign(target, value) => self.assign(target, value).await?,
             Action::If(branches, otherwise) => {
-                for (condition, steps) in branches {
-                    if self.holds(condition).await? {
-                        return self.steps(steps).await;
-                    }
+                let resumed = self.resumed_index();
+                let mut index = resumed.unwrap_or(0);
+                while resumed.is_none()
+                    && index < branches.len()
+                    && !self.holds(&branches[index].0).await?
+                {
+                    index += 1;
                 }
-                return self.steps(otherwise).await;
+                let steps = branches.get(index).map_or(otherwise, |(_, steps)| steps);
+                return Ok(self.steps(steps).await?.at(|| Position::Index(index)));
             }
             Action::Case(value, branches, otherwise) => {
                 return self.case(value.as_deref(), branches, otherwise.as_deref()).await;
@@ -325,6 +374,9 @@ impl<'m, 'w> Interpreter<'m, 'w> {
                     self.query(&text, crate::engine::Shape::Plain, Wanted::Count).await?.count;
                 self.note(count)?;
             }
+            Action::Sql(text, None) if procedure::keyword_of(text).is_some() => {
+                return Box::pin(procedure::step(self, text)).await;
+            }
             Action::Sql(text, into) => self.sql(text, into.as_ref()).await?,
             Action::Execute(text, using, into) => self.execute(text, using, into.as_ref()).await?,
             Action::Diagnostics(is_stacked, items) => self.diagnostics(*is_stacked, items).await?,
@@ -341,9 +393,11 @@ impl<'m, 'w> Interpreter<'m, 'w> {
 
     /// Runs a block in its own variable scope.
     async fn block(&mut self, block: &Block) -> SqlResult<Flow> {
-        let before = self.variables.len();
+        let resumed = self.resumed_index();
+        let before = resumed.unwrap_or(self.variables.len());
         self.label = block.label.clone().unwrap_or_default();
-        for declared in &block.declared {
+        let declarations = if resumed.is_some() { &[][..] } else { &block.declared };
+        for declared in declarations {
             let outer =
                 self.move_to(declared.line, "during statement block local variable initialization");
             self.declared(declared).await.map_err(|error| self.frame.locate(error))?;
@@ -356,7 +410,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         self.forget(before);
         match flow? {
             Flow::Exit(Some(label)) if block.label.as_ref() == Some(&label) => Ok(Flow::Next),
-            flow => Ok(flow),
+            flow => Ok(flow.at(|| Position::Index(before))),
         }
     }
 
@@ -364,6 +418,9 @@ impl<'m, 'w> Interpreter<'m, 'w> {
     async fn guarded(&mut self, block: &Block) -> SqlResult<Flow> {
         /// A savepoint name that no client can use.
         const NAME: &str = "\0";
+        if let Some(Position::Handler(index, outer)) = self.resuming.pop() {
+            return self.handle(block, index, outer).await;
+        }
         let before = self.variables.len();
         self.cx.open.savepoint(NAME, self.cx.session.settings.save())?;
         let error = match self.steps(&block.steps).await {
@@ -378,7 +435,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         let fits = |condition: &String| {
             !(is_refusal && condition == "others") && conditions::catches(condition, error.state.0)
         };
-        let handler = block.handlers.iter().find(|handler| handler.conditions.iter().any(fits));
+        let handler = block.handlers.iter().position(|handler| handler.conditions.iter().any(fits));
         let Some(handler) = handler else {
             // An enclosing block must roll back to its own savepoint. If the release fails, the
             // transaction has ended and `error` says why.
@@ -386,15 +443,25 @@ impl<'m, 'w> Interpreter<'m, 'w> {
             return Err(error);
         };
         self.cx.open.rollback_to(NAME).await?;
+        self.simple.clear();
         self.cx.open.release(NAME)?;
         self.forget(before);
         self.declare(Variable::new("sqlstate", SqlType::Text, Datum::text(error.state.0)))?;
         let message = Datum::text(error.message.as_str());
         self.declare(Variable::new("sqlerrm", SqlType::Text, message))?;
-        let outer = self.caught.replace(error);
-        let flow = self.steps(&handler.steps).await;
-        self.caught = outer;
-        self.forget(before);
-        flow
+        let outer = self.caught.replace(error).map(Box::new);
+        self.handle(block, handler, outer).await
+    }
+
+    /// Runs a handler. `outer` is the error that an enclosing handler has caught.
+    async fn handle(
+        &mut self,
+        block: &Block,
+        index: usize,
+        outer: Option<Box<SqlError>>,
+    ) -> SqlResult<Flow> {
+        let flow = self.steps(&block.handlers[index].steps).await;
+        self.caught = outer.as_deref().cloned();
+        Ok(flow?.at(|| Position::Handler(index, outer)))
     }
 }

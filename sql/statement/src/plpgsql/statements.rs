@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::TableId;
-use sql_catalog::function::Body;
+use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_parse::procedural::{Destination, Rows, call_arguments};
-use sql_parse::{Parsed, QueryKind, Statement};
-use sql_plan::Node;
+use sql_parse::{Control, Parsed, QueryKind, Statement};
+use sql_plan::Plan;
 use sql_planner::bind::Arguments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
-use super::Interpreter;
+use super::{Interpreter, procedure};
 use crate::call_state::Location;
 use crate::context::nested::{self, Outcome, Wanted};
 use crate::engine::Shape;
@@ -50,6 +49,15 @@ impl Interpreter<'_, '_> {
         self.run_parsed(&parsed, shape, wanted).await.map_err(|error| frame.locate(error))
     }
 
+    /// Returns the types and values of the variables.
+    pub(super) fn parameters(&self) -> (Vec<SqlType>, Vec<Datum>) {
+        let resolved = self
+            .variables
+            .iter()
+            .map(|variable| variable.alias_of.map_or(variable, |at| &self.variables[at]));
+        resolved.map(|variable| (variable.ty, variable.value.clone())).unzip()
+    }
+
     /// Runs a statement with the variables as its parameters.
     pub(super) async fn run_parsed(
         &mut self,
@@ -57,12 +65,7 @@ impl Interpreter<'_, '_> {
         shape: Shape,
         wanted: Wanted,
     ) -> SqlResult<Outcome> {
-        let resolved = self
-            .variables
-            .iter()
-            .map(|variable| variable.alias_of.map_or(variable, |at| &self.variables[at]));
-        let (types, params): (Vec<SqlType>, Vec<Datum>) =
-            resolved.map(|variable| (variable.ty, variable.value.clone())).unzip();
+        let (types, params) = self.parameters();
         let before = self.cx.arguments.replace(self.names.clone());
         let result = Box::pin(nested::run(self.cx, parsed, shape, (&types, &params), wanted)).await;
         self.cx.arguments = before;
@@ -73,6 +76,11 @@ impl Interpreter<'_, '_> {
     pub(super) async fn sql(&mut self, text: &str, into: Option<&Destination>) -> SqlResult<()> {
         let kind = match &self.parsed(text)?.statement {
             Statement::Query(query) => Some(query.kind),
+            Statement::Control(Control::SetTransaction(set))
+                if !set.session && set.as_of.is_none() =>
+            {
+                return Box::pin(procedure::set_modes(self, &set.modes)).await;
+            }
             _ => None,
         };
         let is_select = kind == Some(QueryKind::Select);
@@ -83,7 +91,12 @@ impl Interpreter<'_, '_> {
         };
         let outcome = self.query(text, Shape::Plain, wanted).await?;
         if kind == Some(QueryKind::Call) && into.is_none() {
-            return Box::pin(self.assign_outputs(text, outcome)).await;
+            let (Some(plan), Some(row)) = (&outcome.plan, outcome.rows.first()) else {
+                return Ok(());
+            };
+            let routine = procedure::routine_of(self.cx, plan).await?;
+            let routine = routine.ok_or_else(|| SqlError::internal("CALL without a procedure"))?;
+            return Box::pin(self.assign_outputs(text, &routine, plan, row.clone())).await;
         }
         if is_select && into.is_none() {
             let text = "query has no destination for result data";
@@ -101,33 +114,20 @@ impl Interpreter<'_, '_> {
     }
 
     /// Assigns the output parameters of a procedure to the variables that were its arguments.
-    async fn assign_outputs(&mut self, text: &str, mut outcome: Outcome) -> SqlResult<()> {
-        let (Some(plan), Some(row)) = (&outcome.plan, outcome.rows.pop()) else { return Ok(()) };
-        let mut node = &plan.root;
-        while let Node::Project(project) = node {
-            node = &project.input;
-        }
-        let called = match node {
-            Node::TableFunction(node) => node.calls.first(),
-            _ => None,
-        };
-        let group = called.and_then(|call| match call.function.body {
-            Body::UserFunction(written) => {
-                self.cx.open.catalog.known_by_id(TableId(written.group)).cloned()
-            }
-            _ => None,
-        });
-        let routine =
-            group.as_ref().zip(called).and_then(|(group, call)| group.routine(call.function.oid));
-        let routine = routine.ok_or_else(|| SqlError::internal("CALL without a procedure"))?;
+    pub(super) async fn assign_outputs(
+        &mut self,
+        text: &str,
+        routine: &RoutineDescriptor,
+        plan: &Plan,
+        row: Vec<Datum>,
+    ) -> SqlResult<()> {
         let arguments = call_arguments(text)?;
         let outputs = routine
             .parameters
             .iter()
             .enumerate()
             .filter(|(_, parameter)| parameter.mode.is_output());
-        for ((at, parameter), (value, (_, ty))) in outputs.zip(row.into_iter().zip(outcome.columns))
-        {
+        for ((at, parameter), (value, column)) in outputs.zip(row.into_iter().zip(&plan.columns)) {
             let positional = arguments.get(at).filter(|(name, _)| name.is_none());
             let named =
                 || arguments.iter().find(|(name, _)| name.as_ref() == Some(&parameter.name));
@@ -141,7 +141,7 @@ impl Interpreter<'_, '_> {
                 );
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
             };
-            self.put_value(std::slice::from_ref(target), value, ty).await?;
+            self.put_value(std::slice::from_ref(target), value, column.ty).await?;
         }
         Ok(())
     }

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use sql_exec::Row;
 use sql_parse::procedural::{BoundCursor, Declared, DeclaredKind, PathItem, target_path};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Array, CompositeType, Datum, Record, SqlType};
+use sql_values::types::{CompositeType, Datum, Record, SqlType};
 
+use super::assignment::{field_of, replaced};
 use super::{FOUND, Interpreter, simple};
 use crate::context::nested::Wanted;
 use crate::engine::Shape;
 
 /// A variable with its value.
+#[derive(Clone)]
 pub(super) struct Variable {
     pub(super) name: String,
     pub(super) ty: SqlType,
@@ -289,9 +291,16 @@ impl Interpreter<'_, '_> {
                     SqlError::new(SqlState::UNDEFINED_COLUMN, text)
                 })
             }
-            PathItem::Subscripts(_) => ty.underlying().element().ok_or_else(|| {
-                SqlError::unsupported(format!("assignment to a subscript of type {}", ty.name()))
-            }),
+            PathItem::Subscripts(_) if ty.underlying() == SqlType::Jsonb => Ok(SqlType::Jsonb),
+            PathItem::Slice(_) if ty.underlying().element().is_some() => Ok(ty.underlying()),
+            PathItem::Subscripts(_) | PathItem::Slice(_) => {
+                ty.underlying().element().ok_or_else(|| {
+                    SqlError::unsupported(format!(
+                        "assignment to a subscript of type {}",
+                        ty.name()
+                    ))
+                })
+            }
         })
     }
 
@@ -301,23 +310,10 @@ impl Interpreter<'_, '_> {
         mut value: Datum,
         ty: SqlType,
     ) -> SqlResult<()> {
-        let mut subscripts = Vec::new();
-        for item in &place.path {
-            let PathItem::Subscripts(texts) = item else { continue };
-            for text in texts {
-                let Datum::Int4(at) = self.value(text, Some(SqlType::Int4)).await?.0 else {
-                    let text = "array subscript in assignment must not be null";
-                    return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text));
-                };
-                subscripts.push(at);
-            }
-        }
         if !place.path.is_empty() {
-            let Variable { value: whole, ty, .. } = &self.variables[place.variable];
-            value = replaced(whole, *ty, &place.path, &subscripts, value)?;
-            if matches!(ty, SqlType::Domain(_)) {
-                value = self.cx.cast(value, ty.underlying(), *ty).await?;
-            }
+            let variable = &self.variables[place.variable];
+            let whole = (variable.value.clone(), variable.ty);
+            value = replaced(self, whole, &place.path, value).await?;
         }
         let variable = &mut self.variables[place.variable];
         if variable.is_constant {
@@ -487,43 +483,4 @@ fn joined(parts: &[String]) -> String {
 fn null_refused(name: &str) -> SqlError {
     let text = format!("null value cannot be assigned to variable \"{name}\" declared NOT NULL");
     SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text)
-}
-
-fn field_of(ty: SqlType, name: &str) -> Option<(&'static CompositeType, usize)> {
-    let SqlType::Composite(row) = ty.underlying() else { return None };
-    Some((row, row.fields.iter().position(|field| *field.name == *name)?))
-}
-
-/// Returns `whole` with the part at `path` replaced. `subscripts` has the path's subscript values.
-fn replaced(
-    whole: &Datum,
-    ty: SqlType,
-    path: &[PathItem],
-    subscripts: &[i32],
-    value: Datum,
-) -> SqlResult<Datum> {
-    let mismatch = || SqlError::internal("assignment target does not match the variable's type");
-    match path {
-        [] => Ok(value),
-        [PathItem::Name(name), rest @ ..] => {
-            let (row, at) = field_of(ty, name).ok_or_else(mismatch)?;
-            let mut values = match whole {
-                Datum::Record(values) => values.to_vec(),
-                _ => Vec::new(),
-            };
-            values.resize(row.fields.len(), Datum::Null);
-            values[at] = replaced(&values[at], row.fields[at].ty, rest, subscripts, value)?;
-            Ok(row.row(values))
-        }
-        [PathItem::Subscripts(texts), rest @ ..] => {
-            let (own, subscripts) = subscripts.split_at(texts.len());
-            let array = match whole {
-                Datum::Array(array) => array,
-                _ => &Array::from([]),
-            };
-            let element = ty.underlying().element().ok_or_else(mismatch)?;
-            let value = replaced(&array.element(own, 1), element, rest, subscripts, value)?;
-            Ok(Datum::Array(array.with_element(own, value)?))
-        }
-    }
 }

@@ -51,14 +51,20 @@ impl Assignment {
 #[derive(Default)]
 struct State {
     list: Vec<Assignment>,
-    /// The session's settings. Meaningful only while `list` is not empty.
+    /// The session's settings. Meaningful only while `is_changed` holds.
     base: Settings,
+    /// The number of the statement's last schema change, which no rollback resets.
+    schema_change: Option<u64>,
     /// `base` with `list` applied, if that has been computed.
     current: Option<Arc<Settings>>,
     count: u64,
 }
 
 impl State {
+    fn is_changed(&self) -> bool {
+        !self.list.is_empty() || self.schema_change.is_some()
+    }
+
     fn current(&mut self) -> SqlResult<&mut Arc<Settings>> {
         Ok(match &mut self.current {
             Some(current) => current,
@@ -87,7 +93,7 @@ impl Assignments {
     pub fn add(&self, settings: &Settings, new: Assignment) -> SqlResult<String> {
         let mut state = self.state();
         let state = state.get_or_insert_default();
-        if state.list.is_empty() {
+        if !state.is_changed() {
             (state.base, state.current) = (settings.clone(), None);
         }
         let current = Arc::make_mut(state.current()?);
@@ -101,10 +107,27 @@ impl Assignments {
         Ok(shown)
     }
 
+    /// Records a function's schema change. `update` applies its effect on name resolution.
+    pub fn note_schema_change(&self, settings: &Settings, update: impl FnOnce(&mut Settings)) {
+        let mut state = self.state();
+        let state = state.get_or_insert_default();
+        if !state.is_changed() {
+            state.base = settings.clone();
+        }
+        update(&mut state.base);
+        state.count += 1;
+        (state.current, state.schema_change) = (None, Some(state.count));
+    }
+
+    /// Returns and clears whether a function has changed the schema.
+    pub fn take_schema_change(&self) -> bool {
+        self.state().as_mut().is_some_and(|state| state.schema_change.take().is_some())
+    }
+
     /// Returns the settings now in effect, or none if they are the session's.
     pub fn current(&self) -> SqlResult<Option<Arc<Settings>>> {
         let mut state = self.state();
-        let changed = state.as_mut().filter(|state| !state.list.is_empty());
+        let changed = state.as_mut().filter(|state| state.is_changed());
         changed.map(|state| state.current().cloned()).transpose()
     }
 
@@ -113,9 +136,11 @@ impl Assignments {
         self.current().ok()??.get(name)
     }
 
-    /// Identifies the latest assignment that is still in effect.
+    /// Identifies the latest schema change or assignment that is still in effect.
     pub fn latest(&self) -> Option<u64> {
-        Some(self.state().as_ref()?.list.last()?.number)
+        let state = self.state();
+        let state = state.as_ref()?;
+        state.list.last().map(|assignment| assignment.number).max(state.schema_change)
     }
 
     /// Ends a function with SET clauses. The settings that they name return to their state in

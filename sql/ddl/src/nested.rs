@@ -1,0 +1,27 @@
+//! The entry point for DDL in functions.
+
+use sql_parse::{CreateTableAs, Ddl};
+use sql_statement::context::{StatementContext, loads};
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, SqlType};
+
+use crate::changer::{Done, Run, SchemaChanger};
+use crate::dispatch;
+use crate::objects::view::create_table_as;
+
+/// Runs a function's schema change. As in PostgreSQL, only CREATE TABLE AS sees its variables.
+pub async fn run_nested(
+    cx: &mut StatementContext<'_>,
+    change: &Ddl,
+    parameters: (&[SqlType], &[Datum]),
+) -> SqlResult<Done> {
+    let variables = cx.arguments.clone();
+    let mut changer = SchemaChanger::new(cx);
+    let Ddl::CreateTableAs(create) = change else {
+        return Box::pin(dispatch::run(changer, change)).await;
+    };
+    changer.cx.check_not_read_only(CreateTableAs::NAME)?;
+    Box::pin(loads::apply_all(&mut changer.cx)).await?;
+    changer.enter().await?;
+    Box::pin(create_table_as(&mut changer, create, variables, parameters)).await
+}

@@ -1,0 +1,92 @@
+//! The catalog state of the functions that a statement calls.
+//!
+//! A running statement borrows its catalog, so its functions work on a copy. The copy is merged
+//! back when the statement ends, whether or not it succeeded.
+
+use std::collections::BTreeSet;
+use std::mem::swap;
+
+use super::{TxnCatalog, Used};
+use crate::level::Level;
+
+impl TxnCatalog {
+    /// Copies the state for nested statements.
+    pub fn fork(&self) -> TxnCatalog {
+        TxnCatalog {
+            leases: self.leases.clone(),
+            statistics: self.statistics.clone(),
+            staged: self.staged.clone(),
+            database: self.database,
+            presence: self.presence.clone(),
+            databases: None,
+            used: self.used.clone(),
+            names: self.names.clone(),
+            changing: self.changing.clone(),
+            entered: self.entered.clone(),
+            fenced: self.fenced.clone(),
+            created: self.created.clone(),
+            locked: self.locked.clone(),
+            loaded: self.loaded,
+            browsed_keys: BTreeSet::new(),
+            statement: self.statement,
+            change_level: Level::Structure,
+            holder: self.holder.clone(),
+            unleased_writes: self.unleased_writes.clone(),
+            searches: self.searches.clone(),
+            has_nested_change: false,
+            has_written_names: self.has_written_names,
+            schemas: self.schemas.clone(),
+            temporary: self.temporary.clone(),
+            comments: None,
+            is_past: self.is_past,
+            committing: false,
+            lock_timeout: self.lock_timeout,
+            pending_drops: Vec::new(),
+            maker: self.maker.clone(),
+        }
+    }
+
+    /// Merges a fork back, so that the commit depends on its descriptors too
+    /// (C1 of `sql_schema::store`).
+    pub fn join(&mut self, mut other: TxnCatalog) {
+        if other.has_nested_change {
+            return self.replace_with(other);
+        }
+        swap(&mut self.statistics, &mut other.statistics);
+        for (id, used) in std::mem::take(&mut other.used) {
+            let protection =
+                |used: &Used| (used.leases().count(), !used.is_browsed, used.is_in_use);
+            if self.used.get(&id).is_none_or(|own| protection(own) < protection(&used)) {
+                self.used.insert(id, used);
+            }
+        }
+        for (id, table) in std::mem::take(&mut other.unleased_writes) {
+            self.unleased_writes.entry(id).or_insert(table);
+        }
+        for (name, id) in std::mem::take(&mut other.names) {
+            self.names.entry(name).or_insert(id);
+        }
+    }
+
+    /// Sets whether the running statement of a function is DDL, and returns the previous value.
+    /// LOCK TABLE must call this too.
+    pub fn set_nested_change(&mut self, changes_schema: bool) -> bool {
+        self.begin_statement();
+        (self.has_nested_change, self.change_level) = (true, Level::Structure);
+        std::mem::replace(&mut self.statement.changes_schema, changes_schema)
+    }
+
+    /// True if a function has run DDL or LOCK TABLE with this state.
+    pub fn has_nested_change(&self) -> bool {
+        self.has_nested_change
+    }
+
+    /// Continues with the state of a fork that has changed the schema.
+    fn replace_with(&mut self, mut fork: TxnCatalog) {
+        fork.pending_drops.append(&mut self.pending_drops);
+        swap(&mut fork.maker, &mut self.maker);
+        (fork.statement, fork.change_level) = (self.statement, self.change_level);
+        fork.lock_timeout = self.lock_timeout;
+        *self = fork;
+    }
+}

@@ -1,0 +1,142 @@
+//! The session's part in the schema changes of functions: it runs them, logs them and adopts a
+//! temporary schema that they have created.
+
+use std::sync::OnceLock;
+
+use futures::future::BoxFuture;
+use sql_auth::audit::{AuditEvent, AuditLog};
+use sql_auth::redact;
+use sql_ddl::SchemaChanger;
+use sql_parse::{Control, Ddl, Discard, Parsed, Statement};
+use sql_schema::temporary::TemporarySchema;
+use sql_statement::LoggedChange;
+use sql_statement::context::schema_change::DdlRunner;
+use sql_statement::context::transaction::State;
+use sql_statement::context::{StatementContext, statistics};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{Datum, SqlType};
+
+use super::control::maintenance;
+use super::{Session, audit, events};
+
+#[derive(Default)]
+pub(super) struct NestedDdl {
+    pub(super) audit_log: AuditLog,
+    new_temporary: OnceLock<TemporarySchema>,
+}
+
+fn needs_own_transaction(what: &str) -> SqlError {
+    SqlError::new(
+        SqlState::ACTIVE_SQL_TRANSACTION,
+        format!("{what} cannot be executed from a function"),
+    )
+}
+
+impl DdlRunner for NestedDdl {
+    fn run<'f>(
+        &'f self,
+        cx: &'f mut StatementContext<'_>,
+        statement: &'f Parsed,
+        parameters: (&'f [SqlType], &'f [Datum]),
+    ) -> BoxFuture<'f, SqlResult<(u64, Vec<SqlError>)>> {
+        Box::pin(async move {
+            let change = match &statement.statement {
+                Statement::Ddl(change) => change,
+                Statement::Control(control) => return Ok((0, maintain(cx, control).await?)),
+                _ => return Err(SqlError::internal("expected a schema change")),
+            };
+            if let Some(what) = sql_ddl::runs_alone(change) {
+                return Err(needs_own_transaction(what));
+            }
+            let done = sql_ddl::run_nested(cx, change, parameters).await;
+            self.log(cx, change, &statement.text, done.as_ref().err())?;
+            let (tag, notices) = done.map_err(|error| redact::error(error, &statement.text))?;
+            let count = tag.strip_prefix("SELECT ").and_then(|count| count.parse().ok());
+            Ok((count.unwrap_or(0), notices))
+        })
+    }
+
+    fn new_temporary(&self) -> &OnceLock<TemporarySchema> {
+        &self.new_temporary
+    }
+}
+
+impl NestedDdl {
+    /// Records a failure at once. A success waits for the calling statement, which may undo it.
+    fn log(
+        &self,
+        cx: &StatementContext<'_>,
+        change: &Ddl,
+        text: &str,
+        error: Option<&SqlError>,
+    ) -> SqlResult<()> {
+        let (session, kind) = (&cx.session, audit::kind_of(change));
+        let text = redact::statement(text).to_string();
+        let role = session.identity.name(session.settings.present()).to_owned();
+        if let Some(error) = error {
+            let event = AuditEvent::new(kind)
+                .with("session", session.connection_id)
+                .with("user", session.identity.connected.name())
+                .with("role", role)
+                .with("database", session.database)
+                .with("statement", text);
+            self.audit_log.record(event.with("outcome", "failure").with("sqlstate", error.state.0));
+            return Ok(());
+        }
+        let mut state = cx.open.call_state.lock();
+        let held = state.schema_changes_held.get_or_insert_with(|| cx.memory().reserve());
+        held.grow(size_of::<LoggedChange>() + text.len())?;
+        let entry = LoggedChange { kind, text, role, is_temporary: change.makes_temporary() };
+        state.schema_changes.push(entry);
+        Ok(())
+    }
+}
+
+/// Runs a statement on whole tables, and returns its warnings.
+async fn maintain(cx: &mut StatementContext<'_>, control: &Control) -> SqlResult<Vec<SqlError>> {
+    match control {
+        Control::Analyze(analyze) => {
+            return Box::pin(statistics::analyze(cx, &analyze.tables)).await;
+        }
+        Control::LockTable(lock) => Box::pin(cx.lock_tables(lock)).await?,
+        Control::Cluster(cluster) => maintenance::check_tables(cx, &cluster.tables).await?,
+        Control::Reindex(reindex) => match &reindex.name {
+            Some(name) => Box::pin(maintenance::check_reindex(cx, name, reindex.index)).await?,
+            None => return Err(needs_own_transaction("REINDEX")),
+        },
+        Control::Discard(Discard::Temp) => {
+            Box::pin(sql_ddl::drop_temporary(&mut SchemaChanger::new(cx))).await?
+        }
+        Control::Vacuum(_) => return Err(needs_own_transaction("VACUUM")),
+        _ => return Err(SqlError::internal("expected a maintenance statement")),
+    }
+    Ok(Vec::new())
+}
+
+/// Takes over a temporary schema that a function has created.
+pub(super) fn adopt_temporary(session: &mut Session) {
+    if let Some(schema) = session.nested_ddl.new_temporary.take() {
+        session.settings.set_temporary(Some(schema.name().clone()));
+        session.temporary = Some(schema);
+    }
+}
+
+/// Applies the schema changes of a finished statement's functions to the session.
+pub(super) fn end_statement(session: &mut Session) {
+    let State::Open(open) = &session.state else { return };
+    if !open.assignments.take_schema_change() {
+        return;
+    }
+    let changes = std::mem::take(&mut open.call_state.lock().schema_changes);
+    open.call_state.lock().schema_changes_held = None;
+    let depth = open.depth();
+    adopt_temporary(session);
+    if session.temporary.is_some() {
+        session.settings.note_shadows();
+    }
+    session.has_changed_schemas |= !changes.is_empty();
+    for change in changes {
+        audit::record_nested(session, &change);
+        events::note_nested(session, &change, depth);
+    }
+}
