@@ -17,7 +17,7 @@ use crate::harness::{Node, eventually, free};
 const POINT_READ: &str = "SELECT v FROM t WHERE k = #";
 /// Point reads choose among this many rows.
 const HOT_ROWS: u32 = 20_000;
-const SCAN: &str = "SELECT count(*), sum(v) FROM t WHERE pad LIKE '%abc%'";
+const SCAN: &str = "SELECT count(*), sum(v) FROM t WHERE pad > '8'";
 const SORT: &str = "SELECT k FROM t ORDER BY pad OFFSET 100000000";
 const SMALL_SORT: &str = "SELECT k FROM t WHERE k <= 100000 ORDER BY pad OFFSET 100000";
 /// Clients during overload. A tenth of them saturates a small machine.
@@ -155,6 +155,7 @@ fn create_table(node: &Node, rows: u32) {
 }
 
 fn mixed(node: &Node, backups: &std::path::Path) {
+    node.sql(SCAN);
     let scans_alone = load_for(node, 6, SCAN, 2_000);
     print("six scans alone", &scans_alone, scans_alone.rate);
     eprintln!("index build alone: {:.1?}", timed(node, "CREATE INDEX ON t (pad)"));
@@ -219,6 +220,14 @@ fn statistics(node: &Node, store: &std::path::Path, rows: u32) {
     node.sql("RESET CLUSTER SETTING pg_stat_statements.track");
 }
 
+fn lease_changes(http: &str) -> u64 {
+    let (mut stream, mut metrics) = (TcpStream::connect(http).unwrap(), String::new());
+    stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
+    stream.read_to_string(&mut metrics).unwrap();
+    let count = metrics.lines().find_map(|line| line.strip_prefix("meridian_lease_changes_total "));
+    count.unwrap().parse().unwrap()
+}
+
 fn cluster(directory: &std::path::Path) {
     let (sql, rpc, http) = (free::<3>(), free::<3>(), free::<3>());
     let nodes = [0, 1, 2].map(|at| {
@@ -233,12 +242,14 @@ fn cluster(directory: &std::path::Path) {
     sleep(Duration::from_secs(10));
     let idle = cpu(&nodes.each_ref(), Duration::from_secs(12));
     eprintln!("three idle nodes: {:.1}% of a core", 100.0 * idle);
-    let writes = || load_for(&nodes[1], 1, "UPDATE t SET v = 0 WHERE k = #", 4_000);
+    let writes = || load_for(&nodes[0], 1, "UPDATE t SET v = 0 WHERE k = #", 4_000);
     let alone = writes();
-    print("updates through another node", &alone, alone.rate);
+    print("updates on three nodes", &alone, alone.rate);
+    let leases = lease_changes(&http[0]);
     let (sorts, beside) = load(&nodes[0], CROWD, SMALL_SORT, writes);
     print(&format!("  beside {CROWD} sorting clients"), &beside, alone.rate);
     eprintln!("    the sorts: {:.1}/s, errors {:?}", sorts.rate, sorts.errors);
+    eprintln!("    lease changes, including planned ones: {}", lease_changes(&http[0]) - leases);
 }
 
 #[test]

@@ -15,9 +15,9 @@ pub(super) fn begin_statement(session: &Session, statement: &Statement) {
     };
     let has_written = matches!(&session.state, State::Open(open) if !open.txn.has_only_read());
     let may_queue = is_query && session.number != 0 && !has_written && session.advisory.is_empty();
-    session.scheduler.begin(may_queue, session.settings.present().statement_timeout);
-    if session.scheduler.was_long() {
-        // Work left over from that statement must not make a short one queue.
-        session.interrupt.begin_slice();
-    }
+    // Writers spend most of their time in commits, so many at once do not indicate overload.
+    let is_select = matches!(statement, Statement::Query(query) if query.kind == QueryKind::Select);
+    let query = session.recorder.query_id().filter(|_| is_select);
+    let timeout = session.settings.present().statement_timeout;
+    session.scheduler.begin(&session.interrupt, may_queue, query, timeout);
 }

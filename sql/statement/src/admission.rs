@@ -9,25 +9,30 @@
 //! - Q2. While memory is short, a query that keeps computing keeps its slot.
 //! - Q3. A session that holds locks or has written never queues.
 //! - Q4. A query leaves the queue at its deadline. It is shed only if the queue is too long.
+//! - Q5. While many executions of one query are past their first slice, further ones queue before
+//!   they read anything. A crowd then costs no memory, and shedding it wastes no work.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use sql_system::settings::cluster::{self, ClusterSettings};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::interrupt::Scheduler;
+use sql_values::interrupt::{Interrupt, Scheduler};
 use sql_values::memory::Memory;
 use tokio::sync::Notify;
 use txn::Env;
 
-/// Yields after which a statement is long, unless the session's previous one was.
+/// Yields after which a statement is long.
 const FREE_YIELDS: u32 = 2;
+const UNKNOWN_QUERY: i64 = 0;
 const SLOT_TIME: Duration = Duration::from_secs(1);
 const SLOTS_PER_CORE: usize = 4;
+/// Executions per slot from which a query is a crowd (Q5).
+const CROWD_PER_SLOT: usize = 2;
 const QUEUE_LENGTH: usize = 64;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -51,6 +56,8 @@ pub struct Admission {
     env: Env,
     memory: Memory,
     queue: Mutex<Queue>,
+    /// Some query may be a crowd. Otherwise a new statement need not lock the queue.
+    has_crowd: AtomicBool,
 }
 
 #[derive(Default)]
@@ -62,10 +69,16 @@ struct Queue {
     waiting: BTreeMap<u64, Arc<Notify>>,
     /// The expiry of each slot, by ticket.
     running: BTreeMap<u64, Duration>,
+    /// Unfinished executions that have yielded, by query ID.
+    executions: BTreeMap<i64, usize>,
     stats: AdmissionStats,
 }
 
 impl Queue {
+    fn is_crowd(&self, executions: usize) -> bool {
+        self.slots > 0 && executions >= CROWD_PER_SLOT * self.slots
+    }
+
     fn wake_first(&self) {
         if let Some(first) = self.waiting.values().next() {
             first.notify_one();
@@ -80,7 +93,12 @@ impl Admission {
         cluster::LONG_STATEMENTS.show_default(settings, slots);
         cluster::QUEUE_LENGTH.show_default(settings, QUEUE_LENGTH);
         cluster::QUEUE_TIMEOUT.show_default(settings, QUEUE_TIMEOUT.as_millis());
-        let admission = Arc::new(Admission { env, memory, queue: Mutex::default() });
+        let admission = Arc::new(Admission {
+            env,
+            memory,
+            queue: Mutex::default(),
+            has_crowd: AtomicBool::new(false),
+        });
         let weak = Arc::downgrade(&admission);
         settings.subscribe(move |values| {
             let Some(admission) = weak.upgrade() else { return };
@@ -103,6 +121,24 @@ impl Admission {
         let queue = self.queue();
         let (running, queued) = (queue.running.len() as u64, queue.waiting.len() as u64);
         AdmissionStats { running, queued, ..queue.stats }
+    }
+
+    fn is_crowd(&self, query: i64) -> bool {
+        self.has_crowd.load(Relaxed) && {
+            let queue = self.queue();
+            queue.executions.get(&query).is_some_and(|count| queue.is_crowd(*count))
+        }
+    }
+
+    fn count_executions(&self, query: i64, change: impl FnOnce(usize) -> usize) {
+        if query == UNKNOWN_QUERY {
+            return;
+        }
+        let mut queue = self.queue();
+        let count = change(queue.executions.remove(&query).unwrap_or(0));
+        queue.executions.extend((count > 0).then_some((query, count)));
+        self.has_crowd
+            .store(queue.executions.values().any(|count| queue.is_crowd(*count)), Relaxed);
     }
 
     /// Waits for a slot for at most `patience`, and returns its ticket.
@@ -186,7 +222,11 @@ pub struct SessionScheduler(Arc<SessionState>);
 struct SessionState {
     admission: Arc<Admission>,
     is_running: AtomicBool,
-    was_long: AtomicBool,
+    query: AtomicI64,
+    /// The statement queues at its first step (Q5).
+    is_in_crowd: AtomicBool,
+    /// Earlier statements used most of the current slice, so its end does not count.
+    has_used_slice: AtomicBool,
     yields: AtomicU32,
     /// The microseconds for which the statement may queue. Zero: it needs no slot.
     patience: AtomicU64,
@@ -200,7 +240,9 @@ impl SessionScheduler {
         SessionScheduler(Arc::new(SessionState {
             admission: admission.clone(),
             is_running: AtomicBool::new(false),
-            was_long: AtomicBool::new(false),
+            query: AtomicI64::new(UNKNOWN_QUERY),
+            is_in_crowd: AtomicBool::new(false),
+            has_used_slice: AtomicBool::new(false),
             yields: AtomicU32::new(0),
             patience: AtomicU64::new(0),
             ticket: AtomicU64::new(0),
@@ -208,17 +250,26 @@ impl SessionScheduler {
     }
 
     /// Begins a statement. It queues for at most half of its `timeout`, to leave it time to run.
-    pub fn begin(&self, may_queue: bool, timeout: Option<Duration>) {
+    pub fn begin(
+        &self,
+        interrupt: &Interrupt,
+        may_queue: bool,
+        query: Option<i64>,
+        timeout: Option<Duration>,
+    ) {
         self.end();
+        let query = query.filter(|_| may_queue).unwrap_or(UNKNOWN_QUERY);
+        let is_in_crowd = self.0.admission.is_crowd(query);
+        self.0.query.store(query, Relaxed);
+        self.0.is_in_crowd.store(is_in_crowd, Relaxed);
+        self.0.has_used_slice.store(!is_in_crowd && interrupt.is_half_due(), Relaxed);
+        if is_in_crowd {
+            interrupt.make_due();
+        }
         let patience = timeout.map_or(u64::MAX, |timeout| timeout.as_micros() as u64 / 2);
         self.0.patience.store(if may_queue { patience } else { 0 }, Relaxed);
         self.0.yields.store(0, Relaxed);
         self.0.is_running.store(true, Relaxed);
-    }
-
-    /// Returns whether the previous statement was long.
-    pub fn was_long(&self) -> bool {
-        self.0.was_long.load(Relaxed)
     }
 
     /// Ends the running statement, if any.
@@ -234,21 +285,37 @@ impl SessionState {
         }
         self.is_running.store(false, Relaxed);
         let yields = self.yields.load(Relaxed);
-        self.was_long.store(yields > FREE_YIELDS, Relaxed);
         if yields == 0 {
-            self.admission.env.note_short();
-        } else if let ticket @ 1.. = self.ticket.swap(0, Relaxed) {
+            return self.admission.env.note_short();
+        }
+        let ticket = self.ticket.swap(0, Relaxed);
+        // A query's cost can depend on its parameters. Short executions must not sustain a queue.
+        let was_short = ticket != 0 && yields == 1;
+        let left = |count: usize| if was_short { 0 } else { count.saturating_sub(1) };
+        self.admission.count_executions(self.query.load(Relaxed), left);
+        if ticket != 0 {
             self.admission.release(ticket);
         }
+    }
+
+    /// Counts a yield, and returns whether the statement is now treated as long.
+    fn count_yield(&self, is_long: bool) -> bool {
+        if self.has_used_slice.swap(false, Relaxed) && !is_long {
+            return false;
+        }
+        let before = self.yields.load(Relaxed);
+        if before == 0 {
+            self.admission.count_executions(self.query.load(Relaxed), |count| count + 1);
+        }
+        let yields = before.saturating_add(if is_long { FREE_YIELDS + 1 } else { 1 });
+        self.yields.store(yields, Relaxed);
+        yields > FREE_YIELDS || self.is_in_crowd.load(Relaxed)
     }
 
     async fn give_way(&self, is_long: bool) -> SqlResult<()> {
         let admission = &self.admission;
         if self.is_running.load(Relaxed) {
-            let weight = if is_long { FREE_YIELDS + 1 } else { 1 };
-            let yields = self.yields.load(Relaxed).saturating_add(weight);
-            self.yields.store(yields, Relaxed);
-            if yields <= FREE_YIELDS && !self.was_long.load(Relaxed) {
+            if !self.count_yield(is_long) {
                 admission.env.tasks.give_way().await;
                 return Ok(());
             }

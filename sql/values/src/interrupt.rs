@@ -214,14 +214,19 @@ impl Interrupt {
         self.end_slice(true).await
     }
 
-    /// Starts a full slice without yielding.
-    pub fn begin_slice(&self) {
-        let work = self.0.work.swap(0, Ordering::Relaxed);
-        self.0.past.fetch_add(u64::from(work), Ordering::Relaxed);
+    /// True if at least half of the slice is used.
+    pub fn is_half_due(&self) -> bool {
+        self.0.work.load(Ordering::Relaxed) >= SLICE / 2
+    }
+
+    /// Makes the task yield at its next step.
+    pub fn make_due(&self) {
+        self.0.work.store(SLICE, Ordering::Relaxed);
     }
 
     async fn end_slice(&self, is_long: bool) -> SqlResult<()> {
-        self.begin_slice();
+        let work = self.0.work.swap(0, Ordering::Relaxed);
+        self.0.past.fetch_add(u64::from(work), Ordering::Relaxed);
         if let Some(world) = &self.0.world {
             world.give_way(is_long).await?;
         }

@@ -83,8 +83,10 @@ async fn long_queries_queue_and_are_shed_but_never_blocked() {
             sleep(200 * MS).await;
             assert_eq!(run(&mut admin, "SELECT 1").await, (None, 0));
             assert_eq!(run(&mut writer, LONG).await, (None, 0), "it has written");
-            // A client that disconnects leaves the queue.
-            assert!(timeout(100 * MS, run(&mut open().await, LONG)).await.is_err());
+            // Another execution of the crowd's query queues before it can fail on its first row.
+            let failing = sleeper.replace("10000", "1").replace("2000", "0");
+            // Its client disconnects, which removes it from the queue.
+            assert!(timeout(100 * MS, run(&mut open().await, &failing)).await.is_err());
         };
         let (mut results, ()) = join(join_all(crowd), others).await;
         results.sort();

@@ -24,6 +24,7 @@ const MAX_LOGGED_BYTES: usize = 8 << 10;
 
 /// The statement in progress.
 struct Running {
+    query_id: Option<i64>,
     started: Duration,
     kind: StatementKind,
     entry: Option<Arc<Entry>>,
@@ -122,6 +123,7 @@ impl Recorder {
             started,
             kind: StatementKind::Other,
             entry: None,
+            query_id: None,
             rows: 0,
             retries: 0,
             resumes: false,
@@ -141,11 +143,17 @@ impl Recorder {
             return None;
         }
         let query_id = *parsed.query_id.get_or_init(|| normalize::query_id(&parsed.text));
+        running.query_id = Some(query_id);
         let cached = self.entries.get(&query_id).and_then(Weak::upgrade);
         let cached = cached.filter(|entry| !entry.is_removed());
         let entry = cached.unwrap_or_else(|| self.load_entry(query_id, &parsed.text));
         self.running.as_mut()?.entry = Some(entry);
         Some(query_id)
+    }
+
+    /// The running statement's query ID, if it is tracked.
+    pub fn query_id(&self) -> Option<i64> {
+        self.running.as_ref()?.query_id
     }
 
     fn load_entry(&mut self, query_id: i64, text: &str) -> Arc<Entry> {
