@@ -45,6 +45,8 @@ pub struct RangeInfo {
     pub nodes: Vec<u64>,
     /// The nodes with voters that are not being added or removed.
     pub voters: Vec<u64>,
+    /// True if the range starts at a manual split.
+    pub is_manual: bool,
 }
 
 impl From<RangeStatus> for RangeInfo {
@@ -54,7 +56,8 @@ impl From<RangeStatus> for RangeInfo {
         nodes.sort_unstable();
         voters.sort_unstable();
         let (id, start, end) = (descriptor.range_id, descriptor.start, descriptor.end);
-        RangeInfo { id, start, end, bytes, lease_holder, nodes, voters }
+        let is_manual = descriptor.kept_until_ms == u64::MAX;
+        RangeInfo { id, start, end, bytes, lease_holder, nodes, voters, is_manual }
     }
 }
 

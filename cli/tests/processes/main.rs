@@ -48,6 +48,7 @@ mod startup;
 mod stores;
 mod terminal;
 mod transfer;
+mod truncate;
 mod under_load;
 mod unresponsive;
 mod upgrade;

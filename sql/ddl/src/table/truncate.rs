@@ -14,8 +14,8 @@ use crate::changer::SchemaChanger;
 const LARGE_BYTES: usize = 4 << 20;
 const PAGE_ROWS: usize = 250;
 
-/// Returns false if the caller must delete the rows instead: the table is small, a job is changing
-/// it, or another transaction keeps using it.
+/// Returns false if the caller must delete the rows instead: the table is small or split manually,
+/// a job is changing it, or another transaction keeps using it.
 pub(super) async fn by_span(
     changer: &mut SchemaChanger<'_>,
     table: &TableDescriptor,
@@ -26,6 +26,13 @@ pub(super) async fn by_span(
     }
     let ids = |table: &TableDescriptor| Vec::from_iter(table.indexes.iter().map(|index| index.id));
     let engine = changer.cx.session.engine;
+    for id in ids(table) {
+        let ranges = engine.db.ranges(row::index_span(table.place(), id)).await.or_sql()?;
+        // New indexes would lose the boundaries that SPLIT AT has set.
+        if ranges.iter().skip(1).any(|range| range.is_manual) {
+            return Ok(false);
+        }
+    }
     let staging = Staging::begin(&engine.leases, table, ids(table)).await?;
     let open = &mut *changer.cx.open;
     if !open.catalog.try_begin_change(&mut open.txn, changer.cx.schema_locks, table.id).await? {
