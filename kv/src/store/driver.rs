@@ -315,7 +315,9 @@ impl Driver {
         }
         let began = self.env.clock.monotonic();
         self.log.flush(due.write.must_sync).await?;
-        self.is_brief = self.env.clock.monotonic().saturating_sub(began) < BRIEF;
+        let time = self.env.clock.monotonic().saturating_sub(began);
+        self.shared.log_counters.note(due.write.bytes, due.write.must_sync.then_some(time));
+        self.is_brief = time < BRIEF;
         self.written()
     }
 

@@ -91,7 +91,7 @@ mod tests {
         names.clone().for_each(|name| tokens.insert(&name, grant("app"), now));
         assert!(tokens.get("first", now).is_some());
         assert_eq!(tokens.0.len(), 1 + SESSIONS_PER_ROLE);
-        names.for_each(|name| tokens.insert(&name, grant(&name), now));
+        names.for_each(|name| tokens.insert(&format!("other {name}"), grant(&name), now));
         assert_eq!(tokens.0.len(), SESSIONS_MAX);
     }
 }
