@@ -74,7 +74,7 @@ async function startLockWait(cluster) {
 async function openPage(browser, url, faults) {
   // The browser does not know the test cluster's CA.
   const page = await browser.newPage({ viewport: DESKTOP, ignoreHTTPSErrors: true });
-  page.setDefaultTimeout(90_000);
+  page.setDefaultTimeout(60_000);
   page.on('pageerror', (error) => faults.push(error.message));
   page.on('request', (request) => request.url().startsWith(url) || faults.push(request.url()));
   page.on(
@@ -91,7 +91,7 @@ async function openPage(browser, url, faults) {
   return page;
 }
 
-test('the console of a three-node cluster', async (t) => {
+test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
   const cluster = new Cluster();
   t.after(() => cluster.stop());
   while (cluster.nodes.length < 3) await cluster.addNode();

@@ -6,6 +6,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
+import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -93,17 +94,21 @@ export class Cluster {
   }
 
   /**
-   * Opens a session. The returned function runs a statement, and settles at its output.
+   * Opens a session. The returned function runs a statement, and waits for its end.
    * @param {number} index
    */
   connect(index) {
-    const client = spawn(BINARY, this.#shell(index), { stdio: ['pipe', 'pipe', 'ignore'] });
+    const client = spawn(BINARY, this.#shell(index), { stdio: ['pipe', 'pipe', 'inherit'] });
     this.#clients.push(client);
     // The shell may exit when its node is killed.
     client.stdin.on('error', () => {});
+    const lines = createInterface(client.stdout).on(
+      'line',
+      (line) => line === 'done' && lines.emit('done'),
+    );
     return (/** @type {string} */ statement) => {
-      client.stdin.write(`${statement};\n`);
-      return once(client.stdout, 'data');
+      client.stdin.write(`${statement};\n\\echo done\n`);
+      return once(lines, 'done');
     };
   }
 
