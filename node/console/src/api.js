@@ -65,7 +65,7 @@ export function explain(error) {
 /**
  * Repeats `work` while the tab is visible, until `signal` aborts.
  * @param {() => Promise<void>} work
- * @param {number} interval The pause in milliseconds.
+ * @param {() => number} interval Returns the next pause in milliseconds.
  * @param {AbortSignal} signal
  * @param {(error: unknown) => void} report Receives each round's error, or null.
  */
@@ -76,7 +76,7 @@ export async function poll(work, interval, signal, report) {
       (error) => error,
     );
     if (!signal.aborted) report(error);
-    await new Promise((resolve) => setTimeout(resolve, interval));
+    await new Promise((resolve) => setTimeout(resolve, interval()));
     if (document.hidden) {
       await new Promise((resolve) =>
         document.addEventListener('visibilitychange', resolve, { once: true }),

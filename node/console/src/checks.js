@@ -86,11 +86,7 @@ function availability(overview) {
 function replication(overview) {
   const short = total(overview, (report) => report.underReplicated + report.unavailable);
   if (short)
-    return [
-      'warning',
-      `${short} under-replicated`,
-      'Restore or add a node before stopping another',
-    ];
+    return ['warning', `${short} under-replicated`, 'Restore or add a node, and stop no other'];
   if (overview.nodes.length < 3)
     return ['neutral', 'Not replicated', 'Replication needs three nodes'];
   const replicas = plural(

@@ -16,6 +16,8 @@ import { statements } from './pages/statements.js';
 import { badge, brand, icon, notice } from './widgets.js';
 
 const OVERVIEW_INTERVAL = 1000;
+/** While a node has stopped reporting but does not yet count as unreachable. */
+const SUSPECT_INTERVAL = 250;
 const RETRY_INTERVAL = 2000;
 
 const PAGES = [
@@ -115,7 +117,8 @@ function showPage() {
     ?.scrollIntoView({ block: 'nearest', inline: 'center' });
   scrollTo(0, 0);
   if (latest) current.view.showOverview?.(latest);
-  poll(current.view.refresh, current.view.interval, current.polling.signal, report);
+  const { refresh, interval } = current.view;
+  poll(refresh, () => interval, current.polling.signal, report);
 }
 
 async function refreshOverview() {
@@ -140,7 +143,11 @@ logOut.addEventListener('click', () => post('logout').then(() => location.reload
 addEventListener('hashchange', showPage);
 showPage();
 if (viewer.monitor) {
-  poll(refreshOverview, OVERVIEW_INTERVAL, new AbortController().signal, (error) => {
+  const interval = () =>
+    latest?.nodes.some((node) => node.reachable && !node.summary)
+      ? SUSPECT_INTERVAL
+      : OVERVIEW_INTERVAL;
+  poll(refreshOverview, interval, new AbortController().signal, (error) => {
     if (error) patch(health, badge('neutral', 'Status unknown'));
   });
 }

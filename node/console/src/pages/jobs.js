@@ -7,7 +7,7 @@ import { codeBlock, facts, notice, status } from '../widgets.js';
 /** @type {TableOptions<Job>} */
 const JOBS = {
   title: 'Other jobs',
-  empty: 'No schema change or scheduled statement has run.',
+  empty: 'No other jobs have run.',
   filter: true,
   columns: [
     { title: 'Job', value: (job) => job.id },
