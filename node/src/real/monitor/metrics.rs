@@ -89,9 +89,9 @@ fn add_sql(out: &mut Exposition, monitor: &Monitor) {
 fn add_admission(out: &mut Exposition, monitor: &Monitor) {
     let admission = monitor.engine.admission.stats();
     out.add_all(&[
-        ("meridian_admission_running", admission.running, "Admitted statements in progress."),
-        ("meridian_admission_queued", admission.queued, "Statements that wait for admission."),
-        ("meridian_admission_admitted_total", admission.admitted, "Statements admitted."),
+        ("meridian_admission_running", admission.running, "Long queries that hold a slot."),
+        ("meridian_admission_queued", admission.queued, "Long queries that wait for a slot."),
+        ("meridian_admission_admitted_total", admission.admitted, "Long queries that received a slot."),
         ("meridian_admission_shed_total", admission.shed, "Statements refused because of overload."),
     ]);
     out.add("meridian_admission_wait_seconds_total", "Time that statements waited for admission.")
