@@ -10,5 +10,5 @@ fn truncate_keeps_manual_splits() {
     node.sql("ALTER TABLE t SPLIT AT VALUES (100), (200)");
     node.sql("SET ingest_threshold = 10; TRUNCATE t");
     assert_eq!(node.sql("SELECT count(*) FROM t"), "0\n");
-    assert_eq!(node.sql("SHOW RANGES FROM TABLE t").lines().count(), 3);
+    assert_eq!(node.sql("SHOW RANGES FROM INDEX t_pkey").lines().count(), 3);
 }
