@@ -159,6 +159,10 @@ impl PgSession for NodeSession {
         self.0.status()
     }
 
+    fn encoding(&self) -> sql::encoding::Encoding {
+        self.0.encoding()
+    }
+
     fn must_end(&self) -> Option<SqlError> {
         self.0.must_end()
     }

@@ -57,7 +57,7 @@ pub use sql_schema::events;
 pub use sql_schema::monitoring;
 pub use sql_statement::admission::AdmissionStats;
 pub use sql_system::settings::cluster as cluster_settings;
-pub use sql_values::{error, interrupt, memory, stack, temp, types};
+pub use sql_values::{encoding, error, interrupt, memory, recode, stack, temp, types};
 
 /// Creates the processor that runs pushed-down scans in a node's transaction server.
 pub fn scan_processor() -> std::sync::Arc<dyn txn::processor::ScanProcessor> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use kv::mutant::Mutant;
+use sql::encoding::Encoding;
 use sql::error::{SqlError, SqlResult};
 use sql::interrupt::Interrupt;
 use sql::plan::OutputColumn;
@@ -90,8 +91,12 @@ pub trait PgSession: Send + 'static {
         None
     }
     /// Returns the current idle timeout after ReadyForQuery. Expiry closes the connection with
-    /// 25P03.
+    /// 25P03, or 57P05 outside a transaction.
     fn idle_limit(&self) -> Option<Duration>;
+    /// Returns the `client_encoding`.
+    fn encoding(&self) -> Encoding {
+        Encoding::UTF8
+    }
     /// The session's TCP keepalive settings, updated by [`PgSession::rest`].
     fn keepalive(&self) -> Option<watch::Receiver<Keepalive>> {
         None

@@ -2,6 +2,7 @@
 
 use bytes::{BufMut, BytesMut};
 use futures::future::BoxFuture;
+use sql::encoding::Encoding;
 use sql::error::{SqlError, SqlResult, SqlState};
 use sql::plan::OutputColumn;
 use sql::session::{Notice, ResultSink};
@@ -10,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::codec::backend::{self, Field};
 use super::codec::frontend::Format;
+use super::codec::recode::recoded;
 use super::values::ValueFormat;
 use super::wire::Writer;
 
@@ -48,7 +50,7 @@ impl<'a, T: AsyncRead + AsyncWrite + Unpin + Send> WireSink<'a, T> {
     fn begin_rows(&mut self, columns: &[OutputColumn], of_simple: Format) -> SqlResult<()> {
         let all = [of_simple];
         if self.formats.is_none() {
-            row_description(&mut self.wire.out, columns, &all)?;
+            row_description(&mut self.wire.out, columns, &all, self.values.encoding)?;
         }
         self.columns.clear();
         for (index, column) in columns.iter().enumerate() {
@@ -106,7 +108,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> ResultSink for WireSink<'_, T> {
     }
 
     fn notice(&mut self, notice: Notice) -> SqlResult<()> {
-        backend::notice_response(&mut self.wire.out, &notice);
+        recoded(&mut self.wire.out, self.values.encoding, |out| {
+            backend::notice_response(out, &notice)
+        });
         Ok(())
     }
 
@@ -116,7 +120,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> ResultSink for WireSink<'_, T> {
 
     fn parameter(&mut self, name: &str, value: &str) -> SqlResult<()> {
         self.values.setting(name, value);
-        backend::parameter_status(&mut self.wire.out, name, value);
+        recoded(&mut self.wire.out, self.values.encoding, |out| {
+            backend::parameter_status(out, name, value)
+        });
         Ok(())
     }
 
@@ -179,6 +185,7 @@ pub(super) fn row_description(
     out: &mut BytesMut,
     columns: &[OutputColumn],
     formats: &[Format],
+    encoding: Encoding,
 ) -> SqlResult<()> {
     let mut fields = Vec::with_capacity(columns.len());
     for (index, column) in columns.iter().enumerate() {
@@ -200,7 +207,7 @@ pub(super) fn row_description(
             format,
         });
     }
-    backend::row_description(out, fields.into_iter());
+    recoded(out, encoding, |out| backend::row_description(out, fields.into_iter()));
     Ok(())
 }
 
@@ -236,7 +243,7 @@ fn data_row(
         }
         let length_at = out.len();
         out.extend_from_slice(&[0; 4]);
-        values.write(out, datum, *ty, *format);
+        values.write(out, datum, *ty, *format)?;
         let length = u32::try_from(out.len() - length_at - 4)
             .ok()
             .filter(|length| *length <= i32::MAX as u32)

@@ -1,22 +1,28 @@
 //! Encodes values in text or binary format.
 
 use bytes::{BufMut, BytesMut};
+use sql::encoding::Encoding;
+use sql::error::SqlResult;
+use sql::recode;
 use sql::types::{Datum, SqlType, TextFormat, TextStyle};
 
 use super::codec::frontend::Format;
 
 /// The setting that affects timestamp output.
 const TIME_ZONE: &str = "TimeZone";
+pub(super) const CLIENT_ENCODING: &str = "client_encoding";
 
 /// Text output settings and a scratch buffer.
 pub(super) struct ValueFormat {
     text: TextFormat,
     scratch: String,
+    /// The `client_encoding` that was last reported.
+    pub(super) encoding: Encoding,
 }
 
 impl ValueFormat {
     pub(super) fn new() -> Self {
-        ValueFormat { text: TextFormat::UTC, scratch: String::new() }
+        ValueFormat { text: TextFormat::UTC, scratch: String::new(), encoding: Encoding::UTF8 }
     }
 
     /// Applies a setting reported through ParameterStatus.
@@ -24,6 +30,8 @@ impl ValueFormat {
         if name.eq_ignore_ascii_case(TIME_ZONE) {
             // The present time matters to input only.
             self.text = TextFormat::new(value, 0).with_style(self.text.style);
+        } else if name == CLIENT_ENCODING {
+            self.encoding = Encoding::named(value).unwrap_or_default();
         }
     }
 
@@ -33,18 +41,27 @@ impl ValueFormat {
     }
 
     /// Appends a value that is not NULL.
-    pub(super) fn write(&mut self, out: &mut BytesMut, datum: &Datum, ty: SqlType, format: Format) {
-        match (datum, format) {
-            (_, Format::Binary) => datum.write_binary(ty, out),
+    pub(super) fn write(
+        &mut self,
+        out: &mut BytesMut,
+        datum: &Datum,
+        ty: SqlType,
+        format: Format,
+    ) -> SqlResult<()> {
+        let text: &str = match (datum, format) {
+            (_, Format::Binary) => return recode::write_binary(datum, ty, self.encoding, out),
             // A `"char"` is a byte, and has a text of its own.
-            (Datum::Text(text), Format::Text) if ty != SqlType::InternalChar => {
-                out.put_slice(text.as_bytes());
-            }
+            (Datum::Text(text), Format::Text) if ty != SqlType::InternalChar => text,
             (_, Format::Text) => {
                 self.scratch.clear();
                 datum.write_text(ty, &self.text, &mut self.scratch);
-                out.put_slice(self.scratch.as_bytes());
+                &self.scratch
             }
+        };
+        match self.encoding.is_native() {
+            true => out.put_slice(text.as_bytes()),
+            false => out.put_slice(&self.encoding.encode(text)?),
         }
+        Ok(())
     }
 }

@@ -2,7 +2,9 @@
 
 use bytes::{Buf, BufMut, BytesMut};
 use sql_exec::Row;
+use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::recode;
 use sql_values::types::{Datum, SqlType};
 
 /// The file signature.
@@ -23,7 +25,7 @@ pub(super) fn header() -> BytesMut {
 }
 
 /// Encodes a row.
-pub(super) fn row(row: &[Datum], types: &[SqlType]) -> BytesMut {
+pub(super) fn row(row: &[Datum], types: &[SqlType], encoding: Encoding) -> SqlResult<BytesMut> {
     let mut out = BytesMut::new();
     out.put_i16(row.len() as i16);
     for (value, ty) in row.iter().zip(types) {
@@ -33,11 +35,11 @@ pub(super) fn row(row: &[Datum], types: &[SqlType]) -> BytesMut {
         }
         let at = out.len();
         out.put_i32(0);
-        value.write_binary(*ty, &mut out);
+        recode::write_binary(value, *ty, encoding, &mut out)?;
         let length = (out.len() - at - size_of::<i32>()) as i32;
         out[at..at + size_of::<i32>()].copy_from_slice(&length.to_be_bytes());
     }
-    out
+    Ok(out)
 }
 
 /// Encodes the trailer.
@@ -79,6 +81,7 @@ pub(super) fn read_header(data: &[u8]) -> SqlResult<Option<usize>> {
 pub(super) fn read_row(
     data: &[u8],
     types: &[SqlType],
+    encoding: Encoding,
     count: impl FnOnce(usize) -> SqlResult<()>,
 ) -> SqlResult<Next> {
     let mut rest = data;
@@ -105,7 +108,7 @@ pub(super) fn read_row(
     let length = data.len() - rest.len();
     count(length)?;
     let values = values.into_iter().zip(types).map(|(value, ty)| match value {
-        Some(value) => Datum::from_binary(ty.base(), value),
+        Some(value) => recode::read_binary(ty.base(), value, encoding),
         None => Ok(Datum::Null),
     });
     Ok(Next::Row(values.collect::<SqlResult<_>>()?, length))

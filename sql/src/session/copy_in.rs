@@ -173,7 +173,7 @@ pub(super) async fn copy_columns(
 impl Session {
     /// Starts a COPY FROM.
     pub(super) async fn begin_copy(&mut self, copy: &Copy, mode: Mode<'_>) -> SqlResult<Step> {
-        let dialect = Dialect::new(&copy.options, true)?;
+        let dialect = Dialect::new(&copy.options, true, self.encoding())?;
         let CopySource::Table { name, columns } = &copy.source else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY FROM needs a table"));
         };

@@ -29,7 +29,7 @@ pub(super) struct Dialect {
 
 impl Dialect {
     /// Builds the format from COPY FROM or COPY TO options.
-    pub(super) fn new(options: &CopyOptions, from: bool) -> SqlResult<Dialect> {
+    pub(super) fn new(options: &CopyOptions, from: bool, client: Encoding) -> SqlResult<Dialect> {
         let csv = match options.format.as_deref() {
             None | Some("text" | "binary") => false,
             Some("csv") => true,
@@ -84,14 +84,15 @@ impl Dialect {
         if options.header == CopyHeader::Match && !from {
             return refused("cannot use \"match\" with HEADER in COPY TO".to_owned());
         }
-        let encoding = options.encoding.as_deref().map_or(Some(Encoding::UTF8), Encoding::named);
+        let encoding = options.encoding.as_deref().map_or(Some(client), Encoding::named);
         let encoding = encoding.ok_or_else(|| {
             let text = "argument to option \"encoding\" must be a valid encoding name";
             SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
         })?;
         encoding.check()?;
         let dialect = Dialect {
-            encoding,
+            // The binary format ignores the ENCODING option.
+            encoding: if options.format.as_deref() == Some("binary") { client } else { encoding },
             binary,
             csv,
             delimiter: one(&options.delimiter, if csv { ',' } else { '\t' }, "delimiter")?,
@@ -249,7 +250,7 @@ mod tests {
 
     fn dialect(format: &str) -> Dialect {
         let options = CopyOptions { format: Some(format.into()), ..CopyOptions::default() };
-        Dialect::new(&options, true).unwrap()
+        Dialect::new(&options, true, Encoding::UTF8).unwrap()
     }
 
     #[test]
@@ -273,7 +274,7 @@ mod tests {
     fn csv_has_an_escape_of_its_own() {
         let escape = Some("\\".to_owned());
         let options = CopyOptions { format: Some("csv".into()), escape, ..CopyOptions::default() };
-        let dialect = Dialect::new(&options, true).unwrap();
+        let dialect = Dialect::new(&options, true, Encoding::UTF8).unwrap();
         let values = split_csv("\"a\\\"b\\\\\\c\",\\", &dialect).unwrap();
         let wanted = [Some("a\"b\\\\c"), Some("\\")];
         assert_eq!(values, wanted.map(|value| value.map(str::to_owned)));

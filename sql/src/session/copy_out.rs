@@ -20,7 +20,7 @@ impl Session {
         copy: &Copy,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<String> {
-        let dialect = Dialect::new(&copy.options, false)?;
+        let dialect = Dialect::new(&copy.options, false, self.encoding())?;
         let format = self.text_format();
         let mut cx = self.statement_context()?;
         let plan = match &copy.source {
@@ -188,7 +188,7 @@ impl ResultSink for Lines<'_> {
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
         self.rows += 1;
         if self.dialect.binary {
-            return self.binary(copy_binary::row(row, &self.types));
+            return self.binary(copy_binary::row(row, &self.types, self.dialect.encoding)?);
         }
         self.line(row)
     }

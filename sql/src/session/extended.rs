@@ -71,7 +71,7 @@ impl Session {
         let held = parameters::reserve(self, values, &prepared.types)?;
         let mut params = Vec::with_capacity(values.len());
         for (value, ty) in values.iter().zip(&prepared.types) {
-            let value = parameters::decode(value, *ty, &format)?;
+            let value = parameters::decode(value, *ty, &format, self.encoding())?;
             if parameters::contains_domain(*ty) {
                 Box::pin(parameters::check_domains(self, &value, *ty)).await?;
             }

@@ -344,13 +344,17 @@ impl Session {
         }
     }
 
-    /// Returns the idle time after which the connection ends with 25P03
-    /// (`idle_in_transaction_session_timeout`), if a limit applies.
+    /// Returns the idle time after which the connection ends, if a limit applies.
     pub fn idle_limit(&self) -> Option<Duration> {
         if self.status() == TxnStatus::Idle {
-            return None;
+            return self.settings.present().idle_session_timeout;
         }
         self.settings.present().idle_in_transaction_timeout
+    }
+
+    /// Returns the `client_encoding`.
+    pub fn encoding(&self) -> sql_values::encoding::Encoding {
+        self.settings.present().encoding
     }
 
     /// The TCP options that the session's settings ask for.

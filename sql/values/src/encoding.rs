@@ -77,6 +77,12 @@ type Upper = [Option<char>; 128];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Encoding(usize);
 
+impl Default for Encoding {
+    fn default() -> Self {
+        Encoding::UTF8
+    }
+}
+
 impl Encoding {
     /// The database encoding.
     pub const UTF8: Encoding = Encoding(6);
@@ -107,6 +113,12 @@ impl Encoding {
     /// Returns the canonical name.
     pub fn name(self) -> &'static str {
         ALL[self.0].0
+    }
+
+    /// True if text in this encoding needs no conversion.
+    #[inline]
+    pub fn is_native(self) -> bool {
+        self == Self::UTF8 || matches!(ALL[self.0].2, Kind::Same)
     }
 
     /// Fails with 0A000 if conversion is not supported.

@@ -19,3 +19,4 @@ pub mod unsupported;
 
 pub mod distance;
 pub mod memory;
+pub mod recode;

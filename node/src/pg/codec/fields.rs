@@ -1,14 +1,20 @@
 //! Reading the fields of a message's body.
 
 use bytes::{Buf, Bytes};
+use sql::encoding::Encoding;
 use sql::error::{SqlError, SqlResult, SqlState};
 
 /// A body that is read from its start. Every read is checked.
-pub(super) struct Fields(Bytes);
+pub(super) struct Fields(Bytes, Encoding);
 
 impl Fields {
     pub(super) fn new(body: Bytes) -> Self {
-        Fields(body)
+        Fields(body, Encoding::UTF8)
+    }
+
+    /// Reads a body whose strings are in `encoding`.
+    pub(super) fn encoded(body: Bytes, encoding: Encoding) -> Self {
+        Fields(body, encoding)
     }
 
     pub(super) fn u8(&mut self) -> SqlResult<u8> {
@@ -44,7 +50,7 @@ impl Fields {
         let end = end.ok_or_else(|| violation("invalid string in message"))?;
         let bytes = self.0.split_to(end);
         self.0.advance(1);
-        utf8(&bytes)
+        utf8(&self.1.decode(&bytes)?)
     }
 
     pub(super) fn rest(self) -> Bytes {

@@ -1,6 +1,7 @@
 //! Frontend messages.
 
 use bytes::Bytes;
+use sql::encoding::Encoding;
 use sql::error::{SqlError, SqlResult, SqlState};
 
 use super::fields::{Fields, violation};
@@ -107,12 +108,17 @@ impl Message {
     ///
     /// Fails with 54000 if the message was discarded as too long.
     pub fn decode(frame: Frame) -> SqlResult<Message> {
+        Self::decode_from(frame, Encoding::UTF8)
+    }
+
+    /// Like [`Message::decode`], for a client with another encoding.
+    pub fn decode_from(frame: Frame, encoding: Encoding) -> SqlResult<Message> {
         if let Some(length) = frame.thrown_away {
             let text = format!("a message of {length} bytes is too long");
             let detail = format!("A message has at most {MESSAGE_BYTES_MAX} bytes.");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text).detail(detail));
         }
-        let mut fields = Fields::new(frame.body);
+        let mut fields = Fields::encoded(frame.body, encoding);
         let message = match frame.tag {
             b'Q' => Message::Query(fields.string()?),
             b'P' => {

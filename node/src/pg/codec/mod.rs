@@ -6,6 +6,7 @@
 pub mod backend;
 mod fields;
 pub mod frontend;
+pub mod recode;
 pub mod sasl;
 pub mod startup;
 

@@ -98,7 +98,7 @@ where
         let oids = description.parameters.iter().map(|ty| ty.oid());
         backend::parameter_description(out, oids);
         match description.columns {
-            Some(columns) => row_description(out, &columns, &[]),
+            Some(columns) => row_description(out, &columns, &[], self.values.encoding),
             None => {
                 backend::no_data(out);
                 Ok(())
@@ -116,7 +116,7 @@ where
         match columns {
             Some(columns) => {
                 let formats = self.formats.get(name);
-                row_description(out, &columns, formats)
+                row_description(out, &columns, formats, self.values.encoding)
             }
             None => {
                 backend::no_data(out);

@@ -358,7 +358,7 @@ where
             (true, _) => return Ok(true),
         }
         self.ready = false;
-        match (Message::decode(frame), tag) {
+        match (Message::decode_from(frame, self.values.encoding), tag) {
             (Ok(Message::Query(text)), _) => self.query(&text).await?,
             (Ok(Message::FunctionCall), _) => {
                 self.refuse(SqlError::unsupported("the function call protocol")).await?;
@@ -392,18 +392,25 @@ where
         self.wire.writer.lose();
     }
 
-    /// The next frame, unless the client is silent in a transaction for too long.
+    /// The next frame, unless the client is silent for too long.
     async fn read_in_time(&mut self) -> Result<Option<super::codec::Frame>, End> {
         let Some(limit) = self.session.idle_limit().filter(|_| self.ready) else {
             return self.read().await;
         };
         let clock = self.clock.clone();
-        clock.timeout(limit, self.read()).await.unwrap_or_else(|| {
-            Err(End::Fatal(SqlError::new(
+        let (state, text) = match self.session.status() {
+            sql::session::TxnStatus::Idle => {
+                (SqlState("57P05"), "terminating connection due to idle-session timeout")
+            }
+            _ => (
                 SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
                 "terminating connection due to idle-in-transaction timeout",
-            )))
-        })
+            ),
+        };
+        clock
+            .timeout(limit, self.read())
+            .await
+            .unwrap_or_else(|| Err(End::Fatal(SqlError::new(state, text))))
     }
 
     /// The next frame; `None` when the client has gone.

@@ -4,8 +4,10 @@ use sql::session::TxnStatus;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Connection, End, OUTPUT_BYTES_MAX};
+use crate::pg::codec::recode::recoded;
 use crate::pg::codec::{Frame, backend};
 use crate::pg::session::PgSession;
+use crate::pg::values::CLIENT_ENCODING;
 
 impl<T, S> Connection<T, S>
 where
@@ -19,6 +21,11 @@ where
             self.tell().await;
         }
         self.session.rest();
+        // The rollback after an error may have restored an earlier encoding.
+        let encoding = self.session.encoding();
+        if std::mem::replace(&mut self.values.encoding, encoding) != encoding {
+            backend::parameter_status(&mut self.wire.writer.out, CLIENT_ENCODING, encoding.name());
+        }
         let status = self.session.status();
         if status == TxnStatus::Idle {
             self.formats.clear();
@@ -31,7 +38,9 @@ where
     /// Writes pending notifications.
     async fn tell(&mut self) {
         while let Some(notification) = self.session.next_notification() {
-            backend::notification_response(&mut self.wire.writer.out, &notification);
+            recoded(&mut self.wire.writer.out, self.values.encoding, |out| {
+                backend::notification_response(out, &notification)
+            });
             if self.wire.writer.out.len() > OUTPUT_BYTES_MAX {
                 self.flush().await;
             }

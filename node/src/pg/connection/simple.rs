@@ -5,6 +5,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Connection, End, unless_gone};
 use crate::pg::codec::backend::{self, Severity};
+use crate::pg::codec::recode::recoded;
 use crate::pg::session::{PgSession, Step};
 use crate::pg::sink::WireSink;
 
@@ -52,7 +53,9 @@ where
             let text = "terminating connection due to administrator command";
             return Err(End::Fatal(SqlError::new(SqlState::ADMIN_SHUTDOWN, text)));
         }
-        backend::error_response(&mut self.wire.writer.out, Severity::Error, error);
+        recoded(&mut self.wire.writer.out, self.values.encoding, |out| {
+            backend::error_response(out, Severity::Error, error)
+        });
         Ok(())
     }
 }

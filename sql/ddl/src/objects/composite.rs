@@ -4,16 +4,17 @@ use std::borrow::Cow;
 
 use sql_exec::sink::Notice;
 use sql_parse::{AlterTypeAction, ColumnSpec, Name};
+use sql_plan::Expr;
 use sql_schema::links;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{CompositeType, Field, Identity, UserType};
+use sql_values::types::{CompositeType, Datum, Field, Identity, SqlType, UserType};
 
 use super::types;
 use crate::changer::{SchemaChanger, Table};
 use crate::columns::{MAX_COLUMNS, is_pseudo};
-use crate::definition;
 use crate::errors::{notice, type_exists};
 use crate::type_users::{self, check_in_no_key};
+use crate::{definition, rows};
 
 /// Builds a field from its definition.
 async fn field(changer: &mut SchemaChanger<'_>, spec: &ColumnSpec) -> SqlResult<Field> {
@@ -64,7 +65,7 @@ pub(super) async fn create_composite(
 }
 
 /// Runs ALTER TYPE … ATTRIBUTE. Fields are stored by position, so new ones go last, and
-/// dropping one requires that no column uses the type.
+/// dropping one rewrites the tables that use the type.
 pub(super) async fn alter_composite(
     changer: &mut SchemaChanger<'_>,
     old: &Table,
@@ -135,14 +136,17 @@ pub(super) async fn alter_composite(
                 let text = format!("{}, skipping", missing(name).message);
                 return Ok(vec![notice(text)]);
             };
-            let users = type_users::users_of_type(changer, UserType::Composite(before)).await?;
-            if let Some((user, _)) = users.iter().find(|(_, columns)| !columns.is_empty()) {
-                let what =
-                    format!("dropping an attribute of a type that \"{}\" has values of", user.name);
-                return Err(SqlError::unsupported(what));
-            }
             check_no_definition_uses(changer, old).await?;
             fields.remove(at);
+            let ty =
+                CompositeType { fields: Cow::Owned(fields.clone()), ..before.clone() }.kept()?;
+            for (user, columns) in
+                type_users::users_of_type(changer, UserType::Composite(before)).await?
+            {
+                if !columns.is_empty() {
+                    Box::pin(drop_from_rows(changer, &user, ty, at)).await?;
+                }
+            }
         }
         _ => {
             let text = format!("\"{}\" is not an enum", before.identity.name);
@@ -161,6 +165,53 @@ pub(super) async fn alter_composite(
     }
     types::put_type(changer, old, UserType::Composite(ty)).await?;
     Ok(Vec::new())
+}
+
+/// Rewrites a table's values of `ty` without the field that was at position `dropped`.
+async fn drop_from_rows(
+    changer: &mut SchemaChanger<'_>,
+    user: &Table,
+    ty: &'static CompositeType,
+    dropped: usize,
+) -> SqlResult<()> {
+    let old = changer.cx.follow_change(user.id).await?;
+    let has_views = !links::views(&mut changer.cx.open.txn, old.place()).await?.is_empty();
+    let (mut new, mut values) = ((*old).clone(), Vec::new());
+    for (slot, column) in new.columns.iter_mut().enumerate() {
+        let value = Expr::Slot(slot, column.ty);
+        if !column.ty.holds(ty.identity.oid) {
+            values.push(value);
+            continue;
+        }
+        let is_indexed =
+            old.maintained().any(|index| index.key.iter().any(|(id, _)| *id == column.id));
+        let is_plain =
+            column.ty.oid() == ty.identity.oid && column.default.is_none() && !is_indexed;
+        if !is_plain
+            || has_views
+            || old.view().is_some()
+            || old.is_partitioned()
+            || !old.building.is_empty()
+        {
+            let what =
+                format!("dropping an attribute of a type that \"{}\" has values of", old.name);
+            let hint = "The type must not be nested in another, indexed, or used by a default, a view or a partitioned table.";
+            return Err(SqlError::unsupported(what).hint(hint));
+        }
+        (column.ty, column.missing) = (SqlType::Composite(ty), None);
+        let fields = ty.fields.iter().enumerate().map(|(at, field)| {
+            Expr::Field(Box::new(value.clone()), at + usize::from(at >= dropped), field.ty)
+        });
+        let row = Box::new(Expr::Row(fields.collect(), None));
+        values.push(Expr::Case {
+            branches: vec![(Expr::IsNull(Box::new(value)), Expr::Const(Datum::Null, column.ty))],
+            otherwise: Some(Box::new(Expr::Checked { input: row, rule: None, ty: column.ty })),
+            ty: column.ty,
+        });
+    }
+    rows::rewrite(changer, &old, &new, values).await?;
+    changer.put_table(&old, new.clone())?;
+    changer.check_expressions(&new).await
 }
 
 /// Fails with 0A000 if a stored expression constructs values of a type.

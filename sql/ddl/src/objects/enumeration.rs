@@ -36,7 +36,14 @@ impl Run for AlterType {
     const NAME: &str = "ALTER TYPE";
 
     async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        alter_type(changer, self).await
+        let mut notices = Vec::new();
+        // As in PostgreSQL, the drops come first.
+        let mut actions: Vec<_> = self.actions.iter().collect();
+        actions.sort_by_key(|action| !matches!(action, AlterTypeAction::DropField { .. }));
+        for action in actions {
+            notices.extend(alter_type(changer, self, action).await?.1);
+        }
+        Ok((Self::NAME.into(), notices))
     }
 }
 
@@ -86,18 +93,22 @@ async fn create_enum(
     types::create_made(changer, name, labels.len() as u32, make).await
 }
 
-async fn alter_type(changer: &mut SchemaChanger<'_>, alter: &AlterType) -> SqlResult<Done> {
+async fn alter_type(
+    changer: &mut SchemaChanger<'_>,
+    alter: &AlterType,
+    action: &AlterTypeAction,
+) -> SqlResult<Done> {
     let done = |notices| Ok(("ALTER TYPE".to_owned(), notices));
     let found = changer.find_type(&alter.name).await?;
     let found = found.ok_or_else(|| undefined_type(&alter.name))?;
-    if let AlterTypeAction::Owner(to) = &alter.action {
+    if let AlterTypeAction::Owner(to) = action {
         owner::give_to(changer, found.id, to).await?;
         return done(Vec::new());
     }
     changer.cx.check_owns(&found)?;
     definition::upgrade_users(changer, &found.name).await?;
     let old = changer.cx.begin_change(found.id).await?;
-    match &alter.action {
+    match action {
         AlterTypeAction::Rename(name) => {
             composite::rename_type(changer, &old, name).await?;
             return done(Vec::new());
@@ -109,7 +120,7 @@ async fn alter_type(changer: &mut SchemaChanger<'_>, alter: &AlterType) -> SqlRe
         _ => {}
     }
     if let Some(UserType::Composite(ty)) = old.user_type() {
-        return done(composite::alter_composite(changer, &old, ty, &alter.action).await?);
+        return done(composite::alter_composite(changer, &old, ty, action).await?);
     }
     let before = match old.user_type() {
         Some(UserType::Enum(ty)) => ty,
@@ -124,7 +135,7 @@ async fn alter_type(changer: &mut SchemaChanger<'_>, alter: &AlterType) -> SqlRe
         SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
     };
     let place_of = |label: &str| before.labels.iter().position(|known| known.text == label);
-    match &alter.action {
+    match action {
         AlterTypeAction::Add { label, if_not_exists, beside } => {
             check_label(label)?;
             if place_of(label).is_some() {
@@ -168,7 +179,7 @@ async fn alter_type(changer: &mut SchemaChanger<'_>, alter: &AlterType) -> SqlRe
         }
     }
     let ty = UserType::Enum(ty.kept()?);
-    if let AlterTypeAction::RenameValue { from, .. } = &alter.action {
+    if let AlterTypeAction::RenameValue { from, .. } = action {
         definition::convert_to(changer, ty, from).await?;
     }
     types::put_type(changer, &old, ty).await?;

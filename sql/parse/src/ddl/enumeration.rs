@@ -36,8 +36,8 @@ pub enum NewType {
 pub struct AlterType {
     /// The type name.
     pub name: Name,
-    /// The change to apply.
-    pub action: AlterTypeAction,
+    /// The changes to apply. Only those to attributes can be several.
+    pub actions: Vec<AlterTypeAction>,
 }
 
 /// An action of ALTER TYPE.
@@ -132,12 +132,39 @@ impl CreateType {
     }
 }
 
+fn is_on_attribute(cursor: &Cursor<'_>) -> bool {
+    cursor.is_at(1, "attribute") && !cursor.is("rename")
+}
+
 impl AlterType {
     pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
         if !cursor.eat("type") {
             return Ok(None);
         }
         let name = cursor.name()?;
+        if !is_on_attribute(cursor) {
+            return Ok(Some(AlterType { name, actions: vec![Self::action(cursor)?] }));
+        }
+        let actions = cursor.list(|cursor| {
+            if !is_on_attribute(cursor) {
+                return Err(cursor.error());
+            }
+            let mut depth = 0;
+            let length = cursor.rest().iter().position(|next| {
+                depth +=
+                    i32::from(next.token == Token::LParen) - i32::from(next.token == Token::RParen);
+                depth == 0 && next.token == Token::Comma
+            });
+            let end = length.map_or(cursor.tokens.len(), |length| cursor.index + length);
+            let mut part = Cursor { tokens: &cursor.tokens[..end], ..*cursor };
+            let action = Self::action(&mut part)?;
+            cursor.index = part.index;
+            Ok(action)
+        })?;
+        Ok(Some(AlterType { name, actions }))
+    }
+
+    fn action(cursor: &mut Cursor<'_>) -> SqlResult<AlterTypeAction> {
         let action = if cursor.eat("add value") {
             let if_not_exists = cursor.eat("if not exists");
             let new = label(cursor)?;
@@ -163,9 +190,7 @@ impl AlterType {
             let rest = cursor.rest();
             let said = usize::from(cursor.ends_with("cascade") || cursor.ends_with("restrict"));
             let (mut columns, _) = domain::columns(cursor, &rest[..rest.len() - said])?;
-            let (Some(field), true) = (columns.pop(), columns.is_empty()) else {
-                return Err(SqlError::unsupported("ALTER TYPE with several actions"));
-            };
+            let field = columns.pop().ok_or_else(|| cursor.error())?;
             cursor.index = cursor.tokens.len();
             AlterTypeAction::AddField(Box::new(field))
         } else if cursor.eat("rename attribute") {
@@ -197,7 +222,7 @@ impl AlterType {
         } else {
             return Err(cursor.error());
         };
-        Ok(Some(AlterType { name, action }))
+        Ok(action)
     }
 }
 

@@ -102,7 +102,7 @@ impl CopyIn {
                 }
             }
             let count = |bytes| self.memory.add_scratch(copy_binary::GROWTH * bytes);
-            match copy_binary::read_row(rest, &self.types, count) {
+            match copy_binary::read_row(rest, &self.types, self.dialect.encoding, count) {
                 Ok(Next::Part) => break,
                 Ok(Next::End) => {
                     self.ended = true;

@@ -10,8 +10,10 @@ use sql_catalog::system;
 use sql_parse::{Parsed, Statement};
 use sql_statement::context::{FIRST_USER_ID, StatementContext};
 use sql_statement::sinks::Collected;
+use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
+use sql_values::recode;
 use sql_values::types::{Datum, Form, SqlType, TextFormat, UserType, checked_text};
 
 use super::Prepared;
@@ -119,7 +121,9 @@ pub(in crate::session) fn reserve(
         Value::Null => 0,
         // Invalid text is refused before it is parsed.
         Value::Text(text) => {
-            std::str::from_utf8(text).map_or(0, |text| sql_functions::parsed_bytes(ty.base(), text))
+            let text = session.encoding().decode(text).unwrap_or_default();
+            std::str::from_utf8(&text)
+                .map_or(0, |text| sql_functions::parsed_bytes(ty.base(), text))
         }
         Value::Binary(bytes) if ty.base().element().is_some() => {
             bytes.len() + binary_elements(bytes) * 2 * size_of::<Datum>()
@@ -163,12 +167,17 @@ pub(in crate::session) fn decode(
     value: &Value,
     ty: SqlType,
     format: &TextFormat,
+    encoding: Encoding,
 ) -> SqlResult<Datum> {
     match value {
         Value::Null => Ok(Datum::Null),
-        Value::Binary(bytes) => Datum::from_binary(ty, bytes),
-        Value::Text(bytes) if ty.holds_names() => checked_text(bytes).map(Datum::text),
-        Value::Text(bytes) => Datum::parse_text(ty, checked_text(bytes)?, format),
+        Value::Binary(bytes) => recode::read_binary(ty, bytes, encoding),
+        Value::Text(bytes) if ty.holds_names() => {
+            checked_text(&encoding.decode(bytes)?).map(Datum::text)
+        }
+        Value::Text(bytes) => {
+            Datum::parse_text(ty, checked_text(&encoding.decode(bytes)?)?, format)
+        }
     }
 }
 

@@ -112,23 +112,33 @@ const fn reported(name: &'static str, default: &'static str, kind: Kind) -> Sett
 
 const LEVELS: &[&str] =
     &["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"];
+const LOG_LEVEL: Kind = Kind::OneOf(&[
+    "debug5", "debug4", "debug3", "debug2", "debug1", "info", "notice", "warning", "error", "log",
+    "fatal", "panic",
+]);
 /// A PostgreSQL planner cost. `OR_NEVER` also allows -1.
 const COST: Kind = Kind::Real(0.0, f64::MAX);
 const OR_NEVER: Kind = Kind::Real(-1.0, f64::MAX);
 /// All settings, by lowercase name. PostgreSQL's planner settings (`enable_…`, costs, workers)
-/// never affect results, so Meridian stores and shows but ignores them.
+/// never affect results, so Meridian stores and shows but ignores them. The same holds for those
+/// that tune its storage (`wal_…`, `temp_buffers`), its counters (`track_…`) and most of its log.
 pub(super) const KNOWN: &[SettingDef] = &[
     reported("application_name", "", Kind::Text),
     known("array_nulls", "on", Kind::Only(true)),
     // As in CockroachDB: runs each schema change in its own transaction.
     known("autocommit_before_ddl", "off", Kind::Bool),
     known("backslash_quote", "safe_encoding", Kind::OneOf(&["safe_encoding", "on", "off"])),
+    known("block_size", "8192", Kind::Internal),
     known("bytea_output", "hex", Kind::OneOf(&["escape", "hex"])),
     known("check_function_bodies", "on", Kind::Bool),
+    known("client_connection_check_interval", "0", Kind::Amount(Unit::Time, 0)),
     reported("client_encoding", "UTF8", Kind::Encoding),
     known("client_min_messages", "notice", Kind::OneOf(LEVELS)),
+    known("commit_delay", "0", Kind::Integer(0, 100_000)),
+    known("commit_siblings", "5", Kind::Integer(0, 1_000)),
     // Meridian's own: strict serializability, among sessions that have it on.
     known("commit_wait", "off", Kind::Bool),
+    known("compute_query_id", "auto", Kind::Switch(&["auto", "regress"])),
     known("constraint_exclusion", "partition", Kind::Switch(&["partition"])),
     known("cpu_index_tuple_cost", "0.005", COST),
     known("cpu_operator_cost", "0.0025", COST),
@@ -152,7 +162,9 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("default_transaction_deferrable", "off", Kind::Bool),
     known("default_transaction_isolation", "serializable", Kind::Isolation),
     reported("default_transaction_read_only", "off", Kind::Bool),
+    known("default_with_oids", "off", Kind::Only(false)),
     known("effective_cache_size", "4GB", Kind::Amount(Unit::Memory, 8)),
+    known("effective_io_concurrency", "1", Kind::Integer(0, 1_000)),
     known("enable_async_append", "on", Kind::Bool),
     known("enable_bitmapscan", "on", Kind::Bool),
     known("enable_gathermerge", "on", Kind::Bool),
@@ -180,9 +192,13 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("force_parallel_mode", "off", Kind::Switch(&["regress"])),
     known("from_collapse_limit", "8", Kind::Integer(1, i32::MAX as i64)),
     known("geqo", "on", Kind::Bool),
+    known("geqo_effort", "5", Kind::Integer(1, 10)),
     known("geqo_threshold", "12", Kind::Integer(2, i32::MAX as i64)),
+    known("gin_fuzzy_search_limit", "0", Kind::Integer(0, i32::MAX as i64)),
+    known("gin_pending_list_limit", "4MB", Kind::Amount(Unit::Memory, 64)),
     known("hash_mem_multiplier", "2", Kind::Real(1.0, 1000.0)),
     known("idle_in_transaction_session_timeout", "0", Kind::Amount(Unit::Time, 0)),
+    known("idle_session_timeout", "0", Kind::Amount(Unit::Time, 0)),
     reported("in_hot_standby", "off", Kind::Internal),
     // Meridian-specific: the rows from which loads and index builds ingest. Zero disables that.
     known("ingest_threshold", "10000", Kind::Integer(0, 100_000)),
@@ -195,8 +211,10 @@ pub(super) const KNOWN: &[SettingDef] = &[
     reported("is_superuser", "on", Kind::Internal),
     known("jit", "off", Kind::Bool),
     known("jit_above_cost", "100000", OR_NEVER),
+    known("jit_expressions", "on", Kind::Bool),
     known("jit_inline_above_cost", "500000", OR_NEVER),
     known("jit_optimize_above_cost", "500000", OR_NEVER),
+    known("jit_tuple_deforming", "on", Kind::Bool),
     known("join_collapse_limit", "8", Kind::Integer(1, i32::MAX as i64)),
     known("lc_collate", "C", Kind::Internal),
     known("lc_ctype", "C", Kind::Internal),
@@ -205,7 +223,15 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("lc_numeric", "C", Kind::Locale),
     known("lc_time", "C", Kind::Locale),
     known("lock_timeout", "0", Kind::Amount(Unit::Time, 0)),
+    known("log_duration", "off", Kind::Bool),
+    known("log_error_verbosity", "default", Kind::OneOf(&["terse", "default", "verbose"])),
+    known("log_lock_waits", "off", Kind::Bool),
     known("log_min_duration_statement", "-1", Kind::Amount(Unit::Time, -1)),
+    known("log_min_error_statement", "error", LOG_LEVEL),
+    known("log_min_messages", "warning", LOG_LEVEL),
+    known("log_statement", "none", Kind::OneOf(&["none", "ddl", "mod", "all"])),
+    known("log_temp_files", "-1", Kind::Amount(Unit::Memory, -1)),
+    known("maintenance_io_concurrency", "10", Kind::Integer(0, 1_000)),
     known("maintenance_work_mem", "64MB", Kind::Amount(Unit::Memory, 1_024)),
     // Only the cluster setting of this name changes it.
     known("max_connections", "1000", Kind::Internal),
@@ -215,6 +241,7 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("max_parallel_workers", "8", Kind::Integer(0, 1024)),
     known("max_parallel_workers_per_gather", "2", Kind::Integer(0, 1024)),
     known("max_prepared_transactions", "0", Kind::Internal),
+    known("max_stack_depth", "2MB", Kind::Amount(Unit::Memory, 100)),
     reported("meridian_version", env!("CARGO_PKG_VERSION"), Kind::Internal),
     known("min_parallel_index_scan_size", "512kB", Kind::Amount(Unit::Memory, 0)),
     known("min_parallel_table_scan_size", "8MB", Kind::Amount(Unit::Memory, 0)),
@@ -244,6 +271,7 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("session_replication_role", "origin", Kind::OneOf(&["origin", "replica", "local"])),
     reported("standard_conforming_strings", "on", Kind::Only(true)),
     known("statement_timeout", "0", Kind::Amount(Unit::Time, 0)),
+    known("stats_fetch_consistency", "cache", Kind::OneOf(&["none", "cache", "snapshot"])),
     known("synchronize_seqscans", "on", Kind::Bool),
     known("synchronous_commit", "on", Kind::Switch(&["local", "remote_write", "remote_apply"])),
     // A vanished client holds up garbage collection in the whole cluster, so the defaults detect
@@ -252,7 +280,15 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("tcp_keepalives_idle", "60", Kind::SocketOption(Some(Unit::Seconds))),
     known("tcp_keepalives_interval", "10", Kind::SocketOption(Some(Unit::Seconds))),
     known("tcp_user_timeout", "0", Kind::SocketOption(Some(Unit::Time))),
+    known("temp_buffers", "8MB", Kind::Amount(Unit::Memory, 100)),
+    known("temp_file_limit", "-1", Kind::Integer(-1, -1)),
+    known("temp_tablespaces", "", Kind::Name("Tablespace", &["", "pg_default"])),
     reported("TimeZone", "UTC", Kind::TimeZone),
+    known("timezone_abbreviations", "Default", Kind::Name("Abbreviation set", &["Default"])),
+    known("track_activities", "on", Kind::Bool),
+    known("track_counts", "on", Kind::Bool),
+    known("track_functions", "none", Kind::OneOf(&["none", "pl", "all"])),
+    known("track_io_timing", "off", Kind::Bool),
     known("transaction_deferrable", "off", Kind::Bool),
     known("transaction_isolation", "serializable", Kind::Isolation),
     known("transaction_read_only", "off", Kind::Bool),
@@ -262,9 +298,14 @@ pub(super) const KNOWN: &[SettingDef] = &[
     // VACUUM has no work to pace. Tools set these, so they are kept and shown.
     known("vacuum_cost_delay", "0", Kind::Amount(Unit::Time, 0)),
     known("vacuum_cost_limit", "200", Kind::Integer(1, 10_000)),
+    known("vacuum_cost_page_dirty", "20", Kind::Integer(0, 10_000)),
+    known("vacuum_cost_page_hit", "1", Kind::Integer(0, 10_000)),
+    known("vacuum_cost_page_miss", "2", Kind::Integer(0, 10_000)),
     known("vacuum_freeze_min_age", "50000000", Kind::Integer(0, 1_000_000_000)),
     known("vacuum_freeze_table_age", "150000000", Kind::Integer(0, 2_000_000_000)),
+    known("wal_compression", "off", Kind::Switch(&["pglz", "lz4", "zstd"])),
     // A limit per statement, not per operator.
     known("work_mem", "64MB", Kind::Amount(Unit::Memory, 64)),
+    known("xmlbinary", "base64", Kind::OneOf(&["base64", "hex"])),
     known("xmloption", "content", Kind::OneOf(&["content", "document"])),
 ];

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use sql_parse::{IsolationLevel, Name, TEMPORARY_SCHEMA};
 use sql_planner::DisabledOptimization;
+use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::{quoted_identifier, schemas_in_path};
 use sql_values::memory::DEFAULT_STATEMENT_BYTES;
@@ -96,6 +97,10 @@ pub struct ParsedSettings {
     pub lock_timeout: Option<Duration>,
     /// How long the client may be silent in a transaction.
     pub idle_in_transaction_timeout: Option<Duration>,
+    /// How long the client may be silent outside a transaction.
+    pub idle_session_timeout: Option<Duration>,
+    /// The `client_encoding`.
+    pub encoding: Encoding,
     /// `log_min_duration_statement`, unless it is off.
     pub log_min_duration: Option<Duration>,
     /// `pg_stat_statements.track` is not `none`.
@@ -354,6 +359,11 @@ impl Settings {
                 .map(Duration::from_millis),
             tracks_statements: self.get("pg_stat_statements.track").as_deref() != Some("none"),
             idle_in_transaction_timeout: self.time("idle_in_transaction_session_timeout"),
+            idle_session_timeout: self.time("idle_session_timeout"),
+            encoding: self
+                .get("client_encoding")
+                .and_then(|name| Encoding::named(&name))
+                .unwrap_or_default(),
             keepalive: Keepalive::from_settings(|name| self.get(name)),
             session_role: self.said("session_authorization"),
             role: self

@@ -1,6 +1,7 @@
 //! Validates setting values and normalizes them to the form that SHOW displays.
 
 use sql_parse::IsolationLevel;
+use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Zone;
 
@@ -75,19 +76,18 @@ pub(super) fn check(known: &SettingDef, value: &str, present: &str) -> SqlResult
         },
         Kind::Locale => match lower.as_str() {
             "c" | "posix" => Ok(value.to_ascii_uppercase()),
+            "c.utf-8" | "c.utf8" => Ok(value.into()),
+            // Messages are in English.
+            _ if known.name == "lc_messages" && lower.starts_with("en_") => Ok(value.into()),
             "" => Ok("C".into()),
             _ => Err(invalid()),
         },
         Kind::TimeZone => time_zone(value).ok_or_else(invalid),
         Kind::DateStyle => date_style(&lower, present).map_err(|detail| invalid().detail(detail)),
-        Kind::Encoding => match lower.trim_matches('\'').replace(['-', '_'], "").as_str() {
-            "utf8" | "unicode" => Ok("UTF8".into()),
-            other if ENCODINGS.contains(&other) => {
-                let text = format!("conversion between {} and UTF8", value.to_ascii_uppercase());
-                Err(SqlError::unsupported(text))
-            }
-            _ => Err(invalid()),
-        },
+        Kind::Encoding => {
+            let encoding = Encoding::named(value).ok_or_else(invalid)?;
+            encoding.check().map(|()| encoding.name().into())
+        }
         Kind::Role if lower == "none" => Ok(lower),
         // The role's existence and membership are checked when a statement runs.
         Kind::Role => Ok(value.to_owned()),
@@ -122,45 +122,6 @@ const OF_LEVELS: [IsolationLevel; 4] = [
     IsolationLevel::RepeatableRead,
     IsolationLevel::ReadCommitted,
     IsolationLevel::ReadUncommitted,
-];
-/// Encodings that PostgreSQL would convert.
-const ENCODINGS: &[&str] = &[
-    "sqlascii",
-    "latin1",
-    "latin2",
-    "latin3",
-    "latin4",
-    "latin5",
-    "latin6",
-    "latin7",
-    "latin8",
-    "latin9",
-    "latin10",
-    "iso88591",
-    "iso885915",
-    "win1250",
-    "win1251",
-    "win1252",
-    "win1253",
-    "win1254",
-    "win1255",
-    "win1256",
-    "win1257",
-    "win1258",
-    "win866",
-    "win874",
-    "koi8r",
-    "koi8u",
-    "eucjp",
-    "euckr",
-    "euccn",
-    "euctw",
-    "sjis",
-    "big5",
-    "gbk",
-    "gb18030",
-    "uhc",
-    "johab",
 ];
 
 fn on_off(on: bool) -> String {
