@@ -167,7 +167,7 @@ impl Rewriter {
 
     fn kind(&mut self, kind: &mut DescriptorKind) -> SqlResult<()> {
         match kind {
-            DescriptorKind::Table => {}
+            DescriptorKind::Table | DescriptorKind::Extension(_) => {}
             DescriptorKind::Sequence(SequenceDescriptor {
                 ty: _,
                 start: _,

@@ -2,6 +2,7 @@
 
 pub mod database;
 pub mod definition;
+pub mod extension;
 pub mod family;
 pub mod foreign_key;
 pub mod layout;
@@ -17,6 +18,7 @@ pub mod view;
 use std::borrow::Cow;
 
 use sql_values::error::{SqlError, SqlResult};
+use sql_values::extension::Extension;
 use sql_values::types::{Datum, NamedCollation, SqlType, UserType};
 
 use database::{DatabaseId, QualifiedTableId};
@@ -73,6 +75,8 @@ pub enum DescriptorKind {
     Routines(Vec<RoutineDescriptor>),
     /// A collation.
     Collation(&'static NamedCollation),
+    /// An installed extension.
+    Extension(Extension),
     /// The cluster's roles. Only the [`roles::ROLES`] descriptor has this kind.
     Roles(Box<Roles>),
 }
@@ -624,7 +628,10 @@ impl TableDescriptor {
     pub fn is_relation(&self) -> bool {
         !matches!(
             self.kind,
-            DescriptorKind::Type(_) | DescriptorKind::Routines(_) | DescriptorKind::Collation(_)
+            DescriptorKind::Type(_)
+                | DescriptorKind::Routines(_)
+                | DescriptorKind::Collation(_)
+                | DescriptorKind::Extension(_)
         )
     }
 
@@ -649,6 +656,7 @@ impl TableDescriptor {
             DescriptorKind::Type(_) => ObjectKind::Type,
             DescriptorKind::Routines(_) => ObjectKind::Routines,
             DescriptorKind::Collation(_) => ObjectKind::Collation,
+            DescriptorKind::Extension(_) => ObjectKind::Extension,
         }
     }
 
@@ -679,6 +687,8 @@ pub enum ObjectKind {
     Routines,
     /// A collation, in a separate namespace ([`collation_name`]).
     Collation,
+    /// An extension, in a separate namespace ([`extension::descriptor_name`]).
+    Extension,
 }
 
 impl ObjectKind {
@@ -692,7 +702,8 @@ impl ObjectKind {
             | ObjectKind::MaterializedView
             | ObjectKind::Type
             | ObjectKind::Routines
-            | ObjectKind::Collation => true,
+            | ObjectKind::Collation
+            | ObjectKind::Extension => true,
         }
     }
 
@@ -708,6 +719,7 @@ impl ObjectKind {
             ObjectKind::Type => "a type",
             ObjectKind::Routines => "a function",
             ObjectKind::Collation => "a collation",
+            ObjectKind::Extension => "an extension",
         }
     }
 
@@ -736,6 +748,7 @@ impl ObjectKind {
             ObjectKind::Type => "TYPE",
             ObjectKind::Routines => "FUNCTION",
             ObjectKind::Collation => "COLLATION",
+            ObjectKind::Extension => "EXTENSION",
         }
     }
 }

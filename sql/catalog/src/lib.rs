@@ -13,6 +13,7 @@ pub mod system;
 use std::sync::Arc;
 
 use sql_values::error::SqlResult;
+use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{CollationDef, NamedCollation, SqlType, TextStyle};
 
@@ -45,6 +46,34 @@ pub trait CatalogView: Send + Sync {
     /// per schema.
     fn routines(&self, _schema: Option<&str>, _name: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
         Ok(Vec::new())
+    }
+    /// Returns whether [`Self::routines`] finds any. A plan stays cacheable if it finds none.
+    fn has_routines(&self, _schema: Option<&str>, _name: &str) -> bool {
+        false
+    }
+    /// Looks up an installed extension in a schema or along the search path.
+    fn extension(
+        &self,
+        _schema: Option<&str>,
+        _extension: Extension,
+    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        Ok(None)
+    }
+    /// Looks up an installed extension in any schema. Loads the whole catalog unless the search
+    /// path has the extension.
+    fn installed(&self, _extension: Extension) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        Ok(None)
+    }
+    /// Prefixes the SQL name of a built-in object with its extension's schema, if the search path
+    /// lacks that schema.
+    fn member_called(&self, extension: Option<Extension>, name: &str) -> SqlResult<String> {
+        if let Some(extension) = extension
+            && self.extension(None, extension)?.is_none()
+            && let Some(found) = self.installed(extension)?
+        {
+            return Ok(format!("{}.{name}", quoted_identifier(&found.schema)));
+        }
+        Ok(name.to_owned())
     }
     /// Looks up a user-defined collation in a schema or along the search path.
     fn collation_descriptor(

@@ -5,7 +5,8 @@
 //!   CASCADE.
 //! - P2. Objects named in the same statement never block each other.
 
-use sql_catalog::descriptor::definition::{ObjectRef, Site, references};
+use sql_catalog::descriptor::definition::{ObjectRef, Site, providers, references};
+use sql_catalog::descriptor::extension::{Provider, holds_member, installed_by, types_in};
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::{SequenceOwner, relations_in};
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
@@ -16,6 +17,7 @@ use sql_exec::sink::Notice;
 use sql_planner::bind;
 use sql_schema::{comments, links};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::extension::Extension;
 use sql_values::types::{CollationDef, UserType};
 
 use crate::access::owner;
@@ -212,6 +214,11 @@ async fn dependents(
         ObjectAddress::Relation(table) if let Some(collation) = table.collation() => {
             let users = users_of_collation(changer, &collation.def).await?;
             users.into_iter().map(|user| (user, true)).collect()
+        }
+        ObjectAddress::Relation(table) if let Some(extension) = installed_by(table) => {
+            changer.cx.open.catalog.search_dependents(&mut changer.cx.open.txn).await?;
+            let users = changer.cx.open.catalog.known();
+            users.flat_map(|user| parts_using_extension(user, extension)).collect()
         }
         ObjectAddress::Relation(table) => dependents_of_relation(changer, table).await?,
         ObjectAddress::Part(table, Part::Column(id)) => {
@@ -563,6 +570,28 @@ async fn check_not_required(
 
 /// Lists the parts of `user` whose definitions refer to an object.
 fn parts_using(user: &Table, object: ObjectRef) -> Vec<Dependent> {
+    parts_defined_by(user, &|text| {
+        references(text).contains(&object) || relations_in(text).contains(&object.descriptor.0)
+    })
+}
+
+/// Lists the parts of `user` that need a member of an extension.
+fn parts_using_extension(user: &Table, extension: Extension) -> Vec<Dependent> {
+    let is_member = |ty| holds_member(ty, extension);
+    if (user.is_type() || user.view().is_some()) && types_in(user).any(is_member) {
+        return vec![(ObjectAddress::Relation(user.clone()), true)];
+    }
+    let columns = user.columns.iter().filter(|column| !column.hidden && is_member(column.ty));
+    let routines = user.routines().iter().filter(|routine| routine.types().any(is_member));
+    let parts = columns.map(|column| Part::Column(column.id));
+    let parts = parts.chain(routines.map(|routine| Part::Routine(routine.oid)));
+    let is_named = |text: &str| providers(text).contains(&Provider::Extension(extension));
+    let typed = parts.map(|part| (ObjectAddress::Part(user.clone(), part), true));
+    typed.chain(parts_defined_by(user, &is_named)).collect()
+}
+
+/// Lists the parts of `user` whose definitions satisfy `uses`.
+fn parts_defined_by(user: &Table, uses: &dyn Fn(&str) -> bool) -> Vec<Dependent> {
     let part = |site| match site {
         Site::Default(at) => Some(Part::Default(user.columns[at].id)),
         Site::Generated(at) => {
@@ -577,9 +606,6 @@ fn parts_using(user: &Table, object: ObjectRef) -> Vec<Dependent> {
             _ => None,
         },
         Site::PartitionKey(_) | Site::View | Site::DomainDefault => None,
-    };
-    let uses = |text| {
-        references(text).contains(&object) || relations_in(text).contains(&object.descriptor.0)
     };
     let sites = user.definitions().into_iter().filter(|(_, text)| uses(text));
     let thing = |site| {

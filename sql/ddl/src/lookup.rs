@@ -13,7 +13,7 @@ use sql_parse::{
     ColumnSpec, Name, ParameterModeSpec, RoutineKind, RoutineName, TypeSpec, no_collation,
     not_collatable,
 };
-use sql_planner::bind::Environment;
+use sql_planner::bind::{Environment, find_provided_type};
 use sql_schema::databases;
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -183,7 +183,7 @@ impl SchemaChanger<'_> {
             let ty = if named.is_array { ty.array() } else { Some(ty) };
             return ty.map(ParamType::Exact).ok_or_else(|| named.undefined());
         }
-        self.type_named(named).await.map(ParamType::Exact)
+        Ok(ParamType::Exact(self.type_named(named).await?.with_typmod(-1)))
     }
 
     /// All functions of a name in a schema.
@@ -305,13 +305,21 @@ impl SchemaChanger<'_> {
         let found = self.find_type(&named.name).await?;
         let ty = found.and_then(|found| found.user_type()).map(UserType::ty);
         let ty = ty.and_then(|ty| if named.is_array { ty.array() } else { Some(ty) });
-        if let (None, Some(table)) = (ty, self.cx.find_table(&named.name).await?) {
+        if named.may_be_user_defined()
+            && let (None, Some(table)) = (ty, self.cx.find_table(&named.name).await?)
+        {
             // The rows of a table have a type too.
             let rows = system::type_of_rows(&table)?;
             let ty = if named.is_array { rows.array() } else { Some(rows) };
             return ty.ok_or_else(|| undefined_type(&named.name));
         }
-        ty.ok_or_else(|| SqlError { position: None, ..named.undefined() })
+        if let Some(ty) = ty.filter(|_| named.may_be_user_defined()) {
+            return Ok(ty);
+        }
+        let provided =
+            |environment: &Environment<'_>| Ok(find_provided_type(environment.catalog, named)?.0);
+        let found = Box::pin(self.cx.bind_with(&[], provided)).await;
+        found.map_err(|error| SqlError { position: None, ..error })
     }
 }
 

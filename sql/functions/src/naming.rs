@@ -47,8 +47,8 @@ pub(super) fn type_called(ctx: &EvalContext<'_>, ty: ParamType) -> String {
         SqlType::Array(element) => element.scalar(),
         ty => ty,
     };
-    let known =
-        UserType::of(element).map(|_| ctx.output(SqlType::RegType, &Datum::Oid(exact.oid())));
+    let has_schema = UserType::of(element).is_some() || element.extension().is_some();
+    let known = has_schema.then(|| ctx.output(SqlType::RegType, &Datum::Oid(exact.oid())));
     known.and_then(Result::ok).unwrap_or_else(|| ty.name())
 }
 

@@ -102,7 +102,7 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
             timetz::OPERATORS,
             &comparison::OPERATORS_OF_TYPES,
         ],
-        casts: cast::CASTS,
+        casts: vec![cast::CASTS],
         cast_value: cast,
         output: cast::output,
         argument_names: arguments::argument_names,

@@ -8,6 +8,7 @@ use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, Persistence, TableDescriptor, TableId};
 use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{CollationDef, Datum, SqlType, UserType};
 
@@ -84,8 +85,11 @@ pub(super) fn reg_name(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResul
     }
 }
 
-/// Returns the name of a user-defined type, a table row type, or an array of either.
+/// Returns the name of a user-defined type, an extension's type, a row type, or an array of one.
 fn row_type_name(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
+    if let (Some(extension), Some(ty)) = (Extension::of_oid(oid), SqlType::from_oid(oid)) {
+        return ctx.catalog.member_called(Some(extension), &ty.name()).map(Some);
+    }
     // A type's array type has the next oid.
     for (id, is_array) in [(oid, false), (oid.wrapping_sub(1), true)] {
         if let Some(found) = ctx.catalog.table_by_id(TableId(id))?
@@ -315,7 +319,7 @@ pub(super) fn always_false(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum>
 
 fn type_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let oid = oid(args, 0)?;
-    if SqlType::from_oid(oid).is_some() {
+    if SqlType::from_oid(oid).is_some_and(|ty| ty.extension().is_none()) {
         return Ok(Datum::Bool(true));
     }
     // A type is printed with its schema only if it is not visible.
@@ -361,6 +365,14 @@ fn class_is_visible(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(if oid(args, 0)? == 0 { Datum::Null } else { Datum::Bool(true) })
 }
 
+/// Text search configurations, dictionaries and the parser are found on every search path.
+fn search_object_is_visible(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    use sql_values::types::regconfig::{DEFAULT_PARSER, configurations, dictionaries};
+    let oid = oid(args, 0)?;
+    let exists = configurations().chain(dictionaries()).any(|(known, _)| known == oid);
+    Ok(if exists || oid == DEFAULT_PARSER { Datum::Bool(true) } else { Datum::Null })
+}
+
 /// Tests whether a relation is a permanent user table, which a publication could include.
 fn is_publishable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(relation(ctx, oid(args, 0)?)?.map_or(Datum::Null, |(table, index)| {
@@ -380,8 +392,10 @@ fn format_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Some(ty) = SqlType::from_oid(oid) else {
         return Ok(Datum::text(row_type_name(ctx, oid)?.unwrap_or_else(|| "???".to_owned())));
     };
+    let shown =
+        |ty: SqlType| ctx.catalog.member_called(ty.extension(), &ty.name()).map(Datum::text);
     let typmod = match args.get(1) {
-        Some(Datum::Null) | None => return Ok(Datum::text(ty.name())),
+        Some(Datum::Null) | None => return shown(ty),
         Some(_) => int4(args, 1)?,
     };
     // `character` without a length would mean `character(1)`.
@@ -397,7 +411,7 @@ fn format_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if typmod >= 0 && scalar.def().modifier.is_none() && !words.contains(&&*scalar.name()) {
         return Ok(Datum::text(format!("{}({typmod}){brackets}", scalar.name())));
     }
-    Ok(Datum::text(ty.with_typmod(typmod).name()))
+    shown(ty.with_typmod(typmod))
 }
 
 /// Prints bound SQL with the names and settings of the session.
@@ -604,9 +618,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3493, "to_regtype", &[TEXT], REGTYPE, to_regtype).stable(),
     scalar(3494, "to_regproc", &[TEXT], REGPROC, to_regproc).stable(),
     scalar(3495, "to_regclass", &[TEXT], REGCLASS, to_regclass).stable(),
-    scalar(3756, "pg_ts_parser_is_visible", &[OID], BOOL, always_null).stable(),
-    scalar(3757, "pg_ts_dict_is_visible", &[OID], BOOL, always_null).stable(),
-    scalar(3758, "pg_ts_config_is_visible", &[OID], BOOL, always_null).stable(),
+    scalar(3756, "pg_ts_parser_is_visible", &[OID], BOOL, search_object_is_visible).stable(),
+    scalar(3757, "pg_ts_dict_is_visible", &[OID], BOOL, search_object_is_visible).stable(),
+    scalar(3758, "pg_ts_config_is_visible", &[OID], BOOL, search_object_is_visible).stable(),
     scalar(3768, "pg_ts_template_is_visible", &[OID], BOOL, always_null).stable(),
     scalar(3810, "pg_is_in_recovery", &[], BOOL, always_false).volatile(),
     scalar(3815, "pg_collation_is_visible", &[OID], BOOL, collation_is_visible).stable(),

@@ -1,7 +1,7 @@
 //! Type names.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{BITS_MAX, IntervalModifier, MAX_TIME_DIGITS, SqlType};
+use sql_values::types::{BITS_MAX, IntervalModifier, MAX_TIME_DIGITS, SqlType, TypeId, vector};
 use sql_values::unsupported;
 use sqlparser::ast::{
     self, ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, IntervalFields,
@@ -66,16 +66,31 @@ pub fn resolve(ty: &DataType) -> SqlResult<SqlType> {
     })
 }
 
-/// A reference to a user-defined type or its array type.
+/// A type name that only the catalog can resolve.
 #[derive(Clone, Debug)]
 pub struct NamedType {
     /// The name of the type, or of the element type.
     pub name: Name,
     /// True for the array type.
     pub is_array: bool,
+    /// The modifiers, which only the types of extensions have.
+    pub modifiers: Box<[String]>,
 }
 
 impl NamedType {
+    /// Returns whether the name can mean a user-defined type or a row type.
+    pub fn may_be_user_defined(&self) -> bool {
+        self.modifiers.is_empty()
+    }
+
+    /// Applies the modifiers and array brackets to the built-in type that the name resolved to.
+    pub fn applied_to(&self, mut ty: SqlType) -> SqlResult<SqlType> {
+        if !self.modifiers.is_empty() {
+            ty = with_dimensions(ty, &self.modifiers).map_err(|e| e.at_if(self.name.position))?;
+        }
+        Ok(if self.is_array { ty.array_of().unwrap_or(ty) } else { ty })
+    }
+
     /// Returns the undefined type error (42704), or 0A000 for an unsupported PostgreSQL type.
     pub fn undefined(&self) -> SqlError {
         let name = match &self.name.schema {
@@ -85,6 +100,23 @@ impl NamedType {
         let absent = unsupported::type_named(name.strip_prefix("pg_catalog.").unwrap_or(&name));
         absent.unwrap_or_else(|| undefined(&name)).at_if(self.name.position)
     }
+}
+
+/// Applies the modifier of a vector type.
+fn with_dimensions(ty: SqlType, modifiers: &[String]) -> SqlResult<SqlType> {
+    let name = ty.name();
+    let Some(id) = TypeId::of(ty).filter(|id| id.def().modifier.is_some()) else {
+        let text = format!("type modifier is not allowed for type \"{name}\"");
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+    };
+    let max = vector::dimensions_max(id);
+    let text = match modifiers.join(",").parse::<usize>() {
+        Ok(0) => format!("dimensions for type {name} must be at least 1"),
+        Ok(count) if count <= max => return Ok(ty.with_typmod(count as i32)),
+        Ok(_) => format!("dimensions for type {name} cannot exceed {max}"),
+        Err(_) => "invalid type modifier".to_owned(),
+    };
+    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text))
 }
 
 /// Returns the unqualified name of a type or array element type that is not a grammar keyword.
@@ -101,23 +133,26 @@ pub fn resolve_or_name(
     ty: &DataType,
     source_map: &SourceMap,
 ) -> SqlResult<(SqlType, Option<NamedType>)> {
-    let error = match resolve(ty) {
-        Ok(ty) => return Ok((ty, None)),
-        Err(error) => error,
-    };
+    let resolved = resolve(ty);
     let (mut element, mut is_array) = (ty, false);
     while let DataType::Array(ArrayElemTypeDef::SquareBracket(inner, _)) = element {
         (element, is_array) = (inner, true);
     }
-    match element {
-        DataType::Custom(name, modifiers)
-            if modifiers.is_empty() && error.state == SqlState::UNDEFINED_OBJECT =>
-        {
-            let name = name::object(name, source_map)?;
-            Ok((SqlType::Unknown, Some(NamedType { name, is_array })))
+    let DataType::Custom(name, modifiers) = element else { return Ok((resolved?, None)) };
+    let is_member = || SqlType::from_any_name(&last_name(element)?)?.extension();
+    let needs_catalog = match &resolved {
+        // A user's type named `tid` can be older than the built-in one, and hides it.
+        Ok(ty) => name.0.len() == 1 && ty.element().unwrap_or(*ty) == SqlType::Tid,
+        Err(error) => {
+            error.state == SqlState::UNDEFINED_OBJECT
+                && (modifiers.is_empty() || is_member().is_some())
         }
-        _ => Err(error),
+    };
+    if !needs_catalog {
+        return Ok((resolved?, None));
     }
+    let (name, modifiers) = (name::object(name, source_map)?, modifiers.as_slice().into());
+    Ok((SqlType::Unknown, Some(NamedType { name, is_array, modifiers })))
 }
 
 fn ty_text(ty: &DataType) -> String {

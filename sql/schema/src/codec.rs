@@ -14,6 +14,7 @@ mod view;
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::extension::installed_by;
 use sql_catalog::descriptor::foreign_key::{
     ForeignKeyDescriptor, ReferenceDescriptor, ReferentialAction,
 };
@@ -24,6 +25,7 @@ use sql_catalog::descriptor::{
 };
 use sql_exec::row::{decode_datum, encode_datum};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::extension::Extension;
 use sql_values::types::{Datum, UserType};
 use txn::db::TxnError;
 use txn::version::NodeVersion;
@@ -116,6 +118,9 @@ struct Table {
     /// Since version 13: it is a collation.
     #[prost(message, optional, tag = "91")]
     collation: Option<Collation>,
+    /// The name of the extension that the descriptor installs.
+    #[prost(string, optional, tag = "92")]
+    extension: Option<String>,
     /// Since version 15.
     #[prost(message, optional, tag = "100")]
     layout: Option<StoredLayout>,
@@ -337,6 +342,7 @@ const MATERIALIZED_VIEW: u32 = 5;
 const TYPE: u32 = 3;
 const ROUTINES: u32 = 6;
 const COLLATION: u32 = 7;
+const EXTENSION: u32 = 8;
 
 /// The counter of ids.
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -487,6 +493,7 @@ pub(crate) fn encode_table(table: &TableDescriptor) -> Bytes {
         rights,
         roles,
         collation: table.collation().map(encode_collation),
+        extension: installed_by(table).map(|extension| extension.name().to_owned()),
         database: Some(table.database).filter(|id| *id != DatabaseId::FIRST).map(|id| id.0),
     };
     encode_as(version_byte, &table)
@@ -503,6 +510,7 @@ pub(crate) fn encode_object(object: Object) -> Bytes {
         ObjectKind::Type => TYPE,
         ObjectKind::Routines => ROUTINES,
         ObjectKind::Collation => COLLATION,
+        ObjectKind::Extension => EXTENSION,
     };
     encode(&NameRecord { oid: object.oid, table: object.table.0, kind })
 }
@@ -520,6 +528,7 @@ pub(crate) fn decode_object(bytes: &[u8]) -> SqlResult<Object> {
         TYPE => ObjectKind::Type,
         ROUTINES => ObjectKind::Routines,
         COLLATION => ObjectKind::Collation,
+        EXTENSION => ObjectKind::Extension,
         _ => return Err(corrupted("an unknown object kind")),
     };
     Ok(Object { kind, oid, table: TableId(table) })
@@ -697,6 +706,9 @@ pub fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
         name: table.name,
         kind: if let Some(collation) = collation {
             DescriptorKind::Collation(collation)
+        } else if let Some(name) = table.extension {
+            let extension = Extension::named(&name);
+            DescriptorKind::Extension(extension.ok_or_else(|| corrupted("an unknown extension"))?)
         } else if let Some(sequence) = table.sequence {
             DescriptorKind::Sequence(decode_sequence(sequence)?)
         } else if let Some(ty) = made {

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
-use sql_catalog::descriptor::definition::{ObjectRef, map_references};
+use sql_catalog::descriptor::definition::{ObjectRef, map_provided, map_references};
+use sql_catalog::descriptor::extension::{Provider, descriptor_name, installed_by};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
 use sql_catalog::descriptor::view::ViewDescriptor;
@@ -19,6 +20,7 @@ use sql_functions as func;
 use sql_parse::{CurrentNames, Name};
 use sql_planner::bind::Environment;
 use sql_values::error::SqlResult;
+use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{SqlType, TextStyle, UserType};
 
@@ -156,6 +158,9 @@ impl<'a> StatementCatalog<'a> {
     fn in_schema(&self, schema: &str, name: &str) -> Option<Arc<TableDescriptor>> {
         if let Some(object) = ObjectRef::parse(schema) {
             return self.referenced(object);
+        }
+        if Provider::parse(schema).is_some() {
+            return None;
         }
         if system::is_virtual_schema(schema) {
             return system::table(schema, name);
@@ -318,6 +323,29 @@ impl CatalogView for StatementCatalog<'_> {
         name: &str,
     ) -> SqlResult<Option<Arc<TableDescriptor>>> {
         Ok(self.find(schema, &collation_name(name), |found| found.collation().is_some()))
+    }
+
+    fn extension(
+        &self,
+        schema: Option<&str>,
+        extension: Extension,
+    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        Ok(self.find(schema, &descriptor_name(extension), |found| installed_by(found).is_some()))
+    }
+
+    fn installed(&self, extension: Extension) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        let known = self.catalog.known().find(|known| installed_by(known) == Some(extension));
+        let found = self.extension(known.map(|known| known.schema.as_str()), extension)?;
+        // Try the search path before loading everything.
+        let is_settled = self.missing.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+        if found.is_none() && is_settled {
+            self.miss(Missing::Whole);
+        }
+        Ok(found)
+    }
+
+    fn has_routines(&self, schema: Option<&str>, name: &str) -> bool {
+        self.find(schema, &group_name(name), TableDescriptor::is_routine_group).is_some()
     }
 
     fn routines(&self, schema: Option<&str>, name: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
@@ -506,6 +534,10 @@ impl CatalogView for StatementCatalog<'_> {
 
     fn with_names(&self, text: &str) -> String {
         let text = map_references(text, |object, _| self.object_called(object));
+        let text = map_provided(&text, |provider, label| match provider {
+            Provider::Core => Some(label.to_owned()),
+            Provider::Extension(extension) => self.member_called(Some(extension), label).ok(),
+        });
         sql_planner::bind::with_object_names(&text, &self.for_printing())
     }
 
@@ -527,7 +559,10 @@ impl CatalogView for StatementCatalog<'_> {
                 let found = self.type_descriptor(name.schema.as_deref(), &name.name)?;
                 let ty = found.and_then(|found| found.user_type()).map(UserType::ty);
                 let ty = ty.and_then(|ty| if named.is_array { ty.array() } else { Some(ty) });
-                ty.ok_or_else(|| named.undefined())
+                match ty {
+                    Some(ty) if named.may_be_user_defined() => Ok(ty),
+                    _ => Ok(sql_planner::bind::find_provided_type(self, &named)?.0),
+                }
             }
         }
     }

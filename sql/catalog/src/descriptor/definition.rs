@@ -6,6 +6,7 @@
 //! |---|---|
 //! | a type or collation `mood` | `pg_oid_16390.mood` |
 //! | a function `f(x)` | `pg_oid_16400_16401.f(x)`: its descriptor's ID and its own OID |
+//! | a member of an extension, `akeys(x)` | `pg_ext_hstore.akeys(x)` |
 //! | `nextval('s')` | `nextval('16410'::regclass)` |
 //! | `at >= '01/02/2024'` | `at >= '2024-01-02 05:00:00+00'` |
 //!
@@ -19,6 +20,7 @@ use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{SqlType, UserType};
 
+use super::extension::{self, Provider};
 use super::family::KeySource;
 use super::{
     ColumnDescriptor, ColumnId, DescriptorKind, IndexDescriptor, TableDescriptor, TableId,
@@ -79,6 +81,9 @@ pub fn type_reference(ty: SqlType) -> String {
         // `character` and `bit` would mean a length of one.
         SqlType::Char(_) => "bpchar".to_owned(),
         SqlType::Bit(_) => "\"bit\"".to_owned(),
+        ty if let Some(extension) = ty.extension() => {
+            format!("{}.{}", Provider::Extension(extension).qualifier(), ty.name())
+        }
         ty => UserType::of(ty).map_or_else(|| ty.name(), user_type_reference),
     }
 }
@@ -108,16 +113,43 @@ fn token_len(text: &str) -> usize {
 /// Replaces the references in bound SQL. `replace` receives each one with its label, as SQL.
 pub fn map_references(
     text: &str,
-    mut replace: impl FnMut(ObjectRef, &str) -> Option<String>,
+    replace: impl FnMut(ObjectRef, &str) -> Option<String>,
 ) -> Cow<'_, str> {
-    if !text.contains(ID_PREFIX) {
+    map_qualified(text, ID_PREFIX, ObjectRef::parse, replace)
+}
+
+/// Like [`map_references`], for the names that a [`Provider`] qualifies.
+pub fn map_provided(
+    text: &str,
+    replace: impl FnMut(Provider, &str) -> Option<String>,
+) -> Cow<'_, str> {
+    map_qualified(text, extension::PREFIX, Provider::parse, replace)
+}
+
+/// Lists the providers that bound SQL refers to.
+pub fn providers(text: &str) -> Vec<Provider> {
+    let mut found = Vec::new();
+    map_provided(text, |provider, _| {
+        found.push(provider);
+        None
+    });
+    found
+}
+
+fn map_qualified<'t, Q>(
+    text: &'t str,
+    prefix: &str,
+    parse: fn(&str) -> Option<Q>,
+    mut replace: impl FnMut(Q, &str) -> Option<String>,
+) -> Cow<'t, str> {
+    if !text.contains(prefix) {
         return Cow::Borrowed(text);
     }
     let (mut result, mut rest) = (String::with_capacity(text.len()), text);
     while !rest.is_empty() {
         let (token, after) = rest.split_at(token_len(rest));
         rest = after;
-        if let (Some(object), Some(after)) = (ObjectRef::parse(token), after.strip_prefix('.'))
+        if let (Some(object), Some(after)) = (parse(token), after.strip_prefix('.'))
             && let (label, after) = after.split_at(token_len(after))
             && let Some(new) = replace(object, label)
         {
@@ -164,7 +196,11 @@ pub fn references(text: &str) -> Vec<ObjectRef> {
 
 /// Removes the IDs from bound SQL, for error messages.
 pub fn without_ids(text: &str) -> Cow<'_, str> {
-    map_references(text, |_, label| Some(label.to_owned()))
+    let text = map_references(text, |_, label| Some(label.to_owned()));
+    if !text.contains(extension::PREFIX) {
+        return text;
+    }
+    Cow::Owned(map_provided(&text, |_, label| Some(label.to_owned())).into_owned())
 }
 
 /// Returns an expression that yields `value` where `predicate` holds, and NULL elsewhere.

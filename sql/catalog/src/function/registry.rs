@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use sql_values::error::{SqlError, SqlResult};
+use sql_values::extension::Extension;
 use sql_values::types::{Datum, SqlType};
 
 use super::{Cast, EvalContext, Function, Operator};
@@ -22,8 +23,8 @@ pub struct Builtins {
     pub functions: Vec<&'static [Function]>,
     /// Operators, grouped by family.
     pub operators: Vec<&'static [Operator]>,
-    /// Casts.
-    pub casts: &'static [Cast],
+    /// Casts, grouped by family.
+    pub casts: Vec<&'static [Cast]>,
     /// Performs any cast.
     pub cast_value: CastValue,
     /// Formats a value as text.
@@ -38,6 +39,7 @@ pub struct Builtins {
 pub struct Registry {
     functions: BTreeMap<u32, &'static Function>,
     functions_by_name: BTreeMap<&'static str, Vec<&'static Function>>,
+    members_by_name: BTreeMap<&'static str, Vec<&'static Function>>,
     operators_by_name: BTreeMap<&'static str, Vec<Operator>>,
     casts: BTreeMap<(SqlType, SqlType), Cast>,
     builtins: Builtins,
@@ -50,20 +52,36 @@ impl Registry {
         let functions: BTreeMap<u32, &'static Function> =
             families.map(|function| (function.oid, function)).collect();
         let mut functions_by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut members_by_name = BTreeMap::new();
         for function in functions.values() {
-            functions_by_name.entry(function.name).or_default().push(*function);
+            let is_member = Extension::of_oid(function.oid).is_some();
+            let by_name = if is_member { &mut members_by_name } else { &mut functions_by_name };
+            by_name.entry(function.name).or_default().push(*function);
         }
         let mut operators_by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for operator in builtins.operators.iter().copied().flatten() {
             operators_by_name.entry(operator.name).or_default().push(*operator);
         }
-        let casts = builtins.casts.iter().map(|cast| ((cast.from, cast.to), *cast)).collect();
-        Registry { functions, functions_by_name, operators_by_name, casts, builtins }
+        let casts = builtins.casts.iter().copied().flatten();
+        let casts = casts.map(|cast| ((cast.from, cast.to), *cast)).collect();
+        Registry {
+            functions,
+            functions_by_name,
+            members_by_name,
+            operators_by_name,
+            casts,
+            builtins,
+        }
     }
 
-    /// Functions and aggregates of a name, in order of oid.
+    /// Functions and aggregates of a name, in order of oid, except those of extensions.
     pub fn functions(&self, name: &str) -> &[&'static Function] {
         self.functions_by_name.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    /// The functions of a name that belong to an extension. No two extensions share a name.
+    pub fn extension_functions(&self, name: &str) -> &[&'static Function] {
+        self.members_by_name.get(name).map_or(&[], Vec::as_slice)
     }
 
     /// The function with this oid.

@@ -282,7 +282,9 @@ async fn give(
                 }
                 for table in changer.tables_of_schema(schema).await? {
                     let is_wanted = match table.kind {
-                        DescriptorKind::Routines(_) | DescriptorKind::Collation(_) => false,
+                        DescriptorKind::Routines(_)
+                        | DescriptorKind::Collation(_)
+                        | DescriptorKind::Extension(_) => false,
                         DescriptorKind::Sequence(_) => kind == "SEQUENCES",
                         DescriptorKind::Type(_) => false,
                         _ => kind == "TABLES",

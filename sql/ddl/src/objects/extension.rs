@@ -1,46 +1,170 @@
-//! CREATE and DROP EXTENSION. Built-in extensions are always installed, and migrations may request
-//! them.
+//! CREATE, ALTER and DROP EXTENSION. Those in [`EXTENSIONS`] are always installed, and migrations
+//! may request them. The others are descriptors.
 
-use sql_catalog::system::EXTENSIONS;
-use sql_parse::{CreateExtension, DropExtension};
+use sql_catalog::descriptor::extension::{descriptor_name, types_of};
+use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
+use sql_catalog::system::{EXTENSIONS, is_temporary_schema, is_virtual_schema};
+use sql_parse::{AlterExtension, CreateExtension, DropExtension, Name};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::extension::Extension;
 
-use crate::changer::{Done, Run, SchemaChanger};
+use crate::changer::{Done, Run, SchemaChanger, Table};
 use crate::errors::{notice, undefined_object};
+use crate::object_address::ObjectAddress;
 
 fn is_built_in(name: &str) -> bool {
     EXTENSIONS.iter().any(|(_, known, _)| *known == name)
 }
 
+/// Finds an installed extension. The reads conflict with a concurrent installation in any schema.
+async fn find(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<Option<Table>> {
+    let Some(extension) = Extension::named(name) else { return Ok(None) };
+    let open = &mut *changer.cx.open;
+    open.catalog.browse(&mut open.txn).await?;
+    let schemas =
+        changer.cx.bind_with(&[], |environment| Ok(environment.catalog.schemas())).await?;
+    let name = descriptor_name(extension);
+    for (schema, _) in schemas {
+        if !is_virtual_schema(&schema) && changer.is_named(&schema, &name).await? {
+            return changer.cx.open.catalog.table(&mut changer.cx.open.txn, &schema, &name).await;
+        }
+    }
+    Ok(None)
+}
+
+fn missing(name: &str) -> SqlError {
+    undefined_object(format!("extension \"{name}\" does not exist"))
+}
+
+/// Accepts the provided version and earlier ones, whose interfaces it includes.
+fn check_version(extension: Extension, wanted: Option<&str>) -> SqlResult<()> {
+    let Some(wanted) = wanted else { return Ok(()) };
+    let numbers = |version: &str| -> Vec<u32> {
+        version.split('.').map(|number| number.parse().unwrap_or(u32::MAX)).collect()
+    };
+    if numbers(wanted) <= numbers(extension.version()) {
+        return Ok(());
+    }
+    let text = format!("extension \"{}\" has no version \"{wanted}\"", extension.name());
+    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
+        .hint(format!("The available version is {}.", extension.version())))
+}
+
+async fn check_type_names(
+    changer: &mut SchemaChanger<'_>,
+    extension: Extension,
+    schema: &str,
+) -> SqlResult<()> {
+    let names: Vec<String> = types_of(extension).map(|ty| ty.typname()).collect();
+    for name in names {
+        if changer.is_named(schema, &name).await? {
+            let text = format!("type \"{name}\" already exists");
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
+        }
+    }
+    Ok(())
+}
+
 impl Run for CreateExtension {
     const NAME: &str = "CREATE EXTENSION";
 
-    async fn run(&self, _: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        if !is_built_in(&self.name) {
-            let text = format!("extension \"{}\" is not available", self.name);
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let name = &self.name;
+        if is_built_in(name) {
+            return Ok((Self::NAME.into(), Vec::new()));
         }
-        Ok(("CREATE EXTENSION".into(), Vec::new()))
+        let Some(extension) = Extension::named(name) else {
+            let text = format!("extension \"{name}\" is not available");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        };
+        if find(changer, name).await?.is_some() {
+            let suffix = if self.if_not_exists { ", skipping" } else { "" };
+            let text = format!("extension \"{name}\" already exists{suffix}");
+            let error = SqlError::new(SqlState::DUPLICATE_OBJECT, text);
+            return if self.if_not_exists {
+                Ok((Self::NAME.into(), vec![error]))
+            } else {
+                Err(error)
+            };
+        }
+        check_version(extension, self.version.as_deref())?;
+        changer.check_may_create_schemas().await.map_err(|error| {
+            if error.state != SqlState::INSUFFICIENT_PRIVILEGE {
+                return error;
+            }
+            SqlError::new(error.state, format!("permission denied to create extension \"{name}\""))
+                .hint("The role needs the CREATE privilege on the database.")
+        })?;
+        let (mut schema, mut notices) = (self.schema.clone(), Vec::new());
+        if schema.as_deref() == Some("pg_catalog") {
+            schema = Some("public".to_owned());
+            notices.push(notice(format!(
+                "installing extension \"{name}\" in schema public, because pg_catalog is read-only"
+            )));
+        }
+        let target = Name { database: None, schema, name: name.clone(), position: None };
+        let schema = changer.target_schema(&target).await?;
+        if is_temporary_schema(&schema) {
+            return Err(SqlError::unsupported("an extension in a temporary schema"));
+        }
+        check_type_names(changer, extension, &schema).await?;
+        let (id, kind) =
+            (TableId(changer.allocate(1).await?), DescriptorKind::Extension(extension));
+        let descriptor = TableDescriptor::new(id, &schema, &descriptor_name(extension), kind);
+        changer.cx.open.catalog.create(&mut changer.cx.open.txn, descriptor)?;
+        Ok((Self::NAME.into(), notices))
+    }
+}
+
+impl Run for AlterExtension {
+    const NAME: &str = "ALTER EXTENSION";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let name = &self.name;
+        match (Extension::named(name).zip(find(changer, name).await?), &self.schema) {
+            (Some((extension, found)), Some(schema)) => {
+                check_type_names(changer, extension, schema).await?;
+                changer.set_schema(&found, schema).await?;
+                return Ok((Self::NAME.into(), Vec::new()));
+            }
+            (Some((extension, found)), None) => {
+                changer.cx.check_owns(&found)?;
+                check_version(extension, self.version.as_deref())?;
+            }
+            (None, _) if !is_built_in(name) => return Err(missing(name)),
+            (None, Some(_)) => {
+                return Err(SqlError::unsupported(format!("moving \"{name}\", which is built in")));
+            }
+            (None, None) => {}
+        }
+        Ok((Self::NAME.into(), vec![notice(format!("extension \"{name}\" is up to date"))]))
     }
 }
 
 impl Run for DropExtension {
     const NAME: &str = "DROP EXTENSION";
 
-    async fn run(&self, _: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let mut notices = Vec::new();
-        for name in &self.names {
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let (mut dropped, mut notices) = (Vec::new(), Vec::new());
+        for (at, name) in self.names.iter().enumerate() {
             if is_built_in(name) {
                 return Err(SqlError::unsupported(format!(
                     "dropping \"{name}\", which is built in"
                 )));
             }
-            let text = format!("extension \"{name}\" does not exist");
-            if !self.if_exists {
-                return Err(undefined_object(text));
+            match find(changer, name).await? {
+                Some(_) if self.names[..at].contains(name) => {}
+                Some(found) => {
+                    changer.cx.check_owns(&found)?;
+                    dropped.push(ObjectAddress::Relation(found));
+                }
+                None if self.if_exists => {
+                    notices.push(notice(format!("{}, skipping", missing(name).message)));
+                }
+                None => return Err(missing(name)),
             }
-            notices.push(notice(format!("{text}, skipping")));
         }
-        Ok(("DROP EXTENSION".into(), notices))
+        notices.extend(changer.drop_all(dropped, self.cascade).await?);
+        Ok((Self::NAME.into(), notices))
     }
 }

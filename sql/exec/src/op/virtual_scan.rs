@@ -85,6 +85,7 @@ async fn rows_of(node: &node::VirtualScan, run: &mut Run<'_>) -> SqlResult<Vec<R
         | DescriptorKind::Roles(_)
         | DescriptorKind::Type(_)
         | DescriptorKind::Routines(_)
+        | DescriptorKind::Extension(_)
         | DescriptorKind::Collation(_) => system_rows(node, run).await,
     }
 }

@@ -25,7 +25,8 @@ impl WireType {
     pub(super) fn of(ty: SqlType) -> Option<WireType> {
         let form = ty.element().unwrap_or(ty).form();
         let wire = WireType { oid: ty.oid(), typmod: ty.typmod() };
-        let is_plain = !matches!(form, Form::Record | Form::Enum | Form::Oid);
+        let is_plain =
+            !matches!(form, Form::Record | Form::Enum | Form::Oid) || ty == SqlType::RegConfig;
         (is_plain && wire.resolve() == Some(ty)).then_some(wire)
     }
 

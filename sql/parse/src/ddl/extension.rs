@@ -1,6 +1,6 @@
-//! CREATE and DROP EXTENSION.
+//! CREATE, ALTER and DROP EXTENSION.
 
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult};
 
 use crate::cursor::Cursor;
 
@@ -9,6 +9,23 @@ use crate::cursor::Cursor;
 pub struct CreateExtension {
     /// The extension name.
     pub name: String,
+    /// IF NOT EXISTS.
+    pub if_not_exists: bool,
+    /// The schema for its members.
+    pub schema: Option<String>,
+    /// The requested version.
+    pub version: Option<String>,
+}
+
+/// ALTER EXTENSION with UPDATE or SET SCHEMA.
+#[derive(Clone, Debug)]
+pub struct AlterExtension {
+    /// The extension name.
+    pub name: String,
+    /// The new schema, or `None` for UPDATE.
+    pub schema: Option<String>,
+    /// The version of UPDATE TO.
+    pub version: Option<String>,
 }
 
 /// DROP EXTENSION.
@@ -18,6 +35,12 @@ pub struct DropExtension {
     pub names: Vec<String>,
     /// IF EXISTS.
     pub if_exists: bool,
+    /// CASCADE.
+    pub cascade: bool,
+}
+
+fn name_or_string(cursor: &mut Cursor<'_>) -> SqlResult<String> {
+    cursor.string().map_or_else(|| cursor.ident(), Ok)
 }
 
 impl CreateExtension {
@@ -25,17 +48,37 @@ impl CreateExtension {
         if !cursor.eat("extension") {
             return Ok(None);
         }
-        cursor.eat("if not exists");
+        let if_not_exists = cursor.eat("if not exists");
         let name = cursor.ident()?;
         cursor.eat("with");
-        // SCHEMA and VERSION are ignored.
-        while cursor.eat("schema") || cursor.eat("version") {
-            if cursor.string().is_none() {
-                cursor.ident()?;
+        let (mut schema, mut version) = (None, None);
+        loop {
+            if cursor.eat("schema") {
+                schema = Some(name_or_string(cursor)?);
+            } else if cursor.eat("version") {
+                version = Some(name_or_string(cursor)?);
+            } else if !cursor.eat("cascade") {
+                return Ok(Some(CreateExtension { name, if_not_exists, schema, version }));
             }
         }
-        cursor.eat("cascade");
-        Ok(Some(CreateExtension { name }))
+    }
+}
+
+impl AlterExtension {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
+        if !cursor.eat("extension") {
+            return Ok(None);
+        }
+        let name = cursor.ident()?;
+        if cursor.eat("add") || cursor.eat("drop") {
+            return Err(SqlError::unsupported("changing the members of an extension"));
+        }
+        if cursor.eat("set schema") {
+            return Ok(Some(AlterExtension { name, schema: Some(cursor.ident()?), version: None }));
+        }
+        cursor.expect("update")?;
+        let version = cursor.eat("to").then(|| name_or_string(cursor)).transpose()?;
+        Ok(Some(AlterExtension { name, schema: None, version }))
     }
 }
 
@@ -46,9 +89,10 @@ impl DropExtension {
         }
         let if_exists = cursor.eat("if exists");
         let names = cursor.list(Cursor::ident)?;
-        if !cursor.eat("cascade") {
+        let cascade = cursor.eat("cascade");
+        if !cascade {
             cursor.eat("restrict");
         }
-        Ok(Some(DropExtension { names, if_exists }))
+        Ok(Some(DropExtension { names, if_exists, cascade }))
     }
 }

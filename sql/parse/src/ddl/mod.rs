@@ -60,7 +60,7 @@ pub use domain::{AlterDomain, AlterDomainAction, CreateDomain, DropDomain, VALUE
 pub use drop::{Drop, DropIndex, DropTable, Truncate};
 pub use drop_operator::DropOperator;
 pub use enumeration::{AlterType, AlterTypeAction, CreateType, DropType, NewType};
-pub use extension::{CreateExtension, DropExtension};
+pub use extension::{AlterExtension, CreateExtension, DropExtension};
 pub use grant::{
     DefaultPrivileges, Grant, GrantSpec, GrantSubject, GrantTarget, PrivilegeSpec, Revoke,
 };
@@ -106,6 +106,7 @@ macro_rules! changes {
             CreateType: "create";
             CreateDomain: "create";
             CreateExtension: "create";
+            AlterExtension: "alter";
             CreateRoutine: "create";
             CreateAggregate: "create";
             CreateTrigger: "create";

@@ -1,4 +1,4 @@
-//! Reads of and assignments to array elements, slices, row fields and `jsonb` subscripts.
+//! Reads of and assignments to array elements, slices, row fields, `jsonb` and `hstore` keys.
 
 use sql_catalog::function::{Body, CastContext, Function};
 use sql_parse::name;
@@ -53,6 +53,10 @@ pub(super) fn bind_access(
                 expr = match expr.ty() {
                     SqlType::Name => bind_name_subscript(binder, expr, &places, position)?,
                     SqlType::Jsonb => bind_jsonb_access(binder, expr, &places, position)?,
+                    SqlType::Hstore => {
+                        let key = hstore_key(binder, &places)?;
+                        binder.operator("->", vec![(expr, position), key], position)?
+                    }
                     _ => bind_subscript(binder, expr, &places, position)?,
                 };
             }
@@ -119,6 +123,16 @@ fn bind_array_index(binder: &mut Binder<'_>, index: &ast::Expr) -> SqlResult<Exp
         let text = format!("array subscript must have type integer, not {}", from.name());
         SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(place)
     })
+}
+
+/// Binds the subscript of an `hstore` as text.
+fn hstore_key(binder: &mut Binder<'_>, written: &[&Subscript]) -> SqlResult<LocatedExpr> {
+    let [Subscript::Index { index }] = written else {
+        let text = "hstore allows only one subscript";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+    };
+    let (key, place) = binder.located(index)?;
+    Ok((binder.explicit_cast(key, SqlType::Text, place, place)?, place))
 }
 
 /// Binds `jsonb['key'][0]` as a path extraction.
@@ -335,6 +349,15 @@ pub(super) fn assign_to_path(
         Some(AccessExpr::Subscript(_)) => {
             let written = subscripts(chain);
             let rest = &chain[written.len()..];
+            if ty.underlying() == SqlType::Hstore && rest.is_empty() {
+                let key = hstore_key(binder, &written)?;
+                let value = (binder.assign(value.0, name, SqlType::Text, position)?, position);
+                let setters = binder.functions.extension_functions("hstore_set_element");
+                let given = vec![(before, position), key, value].into();
+                let (function, args, own) =
+                    binder.function_of(setters, name, given, false, position)?;
+                return binder.assign(Expr::Call { function, args, ty: own }, name, ty, position);
+            }
             if ty.underlying() == SqlType::Jsonb && rest.is_empty() {
                 let changed = store_in_jsonb(binder, (name, before), &written, value)?;
                 return binder.assign(changed, name, ty, position);

@@ -1,5 +1,6 @@
 //! Binding of function calls, aggregates and function-like syntax.
 
+use sql_catalog::descriptor::extension::is_recent;
 use sql_catalog::function::{Body, Function, ParamType, Registry};
 use sql_catalog::system;
 use sql_parse::{name, syntax};
@@ -322,8 +323,23 @@ impl Binder<'_> {
         if callee.schema.is_none()
             && (known.is_empty() || arg.ty() == SqlType::Unknown)
             && let Some(ty) = SqlType::from_name(name)
+            && !(is_recent(ty) && self.catalog.has_routines(None, name))
         {
             return Ok(Some(ty));
+        }
+        let members = self.functions.extension_functions(name);
+        let is_cast = members.iter().all(|member| member.args.len() != 1) || arg.ty().is_text();
+        if is_cast
+            && known.is_empty()
+            && let Some(ty) = super::extension::type_called(self, callee)?
+        {
+            return Ok(Some(ty));
+        }
+        // Only a user's type can make this a cast. Looking for functions would prevent caching.
+        if !members.is_empty()
+            && self.catalog.type_descriptor(callee.schema.as_deref(), name)?.is_none()
+        {
+            return Ok(None);
         }
         if !known.is_empty() || !user_functions(self, callee)?.is_empty() {
             return Ok(None);

@@ -3,7 +3,7 @@
 //! An expression's type carries its collation. Before overload resolution, collatable operands
 //! receive their common collation, as does the result. Under an ICU collation, ordering operators
 //! compare sort keys, and so does equality if the collation is nondeterministic. Expressions
-//! without a collation are unchanged.
+//! without a collation are unchanged, except that comparisons of `citext` also use sort keys.
 
 use sql_catalog::function::{Body, Function};
 use sql_parse::name;
@@ -190,7 +190,10 @@ pub(super) fn collated_operands(
     is_quantified: bool,
 ) -> SqlResult<(Vec<LocatedExpr>, Option<Derivation>)> {
     let (operands, derivation) = agreed(operands)?;
-    let Some(known) = derivation else { return Ok((operands, None)) };
+    let folded = operands.iter().map(|(expr, _)| expr.ty()).find(|ty| ty.ignores_case());
+    if derivation.is_none() && folded.is_none() {
+        return Ok((operands, None));
+    }
     let compared = |(at, (expr, place)): (usize, &LocatedExpr)| match expr.ty().element() {
         Some(element) if is_quantified && at == 1 => (element.base(), *place),
         _ => (expr.ty().base(), *place),
@@ -200,13 +203,28 @@ pub(super) fn collated_operands(
     if are_texts {
         check_searchable(operator, derivation)?;
     }
-    let Some(order) = order_for(operator, known)?.filter(|_| are_texts) else {
+    // Any other string type on either side makes this a comparison of `text`.
+    let folded = folded.filter(|_| {
+        matches!(operator, "=" | "<>" | "<" | "<=" | ">" | ">=")
+            && types.iter().all(|(ty, _)| matches!(ty, SqlType::Citext | SqlType::Unknown))
+    });
+    let order = match (folded, derivation) {
+        (Some(ty), _) => ty.text_order(),
+        (None, Some(known)) => order_for(operator, known)?,
+        (None, None) => None,
+    };
+    let Some(order) = order.filter(|_| are_texts) else {
         return Ok((operands, derivation));
     };
     // A literal compared with `character` takes that type and ignores trailing blanks.
     let is_padded = |(ty, _): &(SqlType, _)| matches!(ty, SqlType::Char(_) | SqlType::Unknown);
-    let steps: &[TypeId] =
-        if types.iter().all(is_padded) { &[TypeId::Char, TypeId::Text] } else { &[TypeId::Text] };
+    let steps: &[TypeId] = if folded.is_some() {
+        &[TypeId::Citext, TypeId::Text]
+    } else if types.iter().all(is_padded) {
+        &[TypeId::Char, TypeId::Text]
+    } else {
+        &[TypeId::Text]
+    };
     let mut keys = Vec::with_capacity(operands.len());
     for (at, (mut expr, place)) in operands.into_iter().enumerate() {
         let is_array = is_quantified && at == 1;
@@ -229,11 +247,13 @@ pub(super) fn in_collation(
     mut args: Vec<Expr>,
 ) -> SqlResult<(&'static Function, Vec<Expr>)> {
     let (ty, name) = match args.as_slice() {
-        [only] if only.ty().derivation().is_some() => (only.ty(), function.name),
+        [only] if only.ty().derivation().is_some() || only.ty().ignores_case() => {
+            (only.ty(), function.name)
+        }
         _ => return Ok((function, args)),
     };
     let more = match (name, function.body, ty.collation()) {
-        ("min" | "max", Body::Aggregate(_), None) => {
+        ("min" | "max", Body::Aggregate(_), None) if !ty.ignores_case() => {
             return Err(indeterminate("string comparison"));
         }
         ("lower" | "upper" | "initcap", Body::Scalar(_), None) => {

@@ -8,6 +8,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{FIRST_USER_OID, ObjectRef, map_oid_constants};
+use sql_catalog::descriptor::extension::Provider;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::function::{Body, CastContext, Function};
 use sql_parse::source_map::SourceMap;
@@ -17,8 +18,10 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
 use sqlparser::ast::{self, AccessExpr, Visit};
 
+use super::extension::{self, are_text_search};
 use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
+use super::udf::Callee;
 use super::{Binder, Environment, fold, table};
 
 /// The role of a definition, which determines the names in its scope and its type.
@@ -123,13 +126,28 @@ impl Binder<'_> {
         });
     }
 
-    /// Records the overload that a call resolved to. Built-in functions need no ID, because they
-    /// take precedence on every search path.
+    /// Records the provider of the built-in type that a name resolved to.
+    pub(crate) fn record_provider(&mut self, position: Option<u32>, provider: Provider) {
+        self.record(position, || Resolution::Object(provider.qualifier()));
+    }
+
+    /// Records the overload that a call resolved to. Most built-in functions need no qualifier,
+    /// because they take precedence on every search path.
     pub(crate) fn record_call(&mut self, position: Option<u32>, name: &str, function: &Function) {
         let group = match function.body {
             Body::UserFunction(written) => written.group,
             Body::UserAggregate(folded) => folded.group,
-            _ => return,
+            _ if self.recorder.is_none() => return,
+            _ => {
+                let (provider, core) =
+                    (Provider::of_oid(function.oid), self.functions.functions(name));
+                if provider != Provider::Core || are_text_search(core) {
+                    self.record(position, || {
+                        Resolution::Function(provider.qualifier(), name.to_owned())
+                    });
+                }
+                return;
+            }
         };
         let object = ObjectRef { descriptor: TableId(group), routine: Some(function.oid) };
         self.record(position, || Resolution::Function(object.qualifier(), name.to_owned()));
@@ -195,6 +213,10 @@ impl Binder<'_> {
                         self.catalog.type_descriptor(name.schema.as_deref(), &name.name)?
                 {
                     self.record_object(name.position, &ty);
+                }
+                let callee = Callee { schema: name.schema, name: name.name };
+                if let Some(ty) = extension::type_called(self, &callee)? {
+                    self.record_provider(name.position, Provider::of_oid(ty.oid()));
                 }
             }
             ast::Expr::CompoundIdentifier(_) if is_one_table => {

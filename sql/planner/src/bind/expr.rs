@@ -9,6 +9,7 @@ use sqlparser::ast::{self, BinaryOperator, UnaryOperator, Value};
 
 use super::Binder;
 use super::compare::compare_or_call;
+use super::extension::provided_type;
 use super::qualify::qualify_type;
 use super::resolve::operator_name;
 use super::set_returning::forbid_set_calls;
@@ -240,10 +241,14 @@ impl Binder<'_> {
         let name = &named.name;
         name.within(self.catalog.database())?;
         let schema = name.schema.as_deref();
+        if !named.may_be_user_defined() {
+            return provided_type(self, &named);
+        }
         let found = match self.catalog.type_descriptor(schema, &name.name)? {
             Some(found) => found,
             // A table name denotes its row type.
-            None => self.catalog.table(schema, &name.name)?.ok_or_else(|| named.undefined())?,
+            None if let Some(table) = self.catalog.table(schema, &name.name)? => table,
+            None => return provided_type(self, &named),
         };
         self.depend(&found);
         qualify_type(self, ty, &found);

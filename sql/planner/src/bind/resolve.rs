@@ -14,7 +14,7 @@ use super::comparable::{normalize_operands, normalize_search_arguments};
 use super::fold::fold_constant;
 use super::function_columns::described;
 use super::udf::{Callee, bind_argument_default, user_functions};
-use super::{Binder, LocatedExpr};
+use super::{Binder, LocatedExpr, extension};
 
 /// How many arguments a call may have.
 const MAX_ARGUMENTS: usize = 100;
@@ -262,6 +262,11 @@ impl Binder<'_> {
     ) -> SqlResult<(Operator, Vec<Expr>, SqlType)> {
         let types: Vec<SqlType> = operands.iter().map(|(expr, _)| expr.ty()).collect();
         let operator = self.find_operator(name, &types, position)?;
+        if let Some(extension) = extension::required_by(&operator)
+            && let Some(found) = self.catalog.installed(extension)?
+        {
+            self.depend(&found);
+        }
         let params = params_of(&operator);
         let (exprs, ty) = self.fit(&params, operator.result, operands, position)?;
         Ok((operator, exprs, ty))
@@ -274,7 +279,7 @@ impl Binder<'_> {
         types: &[SqlType],
         position: Option<u32>,
     ) -> SqlResult<Operator> {
-        let mut operators = self.functions.operators(name);
+        let mut operators = extension::operators(self, name, types)?;
         operators.retain(|operator| params_of(operator).len() == types.len());
         let candidates: Vec<Vec<ParamType>> = operators.iter().map(params_of).collect();
         // First assume that an untyped operand has the other's type.
@@ -354,7 +359,9 @@ impl Binder<'_> {
         let fitting = candidates(&all, types.len(), &given.names, is_variadic).into_iter();
         let params: Vec<_> = fitting.map(|candidate| candidate.params).collect();
         let is_known = matches!(self.choose(&types, &params), Choice::One(_));
-        if callee.schema.is_some() || !is_known {
+        if let Some(overloads) = extension::overloads(self, callee, &types)? {
+            all = overloads;
+        } else if callee.schema.is_some() || !is_known {
             all.extend(user_functions(self, callee)?);
         }
         let name = callee.to_string();
@@ -556,7 +563,10 @@ impl Binder<'_> {
             let takes_any = matches!(param, ParamType::Any | ParamType::AnyElement);
             let looks_otherwise = expr.ty().holds_names()
                 || expr.ty().form() == Form::Multirange
-                || expr.ty() == SqlType::InternalChar;
+                || matches!(
+                    expr.ty(),
+                    SqlType::InternalChar | SqlType::RegConfig | SqlType::RegDictionary
+                );
             // Vectors convert to JSON as arrays, but to text as space-separated numbers.
             let is_vector = matches!(expr.ty(), SqlType::OidVector | SqlType::Int2Vector);
             if takes_any && is_vector && result == ParamType::Exact(SqlType::Text) {
@@ -701,8 +711,8 @@ fn element_type(params: &[ParamType], args: &[SqlType]) -> Result<Option<SqlType
     Ok(element)
 }
 
-/// Strips `pg_catalog.` from an `OPERATOR(…)` name. Other schemas have no operators, so their names
-/// stay qualified and fail lookup.
+/// Strips `pg_catalog.` from an `OPERATOR(…)` name. Any other schema stays, and selects the
+/// operators of extensions.
 pub(crate) fn catalog_operator(name: &str) -> &str {
     name.strip_prefix("pg_catalog.").unwrap_or(name)
 }

@@ -76,6 +76,7 @@ pub(crate) fn scan(table: &Arc<TableDescriptor>, lock: Option<RowLock>) -> Node 
         | DescriptorKind::View(_)
         | DescriptorKind::Type(_)
         | DescriptorKind::Routines(_)
+        | DescriptorKind::Extension(_)
         | DescriptorKind::Collation(_) => {
             Node::VirtualScan(node::VirtualScan { table: table.clone(), columns, filter: None })
         }

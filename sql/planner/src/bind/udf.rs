@@ -10,6 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::ObjectRef;
+use sql_catalog::descriptor::extension::Provider;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::function::{Body, CastContext, Function, ParamType, UserFunction};
 use sql_catalog::system;
@@ -100,6 +101,7 @@ pub(super) fn user_functions(
     }
     if let (true, Some(schema)) = (all.is_empty() && callee.is_elsewhere(), &callee.schema)
         && ObjectRef::parse(schema).is_none()
+        && Provider::parse(schema).is_none()
     {
         // Loading a schema's tables also loads the schema list.
         binder.catalog.tables(schema)?;

@@ -21,6 +21,12 @@ pub(super) fn names_aggregate(binder: &mut Binder<'_>, callee: &Callee) -> SqlRe
     if !known.is_empty() {
         return Ok(known.iter().any(|function| matches!(function.body, Body::Aggregate(_))));
     }
+    let (schema, name) = (callee.schema.as_deref(), callee.name.as_str());
+    if let [member, ..] = binder.functions.extension_functions(name)
+        && !binder.catalog.has_routines(schema, name)
+    {
+        return Ok(matches!(member.body, Body::Aggregate(_)));
+    }
     let written = user_functions(binder, callee)?;
     Ok(written.iter().any(|function| matches!(function.body, Body::UserAggregate(_))))
 }

@@ -139,7 +139,7 @@ impl KeyColumn {
         match expr {
             Expr::Slot(slot, _) => *slot == self.slot,
             Expr::Cast { input, ty: SqlType::Text, .. } => {
-                matches!(input.ty().base(), SqlType::Varchar(_)) && self.is(input)
+                matches!(input.ty().base(), SqlType::Varchar(_) | SqlType::Citext) && self.is(input)
             }
             Expr::Cast { input, ty: SqlType::Oid, .. } => {
                 input.ty().form() == Form::Oid && self.is(input)

@@ -4,6 +4,8 @@
 //! previous binary can therefore read the result of every schema change that succeeds.
 
 use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::definition::providers;
+use sql_catalog::descriptor::extension::{installed_by, is_recent, types_in};
 use sql_catalog::descriptor::logins::Logins;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::version::{Gate, GateError, NodeVersion};
@@ -16,14 +18,23 @@ struct GatedVersion {
 }
 
 /// Newest first.
-const GATED_VERSIONS: &[GatedVersion] = &[GatedVersion {
-    byte: 18,
-    gate: Gate::Authentication,
-    is_needed: |table| table.roles().is_some_and(|roles| roles.logins != Logins::default()),
-}];
+const GATED_VERSIONS: &[GatedVersion] = &[
+    GatedVersion { byte: 19, gate: Gate::Extensions, is_needed: uses_extensions },
+    GatedVersion {
+        byte: 18,
+        gate: Gate::Authentication,
+        is_needed: |table| table.roles().is_some_and(|roles| roles.logins != Logins::default()),
+    },
+];
 
 /// The highest version byte that this build reads.
 pub(super) const NEWEST_BYTE: u8 = GATED_VERSIONS[0].byte;
+
+fn uses_extensions(table: &TableDescriptor) -> bool {
+    installed_by(table).is_some()
+        || types_in(table).any(is_recent)
+        || table.definitions().iter().any(|(_, text)| !providers(text).is_empty())
+}
 
 fn needed_by(table: &TableDescriptor) -> Option<&'static GatedVersion> {
     GATED_VERSIONS.iter().find(|version| (version.is_needed)(table))

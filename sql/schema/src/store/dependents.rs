@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sql_catalog::descriptor::definition::references;
-use sql_catalog::descriptor::routine::RoutineDescriptor;
+use sql_catalog::descriptor::definition::{providers, references};
+use sql_catalog::descriptor::extension::{Provider, holds_member, installed_by, types_in};
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::system::is_temporary_schema;
 use sql_exec::OrSql;
@@ -21,11 +21,14 @@ use super::{TxnCatalog, concurrent_change};
 use crate::keys;
 use crate::level::Level;
 
-/// Whether `user` mentions `object` as a type, a collation or a function.
+/// Whether `user` mentions `object` as a type, a collation, a function or an extension.
 fn depends_on(user: &TableDescriptor, object: &TableDescriptor) -> bool {
-    let columns = user.columns.iter().map(|column| column.ty);
-    let signatures = user.routines().iter().flat_map(RoutineDescriptor::types);
-    let mut types = columns.chain(signatures).chain(user.user_type().map(UserType::ty));
+    let mut types = types_in(user);
+    if let Some(extension) = installed_by(object) {
+        let mut named = user.definitions().into_iter().flat_map(|(_, text)| providers(text));
+        return types.any(|ty| holds_member(ty, extension))
+            || named.any(|provider| provider == Provider::Extension(extension));
+    }
     let oid = object.user_type().map(UserType::oid);
     let oid = oid.or(object.collation().map(|collation| collation.def.oid));
     let aggregates = user.routines().iter().filter_map(|routine| routine.aggregate.as_ref());

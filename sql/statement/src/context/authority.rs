@@ -211,6 +211,7 @@ pub fn noun(table: &TableDescriptor) -> &'static str {
         ObjectKind::Type => "type",
         ObjectKind::Routines => "function",
         ObjectKind::Collation => "collation",
+        ObjectKind::Extension => "extension",
         ObjectKind::Table | ObjectKind::Index | ObjectKind::Schema => "table",
     }
 }
@@ -220,6 +221,7 @@ pub fn name_in_errors(table: &TableDescriptor) -> &str {
     match table.kind {
         DescriptorKind::Routines(_) => table.routine_name(),
         DescriptorKind::Collation(collation) => &collation.def.name,
+        DescriptorKind::Extension(extension) => extension.name(),
         _ => &table.name,
     }
 }

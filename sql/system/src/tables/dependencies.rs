@@ -7,6 +7,7 @@ use sql_catalog::system::{check_oid, default_oid, row_type, rule_oid};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, UserType};
 
+use super::extensions::{PG_EXTENSION, members};
 use super::relations::{named_indexes, shown_default};
 use super::{Builder, letter, oids};
 
@@ -157,6 +158,13 @@ fn structural_dependencies(rows: &mut Builder<'_>, table: &TableDescriptor) {
     }
     if let Some(ty) = table.user_type() {
         return type_dependencies(rows, ty, schema);
+    }
+    if let DescriptorKind::Extension(extension) = table.kind {
+        let own = (PG_EXTENSION, table.id.0, 0);
+        depends(rows, own, schema, 'n');
+        for (class, oid) in members(extension) {
+            depends(rows, (class, oid, 0), own, 'e');
+        }
     }
     if !table.is_relation() {
         return;

@@ -4,6 +4,7 @@
 mod activity;
 mod column_statistics;
 mod dependencies;
+mod extensions;
 mod information_schema;
 mod locks;
 mod lookup;

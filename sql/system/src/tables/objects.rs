@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
 use sql_catalog::function::{Body, CastContext, CastMethod, EvalContext, Function};
-use sql_catalog::system::{EXTENSIONS, ZONE_LABEL, is_view};
+use sql_catalog::system::{ZONE_LABEL, is_view};
 use sql_functions::{io, registry};
 use sql_schema::comments::PG_DATABASE;
 use sql_values::error::SqlResult;
@@ -14,6 +14,7 @@ use sql_values::types::{
     CollationDef, DEFAULT_COLLATION, Datum, Form, Interval, SqlType, UserType, Zone,
 };
 
+use super::extensions::{Namespaces, extensions, text_search};
 use super::routines::{self, volatility};
 use super::{
     Builder, SystemTables, all_tables, all_types, letter, oids, operator_classes, relations, text,
@@ -42,7 +43,16 @@ fn every_type(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
         _ => None,
     });
     let built_in = SqlType::all().filter(|ty| wanted.is_none_or(|oid| ty.oid() == oid));
-    types(rows, ctx, built_in, oids::PG_CATALOG, oids::OWNER);
+    let mut namespaces = Namespaces::default();
+    for ty in built_in {
+        let mut equalities = rows.wanted.equal.iter();
+        if !equalities.any(|(column, value)| {
+            column == "typname" && matches!(value, Datum::Text(name) if **name != ty.typname())
+        }) && let Some(schema) = namespaces.of(ctx, ty.oid())?
+        {
+            types(rows, ctx, [ty].into_iter(), schema, oids::OWNER);
+        }
+    }
     let tables = super::lookup::descriptors(rows, ctx)?;
     for made in tables.iter().filter_map(|table| table.user_type()) {
         let schema = rows.schemas.get(made.schema()).copied().unwrap_or_default();
@@ -76,8 +86,9 @@ impl SystemTables<'_> {
                 }
             }
             "pg_extension" | "pg_available_extensions" | "pg_available_extension_versions" => {
-                extensions(rows)
+                extensions(rows, ctx)?
             }
+            "pg_ts_config" | "pg_ts_dict" | "pg_ts_parser" => text_search(rows, ctx)?,
             "pg_prepared_statements" => {
                 self.session.iter().for_each(|session| session.statements(rows));
             }
@@ -96,8 +107,7 @@ impl SystemTables<'_> {
                 }
             }
             "pg_proc" => {
-                registry().all_functions().iter().for_each(|f| function(rows, f));
-                io::functions().iter().for_each(|function| type_function(rows, function));
+                built_in_functions(rows, ctx)?;
                 routines::each(ctx, |group, own| routines::written(rows, group, own))?;
             }
             "pg_aggregate" => {
@@ -107,7 +117,12 @@ impl SystemTables<'_> {
                         Body::OrderedSet(_) => 'o',
                         _ => continue,
                     };
-                    rows.add(&[("aggfnoid", Datum::Oid(function.oid)), ("aggkind", letter(kind))]);
+                    if Namespaces::default().of(ctx, function.oid)?.is_some() {
+                        rows.add(&[
+                            ("aggfnoid", Datum::Oid(function.oid)),
+                            ("aggkind", letter(kind)),
+                        ]);
+                    }
                 }
                 routines::each(ctx, |_, own| routines::aggregate(rows, own))?;
             }
@@ -131,10 +146,10 @@ impl SystemTables<'_> {
             "pg_description" => descriptions(rows, ctx, false),
             "pg_shdescription" => descriptions(rows, ctx, true),
             "pg_seclabel" | "pg_seclabels" | "pg_shseclabel" => zone_labels(rows, ctx)?,
-            "pg_operator" => self.operators(rows),
+            "pg_operator" => self.operators(rows, ctx)?,
             "pg_opclass" => operator_classes::classes(rows),
             "pg_opfamily" => operator_classes::families(rows),
-            "pg_cast" => self.casts(rows),
+            "pg_cast" => self.casts(rows, ctx)?,
             "pg_database" => ctx.catalog.databases().iter().for_each(|one| database(rows, one)),
             "pg_settings" => {
                 for setting in self.settings.described() {
@@ -219,12 +234,14 @@ impl SystemTables<'_> {
         Ok(())
     }
 
-    fn operators(&self, rows: &mut Builder<'_>) {
+    fn operators(&self, rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+        let mut namespaces = Namespaces::default();
         for operator in registry().all_operators() {
+            let Some(schema) = namespaces.of(ctx, operator.oid)? else { continue };
             rows.add(&[
                 ("oid", Datum::Oid(operator.oid)),
                 ("oprname", text(operator.name)),
-                ("oprnamespace", Datum::Oid(oids::PG_CATALOG)),
+                ("oprnamespace", Datum::Oid(schema)),
                 ("oprowner", Datum::Oid(oids::OWNER)),
                 ("oprkind", letter(if operator.left.is_some() { 'b' } else { 'l' })),
                 ("oprleft", Datum::Oid(operator.left.map_or(0, |ty| ty.oid()))),
@@ -235,11 +252,20 @@ impl SystemTables<'_> {
                 ("oprcode", Datum::Oid(operator.function)),
             ]);
         }
+        Ok(())
     }
 
-    fn casts(&self, rows: &mut Builder<'_>) {
+    fn casts(&self, rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+        let mut namespaces = Namespaces::default();
         // Casts have no stored OIDs, so number them from PostgreSQL's first one.
         for (cast, oid) in registry().all_casts().into_iter().zip(10_000..) {
+            if namespaces
+                .of(ctx, cast.from.oid())?
+                .and(namespaces.of(ctx, cast.to.oid())?)
+                .is_none()
+            {
+                continue;
+            }
             let (function, method) = match cast.method {
                 CastMethod::Function(oid) => (oid, 'f'),
                 CastMethod::Binary => (0, 'b'),
@@ -259,6 +285,7 @@ impl SystemTables<'_> {
                 ("castmethod", letter(method)),
             ]);
         }
+        Ok(())
     }
 }
 
@@ -396,34 +423,30 @@ fn types(
     }
 }
 
-/// Adds the built-in extensions, which are always installed.
-fn extensions(rows: &mut Builder<'_>) {
-    for (oid, name, version) in EXTENSIONS {
-        rows.add(&[
-            ("oid", Datum::Oid(oid)),
-            ("extname", text(name)),
-            ("extowner", Datum::Oid(oids::OWNER)),
-            ("extnamespace", Datum::Oid(oids::PG_CATALOG)),
-            ("extversion", text(version)),
-            ("name", text(name)),
-            ("version", text(version)),
-            ("default_version", text(version)),
-            ("installed_version", text(version)),
-            ("installed", Datum::Bool(true)),
-            ("superuser", Datum::Bool(false)),
-            ("trusted", Datum::Bool(true)),
-            ("relocatable", Datum::Bool(false)),
-            ("schema", text("pg_catalog")),
-        ]);
-    }
-}
-
 pub(super) fn schema_of_built_in(function: &Function) -> &'static str {
     // Only `information_schema` helpers have this prefix.
     if function.name.starts_with("_pg_") { "information_schema" } else { "pg_catalog" }
 }
 
-fn function(rows: &mut Builder<'_>, function: &Function) {
+fn built_in_functions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    let mut namespaces = Namespaces::default();
+    for own in registry().all_functions() {
+        let schema = match namespaces.of(ctx, own.oid)? {
+            Some(oids::PG_CATALOG) => sql_catalog::system::schema_oid(schema_of_built_in(own)),
+            other => other,
+        };
+        schema.into_iter().for_each(|schema| function(rows, own, schema));
+    }
+    for own in io::functions() {
+        namespaces
+            .of(ctx, own.oid)?
+            .into_iter()
+            .for_each(|schema| type_function(rows, own, schema));
+    }
+    Ok(())
+}
+
+fn function(rows: &mut Builder<'_>, function: &Function, schema: u32) {
     let args: Vec<_> = function.args.iter().map(|ty| Datum::Oid(ty.oid())).collect();
     let kind = match function.body {
         Body::Aggregate(_) | Body::UserAggregate(_) | Body::OrderedSet(_) => 'a',
@@ -431,11 +454,10 @@ fn function(rows: &mut Builder<'_>, function: &Function) {
         Body::Scalar(_) | Body::Set(..) | Body::Request(_) | Body::UserFunction(_) => 'f',
     };
     let variadic = function.args.last().filter(|_| function.variadic);
-    let schema = schema_of_built_in(function);
     rows.add(&[
         ("oid", Datum::Oid(function.oid)),
         ("proname", text(function.name)),
-        ("pronamespace", sql_catalog::system::schema_oid(schema).map_or(Datum::Null, Datum::Oid)),
+        ("pronamespace", Datum::Oid(schema)),
         ("proowner", Datum::Oid(oids::OWNER)),
         ("prolang", Datum::Oid(12)),
         ("procost", Datum::Float4(1.0)),
@@ -454,12 +476,12 @@ fn function(rows: &mut Builder<'_>, function: &Function) {
 }
 
 /// Adds a type's I/O function, which exists only by name.
-fn type_function(rows: &mut Builder<'_>, function: &io::NamedFunction) {
+fn type_function(rows: &mut Builder<'_>, function: &io::NamedFunction, schema: u32) {
     let args: Vec<_> = function.args.iter().map(|ty| Datum::Oid(*ty)).collect();
     rows.add(&[
         ("oid", Datum::Oid(function.oid)),
         ("proname", text(function.name)),
-        ("pronamespace", Datum::Oid(oids::PG_CATALOG)),
+        ("pronamespace", Datum::Oid(schema)),
         ("proowner", Datum::Oid(oids::OWNER)),
         ("prolang", Datum::Oid(12)),
         ("procost", Datum::Float4(1.0)),

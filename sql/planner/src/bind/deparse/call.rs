@@ -6,6 +6,7 @@ use sql_catalog::function::{Body, Function, ParamType};
 use sql_parse::{FrameExclude, name, syntax};
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
+use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType};
 use sqlparser::ast::{
@@ -272,7 +273,7 @@ impl Printer<'_, '_> {
             {
                 return self.type_name(ty);
             }
-            _ => return Ok(name),
+            _ => return self.binder.catalog.member_called(Extension::of_oid(function.oid), &name),
         };
         let object = ObjectRef { descriptor: TableId(group), routine: Some(function.oid) };
         Ok(self.binder.catalog.with_names(&object.labelled(function.name)))
@@ -444,7 +445,8 @@ impl Printer<'_, '_> {
             true => self.expr(&ast::Expr::CompoundIdentifier(idents))?,
             false => self.expr(root)?,
         };
-        let (is_jsonb, mut text, mut shape) = (root.ty == SqlType::Jsonb, root.text, root.shape);
+        let has_keys = matches!(root.ty, SqlType::Jsonb | SqlType::Hstore);
+        let (mut text, mut shape) = (root.text, root.shape);
         for step in chain {
             match step {
                 AccessExpr::Dot(ast::Expr::Identifier(field)) => {
@@ -461,7 +463,7 @@ impl Printer<'_, '_> {
                     }
                     let mut bound = |place: &ast::Expr| {
                         let piece = self.expr(place)?;
-                        match is_jsonb || !piece.is_open() {
+                        match has_keys || !piece.is_open() {
                             true => Ok(self.settled(piece)?.text),
                             false => Err(unknown(whole)),
                         }

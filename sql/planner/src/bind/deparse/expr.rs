@@ -8,6 +8,7 @@ use sql_catalog::function::ParamType;
 use sql_parse::{name, syntax};
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
+use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{SqlType, UserType};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
@@ -170,15 +171,28 @@ impl Printer<'_, '_> {
             return self.row_comparison(name, pairs);
         }
         let (sides, ty) = self.coerced_operands(name, sides)?;
+        let types: Vec<SqlType> = sides.iter().map(|side| side.ty).collect();
+        let shown = match self.binder.find_operator(name, &types, None) {
+            Ok(operator) => self.operator_called(&operator)?,
+            Err(_) => name.to_owned(),
+        };
         let text = match sides.as_slice() {
-            [only] => format!("{name} {}", self.within(only, Enclosing::Operator(name, false))),
+            [only] => format!("{shown} {}", self.within(only, Enclosing::Operator(name, false))),
             [left, right] => {
                 let left = self.within(left, Enclosing::Operator(name, true));
-                format!("{left} {name} {}", self.within(right, Enclosing::Operator(name, false)))
+                format!("{left} {shown} {}", self.within(right, Enclosing::Operator(name, false)))
             }
             _ => return Err(unknown(name)),
         };
         Ok(Fragment::new(self.enclosed(text), ty, Shape::Operator(name.to_owned())))
+    }
+
+    /// Returns an operator's name, qualified if the search path lacks its extension. The qualified
+    /// form has another precedence, so it is used only where all operations are parenthesized.
+    fn operator_called(&self, operator: &sql_catalog::function::Operator) -> SqlResult<String> {
+        let extension = Extension::of_oid(operator.oid).filter(|_| !self.pretty);
+        let name = self.binder.catalog.member_called(extension, operator.name)?;
+        Ok(if name == operator.name { name } else { format!("OPERATOR({name})") })
     }
 
     /// Converts operands to the types that an operator takes. Also returns its result type.
@@ -550,6 +564,7 @@ impl Printer<'_, '_> {
         };
         let (value, array) =
             (self.within(&value, Enclosing::Other), self.within(&array, Enclosing::Other));
+        let name = self.operator_called(&operator)?;
         let text = self.enclosed(format!("{value} {name} {word} ({array})"));
         Ok(Fragment::new(text, SqlType::Bool, Shape::Quantified))
     }

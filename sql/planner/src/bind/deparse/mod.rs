@@ -201,6 +201,9 @@ impl<'b, 'a> Printer<'b, 'a> {
             SqlType::Array(element) => (element.scalar(), true),
             other => (other, false),
         };
+        if ty.extension().is_some() {
+            return self.binder.catalog.member_called(ty.extension(), &ty.name());
+        }
         let Some(made) = UserType::of(element) else {
             return Ok(if ty == ty.base() { type_reference(ty) } else { ty.name() });
         };

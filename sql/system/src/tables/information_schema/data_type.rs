@@ -13,10 +13,12 @@ pub(super) fn described(ctx: &EvalContext<'_>, ty: SqlType) -> Values {
     let made = UserType::of(ty.element().filter(|_| matches!(ty, SqlType::Array(_))).unwrap_or(ty));
     let kind = match ty {
         SqlType::Array(_) | SqlType::Int2Vector | SqlType::OidVector => "ARRAY".into(),
-        _ if made.is_some() => "USER-DEFINED".into(),
+        _ if made.is_some() || ty.extension().is_some() => "USER-DEFINED".into(),
         _ => ty.base().name(),
     };
-    described_as(ctx, &kind, made.map_or("pg_catalog", UserType::schema), &ty.typname())
+    let installation = ty.extension().and_then(|own| ctx.catalog.installed(own).ok().flatten());
+    let schema = installation.as_ref().map_or("pg_catalog", |found| found.schema.as_str());
+    described_as(ctx, &kind, made.map_or(schema, |made| made.schema()), &ty.typname())
 }
 
 /// Describes a parameter or result type.

@@ -49,6 +49,9 @@ impl Routine {
 pub(super) fn all(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Vec<Routine>> {
     let mut all = Vec::new();
     for function in ctx.functions.all_functions() {
+        if sql_values::extension::Extension::of_oid(function.oid).is_some() {
+            continue;
+        }
         let parameter = |ty: &ParamType| Parameter {
             name: String::new(),
             mode: ParameterMode::In,

@@ -1,0 +1,80 @@
+//! Installed extensions, and the references to their members in descriptors.
+//!
+//! An installed extension is a descriptor in the schema of its members. Bound SQL qualifies a
+//! member with `pg_ext_` and the extension's name, so its meaning depends on no search path.
+
+use sql_values::extension::Extension;
+use sql_values::types::{SqlType, TypeId, UserType};
+
+use super::routine::RoutineDescriptor;
+use super::{DescriptorKind, TableDescriptor};
+
+pub(super) const PREFIX: &str = "pg_ext_";
+const CORE: &str = "core";
+
+/// The provider of a built-in type or function that a user's object of the same name can hide.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Provider {
+    /// `pg_catalog`, for objects that cluster version 1 lacks.
+    Core,
+    /// An extension.
+    Extension(Extension),
+}
+
+impl Provider {
+    /// Returns the provider of the type or function with this OID.
+    pub fn of_oid(oid: u32) -> Provider {
+        Extension::of_oid(oid).map_or(Provider::Core, Provider::Extension)
+    }
+
+    /// Parses the qualifier of a name. Returns `None` for an ordinary schema.
+    pub fn parse(qualifier: &str) -> Option<Provider> {
+        match qualifier.strip_prefix(PREFIX)? {
+            CORE => Some(Provider::Core),
+            name => Extension::named(name).map(Provider::Extension),
+        }
+    }
+
+    /// Returns the qualifier that bound SQL has in place of a schema.
+    pub fn qualifier(self) -> String {
+        match self {
+            Provider::Core => format!("{PREFIX}{CORE}"),
+            Provider::Extension(extension) => format!("{PREFIX}{}", extension.name()),
+        }
+    }
+}
+
+/// Returns the descriptor name for an extension. Extensions have their own namespace.
+pub fn descriptor_name(extension: Extension) -> String {
+    format!("{}\0e", extension.name())
+}
+
+/// Returns the extension that a descriptor installs.
+pub fn installed_by(descriptor: &TableDescriptor) -> Option<Extension> {
+    match descriptor.kind {
+        DescriptorKind::Extension(extension) => Some(extension),
+        _ => None,
+    }
+}
+
+/// Returns an extension's types, without their array types.
+pub fn types_of(extension: Extension) -> impl Iterator<Item = SqlType> {
+    TypeId::ALL.iter().map(|id| id.def().ty).filter(move |ty| ty.extension() == Some(extension))
+}
+
+/// Returns whether a type is or contains one of an extension's.
+pub fn holds_member(ty: SqlType, extension: Extension) -> bool {
+    types_of(extension).any(|member| ty.holds(member.oid()))
+}
+
+/// Returns whether a type is or contains one that cluster version 1 lacks.
+pub fn is_recent(ty: SqlType) -> bool {
+    TypeId::ALL[TypeId::Tid as usize..].iter().any(|id| ty.holds(id.def().oid))
+}
+
+/// Returns the types of a descriptor's columns and signatures, or the type that it defines.
+pub fn types_in(descriptor: &TableDescriptor) -> impl Iterator<Item = SqlType> + '_ {
+    let columns = descriptor.columns.iter().map(|column| column.ty);
+    let signatures = descriptor.routines().iter().flat_map(RoutineDescriptor::types);
+    columns.chain(signatures).chain(descriptor.user_type().map(UserType::ty))
+}

@@ -1,0 +1,158 @@
+//! Resolution of the types, functions and operators of extensions and of text search.
+//!
+//! An extension's function or operator is a candidate if an argument has one of the extension's
+//! types, or if the catalog shows the extension. Statements that use neither read nothing more from
+//! the catalog. A user's object hides a member of the same name and signature, because such objects
+//! can be older than the member.
+
+use std::sync::Arc;
+
+use sql_catalog::CatalogView;
+use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::extension::{Provider, is_recent};
+use sql_catalog::function::{Function, Operator, ParamType};
+use sql_parse::types::NamedType;
+use sql_values::error::SqlResult;
+use sql_values::extension::Extension;
+use sql_values::types::SqlType;
+
+use super::Binder;
+use super::udf::{Callee, user_functions};
+
+/// Resolves a type name that matches no user-defined type. Also returns the descriptor of the
+/// extension through which the name is visible.
+pub fn find_provided_type(
+    catalog: &dyn CatalogView,
+    named: &NamedType,
+) -> SqlResult<(SqlType, Option<Arc<TableDescriptor>>)> {
+    let ty = SqlType::from_any_name(&named.name.name).ok_or_else(|| named.undefined())?;
+    let schema = named.name.schema.as_deref();
+    let installation = match ty.extension() {
+        _ if schema.and_then(Provider::parse) == Some(Provider::of_oid(ty.oid())) => None,
+        None if schema.is_none() => None,
+        None => return Err(named.undefined()),
+        Some(own) => Some(catalog.extension(schema, own)?.ok_or_else(|| named.undefined())?),
+    };
+    Ok((named.applied_to(ty)?, installation))
+}
+
+/// Like [`find_provided_type`], and records the plan's dependency.
+pub(super) fn provided_type(binder: &mut Binder<'_>, named: &NamedType) -> SqlResult<SqlType> {
+    let (ty, installation) = find_provided_type(binder.catalog, named)?;
+    if let Some(installation) = installation {
+        binder.depend(&installation);
+    }
+    binder.record_provider(named.name.position, Provider::of_oid(ty.oid()));
+    Ok(ty)
+}
+
+fn is_visible(binder: &mut Binder<'_>, callee: &Callee, extension: Extension) -> SqlResult<bool> {
+    let schema = callee.schema.as_deref();
+    if let Some(provider) = schema.and_then(Provider::parse) {
+        return Ok(provider == Provider::Extension(extension));
+    }
+    let found = binder.catalog.extension(schema, extension)?;
+    Ok(found.inspect(|found| binder.depend(found)).is_some())
+}
+
+/// Returns the extension type that a function-style cast such as `citext(name)` names.
+pub(super) fn type_called(binder: &mut Binder<'_>, callee: &Callee) -> SqlResult<Option<SqlType>> {
+    let ty = SqlType::from_any_name(&callee.name);
+    let Some(extension) = ty.and_then(SqlType::extension) else { return Ok(None) };
+    Ok(if is_visible(binder, callee, extension)? { ty } else { None })
+}
+
+fn has_type_of(extension: Extension, types: &[SqlType]) -> bool {
+    types.iter().any(|ty| ty.base().extension() == Some(extension))
+}
+
+/// Returns whether all built-in functions of a name belong to text search.
+pub(super) fn are_text_search(functions: &[&'static Function]) -> bool {
+    let is_search_type = |param: &ParamType| {
+        matches!(param, ParamType::Exact(SqlType::TsVector | SqlType::TsQuery | SqlType::RegConfig))
+    };
+    !functions.is_empty()
+        && functions.iter().all(|function| {
+            function.name.starts_with("ts_")
+                || function.args.iter().chain([&function.result]).any(is_search_type)
+        })
+}
+
+/// Returns all overloads for a call, or `None` if neither an extension nor text search has any.
+pub(super) fn overloads(
+    binder: &mut Binder<'_>,
+    callee: &Callee,
+    types: &[SqlType],
+) -> SqlResult<Option<Vec<&'static Function>>> {
+    let schema = callee.schema.as_deref();
+    let provider = schema.and_then(Provider::parse);
+    let core = binder.functions.functions(&callee.name);
+    let members = binder.functions.extension_functions(&callee.name);
+    let mut all = match members.first().and_then(|member| Extension::of_oid(member.oid)) {
+        Some(extension) if schema.is_none() && has_type_of(extension, types) => {
+            [core, members].concat()
+        }
+        Some(extension)
+            if (core.is_empty() || has_type_of(extension, types))
+                && is_visible(binder, callee, extension)? =>
+        {
+            members.to_vec()
+        }
+        None if are_text_search(core) && (provider.is_some() || schema.is_none()) => core.to_vec(),
+        None if are_text_search(core) => return user_functions(binder, callee).map(Some),
+        _ => return Ok(None),
+    };
+    // An exact match on a recent type competes with no older function of a user.
+    let is_exact = |function: &&Function| {
+        function.args.iter().copied().eq(types.iter().map(|ty| ParamType::Exact(ty.base())))
+    };
+    let is_decided = types.iter().any(|ty| is_recent(*ty)) && all.iter().any(is_exact);
+    if provider.is_none() && !is_decided && binder.catalog.has_routines(schema, &callee.name) {
+        let mut own = user_functions(binder, callee)?;
+        // A wrapper around the function in `pg_catalog` must not call itself.
+        own.retain(|own| {
+            core.iter().all(|core| (core.args, core.result) != (own.args, own.result))
+        });
+        all.retain(|function| own.iter().all(|own| own.args != function.args));
+        all.extend(own);
+    }
+    Ok(Some(all))
+}
+
+/// Returns the extension whose presence an operator depends on, if its operand types do not imply
+/// that.
+pub(super) fn required_by(operator: &Operator) -> Option<Extension> {
+    let mut sides = operator.left.into_iter().chain([operator.right]);
+    Extension::of_oid(operator.oid)
+        .filter(|_| sides.all(|side| Extension::of_oid(side.oid()).is_none()))
+}
+
+/// Returns the candidates for an operator. Bound SQL does not qualify operators, so an extension
+/// provides them whichever schema it is in.
+pub(super) fn operators(
+    binder: &Binder<'_>,
+    name: &str,
+    types: &[SqlType],
+) -> SqlResult<Vec<Operator>> {
+    let bare = name.rsplit('.').next().unwrap_or(name);
+    let mut candidates = binder.functions.operators(bare);
+    let is_untyped = types.iter().all(|ty| *ty == SqlType::Unknown);
+    let has_core = candidates.iter().any(|operator| Extension::of_oid(operator.oid).is_none());
+    let mut failure = None;
+    candidates.retain(|operator| {
+        let Some(extension) = Extension::of_oid(operator.oid) else { return bare == name };
+        let may_apply = match (required_by(operator), operator.right) {
+            (Some(_), ParamType::Exact(side)) => {
+                types.iter().all(|ty| *ty == SqlType::Unknown || ty.category() == side.category())
+            }
+            _ if has_type_of(extension, types) => return true,
+            _ => is_untyped && !has_core || operator.left == Some(ParamType::AnyElement),
+        };
+        let mut is_installed = || {
+            let found = binder.catalog.installed(extension);
+            found.map_err(|error| failure = Some(error)).is_ok_and(|found| found.is_some())
+        };
+        may_apply && is_installed()
+    });
+    failure.map_or(Ok(candidates), Err)
+}

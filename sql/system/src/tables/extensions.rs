@@ -1,0 +1,125 @@
+//! System table rows for extensions, their members and text search objects.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::extension::descriptor_name;
+use sql_catalog::function::EvalContext;
+use sql_catalog::system::EXTENSIONS;
+use sql_functions::{io, registry};
+use sql_values::error::SqlResult;
+use sql_values::extension::Extension;
+use sql_values::types::{Datum, SqlType, regconfig};
+
+use super::{Builder, oids, text};
+
+pub(super) const PG_EXTENSION: u32 = 3_079;
+const PG_OPERATOR: u32 = 2_617;
+const PG_TS_DICT: u32 = 3_600;
+
+/// Finds an extension's descriptor without loading the whole catalog.
+fn installation(
+    ctx: &EvalContext<'_>,
+    extension: Extension,
+) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    let name = descriptor_name(extension);
+    let mut schemas = ctx.catalog.schemas().into_iter();
+    schemas
+        .find_map(|(schema, _)| ctx.catalog.owner_of_name(&schema, &name).transpose())
+        .transpose()
+}
+
+/// Finds the schemas of built-in objects.
+#[derive(Default)]
+pub(super) struct Namespaces(BTreeMap<Extension, Option<u32>>);
+
+impl Namespaces {
+    /// Returns the OID of an object's schema, or `None` if its extension is not installed.
+    pub(super) fn of(&mut self, ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<u32>> {
+        let Some(extension) = Extension::of_oid(oid) else { return Ok(Some(oids::PG_CATALOG)) };
+        if let Some(known) = self.0.get(&extension) {
+            return Ok(*known);
+        }
+        let schema = installation(ctx, extension)?.and_then(|found| {
+            ctx.catalog.schemas().into_iter().find(|(name, _)| *name == found.schema)
+        });
+        Ok(*self.0.entry(extension).or_insert(schema.map(|(_, oid)| oid)))
+    }
+}
+
+/// Returns the catalog and OID of each member of an extension. `pg_dump` omits these objects.
+pub(super) fn members(extension: Extension) -> Vec<(u32, u32)> {
+    let mut all: Vec<_> = SqlType::all().map(|ty| (oids::PG_TYPE, ty.oid())).collect();
+    all.extend(registry().all_functions().iter().map(|function| (oids::PG_PROC, function.oid)));
+    all.extend(io::functions().iter().map(|function| (oids::PG_PROC, function.oid)));
+    all.extend(registry().all_operators().iter().map(|operator| (PG_OPERATOR, operator.oid)));
+    all.push((PG_TS_DICT, regconfig::UNACCENT_DICTIONARY));
+    all.retain(|(_, oid)| Extension::of_oid(*oid) == Some(extension));
+    all
+}
+
+/// Fills `pg_extension` and the views of available extensions.
+pub(super) fn extensions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    let common = |name: &str, version: &str, is_relocatable: bool, is_installed: bool| {
+        vec![
+            ("extname", text(name)),
+            ("name", text(name)),
+            ("extversion", text(version)),
+            ("version", text(version)),
+            ("default_version", text(version)),
+            ("installed_version", if is_installed { text(version) } else { Datum::Null }),
+            ("installed", Datum::Bool(is_installed)),
+            ("superuser", Datum::Bool(false)),
+            ("trusted", Datum::Bool(true)),
+            ("extrelocatable", Datum::Bool(is_relocatable)),
+            ("relocatable", Datum::Bool(is_relocatable)),
+        ]
+    };
+    for (oid, name, version) in EXTENSIONS {
+        let mut values = common(name, version, false, true);
+        values.extend([
+            ("oid", Datum::Oid(oid)),
+            ("extowner", Datum::Oid(oids::OWNER)),
+            ("extnamespace", Datum::Oid(oids::PG_CATALOG)),
+            ("schema", text("pg_catalog")),
+        ]);
+        rows.add(&values);
+    }
+    for extension in Extension::ALL {
+        let found = installation(ctx, extension)?;
+        let mut values = common(extension.name(), extension.version(), true, found.is_some());
+        values.push(("comment", text(extension.comment())));
+        match found {
+            Some(found) => values.extend([
+                ("oid", Datum::Oid(found.id.0)),
+                ("extowner", Datum::Oid(found.rights.own.owner)),
+                ("extnamespace", rows.schema_of(&found)),
+            ]),
+            None if rows.table.id.0 == PG_EXTENSION => continue,
+            None => {}
+        }
+        rows.add(&values);
+    }
+    Ok(())
+}
+
+/// Fills `pg_ts_config`, `pg_ts_dict` or `pg_ts_parser`.
+pub(super) fn text_search(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    let objects: Vec<_> = match rows.table.name.as_str() {
+        "pg_ts_config" => regconfig::configurations().collect(),
+        "pg_ts_dict" => regconfig::dictionaries().collect(),
+        _ => vec![(regconfig::DEFAULT_PARSER, "default")],
+    };
+    for (oid, name) in objects {
+        let Some(schema) = Namespaces::default().of(ctx, oid)? else { continue };
+        let mut values =
+            vec![("oid", Datum::Oid(oid)), ("cfgparser", Datum::Oid(regconfig::DEFAULT_PARSER))];
+        values.extend(["cfgname", "dictname", "prsname"].map(|column| (column, text(name))));
+        let schemas = ["cfgnamespace", "dictnamespace", "prsnamespace"];
+        values.extend(schemas.map(|column| (column, Datum::Oid(schema))));
+        values.extend(["cfgowner", "dictowner"].map(|column| (column, Datum::Oid(oids::OWNER))));
+        rows.add(&values);
+    }
+    Ok(())
+}
