@@ -51,6 +51,8 @@ gates! {
     Schedules = 2, "schedules and row-level TTL";
     Ingestion = 2, "bulk ingestion and span removal";
     Backup = 2, "backups, restores and database copies";
+    RowSecurity = 2, "row-level security";
+    LargeObjects = 2, "large objects";
     Extensions = 2, "extensions, text search types and the type tid";
     SearchIndexes = 2, "inverted and vector indexes, exclusion constraints";
 }

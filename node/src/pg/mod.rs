@@ -28,7 +28,7 @@
 //! The stream is a TCP socket or a TLS session in production, and an in-memory duplex in
 //! simulation. The listener negotiates TLS, so an SSLRequest that arrives here is declined.
 //!
-//! Not supported: replication and function calls.
+//! Not supported: replication.
 
 pub mod cancel;
 pub mod codec;

@@ -27,13 +27,15 @@ pub(super) struct WireSink<'a, T> {
     /// Result formats from Bind. `None` for a simple query, which also sends RowDescription.
     formats: Option<&'a [Format]>,
     columns: Vec<(SqlType, Format)>,
+    /// The only value is sent as a FunctionCallResponse, without a command tag.
+    is_function: bool,
 }
 
 impl<'a, T: AsyncRead + AsyncWrite + Unpin + Send> WireSink<'a, T> {
     /// Results of a simple query: described, and as text.
     pub(super) fn simple(wire: &'a mut Writer<T>, values: &'a mut ValueFormat) -> Self {
         wire.begin_statement();
-        WireSink { wire, values, formats: None, columns: Vec::new() }
+        WireSink { wire, values, formats: None, columns: Vec::new(), is_function: false }
     }
 
     /// Results of a portal, whose columns Describe tells about.
@@ -43,7 +45,16 @@ impl<'a, T: AsyncRead + AsyncWrite + Unpin + Send> WireSink<'a, T> {
         formats: &'a [Format],
     ) -> Self {
         wire.begin_statement();
-        WireSink { wire, values, formats: Some(formats), columns: Vec::new() }
+        WireSink { wire, values, formats: Some(formats), columns: Vec::new(), is_function: false }
+    }
+
+    /// The result of a fast-path call.
+    pub(super) fn function(
+        wire: &'a mut Writer<T>,
+        values: &'a mut ValueFormat,
+        formats: &'a [Format],
+    ) -> Self {
+        WireSink { is_function: true, ..Self::portal(wire, values, formats) }
     }
 
     /// Starts a result set in Bind's formats, or in `of_simple` for a simple query.
@@ -80,7 +91,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> ResultSink for WireSink<'_, T> {
         }
         let out = &mut self.wire.out;
         let before = out.len();
-        let result = data_row(out, row, &self.columns, self.values);
+        let result = data_row(out, row, &self.columns, self.values, self.is_function);
         if result.is_err() {
             // Discard the partial message.
             out.truncate(before);
@@ -89,7 +100,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> ResultSink for WireSink<'_, T> {
     }
 
     fn complete(&mut self, tag: &str) -> SqlResult<()> {
-        backend::command_complete(&mut self.wire.out, tag);
+        if !self.is_function {
+            backend::command_complete(&mut self.wire.out, tag);
+        }
         self.columns.clear();
         self.wire.begin_statement();
         Ok(())
@@ -232,10 +245,14 @@ fn data_row(
     row: &[Datum],
     columns: &[(SqlType, Format)],
     values: &mut ValueFormat,
+    is_function: bool,
 ) -> SqlResult<()> {
     let start = out.len() + 1;
     let [high, low] = u16::try_from(row.len()).unwrap_or(u16::MAX).to_be_bytes();
-    out.extend_from_slice(&[b'D', 0, 0, 0, 0, high, low]);
+    match is_function {
+        true => out.extend_from_slice(&[b'V', 0, 0, 0, 0]),
+        false => out.extend_from_slice(&[b'D', 0, 0, 0, 0, high, low]),
+    }
     for (datum, (ty, format)) in row.iter().zip(columns) {
         if datum.is_null() {
             out.put_i32(-1);

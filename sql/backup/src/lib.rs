@@ -28,6 +28,8 @@ mod selection;
 
 mod state;
 
+mod large_objects;
+
 mod rekey;
 mod roles;
 

@@ -13,7 +13,7 @@ use sql_catalog::descriptor::family::Strategy;
 use sql_catalog::descriptor::roles::Roles;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_catalog::system::{PUBLIC, ZONE_LABEL, part_oids};
+use sql_catalog::system::{LARGE_OBJECT_COMMENT, PUBLIC, ZONE_LABEL, part_oids};
 use sql_exec::{OrSql, row};
 use sql_parse::{ConfigureZone, ZoneTarget, ZoneValue};
 use sql_schema::comments::{self, Comment, Place, SHARED};
@@ -81,13 +81,17 @@ impl Placement {
             };
             let mut source = image.contents(from.id)?;
             if is_whole && !existing.descriptors.is_empty() {
-                if plan.is_cluster && source.descriptors.is_empty() {
+                if plan.is_cluster
+                    && source.descriptors.is_empty()
+                    && target.large_object_roles.is_empty()
+                {
                     continue;
                 }
                 let text = format!("database \"{}\" already exists and is not empty", target.name);
                 return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, text)
                     .hint("Drop it, or restore under another name."));
             }
+            target.large_object_roles.iter().copied().for_each(|mut role| rewriter.id(&mut role));
             for (name, oid) in &source.schemas {
                 rewriter.ids.extend(existing.schemas.get(name).map(|new| (*oid, *new)));
             }
@@ -315,7 +319,9 @@ fn renumbered(
     }
     for ((oid, column), comment) in comments {
         let (id, _) = allocated_id(oid);
-        if owned.contains(&id) || is_whole && id < FIRST_USER_OID {
+        if column == LARGE_OBJECT_COMMENT {
+            new.comments.extend(is_whole.then_some(((oid, column), comment)));
+        } else if owned.contains(&id) || is_whole && id < FIRST_USER_OID {
             new.comments.insert((rewriter.mapped(oid), column), comment);
         }
     }

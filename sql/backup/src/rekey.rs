@@ -6,13 +6,18 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_catalog::system::LARGE_OBJECT_HEADERS;
+use sql_exec::large_object::{self, Header};
 use sql_exec::{row, store};
 use sql_values::error::SqlResult;
 use txn::rows::Rows;
 use txn::{Env, Mutant};
 
+use crate::large_objects::CATALOGS;
 use crate::rewrite::{Rewriter, holds_oids};
+use crate::state::RestorePlan;
 
 struct Mapping<'t> {
     source: Range<Bytes>,
@@ -20,6 +25,8 @@ struct Mapping<'t> {
     target: Vec<u8>,
     /// The table, if this is the primary index of one whose rows hold OIDs.
     rewritten: Option<&'t TableDescriptor>,
+    /// The values are headers of large objects, which name roles.
+    has_headers: bool,
 }
 
 pub(crate) struct Rekeyer<'t> {
@@ -43,9 +50,19 @@ impl<'t> Rekeyer<'t> {
     pub(crate) fn new(
         env: &Env,
         rewriter: &'t Rewriter,
+        plan: &RestorePlan,
         tables: Vec<(&'t TableDescriptor, &'t TableDescriptor)>,
     ) -> Self {
         let mut mappings = Vec::new();
+        for database in plan.databases.iter().filter(|it| !it.large_object_roles.is_empty()) {
+            for catalog in CATALOGS {
+                let [source, target] = [database.source, database.target]
+                    .map(|id| large_object::span(DatabaseId(id), catalog, None));
+                let (target, has_headers) =
+                    (target.start.to_vec(), catalog == LARGE_OBJECT_HEADERS);
+                mappings.push(Mapping { source, target, rewritten: None, has_headers });
+            }
+        }
         for (old, new) in tables {
             for index in &old.indexes {
                 let rewritten = is_rewritten(old, index).then_some(old);
@@ -57,12 +74,22 @@ impl<'t> Rekeyer<'t> {
                         Some(_) => row::table_prefix(new.place()),
                         None => row::index_prefix(new.place(), index.id),
                     };
-                    mappings.push(Mapping { source, target, rewritten });
+                    mappings.push(Mapping { source, target, rewritten, has_headers: false });
                 }
             }
         }
         mappings.sort_by(|a, b| b.source.start.cmp(&a.source.start));
         Rekeyer { rewriter, mappings }
+    }
+
+    fn with_new_roles(&self, header: &[u8]) -> SqlResult<Bytes> {
+        let mut header = Header::decode(header)?;
+        let grants = header.rights.grants.iter_mut().flatten();
+        let roles = grants.flat_map(|grant| [&mut grant.grantee, &mut grant.grantor]);
+        for role in roles.chain([&mut header.rights.owner]) {
+            *role = self.rewriter.mapped(*role);
+        }
+        Ok(header.encode())
     }
 
     /// Converts the source's next page. Drops the keys of dropped and unfinished indexes.
@@ -74,12 +101,18 @@ impl<'t> Rekeyer<'t> {
         let (mut new_key, mut derived) = (Vec::new(), Vec::new());
         for (key, value) in page.iter() {
             while self.mappings.pop_if(|mapping| mapping.source.end[..] <= *key).is_some() {}
-            let Some(Mapping { source, target, rewritten }) = self.mappings.last() else { break };
+            let Some(Mapping { source, target, rewritten, has_headers }) = self.mappings.last()
+            else {
+                break;
+            };
             let Some(suffix) = key.strip_prefix(&source.start[..]) else { continue };
             let Some(table) = rewritten else {
                 new_key.clone_from(target);
                 new_key.extend_from_slice(suffix);
-                emit(&new_key, value)?;
+                match has_headers {
+                    true => emit(&new_key, &self.with_new_roles(value)?)?,
+                    false => emit(&new_key, value)?,
+                }
                 continue;
             };
             let mut values = row::decode_row(table, value)?;

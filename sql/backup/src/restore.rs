@@ -5,7 +5,7 @@ use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::roles::Roles;
 use sql_ddl::SchemaChanger;
-use sql_exec::{OrSql, row, store};
+use sql_exec::{OrSql, large_object, row, store};
 use sql_schema::jobs;
 use sql_schema::store::roles_now;
 use sql_statement::context::StatementContext;
@@ -15,6 +15,7 @@ use txn::db::TxnOptions;
 use txn::ingest::{Existing, IngestError, IngestOptions, Ingester};
 
 use crate::errors::refused;
+use crate::large_objects;
 use crate::placement::{Placement, read_image};
 use crate::rekey::Rekeyer;
 use crate::repository::{JOB_RETRIES, tuning};
@@ -31,6 +32,7 @@ pub(crate) async fn prepare(
     let (image, db) = (read_image(source, plan).await?, &cx.session.engine.db);
     let roles = roles_now(db).await?.unwrap_or_default();
     let (mut txn, existing_roles) = (db.begin(TxnOptions::default()), roles.roles.len());
+    Box::pin(large_objects::prepare(&mut txn, source, plan)).await?;
     let placement = Box::pin(Placement::new(&mut txn, roles, &image, plan)).await?;
     for (table, _) in placement.tables() {
         if !source.covers(&row::table_span(table.place())) {
@@ -79,9 +81,12 @@ pub(crate) async fn transfer(state: &mut JobState<'_>, plan: &RestorePlan) -> Sq
             false => row::table_span(table.place()),
         });
     }
+    for database in plan.databases.iter().filter(|it| !it.large_object_roles.is_empty()) {
+        ranges.push(row::prefix_span(&row::database_prefix(DatabaseId(database.source))));
+    }
     let remaining = spans::resumed(&spans::merged(ranges), state.job.progress.next.as_ref());
     let mut scan = source.scan(remaining).await?;
-    let mut rekeyer = Rekeyer::new(&engine.env, &placement.rewriter, placement.tables());
+    let mut rekeyer = Rekeyer::new(&engine.env, &placement.rewriter, plan, placement.tables());
     let mut rows = 0;
     while let Some(page) = scan.next_page().await? {
         rekeyer.convert(&page, |key, value| {
@@ -134,13 +139,20 @@ pub(crate) async fn complete(
     Box::pin(placement.publish(&mut cx.open.txn, state.engine.now())).await
 }
 
-/// Deletes the ingested rows.
+/// Deletes the ingested rows. Large objects stay in an existing database, whose sessions may have
+/// stored their own among them.
 pub(crate) async fn revert(state: &JobState<'_>, plan: &RestorePlan) -> SqlResult<()> {
     for database in &plan.databases {
         let [start, end] = [0, plan.old_ids.len() as u32].map(|offset| {
             row::table_span(DatabaseId(database.target).place(TableId(plan.first_id + offset)))
         });
         state.engine.db.clear_span(start.start..end.end).await.or_sql()?;
+        if database.is_new && !database.large_object_roles.is_empty() {
+            for catalog in large_objects::CATALOGS {
+                let span = large_object::span(DatabaseId(database.target), catalog, None);
+                state.engine.db.clear_span(span).await.or_sql()?;
+            }
+        }
     }
     Ok(())
 }

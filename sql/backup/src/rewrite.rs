@@ -14,6 +14,7 @@ use sql_catalog::descriptor::family::{
 };
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
 use sql_catalog::descriptor::layout::Layout;
+use sql_catalog::descriptor::policy::{Policy, RowSecurity};
 use sql_catalog::descriptor::rights::{Grant, Rights, TableRights};
 use sql_catalog::descriptor::routine::{AggregateDescriptor, Parameter, RoutineDescriptor};
 use sql_catalog::descriptor::sequence::SequenceDescriptor;
@@ -133,6 +134,7 @@ impl Rewriter {
             disabled_foreign_keys,
             persistence: _,
             rights: TableRights { own, parts },
+            row_security: RowSecurity { is_enabled: _, is_forced: _, policies },
             next_column: _,
             next_index: _,
             options: _,
@@ -153,6 +155,10 @@ impl Rewriter {
         self.family(family)?;
         triggers.iter_mut().for_each(|trigger| self.trigger(trigger));
         self.each(disabled_foreign_keys.iter_mut().chain(clustered_index).chain(replica_index));
+        for Policy { oid, name: _, command: _, is_permissive: _, roles, conditions } in policies {
+            self.each(roles.iter_mut().chain([oid]));
+            conditions.iter_mut().flatten().for_each(|condition| self.view(condition));
+        }
         self.rights(own);
         for (mut part, mut rights) in std::mem::take(parts) {
             // The parts of a relation are column numbers.

@@ -81,6 +81,9 @@ pub(crate) struct DatabasePlan {
     pub(crate) name: String,
     #[prost(bool, tag = "4")]
     pub(crate) is_new: bool,
+    /// The roles that the source's large objects name; empty if it has no such objects.
+    #[prost(uint32, repeated, tag = "5")]
+    pub(crate) large_object_roles: Vec<u32>,
 }
 
 /// The options of CREATE DATABASE, which a copy has in place of its template's.

@@ -7,6 +7,7 @@ pub mod family;
 pub mod foreign_key;
 pub mod layout;
 pub mod logins;
+pub mod policy;
 pub mod rights;
 pub mod roles;
 pub mod routine;
@@ -153,6 +154,8 @@ pub struct TableDescriptor {
     pub persistence: Persistence,
     /// The owner and granted privileges.
     pub rights: TableRights,
+    /// Row-level security settings and policies.
+    pub row_security: policy::RowSecurity,
     /// Next column number.
     pub next_column: u16,
     /// Next index number.
@@ -388,6 +391,7 @@ impl TableDescriptor {
             disabled_foreign_keys: Vec::new(),
             persistence: Persistence::Permanent,
             rights: TableRights::default(),
+            row_security: policy::RowSecurity::default(),
             next_column: 1,
             next_index: FIRST_INDEX.0,
             options: Vec::new(),

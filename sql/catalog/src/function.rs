@@ -4,6 +4,7 @@
 //! `sql-functions` supplies the implementations as a [`Registry`], so changing a function body does
 //! not rebuild the planner or executor.
 
+mod large_object;
 mod polymorphic;
 mod registry;
 
@@ -13,6 +14,7 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Mutex;
 
+pub use large_object::LargeObjectRequest;
 pub use registry::{Builtins, CastValue, Defaults, Output, Registry};
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -371,6 +373,8 @@ pub enum ExecutorRequest {
     Setting(Box<SettingChange>),
     /// Calls a monitoring function.
     Monitor(Box<MonitorRequest>),
+    /// Calls a large object function.
+    LargeObject(Box<LargeObjectRequest>),
 }
 
 /// The arguments of `set_config`.

@@ -18,6 +18,7 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::types::{CollationDef, NamedCollation, SqlType, TextStyle};
 
 use descriptor::database::{Database, DatabaseId};
+use descriptor::policy::{AppliedPolicies, TableAccess};
 use descriptor::roles::Roles;
 use descriptor::{TableDescriptor, TableId};
 pub use preload::CatalogPreload;
@@ -178,6 +179,16 @@ pub trait CatalogView: Send + Sync {
                     .has(Privileges::USAGE)
             })
     }
+    /// Returns the policies that govern an access, or `None` if the table has no row security. By
+    /// default no policy applies, which hides all rows.
+    fn applied_policies(
+        &self,
+        table: &Arc<TableDescriptor>,
+        access: TableAccess,
+    ) -> Option<AppliedPolicies> {
+        AppliedPolicies::undecided(table, access)
+    }
+
     /// The current database.
     fn database(&self) -> &str;
     /// Returns the current database's ID.

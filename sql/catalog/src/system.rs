@@ -49,6 +49,12 @@ fn type_of(name: &str) -> SqlType {
 /// `pg_sequences`, which shows the state of all sequences.
 pub const SEQUENCES: TableId = TableId(12_008);
 
+/// `pg_largeobject`. Its OID is also the key prefix of the stored chunks.
+pub const LARGE_OBJECT_PAGES: TableId = TableId(2_613);
+
+/// `pg_largeobject_metadata`. Its OID is also the key prefix of the stored headers.
+pub const LARGE_OBJECT_HEADERS: TableId = TableId(2_995);
+
 /// `pg_locks`.
 pub const LOCKS: TableId = TableId(12_013);
 
@@ -164,6 +170,10 @@ pub const ZONE_LABEL: u16 = u16::MAX;
 
 /// The column number under which a key constraint's comment is stored. Its index has the same OID.
 pub const KEY_COMMENT: u16 = u16::MAX - 1;
+
+/// The column number under which a large object's comment is stored. Any other object may have the
+/// same OID.
+pub const LARGE_OBJECT_COMMENT: u16 = u16::MAX - 2;
 
 /// The oid of a check in `pg_constraint`, by its number.
 pub fn check_oid(table: &TableDescriptor, number: usize) -> u32 {

@@ -26,7 +26,7 @@ use crate::columns::{columns_in, trigger_uses};
 use crate::errors::notice;
 use crate::object_address::{ObjectAddress, Part, foreign_key, trigger};
 use crate::objects::types;
-use crate::table::{foreign_key, index, inherit, propagate, trigger};
+use crate::table::{foreign_key, index, inherit, policy, propagate, trigger};
 use crate::{bodies, definition, rows, type_users};
 
 /// Maximum lines in an error detail.
@@ -334,6 +334,7 @@ async fn dependents_of_relation(
         let Some(view) = relation(changer, view).await? else { continue };
         let rows = system::row_type(table);
         found.extend(parts_using(&view, ObjectRef::to(table.id)));
+        found.extend(policies_reading(&view, table.id, None));
         if view.is_stored() && view.view().is_none() {
             let own = view.columns.iter().filter(|column| column.ty.holds(rows));
             let column = |id| (ObjectAddress::Part(view.clone(), Part::Column(id)), true);
@@ -396,8 +397,9 @@ async fn dependents_of_column(
             let mut names = view.view().into_iter().flat_map(|view| &view.names);
             names.any(|name| name.table == table.id && name.used.contains(&id))
         };
-        let view = relation(changer, view).await?.filter(reads);
-        found.extend(view.map(|view| (ObjectAddress::Relation(view), true)));
+        let view = relation(changer, view).await?;
+        found.extend(view.iter().flat_map(|user| policies_reading(user, table.id, Some(id))));
+        found.extend(view.filter(reads).map(|view| (ObjectAddress::Relation(view), true)));
     }
     for body in bodies::using(changer, table.id).await? {
         if body.columns.contains(&(table.id, id)) {
@@ -512,6 +514,11 @@ async fn remove_part(
                 }
             }
         },
+        Part::Policy(oid) => {
+            table.row_security.policies.retain(|policy| policy.oid != *oid);
+            comments::forget(&mut changer.cx.open.txn, changer.cx.session.engine.database, *oid)
+                .await?;
+        }
         Part::Trigger(oid) => {
             table.triggers.retain(|trigger| trigger.oid != *oid);
             comments::forget(&mut changer.cx.open.txn, changer.cx.session.engine.database, *oid)
@@ -599,6 +606,7 @@ fn parts_defined_by(user: &Table, uses: &dyn Fn(&str) -> bool) -> Vec<Dependent>
             Some(user.index_computing(id).map_or(Part::Column(id), |index| Part::Index(index.id)))
         }
         Site::Check(at) => Some(Part::Check(user.checks[at].name.clone())),
+        Site::Policy(at, _) => Some(Part::Policy(user.row_security.policies[at].oid)),
         Site::Trigger(at) => Some(Part::Trigger(user.triggers[at].oid)),
         Site::Argument(at, _) | Site::Body(at) => Some(Part::Routine(user.routines()[at].oid)),
         Site::DomainCheck(at) => match user.user_type()? {
@@ -646,6 +654,11 @@ async fn users_of_collation(
                 .filter(|check| names(&check.expr))
                 .map(|check| part(Part::Check(check.name.clone()))),
         );
+        for policy in &user.row_security.policies {
+            if policy.clauses().any(|(_, condition)| names(&condition.query)) {
+                found.push(part(Part::Policy(policy.oid)));
+            }
+        }
         for column in user.columns.iter().filter(|_| user.is_relation()) {
             let has = column.ty.holds(def.oid) || column.generated.iter().any(names);
             match user
@@ -660,4 +673,10 @@ async fn users_of_collation(
         }
     }
     Ok(found)
+}
+
+/// Lists the policies of `user` that read a relation or one of its columns.
+fn policies_reading(user: &Table, relation: TableId, column: Option<ColumnId>) -> Vec<Dependent> {
+    let policies = policy::reading(user, relation, column);
+    policies.map(|it| (ObjectAddress::Part(user.clone(), Part::Policy(it.oid)), true)).collect()
 }

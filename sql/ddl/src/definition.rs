@@ -132,7 +132,14 @@ fn bind_at(
     env: &bind::Environment<'_>,
 ) -> SqlResult<BoundDefinition> {
     let over = || table.user_type().map_or(SqlType::Unknown, |ty| ty.ty().underlying());
+    let view;
     let usage = match site {
+        Site::Policy(at, clause) => {
+            let condition = table.row_security.policies[at].condition(clause);
+            let condition = condition.ok_or_else(|| SqlError::internal("no policy condition"))?;
+            view = bind::condition_as_view(condition, None);
+            Usage::View(&view)
+        }
         Site::Body(at) => {
             return bind::bind_body(
                 table.routine_name(),
@@ -323,7 +330,9 @@ pub(crate) async fn follow_rename(
         for (site, text) in old.definitions() {
             let new = map_references(text, |object, label| {
                 (object == from).then(|| match site {
-                    Site::View | Site::Body(_) => format!("{}.{label}", to.qualifier()),
+                    Site::View | Site::Body(_) | Site::Policy(..) => {
+                        format!("{}.{label}", to.qualifier())
+                    }
                     _ => to.labelled(name),
                 })
             });

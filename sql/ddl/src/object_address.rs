@@ -38,6 +38,8 @@ pub(crate) enum Part {
     Routine(u32),
     /// A trigger, by its oid.
     Trigger(u32),
+    /// A row security policy, by its oid.
+    Policy(u32),
 }
 
 impl ObjectAddress {
@@ -72,7 +74,7 @@ impl ObjectAddress {
             ObjectAddress::Schema(_, oid)
             | ObjectAddress::Part(
                 _,
-                Part::ForeignKey(oid) | Part::Routine(oid) | Part::Trigger(oid),
+                Part::ForeignKey(oid) | Part::Routine(oid) | Part::Trigger(oid) | Part::Policy(oid),
             ) => *oid,
             ObjectAddress::Relation(table) | ObjectAddress::Part(table, _) => table.id.0,
         }
@@ -115,6 +117,10 @@ impl ObjectAddress {
             },
             Part::Check(check) if table.is_type() => format!("constraint {check}"),
             Part::Check(check) => format!("constraint {check} on table {of}"),
+            Part::Policy(oid) => {
+                let name = table.row_security.policy(*oid).map_or("", |policy| &policy.name);
+                format!("policy {name} on table {of}")
+            }
             Part::Trigger(oid) => {
                 let name = trigger(table, *oid).map_or("", |trigger| trigger.name.as_str());
                 let kind = table.object_kind().keyword().to_lowercase();

@@ -7,7 +7,8 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::sequence::SequenceState;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::{
-    AdvisoryRequest, EvalContext, SequenceRequest, SettingChange, UserFunctionCall,
+    AdvisoryRequest, EvalContext, LargeObjectRequest, SequenceRequest, SettingChange,
+    UserFunctionCall,
 };
 use sql_plan::Node;
 use sql_values::error::{SqlError, SqlResult};
@@ -137,6 +138,15 @@ pub trait Routines: Send + Sync {
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         let text = format!("cannot set {} without a session", change.name);
         Box::pin(async { Err(SqlError::internal(text)) })
+    }
+
+    /// Executes a large object function.
+    fn large_object<'f>(
+        &'f self,
+        _: &'f mut Txn,
+        _: LargeObjectRequest,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
+        Box::pin(async { Err(SqlError::unsupported("a large object function in this context")) })
     }
 
     /// True if a call has changed a setting since the statement began.

@@ -38,6 +38,7 @@ pub mod bulk;
 mod key_encoder;
 mod key_index;
 mod keys;
+pub mod large_object;
 mod spill;
 
 mod accumulators;

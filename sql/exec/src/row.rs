@@ -90,6 +90,13 @@ pub fn table_prefix(table: QualifiedTableId) -> Vec<u8> {
     out
 }
 
+/// Returns the prefix of a system catalog's data that lies among a database's tables.
+pub(crate) fn reserved_prefix(database: DatabaseId, catalog: TableId) -> Vec<u8> {
+    let mut out = database_prefix(database);
+    ordered::put_integer(&mut out, catalog.0);
+    out
+}
+
 /// Returns the user table that a key belongs to, if any.
 pub fn table_of_key(key: &[u8]) -> Option<QualifiedTableId> {
     let (first, rest) = key.split_first()?;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::policy::restricts;
+use sql_catalog::descriptor::roles::role_of_name;
 use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
 use sql_catalog::system::{checked_table, rule_oid};
 use sql_values::error::SqlResult;
@@ -9,7 +11,7 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::types::Datum;
 
 use super::signature::*;
-use super::system::{always_false, always_null, relation, table_of_text};
+use super::system::{always_null, relation, table_of_text};
 use super::{EvalContext, Function};
 
 fn tablespace_location(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
@@ -102,9 +104,15 @@ fn replica_identity(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(primary.map_or(Datum::Null, |index| Datum::Oid(index.oid)))
 }
 
-/// No table has policies.
-fn row_security_of_name(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    table_of_text(ctx, text(args, 0)?).map(|_| Datum::Bool(false))
+fn row_security_active(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let table = match &args[0] {
+        Datum::Text(name) => Some(table_of_text(ctx, name)?),
+        _ => ctx.catalog.table_by_id(TableId(oid(args, 0)?))?,
+    };
+    let roles = ctx.catalog.roles();
+    let role = role_of_name(roles, ctx.catalog.bootstrap_name(), ctx.catalog.user());
+    let role = roles.zip(role).map(|(roles, role)| roles.authority(role));
+    Ok(Datum::Bool(table.zip(role).is_some_and(|(table, role)| restricts(&table, &role))))
 }
 
 /// Functions to register, listed by oid.
@@ -115,8 +123,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(638, "pg_index_column_has_property", &[REGCLASS, INT4, TEXT], BOOL, index_column_property).stable(),
     scalar(1573, "pg_get_ruledef", &[OID], TEXT, rule_definition).stable(),
     scalar(2504, "pg_get_ruledef", &[OID, BOOL], TEXT, rule_definition).stable(),
-    scalar(3298, "row_security_active", &[OID], BOOL, always_false).stable(),
-    scalar(3299, "row_security_active", &[TEXT], BOOL, row_security_of_name).stable(),
+    scalar(3298, "row_security_active", &[OID], BOOL, row_security_active).stable(),
+    scalar(3299, "row_security_active", &[TEXT], BOOL, row_security_active).stable(),
     scalar(3415, "pg_get_statisticsobjdef", &[OID], TEXT, always_null).stable(),
     scalar(3778, "pg_tablespace_location", &[OID], TEXT, tablespace_location).stable(),
     scalar(3842, "pg_relation_is_updatable", &[REGCLASS, BOOL], INT4, is_updatable).stable(),

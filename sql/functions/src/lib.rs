@@ -97,6 +97,7 @@ mod sequence;
 
 mod address;
 mod advisory;
+mod large_object;
 mod monitoring;
 mod session;
 

@@ -7,11 +7,11 @@ use sql_catalog::function::{Builtins, Function, Registry};
 use super::{
     acl, address, advisory, aggregate, arguments, arithmetic, array, as_of, binary, bit, cast,
     comparable, comparison, datetime, definition, describe, encoding, enumeration, extension,
-    format, hash, information_schema, integral, io, json, lsn, macaddr, money, monitoring, names,
-    network, notify, numeric, operators, ordered_set, overlap, partition, pgcrypto, privilege,
-    random, range, record_image, regexp, regs, relation_size, routine, sequence, server, session,
-    similar, size, snapshot, statistics, system, template, text, timetz, transition, trigger,
-    trigonometry, unicode, variance, window,
+    format, hash, information_schema, integral, io, json, large_object, lsn, macaddr, money,
+    monitoring, names, network, notify, numeric, operators, ordered_set, overlap, partition,
+    pgcrypto, privilege, random, range, record_image, regexp, regs, relation_size, routine,
+    sequence, server, session, similar, size, snapshot, statistics, system, template, text, timetz,
+    transition, trigger, trigonometry, unicode, variance, window,
 };
 
 static FAMILIES: &[&[Function]] = &[
@@ -36,6 +36,7 @@ static FAMILIES: &[&[Function]] = &[
     hash::FUNCTIONS,
     record_image::FUNCTIONS,
     integral::FUNCTIONS,
+    large_object::FUNCTIONS,
     lsn::FUNCTIONS,
     macaddr::FUNCTIONS,
     money::FUNCTIONS,

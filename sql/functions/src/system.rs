@@ -570,6 +570,9 @@ fn obj_description(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let at = |column: u16| ctx.catalog.comment(object, column);
     let comment = match args.get(1) {
         Some(Datum::Text(catalog)) if &**catalog == "pg_constraint" => at(system::KEY_COMMENT),
+        Some(Datum::Text(catalog)) if &**catalog == "pg_largeobject" => {
+            at(system::LARGE_OBJECT_COMMENT)
+        }
         Some(_) => at(0),
         None => at(0).or_else(|| at(system::KEY_COMMENT)),
     };

@@ -30,6 +30,7 @@ mod visit;
 mod effects;
 
 use sql_catalog::CatalogPreload;
+use sql_catalog::descriptor::policy::AppliedPolicies;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
 use sql_catalog::function::Body;
@@ -46,7 +47,7 @@ pub use node::Node;
 pub use privilege::{RequiredPrivilege, merge_privileges};
 pub use span::{IndexSpan, KeyBound, KeyMatch, KeyRange, KeyValues, Pattern};
 pub use visit::conjuncts;
-pub use write_rules::{BoundTrigger, TransitionLayout, WriteRules};
+pub use write_rules::{BoundTrigger, PolicyCheck, PolicyStage, TransitionLayout, WriteRules};
 
 /// A bound statement.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,6 +62,8 @@ pub struct Plan {
     pub tables: Vec<(TableId, u64)>,
     /// The privileges required to execute the plan.
     pub required_privileges: Vec<RequiredPrivilege>,
+    /// The policies in the plan. Only roles with the same policies may run it.
+    pub row_security: Vec<AppliedPolicies>,
     /// Materialized CTEs, read by [`Node::CteScan`], in dependency order.
     pub ctes: Vec<Node>,
     /// True if the plan writes.
@@ -118,6 +121,7 @@ impl Plan {
             writes: false,
             looks_up,
             in_batches: false,
+            row_security: Vec::new(),
             statistics: Vec::new(),
         }
     }

@@ -16,6 +16,8 @@ pub struct WriteRules {
     pub partition: Option<Expr>,
     /// WITH CHECK OPTION conditions, with the view names.
     pub demands: Vec<(String, Expr)>,
+    /// Row security checks. Those of the statement's target also cover its leaves.
+    pub policies: Vec<PolicyCheck>,
     /// The triggers to fire. Plan visitors skip their conditions, which span two rows.
     pub fires: Vec<BoundTrigger>,
     /// Set if triggers need transition tables.
@@ -44,4 +46,32 @@ pub struct TransitionLayout {
     pub old: Events,
     /// The events that need a NEW TABLE.
     pub new: Events,
+}
+
+/// A row security condition that must be true, or the statement fails.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PolicyCheck {
+    /// The rows that are checked.
+    pub stage: PolicyStage,
+    /// The name of a restrictive policy; `None` for the combined permissive ones.
+    pub policy: Option<String>,
+    /// The condition over the target's columns.
+    pub condition: Expr,
+}
+
+/// The rows that a [`PolicyCheck`] applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PolicyStage {
+    /// A row proposed for insertion.
+    Inserted,
+    /// The new version of an updated row.
+    Updated,
+    /// The existing row of ON CONFLICT DO UPDATE, before the clause's WHERE reads it.
+    ConflictFound,
+    /// The same row, if it passes that WHERE.
+    ConflictUpdate,
+    /// An existing row that MERGE updates.
+    MergeUpdate,
+    /// An existing row that MERGE deletes.
+    MergeDelete,
 }

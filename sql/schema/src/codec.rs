@@ -5,6 +5,7 @@ mod gates;
 mod index;
 mod layout;
 mod logins;
+mod policy;
 mod rights;
 mod routine;
 mod trigger;
@@ -139,6 +140,9 @@ struct Table {
     /// Since version 17.
     #[prost(uint32, optional, tag = "112")]
     replica_index: Option<u32>,
+    /// Since version 18.
+    #[prost(message, optional, tag = "140")]
+    row_security: Option<policy::StoredRowSecurity>,
 }
 
 /// A stored foreign key.
@@ -474,6 +478,7 @@ pub(crate) fn encode_table(table: &TableDescriptor) -> Bytes {
         next_index: table.next_index,
         building: table.building.iter().map(encode_index).collect(),
         is_bound: !table.is_unbound,
+        row_security: policy::encode(&table.row_security),
         options: encode_options(&table.options),
         clustered_index: table.clustered_index,
         replica_identity: table.replica_identity.map(u32::from),
@@ -728,6 +733,7 @@ pub fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
             DescriptorKind::Table
         },
         family: decode_family(table.family)?,
+        row_security: policy::decode(table.row_security)?,
         layout: decode_layout(table.layout)?,
         triggers: table.triggers.into_iter().map(decode_trigger).collect::<SqlResult<_>>()?,
         disabled_foreign_keys: table.disabled_foreign_keys,

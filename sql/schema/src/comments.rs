@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::database::{DatabaseId, TEMPLATES};
-use sql_catalog::system::KEY_COMMENT;
+use sql_catalog::system::{KEY_COMMENT, LARGE_OBJECT_COMMENT};
 use sql_exec::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::Txn;
@@ -62,11 +62,19 @@ pub async fn separate_key(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlR
     Ok(())
 }
 
+/// Deletes a comment if it exists. A blind delete would leave an intent for catalog queries to meet.
+pub async fn remove_existing(txn: &mut Txn, database: DatabaseId, place: Place) -> SqlResult<()> {
+    let found = txn.get(keys::comment(database, place.0, place.1)).await.or_sql()?;
+    found.map_or(Ok(()), |_| put(txn, database, place, None))
+}
+
 /// Deletes the comments on an object and its columns.
 pub async fn forget(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<()> {
     let (start, end) = keys::comments_on(database, oid);
     for row in txn.scan(start, end, MAX_COMMENTS).await.or_sql()? {
-        txn.delete(row.key).or_sql()?;
+        if keys::commented_in(&row.key) != Some((oid, LARGE_OBJECT_COMMENT)) {
+            txn.delete(row.key).or_sql()?;
+        }
     }
     Ok(())
 }

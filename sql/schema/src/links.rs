@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use sql_catalog::descriptor::database::QualifiedTableId;
 use sql_catalog::descriptor::definition::{Site, references};
+use sql_catalog::descriptor::policy::Policy;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::relations_in;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
@@ -25,6 +26,7 @@ fn links_of(table: &TableDescriptor) -> BTreeSet<Bytes> {
         relations.into_iter().map(|id| keys::used(table.database, TableId(id), table.id, column.id))
     });
     let names = table.view().into_iter().flat_map(|view| &view.names);
+    let names = names.chain(table.row_security.policies.iter().flat_map(Policy::relations));
     let mentioned = table.definitions().into_iter().flat_map(|(site, text)| {
         let types = references(text).into_iter().filter(|object| object.routine.is_none());
         // The relations in a default have links of their own.

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::definition::{ObjectRef, map_provided, map_references};
 use sql_catalog::descriptor::extension::{Provider, descriptor_name, installed_by};
+use sql_catalog::descriptor::policy::{AppliedPolicies, TableAccess};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
 use sql_catalog::descriptor::view::ViewDescriptor;
@@ -54,6 +55,28 @@ type ByName<'a> = BTreeMap<(&'a str, &'a str), &'a Arc<TableDescriptor>>;
 /// The statistics given to the planner, which must not change while it plans a statement.
 type UsedStatistics = BTreeMap<TableId, (StatisticsStamp, Option<Arc<TableStatistics>>)>;
 
+/// The row security decisions of one statement, which the session makes between rounds of binding.
+#[derive(Default)]
+pub struct PolicyDecisions {
+    /// Every table needs a decision, because it may have gained row security since the snapshot.
+    pub is_historical: bool,
+    /// The decisions so far.
+    pub made: BTreeMap<TableAccess, Option<AppliedPolicies>>,
+    wanted: Mutex<BTreeSet<TableAccess>>,
+}
+
+impl PolicyDecisions {
+    /// True if the binder has found no undecided access.
+    pub fn is_complete(&self) -> bool {
+        self.wanted.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+
+    /// Takes the accesses that the binder found undecided.
+    pub fn take_wanted(&mut self) -> BTreeSet<TableAccess> {
+        std::mem::take(self.wanted.get_mut().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
 /// A borrowed view of the catalog for one statement.
 pub struct StatementCatalog<'a> {
     catalog: &'a TxnCatalog,
@@ -70,6 +93,7 @@ pub struct StatementCatalog<'a> {
     /// A name was found in another schema than the first.
     is_shadowable: AtomicBool,
     statistics: Mutex<UsedStatistics>,
+    policies: Option<&'a PolicyDecisions>,
 }
 
 impl<'a> StatementCatalog<'a> {
@@ -91,7 +115,13 @@ impl<'a> StatementCatalog<'a> {
             missing,
             is_shadowable,
             statistics: Mutex::default(),
+            policies: None,
         }
+    }
+
+    /// Supplies row security decisions. Without them, a protected table appears empty.
+    pub fn with_policies(self, policies: &'a PolicyDecisions) -> Self {
+        StatementCatalog { policies: Some(policies), ..self }
     }
 
     /// Takes the recorded lookup misses.
@@ -254,6 +284,16 @@ impl StatementCatalog<'_> {
         Some(match first.is_some_and(|first| first.id == found.id) {
             true => quoted_identifier(name),
             false => [&found.schema, name].map(quoted_identifier).join("."),
+        })
+    }
+
+    /// Prints a policy's condition, or shows it as written if the printer cannot reproduce it.
+    fn printed_policy(&self, condition: &ViewDescriptor, pretty: bool) -> Option<String> {
+        let printed = sql_planner::bind::deparse_policy(condition, pretty, &self.for_printing());
+        printed.ok().or_else(|| {
+            let table = &mut |name: &Name| self.called(condition, name);
+            let query = sql_parse::display_query(&condition.query, table).ok()?;
+            Some(query.split_once(" WHERE ")?.1.trim_end_matches(';').to_owned())
         })
     }
 
@@ -434,6 +474,22 @@ impl CatalogView for StatementCatalog<'_> {
         used.entry(table.id).or_insert_with(|| self.catalog.statistics.of(table)).1.clone()
     }
 
+    fn applied_policies(
+        &self,
+        table: &Arc<TableDescriptor>,
+        access: TableAccess,
+    ) -> Option<AppliedPolicies> {
+        if let Some(decisions) = self.policies
+            && (table.row_security.is_enabled || decisions.is_historical)
+        {
+            if let Some(made) = decisions.made.get(&access) {
+                return made.clone();
+            }
+            decisions.wanted.lock().unwrap_or_else(PoisonError::into_inner).insert(access);
+        }
+        AppliedPolicies::undecided(table, access)
+    }
+
     fn statistics_used(&self) -> Vec<StatisticsStamp> {
         let used = self.statistics.lock().unwrap_or_else(PoisonError::into_inner);
         used.values().map(|(stamp, _)| *stamp).collect()
@@ -446,7 +502,8 @@ impl CatalogView for StatementCatalog<'_> {
     fn comments(&self) -> Vec<(u32, u32, u16, String)> {
         let all = self.catalog.known_comments();
         let row = |((oid, column), comment): ((u32, u16), &Comment)| {
-            let column = if column == system::KEY_COMMENT { 0 } else { column };
+            let is_whole = matches!(column, system::KEY_COMMENT | system::LARGE_OBJECT_COMMENT);
+            let column = if is_whole { 0 } else { column };
             (comment.class, oid, column, comment.text.clone())
         };
         all.map(row).collect()
@@ -547,6 +604,9 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn printed(&self, table: &TableDescriptor, text: &str, pretty: bool) -> Option<String> {
+        if let Some(condition) = table.row_security.condition_of(text) {
+            return Some(self.with_names(&self.printed_policy(condition, pretty)?));
+        }
         let shown = sql_planner::deparse_expression(table, text, pretty, &self.for_printing());
         Some(self.with_names(&shown.ok()?))
     }

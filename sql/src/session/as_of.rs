@@ -107,7 +107,10 @@ async fn time_of(session: &mut Session, as_of: &AsOf) -> SqlResult<Timestamp> {
                 SqlError::unsupported("a parameter in AS OF SYSTEM TIME").at_if(as_of.position)
             );
         }
-        // The expression runs without privilege checks.
+        // The expression runs without policies and privilege checks.
+        if !plan.row_security.is_empty() {
+            return Err(said("only constant expressions are allowed"));
+        }
         if !plan.required_privileges.is_empty() {
             session.statement_context()?.check_needs(&plan).await?;
         }

@@ -72,6 +72,9 @@ pub(super) fn kind_of(ddl: &Ddl) -> &'static str {
         }
         Ddl::Grant(_)
         | Ddl::Revoke(_)
+        | Ddl::CreatePolicy(_)
+        | Ddl::AlterPolicy(_)
+        | Ddl::DropPolicy(_)
         | Ddl::DefaultPrivileges(_)
         | Ddl::ReassignOwned(_)
         | Ddl::DropOwned(_)

@@ -198,6 +198,11 @@ impl Session {
         let plan = copy_plan(&mut cx, &text, &parameters).await?;
         // Refuse before the client sends data: psql would take the rest of its script for rows.
         cx.check_needs(&plan).await?;
+        if matches!(&plan.root, sql_plan::Node::Insert(insert) if !insert.rules.policies.is_empty())
+        {
+            let text = "COPY FROM not supported with row-level security";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).hint("Use INSERT."));
+        }
         let mut condition = None;
         if let Some(said) = &copy.condition {
             let (table, row) = (quote_name(&name.name), slots.join(", "));

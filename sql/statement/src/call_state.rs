@@ -8,6 +8,7 @@ use sql_values::error::SqlError;
 use sql_values::memory::Reservation;
 
 use crate::cursors::Cursors;
+use crate::open_objects::OpenObjects;
 
 /// Clones share the state.
 #[derive(Clone, Default)]
@@ -18,6 +19,7 @@ pub struct Shared {
     /// The innermost entry is last.
     stack: Vec<Location>,
     pub cursors: Cursors,
+    pub(crate) large_objects: OpenObjects,
     /// By role name, whether a schema of that name exists.
     pub(crate) user_schemas: BTreeMap<String, bool>,
     /// The DDL that the running statement's functions have run and not rolled back.

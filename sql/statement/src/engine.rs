@@ -113,6 +113,8 @@ pub enum Shape {
     Value(SqlType),
     /// The verified plan of a template ([`sql_planner::template::plan`]).
     Template(sql_planner::template::Sharing),
+    /// A plan with the row security policies of the named role.
+    ForRole(String, Box<Shape>),
 }
 
 /// An LRU cache of plans.

@@ -12,6 +12,7 @@ pub mod dry_run;
 pub mod explain;
 pub mod notify;
 pub mod object_store;
+mod open_objects;
 mod parse_cache;
 mod sequence_queue;
 mod sequence_reserve;

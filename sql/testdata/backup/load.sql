@@ -56,3 +56,12 @@ COMMENT ON COLUMN customer.name IS 'a column';
 COMMENT ON CONSTRAINT modest ON purchase IS 'a check';
 COMMENT ON FUNCTION app.twice(int) IS 'a function';
 ALTER TABLE purchase CONFIGURE ZONE USING gc.ttlseconds = 86400;
+
+CREATE TABLE guarded AS SELECT generate_series(1, 4) AS id;
+ALTER TABLE guarded ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY, OWNER TO clerk;
+CREATE POLICY doubled ON guarded TO clerk USING (id = (SELECT app.twice(min(id)) FROM customer));
+COMMENT ON POLICY doubled ON guarded IS 'a policy';
+SELECT lo_from_bytea(16390, repeat('abc', 4000)::bytea);
+ALTER LARGE OBJECT 16390 OWNER TO clerk;
+GRANT SELECT ON LARGE OBJECT 16390 TO PUBLIC;
+COMMENT ON LARGE OBJECT 16390 IS 'a large object';

@@ -22,3 +22,10 @@ SELECT has_table_privilege('clerk', 'customer', 'SELECT'), has_table_privilege('
     has_column_privilege('clerk', 'customer', 'name', 'UPDATE'), has_function_privilege('clerk', 'app.customers()', 'EXECUTE'),
     has_schema_privilege('clerk', 'app', 'CREATE'), has_schema_privilege('clerk', 'public', 'CREATE'),
     has_table_privilege('clerk', 'app.later', 'SELECT');
+
+SELECT policyname, roles, qual, (SELECT obj_description(oid, 'pg_policy') FROM pg_policy) FROM pg_policies;
+SET ROLE clerk;
+SELECT id FROM guarded;
+RESET ROLE;
+SELECT oid, pg_get_userbyid(lomowner), lomacl, md5(lo_get(oid)), obj_description(oid, 'pg_largeobject')
+    FROM pg_largeobject_metadata;

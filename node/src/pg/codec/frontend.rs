@@ -77,8 +77,8 @@ pub enum Message {
     CopyDone,
     /// Abort COPY with this reason.
     CopyFail(String),
-    /// A legacy fast-path function call.
-    FunctionCall,
+    /// A fast-path call of the function with this OID. The arguments have no names.
+    FunctionCall(u32, Bind),
     /// A password message, which is valid only during login.
     Password,
     /// Close the connection.
@@ -148,7 +148,11 @@ impl Message {
             b'f' => Message::CopyFail(fields.string()?),
             b'X' => Message::Terminate,
             b'd' => return Ok(Message::CopyData(fields.rest())),
-            b'F' => return Ok(Message::FunctionCall),
+            b'F' => {
+                let (oid, arguments) = (fields.u32()?, values(&mut fields)?);
+                let result_formats = vec![format(&mut fields)?];
+                Message::FunctionCall(oid, Bind { result_formats, ..arguments })
+            }
             b'p' => return Ok(Message::Password),
             other => return Err(violation(format!("invalid frontend message type {other}"))),
         };
@@ -159,6 +163,12 @@ impl Message {
 
 fn bind(fields: &mut Fields) -> SqlResult<Bind> {
     let (portal, statement) = (fields.string()?, fields.string()?);
+    let values = values(fields)?;
+    Ok(Bind { portal, statement, result_formats: formats(fields)?, ..values })
+}
+
+/// Decodes the formats and values that Bind and FunctionCall have in common.
+fn values(fields: &mut Fields) -> SqlResult<Bind> {
     let formats = formats(fields)?;
     let count = fields.count(4)?;
     let mut values = Vec::with_capacity(count);
@@ -177,18 +187,20 @@ fn bind(fields: &mut Fields) -> SqlResult<Bind> {
             format!("bind message has {} parameter formats but {count} parameters", formats.len());
         return Err(violation(what));
     }
-    let result_formats = self::formats(fields)?;
+    let (portal, statement, result_formats) = Default::default();
     Ok(Bind { portal, statement, formats, values, result_formats })
 }
 
 fn formats(fields: &mut Fields) -> SqlResult<Vec<Format>> {
-    let count = fields.count(2)?;
-    let format = |_| match fields.i16()? {
+    (0..fields.count(2)?).map(|_| format(fields)).collect()
+}
+
+fn format(fields: &mut Fields) -> SqlResult<Format> {
+    match fields.i16()? {
         0 => Ok(Format::Text),
         1 => Ok(Format::Binary),
         other => Err(violation(format!("unsupported format code: {other}"))),
-    };
-    (0..count).map(format).collect()
+    }
 }
 
 fn kind(fields: &mut Fields, message: &str) -> SqlResult<Kind> {

@@ -9,6 +9,7 @@
 
 mod copy;
 mod extended;
+mod fast_path;
 mod formats;
 mod login;
 mod notify;
@@ -360,11 +361,11 @@ where
         self.ready = false;
         match (Message::decode_from(frame, self.values.encoding), tag) {
             (Ok(Message::Query(text)), _) => self.query(&text).await?,
-            (Ok(Message::FunctionCall), _) => {
-                self.refuse(SqlError::unsupported("the function call protocol")).await?;
+            (Ok(Message::FunctionCall(oid, arguments)), _) => {
+                Box::pin(self.function_call(oid, arguments)).await?;
             }
             (Ok(message), _) => self.extended(message).await?,
-            (Err(error), b'Q') => self.refuse(error).await?,
+            (Err(error), b'Q' | b'F') => self.refuse(error).await?,
             (Err(error), b'S') => return Err(End::Fatal(error)),
             (Err(error), _) => self.batch_failed(&error).await?,
         }

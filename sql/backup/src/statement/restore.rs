@@ -39,7 +39,13 @@ pub async fn start_copy(
     let subject = [&name, &template.name].map(|name| quoted_identifier(name)).join(" TEMPLATE ");
     let mut plan = RestorePlan {
         at: source.at.raw(),
-        databases: vec![DatabasePlan { source: template.id.0, target: id.0, name, is_new: true }],
+        databases: vec![DatabasePlan {
+            source: template.id.0,
+            target: id.0,
+            name,
+            is_new: true,
+            ..DatabasePlan::default()
+        }],
         copy: Some(CopyOptions { owner, allows_connections, is_template }),
         ..RestorePlan::default()
     };
@@ -219,7 +225,13 @@ async fn resolve(
             Some(found) => (found.id.0, false),
             None => (cx.open.catalog.allocate(1).await?, true),
         };
-        plan.databases.push(DatabasePlan { source: from.id.0, target, name, is_new });
+        plan.databases.push(DatabasePlan {
+            source: from.id.0,
+            target,
+            name,
+            is_new,
+            ..DatabasePlan::default()
+        });
         if tables.is_empty() {
             continue;
         }

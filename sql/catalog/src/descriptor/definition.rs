@@ -22,6 +22,7 @@ use sql_values::types::{SqlType, UserType};
 
 use super::extension::{self, Provider};
 use super::family::KeySource;
+use super::policy::PolicyClause;
 use super::{
     ColumnDescriptor, ColumnId, DescriptorKind, IndexDescriptor, TableDescriptor, TableId,
 };
@@ -231,6 +232,8 @@ pub enum Site {
     Argument(usize, usize),
     /// A routine's RETURN or BEGIN ATOMIC body.
     Body(usize),
+    /// A condition of a row security policy.
+    Policy(usize, PolicyClause),
 }
 
 impl TableDescriptor {
@@ -264,6 +267,11 @@ impl TableDescriptor {
                 all.push((Site::Argument(at, nth), parameter.default.as_deref()));
             }
         }
+        for (at, policy) in self.row_security.policies.iter().enumerate() {
+            for (clause, condition) in policy.clauses() {
+                all.push((Site::Policy(at, clause), Some(&condition.query)));
+            }
+        }
         all.into_iter().filter_map(|(site, text)| Some((site, text?))).collect()
     }
 
@@ -276,6 +284,13 @@ impl TableDescriptor {
             Site::Trigger(at) => self.triggers[at].condition = Some(text),
             Site::Argument(at, nth) => self.routines_mut()[at].parameters[nth].default = Some(text),
             Site::Body(at) => self.routines_mut()[at].text = text,
+            Site::Policy(at, clause) => {
+                if let Some(condition) =
+                    &mut self.row_security.policies[at].conditions[clause as usize]
+                {
+                    condition.query = text;
+                }
+            }
             Site::PartitionKey(at) => {
                 if let Some(by) = &mut self.family.partitioning {
                     by.key[at].of = KeySource::Expression(text);

@@ -130,17 +130,20 @@ pub enum Securable {
     Schema,
     /// The database.
     Database,
+    /// A large object.
+    LargeObject,
 }
 
 impl Securable {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Securable; 6] = [
+    pub const ALL: [Securable; 7] = [
         Securable::Table,
         Securable::Column,
         Securable::Sequence,
         Securable::Routine,
         Securable::Schema,
         Securable::Database,
+        Securable::LargeObject,
     ];
 
     /// Returns all privileges that apply to this class.
@@ -151,6 +154,7 @@ impl Securable {
             .and(Privileges::REFERENCES);
         match self {
             Securable::Column => COLUMN,
+            Securable::LargeObject => Privileges::SELECT.and(Privileges::UPDATE),
             Securable::Table => {
                 let rows = COLUMN.and(Privileges::DELETE).and(Privileges::TRUNCATE);
                 rows.and(Privileges::TRIGGER)
@@ -184,6 +188,7 @@ impl Securable {
             Securable::Routine => "function",
             Securable::Schema => "schema",
             Securable::Database => "database",
+            Securable::LargeObject => "large object",
         }
     }
 }
@@ -334,6 +339,13 @@ impl Rights {
             }
         }
         *all = merged;
+    }
+
+    /// Removes all grants to or by `role`.
+    pub fn forget(&mut self, role: u32) {
+        if let Some(grants) = &mut self.grants {
+            grants.retain(|grant| grant.grantee != role && grant.grantor != role);
+        }
     }
 
     /// Returns whether `role` is the owner, a grantee or a grantor.

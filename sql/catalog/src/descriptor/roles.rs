@@ -284,7 +284,15 @@ impl Roles {
             }
             all
         };
-        Authority { role, is_superuser, has: reached(true), may_be: reached(false) }
+        let bypasses_policies =
+            is_superuser || self.role(role).is_some_and(|role| role.options.bypass_rls);
+        Authority {
+            role,
+            is_superuser,
+            bypasses_policies,
+            has: reached(true),
+            may_be: reached(false),
+        }
     }
 }
 
@@ -323,6 +331,8 @@ pub struct Authority {
     pub role: u32,
     /// True if the role bypasses privilege checks.
     pub is_superuser: bool,
+    /// True for a superuser and for a role with BYPASSRLS, which is not inherited.
+    pub bypasses_policies: bool,
     has: BTreeSet<u32>,
     may_be: BTreeSet<u32>,
 }

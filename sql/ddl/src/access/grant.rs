@@ -10,7 +10,7 @@ use sql_parse::{
     RoleSpec,
 };
 use sql_statement::context::authority::{CurrentRole, denied, denied_for};
-use sql_statement::context::{FIRST_USER_ID, undefined};
+use sql_statement::context::{FIRST_USER_ID, large_objects, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::role;
@@ -339,6 +339,9 @@ async fn give(
                 notices.extend(told.await?);
             }
         }
+        GrantTarget::LargeObjects(oids) => {
+            notices = give_on_large_objects(changer, oids, specs, &giving).await?
+        }
         GrantTarget::Databases(names) => {
             let wanted = (wanted(specs, Securable::Database)?, is_all(specs));
             for name in names {
@@ -465,4 +468,21 @@ async fn give_on_routine(
         changer.put_table(&old, new)?;
     }
     Ok(told)
+}
+
+async fn give_on_large_objects(
+    changer: &mut SchemaChanger<'_>,
+    oids: &[u32],
+    specs: &[PrivilegeSpec],
+    giving: &GrantChange,
+) -> SqlResult<Vec<Notice>> {
+    let (kind, mut notices) = (Securable::LargeObject, Vec::new());
+    let wanted = (wanted(specs, kind)?, is_all(specs));
+    for oid in oids {
+        let mut object = large_objects::lock(&mut changer.cx, *oid).await?;
+        let (rights, name) = (&mut object.header.rights, oid.to_string());
+        notices.extend(giving.apply_as(&changer.cx.current_role, rights, kind, &name, wanted)?);
+        object.save(&mut changer.cx.open.txn).await?;
+    }
+    Ok(notices)
 }

@@ -1,6 +1,7 @@
 //! Roles, ownership and privileges.
 
 mod grant;
+mod large_object;
 pub(crate) mod login;
 pub(crate) mod owner;
 mod rights;

@@ -1,6 +1,6 @@
 //! OWNER TO, REASSIGN OWNED, DROP OWNED and schema privileges.
 
-use sql_catalog::descriptor::rights::{Privileges, Rights, Securable, TableRights};
+use sql_catalog::descriptor::rights::{Privileges, Securable, TableRights};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::system;
@@ -9,7 +9,7 @@ use sql_schema::links;
 use sql_statement::context::authority::denied;
 use sql_values::error::SqlResult;
 
-use super::schedule;
+use super::{large_object, schedule};
 use crate::changer::{Done, Run, SchemaChanger};
 use crate::object_address::{ObjectAddress, Part};
 
@@ -47,6 +47,7 @@ impl Run for ReassignOwned {
                 changer.put_table(&old, new)?;
             }
             notices.extend(schedule::disown(changer, role, Some(to)).await?);
+            large_object::disown(changer, role, Some(to)).await?;
             let databases = changer.all_databases().await?;
             changer
                 .change_roles(|roles| {
@@ -106,6 +107,7 @@ impl Run for DropOwned {
         let notices = changer.drop_all(doomed, self.cascade).await?;
         for role in all {
             schedule::disown(changer, role, None).await?;
+            large_object::disown(changer, role, None).await?;
             forget_grants(changer, role).await?;
         }
         Ok((Self::NAME.into(), notices))
@@ -116,13 +118,6 @@ impl Run for DropOwned {
 fn give_table(rights: &mut TableRights, to: u32) {
     rights.own.give_to(to);
     rights.parts.values_mut().for_each(|part| part.give_to(to));
-}
-
-/// Removes all grants to or by `role`.
-fn forget(rights: &mut Rights, role: u32) {
-    if let Some(grants) = &mut rights.grants {
-        grants.retain(|grant| grant.grantee != role && grant.grantor != role);
-    }
 }
 
 /// Returns a role's relations, types and functions by descriptor ID, plus the OID for
@@ -146,23 +141,29 @@ async fn things_of(
     Ok(found)
 }
 
-/// Revokes all of a role's grants.
+/// Revokes all of a role's grants, and removes it from policies.
 async fn forget_grants(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<()> {
     changer.cx.open.catalog.load_whole(&mut changer.cx.open.txn).await?;
-    let named = changer.cx.open.catalog.known().filter(|table| table.rights.names(role));
+    let named = changer.cx.open.catalog.known().filter(|table| {
+        table.rights.names(role) || table.row_security.naming(role).next().is_some()
+    });
     let named: Vec<TableId> = named.map(|table| table.id).filter(|id| *id != ROLES).collect();
     for id in named {
         let old = changer.cx.follow_change(id).await?;
         let mut new = (*old).clone();
-        forget(&mut new.rights.own, role);
-        new.rights.parts.values_mut().for_each(|part| forget(part, role));
+        new.row_security.policies.retain_mut(|policy| {
+            policy.roles.retain(|named| *named != role);
+            !policy.roles.is_empty()
+        });
+        new.rights.own.forget(role);
+        new.rights.parts.values_mut().for_each(|part| part.forget(role));
         changer.put_table(&old, new)?;
     }
     changer
         .change_roles(|roles| {
-            roles.schemas.iter_mut().for_each(|(_, rights)| forget(rights, role));
-            forget(&mut roles.database, role);
-            roles.elsewhere.values_mut().for_each(|there| forget(&mut there.database, role));
+            roles.schemas.iter_mut().for_each(|(_, rights)| rights.forget(role));
+            roles.database.forget(role);
+            roles.elsewhere.values_mut().for_each(|there| there.database.forget(role));
             roles.defaults.retain(|known| {
                 let mut grants = known.grants.iter();
                 known.role != role && !grants.any(|grant| grant.grantee == role)

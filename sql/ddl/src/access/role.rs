@@ -316,6 +316,12 @@ async fn uses_of_role(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<V
             }
         }
     }
+    for table in changer.cx.open.catalog.known() {
+        for policy in table.row_security.naming(role) {
+            let (name, table) = (&policy.name, named(table, &table.name));
+            found.push((policy.oid, format!("target of policy {name} on table {table}")));
+        }
+    }
     found.sort();
     let mut lines: Vec<String> = found.into_iter().map(|(_, line)| line).collect();
     let table = changer.cx.roles().await?;
@@ -339,6 +345,8 @@ async fn uses_of_role(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<V
             ));
         }
     }
+    let database = changer.cx.session.engine.database;
+    lines.extend(super::large_object::uses_of_role(changer, database, role).await?);
     let schedules = super::schedule::owned_by(changer, role).await?;
     lines.extend(schedules.iter().map(|schedule| format!("owner of schedule {}", schedule.name)));
     lines.extend(uses_in_databases(changer, role).await?);
@@ -437,9 +445,11 @@ async fn uses_in_databases(changer: &mut SchemaChanger<'_>, role: u32) -> SqlRes
             continue;
         }
         let tables = descriptors_of(&mut changer.cx.open.txn, database.id).await?;
+        let mut count = super::large_object::uses_of_role(changer, database.id, role).await?.len();
+        count += tables.iter().flat_map(|table| table.row_security.naming(role)).count();
         let tables = tables.iter().filter(|table| table.id != ROLES);
         let all = tables.flat_map(|table| table.rights.parts.values().chain([&table.rights.own]));
-        let mut count = all.filter(|rights| is_named(rights)).count();
+        count += all.filter(|rights| is_named(rights)).count();
         if let Some(there) = roles.elsewhere.get(&database.id) {
             count += there.schemas.iter().filter(|(_, rights)| is_named(rights)).count();
             let defaults = there.defaults.iter().filter(|known| {

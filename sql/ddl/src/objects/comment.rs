@@ -1,7 +1,8 @@
 //! COMMENT ON.
 
+use sql_catalog::descriptor::policy::PG_POLICY;
 use sql_catalog::descriptor::{Object, ObjectKind};
-use sql_catalog::system::KEY_COMMENT;
+use sql_catalog::system::{KEY_COMMENT, LARGE_OBJECT_COMMENT, LARGE_OBJECT_PAGES};
 use sql_parse::{Comment, CommentTarget, Name};
 use sql_schema::comments::{self, PG_CLASS, PG_CONSTRAINT, PG_DATABASE};
 use sql_statement::context::undefined;
@@ -105,6 +106,14 @@ async fn commented(
             let text = format!("constraint \"{name}\" for domain {} does not exist", domain.name);
             let oid = oid.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, text))?;
             (PG_CONSTRAINT, (oid, 0))
+        }
+        CommentTarget::Policy(name, table) => {
+            let table = found_table(changer, table).await?;
+            (PG_POLICY, (crate::table::policy::find(&table, name)?.oid, 0))
+        }
+        CommentTarget::LargeObject(oid) => {
+            sql_statement::context::large_objects::lock_owned(&mut changer.cx, *oid).await?;
+            (LARGE_OBJECT_PAGES.0, (*oid, LARGE_OBJECT_COMMENT))
         }
         CommentTarget::Trigger(name, table) => {
             let table = found_table(changer, table).await?;

@@ -219,12 +219,9 @@ async fn describe(changer: &mut SchemaChanger<'_>, query: &Parsed) -> SqlResult<
     let Statement::Query(query) = &query.statement else {
         return Err(SqlError::internal("one query was expected"));
     };
-    if changer.cx.current_role.bound.is_some() {
-        let plan =
-            changer.cx.bind_with(&[], |environment| sql_planner::plan(query, environment)).await?;
-        changer.cx.check_definition(&plan.required_privileges, false).await?;
-    }
-    changer.cx.bind_with(&[], |environment| sql_planner::describe(query, environment)).await
+    let described = changer.cx.bind_with(&[], |env| sql_planner::describe(query, env)).await?;
+    changer.cx.check_definition(&described.required_privileges, false).await?;
+    Ok(described)
 }
 
 /// Expands `*` in a view's query and qualifies its columns.
@@ -406,7 +403,8 @@ async fn fill(
 /// Gives a materialized view the rows of its query.
 async fn make_rows(changer: &mut SchemaChanger<'_>, view: &Table) -> SqlResult<()> {
     let bind = |environment: &Environment<'_>| sql_planner::rows_of_view(view, environment);
-    let mut rows = changer.cx.bind_with(&[], bind).await?;
+    let owner = changer.cx.definer(view.rights.own.owner).await?;
+    let mut rows = changer.cx.as_role(Some(&owner)).bind_with(&[], bind).await?;
     let text = format!("insert into {} default values", quoted(view));
     let mut plan = changer.cx.bind_text(&text).await?;
     let Node::Insert(node::Insert { input, .. }) = &mut plan.root else {
@@ -428,7 +426,7 @@ async fn make_rows(changer: &mut SchemaChanger<'_>, view: &Table) -> SqlResult<(
     plan.looks_up = plan.looks_up.max(rows.looks_up);
     // The query runs as the view's owner, and the settings that it changes are discarded.
     plan.required_privileges = std::mem::take(&mut rows.required_privileges);
-    let owner = changer.cx.definer(view.rights.own.owner).await?;
+    plan.row_security = std::mem::take(&mut rows.row_security);
     let (settings, mut changer) =
         (changer.cx.open.assignments.so_far(), changer.as_role(Some(&owner)));
     let outer = std::mem::take(&mut changer.cx.open.constraints);

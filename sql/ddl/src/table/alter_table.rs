@@ -69,6 +69,10 @@ fn name_of(action: &AlterAction) -> &'static str {
         AlterAction::Inherit { is: true, .. } => "INHERIT",
         AlterAction::Inherit { is: false, .. } => "NO INHERIT",
         AlterAction::Owner(_) => "OWNER TO",
+        AlterAction::EnableRowSecurity(true) => "ENABLE ROW SECURITY",
+        AlterAction::EnableRowSecurity(false) => "DISABLE ROW SECURITY",
+        AlterAction::ForceRowSecurity(true) => "FORCE ROW SECURITY",
+        AlterAction::ForceRowSecurity(false) => "NO FORCE ROW SECURITY",
         AlterAction::Nothing | AlterAction::Options { .. } => "SET",
         AlterAction::Cluster(Some(_)) => "CLUSTER ON",
         AlterAction::Cluster(None) => "SET WITHOUT CLUSTER",
@@ -242,6 +246,14 @@ impl SchemaChanger<'_> {
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text))
             }
             AlterAction::Nothing => Ok(()),
+            AlterAction::EnableRowSecurity(is_enabled) => {
+                table.row_security.is_enabled = *is_enabled;
+                self.put_table(&old, table)
+            }
+            AlterAction::ForceRowSecurity(is_forced) => {
+                table.row_security.is_forced = *is_forced;
+                self.put_table(&old, table)
+            }
             AlterAction::Cluster(index) => {
                 table.clustered_index =
                     index.as_deref().map(|name| index_marks::clustered(&old, name)).transpose()?;
@@ -461,7 +473,11 @@ pub(crate) async fn take_actions(
         changer.alter(old.clone(), action, &mut notices).await?;
         let is_own = matches!(
             action,
-            AlterAction::Owner(_) | AlterAction::Cluster(_) | AlterAction::ReplicaIdentity { .. }
+            AlterAction::Owner(_)
+                | AlterAction::Cluster(_)
+                | AlterAction::EnableRowSecurity(_)
+                | AlterAction::ForceRowSecurity(_)
+                | AlterAction::ReplicaIdentity { .. }
         );
         if !alter.only && !is_own && !old.family.children.is_empty() {
             inherit::alter_below(changer, &old, action, &mut notices).await?;

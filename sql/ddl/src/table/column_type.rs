@@ -360,6 +360,14 @@ async fn check_type_unviewed(
     for view in links::views(&mut changer.cx.open.txn, table.place()).await? {
         let open = &mut *changer.cx.open;
         let view = open.catalog.table_by_id(&mut open.txn, view).await?;
+        if let Some(user) = &view
+            && let Some(policy) = super::policy::reading(user, table.id, Some(id)).next()
+        {
+            let (policy, user) = (&policy.name, &user.name);
+            let text = "cannot alter type of a column used in a policy definition";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+                .detail(format!("policy {policy} on table {user} depends on column \"{name}\"")));
+        }
         let mut names = view.iter().flat_map(|view| view.view()).flat_map(|view| &view.names);
         if names.any(|name| name.table == table.id && name.used.contains(&id)) {
             let view = view.as_ref().map_or("", |view| view.name.as_str());

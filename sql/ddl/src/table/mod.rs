@@ -17,6 +17,7 @@ mod key;
 mod like;
 pub(crate) mod online;
 mod partition;
+pub(crate) mod policy;
 pub(crate) mod propagate;
 mod sequence;
 mod split_at;

@@ -131,6 +131,9 @@ impl Run<'_> {
             ExecutorRequest::Setting(change) => {
                 self.ctx.routines.set_config(self.txn, *change).await
             }
+            ExecutorRequest::LargeObject(request) => {
+                self.ctx.routines.large_object(self.txn, *request).await
+            }
             ExecutorRequest::Advisory(request) => self.ctx.locks.ask(self.txn, request).await,
             ExecutorRequest::Monitor(request) => self.ctx.eval.session.monitor(*request).await,
             ExecutorRequest::Sleep(micros) => {

@@ -23,6 +23,7 @@ mod input;
 mod join;
 mod join_method;
 mod join_output;
+mod large_object_scan;
 mod limit;
 mod lock_rows;
 mod lock_sources;

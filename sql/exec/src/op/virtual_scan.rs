@@ -1,15 +1,19 @@
-//! Scans a system table or a sequence. All rows are generated at once.
+//! Scans a system table or a sequence. All rows are generated at once, except for large objects.
 //!
 //! - V1. The projection and equality filters are pushed down to the generator, because most catalog
 //!   queries concern one table out of many. The scan still applies its filter.
 //! - V2. A scan that is repeated for many outer rows generates its rows once and hashes them.
 
+use std::ops::Range;
+
+use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, DescriptorKind};
 use sql_plan::node;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
 
+use super::large_object_scan;
 use crate::batch::{Batch, next_batch};
 use crate::context::{ExecContext, Run, ScanHints};
 use crate::keys::KeyTable;
@@ -23,6 +27,8 @@ const KEYED_SEARCHES: usize = 256;
 #[derive(Default)]
 pub(crate) struct VirtualScan {
     made: Option<(std::vec::IntoIter<Row>, Reservation)>,
+    /// The unread keys of a large object catalog.
+    stored: Option<Range<Bytes>>,
 }
 
 impl VirtualScan {
@@ -36,9 +42,28 @@ impl VirtualScan {
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
         if self.made.is_none() {
-            let rows = rows_of(node, run).await?;
+            self.stored = large_object_scan::span(node, run).await;
+            let rows = if self.stored.is_some() { Vec::new() } else { rows_of(node, run).await? };
             self.keep(rows, run)?;
         }
+        loop {
+            let batch = self.next_made(node, run).await?;
+            let rest = self.stored.as_mut().filter(|rest| batch.is_none() && !rest.is_empty());
+            let Some(rest) = rest else { return Ok(batch) };
+            let rows = Box::pin(large_object_scan::next_rows(node, rest, run)).await?;
+            let positions = positions(node)?;
+            self.keep(
+                rows.iter().map(|row| pick(row, &positions)).collect::<SqlResult<_>>()?,
+                run,
+            )?;
+        }
+    }
+
+    async fn next_made(
+        &mut self,
+        node: &node::VirtualScan,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Option<Batch>> {
         let types = node.types();
         let most = if run.shared.pace.evaluates_singly(&node.filter) { 1 } else { usize::MAX };
         while let Some(batch) = self.take(&types, most, run)? {

@@ -156,6 +156,7 @@ pub(crate) fn plan(root: Node) -> Plan {
         parameters,
         tables,
         required_privileges: vec![],
+        row_security: vec![],
         ctes,
         writes,
         looks_up: sql_catalog::CatalogPreload::Nothing,

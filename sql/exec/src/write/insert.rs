@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
-use sql_plan::{Leaf, Leaves, OnConflict, WriteRules};
+use sql_plan::{Leaf, Leaves, OnConflict, PolicyStage, WriteRules};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::ingest::log_change;
+use super::policy::Policies;
 use super::shown;
 use crate::context::Run;
 use crate::row::Row;
@@ -41,7 +42,7 @@ impl Run<'_> {
         &mut self,
         table: &TableDescriptor,
         mut row: Row,
-        rules: &WriteRules,
+        (rules, policies): (&WriteRules, Policies<'_>),
         on_conflict: Option<&Conflict<'_>>,
     ) -> SqlResult<Option<Row>> {
         if !self.before((table, rules), Event::Insert, None, Some(&mut row)).await? {
@@ -51,6 +52,7 @@ impl Run<'_> {
             return Ok(Some(row));
         }
         self.generate(table, &mut row, rules).await?;
+        policies.check(&row, self).await?;
         self.check(table, &row, rules).await?;
         let arbiter = match on_conflict {
             Some(conflict) => self.arbiter(conflict).await?,
@@ -59,7 +61,9 @@ impl Run<'_> {
         if let Some(conflict) = on_conflict
             && let Some((index, key, value)) = self.conflict(table, &row, arbiter).await?
         {
-            return self.resolve(table, index, (key, value), row, rules, conflict).await;
+            return self
+                .resolve(table, index, (key, value), row, (rules, policies), conflict)
+                .await;
         }
         for index in table.maintained() {
             let entry = store::entry(table, index, &row)?;
@@ -103,7 +107,7 @@ impl Run<'_> {
         index: &IndexDescriptor,
         (key, value): (Bytes, Bytes),
         proposed: Row,
-        rules: &WriteRules,
+        (rules, policies): (&WriteRules, Policies<'_>),
         conflict: &Conflict<'_>,
     ) -> SqlResult<Option<Row>> {
         let Conflict { said, leaf } = conflict;
@@ -133,11 +137,13 @@ impl Run<'_> {
             Some((leaf, _)) => [shown(leaf, &existing), shown(leaf, &proposed)].concat(),
             None => existing.iter().cloned().chain(proposed).collect(),
         };
+        policies.at(PolicyStage::ConflictFound).check(&existing, self).await?;
         if let Some(condition) = &said.condition
             && !self.holds(condition, &over).await?
         {
             return Ok(None);
         }
+        policies.at(PolicyStage::ConflictUpdate).check(&existing, self).await?;
         let mut row = existing.clone();
         super::assign(&mut row, assignments, &over, leaf.map(|(leaf, _)| leaf), self).await?;
         if let Some((leaf, leaves)) = leaf
@@ -152,6 +158,7 @@ impl Run<'_> {
             return Ok(None);
         }
         self.generate(table, &mut row, rules).await?;
+        policies.at(PolicyStage::Updated).check(&row, self).await?;
         self.replace(table, &existing, &row, rules).await?;
         Ok(Some(row))
     }

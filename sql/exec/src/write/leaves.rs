@@ -9,11 +9,12 @@
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing, TriggerDescriptor};
 use sql_catalog::partition::key_names;
-use sql_plan::{Expr, Leaf, Leaves, OnConflict, Part, PartitionRouting, WriteRules};
+use sql_plan::{Expr, Leaf, Leaves, OnConflict, Part, PartitionRouting, PolicyStage, WriteRules};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
 use super::insert::Conflict;
+use super::policy::Policies;
 use super::shown;
 use crate::context::Run;
 use crate::eval::output;
@@ -149,7 +150,9 @@ impl Run<'_> {
         self.check_partition(table, row, rules).await?;
         let (leaf, placed) = self.placed(table, leaves, row).await?;
         let conflict = on_conflict.map(|said| Conflict { said, leaf: Some((leaf, leaves)) });
-        let written = self.insert(&leaf.table, placed, &leaf.rules, conflict.as_ref()).await?;
+        let policies = Policies::of(table, rules, PolicyStage::Inserted).in_leaf(leaf);
+        let written =
+            self.insert(&leaf.table, placed, (&leaf.rules, policies), conflict.as_ref()).await?;
         let Some(written) = written else { return Ok(None) };
         self.check_not_moved(leaf, leaves, &written).await?;
         let shown = shown(leaf, &written);
@@ -182,8 +185,10 @@ impl Run<'_> {
             None => at,
         };
         self.check_partition(table, &now, rules).await?;
+        let policies = Policies::of(table, rules, PolicyStage::Updated).in_leaf(&leaves.all[to]);
         if to == at {
             self.generate(&leaf.table, &mut new, &leaf.rules).await?;
+            policies.check(&new, self).await?;
             self.replace(&leaf.table, &old, &new, &leaf.rules).await?;
             now = shown(leaf, &new);
         } else {
@@ -198,7 +203,8 @@ impl Run<'_> {
             self.ctx.changes.show(shows, Event::Update, Some(&old), None)?;
             let rules = WriteRules { shows: None, ..there.rules.clone() };
             // A BEFORE INSERT trigger may suppress the row.
-            let Some(written) = self.insert(&there.table, placed, &rules, None).await? else {
+            let Some(written) = self.insert(&there.table, placed, (&rules, policies), None).await?
+            else {
                 return Ok(None);
             };
             let shows = there.rules.shows.as_ref();

@@ -1,10 +1,12 @@
 //! MERGE: applies the first matching WHEN clause to each row.
 
+use sql_plan::PolicyStage;
 use sql_plan::node::{self, MergeAction, MergeClause};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
 use super::modify::stored_part;
+use super::policy::Policies;
 use crate::context::Run;
 use crate::row::Row;
 
@@ -37,9 +39,13 @@ pub(super) async fn merge_row(
                 return run.insert_row(table, leaves, row, rules, None).await;
             }
             MergeAction::Update(assignments) => {
+                Policies::of(table, rules, PolicyStage::MergeUpdate).check(&input, run).await?;
                 run.update_row(table, leaves, input, assignments, rules).await?
             }
-            MergeAction::Delete => run.delete_row(table, leaves, input, rules).await?,
+            MergeAction::Delete => {
+                Policies::of(table, rules, PolicyStage::MergeDelete).check(&input, run).await?;
+                run.delete_row(table, leaves, input, rules).await?
+            }
         };
         if run.shared.repeated_writes == repeated_writes {
             // A BEFORE trigger may have skipped the row.

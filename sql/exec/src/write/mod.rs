@@ -32,13 +32,14 @@ mod leaves;
 mod lock;
 mod merge;
 mod modify;
+mod policy;
 mod prefetch;
 mod trigger;
 
 use std::collections::VecDeque;
 
 use sql_catalog::descriptor::TableDescriptor;
-use sql_plan::{Expr, Leaf, Leaves, Node, OnConflict, WriteRules, node};
+use sql_plan::{Expr, Leaf, Leaves, Node, OnConflict, PolicyStage, WriteRules, node};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use sql_values::types::Datum;
@@ -49,6 +50,7 @@ pub use constraint::unique_violation;
 pub(crate) use delete_range::try_delete_range;
 use insert::Conflict;
 use merge::merge_row;
+use policy::Policies;
 use prefetch::prefetch_rows;
 
 /// A write's row count and RETURNING rows.
@@ -139,7 +141,8 @@ impl Run<'_> {
             return self.insert_among(table, leaves, &row, rules, on_conflict).await;
         }
         let conflict = on_conflict.map(|said| Conflict { said, leaf: None });
-        self.insert(table, row, rules, conflict.as_ref()).await
+        let policies = Policies::of(table, rules, PolicyStage::Inserted);
+        self.insert(table, row, (rules, policies), conflict.as_ref()).await
     }
 
     async fn update_row(

@@ -2,12 +2,13 @@
 
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
-use sql_plan::{Expr, WriteRules};
+use sql_plan::{Expr, PolicyStage, WriteRules};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 use txn::Mutant;
 
 use super::ingest::log_change;
+use super::policy::Policies;
 use crate::context::Run;
 use crate::row::Row;
 use crate::store;
@@ -46,6 +47,7 @@ impl Run<'_> {
         }
         if !table.is_view() {
             self.generate(table, &mut new, rules).await?;
+            Policies::of(table, rules, PolicyStage::Updated).check(&new, self).await?;
             self.replace(table, &old, &new, rules).await?;
         }
         input.splice(..new.len(), new);

@@ -144,6 +144,10 @@ pub enum AlterAction {
         /// The firing mode, as in `tgenabled`.
         enabled: char,
     },
+    /// ENABLE or DISABLE ROW LEVEL SECURITY.
+    EnableRowSecurity(bool),
+    /// FORCE or NO FORCE ROW LEVEL SECURITY.
+    ForceRowSecurity(bool),
     /// OWNER TO.
     Owner(RoleSpec),
     /// SET (…) and RESET (…), which take effect only on views.
@@ -229,7 +233,9 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
         crate::storage::check_tablespace(&cursor.ident()?)?;
         return cursor.finish().map(|()| Some(AlterAction::Nothing));
     }
-    if let Some(action) = of_storage(cursor)? {
+    if let Some(action) =
+        row_security(cursor).map_or_else(|| of_storage(cursor), |it| Ok(Some(it)))?
+    {
         return cursor.finish().map(|()| Some(action));
     }
     let has_list = cursor.rest().get(1).is_some_and(|token| token.token == Token::LParen);
@@ -291,6 +297,17 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
         return Ok(Some(AlterAction::Nothing));
     }
     Ok(None)
+}
+
+/// Parses a ROW LEVEL SECURITY action, if one is next.
+fn row_security(cursor: &mut Cursor<'_>) -> Option<AlterAction> {
+    let actions = [
+        ("enable row level security", AlterAction::EnableRowSecurity(true)),
+        ("disable row level security", AlterAction::EnableRowSecurity(false)),
+        ("force row level security", AlterAction::ForceRowSecurity(true)),
+        ("no force row level security", AlterAction::ForceRowSecurity(false)),
+    ];
+    actions.into_iter().find(|(words, _)| cursor.eat(words)).map(|(_, action)| action)
 }
 
 /// ENABLE and DISABLE TRIGGER.

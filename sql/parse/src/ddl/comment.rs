@@ -20,6 +20,10 @@ pub enum CommentTarget {
     DomainConstraint(String, Name),
     /// A trigger of a table.
     Trigger(String, Name),
+    /// A policy of a table.
+    Policy(String, Name),
+    /// A large object.
+    LargeObject(u32),
     /// A user-defined type.
     Type(Name),
     /// A domain.
@@ -63,6 +67,11 @@ impl Comment {
             let name = cursor.ident()?;
             cursor.expect("on")?;
             CommentTarget::Trigger(name, cursor.name()?)
+        } else if cursor.eat("policy") {
+            let (name, table) = super::policy::name_and_table(cursor)?;
+            CommentTarget::Policy(name, table)
+        } else if cursor.eat("large object") {
+            CommentTarget::LargeObject(super::large_object::oid(cursor)?)
         } else if cursor.eat("type") {
             CommentTarget::Type(cursor.name()?)
         } else if cursor.eat("domain") {

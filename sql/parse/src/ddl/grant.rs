@@ -54,6 +54,8 @@ pub enum GrantTarget {
     Schemas(Vec<String>),
     /// Databases.
     Databases(Vec<String>),
+    /// Large objects.
+    LargeObjects(Vec<u32>),
 }
 
 /// GRANT.
@@ -122,6 +124,9 @@ fn on(cursor: &mut Cursor<'_>) -> SqlResult<GrantTarget> {
     if cursor.eat("schema") {
         return Ok(GrantTarget::Schemas(cursor.list(|cursor| cursor.ident())?));
     }
+    if cursor.eat("large object") {
+        return Ok(GrantTarget::LargeObjects(cursor.list(super::large_object::oid)?));
+    }
     if cursor.eat("database") {
         return Ok(GrantTarget::Databases(cursor.list(|cursor| cursor.ident())?));
     }
@@ -132,7 +137,7 @@ fn on(cursor: &mut Cursor<'_>) -> SqlResult<GrantTarget> {
         }
         return Ok(GrantTarget::Routines(kind, names));
     }
-    let others = ["domain", "foreign", "language", "large", "parameter", "tablespace", "type"];
+    let others = ["domain", "foreign", "language", "parameter", "tablespace", "type"];
     if let Some(other) = others.into_iter().find(|word| cursor.is(word)) {
         // A table may have such a name.
         if !(cursor.is_at(1, "to") || cursor.is_at(1, "from")) {

@@ -20,10 +20,12 @@ mod extension;
 mod grant;
 mod identity;
 pub(crate) mod job;
+mod large_object;
 mod like;
 mod login;
 mod partition;
 mod persistence;
+mod policy;
 mod range;
 mod role;
 mod routine;
@@ -66,10 +68,12 @@ pub use grant::{
 };
 pub use identity::{Generated, IdentityChange};
 pub use job::{CancelJob, PauseJob, ResumeJob};
+pub use large_object::AlterLargeObject;
 pub use like::{Like, LikePart};
 pub use login::{LoginSpec, SetHbaRules};
 pub use partition::{PartitionBound, PartitionBy, PartitionEdge, PartitionKeyPart, PartitionOf};
 pub use persistence::{CommitAction, PersistenceSpec, TEMPORARY_SCHEMA};
+pub use policy::{AlterPolicy, CreatePolicy, DropPolicy, PolicySpec};
 pub use range::NewRange;
 pub use role::{
     AlterRole, AlterRoleAction, CreateRole, DropOwned, DropRole, ReassignOwned, RoleOptionsSpec,
@@ -159,6 +163,10 @@ macro_rules! changes {
             PauseSchedule: "pause";
             ResumeSchedule: "resume";
             DropSchedule: "drop";
+            CreatePolicy: "create";
+            AlterPolicy: "alter";
+            DropPolicy: "drop";
+            AlterLargeObject: "alter";
         }
     };
 }

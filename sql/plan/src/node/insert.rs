@@ -8,7 +8,7 @@ use sql_values::types::SqlType;
 
 use super::{Node, returned};
 use crate::display::ExprFormatter;
-use crate::{Expr, Leaves, OnConflict, WriteRules};
+use crate::{Expr, Leaves, OnConflict, PolicyCheck, WriteRules};
 
 /// Inserts the input's rows. Yields RETURNING's expressions over the table's columns as written.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,11 +31,12 @@ shape! {
     Insert { input, rules, on_conflict, returning }
     inputs |visit| { visit(input, 0) }
     exprs |visit| {
-        let WriteRules { generated, checks, partition, demands, .. } = rules;
+        let WriteRules { generated, checks, partition, demands, policies, .. } = rules;
         generated.into_iter().for_each(|(_, value)| visit(value));
         checks.into_iter().for_each(|(_, check)| visit(check));
         partition.into_iter().for_each(&mut *visit);
         demands.into_iter().for_each(|(_, demand)| visit(demand));
+        policies.into_iter().for_each(|PolicyCheck { condition, .. }| visit(condition));
         if let Some(OnConflict { update, condition, .. }) = on_conflict {
             update.into_iter().flatten().for_each(|(_, expr)| visit(expr));
             condition.into_iter().for_each(&mut *visit);

@@ -31,6 +31,17 @@ shape! {
 }
 
 impl Limit {
+    /// Creates a security barrier: a limit without bounds, through which the optimizer pushes only
+    /// leakproof conditions.
+    pub fn barrier(input: Node) -> Node {
+        Node::Limit(Limit { input: Box::new(input), limit: None, offset: None, ties: Vec::new() })
+    }
+
+    /// True for the result of [`Self::barrier`].
+    pub fn is_barrier(&self) -> bool {
+        self.limit.is_none() && self.offset.is_none()
+    }
+
     pub(super) fn slot_types(&self) -> Vec<SqlType> {
         self.input.types()
     }

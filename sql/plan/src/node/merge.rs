@@ -8,7 +8,7 @@ use sql_values::types::SqlType;
 
 use super::Node;
 use crate::display::ExprFormatter;
-use crate::{Expr, Leaves, WriteRules};
+use crate::{Expr, Leaves, PolicyCheck, WriteRules};
 
 /// Applies the first matching WHEN clause to each input row.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,11 +61,12 @@ shape! {
                 MergeAction::Delete | MergeAction::Nothing => {}
             }
         }
-        let WriteRules { generated, checks, partition, demands, .. } = rules;
+        let WriteRules { generated, checks, partition, demands, policies, .. } = rules;
         generated.into_iter().for_each(|(_, expr)| visit(expr));
         checks.into_iter().for_each(|(_, check)| visit(check));
         partition.into_iter().for_each(&mut *visit);
         demands.into_iter().for_each(|(_, demand)| visit(demand));
+        policies.into_iter().for_each(|PolicyCheck { condition, .. }| visit(condition));
     }
 }
 

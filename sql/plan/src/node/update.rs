@@ -7,7 +7,7 @@ use sql_values::types::SqlType;
 
 use super::{Node, returned};
 use crate::display::ExprFormatter;
-use crate::{Expr, Leaves, WriteRules};
+use crate::{Expr, Leaves, PolicyCheck, WriteRules};
 
 /// Updates the rows of the input.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,11 +31,12 @@ shape! {
     inputs |visit| { visit(input, 0) }
     exprs |visit| {
         assignments.into_iter().for_each(|(_, expr)| visit(expr));
-        let WriteRules { generated, checks, partition, demands, .. } = rules;
+        let WriteRules { generated, checks, partition, demands, policies, .. } = rules;
         generated.into_iter().for_each(|(_, value)| visit(value));
         checks.into_iter().for_each(|(_, check)| visit(check));
         partition.into_iter().for_each(&mut *visit);
         demands.into_iter().for_each(|(_, demand)| visit(demand));
+        policies.into_iter().for_each(|PolicyCheck { condition, .. }| visit(condition));
         returning.into_iter().flatten().for_each(visit);
     }
 }

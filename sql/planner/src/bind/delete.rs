@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::policy::PolicyCommand;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::Event;
 use sql_plan::{Node, OutputColumn, node};
@@ -16,6 +17,7 @@ use super::returning::bind_returning;
 use super::target::Write;
 use super::trigger::WriteEvents;
 use super::update::{join_target, target_source};
+use super::write_policy::protect_modified;
 use super::write_rules::bind_write_rules;
 
 /// Binds a DELETE.
@@ -37,10 +39,12 @@ pub(super) fn bind_delete(
     let level = Level::new(source.scope, Clause::Where);
     let (filter, level) = binder
         .within(level, |binder| bind_dml_where(binder, &written, delete.selection.as_ref()))?;
+    let (returning, columns) = bind_returning(binder, delete.returning.as_deref(), level.scope)?;
+    let exprs = &mut returning.iter().flatten().chain(&filter);
+    protect_modified(binder, &written, PolicyCommand::Delete, &mut node, exprs)?;
     if let Some(predicate) = filter {
         node = Node::Filter(node::Filter { input: Box::new(node), predicate });
     }
-    let (returning, columns) = bind_returning(binder, delete.returning.as_deref(), level.scope)?;
     let writes = WriteEvents::of(Event::Delete);
     let rules = bind_write_rules(binder, &written, &writes)?;
     let leaves = match written.family() {

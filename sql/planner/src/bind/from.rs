@@ -18,6 +18,7 @@ use super::function_columns::reads_rows;
 use super::inline::inline_table_function;
 use super::join::{Source, bind_join, pair};
 use super::level::{Clause, Level};
+use super::policy::{protect_read, row_use};
 use super::scope::{Item, Scope};
 use super::suggest::with_lateral_hint;
 use super::udf::Callee;
@@ -116,7 +117,11 @@ impl Binder<'_> {
                 if let Some(rows) = self.shown_rows(name, alias.as_ref())? {
                     return Ok(rows);
                 }
-                let mut source = self.named_table(name)?;
+                let row_use = row_use(self, name, alias.as_ref());
+                let outer_use = std::mem::replace(&mut self.policies.view_use, row_use);
+                let source = self.named_table(name);
+                self.policies.view_use = outer_use;
+                let mut source = source?;
                 rename(&mut source.scope, alias.as_ref())?;
                 let named = source.scope.items.first().map(|item| item.name.as_str());
                 let wanted = named.and_then(|name| self.locking.of(name));
@@ -156,6 +161,7 @@ impl Binder<'_> {
                     }
                     source.node = self.sample(source.node, sample)?;
                 }
+                protect_read(self, &mut source.node, &source.scope, row_use)?;
                 Ok(source)
             }
             TableFactor::Table { name, alias, args: Some(args), with_ordinality, .. } => {

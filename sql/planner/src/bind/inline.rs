@@ -151,6 +151,7 @@ fn bind_inline_body(
     }
     binder.repeat(nested.repeated).ok()?;
     binder.joins += nested.joins;
+    binder.policies.applied.append(&mut nested.policies.applied);
     binder.look_up(nested.looks_up);
     merge_privileges(
         &mut binder.required_privileges,

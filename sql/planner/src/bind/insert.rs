@@ -22,6 +22,7 @@ use super::target::{Target, Write, bind_target};
 use super::trigger::WriteEvents;
 use super::udf::fields_of_argument;
 use super::with::{pop_with, push_with};
+use super::write_policy::insert_checks;
 use super::write_rules::bind_write_rules;
 use super::{Binder, set_returning};
 
@@ -88,9 +89,10 @@ pub(super) fn bind_insert(
     if let Some(assignments) = on_conflict.as_ref().and_then(|conflict| conflict.update.as_ref()) {
         writes = writes.and(WriteEvents::update(assignments));
     }
-    let rules = bind_write_rules(binder, &target, &writes)?;
+    let mut rules = bind_write_rules(binder, &target, &writes)?;
     let scope = target.scope(item);
     let (returning, columns) = bind_returning(binder, insert.returning.as_deref(), scope)?;
+    rules.policies = insert_checks(binder, &target, on_conflict.as_ref(), returning.as_deref())?;
     let leaves = match target.family() {
         Some(family) => {
             let arbiter = on_conflict.as_ref().and_then(|conflict| conflict.index);

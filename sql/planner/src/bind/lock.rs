@@ -22,6 +22,10 @@ struct Clause {
 }
 
 impl Locking {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Returns the lock for a table. Among several clauses, the strongest lock and strictest wait
     /// policy win.
     pub(crate) fn of(&self, name: &str) -> Option<RowLock> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::policy::PolicyCommand;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::Event;
 use sql_parse::name;
@@ -20,6 +21,7 @@ use super::scope::{Item, Scope};
 use super::target::{Target, Write};
 use super::trigger::WriteEvents;
 use super::update::target_source;
+use super::write_policy::{merge_checks, protected_target};
 use super::write_rules::bind_write_rules;
 
 /// Returns the events that a MERGE can cause, in BEFORE STATEMENT trigger order.
@@ -76,6 +78,10 @@ pub(super) fn bind_merge(
         let strength = LockStrength::NoKeyUpdate;
         target.node = table.rows(Some(RowLock { strength, ..RowLock::UPDATE }));
     }
+    let protected = protected_target(binder, &table);
+    if let Some(protected) = &protected {
+        protected.filter(binder, &mut target.node, &[PolicyCommand::Select])?;
+    }
     let source = binder.factor(&merge.source, None)?;
     let (width, source_width) = (target.scope.width, source.scope.width);
     // WHEN NOT MATCHED cannot read the target's columns.
@@ -123,7 +129,10 @@ pub(super) fn bind_merge(
         clauses.push(clause);
     }
     let writes = events_of(&clauses);
-    let rules = bind_write_rules(binder, &table, &writes)?;
+    let mut rules = bind_write_rules(binder, &table, &writes)?;
+    if let Some(protected) = &protected {
+        rules.policies = merge_checks(binder, protected, &writes.events)?;
+    }
     let leaves = match table.family() {
         Some(family) => Some(Arc::new(bind_leaves(binder, family, None, true, &writes)?)),
         None => None,

@@ -36,6 +36,7 @@ mod implication;
 mod inline;
 mod insert;
 mod join;
+mod leakproof;
 mod leaves;
 mod level;
 mod list;
@@ -45,6 +46,7 @@ mod merge;
 mod order_limit;
 mod ordered_set;
 mod output;
+mod policy;
 mod prefetch;
 mod privilege;
 mod qualify;
@@ -68,6 +70,7 @@ mod user_aggregate;
 mod view;
 mod window;
 mod with;
+mod write_policy;
 mod write_rules;
 
 use std::sync::Arc;
@@ -94,15 +97,18 @@ pub(crate) use arbiter::indexed;
 pub use body::{Rename, bind_body};
 pub(crate) use collate::KEY;
 pub use definition::{BoundDefinition, ConstantMode, Usage, bind_definition, with_object_names};
+pub use deparse::deparse_policy;
 pub use deparse::explicit_expression;
 pub(crate) use deparse::{deparse_expression, deparse_view};
 pub use extension::find_provided_type;
 pub(crate) use fold::{constant_cast, fold_call};
 pub(crate) use implication::implies;
 pub use inline::statements_of;
+pub(crate) use leakproof::is_leakproof;
 pub use literals::literal_type;
 pub(crate) use literals::with_literals;
 pub use lock::first_lock;
+pub use policy::condition_as_view;
 pub(crate) use qualify::spelled_out;
 pub use target::Writable;
 pub(crate) use target::writable;
@@ -285,6 +291,7 @@ pub(crate) struct Binder<'a> {
     parameters: Vec<SqlType>,
     tables: Vec<(TableId, u64)>,
     required_privileges: Vec<RequiredPrivilege>,
+    policies: policy::PolicyState,
     ctes: Vec<Node>,
     pub(crate) levels: Vec<Level>,
     /// The view whose query is being bound.
@@ -341,6 +348,7 @@ impl<'a> Binder<'a> {
             parameters: environment.parameters.to_vec(),
             tables: Vec::new(),
             required_privileges: Vec::new(),
+            policies: policy::PolicyState::default(),
             ctes: Vec::new(),
             levels: Vec::new(),
             view: None,
@@ -425,6 +433,7 @@ impl<'a> Binder<'a> {
             parameters: self.parameters,
             tables: self.tables,
             required_privileges: self.required_privileges,
+            row_security: self.policies.applied,
             ctes: self.ctes,
             writes: self.writes,
             looks_up: self.looks_up,

@@ -15,7 +15,8 @@ use super::target::Target;
 type Source = Option<(TableId, ColumnId)>;
 
 impl Binder<'_> {
-    fn named_by(&self) -> Option<TableId> {
+    /// Returns the view whose owner accesses the relations that are being bound.
+    pub(super) fn named_by(&self) -> Option<TableId> {
         let is_owners = |view: &&Arc<TableDescriptor>| {
             !view.view().is_some_and(|definition| definition.is_invokers())
         };

@@ -1,7 +1,7 @@
 //! Function and operator overload resolution, following PostgreSQL's documented rules.
 
 use sql_catalog::CatalogPreload;
-use sql_catalog::function::{Body, CastContext, Function, Operator, ParamType};
+use sql_catalog::function::{Body, CastContext, Function, LargeObjectRequest, Operator, ParamType};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, SqlType, TypeId, kept};
@@ -446,6 +446,7 @@ impl Binder<'_> {
         let Candidate { function, mut params, places, repeats, .. } = candidate;
         if self.functions.function(function.oid).is_some() {
             self.look_up(CatalogPreload::of_call(function));
+            self.writes |= LargeObjectRequest::is_written_by(function.name);
         }
         let mut args = given.args;
         let own = function.args.len();

@@ -19,6 +19,7 @@ use sql_values::types::SqlType;
 use sqlparser::ast::{self, GroupByExpr, SetExpr, TableFactor};
 
 use super::family::{Family, expand_hierarchy};
+use super::policy::RowUse;
 use super::scope::{Entry, Item, Scope};
 use super::view::{behind_barrier, expand_view};
 use super::{Binder, Environment, table};
@@ -484,7 +485,10 @@ fn resolve_base_table(
         },
         _ => return Ok(Err(SINGLE)),
     };
-    let (columns, all) = match over_table(expand_view(binder, view)?, &inner.table) {
+    let outer_use = std::mem::replace(&mut binder.policies.view_use, RowUse::Write);
+    let rows = expand_view(binder, view);
+    binder.policies.view_use = outer_use;
+    let (columns, all) = match over_table(rows?, &inner.table) {
         Ok(found) => found,
         Err(reason) => return Ok(Err(reason)),
     };

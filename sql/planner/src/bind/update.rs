@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::policy::PolicyCommand;
 use sql_parse::name;
 use sql_plan::{LockStrength, Node, OutputColumn, RowLock, node};
 use sql_values::error::{SqlError, SqlResult};
@@ -16,6 +17,7 @@ use super::level::{Clause, Level};
 use super::returning::{bind_assignments, bind_returning};
 use super::target::{Target, Write, bind_target};
 use super::trigger::WriteEvents;
+use super::write_policy::protect_modified;
 use super::write_rules::bind_write_rules;
 
 /// Returns whether the assignments may change a unique key. As in PostgreSQL, only then does UPDATE
@@ -95,11 +97,8 @@ pub(super) fn bind_update(
         let filter = bind_dml_where(binder, &target, update.selection.as_ref())?;
         Ok((assignments, filter))
     })?;
-    if let Some(predicate) = filter {
-        node = Node::Filter(node::Filter { input: Box::new(node), predicate });
-    }
     let writes = WriteEvents::update(&assignments);
-    let rules = bind_write_rules(binder, &target, &writes)?;
+    let mut rules = bind_write_rules(binder, &target, &writes)?;
     let leaves = match target.family() {
         Some(family) => {
             let assigned: Vec<usize> = assignments.iter().map(|(at, _)| *at).collect();
@@ -109,6 +108,12 @@ pub(super) fn bind_update(
         None => None,
     };
     let (returning, columns) = bind_returning(binder, update.returning.as_deref(), level.scope)?;
+    let values = assignments.iter().map(|(_, value)| value);
+    let exprs = &mut values.chain(&filter).chain(returning.iter().flatten());
+    rules.policies = protect_modified(binder, &target, PolicyCommand::Update, &mut node, exprs)?;
+    if let Some(predicate) = filter {
+        node = Node::Filter(node::Filter { input: Box::new(node), predicate });
+    }
     let (table, input) = (target.into_table(), Box::new(node));
     let update = node::Update { table, input, assignments, rules, leaves, returning };
     Ok((Node::Update(update), columns))

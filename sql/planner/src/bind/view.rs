@@ -100,13 +100,12 @@ pub(super) fn relation_rows(
     Ok(table::scan(table, None))
 }
 
-/// Shields the rows of a security-barrier view with a limit without bounds. The optimizer pushes
-/// only leakproof conditions through it.
+/// Shields the rows of a security-barrier view.
 pub(super) fn behind_barrier(rows: Node, view: &TableDescriptor) -> Node {
     if !view.view().is_some_and(ViewDescriptor::is_barrier) {
         return rows;
     }
-    Node::Limit(node::Limit { input: Box::new(rows), limit: None, offset: None, ties: Vec::new() })
+    node::Limit::barrier(rows)
 }
 
 /// Binds a view's query as a plan.
@@ -145,6 +144,8 @@ pub struct QueryDescription {
     pub columns: Vec<OutputColumn>,
     /// The referenced tables.
     pub names: Vec<ViewName>,
+    /// The privileges that the query requires.
+    pub required_privileges: Vec<sql_plan::RequiredPrivilege>,
 }
 
 impl QueryDescription {
@@ -196,7 +197,7 @@ pub(crate) fn described(plan: &Plan, seen: super::Names) -> SqlResult<QueryDescr
             });
         }
     }
-    Ok(QueryDescription { columns, names })
+    Ok(QueryDescription { columns, names, required_privileges: plan.required_privileges.clone() })
 }
 
 /// Returns the fields of an output column that is a whole-row reference.

@@ -103,6 +103,7 @@ fn looked_up(
 fn is_table(node: &Node) -> bool {
     grow_stack(|| match node {
         Node::Scan(_) | Node::VirtualScan(_) => true,
+        Node::Limit(limit) => limit.is_barrier() && is_table(&limit.input),
         Node::Append(append) => append.choice.is_some() && append.inputs.iter().all(is_table),
         // The projection from a partition's layout to its parent's.
         Node::Project(node::Project { input, .. }) => {
@@ -128,6 +129,7 @@ fn is_by_index(node: &Node, allow_ranges: bool) -> bool {
     grow_stack(|| match node {
         Node::Scan(node::Scan { spans, .. }) => !spans.is_empty() && spans.iter().all(is_lookup),
         Node::VirtualScan(scan) => scan.object_keys().any(reads_left),
+        Node::Limit(limit) => limit.is_barrier() && is_by_index(&limit.input, allow_ranges),
         Node::Append(append) => append.inputs.iter().all(|input| is_by_index(input, allow_ranges)),
         Node::Project(node::Project { input, .. }) | Node::Filter(node::Filter { input, .. }) => {
             is_by_index(input, allow_ranges)

@@ -2,6 +2,7 @@
 //! plan's meaning and is explained in its own file.
 
 mod access_path;
+mod barrier;
 mod computed;
 mod constraint;
 mod cost;
@@ -92,6 +93,8 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let node = decorrelate_aggregate::join_groups(node, facts);
     let mut node = defer::subqueries(pushdown::push(node, Vec::new(), facts));
     inner_plans(&mut node, facts);
+    let has_barriers = node.contains(&|node| matches!(node, Node::Limit(it) if it.is_barrier()));
+    let node = if has_barriers { barrier::remove_unneeded(node, facts) } else { node };
     let node = effects::calls_last(node);
     let is_join = |node: &Node| matches!(node, Node::Join(_));
     let has_joins = node.contains(&is_join);
@@ -100,7 +103,8 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let node = computed::read_columns(node, facts);
     let node = late_locking::locks(node, facts);
     let node = if has_joins { lookup::join_by_index(node, facts) } else { node };
-    let node = lock_sources::lift(physical::choose(node, facts));
+    let node = physical::choose(node, facts);
+    let node = lock_sources::lift(if has_barriers { barrier::remove_all(node) } else { node });
     let mut node = limit::bound(postpone_effects::last(node), facts);
     if node.contains(&is_join) {
         merge_join::choose(&mut node, facts);

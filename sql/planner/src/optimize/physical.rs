@@ -29,6 +29,9 @@ pub(super) fn choose_tentatively(node: Node, facts: &Facts<'_>) -> Node {
 fn plan(node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
     grow_stack(|| match node {
         Node::Scan(scan) => access_path::settled(scan, demand, facts),
+        Node::Limit(limit) if limit.is_barrier() => {
+            node::Limit::barrier(plan(*limit.input, demand, facts))
+        }
         Node::Limit(mut limit) => match early_limit::lower(&mut limit, facts) {
             Some(node) => plan(node, Demand::all_rows(demand.slots), facts),
             None => plan_limit(limit, demand.slots, facts),

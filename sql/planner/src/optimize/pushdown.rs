@@ -9,6 +9,7 @@ use super::disjunction::{factored, implied_for};
 use super::facts::{
     Comparison, Facts, Side, conjunction, conjuncts, filtered, rank, side, to_inner, to_right,
 };
+use crate::bind::is_leakproof;
 
 /// Pushes conditions over a node's rows into it.
 pub(crate) fn push(node: Node, parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
@@ -63,9 +64,10 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             let input = Box::new(push(*input, down, facts));
             filtered(Node::Sort(node::Sort { input, keys, limit: None }), up)
         }
-        // The boundary of a security-barrier view.
-        Node::Limit(mut barrier @ node::Limit { limit: None, offset: None, .. }) => {
-            let (down, up) = parts.into_iter().partition(|part| is_leakproof(part, facts));
+        Node::Limit(mut barrier) if barrier.is_barrier() => {
+            let (down, up) = parts.into_iter().partition(|part| {
+                !part.is_volatile() && is_leakproof(part, facts.functions, facts.catalog)
+            });
             *barrier.input = push(super::take(&mut barrier.input), down, facts);
             filtered(Node::Limit(barrier), up)
         }
@@ -122,25 +124,6 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             filtered(node, parts)
         }
     }
-}
-
-/// True if a condition cannot reveal a row's values through an error or a side effect.
-fn is_leakproof(condition: &Expr, facts: &Facts<'_>) -> bool {
-    let mut may_leak = |part: &Expr| match part {
-        Expr::Slot(..)
-        | Expr::And(_)
-        | Expr::Or(_)
-        | Expr::Not(_)
-        | Expr::IsNull(_)
-        | Expr::InList { .. } => false,
-        Expr::Call { function, .. } | Expr::Quantified { function, .. }
-            if facts.comparison(function).is_some() =>
-        {
-            false
-        }
-        other => !other.slots().is_empty(),
-    };
-    !condition.is_volatile() && !condition.any(&mut may_leak)
 }
 
 /// Splits conditions into movable and volatile ones.

@@ -7,6 +7,7 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::definition::providers;
 use sql_catalog::descriptor::extension::{installed_by, is_recent, types_in};
 use sql_catalog::descriptor::logins::Logins;
+use sql_catalog::descriptor::policy::RowSecurity;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::version::{Gate, GateError, NodeVersion};
 
@@ -24,6 +25,11 @@ const GATED_VERSIONS: &[GatedVersion] = &[
         byte: 18,
         gate: Gate::Authentication,
         is_needed: |table| table.roles().is_some_and(|roles| roles.logins != Logins::default()),
+    },
+    GatedVersion {
+        byte: 18,
+        gate: Gate::RowSecurity,
+        is_needed: |table| table.row_security != RowSecurity::default(),
     },
 ];
 

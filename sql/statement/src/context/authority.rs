@@ -24,7 +24,7 @@ use sql_system::settings::{ParsedSettings, is_for_superusers};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::version::Gate;
 
-use super::{FIRST_USER_ID, StatementContext};
+use super::{FIRST_USER_ID, StatementContext, row_security};
 use crate::engine::SqlEngine;
 
 /// The login identity.
@@ -239,9 +239,14 @@ impl StatementContext<'_> {
         })
     }
 
-    /// True if the current role may use the schemas of all the objects that a cached plan names.
-    /// Otherwise the names may resolve differently for this role.
+    /// True if the current role would bind a cached plan in the same way: it has the same policies,
+    /// and may use the schemas of all the objects that the plan names.
     pub async fn resolves_alike(&mut self, plan: &Plan) -> SqlResult<bool> {
+        if (!plan.row_security.is_empty() || self.open.past().is_some())
+            && !Box::pin(row_security::is_current(self, plan)).await?
+        {
+            return Ok(false);
+        }
         if self.session.identity.is_first(self.session.settings.present()) {
             return Ok(true);
         }
@@ -356,7 +361,7 @@ impl StatementContext<'_> {
     }
 
     /// Returns a role's privileges, or `None` for a superuser.
-    async fn bounds_of(&mut self, role: u32) -> SqlResult<Option<Arc<Authority>>> {
+    pub(super) async fn bounds_of(&mut self, role: u32) -> SqlResult<Option<Arc<Authority>>> {
         if role == BOOTSTRAP_ROLE {
             return Ok(None);
         }
@@ -369,6 +374,7 @@ impl StatementContext<'_> {
     /// Checks a plan's required privileges (W1), failing with 42501. Returns the privileges for its
     /// functions.
     pub async fn check_needs(&mut self, plan: &Plan) -> SqlResult<Option<Arc<Authority>>> {
+        row_security::check_setting(self, plan)?;
         let is_first = self.session.identity.is_first(self.session.settings.present());
         if is_first && plan.required_privileges.iter().all(|need| need.view.is_none()) {
             return Ok(None);

@@ -12,6 +12,7 @@ use sql_values::error::SqlError;
 use sql_values::types::TextFormat;
 
 use super::authority::{LoginIdentity, SessionIdentity};
+use super::row_security::hides_rows;
 
 /// Bytes that are shown of each value.
 const MAX_VALUE_BYTES: usize = 128;
@@ -31,7 +32,8 @@ pub fn describe(
         && authority.may_with_columns(table, Privileges::SELECT, &BTreeSet::new())
     {
         (object.schema, object.table) = (Some(table.schema.clone()), Some(table.name.clone()));
-        let key = key_text(table, &key, &authority).unwrap_or_default();
+        let is_visible = !hides_rows(catalog, table.id, &authority);
+        let key = key_text(table, &key, &authority).filter(|_| is_visible).unwrap_or_default();
         let reason = error.detail.unwrap_or_default();
         error.detail = Some(format!("{reason}: table \"{}\"{key}", table.name));
     }

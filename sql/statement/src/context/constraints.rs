@@ -714,7 +714,7 @@ impl StatementContext<'_> {
         let parse = |text: &str| sql_parse::parse(text)?.pop().ok_or_else(no_query);
         let parsed = self.session.engine.parsed_statements.get(text, parse)?;
         let Statement::Query(query) = &parsed.statement else { return Err(no_query()) };
-        let plan = self.plan(query, text, types).await?;
+        let plan = super::row_security::unrestricted(self).plan(query, text, types).await?;
         let mut rows = Collected::default();
         // A referential action runs BEFORE triggers and defaults as the table's owner.
         let owner = match &plan.root {

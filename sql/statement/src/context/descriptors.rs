@@ -11,13 +11,14 @@ use sql_exec::{ExecContext, Execution};
 use sql_plan::{Expr, Node, Plan};
 use sql_planner::bind::Environment;
 use sql_schema::store::{Missing, concurrent_change};
+use sql_schema::view::PolicyDecisions;
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 use txn::db::Txn;
 
 use super::transaction::OpenTxn;
-use super::{RunMode, StatementContext};
+use super::{RunMode, StatementContext, row_security};
 use crate::sinks::append_names;
 
 /// Limit on rounds of binding that request nothing new, which concurrent renames can cause.
@@ -50,9 +51,11 @@ pub(crate) async fn bind<T>(
     }
     let (mut absent, mut fetched) = (BTreeSet::new(), BTreeSet::<Missing>::new());
     let mut repeated = 0;
+    let mut policies = PolicyDecisions::default();
+    policies.is_historical = cx.open.past().is_some();
     while repeated < MAX_REPEATED_ROUNDS {
         let missing = {
-            let view = cx.view(&absent);
+            let view = cx.view(&absent).with_policies(&policies);
             let bound = bind(&Environment {
                 catalog: &view,
                 functions: sql_functions::registry(),
@@ -61,11 +64,19 @@ pub(crate) async fn bind<T>(
                 keeps_calls: false,
             });
             let missing = view.take_missing();
-            if missing.is_empty() {
+            if missing.is_empty() && policies.is_complete() {
                 return bound.map(|bound| (bound, view.is_shadowable()));
             }
             missing
         };
+        let undecided = policies.take_wanted();
+        if missing.is_empty() {
+            for access in undecided {
+                let decision = Box::pin(row_security::decide(cx, access)).await?;
+                policies.made.insert(access, decision);
+            }
+            continue;
+        }
         let OpenTxn { txn, catalog, .. } = &mut *cx.open;
         if browses && catalog.prefers_keys() && Box::pin(catalog.browse_keys(txn, &missing)).await?
         {

@@ -100,6 +100,7 @@ impl Loader {
             && insert.returning.is_none()
             && insert.rules.fires.is_empty()
             && insert.rules.demands.is_empty()
+            && insert.rules.policies.is_empty()
             && !cx.calls.is_nested()
             && !plan.ctes.iter().any(super::writes_itself)
             && plan.ctes.iter().chain([&plan.root]).all(|node| node.effects() <= Effects::Sequence);

@@ -10,6 +10,7 @@ mod constraints;
 mod descriptors;
 pub mod explain;
 pub mod fill;
+pub mod large_objects;
 pub mod loads;
 mod monitoring;
 pub mod nested;
@@ -17,6 +18,7 @@ mod plan_cache;
 mod plan_writes;
 mod redact;
 pub mod routines;
+mod row_security;
 pub mod schema_change;
 pub mod sequences;
 pub mod set_config;
@@ -206,6 +208,8 @@ pub struct StatementContext<'a> {
     pub arguments: Option<Arc<Arguments>>,
     /// The enclosing function calls.
     pub(crate) calls: Depth,
+    /// Set by `row_security::unrestricted`.
+    pub(crate) is_internal: bool,
 }
 
 impl<'a> StatementContext<'a> {
@@ -223,6 +227,7 @@ impl<'a> StatementContext<'a> {
             current_role,
             arguments: None,
             calls: Depth::default(),
+            is_internal: false,
         }
     }
 
@@ -240,6 +245,7 @@ impl<'a> StatementContext<'a> {
             current_role: self.current_role.clone(),
             arguments: None,
             calls: self.calls,
+            is_internal: false,
         }
     }
 
@@ -303,7 +309,7 @@ impl<'a> StatementContext<'a> {
         // An uncommitted version may be rolled back and its number reused.
         let may_keep = !self.open.catalog.is_changing() && !is_shadowable;
         if may_keep {
-            self.session.engine.keep(key, plan.clone());
+            plan_cache::keep(self, key, plan.clone());
         }
         Ok((plan, may_keep && !shows_names))
     }
@@ -372,7 +378,7 @@ impl<'a> StatementContext<'a> {
         let plan = |environment: &Environment<'_>| match shape {
             Shape::Plain => sql_planner::plan(query, environment),
             Shape::Without(what) => sql_planner::plan_without(query, *what, environment),
-            Shape::Template(_) => Err(SqlError::internal("a template needs its literals")),
+            Shape::Template(_) | Shape::ForRole(..) => Err(SqlError::internal("only a cache key")),
             Shape::WithKeys => sql_planner::plan_with_keys(query, environment),
             Shape::As(types) => sql_planner::plan_as(query, types, environment),
             Shape::Value(ty) => sql_planner::plan_value(query, *ty, environment),
@@ -502,7 +508,7 @@ impl<'a> StatementContext<'a> {
             false => BTreeMap::new(),
         };
         let analyses = match plan.looks_up >= CatalogPreload::Objects {
-            true => Box::pin(statistics::load(open, plan, params, &engine.memory)).await?,
+            true => Box::pin(statistics::load(open, plan, params, &engine.memory, &bound)).await?,
             false => BTreeMap::new(),
         };
         let request = monitoring::request_of(plan);
@@ -727,7 +733,7 @@ impl<'a> StatementContext<'a> {
 
     /// Plans an internal query without privilege requirements.
     async fn own_plan(&mut self, text: &str) -> SqlResult<Arc<Plan>> {
-        let mut plan = self.bind(&own_query(text)?, &[]).await?;
+        let mut plan = row_security::unrestricted(self).bind(&own_query(text)?, &[]).await?;
         plan.required_privileges.clear();
         Ok(Arc::new(plan))
     }
@@ -740,7 +746,7 @@ impl<'a> StatementContext<'a> {
     /// Binds an internal query.
     pub async fn bind_text(&mut self, text: &str) -> SqlResult<Plan> {
         // Positions in generated SQL mean nothing to the user.
-        let bound = self.bind(&own_query(text)?, &[]).await;
+        let bound = row_security::unrestricted(self).bind(&own_query(text)?, &[]).await;
         bound.map_err(|error| SqlError { position: None, ..error })
     }
 

@@ -35,12 +35,29 @@ pub(super) fn key(
     }
 }
 
+fn for_role(cx: &StatementContext<'_>, key: &PlanKey) -> PlanKey {
+    let role = cx.session.identity.name(cx.session.settings.present()).to_owned();
+    PlanKey { shape: Shape::ForRole(role, Box::new(key.shape.clone())), ..key.clone() }
+}
+
+/// Caches a plan. A plan over a table with row security gets a second entry for the current role,
+/// so that roles with different policies do not evict each other's plans.
+pub(super) fn keep(cx: &StatementContext<'_>, key: PlanKey, plan: Arc<Plan>) {
+    if !plan.row_security.is_empty() {
+        cx.session.engine.keep(for_role(cx, &key), plan.clone());
+    }
+    cx.session.engine.keep(key, plan);
+}
+
 /// Returns the cached plan if it is valid for this transaction and role.
 pub(super) async fn find(
     cx: &mut StatementContext<'_>,
     key: &PlanKey,
 ) -> SqlResult<Option<Arc<Plan>>> {
-    let Some(plan) = cx.session.engine.cached(key) else { return Ok(None) };
+    let Some(mut plan) = cx.session.engine.cached(key) else { return Ok(None) };
+    if !plan.row_security.is_empty() {
+        plan = cx.session.engine.cached(&for_role(cx, key)).unwrap_or(plan);
+    }
     let has_other_types =
         plan.parameters.iter().zip(&key.parameters).any(|(old, new)| old.is_other_version_of(*new));
     let is_valid = !has_other_types
@@ -98,7 +115,7 @@ async fn instantiate(
     if let (Some(key), Some(plan)) = (own_key, &plan)
         && !cx.open.catalog.is_changing()
     {
-        cx.session.engine.keep(key, plan.clone());
+        keep(cx, key, plan.clone());
     }
     Ok(plan)
 }
@@ -130,7 +147,7 @@ async fn plan_original(
     let (shared, is_shadowable) = descriptors::bind(cx, &key.parameters, false, share).await?;
     if let Some((shared, sharing)) = shared.filter(|_| !is_shadowable) {
         literals.misses.store(0, Ordering::Relaxed);
-        cx.session.engine.keep(PlanKey { shape: Shape::Template(sharing), ..key }, shared);
+        keep(cx, PlanKey { shape: Shape::Template(sharing), ..key }, shared);
     }
     Ok(plan)
 }

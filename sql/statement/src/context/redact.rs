@@ -7,6 +7,7 @@ use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_values::error::{ErrorObject, SqlError, SqlState};
 
 use super::StatementContext;
+use super::row_security::hides_rows;
 
 impl StatementContext<'_> {
     /// Removes row or key values from an error unless the current role may read them.
@@ -38,7 +39,13 @@ impl StatementContext<'_> {
         let mut known = self.open.catalog.known();
         let table = known.find(|table| table.schema == *schema && table.name == *name);
         let may_read = table.is_some_and(|table| {
-            bound.may_with_columns(table, Privileges::SELECT, &shown(table, about))
+            // A key that is still referenced comes from a row of the referenced table.
+            let keys = table.foreign_keys.iter().filter(|key| {
+                about.constraint.as_ref() == Some(&key.name) && detail.contains(") is still ")
+            });
+            let mut sources = keys.map(|key| key.target).chain([table.id]);
+            !sources.any(|id| hides_rows(&self.open.catalog, id, &bound))
+                && bound.may_with_columns(table, Privileges::SELECT, &shown(table, about))
         });
         if may_read {
             return error;

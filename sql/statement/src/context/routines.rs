@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::routine::{Language, RoutineDescriptor};
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::{
-    Body, EvalContext, ParamType, SettingChange, UserFunctionCall, Volatility,
+    Body, EvalContext, LargeObjectRequest, ParamType, SettingChange, UserFunctionCall, Volatility,
 };
 use sql_catalog::system;
 use sql_exec::changes::TriggerCall;
@@ -144,6 +144,7 @@ enum CallTarget<'c> {
     /// A trigger function, which returns a row or nothing.
     Trigger(TriggerCall<'c>),
     Setting(SettingChange),
+    LargeObject(LargeObjectRequest),
 }
 
 /// A borrowed transaction, returned on drop (F1).
@@ -219,6 +220,9 @@ impl StatementRoutines<'_> {
             };
             match called {
                 CallTarget::Written(call) => cx.run_written(call).await,
+                CallTarget::LargeObject(request) => {
+                    Box::pin(super::large_objects::run(&mut cx, request)).await.map(|it| vec![it])
+                }
                 CallTarget::Setting(change) => {
                     set_config::assign(&mut cx, change).await.map(|value| vec![Datum::text(value)])
                 }
@@ -256,6 +260,17 @@ impl Routines for StatementRoutines<'_> {
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async move {
             Ok(self.run(txn, CallTarget::Setting(change), None).await?.pop().unwrap_or(Datum::Null))
+        })
+    }
+
+    fn large_object<'f>(
+        &'f self,
+        txn: &'f mut Txn,
+        request: LargeObjectRequest,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
+        Box::pin(async move {
+            let mut values = self.run(txn, CallTarget::LargeObject(request), None).await?;
+            Ok(values.pop().unwrap_or(Datum::Null))
         })
     }
 

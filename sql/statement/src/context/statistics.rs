@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use sql_catalog::descriptor::policy::restricts;
+use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_parse::Name;
 use sql_plan::{Expr, Node, Plan};
@@ -142,7 +144,9 @@ pub(super) async fn load(
     plan: &Plan,
     params: &[Datum],
     memory: &Memory,
+    role: &Option<Arc<Authority>>,
 ) -> SqlResult<BTreeMap<TableId, Record>> {
+    let historical_role = role.as_ref().filter(|_| open.past().is_some());
     let mut shown = Shown::default();
     plan.ctes.iter().chain([&plan.root]).for_each(|node| shown.add(node, params));
     let OpenTxn { txn, catalog, .. } = open;
@@ -158,6 +162,14 @@ pub(super) async fn load(
             continue;
         }
         tables.push(table.place());
+    }
+    if let Some(role) = historical_role {
+        // Row security may have been enabled since the snapshot.
+        for id in with_columns.clone() {
+            if catalog.committed_descriptor(id).await?.is_some_and(|now| restricts(&now, role)) {
+                tables.retain(|table| table.id != id);
+            }
+        }
     }
     if tables.is_empty() {
         return Ok(BTreeMap::new());

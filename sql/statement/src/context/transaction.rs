@@ -82,6 +82,7 @@ struct Mark {
     notes: usize,
     assignments: Vec<Assignment>,
     cursors: u64,
+    large_objects: u64,
     schema_changes: usize,
     /// Shared with the savepoint before, if nothing has been set since.
     settings: Arc<Saved>,
@@ -376,6 +377,7 @@ impl OpenTxn {
         self.catalog.forget_read();
         // A multi-statement transaction needs locks that survive a leaseholder change.
         self.txn.replicate_locks(true);
+        self.call_state.lock().large_objects.begin_statement();
         self.mark = Some((self.txn.savepoint().or_sql()?, self.notes.len()));
         Ok(())
     }
@@ -407,6 +409,7 @@ impl OpenTxn {
         self.catalog.forget_read();
         self.assignments.replace(Vec::new());
         self.call_state.lock().cursors.rewind();
+        self.call_state.lock().large_objects.rewind();
         self.call_state.lock().schema_changes.clear();
         self.jobs.clear();
         self.notes.truncate(notes);
@@ -465,7 +468,9 @@ impl OpenTxn {
             unwritten.give(&mut self.txn)?;
         }
         let schema_changes = self.call_state.lock().schema_changes.len();
+        let large_objects = self.call_state.lock().large_objects.mark();
         self.savepoints.push(Mark {
+            large_objects,
             name: name.to_owned(),
             savepoint: self.txn.savepoint().or_sql()?,
             statistics: self.catalog.statistics.clone(),
@@ -514,6 +519,7 @@ impl OpenTxn {
         self.notes.truncate(self.savepoints[at].notes);
         self.assignments.replace(self.savepoints[at].assignments.clone());
         self.call_state.lock().cursors.close_since(self.savepoints[at].cursors);
+        self.call_state.lock().large_objects.close_since(self.savepoints[at].large_objects);
         self.call_state.lock().schema_changes.truncate(self.savepoints[at].schema_changes);
         self.txn.released().await;
         Ok(at)

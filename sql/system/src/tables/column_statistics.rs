@@ -1,5 +1,6 @@
 //! `pg_stats`: the distributions of the columns that the current role may read.
 
+use sql_catalog::descriptor::policy::restricts;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::function::EvalContext;
 use sql_values::error::SqlResult;
@@ -22,7 +23,8 @@ pub(super) fn rows(
                 continue;
             };
             let may_read = system.bound.as_ref().is_none_or(|role| {
-                role.may_with_columns(&table, Privileges::SELECT, &[column.id].into())
+                !restricts(&table, role)
+                    && role.may_with_columns(&table, Privileges::SELECT, &[column.id].into())
             });
             if column.hidden || !may_read {
                 continue;

@@ -1,6 +1,7 @@
 //! `pg_depend`, from which `pg_dump` derives the order of a dump.
 
 use sql_catalog::descriptor::definition::{Site, map_oid_constants, references};
+use sql_catalog::descriptor::policy::PG_POLICY;
 use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{check_oid, default_oid, row_type, rule_oid};
@@ -137,6 +138,7 @@ fn owner_of(table: &TableDescriptor, site: Site) -> Option<ObjectAddress> {
             }
         },
         Site::Check(at) => (oids::PG_CONSTRAINT, check_oid(table, at)),
+        Site::Policy(at, _) => (PG_POLICY, table.row_security.policies[at].oid),
         Site::Trigger(at) => (PG_TRIGGER, table.triggers[at].oid),
         Site::PartitionKey(_) => (oids::PG_CLASS, table.id.0),
         Site::View => (oids::PG_REWRITE, rule_oid(table)),
@@ -238,6 +240,16 @@ fn structural_dependencies(rows: &mut Builder<'_>, table: &TableDescriptor) {
         }
         if let Some(parent) = index.parent {
             depends(rows, own, (class, parent, 0), 'P');
+        }
+    }
+    for policy in &table.row_security.policies {
+        let own: ObjectAddress = (PG_POLICY, policy.oid, 0);
+        depends(rows, own, relation, 'a');
+        for name in policy.relations() {
+            let whole = (name.used.is_empty() && name.table != table.id).then_some(0);
+            for column in name.used.iter().map(|id| id.0).chain(whole) {
+                depends(rows, own, (oids::PG_CLASS, name.table.0, i32::from(column)), 'n');
+            }
         }
     }
     for trigger in &table.triggers {

@@ -10,6 +10,7 @@ mod locks;
 mod lookup;
 mod objects;
 pub mod operator_classes;
+mod policies;
 mod relations;
 mod roles;
 mod routines;

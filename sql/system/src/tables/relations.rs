@@ -77,6 +77,8 @@ impl SystemTables<'_> {
             "pg_inherits" => inherits,
             "pg_partitioned_table" => partitioned,
             "pg_trigger" => triggers,
+            "pg_policy" => super::policies::catalog,
+            "pg_policies" => return super::policies::view(rows, ctx).map(|()| true),
             _ => return Ok(false),
         };
         let mut tables = lookup::descriptors(rows, ctx)?;
@@ -251,6 +253,8 @@ fn class(rows: &mut Builder<'_>, table: &TableDescriptor) {
         ),
         ("relchecks", Datum::Int2(table.checks.len() as i16)),
         ("relhasrules", Datum::Bool(table.view().is_some())),
+        ("relrowsecurity", Datum::Bool(table.row_security.is_enabled)),
+        ("relforcerowsecurity", Datum::Bool(table.row_security.is_forced)),
         ("relispopulated", Datum::Bool(table.view().is_none_or(|view| view.populated))),
         (
             "relreplident",
@@ -644,7 +648,7 @@ fn tables_view(rows: &mut Builder<'_>, table: &TableDescriptor) {
         ("hasindexes", Datum::Bool(named_indexes(table).next().is_some())),
         ("hasrules", Datum::Bool(false)),
         ("hastriggers", Datum::Bool(!table.triggers.is_empty())),
-        ("rowsecurity", Datum::Bool(false)),
+        ("rowsecurity", Datum::Bool(table.row_security.is_enabled)),
     ]);
 }
 

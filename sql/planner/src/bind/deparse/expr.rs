@@ -140,6 +140,9 @@ impl Printer<'_, '_> {
             // VALUE in a domain check.
             _ if self.is_bare && entry.source.is_none() => entry.name.to_uppercase(),
             _ if self.is_bare => quoted_identifier(&entry.name),
+            Some((_, column)) if self.is_policy && self.seen.len() == 1 => {
+                quoted_identifier(&column)
+            }
             Some((table, column)) => {
                 format!("{}.{}", self.name_of(level, table), quoted_identifier(&column))
             }

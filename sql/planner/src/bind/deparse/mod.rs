@@ -16,6 +16,7 @@ mod query;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{ObjectRef, type_reference};
+use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{TableDescriptor, TableId, table_of_row_type};
 use sql_parse::VALUE;
 use sql_parse::source_map::SourceMap;
@@ -25,6 +26,7 @@ use sql_values::types::{Datum, SqlType, TextFormat, UserType};
 use sqlparser::ast;
 
 use super::level::{Clause, Level};
+use super::policy::{condition_as_view, parts_of};
 use super::scope::{Item, Scope};
 use super::{Binder, Environment, table};
 
@@ -131,6 +133,8 @@ struct Printer<'b, 'a> {
     visible: bool,
     /// True for a single-table expression, whose columns print unqualified.
     is_bare: bool,
+    /// True for a policy's condition, whose columns print unqualified outside its subqueries.
+    is_policy: bool,
     /// The format of constants.
     format: TextFormat,
     /// The column types of the set operation that the current SELECT is an operand of.
@@ -165,6 +169,7 @@ impl<'b, 'a> Printer<'b, 'a> {
             next: 0,
             visible: true,
             is_bare: false,
+            is_policy: false,
             result_types: Vec::new(),
         }
     }
@@ -329,6 +334,24 @@ pub(crate) fn deparse_view(
     let mut printer = Printer::new(&mut binder, pretty);
     let text = printer.query(ast, Some(&names))?;
     Ok(laid_out(&text) + ";")
+}
+
+/// Prints a policy's condition.
+pub fn deparse_policy(
+    condition: &ViewDescriptor,
+    pretty: bool,
+    environment: &Environment<'_>,
+) -> SqlResult<String> {
+    if condition.query.contains(LINE) {
+        return Err(unknown("this text"));
+    }
+    let query = sql_parse::parse_query(&condition.query)?;
+    let (from, expr) = parts_of(&query)?;
+    let mut binder = Binder::new(environment, query.source_map.clone());
+    binder.view = Some(condition_as_view(condition, None));
+    let mut printer = Printer { is_policy: true, ..Printer::new(&mut binder, pretty) };
+    let level = Level::new(printer.tables(from)?, Clause::Where);
+    Ok(laid_out(&printer.at(level, |printer| printer.expr(expr))?.text))
 }
 
 /// Prints an expression over a table's columns, or over a domain's value.

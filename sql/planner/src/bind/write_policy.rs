@@ -1,0 +1,112 @@
+//! Applies row security policies to the target of INSERT, UPDATE, DELETE and MERGE.
+//!
+//! A write that reads its target's columns is also subject to the SELECT policies, for both the
+//! old and the new rows.
+
+use sql_catalog::descriptor::policy::PolicyClause::{self, Check, Using};
+use sql_catalog::descriptor::policy::PolicyCommand::{self, Delete, Insert, Select, Update};
+use sql_catalog::descriptor::trigger::Event;
+use sql_plan::{Expr, Node, OnConflict, PolicyCheck, PolicyStage, node};
+use sql_values::error::SqlResult;
+
+use super::Binder;
+use super::leakproof::is_leakproof;
+use super::policy::ProtectedTable;
+use super::target::Target;
+
+/// Returns the target's base table if policies restrict the write.
+pub(super) fn protected_target(binder: &mut Binder<'_>, target: &Target) -> Option<ProtectedTable> {
+    let view = target.through().first().and_then(|(_, view)| *view);
+    ProtectedTable::of(binder, target, view, target.family().is_some())
+}
+
+/// Binds the checks for which `wanted` has a true flag.
+fn bind_checks(
+    binder: &mut Binder<'_>,
+    table: &ProtectedTable,
+    wanted: &[(bool, PolicyStage, PolicyCommand, PolicyClause)],
+) -> SqlResult<Vec<PolicyCheck>> {
+    let mut checks = Vec::new();
+    for &(_, stage, command, clause) in wanted.iter().filter(|(is_wanted, ..)| *is_wanted) {
+        for (policy, condition) in table.conditions(binder, command, clause)? {
+            let check = PolicyCheck { stage, policy, condition };
+            if !checks.contains(&check) {
+                checks.push(check);
+            }
+        }
+    }
+    Ok(checks)
+}
+
+/// Returns the checks of an INSERT.
+pub(super) fn insert_checks(
+    binder: &mut Binder<'_>,
+    target: &Target,
+    conflict: Option<&OnConflict>,
+    returning: Option<&[Expr]>,
+) -> SqlResult<Vec<PolicyCheck>> {
+    let Some(table) = protected_target(binder, target) else { return Ok(Vec::new()) };
+    let reads = conflict.is_some_and(|conflict| conflict.index.is_some())
+        || returning.into_iter().flatten().any(|expr| !expr.slots().is_empty());
+    let updates = conflict.is_some_and(|conflict| conflict.update.is_some());
+    let condition = conflict.and_then(|conflict| conflict.condition.as_ref());
+    let may_leak = condition.is_some_and(|it| !is_leakproof(it, binder.functions, binder.catalog));
+    let wanted = [
+        (true, PolicyStage::Inserted, Insert, Check),
+        (reads, PolicyStage::Inserted, Select, Using),
+        (may_leak, PolicyStage::ConflictFound, Select, Using),
+        (updates, PolicyStage::ConflictUpdate, Update, Using),
+        (updates, PolicyStage::ConflictUpdate, Select, Using),
+        (updates, PolicyStage::Updated, Update, Check),
+        (updates, PolicyStage::Updated, Select, Using),
+    ];
+    bind_checks(binder, &table, &wanted)
+}
+
+/// Filters the target's rows within the `input` of an UPDATE or DELETE, and returns the checks of
+/// the new rows. `exprs` are the statement's own expressions over the input.
+pub(super) fn protect_modified(
+    binder: &mut Binder<'_>,
+    target: &Target,
+    command: PolicyCommand,
+    input: &mut Node,
+    exprs: &mut dyn Iterator<Item = &Expr>,
+) -> SqlResult<Vec<PolicyCheck>> {
+    let Some(table) = protected_target(binder, target) else { return Ok(Vec::new()) };
+    let (mut rows, mut is_lateral) = (input, false);
+    let rows = loop {
+        is_lateral |= matches!(rows, Node::Apply(apply) if apply.inner.is_correlated());
+        rows = match rows {
+            Node::Join(node::Join { left: input, .. })
+            | Node::Apply(node::Apply { input, .. })
+            | Node::Filter(node::Filter { input, .. })
+            | Node::Limit(node::Limit { input, .. }) => &mut **input,
+            other => break other,
+        };
+    };
+    let width = rows.types().len();
+    let reads = is_lateral || exprs.flat_map(Expr::slots).any(|slot| slot < width);
+    table.filter(binder, rows, &[command, Select][..=usize::from(reads)])?;
+    let wanted = [
+        (command == Update, PolicyStage::Updated, Update, Check),
+        (command == Update && reads, PolicyStage::Updated, Select, Using),
+    ];
+    bind_checks(binder, &table, &wanted)
+}
+
+/// Returns the checks of a MERGE with these actions. The caller applies the SELECT policies.
+pub(super) fn merge_checks(
+    binder: &mut Binder<'_>,
+    table: &ProtectedTable,
+    events: &[Event],
+) -> SqlResult<Vec<PolicyCheck>> {
+    let updates = events.contains(&Event::Update);
+    let wanted = [
+        (events.contains(&Event::Insert), PolicyStage::Inserted, Insert, Check),
+        (events.contains(&Event::Delete), PolicyStage::MergeDelete, Delete, Using),
+        (updates, PolicyStage::MergeUpdate, Update, Using),
+        (updates, PolicyStage::Updated, Update, Check),
+        (updates, PolicyStage::Updated, Select, Using),
+    ];
+    bind_checks(binder, table, &wanted)
+}
