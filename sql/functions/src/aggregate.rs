@@ -11,6 +11,8 @@ use super::arithmetic::{float_overflow, out_of_range};
 use super::signature::*;
 use super::{Accumulator, EvalContext, Function, ParamType};
 
+const TID: ParamType = ParamType::Exact(SqlType::Tid);
+
 pub(super) fn first(args: &[Datum]) -> &Datum {
     args.first().unwrap_or(&Datum::Null)
 }
@@ -687,6 +689,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     aggregate(2803, "count", &[], INT8, count_rows),
     aggregate(3538, "string_agg", &[TEXT, TEXT], TEXT, string_agg),
     aggregate(4053, "array_agg", &[ANY_ARRAY], ANY_ARRAY, array_agg_arrays),
+    aggregate(2797, "max", &[TID], TID, max),
+    aggregate(2798, "min", &[TID], TID, min),
     aggregate(4189, "max", &[PG_LSN], PG_LSN, max),
     aggregate(4190, "min", &[PG_LSN], PG_LSN, min),
     aggregate(5099, "max", &[XID8], XID8, max),

@@ -79,6 +79,7 @@ mod range;
 mod record_image;
 mod snapshot;
 mod system;
+mod system_column;
 mod timetz;
 mod transition;
 

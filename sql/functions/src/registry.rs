@@ -10,8 +10,8 @@ use super::{
     format, hash, information_schema, integral, io, json, large_object, lsn, macaddr, money,
     monitoring, names, network, notify, numeric, operators, ordered_set, overlap, partition,
     pgcrypto, privilege, random, range, record_image, regexp, regs, relation_size, routine,
-    sequence, server, session, similar, size, snapshot, statistics, system, template, text, timetz,
-    transition, trigger, trigonometry, unicode, variance, window,
+    sequence, server, session, similar, size, snapshot, statistics, system, system_column,
+    template, text, timetz, transition, trigger, trigonometry, unicode, variance, window,
 };
 
 static FAMILIES: &[&[Function]] = &[
@@ -68,6 +68,7 @@ static FAMILIES: &[&[Function]] = &[
     statistics::FUNCTIONS,
     size::FUNCTIONS,
     system::FUNCTIONS,
+    system_column::FUNCTIONS,
     template::FUNCTIONS,
     text::FUNCTIONS,
     timetz::FUNCTIONS,

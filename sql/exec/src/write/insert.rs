@@ -160,6 +160,7 @@ impl Run<'_> {
         self.generate(table, &mut row, rules).await?;
         policies.at(PolicyStage::Updated).check(&row, self).await?;
         self.replace(table, &existing, &row, rules).await?;
+        self.shared.was_upsert_update = true;
         Ok(Some(row))
     }
 }

@@ -97,7 +97,14 @@ impl WriteResult {
         let (written, returning) = match node {
             Node::Insert(node::Insert { table, rules, leaves, on_conflict, returning, .. }) => {
                 let conflict = on_conflict.as_ref();
-                (run.insert_row(table, leaves.as_deref(), row, rules, conflict).await?, returning)
+                let mut row =
+                    run.insert_row(table, leaves.as_deref(), row, rules, conflict).await?;
+                let was_update = std::mem::take(&mut run.shared.was_upsert_update);
+                if let (Some(row), Some(_), Some(_)) = (&mut row, conflict, returning) {
+                    // RETURNING derives `xmax` from this slot.
+                    row.push(Datum::Bool(was_update));
+                }
+                (row, returning)
             }
             Node::Update(node::Update { table, assignments, rules, leaves, returning, .. }) => {
                 let leaves = leaves.as_deref();

@@ -18,6 +18,7 @@ use super::leaves::bind_leaves;
 use super::level::{Clause, Level};
 use super::returning::{assigned_part, bind_assignments, bind_returning, is_default};
 use super::scope::{Item, Scope};
+use super::system_column::add_upsert_xmax;
 use super::target::{Target, Write, bind_target};
 use super::trigger::WriteEvents;
 use super::udf::fields_of_argument;
@@ -90,7 +91,10 @@ pub(super) fn bind_insert(
         writes = writes.and(WriteEvents::update(assignments));
     }
     let mut rules = bind_write_rules(binder, &target, &writes)?;
-    let scope = target.scope(item);
+    let mut scope = target.scope(item);
+    if on_conflict.is_some() {
+        add_upsert_xmax(&mut scope);
+    }
     let (returning, columns) = bind_returning(binder, insert.returning.as_deref(), scope)?;
     rules.policies = insert_checks(binder, &target, on_conflict.as_ref(), returning.as_deref())?;
     let leaves = match target.family() {

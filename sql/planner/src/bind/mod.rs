@@ -61,6 +61,7 @@ mod setop;
 mod special_forms;
 mod subquery;
 mod suggest;
+mod system_column;
 mod table;
 mod target;
 mod trigger;

@@ -13,6 +13,7 @@ use super::Binder;
 use super::qualify::qualify_column;
 use super::scope::{PresenceMarkers, Scope};
 use super::suggest::{Missing, similar_column};
+use super::system_column::{bind_system_column, is_system_column};
 use super::udf::{procedural_variable, resolve_argument};
 use super::view::current_row;
 
@@ -47,6 +48,13 @@ impl Binder<'_> {
             }
         }
         if let Some((level, expr, name, table, source)) = found {
+            // A table's own `ctid` hides one that an outer query has selected.
+            if name == "ctid"
+                && expr.ty() == SqlType::Tid
+                && let Some(inner) = self.only_table(&name, level, position)?
+            {
+                return self.system_column(inner, &name, position);
+            }
             self.require_column(source);
             qualify_column(self, position, table);
             return Ok(self.read(level, expr, name, position));
@@ -65,12 +73,10 @@ impl Binder<'_> {
             }
             return Ok(argument);
         }
-        if self
-            .levels
-            .iter()
-            .any(|query| (0..query.scope.items.len()).any(|item| query.scope.has_oid(item)))
+        if is_system_column(name)
+            && let Some(table) = self.only_table(name, usize::MAX, position)?
         {
-            check_no_system_column(name, position)?;
+            return self.system_column(table, name, position);
         }
         let error =
             SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
@@ -114,12 +120,46 @@ impl Binder<'_> {
         if name != TABLE_OID {
             return Ok(None);
         }
-        for (level, query) in self.levels.iter().rev().enumerate().filter(|(_, q)| !q.closed) {
+        let oid = |(level, item): (usize, usize)| {
+            (level, oid_of(&self.levels[self.levels.len() - 1 - level].scope, item))
+        };
+        Ok(self.only_table(name, usize::MAX, position)?.map(oid))
+    }
+
+    /// Binds another system column of the item that is `level` levels out.
+    fn system_column(
+        &mut self,
+        (level, item): (usize, usize),
+        name: &str,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let mut value =
+            bind_system_column(self, (level, item), name).map_err(|error| error.at_if(position))?;
+        // Where an outer join has no row, the NULL key already makes `ctid` NULL.
+        if name != "ctid" {
+            let scope = &self.levels[self.levels.len() - 1 - level].scope;
+            if scope.items[item].nullable && self.presence_markers == PresenceMarkers::None {
+                self.presence_markers = PresenceMarkers::Wanted;
+            }
+            value = unless_absent(scope, item, value);
+        }
+        Ok(self.read(level, value, name.to_owned(), position))
+    }
+
+    /// Finds the table of an unqualified system column within the innermost `levels` queries.
+    fn only_table(
+        &self,
+        name: &str,
+        levels: usize,
+        position: Option<u32>,
+    ) -> SqlResult<Option<(usize, usize)>> {
+        let queries = self.levels.iter().rev().take(levels).enumerate();
+        for (level, query) in queries.filter(|(_, query)| !query.closed) {
             let scope = &query.scope;
             let mut items = (0..scope.items.len()).filter(|item| scope.has_oid(*item));
             match (items.next(), items.next()) {
                 (Some(_), Some(_)) => return Err(ambiguous(name).at_if(position)),
-                (Some(item), None) => return Ok(Some((level, oid_of(scope, item)))),
+                (Some(item), None) => return Ok(Some((level, item))),
                 _ => {}
             }
         }
@@ -261,8 +301,8 @@ impl Binder<'_> {
                     if let Some(computed) = self.computed_column(level, item, name, position)? {
                         return Ok(computed);
                     }
-                    if is_stored {
-                        check_no_system_column(name, position)?;
+                    if is_stored && is_system_column(name) {
+                        return self.system_column((level, item), name, position);
                     }
                     let text = format!("column {table}.{name} does not exist");
                     let error = SqlError::new(SqlState::UNDEFINED_COLUMN, text).at_if(position);
@@ -341,16 +381,6 @@ impl Binder<'_> {
 
 /// The system column that identifies a row's table.
 const TABLE_OID: &str = "tableoid";
-
-/// Fails with 0A000 for PostgreSQL's storage-specific system columns.
-fn check_no_system_column(name: &str, position: Option<u32>) -> SqlResult<()> {
-    match name {
-        "ctid" | "xmin" | "xmax" | "cmin" | "cmax" => {
-            Err(SqlError::unsupported(format!("the system column {name}")).at_if(position))
-        }
-        _ => Ok(()),
-    }
-}
 
 /// The oid of an item's table; NULL where an outer join has no row of it.
 fn oid_of(scope: &Scope, item: usize) -> Expr {

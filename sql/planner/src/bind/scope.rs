@@ -66,6 +66,8 @@ pub(crate) struct Scope {
     pub(crate) shadow_columns: Vec<Entry>,
     /// The indexes of the entries that `*` expands to.
     pub(crate) star: Vec<usize>,
+    /// The value of `xmax` in the RETURNING list of an upsert.
+    pub(crate) upsert_xmax: Option<Expr>,
     /// How many slots its row has.
     pub(crate) width: usize,
 }

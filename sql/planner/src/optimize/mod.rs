@@ -6,6 +6,7 @@ mod barrier;
 mod computed;
 mod constraint;
 mod cost;
+mod ctid;
 mod decorrelate_aggregate;
 mod defer;
 mod demand;

@@ -6,6 +6,7 @@ use sql_plan::{Expr, JoinKind, Node, SubqueryKind, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 
+use super::ctid;
 use super::facts::{Facts, conjuncts, filtered};
 
 /// Maximum conjuncts per filter that become joins. Each adds a plan level that every row passes
@@ -19,7 +20,7 @@ pub(crate) fn decorrelate(node: Node, facts: &Facts<'_>) -> Node {
     let mut input = *input;
     let mut kept = Vec::new();
     let mut joins = 0;
-    for part in conjuncts(predicate) {
+    for part in conjuncts(predicate).into_iter().map(ctid::array_as_subquery) {
         let join = if joins < MAX_JOINS { as_join(&part, &input, facts) } else { None };
         match join {
             Some((kind, right, condition)) => {
@@ -36,7 +37,9 @@ pub(crate) fn decorrelate(node: Node, facts: &Facts<'_>) -> Node {
         }
     }
     let types = input.types();
-    only_first(filtered(compute_once(input, &mut kept, facts), kept), types)
+    let input = compute_once(input, &mut kept, facts);
+    ctid::compare_keys(&mut kept, facts);
+    only_first(filtered(input, kept), types)
 }
 
 /// Moves uncorrelated scalar subqueries in comparisons into a one-row join input. They then run
@@ -110,6 +113,13 @@ fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Nod
                 if !known || !outer.is_empty() {
                     return None;
                 }
+            }
+            if outer.is_empty()
+                && !negated
+                && let Some((exprs, parts)) = ctid::join_on_key(input, &value, width, facts)
+            {
+                let keys = Node::Project(node::Project { input: Box::new(right), exprs });
+                return Some((join, keys, super::facts::conjunction(parts)));
             }
             let mut value = value;
             value.shift(width);

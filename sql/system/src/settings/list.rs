@@ -127,6 +127,11 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("array_nulls", "on", Kind::Only(true)),
     // As in CockroachDB: runs each schema change in its own transaction.
     known("autocommit_before_ddl", "off", Kind::Bool),
+    // Job queues read these to pace their maintenance. They have PostgreSQL's defaults.
+    known("autovacuum", "on", Kind::Internal),
+    known("autovacuum_naptime", "1min", Kind::Internal),
+    known("autovacuum_vacuum_scale_factor", "0.2", Kind::Internal),
+    known("autovacuum_vacuum_threshold", "50", Kind::Internal),
     known("backslash_quote", "safe_encoding", Kind::OneOf(&["safe_encoding", "on", "off"])),
     known("block_size", "8192", Kind::Internal),
     known("bytea_output", "hex", Kind::OneOf(&["escape", "hex"])),

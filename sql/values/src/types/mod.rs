@@ -39,7 +39,7 @@ mod snapshot;
 mod string;
 mod style;
 mod text;
-mod tid;
+pub mod tid;
 pub mod tsquery;
 pub mod tsvector;
 mod user;

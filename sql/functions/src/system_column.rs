@@ -1,0 +1,58 @@
+//! The functions behind the system columns `ctid` and `xmin`.
+
+use sha2::{Digest, Sha256};
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, SqlType, TextFormat, TypeId, tid};
+
+use super::signature::*;
+use super::{EvalContext, Function, ParamType};
+
+const ROW_ID: ParamType = ParamType::Exact(SqlType::Tid);
+const ROW_IDS: ParamType = ParamType::Exact(TypeId::Tid.array());
+
+fn of_key(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    Ok(tid::of_key(args))
+}
+
+/// Returns one part of the key in a `tid`, or NULL if it holds no such key. The arguments after the
+/// `tid` are a sample of the result, the part's index, and a record with a sample of each part.
+fn part_of(value: &Datum, args: &[Datum]) -> SqlResult<Datum> {
+    let (at, Some(Datum::Record(samples))) = (int4(args, 2)? as usize, args.get(3)) else {
+        return Ok(Datum::Null);
+    };
+    let types: Vec<_> = samples.iter().map(Datum::natural_type).collect();
+    let key = tid::key_of(value, &types).filter(|_| types.get(at) == Some(&args[1].natural_type()));
+    Ok(key.map_or(Datum::Null, |mut key| key.swap_remove(at)))
+}
+
+fn key_part(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    part_of(&args[0], args)
+}
+
+fn key_parts(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    array(args, 0)?.map(|value| part_of(value, args)).map(Datum::Array)
+}
+
+/// Hashes a row's values. The result fits an `integer` and avoids PostgreSQL's reserved IDs.
+/// Adding a column without a default does not change it.
+fn row_version(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let mut hash = Sha256::new();
+    for (at, value) in (0u32..).zip(args).filter(|(_, value)| !value.is_null()) {
+        let text = value.to_text(value.natural_type(), &TextFormat::UTC);
+        ctx.interrupt.spend_bytes(text.len())?;
+        hash.update(at.to_be_bytes());
+        hash.update(text);
+        hash.update([0]);
+    }
+    let hash = hash.finalize();
+    Ok(Datum::xid((u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]) >> 1).max(3)))
+}
+
+/// Functions to register, listed by oid.
+#[rustfmt::skip]
+pub(super) static FUNCTIONS: &[Function] = &[
+    scalar(tid::OF_KEY_FUNCTION, "meridian_ctid", &[ANY], ROW_ID, of_key).variadic(),
+    scalar(tid::KEY_PART_FUNCTION, "meridian_ctid_key", &[ROW_ID, ANY_ELEMENT, INT4, RECORD], ANY_ELEMENT, key_part),
+    scalar(tid::KEY_PARTS_FUNCTION, "meridian_ctid_keys", &[ROW_IDS, ANY_ELEMENT, INT4, RECORD], ANY_ARRAY, key_parts),
+    scalar(tid::ROW_VERSION_FUNCTION, "meridian_xmin", &[ANY], XID, row_version).lenient().variadic(),
+];

@@ -1,0 +1,91 @@
+//! The system columns `ctid`, `xmin` and `xmax`. Rows do not store them: `ctid` is computed from
+//! the primary key, and `xmin` from all columns.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::TableDescriptor;
+use sql_plan::Expr;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::{Datum, SqlType, tid};
+
+use super::Binder;
+use super::family::expand_hierarchy;
+use super::scope::Scope;
+
+/// True for the system columns other than `tableoid`.
+pub(super) fn is_system_column(name: &str) -> bool {
+    matches!(name, "ctid" | "xmin" | "xmax" | "cmin" | "cmax")
+}
+
+fn xid(number: u32) -> Expr {
+    Expr::Const(Datum::xid(number), SqlType::Xid)
+}
+
+/// Binds a system column of a FROM item, over the row of the query that is `level` levels out.
+pub(super) fn bind_system_column(
+    binder: &mut Binder<'_>,
+    (level, item): (usize, usize),
+    name: &str,
+) -> SqlResult<Expr> {
+    let refusal = |place: &str| SqlError::unsupported(format!("the system column {name}{place}"));
+    if binder.is_in_stored_clause() {
+        return Err(refusal(" in a table's definition"));
+    }
+    let scope = &binder.levels[binder.levels.len() - 1 - level].scope;
+    let (table, first) = table_of(scope, item).ok_or_else(|| refusal(" of this relation"))?;
+    let has_children = scope.items[item].oid.is_some();
+    let (oid, ty, places) = match name {
+        "xmax" => return Ok(scope.upsert_xmax.clone().unwrap_or_else(|| xid(0))),
+        "xmin" => {
+            let visible = (0..table.columns.len()).filter(|at| !table.columns[*at].hidden);
+            (tid::ROW_VERSION_FUNCTION, SqlType::Xid, visible.collect())
+        }
+        "ctid" if table.is_virtual() || table.sequence().is_some() => {
+            return Err(refusal(" of this relation"));
+        }
+        "ctid" => {
+            let family = if has_children { expand_hierarchy(binder, &table)? } else { None };
+            let leaves = family.map_or_else(Vec::new, |family| family.leaves());
+            let key = key_in(leaves.first().unwrap_or(&table), &table);
+            let key = key
+                .filter(|key| leaves.iter().all(|leaf| key_in(leaf, &table).as_ref() == Some(key)));
+            let key = key.ok_or_else(|| refusal(" of a table whose children have other keys"))?;
+            (tid::OF_KEY_FUNCTION, SqlType::Tid, key)
+        }
+        _ => return Err(refusal("")),
+    };
+    // The value discloses the columns that it is computed from.
+    for at in &places {
+        binder.require_column(Some((table.id, table.columns[*at].id)));
+    }
+    let args = places.iter().map(|at| Expr::Slot(first + at, table.columns[*at].ty)).collect();
+    let function = binder.functions.function(oid).ok_or_else(|| refusal(""))?;
+    Ok(Expr::Call { function, args, ty })
+}
+
+/// Returns an item's table and the slot of its first column, which may be hidden.
+fn table_of(scope: &Scope, item: usize) -> Option<(Arc<TableDescriptor>, usize)> {
+    let table = scope.items[item].table.clone()?;
+    let entry = scope.entries.iter().find(|entry| entry.table == Some(item))?;
+    let Expr::Slot(slot, _) = entry.expr else { return None };
+    let first = slot.checked_sub(table.position(entry.source?.1)?)?;
+    Some((table, first))
+}
+
+/// Returns the positions in `parent` of the primary key of `leaf`.
+fn key_in(leaf: &TableDescriptor, parent: &TableDescriptor) -> Option<Vec<usize>> {
+    let place = |id| match leaf.position(id)? {
+        at if leaf.id == parent.id => Some(at),
+        at => parent.counterpart(&leaf.columns[at]),
+    };
+    leaf.primary()?.key.iter().map(|(id, _)| place(*id)).collect()
+}
+
+/// Defines `xmax` for the RETURNING list of an upsert: zero for a new row. The executor appends a
+/// slot that is true for an updated row.
+pub(super) fn add_upsert_xmax(scope: &mut Scope) {
+    let branches = vec![(Expr::Slot(scope.width, SqlType::Bool), xid(i32::MAX as u32))];
+    let expr = Expr::Case { branches, otherwise: Some(Box::new(xid(0))), ty: SqlType::Xid };
+    scope.upsert_xmax = Some(expr);
+    scope.width += 1;
+}
