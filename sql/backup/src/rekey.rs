@@ -10,7 +10,7 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_catalog::system::LARGE_OBJECT_HEADERS;
 use sql_exec::large_object::{self, Header};
-use sql_exec::{row, store};
+use sql_exec::{bulk, row};
 use sql_values::error::SqlResult;
 use txn::rows::Rows;
 use txn::{Env, Mutant};
@@ -121,8 +121,9 @@ impl<'t> Rekeyer<'t> {
             }
             let prefix = row::table_prefix(table.place()).len();
             for index in table.indexes.iter().filter(|index| is_rewritten(table, index)) {
-                let entry = store::entry(table, index, &values)?;
-                derived.push(([&target[..], &entry.key[prefix..]].concat(), entry.value));
+                for entry in bulk::entries(table, index, &values)? {
+                    derived.push(([&target[..], &entry.key[prefix..]].concat(), entry.value));
+                }
             }
         }
         derived.sort();

@@ -234,7 +234,8 @@ impl Rewriter {
             nulls_equal: _,
             buckets: _,
             parent,
-            is_hash: _,
+            method: _,
+            exclusion: _,
             classes: _,
             options: _,
         } = index;

@@ -7,6 +7,7 @@ pub mod family;
 pub mod foreign_key;
 pub mod layout;
 pub mod logins;
+pub mod method;
 pub mod policy;
 pub mod rights;
 pub mod roles;
@@ -26,6 +27,7 @@ use database::{DatabaseId, QualifiedTableId};
 use family::Family;
 use foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
 use layout::Layout;
+use method::{ExclusionOperator, IndexMethod};
 use rights::{Securable, TableRights};
 use roles::Roles;
 use routine::RoutineDescriptor;
@@ -206,7 +208,7 @@ pub enum Identity {
     ByDefault,
 }
 
-/// An ordered index on a table.
+/// An index on a table.
 #[derive(Clone, Debug, PartialEq)]
 pub struct IndexDescriptor {
     /// The index ID.
@@ -217,7 +219,7 @@ pub struct IndexDescriptor {
     pub name: String,
     /// No two rows with equal, non-NULL keys.
     pub unique: bool,
-    /// Was declared as a constraint (PRIMARY KEY, UNIQUE), not by CREATE INDEX.
+    /// Was declared as a constraint (PRIMARY KEY, UNIQUE, EXCLUDE), not by CREATE INDEX.
     pub constraint: bool,
     /// Is the declared primary key.
     pub primary: bool,
@@ -231,7 +233,7 @@ pub struct IndexDescriptor {
     /// default order, so a query that needs the declared order of a nullable column must sort.
     pub other_nulls: Vec<usize>,
     /// True for a partial index. Its last key column is hidden, and is true where the predicate
-    /// holds and NULL elsewhere. Excluded rows therefore have entries too, but never conflict.
+    /// holds and NULL elsewhere. In an ordered index, excluded rows have entries that never conflict.
     pub partial: bool,
     /// INCLUDE columns. Recorded only; entries do not store them.
     pub include: Vec<ColumnId>,
@@ -242,8 +244,10 @@ pub struct IndexDescriptor {
     pub buckets: u8,
     /// On a partition, the OID of the parent index.
     pub parent: Option<u32>,
-    /// Declared with USING hash. This and the next two fields do not affect the entries.
-    pub is_hash: bool,
+    /// The declared access method.
+    pub method: IndexMethod,
+    /// The operator for each declared key column of an exclusion constraint. Otherwise empty.
+    pub exclusion: Vec<ExclusionOperator>,
     /// The operator classes that are not the default, with their positions in the key.
     pub classes: Vec<(usize, String)>,
     /// Storage parameters.
@@ -334,7 +338,8 @@ impl IndexDescriptor {
             nulls_equal: false,
             buckets: 0,
             parent: None,
-            is_hash: false,
+            method: IndexMethod::Btree,
+            exclusion: Vec::new(),
             classes: Vec::new(),
             options: Vec::new(),
         }
@@ -365,7 +370,23 @@ impl IndexDescriptor {
 
     /// Returns whether the index enforces uniqueness, immediately or deferred.
     pub fn demands_unique(&self) -> bool {
-        self.unique || self.deferral != Deferral::Never
+        self.unique || self.deferral != Deferral::Never && !self.is_exclusion()
+    }
+
+    /// True if it enforces an exclusion constraint.
+    pub fn is_exclusion(&self) -> bool {
+        !self.exclusion.is_empty()
+    }
+
+    /// True if it has one entry for each row, in the order of its key.
+    pub fn is_ordered(&self) -> bool {
+        matches!(self.method, IndexMethod::Btree | IndexMethod::Hash | IndexMethod::Brin)
+            && !self.is_exclusion()
+    }
+
+    /// True if it is a constraint that is checked after its entries have been written.
+    pub fn is_checked_late(&self) -> bool {
+        self.deferral != Deferral::Never || self.constraint && self.is_exclusion()
     }
 }
 
@@ -483,10 +504,9 @@ impl TableDescriptor {
 
     /// Returns whether writes need end-of-statement constraint checks.
     pub fn is_watched(&self) -> bool {
-        let is_deferrable = |index: &IndexDescriptor| index.deferral != Deferral::Never;
         !self.foreign_keys.is_empty()
             || !self.references.is_empty()
-            || self.maintained().any(is_deferrable)
+            || self.maintained().any(IndexDescriptor::is_checked_late)
     }
 
     /// Returns the position of the column that matches one of an ancestor or descendant table.

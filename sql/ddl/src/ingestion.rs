@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, IndexId, TableDescriptor};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
 use sql_exec::bulk::{BulkWriter, Pages};
 use sql_exec::{Execution, OrSql, Row, row};
 use sql_plan::Expr;
@@ -125,9 +125,9 @@ pub(crate) async fn backfill(
     if !publish(changer, &mut new, &staging, writer).await? {
         return rows::backfill(changer, table, index).await;
     }
-    changer.put_table(&old, new)?;
-    if index.deferral != Deferral::Never {
-        rows::check_unique(changer, table, index).await?;
+    changer.put_table(&old, new.clone())?;
+    if let Some(index) = new.indexes.iter().find(|it| it.oid == index.oid && it.is_checked_late()) {
+        rows::check_constraint(changer, &new, index).await?;
     }
     Ok(())
 }

@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{
-    CheckDescriptor, ColumnDescriptor, Deferral, IndexDescriptor, TableDescriptor,
+    CheckDescriptor, ColumnDescriptor, IndexDescriptor, TableDescriptor,
 };
-use sql_exec::{Execution, OrSql, Row, row, store};
+use sql_exec::{Execution, OrSql, Row, bulk, row, search, store};
 use sql_plan::{Expr, Node, Plan, node};
 use sql_planner::bind::{self, Environment};
 use sql_schema::level::Level;
@@ -125,19 +125,27 @@ pub(crate) async fn backfill(
             None => break,
         }
     }
-    match index.deferral {
-        Deferral::Never => Ok(()),
-        Deferral::Allowed | Deferral::Initially => check_unique(changer, table, index).await,
-    }
+    if index.is_checked_late() { check_constraint(changer, table, index).await } else { Ok(()) }
 }
 
-/// Fails with 23505 on duplicates in an index whose entries do not enforce uniqueness.
-pub(crate) async fn check_unique(
+/// Checks all rows against an index whose entries do not enforce its constraint (23505, 23P01).
+pub(crate) async fn check_constraint(
     changer: &mut SchemaChanger<'_>,
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
     if changer.dry_run(table.id).is_some() {
+        return Ok(());
+    }
+    if index.is_exclusion() {
+        let mut pages = bulk::Pages::new(row::index_span(table.place(), table.primary_id()));
+        while let Some(page) = pages.next(&mut changer.cx.open.txn).await? {
+            let key =
+                |stored| Ok(search::key_values(table, index, &row::decode_row(table, stored)?));
+            let keys: Vec<Row> = page.iter().map(|(_, row)| key(row)).collect::<SqlResult<_>>()?;
+            let keys: Vec<&[Datum]> = keys.iter().map(Vec::as_slice).collect();
+            Box::pin(changer.cx.check_exclusion(table, index, &keys, true)).await?;
+        }
         return Ok(());
     }
     let ids = || index.key.iter().map(|(id, _)| *id);
@@ -154,6 +162,23 @@ pub(crate) async fn check_unique(
     }
 }
 
+/// Writes the entries of rows to an inverted or vector index.
+pub(crate) async fn add_search_entries(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    rows: &[Row],
+) -> SqlResult<()> {
+    for row in rows {
+        for entry in bulk::entries(table, index, row)? {
+            changer.cx.session.interrupt.spend(1)?;
+            changer.cx.open.txn.put(entry.key, entry.value).or_sql()?;
+            changer.cx.open.txn.make_room().await.or_sql()?;
+        }
+    }
+    Ok(())
+}
+
 /// Writes entries to an index being built. An existing unique key is a duplicate from this
 /// build.
 async fn add_entries(
@@ -162,6 +187,9 @@ async fn add_entries(
     index: &IndexDescriptor,
     rows: &[Row],
 ) -> SqlResult<()> {
+    if !index.is_ordered() {
+        return add_search_entries(changer, table, index, rows).await;
+    }
     let txn = &mut changer.cx.open.txn;
     let mut entries = Vec::new();
     let mut exclusive = Vec::new();
@@ -238,6 +266,7 @@ pub(crate) fn plan_of_rewrite(old: &Table, values: Vec<Expr>) -> Plan {
         lock: None,
         limit: None,
         looks: None,
+        search: None,
         reverse: false,
     });
     Plan::of(Node::Project(node::Project { input: Box::new(scan), exprs: values }))

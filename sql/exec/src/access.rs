@@ -37,6 +37,9 @@ pub struct Access {
 
 /// Returns a scan's index, or `None` if EXPLAIN calls the scan sequential.
 pub fn index_used(scan: &node::Scan) -> Option<&IndexDescriptor> {
+    if scan.search.is_some() {
+        return scan.searched_indexes().next();
+    }
     let is_sequential =
         scan.spans.is_empty() && !scan.reverse && scan.index == scan.table.primary_id();
     scan.table.index(scan.index).filter(|_| !is_sequential)

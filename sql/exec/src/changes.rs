@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sql_catalog::descriptor::trigger::{Event, TriggerDescriptor};
-use sql_catalog::descriptor::{ColumnId, Deferral, TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::statistics::RowChanges;
 use sql_plan::{TransitionLayout, node};
 use sql_values::error::SqlResult;
@@ -22,7 +22,7 @@ pub enum Side {
     Referenced,
     /// A row refers to a key.
     Referring,
-    /// A row has a key that must be unique when the constraint is checked.
+    /// A row has a key that a deferrable unique constraint or an exclusion constraint must check.
     Unique,
 }
 
@@ -348,7 +348,7 @@ impl ChangeLog {
             };
             note_new(Side::Referring, key.oid, &key.columns, &counts)?;
         }
-        for index in table.maintained().filter(|index| index.deferral != Deferral::Never) {
+        for index in table.maintained().filter(|index| index.is_checked_late()) {
             let columns: Vec<_> = index.key.iter().map(|(id, _)| *id).collect();
             note_new(Side::Unique, index.oid, &columns, &is_whole)?;
         }

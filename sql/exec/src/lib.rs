@@ -31,6 +31,7 @@ mod decimal;
 mod errors;
 pub mod row;
 
+pub mod search;
 pub mod store;
 
 mod batch;
@@ -45,6 +46,7 @@ mod accumulators;
 
 mod pending;
 
+pub mod exclusion;
 mod lookup_cache;
 mod materialized;
 mod result_cache;

@@ -215,6 +215,11 @@ impl Pending {
         self.entries.get(key).or_else(|| self.known.get(key))
     }
 
+    /// Returns the keys in a span that have a buffered value.
+    pub(crate) fn keys_in(&self, span: std::ops::Range<Bytes>) -> impl Iterator<Item = &Bytes> {
+        self.entries.range(span).filter(|(_, value)| value.is_some()).map(|(key, _)| key)
+    }
+
     /// Caches the result of a locking read.
     pub(crate) fn know(&mut self, key: &Bytes, value: Option<Bytes>) -> SqlResult<()> {
         let bytes = key.len() + value.as_ref().map_or(0, Bytes::len);

@@ -3,6 +3,9 @@
 mod entries;
 mod lookups;
 mod matching;
+mod nearest;
+mod postings;
+mod searches;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
@@ -15,6 +18,7 @@ use txn::rows::Rows;
 pub(crate) use self::entries::{EntryDecoder, index_of};
 pub(crate) use self::lookups::{FIRST_LOOKUPS, LookupQueue, next_count};
 pub(crate) use self::matching::{Candidates, Matcher};
+pub(crate) use self::searches::searched_keys;
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
 use crate::context::Run;
 use crate::errors::{OrSql, of_table};

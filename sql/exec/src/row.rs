@@ -205,12 +205,15 @@ pub fn primary_key(
     Ok(out.into())
 }
 
-/// Returns the key and value of a row's secondary index entry.
+/// Returns the key and value of a row's entry in an ordered secondary index.
 pub fn index_entry(
     table: &TableDescriptor,
     index: &IndexDescriptor,
     row: &[Datum],
 ) -> SqlResult<(Bytes, Bytes)> {
+    if !index.is_ordered() {
+        return Err(SqlError::internal("expected an ordered index"));
+    }
     let mut key = index_prefix(table.place(), index.id);
     let start = key.len();
     let has_null = append_columns(&mut key, table, index, row)?;
@@ -220,6 +223,27 @@ pub fn index_entry(
     let to = if index.unique && !has_null { &mut value } else { &mut key };
     append_columns(to, table, primary(table, index)?, row)?;
     Ok((key.into(), value.into()))
+}
+
+/// Returns the encoded primary key columns that an index's entries point to.
+pub(crate) fn primary_suffix(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+) -> SqlResult<Vec<u8>> {
+    let mut out = Vec::new();
+    append_columns(&mut out, table, primary(table, index)?, row)?;
+    Ok(out)
+}
+
+/// Returns the key of the row with a [`primary_suffix`], given in pieces.
+pub(crate) fn key_of_suffix(table: &TableDescriptor, suffix: [&[u8]; 2]) -> SqlResult<Bytes> {
+    let primary = table.primary().ok_or_else(|| SqlError::internal("table has no primary key"))?;
+    let mut out = index_prefix(table.place(), primary.id);
+    let start = out.len();
+    suffix.iter().for_each(|piece| out.extend_from_slice(piece));
+    buckets::insert(&mut out, start, primary);
+    Ok(out.into())
 }
 
 /// Strips the index prefix and bucket from a key.
@@ -299,6 +323,9 @@ pub fn boundaries(
     index: &IndexDescriptor,
     values: &[Datum],
 ) -> SqlResult<Vec<Bytes>> {
+    if !index.is_ordered() && !values.is_empty() {
+        return Err(SqlError::unsupported("splitting an inverted or vector index at a value"));
+    }
     let span = prefix_span(&append_values(table, index, values)?);
     Ok(match index.buckets {
         0 => vec![span.start],

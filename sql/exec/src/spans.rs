@@ -23,7 +23,7 @@ pub(crate) enum Keys {
     Buckets(Vec<Range<Bytes>>, usize),
 }
 
-async fn ranges(
+pub(crate) async fn ranges(
     spans: &[IndexSpan],
     key: &[SqlType],
     run: &mut Run<'_>,

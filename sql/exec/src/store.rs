@@ -38,7 +38,7 @@ pub struct Entry {
     pub exclusive: bool,
 }
 
-/// A row's entry in an index.
+/// A row's entry in an ordered index.
 pub fn entry(table: &TableDescriptor, index: &IndexDescriptor, row: &[Datum]) -> SqlResult<Entry> {
     if table.holds_rows(index) {
         let (key, value) = (row::primary_key(table, index, row)?, row::encode_row(table, row)?);

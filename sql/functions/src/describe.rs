@@ -10,7 +10,7 @@ use sql_values::types::{Datum, SqlType, UserType};
 use super::signature::{
     BOOL, INT4, OID, RECORD, TEXT, TEXT_ARRAY, boolean, function, oid, scalar, set, text,
 };
-use super::system::{always_null, column_name, qualified, relation, table_of_text};
+use super::system::{always_null, column_name, key_parts, qualified, relation, table_of_text};
 use super::{EvalContext, Function, SetRows};
 
 fn set_config(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
@@ -141,6 +141,16 @@ fn get_constraintdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
     } else {
         format!(" INCLUDE ({})", include.join(", "))
     };
+    if index.is_exclusion() {
+        let show = |text: &str| ctx.catalog.shown_over(&table, text, is_pretty(args));
+        let parts = key_parts(&table, index, &show)?.into_iter().zip(&index.exclusion);
+        let parts: Vec<_> = parts.map(|(part, it)| format!("{part} WITH {}", it.name())).collect();
+        let predicate = table.predicate(index).map(show).transpose()?;
+        let predicate = predicate.map_or(String::new(), |text| format!(" WHERE ({text})"));
+        let (method, parts) = (index.method.name(), parts.join(", "));
+        let text = format!("EXCLUDE USING {method} ({parts}){include}{predicate}{deferral}");
+        return Ok(Datum::text(text));
+    }
     Ok(Datum::text(format!("{kind} ({}){include}{deferral}", columns.join(", "))))
 }
 

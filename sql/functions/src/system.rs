@@ -458,13 +458,12 @@ fn key_part(table: &TableDescriptor, id: ColumnId, show: Show<'_>) -> SqlResult<
     Ok(if is_call(&shown) { shown } else { format!("({shown})") })
 }
 
-/// CREATE INDEX as PostgreSQL writes it.
-pub fn index_definition(
+/// Formats the key of an index. `show` formats expressions.
+pub(super) fn key_parts(
     table: &TableDescriptor,
     index: &IndexDescriptor,
-    zone: Option<String>,
     show: Show<'_>,
-) -> SqlResult<String> {
+) -> SqlResult<Vec<String>> {
     let part = |(at, (id, descending)): (usize, &(_, bool))| {
         let order = match (*descending, index.has_nulls_first(at)) {
             (false, false) => "",
@@ -475,6 +474,16 @@ pub fn index_definition(
         let class = index.class(at).map_or(String::new(), |class| format!(" {class}"));
         Ok(format!("{}{class}{order}", key_part(table, *id, show)?))
     };
+    index.declared().iter().enumerate().map(part).collect()
+}
+
+/// CREATE INDEX as PostgreSQL writes it.
+pub fn index_definition(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    zone: Option<String>,
+    show: Show<'_>,
+) -> SqlResult<String> {
     let mut text = format!(
         "CREATE {}INDEX {} ON {}{}.{} USING {} ({})",
         if index.demands_unique() { "UNIQUE " } else { "" },
@@ -482,8 +491,8 @@ pub fn index_definition(
         if table.is_partitioned() { "ONLY " } else { "" },
         quoted_identifier(&table.schema),
         quoted_identifier(&table.name),
-        if index.is_hash { "hash" } else { "btree" },
-        index.declared().iter().enumerate().map(part).collect::<SqlResult<Vec<_>>>()?.join(", ")
+        index.method.name(),
+        key_parts(table, index, show)?.join(", ")
     );
     if !index.include.is_empty() {
         let names: Vec<_> = index.include.iter().map(|id| column_name(table, *id)).collect();

@@ -19,6 +19,8 @@ mod write_rules;
 
 mod span;
 
+pub mod search;
+
 mod display;
 
 pub mod node;

@@ -198,6 +198,9 @@ async fn put_entries(
     index: &IndexDescriptor,
     rows: &[Row],
 ) -> SqlResult<()> {
+    if !index.is_ordered() {
+        return rows::add_search_entries(changer, table, index, rows).await;
+    }
     let (mut entries, mut exclusive) = (BTreeMap::new(), Vec::new());
     for row in rows {
         let entry = store::entry(table, index, row)?;

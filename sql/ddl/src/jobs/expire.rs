@@ -107,6 +107,7 @@ async fn delete(
         filter: None,
         lock: Some(RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE }),
         looks: None,
+        search: None,
         limit: None,
         reverse: false,
     };

@@ -78,6 +78,10 @@ pub(super) fn way(
     let mut planner = Planner { before, after, notes, form, transition, lacks_values: false };
     planner.carry_values();
     planner.carry_hidden()?;
+    // A job cannot validate an exclusion constraint.
+    if after.indexes.iter().any(|index| index.is_exclusion() && planner.lacks(index)) {
+        return Ok(Strategy::Alone);
+    }
     planner.build_indexes();
     planner.demand_not_null();
     // A column added and dropped in one statement would leak its sequence.
@@ -210,6 +214,9 @@ impl Planner<'_> {
             partial: index.partial,
             nulls_equal: index.nulls_equal,
             buckets: index.buckets,
+            method: index.method,
+            classes: index.classes.clone(),
+            exclusion: index.exclusion.clone(),
             ..IndexDescriptor::new(id, index.oid, &index.name, key)
         });
         self.form.becomes.push(becomes);

@@ -9,7 +9,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use super::constraint::{self, key_constraint, several_primary_keys};
 use super::key::{check_covers, key_columns};
 use super::online::{self, of_check};
-use super::{foreign_key, index};
+use super::{exclusion, foreign_key, index};
 use crate::changer::{SchemaChanger, Table};
 use crate::columns::column_name;
 use crate::definition;
@@ -51,6 +51,9 @@ pub(super) async fn alter_add_constraint(
                 table.checks[at].inherited = false;
                 return changer.put_table(old, table);
             }
+        }
+        ConstraintKind::Exclusion(spec) => {
+            return exclusion::add_exclusion(changer, old.id, constraint, spec).await;
         }
         ConstraintKind::Unique(_) => {}
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{Site, guarded};
-use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, Deferral, TableDescriptor};
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
 use sql_catalog::function::{Body, Volatility};
 use sql_parse::{AlterAction, SequenceOption};
 use sql_plan::Expr;
@@ -11,13 +11,11 @@ use sql_planner::bind::{self, Environment, Usage};
 use sql_schema::links;
 use sql_statement::context::quote;
 use sql_statement::dry_run::{Origin, Value};
-use sql_system::tables::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Form, SqlType, TextStyle};
 
 use super::generated::{check_identity_type, sequence_in};
-use super::key::check_ordered;
-use super::{foreign_key, online, sequence};
+use super::{foreign_key, index_method, online, sequence};
 use crate::changer::{SchemaChanger, Table};
 use crate::columns::{column, column_name, columns_in, trigger_uses};
 use crate::ingestion;
@@ -162,8 +160,10 @@ async fn converted_value(
         ))
         .hint("You might need to add an explicit cast."),
     })?;
-    if old.maintained().any(|index| index.key.iter().any(|(key, _)| *key == id)) {
-        check_ordered(ty)?;
+    for index in old.maintained() {
+        for at in (0..index.key.len()).filter(|at| index.key[*at].0 == id) {
+            index_method::check_column(index, at, ty)?;
+        }
     }
     if using.is_none() && are_kept(from, ty) {
         return Ok((value, Origin::Same));
@@ -220,13 +220,8 @@ async fn convert_table(
         check_none_is_built(old)?;
         online::check_none_is_validated(changer, old.id).await?;
         renew_expressions(changer, &mut table, &rewritten, &mut values).await?;
+        table.indexes.iter().try_for_each(|index| index_method::check(&table, index))?;
         ingestion::rewrite(changer, old, &mut table, values).await?;
-    }
-    for index in &table.indexes {
-        for (at, class) in &index.classes {
-            let column = table.position(index.key[*at].0).unwrap_or_default();
-            operator_classes::is_default(class, table.columns[column].ty)?;
-        }
     }
     changer.put_table(old, table)?;
     let now = changer.cx.begin_change(old.id).await?;
@@ -236,9 +231,11 @@ async fn convert_table(
             rows::check_rows(changer, &now, check).await?;
         }
     }
-    for index in now.indexes.iter().filter(|index| index.deferral != Deferral::Never) {
-        if index.key.iter().any(|(id, _)| checked.contains(id)) {
-            rows::check_unique(changer, &now, index).await?;
+    for index in now.indexes.iter().filter(|index| index.is_checked_late()) {
+        if index.key.iter().any(|(id, _)| checked.contains(id))
+            || index.is_exclusion() && !rewritten.is_empty()
+        {
+            rows::check_constraint(changer, &now, index).await?;
         }
     }
     Ok(())
@@ -440,7 +437,6 @@ async fn renew_expressions(
             let what = "a volatile conversion of a column used in an index expression";
             return Err(SqlError::unsupported(what));
         }
-        check_ordered(value.ty())?;
         value.map_slots(&mut |slot, _| values[slot].clone());
         table.columns[at].ty = value.ty();
         values[at] = value;

@@ -110,7 +110,9 @@ pub(super) async fn add_constraint(
     }
     match &constraint.kind {
         // These are added separately.
-        ConstraintKind::PrimaryKey(_) | ConstraintKind::ForeignKey(_) => {}
+        ConstraintKind::PrimaryKey(_)
+        | ConstraintKind::ForeignKey(_)
+        | ConstraintKind::Exclusion(_) => {}
         ConstraintKind::Unique(columns) => {
             let key = key_columns(table, columns.iter().map(|name| (name.as_str(), false)))?;
             check_covers(table, &key, "UNIQUE")?;

@@ -38,7 +38,8 @@ pub(super) fn is_like(
         && whole.deferral == part.deferral
         && whole.nulls_equal == part.nulls_equal
         && whole.partial == part.partial
-        && whole.is_hash == part.is_hash
+        && whole.method == part.method
+        && whole.exclusion == part.exclusion
         && whole.classes == part.classes
         && there(above, &whole.include, below).as_ref() == Some(&part.include)
         && whole.buckets == part.buckets

@@ -8,7 +8,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::generated::{self, check_spec};
 use super::inherit::{self, Inherited};
-use super::{column_type, constraint, foreign_key, like, partition, ttl};
+use super::{column_type, constraint, exclusion, foreign_key, like, partition, ttl};
 use crate::changer::{Done, Run, SchemaChanger};
 use crate::columns::{MAX_COLUMNS, is_pseudo, of_column};
 use crate::errors::{taken, type_exists};
@@ -97,6 +97,8 @@ pub(crate) async fn create_table(
     for constraint in &constraints {
         if let ConstraintKind::ForeignKey(key) = &constraint.kind {
             foreign_key::add_foreign_key(changer, id, constraint, key, true).await?;
+        } else if let ConstraintKind::Exclusion(spec) = &constraint.kind {
+            exclusion::add_exclusion(changer, id, constraint, spec).await?;
         }
     }
     for parent in parents {

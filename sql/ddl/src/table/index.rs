@@ -1,6 +1,7 @@
 //! CREATE INDEX and DROP INDEX.
 
 use sql_catalog::descriptor::definition::guarded;
+use sql_catalog::descriptor::method::ExclusionOperator;
 use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Deferral, IndexDescriptor, IndexId, ObjectKind, TableDescriptor,
     TableId,
@@ -14,8 +15,8 @@ use sql_system::tables::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
-use super::key::{MAX_KEY, check_covers, check_ordered};
-use super::{column_type, constraint, online};
+use super::key::{MAX_KEY, check_covers};
+use super::{column_type, constraint, index_method, online};
 use crate::changer::{Done, Run, SchemaChanger, Table};
 use crate::columns::{column, of_column};
 use crate::errors::{about, not_supported_for, notice, taken, undefined_object};
@@ -92,7 +93,20 @@ pub(super) async fn create_index(
         let text = format!("relation \"{name}\" already exists, skipping");
         return Ok((tag(), vec![SqlError::new(SqlState::DUPLICATE_TABLE, text)]));
     }
-    let (old, key) = key_of_parts(changer, found.id, create).await?;
+    create_on(changer, found.id, create, Default::default()).await?;
+    Ok((tag(), Vec::new()))
+}
+
+/// Creates an index on a table. With operators, it enforces an exclusion constraint.
+pub(super) async fn create_on(
+    changer: &mut SchemaChanger<'_>,
+    table: TableId,
+    create: &CreateIndex,
+    (exclusion, deferral): (Vec<ExclusionOperator>, Deferral),
+) -> SqlResult<()> {
+    let (method, constraint) =
+        (index_method::named(create.method.as_deref())?, !exclusion.is_empty());
+    let (old, key) = key_of_parts(changer, table, create, !constraint).await?;
     let mut table = (*old).clone();
     let include = create.include.iter().map(|name| Ok(column(&old, name)?.id));
     let include = include.collect::<SqlResult<Vec<_>>>()?;
@@ -101,13 +115,13 @@ pub(super) async fn create_index(
         None => {
             let parts = create.parts.iter().map(|part| part.name.as_str());
             let parts: Vec<_> = parts.chain(create.include.iter().map(String::as_str)).collect();
-            changer.free_name(&table, &parts, "idx", &[]).await?
+            changer.free_name(&table, &parts, if constraint { "excl" } else { "idx" }, &[]).await?
         }
     };
     let mut classes = Vec::new();
     for (at, (part, (id, _))) in create.parts.iter().zip(&key).enumerate() {
         if let (Some(class), Some(column)) = (&part.class, table.position(*id))
-            && !operator_classes::is_default(class, table.columns[column].ty)?
+            && !operator_classes::is_default(method, Some(class), table.columns[column].ty)?
         {
             classes.push((at, class.clone()));
         }
@@ -122,12 +136,16 @@ pub(super) async fn create_index(
         partial,
         include,
         buckets: create.buckets,
-        is_hash: create.is_hash,
+        method,
+        constraint,
+        exclusion,
+        deferral,
         classes,
         options: create.options.clone(),
         other_nulls: (0..create.parts.len()).filter(|at| create.parts[*at].other_nulls).collect(),
         ..index
     };
+    index_method::check(&table, &index)?;
     table.next_index += 1;
     if unique {
         check_covers(&table, &index.key, "UNIQUE")?;
@@ -138,7 +156,7 @@ pub(super) async fn create_index(
     if old.is_partitioned() && !create.only {
         changer.fit_below(old.id, &mut Vec::new()).await?;
     }
-    Ok((tag(), Vec::new()))
+    Ok(())
 }
 
 /// Builds a new index's key. Expressions and the predicate become hidden generated columns,
@@ -147,6 +165,7 @@ async fn key_of_parts(
     changer: &mut SchemaChanger<'_>,
     table: TableId,
     create: &CreateIndex,
+    may_use_job: bool,
 ) -> SqlResult<(Table, Vec<(ColumnId, bool)>)> {
     let old = changer.cx.begin_change(table).await?;
     let mut table = (*old).clone();
@@ -159,7 +178,6 @@ async fn key_of_parts(
                     let text = format!("column \"{name}\" does not exist");
                     SqlError::new(SqlState::UNDEFINED_COLUMN, text)
                 })?;
-                check_ordered(found.ty)?;
                 found.id
             }
             None => {
@@ -170,7 +188,6 @@ async fn key_of_parts(
                 let unknown =
                     || "could not determine which collation to use for index expression".to_owned();
                 let ty = of_column(changer.cx.bind_with(&[], bind).await?.ty(), unknown)?;
-                check_ordered(ty)?;
                 let expr = definition::expression(changer, &part.expr, Usage::Index(&old)).await?;
                 hidden_column(&mut table, &expr, ty)
             }
@@ -209,7 +226,7 @@ async fn key_of_parts(
             _ => error,
         }
     })?;
-    if !online::needs_job(changer, &old).await? {
+    if !may_use_job || !online::needs_job(changer, &old).await? {
         let mut values = rows::values_of_rows(&old, &table)?;
         for (at, column) in table.columns.iter().enumerate().skip(old.columns.len()) {
             let text = column.generated.as_deref().unwrap_or_default();
@@ -239,6 +256,7 @@ pub(super) async fn set_index_options(
     for own in table.indexes.iter_mut().chain(&mut table.building).filter(|own| own.id == index.id)
     {
         change_options(&mut own.options, changes, is_reset);
+        index_method::check_options(own)?;
     }
     changer.put_table(&old, table)?;
     zone::apply_index_options(changer, old.id).await
@@ -271,8 +289,8 @@ pub(super) async fn add_index(
     mut table: TableDescriptor,
     index: IndexDescriptor,
 ) -> SqlResult<()> {
-    // A deferrable constraint's uniqueness is checked once all entries exist.
-    let is_plain = index.deferral == Deferral::Never;
+    // A deferrable or exclusion constraint is checked once all entries exist.
+    let is_plain = !index.is_checked_late();
     if is_plain && online::needs_job(changer, old).await? {
         let job =
             online::create_job(changer, old, &index.name, Task::Index(index.id.0), true).await?;

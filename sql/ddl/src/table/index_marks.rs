@@ -1,5 +1,6 @@
 //! Validates the indexes that CLUSTER ON and REPLICA IDENTITY name.
 
+use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, TableDescriptor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -16,7 +17,9 @@ fn named<'t>(table: &'t TableDescriptor, name: &str) -> SqlResult<&'t IndexDescr
 pub(super) fn clustered(table: &TableDescriptor, name: &str) -> SqlResult<u32> {
     let index = named(table, name)?;
     let kind = match () {
-        () if index.is_hash => "hash",
+        () if !matches!(index.method, IndexMethod::Btree | IndexMethod::Gist) => {
+            index.method.name()
+        }
         () if index.partial => "partial",
         () if table.is_partitioned() => "partitioned",
         () => return Ok(index.oid),

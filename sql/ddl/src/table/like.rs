@@ -108,7 +108,8 @@ pub(super) async fn with_likes<'l>(
                 constraints.extend(checks);
             }
             if like.including.contains(&LikePart::Indexes) {
-                let keys = source.indexes.iter().filter(|index| index.constraint);
+                let keys =
+                    source.indexes.iter().filter(|index| index.constraint && !index.is_exclusion());
                 constraints.extend(keys.map(|index| key_of(&source, index)));
             }
             models.push((source, like));
@@ -164,7 +165,9 @@ pub(super) async fn follow_models(
 ) -> SqlResult<()> {
     for (source, like) in models {
         if like.including.contains(&LikePart::Indexes) {
-            let plain = |index: &&IndexDescriptor| !index.constraint && !index.name.is_empty();
+            let plain = |index: &&IndexDescriptor| {
+                !index.constraint && !index.name.is_empty() || index.is_exclusion()
+            };
             for index in source.indexes.iter().filter(plain) {
                 index_like(changer, id, source, index).await?;
             }
@@ -194,7 +197,7 @@ pub(super) async fn index_like(
     let text = text.replacen("INDEX i ON", "INDEX ON", 1);
     match sql_parse::parse(&text)?.pop().map(|parsed| parsed.statement) {
         Some(Statement::Ddl(Ddl::CreateIndex(create))) => {
-            index::create_index(changer, &create).await.map(|_| ())
+            index::create_on(changer, id, &create, (index.exclusion.clone(), index.deferral)).await
         }
         _ => Err(SqlError::internal("expected CREATE INDEX")),
     }

@@ -24,7 +24,13 @@ pub fn entries(
     index: &IndexDescriptor,
     row: &[Datum],
 ) -> SqlResult<impl Iterator<Item = Entry> + use<>> {
-    store::entry(table, index, row).map(std::iter::once)
+    let (one, many) = match index.is_ordered() {
+        true => (Some(store::entry(table, index, row)?), None),
+        false => (None, Some(crate::search::entries(table, index, row)?)),
+    };
+    let many =
+        many.into_iter().flatten().map(|(key, value)| Entry { key, value, exclusive: false });
+    Ok(one.into_iter().chain(many))
 }
 
 /// Returns the row that an entry holds or points to.

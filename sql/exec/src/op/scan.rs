@@ -10,6 +10,7 @@
 //!   too.
 //! - S4. The buckets of a hash-sharded index are merged, so its entries arrive in column order.
 //! - S5. Between pages, a long scan may leave part of a span to [`crate::pushdown`].
+//! - S6. An index search replaces the span of a table scan with the keys of its candidates.
 
 mod merge;
 
@@ -19,6 +20,7 @@ use bytes::Bytes;
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_plan::node;
 use sql_values::error::{SqlError, SqlResult};
+use sql_values::memory::Reservation;
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
@@ -48,6 +50,8 @@ pub(crate) struct Scan {
     /// The number of index entries still to be dropped without fetching their rows.
     skip: u64,
     pub(super) join_filters: Vec<JoinFilter>,
+    /// The memory of a search's candidates.
+    _held: Option<Reservation>,
 }
 
 struct ScanState {
@@ -117,6 +121,12 @@ impl Scan {
             none => {
                 run.ctx.changes.count_reads(node, 1, 0);
                 let mut keys = read::keys(table, index, spans, run).await?;
+                if let Some(search) = &node.search
+                    && let Some((found, held)) =
+                        Box::pin(read::searched_keys(node, search, run)).await?
+                {
+                    (keys, self._held) = (found, Some(held));
+                }
                 let prefetched = super::prefetch::rows(node, &keys, run);
                 if prefetched.is_some() {
                     keys.clear();

@@ -43,7 +43,7 @@ impl Write {
             run.begin_write(node).await?;
             // A volatile function sees the rows that the statement wrote before the call.
             let singly = run.shared.pace.effects_of(input_of(node)?) == Effects::Tables;
-            let most = if singly { 1 } else { BATCH_ROWS };
+            let most = if singly { 1 } else { batch_rows(node) };
             loop {
                 let more = self.write_batch(node, most, &mut written, run).await?;
                 if may_erase && written.affected >= run.txn.erases_from() as u64 {
@@ -109,5 +109,23 @@ impl Write {
         }
         written.write_all(node, rows, run).await.map_err(|(_, error)| error)?;
         end
+    }
+}
+
+/// Returns the rows of a batch. A row may have thousands of entries in an inverted index, and the
+/// write buffer is flushed only between batches.
+fn batch_rows(node: &Node) -> usize {
+    const INVERTED_BATCH_ROWS: usize = 64;
+    let table = match node {
+        Node::Insert(node) => &node.table,
+        Node::Update(node) => &node.table,
+        Node::Delete(node) => &node.table,
+        Node::Merge(node) => &node.table,
+        _ => return BATCH_ROWS,
+    };
+    if table.maintained().all(|index| index.is_ordered()) {
+        BATCH_ROWS
+    } else {
+        INVERTED_BATCH_ROWS
     }
 }

@@ -3,7 +3,10 @@
 //! A column's encoded description is also its key in the column cache. It holds everything that
 //! decoding depends on, so a column gets another key when its type or its storage changes.
 
+use std::sync::Arc;
+
 use arrow_array::ArrayRef;
+use arrow_array::builder::BinaryBuilder;
 use bytes::Bytes;
 use prost::Message;
 use sql_catalog::descriptor::ColumnId;
@@ -16,6 +19,7 @@ use super::expr::WireType;
 use crate::batch::BatchBuilder;
 use crate::batch::column::{ColumnBuilder, Layout, layout};
 use crate::row::{EntryLayout, Projection, decode_datum, encode_datum};
+use crate::search::key::suffix;
 use crate::store;
 
 /// A longer default could make a chunk's column far larger than its stored rows.
@@ -34,6 +38,26 @@ struct WireColumn {
     /// Set if the column comes from the entries of a secondary index.
     #[prost(message, optional, tag = "4")]
     entry: Option<WireEntry>,
+    /// Set if the column comes from the entries of an inverted or vector index.
+    #[prost(message, optional, tag = "5")]
+    search: Option<WireSearch>,
+}
+
+/// An entry's encoded primary key columns, or its value.
+#[derive(Clone, Copy, PartialEq, Message)]
+struct WireSearch {
+    /// The offset of the term in the key.
+    #[prost(uint32, tag = "1")]
+    start: u32,
+    #[prost(bool, tag = "2")]
+    is_value: bool,
+}
+
+/// Returns the description of a [`WireSearch`] column.
+pub(super) fn describe_search(start: usize, is_value: bool) -> Option<Bytes> {
+    let (ty, missing) = (WireType::of(SqlType::Bytea)?, encode_datum(&Datum::Null).ok()?);
+    let search = Some(WireSearch { start: start as u32, is_value });
+    Some(WireColumn { ty, stored: 0, missing, entry: None, search }.encode_to_vec().into())
 }
 
 /// The fields of an index entry, up to the one that is wanted. See [`EntryLayout`].
@@ -69,7 +93,8 @@ pub(super) fn describe(scan: &node::Scan, id: ColumnId, ty: SqlType) -> Option<B
             descending: layout.fields().map(|(_, descending)| descending).collect(),
         });
     }
-    let column = WireColumn { ty, stored: table.layout.stored(id).0.into(), missing, entry };
+    let column =
+        WireColumn { ty, stored: table.layout.stored(id).0.into(), missing, entry, search: None };
     (column.missing.len() <= MAX_MISSING_BYTES).then(|| column.encode_to_vec().into())
 }
 
@@ -78,6 +103,7 @@ pub(super) struct InputColumn {
     stored: ColumnId,
     missing: Datum,
     entry: Option<EntryLayout>,
+    search: Option<WireSearch>,
 }
 
 impl InputColumn {
@@ -94,10 +120,22 @@ impl InputColumn {
             stored: ColumnId(wire.stored.try_into().ok()?),
             missing: decode_datum(&wire.missing).ok()?,
             entry,
+            search: wire.search,
         })
     }
 
     fn decode_entries(&self, entries: &Rows) -> Option<ArrayRef> {
+        if let Some(WireSearch { start, is_value }) = self.search {
+            let mut builder = BinaryBuilder::new();
+            for (key, value) in entries.iter() {
+                builder.append_value(if is_value {
+                    value
+                } else {
+                    suffix(key, start as usize).ok()?
+                });
+            }
+            return Some(Arc::new(builder.finish()));
+        }
         let (layout, mut builder) = (self.entry.as_ref()?, ColumnBuilder::new(self.ty));
         let mut datum = [Datum::Null];
         for (key, value) in entries.iter() {
@@ -110,7 +148,7 @@ impl InputColumn {
 
 /// Decodes columns from at least one stored row or index entry.
 pub(super) fn decode(columns: &[&InputColumn], rows: &Rows, pool: &Pool) -> Option<Vec<ArrayRef>> {
-    if columns.iter().any(|column| column.entry.is_some()) {
+    if columns.iter().any(|column| column.entry.is_some() || column.search.is_some()) {
         return columns.iter().map(|column| column.decode_entries(rows)).collect();
     }
     let types: Vec<_> = columns.iter().map(|column| column.ty).collect();

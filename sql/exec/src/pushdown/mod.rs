@@ -10,6 +10,7 @@
 
 mod columns;
 mod compile;
+mod entries;
 mod expr;
 mod join_filter;
 mod output;
@@ -20,6 +21,7 @@ mod program;
 mod scan;
 mod split;
 
+pub(crate) use entries::EntryReader;
 pub(crate) use join_filter::JoinFilter;
 pub use processor::scan_processor;
 pub(crate) use scan::{PushedScan, Step};

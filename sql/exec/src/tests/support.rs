@@ -278,6 +278,7 @@ pub(crate) fn scan(index: IndexId, spans: Vec<IndexSpan>) -> Node {
         lock: None,
         limit: None,
         looks: None,
+        search: None,
         reverse: false,
     })
 }

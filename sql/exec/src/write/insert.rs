@@ -8,6 +8,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::ingest::log_change;
 use super::policy::Policies;
+use super::search_entries;
 use super::shown;
 use crate::context::Run;
 use crate::row::Row;
@@ -65,7 +66,23 @@ impl Run<'_> {
                 .resolve(table, index, (key, value), row, (rules, policies), conflict)
                 .await;
         }
+        if let Some(conflict) = on_conflict
+            && table.indexes.iter().any(IndexDescriptor::is_exclusion)
+        {
+            let named = arbiter.and_then(|id| table.index(id));
+            if conflict.said.update.is_some() && named.is_some_and(IndexDescriptor::is_exclusion) {
+                let text = "ON CONFLICT DO UPDATE not supported with exclusion constraints";
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+            }
+            if Box::pin(search_entries::is_excluded(self, table, &row, arbiter)).await? {
+                return Ok(None);
+            }
+        }
         for index in table.maintained() {
+            if !index.is_ordered() {
+                search_entries::replace(self, (table, index), [None, Some(&row), None])?;
+                continue;
+            }
             let entry = store::entry(table, index, &row)?;
             // Arbiter indexes were checked above.
             let is_arbiter = on_conflict.is_some() && arbiter.is_none_or(|id| id == index.id);
@@ -90,7 +107,7 @@ impl Run<'_> {
         arbiter: Option<IndexId>,
     ) -> SqlResult<Option<(&'t IndexDescriptor, Bytes, Bytes)>> {
         for index in table.maintained() {
-            if arbiter.is_some_and(|id| id != index.id) {
+            if !index.unique || arbiter.is_some_and(|id| id != index.id) {
                 continue;
             }
             let Entry { key, exclusive, .. } = store::entry(table, index, row)?;

@@ -18,7 +18,7 @@
 //! - W6. Writes to a partitioned or inherited table go to its leaf tables ([`leaves`]).
 //! - W7. A DELETE of a whole span may become a range tombstone ([`delete_range`]), if it is the
 //!   transaction's only statement.
-//! - W8. An index has one entry per row, which reflects the row's current values.
+//! - W8. An index has exactly the entries of the rows' current values.
 //! - W9. An update may claim a unique key from a row that it has not reached yet. The conflict is
 //!   checked at the end of the statement, so `SET n = n + 1` does not depend on row order.
 //! - W10. Every path that writes a row fires or queues its triggers ([`trigger`]).
@@ -34,6 +34,7 @@ mod merge;
 mod modify;
 mod policy;
 mod prefetch;
+mod search_entries;
 mod trigger;
 
 use std::collections::VecDeque;

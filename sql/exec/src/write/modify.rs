@@ -1,5 +1,6 @@
 //! UPDATE and DELETE.
 
+use bytes::Bytes;
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, PolicyStage, WriteRules};
@@ -9,6 +10,7 @@ use txn::Mutant;
 
 use super::ingest::log_change;
 use super::policy::Policies;
+use super::search_entries;
 use crate::context::Run;
 use crate::row::Row;
 use crate::store;
@@ -85,6 +87,7 @@ impl Run<'_> {
         self.ctx.changes.count(table.id, 1, -1);
         let forgets =
             table.layout.transition.is_some() && self.txn.mutation(Mutant::NextFormKeepsRow);
+        let mut successor: Option<Row> = None;
         for (position, index) in table.maintained().enumerate() {
             if forgets && position >= table.indexes.len() {
                 break;
@@ -92,10 +95,45 @@ impl Run<'_> {
             if position < table.indexes.len()
                 || Box::pin(self.standing(table, index, row)).await? == EntryState::Entered
             {
-                self.shared.pending.give_up(store::entry_key(table, index, row)?)?;
+                if !index.is_ordered() {
+                    let rows = [Some(row), None, successor.as_deref()];
+                    search_entries::replace(self, (table, index), rows)?;
+                    continue;
+                }
+                let key = store::entry_key(table, index, row)?;
+                if table.holds_rows(index) {
+                    successor = self.successor(table, &key).await?;
+                }
+                self.give_up((table, index), key, successor.as_deref())?;
             }
         }
         Ok(())
+    }
+
+    /// Returns the updated row that has claimed this primary key from its holder (W9).
+    async fn successor(&mut self, table: &TableDescriptor, key: &Bytes) -> SqlResult<Option<Row>> {
+        if !self.shared.pending.is_contested(key) {
+            return Ok(None);
+        }
+        let stored = Box::pin(self.locked(key)).await?;
+        stored.map(|stored| store::decode_row(table, &stored)).transpose()
+    }
+
+    /// Releases a row's key in an ordered index. A key that ends in the primary key stays if the
+    /// row's successor has it too.
+    fn give_up(
+        &mut self,
+        (table, index): (&TableDescriptor, &IndexDescriptor),
+        key: Bytes,
+        successor: Option<&[Datum]>,
+    ) -> SqlResult<()> {
+        if let Some(row) = successor
+            && !store::is_exclusive(table, index, row)
+            && store::entry_key(table, index, row)? == key
+        {
+            return Ok(());
+        }
+        self.shared.pending.give_up(key)
     }
 
     /// Returns the state of an existing row's entry in an index under construction.
@@ -114,6 +152,9 @@ impl Run<'_> {
                 EntryState::Entered
             });
         }
+        if !index.unique {
+            return Ok(EntryState::Entered);
+        }
         let entry = store::entry(table, index, row)?;
         let is_anothers = entry.exclusive
             && self.locked(&entry.key).await?.is_some_and(|found| found != entry.value);
@@ -130,16 +171,29 @@ impl Run<'_> {
         rules: &WriteRules,
     ) -> SqlResult<()> {
         self.check(table, new, rules).await?;
+        let mut successor: Option<Row> = None;
         for (position, index) in table.maintained().enumerate() {
-            let before = store::entry_key(table, index, old)?;
-            let after = store::entry(table, index, new)?;
             let standing = match position < table.indexes.len() {
                 true => EntryState::Entered,
                 false => Box::pin(self.standing(table, index, old)).await?,
             };
+            if !index.is_ordered() {
+                let old = (standing == EntryState::Entered).then_some(old);
+                search_entries::replace(
+                    self,
+                    (table, index),
+                    [old, Some(new), successor.as_deref()],
+                )?;
+                continue;
+            }
+            let before = store::entry_key(table, index, old)?;
+            let after = store::entry(table, index, new)?;
+            if table.holds_rows(index) {
+                successor = self.successor(table, &before).await?;
+            }
             if before != after.key || standing == EntryState::Absent {
                 if standing == EntryState::Entered && !self.txn.mutation(Mutant::IndexEntryStays) {
-                    self.shared.pending.give_up(before)?;
+                    self.give_up((table, index), before, successor.as_deref())?;
                 }
                 let is_open = after.exclusive && !self.txn.mutation(Mutant::UniqueKeyTaken);
                 if is_open && self.locked(&after.key).await?.is_some() {

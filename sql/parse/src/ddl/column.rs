@@ -11,6 +11,7 @@ use sqlparser::ast::{
 pub use sqlparser::ast::{DeferrableInitial, ReferentialAction};
 
 use super::buckets::Storage;
+use super::create_index::{ExclusionSpec, descends};
 use super::identity::{ExtractedClauses, Generated};
 use crate::Name;
 use crate::name::{fold, object};
@@ -81,6 +82,8 @@ pub enum ConstraintKind {
     },
     /// FOREIGN KEY.
     ForeignKey(ForeignKeySpec),
+    /// EXCLUDE.
+    Exclusion(ExclusionSpec),
 }
 
 impl ConstraintKind {
@@ -268,11 +271,6 @@ pub(super) fn column_spec(
     Ok(spec)
 }
 
-/// True iff a part of an index's key descends.
-pub(super) fn descends(column: &IndexColumn) -> bool {
-    matches!(column.column.options.sort, Some(ast::OrderBySort::Desc))
-}
-
 /// The names of an index's columns; expressions are refused.
 pub(super) fn key_columns(columns: &[IndexColumn]) -> SqlResult<Vec<(String, bool)>> {
     columns
@@ -312,6 +310,14 @@ pub(super) fn constraint_spec(
             let kind = foreign_key(key, key.columns.iter().map(fold).collect(), source_map)?;
             (&key.name, key.characteristics.as_ref(), kind)
         }
+        TableConstraint::Exclude(_) if not_valid => {
+            let text = "EXCLUDE constraints cannot be marked NOT VALID";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        }
+        TableConstraint::Exclude(key) => {
+            let kind = ConstraintKind::Exclusion(ExclusionSpec::of(key)?);
+            (&key.name, key.characteristics.as_ref(), kind)
+        }
         other => return Err(SqlError::unsupported(other)),
     };
     let is_key = matches!(kind, ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_));
@@ -328,6 +334,7 @@ pub(super) fn constraint_spec(
     let include = match constraint {
         TableConstraint::PrimaryKey(key) => key.include.iter().map(fold).collect(),
         TableConstraint::Unique(key) => key.include.iter().map(fold).collect(),
+        TableConstraint::Exclude(key) => key.include.iter().map(fold).collect(),
         _ => Vec::new(),
     };
     let Storage { buckets, options } = kind.buckets_among(&mut said.table_buckets);

@@ -1,10 +1,9 @@
-//! CREATE INDEX.
+//! CREATE INDEX, and the index of an exclusion constraint.
 
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::SqlResult;
 use sqlparser::ast;
 
 use super::buckets::Storage;
-use super::column::descends;
 use super::tree;
 use crate::Name;
 use crate::cursor::Cursor;
@@ -25,8 +24,8 @@ pub struct CreateIndex {
     pub nulls_equal: bool,
     /// The bucket count of a hash-sharded index, or zero.
     pub buckets: u8,
-    /// USING hash.
-    pub is_hash: bool,
+    /// The access method, if one is named.
+    pub method: Option<String>,
     /// Storage parameters.
     pub options: Vec<(String, String)>,
     /// ON ONLY: partitions are not indexed.
@@ -58,6 +57,42 @@ pub struct IndexPart {
     pub other_nulls: bool,
     /// The operator class, if one is named.
     pub class: Option<String>,
+}
+
+/// The index and operators of an EXCLUDE constraint.
+#[derive(Clone, Debug)]
+pub struct ExclusionSpec {
+    /// The access method, if one is named.
+    pub method: Option<String>,
+    /// The columns and expressions.
+    pub parts: Vec<IndexPart>,
+    /// The operator of each part.
+    pub operators: Vec<String>,
+    /// The WHERE condition as SQL text.
+    pub predicate: Option<String>,
+}
+
+impl ExclusionSpec {
+    pub(super) fn of(constraint: &ast::ExcludeConstraint) -> SqlResult<Self> {
+        let elements = constraint.elements.iter();
+        let operators = elements.clone().map(|element| match &element.operator {
+            ast::ExcludeConstraintOperator::Token(name) => name.clone(),
+            ast::ExcludeConstraintOperator::PGOperator(path) => {
+                path.last().cloned().unwrap_or_default()
+            }
+        });
+        Ok(ExclusionSpec {
+            method: constraint.index_method.as_ref().map(fold),
+            parts: elements.map(|element| part(&element.column)).collect::<SqlResult<_>>()?,
+            operators: operators.collect(),
+            predicate: constraint.where_clause.as_deref().map(plainly),
+        })
+    }
+}
+
+/// True if a part of an index's key descends.
+pub(super) fn descends(column: &ast::IndexColumn) -> bool {
+    matches!(column.column.options.sort, Some(ast::OrderBySort::Desc))
 }
 
 fn part(column: &ast::IndexColumn) -> SqlResult<IndexPart> {
@@ -139,11 +174,10 @@ impl CreateIndex {
 }
 
 fn of(create: &ast::CreateIndex, source_map: &SourceMap) -> SqlResult<CreateIndex> {
-    match &create.using {
-        // An ordered index serves every lookup that a hash index does.
-        None | Some(ast::IndexType::BTree | ast::IndexType::Hash) => {}
-        Some(other) => return Err(SqlError::unsupported(format!("access method {other}"))),
-    }
+    let method = create.using.as_ref().map(|method| match method {
+        ast::IndexType::Custom(name) => fold(name),
+        known => known.to_string().to_lowercase(),
+    });
     let name = match &create.name {
         Some(name) => Some(object(name, source_map)?.name),
         None => None,
@@ -154,7 +188,7 @@ fn of(create: &ast::CreateIndex, source_map: &SourceMap) -> SqlResult<CreateInde
         unique: create.unique,
         nulls_equal: create.nulls_distinct == Some(false),
         buckets: 0,
-        is_hash: create.using == Some(ast::IndexType::Hash),
+        method,
         options: Vec::new(),
         only: false,
         if_not_exists: create.if_not_exists,

@@ -117,6 +117,7 @@ fn value(cursor: &mut Cursor<'_>, definition: &[TokenWithSpan]) -> SqlResult<(Co
             ConstraintKind::Check { expr, .. } => checks.push((constraint.name, expr)),
             ConstraintKind::PrimaryKey(_) => return Err(refused("primary key")),
             ConstraintKind::Unique(_) => return Err(refused("unique")),
+            ConstraintKind::Exclusion(_) => return Err(refused("exclusion")),
             ConstraintKind::ForeignKey(_) => return Err(refused("foreign key")),
         }
     }

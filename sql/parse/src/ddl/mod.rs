@@ -52,7 +52,7 @@ pub use column::{
     ReferentialAction,
 };
 pub use comment::{Comment, CommentTarget};
-pub use create_index::{CreateIndex, IndexPart};
+pub use create_index::{CreateIndex, ExclusionSpec, IndexPart};
 pub use create_table::CreateTable;
 pub use database::{
     AlterDatabase, AlterDatabaseAction, CreateDatabase, DatabaseOption, DropDatabase,

@@ -3,11 +3,12 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
 use sql_values::types::{Form, SqlType};
 
 use super::column_types;
 use crate::display::{ExprFormatter, names};
+use crate::search::{IndexSearch, SearchExprs};
 use crate::span::span_exprs;
 use crate::{Expr, IndexSpan, RowLock};
 
@@ -35,15 +36,18 @@ pub struct Scan {
     pub limit: Option<u64>,
     /// Read in descending order.
     pub reverse: bool,
+    /// Narrows a scan of the whole primary index to the rows that other indexes list.
+    pub search: Option<Box<IndexSearch>>,
 }
 
 shape! {
-    Scan { spans, filter }
+    Scan { spans, filter, search }
     inputs |_visit| {}
     exprs |visit| {
         for span in spans {
             span_exprs!(span, visit);
         }
+        search.visit_exprs(visit);
         filter.into_iter().for_each(visit);
     }
 }
@@ -64,6 +68,12 @@ impl Scan {
             index.key.iter().chain(&primary.key).any(|(key, _)| *key == id)
                 && table.position(id).is_some_and(|at| has_exact_keys(table.columns[at].ty))
         })
+    }
+
+    /// Returns the indexes that its search reads.
+    pub fn searched_indexes(&self) -> impl Iterator<Item = &IndexDescriptor> {
+        let all = self.search.iter().flat_map(|search| search.condition.indexes());
+        all.filter_map(|id| self.table.index(id))
     }
 
     /// True if the scan or a parent locks its rows.
@@ -87,7 +97,7 @@ impl Scan {
     }
 
     pub(super) fn head(&self, show: &ExprFormatter) -> String {
-        let Scan { table, index, spans, columns, filter, lock, looks, limit, reverse } = self;
+        let Scan { table, index, spans, columns, filter, lock, looks, limit, reverse, .. } = self;
         let mut text = format!("Scan {}", table.name);
         match table.index(*index) {
             Some(found) if table.primary().map(|p| p.id) != Some(*index) => {
@@ -98,6 +108,9 @@ impl Scan {
         let _ = write!(text, " ({})", names(table, columns));
         for span in spans {
             let _ = write!(text, " {}", show.span(span));
+        }
+        for index in self.searched_indexes() {
+            let _ = write!(text, " search {}", index.name);
         }
         show.filter(&mut text, filter.as_ref());
         if let Some(limit) = limit {

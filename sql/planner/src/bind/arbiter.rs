@@ -44,7 +44,7 @@ pub(super) fn infer_arbiter(
         Some(ConflictTarget::Constraint(constraint)) => {
             let name = name::object(constraint, &binder.source_map)?;
             let found = table.indexes.iter().find(|i| i.constraint && i.name == name.name);
-            if found.is_some_and(|index| !index.unique) {
+            if found.is_some_and(|index| index.deferral != Deferral::Never) {
                 return Err(no_arbiter());
             }
             found.map(|index| Some(index.id)).ok_or_else(|| {

@@ -90,6 +90,7 @@ pub(crate) fn scan(table: &Arc<TableDescriptor>, lock: Option<RowLock>) -> Node 
                 lock,
                 limit: None,
                 looks: None,
+                search: None,
                 reverse: false,
             })
         }

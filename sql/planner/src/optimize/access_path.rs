@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::{IndexDescriptor, IndexId};
+use sql_plan::search::IndexSearch;
 use sql_plan::{Expr, IndexSpan, KeyBound, Node, Pattern, node};
 use sql_values::types::{Datum, SqlType};
 
@@ -17,7 +18,7 @@ use super::demand::{Demand, SlotSet};
 use super::facts::{Facts, conjunction, conjuncts, conjuncts_of, filtered};
 use super::span::{SpanSet, spans_of};
 use super::subquery::refers_out;
-use super::{index_intersection, scan_cost, selectivity};
+use super::{index_intersection, scan_cost, search, selectivity};
 
 /// An OR with more arms is not divided among indexes.
 const MAX_UNION_ARMS: usize = 1_000;
@@ -106,7 +107,7 @@ struct Path {
 fn paths(scan: &node::Scan, parts: &[Expr], demand: Demand<'_>, facts: &Facts<'_>) -> Vec<Path> {
     let node::Scan { table, columns, .. } = scan;
     let parts = [parts, &super::computed::implied(table, columns, parts, facts)].concat();
-    let paths = table.indexes.iter().map(|index| {
+    let paths = table.indexes.iter().filter(|index| index.is_ordered()).map(|index| {
         let key = index.key.iter().map_while(|(id, _)| {
             let slot = columns.iter().position(|column| column == id)?;
             let ty = table.columns[table.position(*id)?].ty;
@@ -210,6 +211,10 @@ pub(super) fn settled(scan: node::Scan, demand: Demand<'_>, facts: &Facts<'_>) -
     let parts = conditions(&scan);
     let paths = paths(&scan, &parts, demand, facts);
     let (at, price) = cheapest(&scan, &parts, &paths, demand, facts).unzip();
+    if let search @ Some(_) = better_search(&scan, &parts, &paths, at.unwrap_or(0), demand, facts) {
+        let index = scan.table.primary_id();
+        return Node::Scan(node::Scan { index, spans: Vec::new(), search, ..scan });
+    }
     if let Some(price) =
         price.filter(|_| !parts.iter().any(|part| part.waits() || part.is_volatile()))
     {
@@ -250,6 +255,28 @@ pub(super) fn settled(scan: node::Scan, demand: Demand<'_>, facts: &Facts<'_>) -
         }
     }
     read_by(scan, parts, path)
+}
+
+/// Returns a search of inverted indexes, unless the chosen path is cheaper.
+fn better_search(
+    scan: &node::Scan,
+    parts: &[Expr],
+    paths: &[Path],
+    chosen: usize,
+    demand: Demand<'_>,
+    facts: &Facts<'_>,
+) -> Option<Box<IndexSearch>> {
+    let path = paths.get(chosen).filter(|path| !path.score.unique)?;
+    let stops_early = paths.iter().any(|path| path.score.primary && path.is_ordered);
+    let search = search::matching(scan, parts, demand.rows.filter(|_| stops_early), facts)?;
+    // The executor decides between a search and a table scan.
+    if !path.score.is_restricted() && (path.score.primary || !path.score.sorted) {
+        return Some(search);
+    }
+    let read = scan_cost::of_spans(scan, path.index, &path.found.spans, SlotSet::ALL, facts);
+    let matches = cost::clamp_rows(search.rows * read.rows / facts.table(&scan.table).rows);
+    let price = read.up_to(cost::fraction(demand.rows.filter(|_| path.is_ordered), matches));
+    (scan_cost::of_search(&search).total() < price).then_some(search)
 }
 
 fn read_by(scan: node::Scan, parts: Vec<Expr>, path: Path) -> Node {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use sql_plan::search::SearchExprs;
 use sql_plan::{Expr, Node};
 use sql_values::stack::grow_stack;
 
@@ -91,11 +92,13 @@ fn plan(
     Some(Rc::new(Lookup { node, cost, predicates: on.to_vec(), is_batched }))
 }
 
-/// True if the spans of a scan depend on the outer row at this level.
+/// True if the spans or the search of a scan depend on the outer row at this level.
 fn seeks_by_outer_row(node: &Node, outer: usize) -> bool {
     let mut found = false;
     if let Node::Scan(scan) = node {
-        for expr in scan.spans.iter().flat_map(|span| span.exprs()) {
+        let mut exprs: Vec<&Expr> = scan.spans.iter().flat_map(|span| span.exprs()).collect();
+        scan.search.visit_exprs(&mut |expr| exprs.push(expr));
+        for expr in exprs {
             expr.look(&mut |part, depth| {
                 found |= matches!(part, Expr::Outer { level, .. } if *level == outer + depth);
             });

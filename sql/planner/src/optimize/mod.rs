@@ -38,6 +38,7 @@ mod prune;
 mod pushdown;
 mod sampling;
 mod scan_cost;
+mod search;
 mod selectivity;
 mod simplify;
 mod span;

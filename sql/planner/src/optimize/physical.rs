@@ -86,6 +86,7 @@ fn plan_limit(mut limit: node::Limit, slots: SlotSet, facts: &Facts<'_>) -> Node
     if let Some(sort) = unplanned.and_then(|sort| partial_sort(&limit, sort, slots, facts)) {
         *limit.input = sort;
     }
+    super::search::nearest(&mut limit, facts);
     Node::Limit(limit)
 }
 

@@ -88,6 +88,7 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
             looks,
             limit,
             reverse,
+            search,
         }) => {
             let mut needed = wanted.clone();
             filter.iter().for_each(|filter| add(filter, &mut needed));
@@ -104,6 +105,7 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
                     looks,
                     limit,
                     reverse,
+                    search,
                 }),
                 moved,
             )

@@ -98,6 +98,7 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             looks,
             limit: None,
             reverse,
+            search,
         }) => {
             let mut all = filter.map(conjuncts).unwrap_or_default();
             all.append(&mut parts);
@@ -112,6 +113,7 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
                 looks,
                 limit: None,
                 reverse,
+                search,
             })
         }
         Node::VirtualScan(node::VirtualScan { table, columns, filter }) => {

@@ -1,6 +1,7 @@
 //! Estimates the rows and cost of reading spans of an index.
 
 use sql_catalog::descriptor::{IndexDescriptor, IndexId};
+use sql_plan::search::IndexSearch;
 use sql_plan::{Expr, IndexSpan, node};
 
 use super::cost::{self, Cost, clamp_rows};
@@ -76,6 +77,13 @@ pub(super) fn of_spans(
     Cost::new(entries, requests * cost::ROUND_TRIP, seeks + entries * per_entry)
 }
 
+/// Returns the cost of finding and fetching the candidates of a search.
+pub(super) fn of_search(search: &IndexSearch) -> Cost {
+    const TYPICAL_TERMS: f64 = 3.0;
+    let lists = TYPICAL_TERMS * (cost::SEEK + search.rows * cost::SCAN_ENTRY);
+    Cost::new(search.rows, 2.0 * cost::ROUND_TRIP + lists, search.rows * cost::FETCH)
+}
+
 /// Subtracts from the result of [`of_spans`] what the column cache saves.
 pub(super) fn with_cache(
     read: Cost,
@@ -99,6 +107,9 @@ pub(super) fn of_scan(
     slots: SlotSet,
     facts: &Facts<'_>,
 ) -> (Cost, f64, Vec<Column>) {
+    if let Some(search) = &scan.search {
+        return (of_search(search), 1.0, columns(scan, facts));
+    }
     let slots = scan.filter.iter().fold(slots, SlotSet::with);
     let cost = of_spans(scan, scan.index, &scan.spans, slots, facts);
     let cost = with_cache(cost, scan, scan.index, &scan.spans);

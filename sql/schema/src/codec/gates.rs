@@ -7,6 +7,7 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::definition::providers;
 use sql_catalog::descriptor::extension::{installed_by, is_recent, types_in};
 use sql_catalog::descriptor::logins::Logins;
+use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::policy::RowSecurity;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::version::{Gate, GateError, NodeVersion};
@@ -20,6 +21,13 @@ struct GatedVersion {
 
 /// Newest first.
 const GATED_VERSIONS: &[GatedVersion] = &[
+    GatedVersion {
+        byte: 20,
+        gate: Gate::SearchIndexes,
+        is_needed: |table| {
+            table.maintained().any(|it| !it.is_ordered() || it.method == IndexMethod::Brin)
+        },
+    },
     GatedVersion { byte: 19, gate: Gate::Extensions, is_needed: uses_extensions },
     GatedVersion {
         byte: 18,

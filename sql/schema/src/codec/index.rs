@@ -1,6 +1,7 @@
 //! The stored form of an index.
 
 use prost::Message;
+use sql_catalog::descriptor::method::{ExclusionOperator, IndexMethod};
 use sql_catalog::descriptor::{FIRST_INDEX, IndexDescriptor, IndexId};
 use sql_values::error::SqlResult;
 
@@ -41,9 +42,12 @@ pub(super) struct Index {
     /// Since version 14.
     #[prost(uint32, tag = "31")]
     buckets: u32,
-    /// Since version 17.
-    #[prost(bool, tag = "101")]
-    is_hash: bool,
+    /// Since version 17: index into [`IndexMethod::ALL`]. Values above 1 are gated.
+    #[prost(uint32, tag = "101")]
+    method: u32,
+    /// Gated: indexes into [`ExclusionOperator::ALL`].
+    #[prost(uint32, repeated, tag = "103")]
+    exclusion: Vec<u32>,
     /// Since version 17.
     #[prost(message, repeated, tag = "102")]
     options: Vec<StorageOption>,
@@ -81,7 +85,12 @@ pub(super) fn encode_index(index: &IndexDescriptor) -> Index {
         partial: index.partial,
         include: numbers(&index.include),
         buckets: index.buckets.into(),
-        is_hash: index.is_hash,
+        method: number_of(&IndexMethod::ALL, &index.method),
+        exclusion: index
+            .exclusion
+            .iter()
+            .map(|it| number_of(&ExclusionOperator::ALL, it))
+            .collect(),
         options: encode_options(&index.options),
         nulls_equal: index.nulls_equal,
         parent: index.parent,
@@ -90,6 +99,7 @@ pub(super) fn encode_index(index: &IndexDescriptor) -> Index {
 
 pub(super) fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
     let key = index.key.iter().map(|part| Ok((column_id(part.column)?, part.descending)));
+    let exclusion = index.exclusion.iter().map(|it| numbered(&ExclusionOperator::ALL, *it));
     Ok(IndexDescriptor {
         id: IndexId(index.id),
         oid: index.oid,
@@ -103,7 +113,8 @@ pub(super) fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
         other_nulls: (0..index.key.len()).filter(|at| index.key[*at].other_nulls).collect(),
         partial: index.partial,
         include: column_ids(&index.include)?,
-        is_hash: index.is_hash,
+        method: numbered(&IndexMethod::ALL, index.method)?,
+        exclusion: exclusion.collect::<SqlResult<_>>()?,
         options: decode_options(index.options),
         classes: index
             .key

@@ -57,7 +57,7 @@ fn authority(
 }
 
 fn key_text(table: &TableDescriptor, key: &[u8], authority: &Authority) -> Option<String> {
-    let mut indexes = table.maintained();
+    let mut indexes = table.maintained().filter(|index| index.is_ordered());
     let index =
         indexes.find(|index| key.starts_with(&row::index_prefix(table.place(), index.id)))?;
     let ids = index.key.iter().map(|(id, _)| *id).collect();

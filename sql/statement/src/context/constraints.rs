@@ -1,4 +1,4 @@
-//! Enforces foreign keys and deferrable unique constraints.
+//! Enforces foreign keys, deferrable unique constraints and exclusion constraints.
 //!
 //! Writes record the constrained keys that they add or remove (`sql_exec::changes`). At statement
 //! end, internal queries check them in the same transaction. Writes by referential actions such as
@@ -23,6 +23,7 @@ use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialActi
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, TableDescriptor, TableId};
 use sql_exec::changes::{AffectedConstraint, ChangeLog, ConstraintChanges, Side};
+use sql_exec::exclusion::ExclusionCheck;
 use sql_exec::row::{encode_key_datum, index_prefix};
 use sql_exec::{OrSql, Row};
 use sql_parse::{Name, Statement};
@@ -303,6 +304,9 @@ impl StatementContext<'_> {
                 return Ok(());
             }
             let keys: Vec<&Key> = noted.changes.iter().filter_map(|c| c.new.as_deref()).collect();
+            if index.is_exclusion() {
+                return Box::pin(self.check_exclusion(&table, index, &keys, false)).await;
+            }
             return self.forbid_twice(&table, index, &keys).await;
         }
         let Some(key) = table.foreign_keys.iter().find(|key| key.oid == oid).cloned() else {
@@ -579,6 +583,30 @@ impl StatementContext<'_> {
         Ok(())
     }
 
+    /// Fails with 23P01 if a row with one of these keys conflicts with another row. `is_new` says
+    /// that the constraint is being added.
+    pub async fn check_exclusion(
+        &mut self,
+        table: &TableDescriptor,
+        index: &IndexDescriptor,
+        keys: &[&Key],
+        is_new: bool,
+    ) -> SqlResult<()> {
+        let (pool, interrupt) = (&self.memory(), self.session.interrupt);
+        let check = ExclusionCheck { table, index, pool, interrupt };
+        let commits_next = self.open.alone && !self.calls.is_nested();
+        let found = match is_new {
+            true => check.existing(keys, &mut self.open.txn).await?,
+            false => check.written(keys, commits_next, &mut self.open.txn).await?,
+        };
+        found.map_or(Ok(()), |found| Err(check.violation(&found, is_new, &self.key_format())))
+    }
+
+    fn key_format(&self) -> TextFormat {
+        let present = self.session.settings.present();
+        TextFormat::new(&present.time_zone, self.session.statement_time).with_style(present.style)
+    }
+
     /// Fails with 23505 for a duplicate key.
     async fn forbid_twice(
         &mut self,
@@ -662,9 +690,7 @@ impl StatementContext<'_> {
 
     /// `Key (a, b)=(1, 2)`.
     fn shown(&self, columns: &Columns, key: &Key) -> String {
-        let present = self.session.settings.present();
-        let format = TextFormat::new(&present.time_zone, self.session.statement_time)
-            .with_style(present.style);
+        let format = self.key_format();
         let shown = columns.types().into_iter().zip(key).map(|(ty, value)| match value {
             Datum::Null => "null".to_owned(),
             value => value.to_text(ty, &format),

@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::{Deferral, IndexDescriptor, TableDescriptor, TableId};
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableId};
 use sql_exec::bulk::{self, BulkWriter, Load, Pages, Stager};
 use sql_exec::{OrSql, Row, row, store};
 use sql_plan::{Effects, Node, Plan};
@@ -107,7 +107,7 @@ impl Loader {
         let is_ready = table.primary().is_some()
             && table.building.is_empty()
             && table.layout.transition.is_none()
-            && table.indexes.iter().all(|index| index.deferral == Deferral::Never)
+            && table.indexes.iter().all(|index| !index.is_checked_late())
             && table.foreign_keys.iter().all(|key| key.target != table.id && key.parent.is_none());
         let threshold = threshold(cx).filter(|_| is_plain && is_ready)?;
         let target = Arc::new(Target {

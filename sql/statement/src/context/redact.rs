@@ -26,6 +26,7 @@ impl StatementContext<'_> {
         let is_about_rows = matches!(
             error.state,
             SqlState::UNIQUE_VIOLATION
+                | sql_exec::exclusion::EXCLUSION_VIOLATION
                 | SqlState::FOREIGN_KEY_VIOLATION
                 | SqlState::CHECK_VIOLATION
                 | SqlState::WITH_CHECK_OPTION_VIOLATION

@@ -234,9 +234,7 @@ impl<'p> Describer<'p> {
 
     fn scan(&mut self, scan: &'p node::Scan) -> Described {
         let table = &*scan.table;
-        let is_sequential =
-            scan.index == table.primary_id() && scan.spans.is_empty() && !scan.reverse;
-        let index = table.index(scan.index).filter(|_| !is_sequential);
+        let index = sql_exec::access::index_used(scan);
         let step = index.map_or(Step::new("Seq Scan"), |index| {
             let node_type = if scan.is_index_only() { "Index Only Scan" } else { "Index Scan" };
             let backward = if scan.reverse { " Backward" } else { "" };
@@ -251,7 +249,17 @@ impl<'p> Describer<'p> {
         let (step, alias) = self.on_table(step, table);
         let key: Vec<_> = index.iter().flat_map(|index| &index.key).map(|(id, _)| *id).collect();
         let key = column_names(table, &key, self.verbose.then_some(&alias));
-        let step = step.text("Index Cond", self.exprs.spans(&scan.spans, &key));
+        let mut step = step.text("Index Cond", self.exprs.spans(&scan.spans, &key));
+        if let Some(search) = &scan.search {
+            let others = scan.searched_indexes().skip(1).map(|it| quoted_identifier(&it.name));
+            step = step.text("Other Indexes", others.reduce(|a, b| format!("{a}, {b}")));
+            let qualifier = self.verbose.then_some(alias.as_str());
+            let names = |id| column_names(table, &[id], qualifier);
+            let shown = super::search::condition(&mut self.exprs, table, &search.condition, &names);
+            if let Some((title, text)) = shown {
+                step = step.text(title, Some(text));
+            }
+        }
         self.filtered(step, (table, &alias), &scan.columns, &scan.filter)
     }
 

@@ -6,6 +6,7 @@
 mod describe;
 mod expr;
 mod json;
+mod search;
 mod step;
 mod text;
 

@@ -88,8 +88,6 @@ mod oids {
     pub(super) const INTERNAL: u32 = 12;
     pub(super) const SQL: u32 = 14;
     pub(super) const PROCEDURAL: u32 = 13_541;
-    pub(super) const BTREE: u32 = 403;
-    pub(super) const HASH: u32 = 405;
     pub(super) const TABLESPACE: u32 = 1_663;
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::database::Database;
+use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
 use sql_catalog::function::{Body, CastContext, CastMethod, EvalContext, Function};
 use sql_catalog::system::{ZONE_LABEL, is_view};
@@ -94,11 +95,8 @@ impl SystemTables<'_> {
             }
             "pg_cursors" => self.session.iter().for_each(|session| session.cursors(rows)),
             "pg_am" => {
-                for (oid, name, kind) in [
-                    (oids::HEAP, "heap", 't'),
-                    (oids::BTREE, "btree", 'i'),
-                    (oids::HASH, "hash", 'i'),
-                ] {
+                let methods = IndexMethod::ALL.map(|method| (method.oid(), method.name(), 'i'));
+                for (oid, name, kind) in [(oids::HEAP, "heap", 't')].into_iter().chain(methods) {
                     rows.add(&[
                         ("oid", Datum::Oid(oid)),
                         ("amname", text(name)),

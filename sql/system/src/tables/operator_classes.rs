@@ -1,5 +1,10 @@
-//! Operator classes. Each type has one index order, but clients ask for its class name.
+//! Operator classes. A class selects the terms of an inverted index and the distance of a vector
+//! index (`sql_plan::search::TermKind`). For ordered indexes it is only recorded.
 
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use sql_catalog::descriptor::method::IndexMethod::{self, *};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, SqlType};
 
@@ -7,7 +12,7 @@ use super::{Builder, oids, text};
 
 /// PostgreSQL's B-tree classes: OID, name, input type, family OID, family name and default flag.
 #[rustfmt::skip]
-const CLASSES: [(u32, &str, u32, u32, &str, bool); 33] = [
+const BTREE_CLASSES: [(u32, &str, u32, u32, &str, bool); 33] = [
     (10_000, "array_ops", 2277, 397, "array_ops", true),
     (10_002, "bit_ops", 1560, 423, "bit_ops", true),
     (10_003, "bool_ops", 16, 424, "bool_ops", true),
@@ -42,78 +47,181 @@ const CLASSES: [(u32, &str, u32, u32, &str, bool); 33] = [
     (10_044, "varchar_ops", 25, 1994, "text_ops", false),
     (4218, "varchar_pattern_ops", 25, 2095, "text_pattern_ops", false),
 ];
-/// The polymorphic input types of the array and enum classes.
+/// Polymorphic input types.
 const ARRAYS: u32 = 2_277;
 const ENUMS: u32 = 3_500;
+const RANGES: u32 = 3_831;
+const MULTIRANGES: u32 = 4_537;
 
-/// The class that an index has for a column of a type; zero if there is none.
-pub(super) fn class_of(ty: SqlType) -> u32 {
-    let wanted = match ty.base() {
-        SqlType::Varchar(_) => SqlType::Text.oid(),
-        SqlType::Enum(_) => ENUMS,
-        SqlType::Array(_) => ARRAYS,
-        ty if ty.form() == Form::Oid => SqlType::Oid.oid(),
-        ty => ty.oid(),
+/// The classes that do not derive from a B-tree class: OID, method, name, input type, default flag.
+/// An extension's classes have OIDs in its block.
+#[rustfmt::skip]
+const OTHER_CLASSES: [(u32, IndexMethod, &str, u32, bool); 18] = [
+    (10_100, Gin, "array_ops", ARRAYS, true),
+    (10_101, Gin, "jsonb_ops", 3_802, true),
+    (10_102, Gin, "jsonb_path_ops", 3_802, false),
+    (10_103, Gin, "tsvector_ops", 3_614, true),
+    (10_104, Gist, "tsvector_ops", 3_614, true),
+    (10_105, Gist, "range_ops", RANGES, true),
+    (10_106, Gist, "multirange_ops", MULTIRANGES, true),
+    (10_107, Gist, "inet_ops", 869, false),
+    (10_108, Spgist, "range_ops", RANGES, true),
+    (10_109, Spgist, "text_ops", 25, true),
+    (10_110, Spgist, "inet_ops", 869, true),
+    (10_111, Brin, "range_inclusion_ops", RANGES, true),
+    (10_112, Brin, "inet_inclusion_ops", 869, false),
+    (10_113, Btree, "range_ops", RANGES, true),
+    (14_190, Gin, "gin_hstore_ops", 14_100, true),
+    (14_191, Gist, "gist_hstore_ops", 14_100, true),
+    (14_290, Gin, "gin_trgm_ops", 25, false),
+    (14_291, Gist, "gist_trgm_ops", 25, false),
+];
+
+struct Class {
+    oid: u32,
+    method: IndexMethod,
+    name: String,
+    input: u32,
+    is_default: bool,
+    /// The OID and name of its family, if other classes may share that.
+    family: Option<(u32, &'static str)>,
+}
+
+static CLASSES: LazyLock<Vec<Class>> = LazyLock::new(|| {
+    let class = |(oid, method, name, input, is_default): (_, _, &str, _, _)| Class {
+        oid,
+        method,
+        name: name.to_owned(),
+        input,
+        is_default,
+        family: None,
     };
-    let mut classes = CLASSES.iter();
-    classes.find(|(_, _, ty, _, _, own)| *ty == wanted && *own).map_or(0, |(oid, ..)| *oid)
+    let mut all = Vec::from(OTHER_CLASSES.map(class));
+    for (at, (oid, name, input, family, family_name, is_default)) in (0..).zip(BTREE_CLASSES) {
+        let family = Some((family, family_name));
+        all.push(Class { family, ..class((oid, Btree, name, input, is_default)) });
+        all.push(class((10_200 + at, Hash, name, input, is_default)));
+        let ty = name.trim_end_matches("_ops");
+        if matches!(ty, "array" | "jsonb" | "oidvector") || ty.ends_with("pattern") {
+            continue;
+        }
+        for (first, method, name, is_default) in [
+            (10_300, Brin, format!("{ty}_minmax_ops"), is_default),
+            (10_400, Brin, format!("{ty}_minmax_multi_ops"), false),
+            (10_500, Brin, format!("{ty}_bloom_ops"), false),
+            (14_400, Gin, format!("{ty}_ops"), is_default),
+            (14_500, Gist, format!("gist_{ty}_ops"), is_default),
+        ] {
+            all.push(class((first + at, method, &name, input, is_default)));
+        }
+    }
+    let mut oid = 14_930;
+    for (ty, input, distances) in [
+        ("vector", 14_600, "l2 ip cosine l1"),
+        ("halfvec", 14_700, "l2 ip cosine l1"),
+        ("sparsevec", 14_800, "l2 ip cosine l1"),
+        ("bit", 1_560, "hamming jaccard"),
+    ] {
+        for name in distances.split(' ').map(|distance| format!("{ty}_{distance}_ops")) {
+            all.push(class((oid, Hnsw, &name, input, false)));
+            all.push(class((oid + 1, Ivfflat, &name, input, name == "vector_l2_ops")));
+            oid += 2;
+        }
+    }
+    all
+});
+
+/// Returns the input type of the classes for a column type.
+fn input_type(ty: SqlType) -> u32 {
+    match (ty.underlying().base(), ty.form()) {
+        (SqlType::Varchar(_) | SqlType::Citext, _) => SqlType::Text.oid(),
+        (SqlType::Cidr, _) => SqlType::Inet.oid(),
+        (SqlType::Enum(_), _) => ENUMS,
+        // An index encodes the elements as keys.
+        (SqlType::Array(_), _) if ty.is_ordered() => ARRAYS,
+        (_, Form::Range) => RANGES,
+        (_, Form::Multirange) => MULTIRANGES,
+        (_, Form::Oid) => SqlType::Oid.oid(),
+        (ty, _) => ty.oid(),
+    }
 }
 
-/// Returns the OID of the class with this name.
-pub(super) fn class_named(name: &str) -> Option<u32> {
-    CLASSES.iter().find(|class| class.1 == name).map(|class| class.0)
+/// Finds the class with a name, or else the default class of a type.
+fn find(method: IndexMethod, name: Option<&str>, ty: SqlType) -> Option<&'static Class> {
+    let input = input_type(ty);
+    CLASSES.iter().filter(|class| class.method == method).find(|class| match name {
+        Some(name) => class.name == name,
+        None => class.is_default && class.input == input,
+    })
 }
 
-/// Checks that a class exists and accepts a type. Returns whether it is the type's default class.
-pub fn is_default(name: &str, ty: SqlType) -> SqlResult<bool> {
-    let default = CLASSES.iter().find(|class| class.0 == class_of(ty));
-    let Some((oid, _, input, ..)) = CLASSES.iter().find(|class| class.1 == name) else {
-        // The list lacks the classes of some types, each of which has only one.
-        let own =
-            [&*ty.base().typname(), "range", "multirange", "record"].map(|of| format!("{of}_ops"));
-        if own.iter().any(|own| own == name) {
+/// Returns the OID of an index column's class, or zero if it is not listed.
+pub fn class_of(method: IndexMethod, name: Option<&str>, ty: SqlType) -> u32 {
+    find(method, name, ty).map_or(0, |class| class.oid)
+}
+
+/// Checks that a class, or the default one, accepts a type. Returns whether it is the default.
+pub fn is_default(method: IndexMethod, name: Option<&str>, ty: SqlType) -> SqlResult<bool> {
+    let (default, shown) = (find(method, None, ty), ty.base().name());
+    // The list lacks the ordered classes of some types, each of which has only one.
+    let is_unlisted = default.is_none() && matches!(method, Btree | Hash) && ty.is_ordered();
+    let undefined = |text: String| {
+        let text = format!("{text} for access method \"{}\"", method.name());
+        SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+    };
+    let Some(name) = name else {
+        if default.is_some() || is_unlisted {
             return Ok(true);
         }
-        let text = format!("operator class \"{name}\" does not exist for access method \"btree\"");
-        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
+        return Err(undefined(format!("data type {shown} has no default operator class")).hint(
+            "You must specify an operator class for the index or define a default operator class for the data type.",
+        ));
     };
-    let takes_strings = [SqlType::Text.oid(), SqlType::Char(None).oid()].contains(input);
-    if default.is_some_and(|default| default.2 != *input) && !(takes_strings && ty.is_text()) {
-        let text =
-            format!("operator class \"{name}\" does not accept data type {}", ty.base().name());
+    let Some(class) = find(method, Some(name), ty) else {
+        let own = [&*ty.base().typname(), "range", "multirange", "record"].map(str::to_owned);
+        let is_own = name.strip_suffix("_ops").is_some_and(|of| own.iter().any(|own| own == of));
+        if is_own && matches!(method, Btree | Hash) {
+            return Ok(true);
+        }
+        return Err(undefined(format!("operator class \"{name}\" does not exist")));
+    };
+    let takes_strings = [SqlType::Text.oid(), SqlType::Char(None).oid()].contains(&class.input);
+    if !(is_unlisted || class.input == input_type(ty) || takes_strings && ty.is_text()) {
+        let text = format!("operator class \"{name}\" does not accept data type {shown}");
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
     }
-    Ok(*oid == class_of(ty))
+    Ok(default.is_some_and(|default| default.oid == class.oid))
 }
 
 /// `pg_opclass`.
 pub(super) fn classes(rows: &mut Builder<'_>) {
-    for (oid, name, ty, family, _, own) in CLASSES {
+    for class in CLASSES.iter() {
         rows.add(&[
-            ("oid", Datum::Oid(oid)),
-            ("opcmethod", Datum::Oid(oids::BTREE)),
-            ("opcname", text(name)),
+            ("oid", Datum::Oid(class.oid)),
+            ("opcmethod", Datum::Oid(class.method.oid())),
+            ("opcname", text(class.name.as_str())),
             ("opcnamespace", Datum::Oid(oids::PG_CATALOG)),
             ("opcowner", Datum::Oid(oids::OWNER)),
-            ("opcfamily", Datum::Oid(family)),
-            ("opcintype", Datum::Oid(ty)),
-            ("opcdefault", Datum::Bool(own)),
+            ("opcfamily", Datum::Oid(class.family.map_or(class.oid, |(oid, _)| oid))),
+            ("opcintype", Datum::Oid(class.input)),
+            ("opcdefault", Datum::Bool(class.is_default)),
         ]);
     }
 }
 
 /// `pg_opfamily`.
 pub(super) fn families(rows: &mut Builder<'_>) {
-    for (at, (_, _, _, family, name, _)) in CLASSES.iter().enumerate() {
-        if CLASSES[..at].iter().any(|(_, _, _, known, ..)| known == family) {
-            continue;
+    let mut seen = BTreeSet::new();
+    for class in CLASSES.iter() {
+        let (oid, name) = class.family.unwrap_or((class.oid, &class.name));
+        if seen.insert(oid) {
+            rows.add(&[
+                ("oid", Datum::Oid(oid)),
+                ("opfmethod", Datum::Oid(class.method.oid())),
+                ("opfname", text(name)),
+                ("opfnamespace", Datum::Oid(oids::PG_CATALOG)),
+                ("opfowner", Datum::Oid(oids::OWNER)),
+            ]);
         }
-        rows.add(&[
-            ("oid", Datum::Oid(*family)),
-            ("opfmethod", Datum::Oid(oids::BTREE)),
-            ("opfname", text(*name)),
-            ("opfnamespace", Datum::Oid(oids::PG_CATALOG)),
-            ("opfowner", Datum::Oid(oids::OWNER)),
-        ]);
     }
 }

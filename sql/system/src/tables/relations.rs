@@ -16,7 +16,7 @@ use sql_functions::{index_definition, index_options, io};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, NAME_MAX, SqlType, TypeId, UserType, cut_bytes};
 
-use super::operator_classes::{class_named, class_of};
+use super::operator_classes::class_of;
 use super::{Builder, SystemTables, letter, lookup, oids, text};
 
 /// PostgreSQL's page size, the unit of `relpages`.
@@ -275,7 +275,7 @@ fn index_classes(rows: &mut Builder<'_>, table: &TableDescriptor, ctx: &EvalCont
             ("reloptions", option_array(&options)),
             ("relnamespace", rows.schema_of(table)),
             ("relowner", Datum::Oid(table.rights.own.owner)),
-            ("relam", Datum::Oid(if index.is_hash { oids::HASH } else { oids::BTREE })),
+            ("relam", Datum::Oid(index.method.oid())),
             ("relfilenode", Datum::Oid(index.oid)),
             ("reltuples", Datum::Float4(rows.summary(table).analyzed_rows.unwrap_or(0) as f32)),
             ("relpersistence", persistence(table)),
@@ -415,12 +415,7 @@ fn indexes(rows: &mut Builder<'_>, table: &TableDescriptor) {
         let types = key.clone().filter_map(|(id, _)| table.position(*id));
         let collations = types.clone().map(|at| Datum::Oid(table.columns[at].ty.collation_oid()));
         let classes = types.enumerate().map(|(nth, at)| {
-            Datum::Oid(
-                index
-                    .class(nth)
-                    .and_then(class_named)
-                    .unwrap_or_else(|| class_of(table.columns[at].ty)),
-            )
+            Datum::Oid(class_of(index.method, index.class(nth), table.columns[at].ty))
         });
         // Bit 0: descending; bit 1: NULLs first.
         let options = key.enumerate().map(|(at, (_, descending))| {
@@ -434,6 +429,7 @@ fn indexes(rows: &mut Builder<'_>, table: &TableDescriptor) {
             ("indisunique", Datum::Bool(index.demands_unique())),
             ("indnullsnotdistinct", Datum::Bool(index.nulls_equal)),
             ("indisprimary", Datum::Bool(index.primary)),
+            ("indisexclusion", Datum::Bool(index.is_exclusion())),
             ("indimmediate", Datum::Bool(index.deferral == Deferral::Never)),
             ("indisclustered", Datum::Bool(table.clustered_index == Some(index.oid))),
             ("indisreplident", Datum::Bool(table.replica_index == Some(index.oid))),
@@ -470,7 +466,13 @@ fn constraints(rows: &mut Builder<'_>, table: &TableDescriptor) {
         ]
     };
     for index in named_indexes(table).filter(|index| index.constraint) {
-        let kind = if index.primary { 'p' } else { 'u' };
+        let kind = if index.primary {
+            'p'
+        } else if index.is_exclusion() {
+            'x'
+        } else {
+            'u'
+        };
         // The constraint and its index are one thing here, and share their oid.
         let mut values = common(index.oid, &index.name, kind, index.deferral);
         values.push(("conindid", Datum::Oid(index.oid)));
@@ -481,7 +483,7 @@ fn constraints(rows: &mut Builder<'_>, table: &TableDescriptor) {
         part_of(&mut values, index.parent.filter(|_| !is_below_plain_index));
         values.push((
             "conkey",
-            Datum::Array(numbers(table, index).into_iter().take(index.key.len()).collect()),
+            Datum::Array(numbers(table, index).into_iter().take(index.declared().len()).collect()),
         ));
         rows.add(&values);
     }

@@ -76,10 +76,12 @@ fn not_null(rows: &Builder<'_>, table: &TableDescriptor) -> Vec<(String, String)
 }
 
 fn constraints(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, table: &TableDescriptor) {
-    let keys = table.indexes.iter().filter(|index| index.constraint).map(|index| {
-        let kind = if index.primary { "PRIMARY KEY" } else { "UNIQUE" };
-        (index.name.as_str(), kind, index.deferral)
-    });
+    let keys = table.indexes.iter().filter(|index| index.constraint && !index.is_exclusion()).map(
+        |index| {
+            let kind = if index.primary { "PRIMARY KEY" } else { "UNIQUE" };
+            (index.name.as_str(), kind, index.deferral)
+        },
+    );
     let checks = table.checks.iter().map(|check| (check.name.as_str(), "CHECK", Deferral::Never));
     let foreign =
         table.declared_foreign_keys().map(|key| (key.name.as_str(), "FOREIGN KEY", key.deferral));
@@ -107,7 +109,7 @@ fn key_columns(
     table: &TableDescriptor,
     all: &Tables,
 ) {
-    for index in table.indexes.iter().filter(|index| index.constraint) {
+    for index in table.indexes.iter().filter(|index| index.constraint && !index.is_exclusion()) {
         for ((id, _), number) in index.key.iter().zip(1..) {
             if !super::sees_column(rows, table, *id) {
                 continue;
@@ -150,7 +152,7 @@ fn used_columns(
             rows.add(&values);
         }
     };
-    for index in table.indexes.iter().filter(|index| index.constraint) {
+    for index in table.indexes.iter().filter(|index| index.constraint && !index.is_exclusion()) {
         let ids: Vec<_> = index.key.iter().map(|(id, _)| *id).collect();
         add(table, &index.name, &ids);
     }
@@ -191,7 +193,7 @@ fn used_tables(
     table: &TableDescriptor,
     all: &Tables,
 ) {
-    let keys = table.indexes.iter().filter(|index| index.constraint);
+    let keys = table.indexes.iter().filter(|index| index.constraint && !index.is_exclusion());
     let keys = keys.map(|index| (&index.name, table));
     let foreign =
         table.declared_foreign_keys().filter_map(|key| Some((&key.name, all.table(key.target)?)));

@@ -1,0 +1,49 @@
+//! Adds exclusion constraints.
+
+use sql_catalog::descriptor::TableId;
+use sql_parse::{ConstraintSpec, CreateIndex, ExclusionSpec, Name};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use super::foreign_key::deferral_of;
+use super::{index, index_method};
+use crate::changer::SchemaChanger;
+use crate::errors::duplicate_constraint;
+
+/// Builds the constraint's index and checks the existing rows, within the transaction.
+pub(super) async fn add_exclusion(
+    changer: &mut SchemaChanger<'_>,
+    table: TableId,
+    constraint: &ConstraintSpec,
+    spec: &ExclusionSpec,
+) -> SqlResult<()> {
+    let table = changer.cx.begin_change(table).await?;
+    if table.is_partitioned() {
+        let text = "exclusion constraints are not supported on partitioned tables";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+    }
+    if let Some(name) = &constraint.name {
+        changer.check_free(&table.schema, name).await?;
+        if table.constraint_names().any(|known| known == name) {
+            return Err(duplicate_constraint(&table, name));
+        }
+    }
+    let (schema, name) = (Some(table.schema.clone()), table.name.clone());
+    let create = CreateIndex {
+        name: constraint.name.clone(),
+        table: Name { database: None, schema, name, position: None },
+        unique: false,
+        nulls_equal: false,
+        buckets: 0,
+        method: spec.method.clone(),
+        options: constraint.options.clone(),
+        only: false,
+        if_not_exists: false,
+        concurrently: false,
+        parts: spec.parts.clone(),
+        include: constraint.include.clone(),
+        predicate: spec.predicate.clone(),
+    };
+    let operators = spec.operators.iter().map(|name| index_method::operator(name));
+    let exclusion = (operators.collect::<SqlResult<_>>()?, deferral_of(constraint.deferrable));
+    Box::pin(index::create_on(changer, table.id, &create, exclusion)).await
+}

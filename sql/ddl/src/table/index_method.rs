@@ -1,0 +1,126 @@
+//! Checks that an access method supports an index's clauses, options and operators.
+
+use sql_catalog::descriptor::method::{ExclusionOperator, IndexMethod};
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_exec::row::key_column;
+use sql_system::tables::operator_classes;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
+
+use crate::errors::undefined_object;
+
+/// The values of a storage parameter.
+enum Values {
+    Between(i64, i64),
+    Switch,
+}
+
+const OPTIONS: [(IndexMethod, &str, Values); 10] = [
+    (IndexMethod::Gin, "fastupdate", Values::Switch),
+    (IndexMethod::Gin, "gin_pending_list_limit", Values::Between(64, i32::MAX as i64)),
+    (IndexMethod::Gist, "buffering", Values::Switch),
+    (IndexMethod::Gist, "fillfactor", Values::Between(10, 100)),
+    (IndexMethod::Spgist, "fillfactor", Values::Between(10, 100)),
+    (IndexMethod::Brin, "autosummarize", Values::Switch),
+    (IndexMethod::Brin, "pages_per_range", Values::Between(1, 131_072)),
+    (IndexMethod::Hnsw, "m", Values::Between(2, 100)),
+    (IndexMethod::Hnsw, "ef_construction", Values::Between(4, 1_000)),
+    (IndexMethod::Ivfflat, "lists", Values::Between(1, 32_768)),
+];
+
+fn invalid(text: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
+}
+
+/// Resolves the name in a USING clause.
+pub(super) fn named(name: Option<&str>) -> SqlResult<IndexMethod> {
+    let Some(name) = name else { return Ok(IndexMethod::Btree) };
+    let found = IndexMethod::ALL.into_iter().find(|method| method.name() == name);
+    found.ok_or_else(|| undefined_object(format!("access method \"{name}\" does not exist")))
+}
+
+/// Resolves the operator of an exclusion constraint's column.
+pub(super) fn operator(name: &str) -> SqlResult<ExclusionOperator> {
+    let found = ExclusionOperator::ALL.into_iter().find(|operator| operator.name() == name);
+    found
+        .ok_or_else(|| SqlError::unsupported(format!("operator {name} in an exclusion constraint")))
+}
+
+/// Checks a new or changed index.
+pub(super) fn check(table: &TableDescriptor, index: &IndexDescriptor) -> SqlResult<()> {
+    check_clauses(index)?;
+    for at in 0..index.declared().len() {
+        check_column(index, at, key_column(table, index, at)?.0)?;
+    }
+    check_options(index)
+}
+
+fn check_clauses(index: &IndexDescriptor) -> SqlResult<()> {
+    use IndexMethod::{Btree, Gist, Hash, Spgist};
+    let (method, is_tree) = (index.method, matches!(index.method, Gist | Spgist));
+    let feature = match () {
+        () if matches!(method, Btree | Hash) => return Ok(()),
+        () if index.unique => "unique indexes",
+        () if !index.include.is_empty() && !is_tree => "included columns",
+        () if index.declared().len() > 1 && (method == Spgist || method.is_vector()) => {
+            "multicolumn indexes"
+        }
+        () if index.is_exclusion() && !is_tree => "exclusion constraints",
+        () if index.key.iter().any(|(_, descending)| *descending) => "ASC/DESC options",
+        () if !index.other_nulls.is_empty() => "NULLS FIRST/LAST options",
+        () if index.buckets > 0 => "hash sharding",
+        () => return Ok(()),
+    };
+    let text = format!("access method \"{}\" does not support {feature}", method.name());
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text))
+}
+
+/// Checks that the key column at a position can have a type.
+pub(super) fn check_column(index: &IndexDescriptor, at: usize, ty: SqlType) -> SqlResult<()> {
+    operator_classes::is_default(index.method, index.class(at), ty)?;
+    if index.method.is_vector() && ty.underlying().typmod() < 0 {
+        return Err(invalid("column does not have dimensions".into()));
+    }
+    let Some(operator) = index.exclusion.get(at) else { return Ok(()) };
+    let (name, method) = (operator.name(), index.method.name());
+    if operator.takes_ranges() && ty.underlying().subtype().is_none() || !ty.is_ordered() {
+        let ty = ty.name();
+        return Err(SqlError::unsupported(format!(
+            "an exclusion constraint with {ty} {name} {ty}"
+        )));
+    }
+    if *operator != ExclusionOperator::Equal
+        && matches!(index.method, IndexMethod::Btree | IndexMethod::Hash)
+    {
+        let text = format!("operator {name} is not supported by access method \"{method}\"");
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).hint("Add USING gist."));
+    }
+    Ok(())
+}
+
+/// Checks the storage parameters. B-tree and hash indexes accept all.
+pub(super) fn check_options(index: &IndexDescriptor) -> SqlResult<()> {
+    if matches!(index.method, IndexMethod::Btree | IndexMethod::Hash) {
+        return Ok(());
+    }
+    for (name, value) in index.options.iter().filter(|(name, _)| name != "zone") {
+        let known = OPTIONS.iter().find(|known| known.0 == index.method && known.1 == name);
+        match known.ok_or_else(|| invalid(format!("unrecognized parameter \"{name}\"")))?.2 {
+            Values::Between(min, max) => {
+                if !value.parse().is_ok_and(|value| (min..=max).contains(&value)) {
+                    let text = format!("value {value} out of bounds for option \"{name}\"");
+                    let detail = format!("Valid values are between \"{min}\" and \"{max}\".");
+                    return Err(invalid(text).detail(detail));
+                }
+            }
+            Values::Switch => {
+                let mut words = "on off true false yes no t f y n 1 0".split(' ');
+                let is_auto = name == "buffering" && value == "auto";
+                if !is_auto && !words.any(|word| word.eq_ignore_ascii_case(value)) {
+                    return Err(invalid(format!("invalid value for option \"{name}\": {value}")));
+                }
+            }
+        }
+    }
+    Ok(())
+}
