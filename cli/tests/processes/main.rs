@@ -39,6 +39,7 @@ mod recover;
 mod released_backup;
 mod released_store;
 mod secure;
+mod session_protocol;
 mod shapes;
 mod shell;
 mod shell_commands;

@@ -79,6 +79,7 @@ impl Constraints {
             all: self.all,
             each: self.each.clone(),
             caller_has_deferred,
+            triggers: self.triggers.fork(),
             ..Constraints::default()
         }
     }

@@ -279,22 +279,10 @@ impl OpenTxn {
         has_failed: bool,
         memory: &Memory,
     ) -> SqlResult<()> {
-        // A deferred trigger's rows have the columns that the table had when it was queued.
-        let is_reshaped = |id: &TableId| {
-            let [old, new] = [&self.catalog, &inner.catalog]
-                .map(|catalog| catalog.known_by_id(*id).map(|table| &table.columns));
-            self.constraints.triggers.are_of(*id) && (old != new || old.is_none())
-        };
-        let has_events =
-            inner.catalog.has_nested_change() && inner.catalog.changed().any(|id| is_reshaped(&id));
         self.catalog.join(inner.catalog);
         self.has_locked_table |= inner.has_locked_table;
         if has_failed {
             return Ok(());
-        }
-        if has_events {
-            let text = "cannot change a table that has pending trigger events";
-            return Err(SqlError::new(SqlState::OBJECT_IN_USE, text));
         }
         self.jobs.extend(inner.jobs);
         self.constraints.join(inner.constraints);

@@ -34,6 +34,8 @@ const SUPPRESS: u32 = 1_291;
 pub(crate) struct PendingTriggers {
     now: VecDeque<Arc<QueuedTrigger>>,
     later: Vec<Arc<QueuedTrigger>>,
+    /// The tables of `later`, and of the deferred triggers of the calling statements.
+    deferred_tables: BTreeSet<TableId>,
     shown: BTreeMap<(TableId, Event), Arc<TransitionTables>>,
     begun: BTreeSet<(TableId, Event)>,
     held: Vec<Arc<Reservation>>,
@@ -90,6 +92,7 @@ impl PendingTriggers {
     /// Requeues deferred triggers.
     pub(crate) fn wake(&mut self) {
         self.now.extend(self.later.drain(..));
+        self.deferred_tables.clear();
     }
 
     pub(crate) fn are_later(&self) -> bool {
@@ -98,11 +101,20 @@ impl PendingTriggers {
 
     /// Returns whether `table` has deferred trigger events.
     pub(crate) fn are_of(&self, table: TableId) -> bool {
-        self.later.iter().any(|fired| fired.table == table)
+        self.deferred_tables.contains(&table)
+    }
+
+    /// Returns an empty queue for nested statements.
+    pub(crate) fn fork(&self) -> PendingTriggers {
+        PendingTriggers {
+            deferred_tables: self.deferred_tables.clone(),
+            ..PendingTriggers::default()
+        }
     }
 
     pub(crate) fn join(&mut self, other: PendingTriggers) {
         self.later.extend(other.later);
+        self.deferred_tables.extend(other.deferred_tables);
         self.held.extend(other.held);
     }
 }
@@ -119,6 +131,7 @@ impl StatementContext<'_> {
             if let Some(deferral) = trigger.constraint
                 && constraints.is_deferred(trigger.oid, deferral)
             {
+                constraints.triggers.deferred_tables.insert(fired.table);
                 constraints.triggers.later.push(fired);
                 return Ok(());
             }

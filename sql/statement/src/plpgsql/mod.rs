@@ -269,7 +269,15 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         let configured = || VariableConflict::named(&self.setting("plpgsql.variable_conflict")?);
         let conflict = block.conflict.or_else(configured).unwrap_or(VariableConflict::Error);
         Arc::make_mut(&mut self.names).conflict = Some(conflict);
-        self.block(block).await
+        // A top-level block queues deferred work in the transaction itself, where it would outlive
+        // a repetition of the statement.
+        let may_repeat = !self.cx.calls.is_nested() && self.cx.open.is_read_committed();
+        let deferred = may_repeat.then(|| Box::new(self.cx.open.constraints.clone()));
+        let flow = self.block(block).await;
+        if let (Some(deferred), Err(_)) = (deferred, &flow) {
+            self.cx.open.constraints = *deferred;
+        }
+        flow
     }
 
     fn setting(&self, name: &str) -> Option<String> {
@@ -428,7 +436,6 @@ impl<'m, 'w> Interpreter<'m, 'w> {
                 self.cx.open.release(NAME)?;
                 return Ok(flow);
             }
-            Err(error) if error.asks_for_another_attempt() => return Err(error),
             Err(error) => error,
         };
         let is_refusal = raise::is_refusal(&error);
@@ -436,7 +443,7 @@ impl<'m, 'w> Interpreter<'m, 'w> {
             !(is_refusal && condition == "others") && conditions::catches(condition, error.state.0)
         };
         let handler = block.handlers.iter().position(|handler| handler.conditions.iter().any(fits));
-        let Some(handler) = handler else {
+        let Some(handler) = handler.filter(|_| !error.asks_for_another_attempt()) else {
             // An enclosing block must roll back to its own savepoint. If the release fails, the
             // transaction has ended and `error` says why.
             drop(self.cx.open.release(NAME));
