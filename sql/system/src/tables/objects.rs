@@ -136,7 +136,14 @@ impl SystemTables<'_> {
                             ("rngsubtype", Datum::Oid(of.oid())),
                             ("rngmultitypid", Datum::Oid(multirange.oid())),
                             ("rngcollation", Datum::Oid(of.collation_oid())),
-                            ("rngsubopc", Datum::Oid(operator_classes::class_of(of))),
+                            (
+                                "rngsubopc",
+                                Datum::Oid(operator_classes::class_of(
+                                    IndexMethod::Btree,
+                                    None,
+                                    of,
+                                )),
+                            ),
                         ]);
                     }
                 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::family::{KeyPart, KeySource};
+use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::view::CheckOption;
 use sql_catalog::descriptor::{
@@ -615,7 +616,7 @@ fn partitioned(rows: &mut Builder<'_>, table: &TableDescriptor) {
         ("partnatts", Datum::Int2(by.key.len() as i16)),
         ("partdefid", Datum::Oid(table.family.default_partition().map_or(0, |id| id.0))),
         ("partattrs", Datum::Array(by.key.iter().map(number).collect())),
-        ("partclass", oids(class_of)),
+        ("partclass", oids(|ty| class_of(IndexMethod::Btree, None, ty))),
         ("partcollation", oids(SqlType::collation_oid)),
         (
             "partexprs",
