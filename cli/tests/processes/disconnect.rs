@@ -14,10 +14,10 @@ const DELAY: Duration = Duration::from_millis(500);
 const ROWS: usize = 12_000;
 
 /// A connection that sends raw protocol messages.
-struct Raw(TcpStream);
+pub(crate) struct Raw(TcpStream);
 
 impl Raw {
-    fn connect(node: &Node) -> Raw {
+    pub(crate) fn connect(node: &Node) -> Raw {
         let mut stream = TcpStream::connect(&node.sql).unwrap();
         let startup = b"\0\x03\0\0user\0root\0database\0defaultdb\0\0";
         let length = u32::try_from(startup.len() + 4).unwrap();
@@ -27,25 +27,31 @@ impl Raw {
         raw
     }
 
-    fn send(&mut self, tag: u8, body: &[u8]) {
+    pub(crate) fn send(&mut self, tag: u8, body: &[u8]) {
         let length = u32::try_from(body.len() + 4).unwrap();
         self.0.write_all(&[&[tag][..], &length.to_be_bytes(), body].concat()).unwrap();
     }
 
-    fn query(&mut self, text: &str) {
+    pub(crate) fn query(&mut self, text: &str) {
         self.send(b'Q', &[text.as_bytes(), b"\0"].concat());
     }
 
+    /// Reads a message's tag and body.
+    pub(crate) fn receive(&mut self) -> (u8, Vec<u8>) {
+        let mut head = [0; 5];
+        self.0.read_exact(&mut head).unwrap();
+        let length = u32::from_be_bytes(head[1..].try_into().unwrap());
+        let mut body = vec![0; usize::try_from(length).unwrap() - 4];
+        self.0.read_exact(&mut body).unwrap();
+        (head[0], body)
+    }
+
     /// Reads up to ReadyForQuery.
-    fn wait(&mut self) {
+    pub(crate) fn wait(&mut self) {
         loop {
-            let mut head = [0; 5];
-            self.0.read_exact(&mut head).unwrap();
-            let length = u32::from_be_bytes(head[1..].try_into().unwrap());
-            let mut body = vec![0; usize::try_from(length).unwrap() - 4];
-            self.0.read_exact(&mut body).unwrap();
-            assert_ne!(head[0], b'E', "{}", String::from_utf8_lossy(&body));
-            if head[0] == b'Z' {
+            let (tag, body) = self.receive();
+            assert_ne!(tag, b'E', "{}", String::from_utf8_lossy(&body));
+            if tag == b'Z' {
                 return;
             }
         }

@@ -22,6 +22,7 @@ mod demo;
 mod diagnostics;
 mod disconnect;
 mod disk;
+mod fast_path;
 mod generate;
 mod growth;
 mod handshakes;

@@ -27,6 +27,8 @@ fn a_store_of_format_9_opens_in_place_at_the_base_version() {
         ("INSERT INTO purchase VALUES (101, 999, 1)", "23503"),
         ("INSERT INTO purchase VALUES (101, 1, -1)", "23514"),
         (set_password, "meridian node finalize-upgrade"),
+        ("ALTER TABLE customer ENABLE ROW LEVEL SECURITY", "required for row-level security"),
+        ("SELECT lo_create(0)", "required for large objects"),
     ] {
         let error = text(&node.try_sql(statement).stderr);
         assert!(error.contains(expected), "{statement}: {error}");

@@ -129,10 +129,16 @@ async fn a_conflict_names_what_the_role_may_read() {
     ok(&mut admin, read).await;
     let mut client = session(&engine).with_number(1);
     ok(&mut client, "SET ROLE guest").await;
-    for (privilege, shown) in
-        [("INSERT", ""), ("SELECT (n)", ": table \"t\""), ("SELECT", ": table \"t\", key (id)=(7)")]
-    {
-        ok(&mut admin, &format!("GRANT {privilege} ON t TO guest")).await;
+    for (change, shown) in [
+        ("GRANT INSERT ON t TO guest", ""),
+        ("GRANT SELECT (n) ON t TO guest", ": table \"t\""),
+        ("GRANT SELECT ON t TO guest", ": table \"t\", key (id)=(7)"),
+        (
+            "ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (id = 0)",
+            ": table \"t\"",
+        ),
+    ] {
+        ok(&mut admin, change).await;
         ok(&mut client, "BEGIN; SELECT peek()").await;
         ok(&mut admin, "UPDATE t SET n = (SELECT count(*) FROM t) WHERE id = 7").await;
         let error = run(&mut client, "INSERT INTO t VALUES (0); COMMIT").await.unwrap_err();
@@ -141,7 +147,7 @@ async fn a_conflict_names_what_the_role_may_read() {
         assert_eq!(error.object.unwrap().table.is_none(), shown.is_empty());
         ok(&mut client, "ROLLBACK").await;
     }
-    assert!(engine.monitor.metrics().conflicts.contains(&("conflict", 3)));
+    assert!(engine.monitor.metrics().conflicts.contains(&("conflict", 4)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -689,7 +689,10 @@ pub(crate) fn function_name(name: &ast::ObjectName, database: &str) -> SqlResult
         return Err(name::cross_database(&[other, schema, function]));
     }
     let name = parts.pop().unwrap_or_default();
-    let schema = parts.pop().filter(|schema| !system::is_virtual_schema(schema));
+    let schema = parts.pop().and_then(|schema| match system::is_virtual_schema(&schema) {
+        true => super::extension::large_object_qualifier(&name),
+        false => Some(schema),
+    });
     Ok(Callee { schema, name })
 }
 

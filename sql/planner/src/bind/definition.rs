@@ -141,7 +141,10 @@ impl Binder<'_> {
             _ => {
                 let (provider, core) =
                     (Provider::of_oid(function.oid), self.functions.functions(name));
-                if provider != Provider::Core || are_text_search(core) {
+                if provider != Provider::Core
+                    || are_text_search(core)
+                    || extension::is_large_object_function(name)
+                {
                     self.record(position, || {
                         Resolution::Function(provider.qualifier(), name.to_owned())
                     });

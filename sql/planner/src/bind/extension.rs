@@ -10,7 +10,7 @@ use std::sync::Arc;
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::extension::{Provider, is_recent};
-use sql_catalog::function::{Function, Operator, ParamType};
+use sql_catalog::function::{Function, LargeObjectRequest, Operator, ParamType};
 use sql_parse::types::NamedType;
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
@@ -78,12 +78,44 @@ pub(super) fn are_text_search(functions: &[&'static Function]) -> bool {
         })
 }
 
+/// True for the names of the large object functions, which users of earlier releases could define.
+pub(super) fn is_large_object_function(name: &str) -> bool {
+    let readers = "lo_close lo_get lo_lseek lo_lseek64 lo_open lo_tell lo_tell64 loread";
+    name.starts_with("lo")
+        && (LargeObjectRequest::is_written_by(name) || readers.split(' ').any(|it| it == name))
+}
+
+/// Returns the qualifier that selects a built-in large object function over a user's.
+pub(super) fn large_object_qualifier(name: &str) -> Option<String> {
+    is_large_object_function(name).then(|| Provider::Core.qualifier())
+}
+
+fn large_object_overloads(
+    binder: &mut Binder<'_>,
+    callee: &Callee,
+) -> SqlResult<Vec<&'static Function>> {
+    let mut all = binder.functions.functions(&callee.name).to_vec();
+    match callee.schema.as_deref() {
+        Some(schema) if Provider::parse(schema).is_some() => {}
+        None if !binder.catalog.has_routines(None, &callee.name) => {}
+        schema => {
+            let own = user_functions(binder, callee)?;
+            all.retain(|it| schema.is_none() && own.iter().all(|own| own.args != it.args));
+            all.extend(own);
+        }
+    }
+    Ok(all)
+}
+
 /// Returns all overloads for a call, or `None` if neither an extension nor text search has any.
 pub(super) fn overloads(
     binder: &mut Binder<'_>,
     callee: &Callee,
     types: &[SqlType],
 ) -> SqlResult<Option<Vec<&'static Function>>> {
+    if is_large_object_function(&callee.name) {
+        return large_object_overloads(binder, callee).map(Some);
+    }
     let schema = callee.schema.as_deref();
     let provider = schema.and_then(Provider::parse);
     let core = binder.functions.functions(&callee.name);
