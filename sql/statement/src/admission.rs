@@ -9,8 +9,9 @@
 //! - Q2. While memory is short, a query that keeps computing keeps its slot.
 //! - Q3. A session that holds locks or has written never queues.
 //! - Q4. A query leaves the queue at its deadline. It is shed only if the queue is too long.
-//! - Q5. While many executions of one query are past their first slice, further ones queue before
-//!   they read anything. A crowd then costs no memory, and shedding it wastes no work.
+//! - Q5. While many executions of one query have yielded, further ones queue at their first yield.
+//!   A query that needed several slices last time yields before it reads anything. Such a crowd
+//!   then costs no memory, and shedding it wastes no work.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -56,8 +57,8 @@ pub struct Admission {
     env: Env,
     memory: Memory,
     queue: Mutex<Queue>,
-    /// Some query may be a crowd. Otherwise a new statement need not lock the queue.
-    has_crowd: AtomicBool,
+    /// The IDs of queries that needed several slices last time, in a direct-mapped table.
+    costly: [AtomicI64; 32],
 }
 
 #[derive(Default)]
@@ -75,10 +76,6 @@ struct Queue {
 }
 
 impl Queue {
-    fn is_crowd(&self, executions: usize) -> bool {
-        self.slots > 0 && executions >= CROWD_PER_SLOT * self.slots
-    }
-
     fn wake_first(&self) {
         if let Some(first) = self.waiting.values().next() {
             first.notify_one();
@@ -97,7 +94,7 @@ impl Admission {
             env,
             memory,
             queue: Mutex::default(),
-            has_crowd: AtomicBool::new(false),
+            costly: Default::default(),
         });
         let weak = Arc::downgrade(&admission);
         settings.subscribe(move |values| {
@@ -123,22 +120,27 @@ impl Admission {
         AdmissionStats { running, queued, ..queue.stats }
     }
 
-    fn is_crowd(&self, query: i64) -> bool {
-        self.has_crowd.load(Relaxed) && {
-            let queue = self.queue();
-            queue.executions.get(&query).is_some_and(|count| queue.is_crowd(*count))
-        }
+    fn costly_entry(&self, query: i64) -> &AtomicI64 {
+        &self.costly[query as usize % self.costly.len()]
     }
 
-    fn count_executions(&self, query: i64, change: impl FnOnce(usize) -> usize) {
-        if query == UNKNOWN_QUERY {
-            return;
-        }
+    /// Counts an execution that has yielded. Returns true if it belongs to a crowd (Q5).
+    fn begin_execution(&self, query: i64) -> bool {
+        self.costly_entry(query).store(query, Relaxed);
         let mut queue = self.queue();
-        let count = change(queue.executions.remove(&query).unwrap_or(0));
-        queue.executions.extend((count > 0).then_some((query, count)));
-        self.has_crowd
-            .store(queue.executions.values().any(|count| queue.is_crowd(*count)), Relaxed);
+        let crowd = CROWD_PER_SLOT * queue.slots;
+        let count = queue.executions.entry(query).or_default();
+        *count += 1;
+        crowd > 0 && *count > crowd
+    }
+
+    /// A query's cost can depend on its parameters, so a short execution resets the prediction.
+    fn end_execution(&self, query: i64, was_short: bool) {
+        self.costly_entry(query).store(if was_short { UNKNOWN_QUERY } else { query }, Relaxed);
+        let mut queue = self.queue();
+        if let Some(count @ 2..) = queue.executions.remove(&query) {
+            queue.executions.insert(query, count - 1);
+        }
     }
 
     /// Waits for a slot for at most `patience`, and returns its ticket.
@@ -223,8 +225,8 @@ struct SessionState {
     admission: Arc<Admission>,
     is_running: AtomicBool,
     query: AtomicI64,
-    /// The statement queues at its first step (Q5).
-    is_in_crowd: AtomicBool,
+    /// The statement yields at its first step (Q5).
+    yields_early: AtomicBool,
     /// Earlier statements used most of the current slice, so its end does not count.
     has_used_slice: AtomicBool,
     yields: AtomicU32,
@@ -241,7 +243,7 @@ impl SessionScheduler {
             admission: admission.clone(),
             is_running: AtomicBool::new(false),
             query: AtomicI64::new(UNKNOWN_QUERY),
-            is_in_crowd: AtomicBool::new(false),
+            yields_early: AtomicBool::new(false),
             has_used_slice: AtomicBool::new(false),
             yields: AtomicU32::new(0),
             patience: AtomicU64::new(0),
@@ -259,11 +261,12 @@ impl SessionScheduler {
     ) {
         self.end();
         let query = query.filter(|_| may_queue).unwrap_or(UNKNOWN_QUERY);
-        let is_in_crowd = self.0.admission.is_crowd(query);
+        let is_costly =
+            query != UNKNOWN_QUERY && self.0.admission.costly_entry(query).load(Relaxed) == query;
         self.0.query.store(query, Relaxed);
-        self.0.is_in_crowd.store(is_in_crowd, Relaxed);
-        self.0.has_used_slice.store(!is_in_crowd && interrupt.is_half_due(), Relaxed);
-        if is_in_crowd {
+        self.0.yields_early.store(is_costly, Relaxed);
+        self.0.has_used_slice.store(!is_costly && interrupt.is_half_due(), Relaxed);
+        if is_costly {
             interrupt.make_due();
         }
         let patience = timeout.map_or(u64::MAX, |timeout| timeout.as_micros() as u64 / 2);
@@ -289,10 +292,10 @@ impl SessionState {
             return self.admission.env.note_short();
         }
         let ticket = self.ticket.swap(0, Relaxed);
-        // A query's cost can depend on its parameters. Short executions must not sustain a queue.
-        let was_short = ticket != 0 && yields == 1;
-        let left = |count: usize| if was_short { 0 } else { count.saturating_sub(1) };
-        self.admission.count_executions(self.query.load(Relaxed), left);
+        let query = self.query.load(Relaxed);
+        if query != UNKNOWN_QUERY {
+            self.admission.end_execution(query, yields == 1 && self.yields_early.load(Relaxed));
+        }
         if ticket != 0 {
             self.admission.release(ticket);
         }
@@ -304,12 +307,12 @@ impl SessionState {
             return false;
         }
         let before = self.yields.load(Relaxed);
-        if before == 0 {
-            self.admission.count_executions(self.query.load(Relaxed), |count| count + 1);
-        }
-        let yields = before.saturating_add(if is_long { FREE_YIELDS + 1 } else { 1 });
+        let query = self.query.load(Relaxed);
+        let is_in_crowd =
+            before == 0 && query != UNKNOWN_QUERY && self.admission.begin_execution(query);
+        let yields = before.saturating_add(if is_long { FREE_YIELDS + 2 } else { 1 });
         self.yields.store(yields, Relaxed);
-        yields > FREE_YIELDS || self.is_in_crowd.load(Relaxed)
+        is_in_crowd || yields > FREE_YIELDS + u32::from(self.yields_early.load(Relaxed))
     }
 
     async fn give_way(&self, is_long: bool) -> SqlResult<()> {
@@ -322,8 +325,11 @@ impl SessionState {
             match (self.ticket.load(Relaxed), self.patience.load(Relaxed)) {
                 (_, 0) => {}
                 (0, patience) => {
+                    // A query that is shed or cancelled in the queue has not proved to be short.
+                    let yields_early = self.yields_early.swap(false, Relaxed);
                     let ticket = admission.admit(Duration::from_micros(patience)).await?;
                     self.ticket.store(ticket, Relaxed);
+                    self.yields_early.store(yields_early, Relaxed);
                 }
                 (ticket, _) => admission.renew(ticket),
             }
