@@ -153,6 +153,10 @@ pub fn parsed_bytes(ty: SqlType, text: &str) -> usize {
         // that.
         return text.len().saturating_mul(10);
     }
+    if matches!(ty, SqlType::TsVector | SqlType::TsQuery | SqlType::Hstore) {
+        // Each word of one letter takes an entry while the value is built.
+        return text.len().saturating_mul(20);
+    }
     if ty.element().is_none() {
         return text.len();
     }
@@ -354,11 +358,16 @@ const fn entry(from: ParamType, to: ParamType, context: CastContext, method: Cas
     Cast { from, to, context, method }
 }
 
-const fn by(from: ParamType, to: ParamType, context: CastContext, function: u32) -> Cast {
+pub(super) const fn by(
+    from: ParamType,
+    to: ParamType,
+    context: CastContext,
+    function: u32,
+) -> Cast {
     entry(from, to, context, CastMethod::Function(function))
 }
 
-const fn binary(from: ParamType, to: ParamType, context: CastContext) -> Cast {
+pub(super) const fn binary(from: ParamType, to: ParamType, context: CastContext) -> Cast {
     entry(from, to, context, CastMethod::Binary)
 }
 

@@ -6,6 +6,7 @@
 
 use std::cmp::Ordering;
 
+use sql_values::case::fold;
 use sql_values::error::SqlResult;
 use sql_values::memory::heap_bytes;
 use sql_values::types::{Datum, IcuOrder, TypeId};
@@ -69,7 +70,7 @@ fn collation_key(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
 }
 
-/// Maximum or minimum of values that each come with a comparison pattern.
+/// Maximum or minimum of values that each come with a comparison pattern, or else are `citext`.
 struct MinMax {
     wanted: Ordering,
     /// The best value and its comparable form.
@@ -78,11 +79,11 @@ struct MinMax {
 
 impl Accumulator for MinMax {
     fn add(&mut self, ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
-        let [value, pattern] = args else { return Ok(()) };
-        if value.is_null() {
-            return Ok(());
-        }
-        let form = counted(ctx, value, pattern)?;
+        let (value, form) = match args {
+            [value, pattern] if !value.is_null() => (value, counted(ctx, value, pattern)?),
+            [value @ Datum::Text(text)] => (value, Datum::text(fold(text))),
+            _ => return Ok(()),
+        };
         // The last of equal values wins.
         if self.best.as_ref().is_none_or(|(_, best)| best.compare(&form) != self.wanted) {
             self.best = Some((value.clone(), form));
@@ -103,7 +104,7 @@ impl Accumulator for MinMax {
     }
 }
 
-fn best<const GREATEST: bool>() -> Box<dyn Accumulator> {
+pub(super) fn best<const GREATEST: bool>() -> Box<dyn Accumulator> {
     Box::new(MinMax {
         wanted: if GREATEST { Ordering::Greater } else { Ordering::Less },
         best: None,

@@ -105,6 +105,15 @@ mod session;
 mod privilege;
 
 mod cast;
+
+mod citext;
+mod hstore;
+mod trigram;
+mod unaccent;
+mod vector;
+
+mod text_search;
+
 mod json;
 mod registry;
 
@@ -112,6 +121,7 @@ pub use cast::{cast, input, output, parsed_bytes};
 pub use information_schema::{Sizes, specific_name};
 pub use registry::registry;
 pub use system::{index_definition, index_options};
+pub use text_search::document_of;
 pub use trigger::trigger_parts;
 
 use sql_catalog::function::{

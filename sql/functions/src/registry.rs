@@ -6,12 +6,13 @@ use sql_catalog::function::{Builtins, Function, Registry};
 
 use super::{
     acl, address, advisory, aggregate, arguments, arithmetic, array, as_of, binary, bit, cast,
-    comparable, comparison, datetime, definition, describe, encoding, enumeration, extension,
-    format, hash, information_schema, integral, io, json, large_object, lsn, macaddr, money,
-    monitoring, names, network, notify, numeric, operators, ordered_set, overlap, partition,
-    pgcrypto, privilege, random, range, record_image, regexp, regs, relation_size, routine,
-    sequence, server, session, similar, size, snapshot, statistics, system, system_column,
-    template, text, timetz, transition, trigger, trigonometry, unicode, variance, window,
+    citext, comparable, comparison, datetime, definition, describe, encoding, enumeration,
+    extension, format, hash, hstore, information_schema, integral, io, json, large_object, lsn,
+    macaddr, money, monitoring, names, network, notify, numeric, operators, ordered_set, overlap,
+    partition, pgcrypto, privilege, random, range, record_image, regexp, regs, relation_size,
+    routine, sequence, server, session, similar, size, snapshot, statistics, system, system_column,
+    template, text, text_search, timetz, transition, trigger, trigonometry, trigram, unaccent,
+    unicode, variance, vector, window,
 };
 
 static FAMILIES: &[&[Function]] = &[
@@ -77,11 +78,16 @@ static FAMILIES: &[&[Function]] = &[
     window::FUNCTIONS,
     trigonometry::FUNCTIONS,
     unicode::FUNCTIONS,
+    citext::FUNCTIONS,
+    hstore::FUNCTIONS,
+    trigram::FUNCTIONS,
+    unaccent::FUNCTIONS,
+    vector::FUNCTIONS,
 ];
 
 /// Returns all families, including those generated from type definitions.
 fn families() -> Vec<&'static [Function]> {
-    let families = FAMILIES.iter().chain(json::FUNCTIONS).copied();
+    let families = FAMILIES.iter().chain(json::FUNCTIONS).chain(text_search::FUNCTIONS).copied();
     families.chain([comparison::OF_TYPES.as_slice(), io::SENDERS.as_slice()]).collect()
 }
 
@@ -102,9 +108,14 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
             range::OPERATORS,
             snapshot::OPERATORS,
             timetz::OPERATORS,
+            text_search::OPERATORS,
+            citext::OPERATORS,
+            hstore::OPERATORS,
+            trigram::OPERATORS,
+            vector::OPERATORS,
             &comparison::OPERATORS_OF_TYPES,
         ],
-        casts: vec![cast::CASTS],
+        casts: vec![cast::CASTS, text_search::CASTS, citext::CASTS, hstore::CASTS, vector::CASTS],
         cast_value: cast,
         output: cast::output,
         argument_names: arguments::argument_names,

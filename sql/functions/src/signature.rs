@@ -39,6 +39,10 @@ params! {
     REGOPERATOR = SqlType::RegOperator;
     REGROLE = SqlType::RegRole;
     REGCOLLATION = SqlType::RegCollation;
+    REGCONFIG = SqlType::RegConfig;
+    REGDICTIONARY = SqlType::RegDictionary;
+    TSVECTOR = SqlType::TsVector;
+    TSQUERY = SqlType::TsQuery;
     RECORD = SqlType::Record;
     VOID = SqlType::Void;
     TRIGGER = SqlType::Trigger;
@@ -172,6 +176,12 @@ getters! {
     interval: Interval = Datum::Interval { months, days, micros } =>
         Interval { months: *months, days: *days, micros: *micros };
     array: &Array = Datum::Array(values) => values;
+    packed: &[u8] = Datum::Packed(_, bytes) => bytes;
+}
+
+/// Returns a string, or `None` for NULL.
+pub(super) fn optional_text(value: &Datum) -> Option<&str> {
+    if let Datum::Text(text) = value { Some(text) } else { None }
 }
 
 /// An integer of any width, or an oid.

@@ -35,6 +35,10 @@ impl Evaluator<'_> {
         row: &[Datum],
     ) -> Value<'e> {
         if let Some(answer) = self.answers.of_call(address(call)) {
+            // `set_limit` returns the setting that it changed as a number.
+            if let (Datum::Text(_), ty @ SqlType::Float4) = (answer, call.ty()) {
+                return Ok(self.ctx.eval.cast(answer.clone(), SqlType::Text, ty, true)?);
+            }
             return Ok(answer.clone());
         }
         let args = self.all(args, row)?;

@@ -59,6 +59,9 @@ pub(super) fn write_json(
         Datum::Array(values) if values.is_nested() => {
             return write_json(ctx, &Datum::Array(values.parts().into()), between, out);
         }
+        Datum::Packed(TypeId::Hstore, map) => {
+            out.push_str(&crate::hstore::json_text(ctx, map, false)?)
+        }
         Datum::Packed(TypeId::Json, bytes) => {
             ctx.reserve_piece(bytes.len())?;
             out.push_str(text_of(bytes));
@@ -110,6 +113,9 @@ pub(super) fn write_jsonb(
             return write_jsonb(ctx, &Datum::Array(values.parts().into()), writer);
         }
         Datum::Bool(value) => writer.bool(*value),
+        Datum::Packed(TypeId::Hstore, map) => {
+            writer.copy(Document::parse(&crate::hstore::json_text(ctx, map, false)?)?.json());
+        }
         Datum::Packed(TypeId::Jsonb, bytes) => {
             ctx.reserve_piece(bytes.len())?;
             writer.copy(Json::of(bytes));

@@ -20,6 +20,7 @@ mod redact;
 pub mod routines;
 mod row_security;
 pub mod schema_change;
+mod search_trigger;
 pub mod sequences;
 pub mod set_config;
 pub mod statistics;

@@ -23,10 +23,10 @@ use sql_values::memory::Reservation;
 use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, SqlType};
 
-use super::StatementContext;
 use super::set_config::Clauses;
+use super::{StatementContext, search_trigger};
 
-/// `suppress_redundant_updates_trigger`, the only one that is built in.
+/// `suppress_redundant_updates_trigger`.
 const SUPPRESS: u32 = 1_291;
 
 /// Queued triggers and their transition tables.
@@ -201,6 +201,9 @@ impl StatementContext<'_> {
     /// Runs a trigger function, which returns a row or NULL.
     pub(crate) async fn run_trigger(&mut self, firing: &TriggerCall<'_>) -> SqlResult<Datum> {
         let function = firing.trigger.function;
+        if search_trigger::FUNCTIONS.contains(&function.oid) {
+            return search_trigger::run(firing, self.session.interrupt);
+        }
         if function.group == 0 {
             return suppress(firing);
         }

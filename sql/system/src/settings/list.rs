@@ -25,6 +25,8 @@ pub(super) enum Kind {
     Name(&'static str, &'static [&'static str]),
     /// A locale. Only C is supported.
     Locale,
+    /// A text search configuration.
+    SearchConfiguration,
     TimeZone,
     DateStyle,
     Encoding,
@@ -163,6 +165,7 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("default_statistics_target", "100", Kind::Integer(1, 10_000)),
     known("default_table_access_method", "heap", Kind::Name("Table access method", &["heap"])),
     known("default_tablespace", "", Kind::Name("Tablespace", &["", "pg_default"])),
+    known("default_text_search_config", "pg_catalog.english", Kind::SearchConfiguration),
     known("default_toast_compression", "pglz", Kind::OneOf(&["pglz", "lz4"])),
     known("default_transaction_deferrable", "off", Kind::Bool),
     known("default_transaction_isolation", "serializable", Kind::Isolation),
@@ -259,6 +262,9 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("parallel_tuple_cost", "0.1", COST),
     known("password_encryption", "scram-sha-256", Kind::OneOf(&["scram-sha-256"])),
     known("pg_stat_statements.track", "top", Kind::OneOf(&["none", "top", "all"])),
+    known("pg_trgm.similarity_threshold", "0.3", Kind::Real(0.0, 1.0)),
+    known("pg_trgm.strict_word_similarity_threshold", "0.5", Kind::Real(0.0, 1.0)),
+    known("pg_trgm.word_similarity_threshold", "0.6", Kind::Real(0.0, 1.0)),
     known(
         "plan_cache_mode",
         "auto",

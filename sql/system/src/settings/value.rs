@@ -3,7 +3,7 @@
 use sql_parse::IsolationLevel;
 use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::Zone;
+use sql_values::types::{Datum, SqlType, TextFormat, Zone, regconfig};
 
 use super::list::{Kind, SettingDef, Unit};
 
@@ -74,6 +74,12 @@ pub(super) fn check(known: &SettingDef, value: &str, present: &str) -> SqlResult
             true => Ok(value.to_owned()),
             false => Err(invalid().detail(format!("{what} \"{value}\" does not exist."))),
         },
+        Kind::SearchConfiguration => {
+            let parsed = Datum::parse_text(SqlType::RegConfig, value, &TextFormat::UTC).ok();
+            let found =
+                regconfig::configurations().find(|(oid, _)| parsed == Some(Datum::Oid(*oid)));
+            found.map(|(_, name)| format!("pg_catalog.{name}")).ok_or_else(invalid)
+        }
         Kind::Locale => match lower.as_str() {
             "c" | "posix" => Ok(value.to_ascii_uppercase()),
             "c.utf-8" | "c.utf8" => Ok(value.into()),
