@@ -2,6 +2,9 @@
 
 #![expect(clippy::print_stdout, reason = "the task list is this program's output")]
 
+mod applications;
+mod external;
+mod lint;
 mod package;
 mod tasks;
 
@@ -23,6 +26,9 @@ fn main() -> ExitCode {
     };
     let outcome = match name {
         "package" => build_packages(task, &args[1..]),
+        "applications" => run_applications(task, &args[1..]).map_err(|error| error.to_string()),
+        "lint-scripts" => run(task, &[])
+            .and_then(|()| lint::scripts(&workspace_root()).map_err(|error| error.to_string())),
         _ => run(task, &args[1..]),
     };
     match outcome {
@@ -57,6 +63,15 @@ fn build_packages(task: &Task, args: &[String]) -> Result<(), String> {
         run(task, &[])?;
     }
     package::build(&workspace_root(), &options).map_err(|error| error.to_string())
+}
+
+/// Builds the binary with the task's commands, unless `MERIDIAN` names one, and runs applications.
+fn run_applications(task: &Task, args: &[String]) -> external::process::Result<()> {
+    let options = applications::Options::parse(args)?;
+    if std::env::var_os("MERIDIAN").is_none() {
+        run(task, &[])?;
+    }
+    applications::run(&options)
 }
 
 /// Runs the task's commands in order and stops at the first failure.

@@ -37,13 +37,15 @@ macro_rules! harness {
 
 #[rustfmt::skip]
 const CHECKS: &[Task] = &[
-    task("lint", "rustfmt, shellcheck, lint-console and clippy", &[
+    task("lint", "rustfmt, shellcheck, lint-scripts, lint-console and clippy", &[
         "cargo fmt --all --check",
         "shellcheck -x cli/benches/bulk.sh cli/benches/workloads.sh cli/packaging/debian/p* cli/benches/sysbench.sh cli/benches/two_clusters.sh cli/clients/migrations.sh",
-        INSTALL_CONSOLE_TOOLS,
+        // This also installs the console's tools.
+        "cargo xtask lint-scripts",
         LINT_CONSOLE,
         "cargo clippy --workspace --all-targets --locked -- -D warnings",
     ]),
+    task("lint-scripts", "Ruff, mypy and ESLint on the applications' and suites' scripts (needs pip and npm)", &[INSTALL_CONSOLE_TOOLS]),
     task("lint-console", "ESLint, tsc and unit tests of the web console (needs npm)", &[INSTALL_CONSOLE_TOOLS, LINT_CONSOLE]),
     task("doc", "API documentation, with warnings denied", &[
         "RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --document-private-items --locked",
@@ -84,6 +86,7 @@ const LONG_TESTS: &[Task] = &[
         "cargo build --release --locked -p meridian -p jepsen-style-tests",
         "cli/clients/migrations.sh",
     ]),
+    task("applications", "Real applications, compared with PostgreSQL: [NAME...] [postgres] [single] [cluster]", &[BUILD]),
     task("clients", "Drivers and ORMs against a running server: HOST PORT", &["cli/clients/run.sh"]),
     task("prometheus", "Scrape three nodes, kill two and check the alerts (needs prometheus)", &[
         "cargo test --locked -p meridian --test processes prometheus_scrapes -- --ignored",

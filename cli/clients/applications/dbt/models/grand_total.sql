@@ -1,0 +1,2 @@
+{{ config(materialized='materialized_view') }}
+select sum(amount) as amount from {{ ref('ledger') }}

@@ -1,0 +1,1 @@
+select id, region, amount from {{ ref('orders') }} where status = 'paid'

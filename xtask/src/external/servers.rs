@@ -1,0 +1,186 @@
+//! Temporary Meridian and PostgreSQL servers on loopback.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::install;
+use super::process::{Result, Service, create_unprivileged_dir, free_port, run, unprivileged};
+
+/// The parameters of a connection to a server on 127.0.0.1.
+#[derive(Clone)]
+pub(crate) struct Login {
+    pub(crate) port: u16,
+    pub(crate) user: String,
+    pub(crate) password: String,
+    pub(crate) database: String,
+    /// The CA certificate, if the server uses TLS.
+    pub(crate) ca: Option<PathBuf>,
+}
+
+impl Login {
+    fn root(database: &str) -> Result<Login> {
+        let (user, database) = ("root".to_owned(), database.to_owned());
+        Ok(Login { port: free_port()?, user, password: random_secret()?, database, ca: None })
+    }
+
+    /// Returns the URL. It leaves the TLS settings to the variables of [`Login::command`].
+    pub(crate) fn url(&self) -> String {
+        let Login { port, user, password, database, .. } = self;
+        format!("postgresql://{user}:{password}@127.0.0.1:{port}/{database}")
+    }
+
+    /// Returns libpq's `sslmode`.
+    pub(crate) fn ssl_mode(&self) -> &'static str {
+        if self.ca.is_some() { "verify-full" } else { "disable" }
+    }
+
+    /// Creates a command with this login in libpq's variables and in `DATABASE_URL`.
+    pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        let mut command = isolated(program);
+        command.envs([
+            ("PGHOST", "127.0.0.1"),
+            ("PGPORT", &self.port.to_string()),
+            ("PGUSER", &self.user),
+            ("PGPASSWORD", &self.password),
+            ("PGDATABASE", &self.database),
+            ("PGSSLMODE", self.ssl_mode()),
+            ("DATABASE_URL", &self.url()),
+        ]);
+        command.envs(self.ca.iter().map(|ca| ("PGSSLROOTCERT", ca)));
+        command
+    }
+
+    /// Runs SQL with psql and returns the rows, with `|` between columns.
+    pub(crate) fn sql(&self, text: &str) -> Result<String> {
+        let output = self.command("psql").args(["-XqAtw", "-c", text]).output();
+        let output = output.map_err(|error| format!("cannot start psql: {error}"))?;
+        match output.status.success() {
+            true => Ok(String::from_utf8(output.stdout)?.trim().to_owned()),
+            false => Err(String::from_utf8_lossy(&output.stderr).trim().into()),
+        }
+    }
+}
+
+/// Creates a command that inherits only `PATH`, so that no variable can point it at another server.
+fn isolated(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command.env_clear().env("LANG", "C.UTF-8");
+    command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+    command
+}
+
+/// Returns 32 random hexadecimal digits.
+pub(crate) fn random_secret() -> Result<String> {
+    let mut bytes = [0; 16];
+    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
+    Ok(format!("{:032x}", u128::from_le_bytes(bytes)))
+}
+
+/// A running server with default settings. Dropping it stops it and deletes its data.
+pub(crate) struct Server {
+    /// The superuser's login.
+    pub(crate) root: Login,
+    processes: Vec<Service>,
+    data: PathBuf,
+}
+
+impl Server {
+    fn new(directory: &Path, database: &str) -> Result<Server> {
+        let data = directory.join("data");
+        fs::create_dir_all(directory)?;
+        fs::create_dir(&data)?;
+        Ok(Server { root: Login::root(database)?, processes: Vec::new(), data })
+    }
+
+    /// Starts one Meridian node without TLS or authentication.
+    pub(crate) fn meridian_single(directory: &Path) -> Result<Server> {
+        let mut server = Server::new(directory, "defaultdb")?;
+        let mut node = server.meridian();
+        node.args(["start-single-node", "--insecure", "--store", "store"]);
+        node.args(["--sql-addr", &address(server.root.port)]);
+        server.processes.push(Service::start(&mut node, &directory.join("server.log"))?);
+        server.ready()
+    }
+
+    /// Starts three Meridian processes with TLS and passwords.
+    pub(crate) fn meridian_cluster(directory: &Path) -> Result<Server> {
+        let mut server = Server::new(directory, "defaultdb")?;
+        for (name, secret) in [("token", &random_secret()?), ("password", &server.root.password)] {
+            let path = server.data.join(name);
+            writeln!(
+                File::options().write(true).create_new(true).mode(0o600).open(path)?,
+                "{secret}"
+            )?;
+        }
+        let sql = [server.root.port, free_port()?, free_port()?].map(address);
+        let rpc = [free_port()?, free_port()?, free_port()?];
+        for index in 0..3 {
+            let (mut node, name) = (server.meridian(), format!("node{}", index + 1));
+            node.args(["start", "--store", &name, "--join", &rpc.map(address).join(",")]);
+            node.args(["--sql-addr", &sql[index], "--rpc-addr", &address(rpc[index])]);
+            node.args(["--token-file", "token", "--root-password-file", "password"]);
+            let mut node = Service::start(&mut node, &directory.join(name).with_extension("log"))?;
+            node.wait_for_port(rpc[index])?;
+            server.processes.push(node);
+        }
+        let init = ["init", "--token-file", "token", "--rpc-addr", &address(rpc[0])];
+        run(server.meridian().args(init), &directory.join("init.log"))?;
+        // Programs that run as another user cannot read the store.
+        let (stored, ca) = (server.data.join("node1/certs/ca.crt"), directory.join("ca.crt"));
+        server.processes[0].wait_until(|| stored.exists())?;
+        fs::write(&ca, fs::read(stored)?)?;
+        server.root.ca = Some(ca);
+        server.ready()
+    }
+
+    /// Starts PostgreSQL without TLS or authentication, from `PG_BINDIR` or else from conda-forge.
+    pub(crate) fn postgres(directory: &Path) -> Result<Server> {
+        let bin = match std::env::var_os("PG_BINDIR") {
+            Some(bin) => PathBuf::from(bin),
+            None => install::conda("postgresql", &["postgresql=18.6", "pgvector=0.8.1"])?,
+        };
+        let (mut server, log) = (Server::new(directory, "postgres")?, directory.join("server.log"));
+        create_unprivileged_dir(&server.data)?;
+        let program = |name| unprivileged(isolated(bin.join(name)), &server.data);
+        run(program("initdb").args(["-D", ".", "-U", "root", "--auth=trust"]), &log)?;
+        let arguments =
+            ["-D", ".", "-h", "127.0.0.1", "-k", "", "-p", &server.root.port.to_string()];
+        let mut postgres = Service::start(program("postgres").args(arguments), &log)?;
+        postgres.stop_signal = "QUIT";
+        server.processes.push(postgres);
+        server.ready()
+    }
+
+    /// Creates a command for the binary in `MERIDIAN`, or else the release build.
+    fn meridian(&self) -> Command {
+        let mut command = isolated(match std::env::var_os("MERIDIAN") {
+            Some(binary) => crate::workspace_root().join(binary),
+            None => install::target_dir().join("release/meridian"),
+        });
+        command.current_dir(&self.data);
+        command
+    }
+
+    fn ready(mut self) -> Result<Server> {
+        // Without psql, the wait would only end at its deadline.
+        let version = Command::new("psql").arg("--version").output();
+        version.map_err(|error| format!("cannot start psql: {error}"))?;
+        self.processes[0].wait_until(|| self.root.sql("SELECT 1").is_ok())?;
+        Ok(self)
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.processes.clear();
+        let _ = fs::remove_dir_all(&self.data);
+    }
+}
+
+fn address(port: u16) -> String {
+    format!("127.0.0.1:{port}")
+}
