@@ -7,6 +7,8 @@
 //!   waits for it and reports 23P01, instead of failing at the commit with 40001.
 //! - C3. A lock on the rows' group covers the check and that write, so that two checks cannot miss
 //!   each other. A first read waits for open transactions without the lock.
+//! - C4. READ COMMITTED refreshes validated reads at every statement, which would take quadratic
+//!   time. Its checks are therefore provisional, and the caller repeats them before the commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -69,6 +71,11 @@ pub struct ExclusionCheck<'a> {
 }
 
 impl ExclusionCheck<'_> {
+    /// True if [`Self::confirm`] must repeat the check of [`Self::written`] (C4).
+    pub fn is_provisional(commits_next: bool, txn: &Txn) -> bool {
+        !commits_next && txn.isolation() == Isolation::ReadCommitted
+    }
+
     /// Checks the key values of rows that the transaction has written. Ignores keys that no row has
     /// any more. `commits_next` says that the transaction ends with this statement.
     pub async fn written(
@@ -77,14 +84,17 @@ impl ExclusionCheck<'_> {
         commits_next: bool,
         txn: &mut Txn,
     ) -> SqlResult<Option<Conflict>> {
-        let probes = self.probes(keys)?;
+        let (probes, is_final) = (self.probes(keys)?, !Self::is_provisional(commits_next, txn));
         if probes.is_empty() || probes.len() > MAX_LOCKED_PROBES {
-            return self.find(&probes, None, txn).await;
+            return self.find(&probes, None, is_final, txn).await;
         }
         let visible = txn.lift_pin();
         let unlocked = txn.savepoint().or_sql()?;
         self.lock(&probes, txn).await?;
-        let found = self.find(&probes, None, txn).await?;
+        if is_final && txn.isolation() == Isolation::ReadCommitted {
+            Box::pin(txn.try_catch_up()).await.or_sql()?;
+        }
+        let found = self.find(&probes, None, is_final, txn).await?;
         if found.is_none() && !commits_next {
             Box::pin(txn.write_through([])).await.or_sql()?;
             txn.rollback_to(unlocked).or_sql()?;
@@ -94,9 +104,9 @@ impl ExclusionCheck<'_> {
         Ok(found)
     }
 
-    /// Checks the key values of existing rows while the schema lock keeps writers out.
-    pub async fn existing(&self, keys: &[&[Datum]], txn: &mut Txn) -> SqlResult<Option<Conflict>> {
-        self.find(&self.probes(keys)?, None, txn).await
+    /// Checks the key values of stored rows by C1 alone.
+    pub async fn confirm(&self, keys: &[&[Datum]], txn: &mut Txn) -> SqlResult<Option<Conflict>> {
+        self.find(&self.probes(keys)?, None, true, txn).await
     }
 
     /// True if a row that is not written yet would conflict. Its group stays locked.
@@ -108,7 +118,7 @@ impl ExclusionCheck<'_> {
     ) -> SqlResult<bool> {
         let probes = self.probes(&[key])?;
         self.lock(&probes, txn).await?;
-        Ok(self.find(&probes, Some(pending), txn).await?.is_some())
+        Ok(self.find(&probes, Some(pending), false, txn).await?.is_some())
     }
 
     fn probes<'k>(&self, keys: &[&'k [Datum]]) -> SqlResult<Vec<Probe<'k>>> {
@@ -136,7 +146,7 @@ impl ExclusionCheck<'_> {
         Ok(probes)
     }
 
-    /// Locks the groups (C3). At READ COMMITTED, later reads see what earlier holders committed.
+    /// Locks the groups (C3). At READ COMMITTED, also waits for the rows of earlier holders.
     async fn lock(&self, probes: &[Probe<'_>], txn: &mut Txn) -> SqlResult<()> {
         let mut names: Vec<Bytes> = probes.iter().map(|it| it.space.start.clone().into()).collect();
         names.dedup();
@@ -144,17 +154,17 @@ impl ExclusionCheck<'_> {
         Box::pin(txn.get_many_for_update(&names)).await.or_sql()?;
         if txn.isolation() == Isolation::ReadCommitted {
             self.wait_for_writers(probes, txn).await?;
-            Box::pin(txn.try_catch_up()).await.or_sql()?;
         }
         Ok(())
     }
 
     /// At READ COMMITTED, this read does not tie the transaction to its timestamp.
     async fn wait_for_writers(&self, probes: &[Probe<'_>], txn: &mut Txn) -> SqlResult<()> {
-        let mut outer = None;
-        if txn.isolation() == Isolation::ReadCommitted {
-            outer = Some(Box::pin(txn.begin_nested_statement()).await.or_sql()?);
-        }
+        let catches_up = txn.isolation() == Isolation::ReadCommitted;
+        let outer = match catches_up {
+            true => Some(Box::pin(txn.begin_nested_statement()).await.or_sql()?),
+            false => None,
+        };
         for probe in probes {
             Box::pin(txn.scan_spans(&probe.spans(), PAGE)).await.or_sql()?;
         }
@@ -169,9 +179,14 @@ impl ExclusionCheck<'_> {
         &self,
         probes: &[Probe<'_>],
         pending: Option<&Pending>,
+        is_final: bool,
         txn: &mut Txn,
     ) -> SqlResult<Option<Conflict>> {
-        let (visible, relied) = (txn.lift_pin(), txn.rely(true));
+        let outer = match txn.isolation() == Isolation::ReadCommitted && !is_final {
+            true => Some(Box::pin(txn.begin_nested_statement()).await.or_sql()?),
+            false => None,
+        };
+        let (visible, relied) = (txn.lift_pin(), txn.rely(is_final));
         let mut found = Ok(None);
         for probe in probes {
             found = Box::pin(self.find_in(probe, pending, txn)).await;
@@ -181,6 +196,9 @@ impl ExclusionCheck<'_> {
         }
         txn.rely(relied);
         txn.resume(visible);
+        if let Some(outer) = outer {
+            txn.end_nested_statement(outer);
+        }
         found
     }
 

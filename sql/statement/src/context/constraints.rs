@@ -47,6 +47,8 @@ const MAX_LOCKED_KEYS: usize = 100;
 pub struct Constraints {
     now: VecDeque<Arc<ConstraintChanges>>,
     later: Vec<Arc<ConstraintChanges>>,
+    /// Exclusion checks to repeat before the commit, each with its table as it was then.
+    unconfirmed: Vec<(Arc<TableDescriptor>, Arc<ConstraintChanges>)>,
     /// The mode from SET CONSTRAINTS ALL; true means deferred.
     all: Option<bool>,
     /// Later per-constraint overrides, by OID.
@@ -74,7 +76,7 @@ impl Constraints {
 
     /// Creates the state for nested statements, which inherit SET CONSTRAINTS.
     pub(crate) fn fork(&self) -> Constraints {
-        let caller_has_deferred = self.caller_has_deferred || self.are_waiting();
+        let caller_has_deferred = self.caller_has_deferred || self.has_deferred();
         Constraints {
             all: self.all,
             each: self.each.clone(),
@@ -88,6 +90,7 @@ impl Constraints {
     pub(crate) fn join(&mut self, other: Constraints) {
         (self.all, self.each) = (other.all, other.each);
         self.later.extend(other.later);
+        self.unconfirmed.extend(other.unconfirmed);
         self.triggers.join(other.triggers);
     }
 
@@ -115,6 +118,10 @@ impl Constraints {
 
     /// Returns whether any work is deferred to the commit.
     pub fn are_waiting(&self) -> bool {
+        self.has_deferred() || !self.unconfirmed.is_empty()
+    }
+
+    fn has_deferred(&self) -> bool {
         !self.later.is_empty() || self.triggers.are_later()
     }
 }
@@ -237,8 +244,8 @@ impl StatementContext<'_> {
         loop {
             self.open.constraints.set(None, false);
             self.settle().await?;
-            if !self.open.constraints.are_waiting() {
-                return Ok(());
+            if !self.open.constraints.has_deferred() {
+                return Box::pin(self.confirm_exclusions()).await;
             }
         }
     }
@@ -306,7 +313,16 @@ impl StatementContext<'_> {
             }
             let keys: Vec<&Key> = noted.changes.iter().filter_map(|c| c.new.as_deref()).collect();
             if index.is_exclusion() {
-                return Box::pin(self.check_exclusion(&table, index, &keys, false)).await;
+                let commits_next = self.open.alone && !self.calls.is_nested();
+                if ExclusionCheck::is_provisional(commits_next, &self.open.txn) {
+                    self.open.constraints.unconfirmed.push((table.clone(), noted.clone()));
+                }
+                let (pool, interrupt) = (&self.memory(), self.session.interrupt);
+                let check = ExclusionCheck { table: &table, index, pool, interrupt };
+                let found =
+                    Box::pin(check.written(&keys, commits_next, &mut self.open.txn)).await?;
+                return found
+                    .map_or(Ok(()), |it| Err(check.violation(&it, false, &self.key_format())));
             }
             return self.forbid_twice(&table, index, &keys).await;
         }
@@ -595,12 +611,28 @@ impl StatementContext<'_> {
     ) -> SqlResult<()> {
         let (pool, interrupt) = (&self.memory(), self.session.interrupt);
         let check = ExclusionCheck { table, index, pool, interrupt };
-        let commits_next = self.open.alone && !self.calls.is_nested();
-        let found = match is_new {
-            true => check.existing(keys, &mut self.open.txn).await?,
-            false => check.written(keys, commits_next, &mut self.open.txn).await?,
-        };
+        let found = check.confirm(keys, &mut self.open.txn).await?;
         found.map_or(Ok(()), |found| Err(check.violation(&found, is_new, &self.key_format())))
+    }
+
+    /// Repeats the provisional exclusion checks (C4 of `sql_exec::exclusion`).
+    async fn confirm_exclusions(&mut self) -> SqlResult<()> {
+        for (then, noted) in std::mem::take(&mut self.open.constraints.unconfirmed) {
+            let table = self.open.catalog.table_of_constraint(&mut self.open.txn, then.id).await?;
+            let Some(table) = table else { continue };
+            // A change of type has checked all rows, and the recorded keys no longer fit.
+            let fits = |(id, _): &(ColumnId, bool)| {
+                let ty = |of: &TableDescriptor| of.position(*id).map(|at| of.columns[at].ty.base());
+                ty(&then).zip(ty(&table)).is_some_and(|(a, b)| a == b || a.is_text() && b.is_text())
+            };
+            let index = table.indexes.iter().find(|index| index.oid == noted.concern.oid);
+            let Some(index) = index.filter(|index| index.key.iter().all(fits)) else { continue };
+            let keys: Vec<&Key> = noted.changes.iter().filter_map(|c| c.new.as_deref()).collect();
+            if let Err(error) = self.check_exclusion(&table, index, &keys, false).await {
+                return Err(Box::pin(self.redact(error)).await);
+            }
+        }
+        Ok(())
     }
 
     fn key_format(&self) -> TextFormat {
