@@ -116,6 +116,9 @@ const BENCHMARKS: &[Task] = &[
     task("admission", "Point reads beside scans and jobs, overload, and the cost of monitoring", &[
         "cargo test --release --locked -p meridian --test processes admission_benchmark -- --ignored --nocapture",
     ]),
+    task("search", "Inverted and vector indexes, compared with PostgreSQL and pgvector", &[
+        "cargo test --release --locked -p meridian --test processes search_benchmark -- --ignored --nocapture",
+    ]),
     task("idle-ranges", "CPU and memory of idle ranges", &[BUILD, "cli/benches/idle_ranges.sh"]),
     task("many-tables", "Catalog queries with 10,000 tables", &[BUILD, "cli/benches/many_tables.sh"]),
     task("space", "Disk space after deletes", &[BUILD, "cli/benches/space.sh"]),

@@ -39,6 +39,7 @@ mod migrate_store;
 mod recover;
 mod released_backup;
 mod released_store;
+mod search_benchmark;
 mod secure;
 mod session_protocol;
 mod shapes;

@@ -63,8 +63,9 @@ pub(crate) fn disturb(
         [calm, end],
     ))];
     for table in 0..long_txns::TABLES {
-        let (rng, changes) = (rng(1 + table), long_txns::changes(table));
-        let changing = change_schema(cluster.clone(), rng, changes, (PAUSE / 5, &[]), [calm, end]);
+        let (rng, (changes, refusals)) = (rng(1 + table), long_txns::changes(table));
+        let changing =
+            change_schema(cluster.clone(), rng, changes, (PAUSE / 5, refusals), [calm, end]);
         tasks.push(tokio::task::spawn_local(changing));
     }
     for number in 0..long_txns::CLIENTS {

@@ -20,6 +20,8 @@ use crate::worker::OP_TIMEOUT;
 pub(super) const TABLES: i32 = 4;
 /// Clients: the first table has two.
 pub(super) const CLIENTS: i32 = TABLES + 1;
+/// The table whose index alternates between inverted and ordered.
+const INVERTED: i32 = TABLES - 1;
 /// Different tags.
 const TAGS: i32 = 4;
 /// Longest pause between two blocks.
@@ -33,8 +35,12 @@ const PAUSES: Duration = Duration::from_secs(18);
 
 /// Returns SQL for a table with enough rows that a backfill takes several steps among the writers.
 pub(super) fn creation(table: i32) -> [String; 2] {
+    let tags =
+        if table == INVERTED { ", tags INT[] GENERATED ALWAYS AS (ARRAY[tag]) STORED" } else { "" };
     [
-        format!("CREATE TABLE IF NOT EXISTS item_{table} (id INT PRIMARY KEY, tag INT NOT NULL)"),
+        format!(
+            "CREATE TABLE IF NOT EXISTS item_{table} (id INT PRIMARY KEY, tag INT NOT NULL{tags})"
+        ),
         format!(
             "INSERT INTO item_{table} SELECT -g, g % {TAGS} FROM generate_series(1, 600) g \
              ON CONFLICT DO NOTHING"
@@ -47,9 +53,15 @@ pub(super) fn index(table: i32) -> String {
     format!("CREATE INDEX IF NOT EXISTS item_{table}_tag ON item_{table} (tag)")
 }
 
-/// Returns a table's schema changes.
-pub(super) fn changes(table: i32) -> Vec<String> {
-    vec![index(table), format!("DROP INDEX IF EXISTS item_{table}_tag")]
+/// Returns a table's schema changes, and the errors that they may have.
+pub(super) fn changes(table: i32) -> (Vec<String>, &'static [&'static str]) {
+    let drop = format!("DROP INDEX IF EXISTS item_{table}_tag");
+    if table != INVERTED {
+        return (vec![index(table), drop], &[]);
+    }
+    let inverted = index(table).replace("(tag)", "USING gin (tags)");
+    // A cluster refuses inverted indexes until its upgrade is finalized.
+    (vec![inverted, drop.clone(), index(table), drop], &["55000"])
 }
 
 /// Inserts one row per transaction until `end`. `number` must be unique within the seed.
@@ -100,8 +112,9 @@ pub(super) async fn check(link: &mut Link, number: i32) -> Result<(), AttemptErr
     let text = format!("SELECT id, tag FROM item_{number} ORDER BY id");
     let table = link.run(&text, &[]).await?.rows;
     let mut index = Vec::new();
+    let search = if number == INVERTED { " AND tags @> ARRAY[$1::int]" } else { "" };
     for tag in 0..TAGS {
-        let text = format!("SELECT id, tag FROM item_{number} WHERE tag = $1");
+        let text = format!("SELECT id, tag FROM item_{number} WHERE tag = $1{search}");
         index.extend(link.run(&text, &[Param::Int(tag)]).await?.rows);
     }
     link.commit().await?;

@@ -16,6 +16,7 @@ use sql_catalog::system;
 use sql_exec::sink::Notice;
 use sql_planner::bind;
 use sql_schema::{comments, links};
+use sql_system::tables::operator_classes::extensions_of;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 use sql_values::types::{CollationDef, UserType};
@@ -218,7 +219,10 @@ async fn dependents(
         ObjectAddress::Relation(table) if let Some(extension) = installed_by(table) => {
             changer.cx.open.catalog.search_dependents(&mut changer.cx.open.txn).await?;
             let users = changer.cx.open.catalog.known();
-            users.flat_map(|user| parts_using_extension(user, extension)).collect()
+            let parts = |user: &Table| {
+                [parts_using_extension(user, extension), indexes_using(user, extension)]
+            };
+            users.flat_map(parts).flatten().collect()
         }
         ObjectAddress::Relation(table) => dependents_of_relation(changer, table).await?,
         ObjectAddress::Part(table, Part::Column(id)) => {
@@ -580,6 +584,14 @@ fn parts_using(user: &Table, object: ObjectRef) -> Vec<Dependent> {
     parts_defined_by(user, &|text| {
         references(text).contains(&object) || relations_in(text).contains(&object.descriptor.0)
     })
+}
+
+/// Lists the indexes of `user` that have an operator class of an extension.
+fn indexes_using(user: &Table, extension: Extension) -> Vec<Dependent> {
+    let all = user.maintained().filter(|index| index.parent.is_none());
+    all.filter(|index| extensions_of(user, index).iter().any(|used| used.2 == extension))
+        .map(|index| (ObjectAddress::Part(user.clone(), Part::Index(index.id)), true))
+        .collect()
 }
 
 /// Lists the parts of `user` that need a member of an extension.

@@ -120,7 +120,7 @@ mod registry;
 pub use cast::{cast, input, output, parsed_bytes};
 pub use information_schema::{Sizes, specific_name};
 pub use registry::registry;
-pub use system::{index_definition, index_options};
+pub use system::{index_definition, index_options, shown_index_definition};
 pub use text_search::document_of;
 pub use trigger::trigger_parts;
 

@@ -540,8 +540,24 @@ fn get_indexdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         let part = column.map(|(id, _)| key_part(&table, *id, &show)).transpose()?;
         return Ok(Datum::text(part.unwrap_or_default()));
     }
-    index_definition(&table, index, ctx.catalog.comment(index.oid, system::ZONE_LABEL), &show)
-        .map(Datum::text)
+    shown_index_definition(ctx, &table, index, pretty).map(Datum::text)
+}
+
+/// Like [`index_definition`], with names qualified as the search path requires.
+pub fn shown_index_definition(
+    ctx: &EvalContext<'_>,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    pretty: bool,
+) -> SqlResult<String> {
+    let mut shown = index.clone();
+    for (_, class) in &mut shown.classes {
+        let trigram = class.ends_with("_trgm_ops").then_some(Extension::Trigram);
+        let extension = trigram.or(index.method.is_vector().then_some(Extension::Vector));
+        *class = ctx.catalog.member_called(extension, class)?;
+    }
+    let zone = ctx.catalog.comment(index.oid, system::ZONE_LABEL);
+    index_definition(table, &shown, zone, &|text| ctx.catalog.shown_over(table, text, pretty))
 }
 
 fn to_regclass(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -65,3 +65,7 @@ SELECT lo_from_bytea(16390, repeat('abc', 4000)::bytea);
 ALTER LARGE OBJECT 16390 OWNER TO clerk;
 GRANT SELECT ON LARGE OBJECT 16390 TO PUBLIC;
 COMMENT ON LARGE OBJECT 16390 IS 'a large object';
+CREATE TABLE searched (tags int[], kinds regclass[], span int4range, EXCLUDE USING gist (span WITH &&));
+CREATE INDEX ON searched USING gin (tags);
+CREATE INDEX ON searched USING gin (kinds);
+INSERT INTO searched VALUES ('{1,2}', '{searched,customer}', '[1,40)'), ('{2,3}', '{customer}', '[40,50)');

@@ -29,3 +29,5 @@ SELECT id FROM guarded;
 RESET ROLE;
 SELECT oid, pg_get_userbyid(lomowner), lomacl, md5(lo_get(oid)), obj_description(oid, 'pg_largeobject')
     FROM pg_largeobject_metadata;
+SELECT (SELECT span FROM searched WHERE tags @> '{3}'), (SELECT span FROM searched WHERE kinds @> '{searched}'),
+    (SELECT tags FROM searched WHERE span @> 20);

@@ -38,10 +38,10 @@ pub(super) async fn check(db: Db, prefix: &str) -> Result<usize> {
             let mut expected = Vec::new();
             for (_, value) in &rows {
                 let row = row::decode_row(&table, value)?;
-                expected.push(match table.holds_rows(index) {
-                    true => (row::primary_key(&table, index, &row)?, value.clone()),
-                    false => row::index_entry(&table, index, &row)?,
-                });
+                for entry in sql::index_entries(&table, index, &row)? {
+                    let value = if table.holds_rows(index) { value.clone() } else { entry.value };
+                    expected.push((entry.key, value));
+                }
             }
             expected.sort();
             let stored = entries(&mut txn, &table, index.id).await?;

@@ -38,13 +38,18 @@ const LOAD_ROWS: i64 = 40;
 /// A duplicate key, an unfinished job, a job whose index was dropped, or a missing table.
 const REFUSALS: &[&str] = &["23505", "55006", "55000", "42P01"];
 
-const CHANGES: [&str; 6] = [
+const CHANGES: [&str; 9] = [
     "CREATE INDEX IF NOT EXISTS item_extra ON item (weight)",
     "CREATE UNIQUE INDEX IF NOT EXISTS item_extra ON item (id, weight)",
     "CREATE INDEX IF NOT EXISTS item_extra ON item ((weight % 7)) WHERE weight > 9",
     "ALTER TABLE item ALTER weight TYPE INT USING weight + 0",
     "ALTER TABLE item ALTER id TYPE INT USING id + 0",
     "BEGIN; CREATE INDEX IF NOT EXISTS item_extra ON item (weight DESC); COMMIT",
+    "CREATE INDEX IF NOT EXISTS item_extra ON item USING gin ((ARRAY[weight, weight / 2])) \
+     WHERE weight > 50",
+    "CREATE INDEX IF NOT EXISTS item_extra ON item USING gist (int4range(weight, weight + 2)) \
+     WHERE weight > 50",
+    "CREATE INDEX IF NOT EXISTS item_extra ON item USING ivfflat ((ARRAY[id, weight]::vector(2)))",
 ];
 
 type Rows = Vec<Vec<Option<i64>>>;
@@ -188,6 +193,9 @@ impl Scenario {
             let (is_last, change) = (self.is_healed.get(), *self.rng.pick(&CHANGES));
             if change.contains("INDEX") {
                 self.insist("DROP INDEX IF EXISTS item_extra").await?;
+            }
+            if change.contains("vector") {
+                self.insist("CREATE EXTENSION IF NOT EXISTS vector").await?;
             }
             let changed = self.query(change).await;
             if let Err(AttemptError::Fail(why)) = &changed {

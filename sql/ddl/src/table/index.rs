@@ -146,6 +146,7 @@ pub(super) async fn create_on(
         ..index
     };
     index_method::check(&table, &index)?;
+    Box::pin(index_method::check_extensions(changer, &table, &index)).await?;
     table.next_index += 1;
     if unique {
         check_covers(&table, &index.key, "UNIQUE")?;

@@ -7,6 +7,7 @@ use sql_system::tables::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
+use crate::changer::SchemaChanger;
 use crate::errors::undefined_object;
 
 /// The values of a storage parameter.
@@ -53,6 +54,21 @@ pub(super) fn check(table: &TableDescriptor, index: &IndexDescriptor) -> SqlResu
         check_column(index, at, key_column(table, index, at)?.0)?;
     }
     check_options(index)
+}
+
+/// Checks that the extensions of a new index's operator classes are installed.
+pub(super) async fn check_extensions(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+) -> SqlResult<()> {
+    for (at, ty, extension) in operator_classes::extensions_of(table, index) {
+        if changer.cx.bind_with(&[], |it| it.catalog.installed(extension)).await?.is_none() {
+            let hint = format!("Run CREATE EXTENSION {}.", extension.name());
+            return Err(operator_classes::undefined(index.method, index.class(at), ty).hint(hint));
+        }
+    }
+    Ok(())
 }
 
 fn check_clauses(index: &IndexDescriptor) -> SqlResult<()> {

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use sql_catalog::descriptor::method::IndexMethod::{self, *};
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::extension::Extension;
 use sql_values::types::{Datum, Form, SqlType};
 
 use super::{Builder, oids, text};
@@ -156,8 +158,31 @@ fn find(method: IndexMethod, name: Option<&str>, ty: SqlType) -> Option<&'static
 }
 
 /// Returns the OID of an index column's class, or zero if it is not listed.
-pub fn class_of(method: IndexMethod, name: Option<&str>, ty: SqlType) -> u32 {
+pub(super) fn class_of(method: IndexMethod, name: Option<&str>, ty: SqlType) -> u32 {
     find(method, name, ty).map_or(0, |class| class.oid)
+}
+
+/// Lists the key positions whose classes belong to an extension, each with its type.
+pub fn extensions_of(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+) -> Vec<(usize, SqlType, Extension)> {
+    let columns = index.declared().iter().enumerate();
+    let found = columns.filter_map(|(at, (id, _))| {
+        let ty = table.columns[table.position(*id)?].ty;
+        Some((at, ty, Extension::of_oid(class_of(index.method, index.class(at), ty))?))
+    });
+    found.collect()
+}
+
+/// Returns the error for a missing class, or for a missing default class.
+pub fn undefined(method: IndexMethod, name: Option<&str>, ty: SqlType) -> SqlError {
+    let text = match name {
+        Some(name) => format!("operator class \"{name}\" does not exist"),
+        None => format!("data type {} has no default operator class", ty.name()),
+    };
+    let text = format!("{text} for access method \"{}\"", method.name());
+    SqlError::new(SqlState::UNDEFINED_OBJECT, text)
 }
 
 /// Checks that a class, or the default one, accepts a type. Returns whether it is the default.
@@ -165,15 +190,11 @@ pub fn is_default(method: IndexMethod, name: Option<&str>, ty: SqlType) -> SqlRe
     let (default, shown) = (find(method, None, ty), ty.base().name());
     // The list lacks the ordered classes of some types, each of which has only one.
     let is_unlisted = default.is_none() && matches!(method, Btree | Hash) && ty.is_ordered();
-    let undefined = |text: String| {
-        let text = format!("{text} for access method \"{}\"", method.name());
-        SqlError::new(SqlState::UNDEFINED_OBJECT, text)
-    };
     let Some(name) = name else {
         if default.is_some() || is_unlisted {
             return Ok(true);
         }
-        return Err(undefined(format!("data type {shown} has no default operator class")).hint(
+        return Err(undefined(method, None, ty).hint(
             "You must specify an operator class for the index or define a default operator class for the data type.",
         ));
     };
@@ -183,7 +204,7 @@ pub fn is_default(method: IndexMethod, name: Option<&str>, ty: SqlType) -> SqlRe
         if is_own && matches!(method, Btree | Hash) {
             return Ok(true);
         }
-        return Err(undefined(format!("operator class \"{name}\" does not exist")));
+        return Err(undefined(method, Some(name), ty));
     };
     let takes_strings = [SqlType::Text.oid(), SqlType::Char(None).oid()].contains(&class.input);
     if !(is_unlisted || class.input == input_type(ty) || takes_strings && ty.is_text()) {

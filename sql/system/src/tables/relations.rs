@@ -13,7 +13,7 @@ use sql_catalog::descriptor::{
 use sql_catalog::function::EvalContext;
 use sql_catalog::partition::bound_text;
 use sql_catalog::system::{ZONE_LABEL, check_oid, default_oid, is_view, row_type, rule_oid};
-use sql_functions::{index_definition, index_options, io};
+use sql_functions::{index_options, io, shown_index_definition};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, NAME_MAX, SqlType, TypeId, UserType, cut_bytes};
 
@@ -659,21 +659,12 @@ fn indexes_view(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> 
     let mut tables = lookup::relations(rows, ctx)?;
     tables.retain(|table| rows.may_want(table));
     for table in tables {
-        let show = |text: &str| ctx.catalog.shown_over(&table, text, false);
         for index in named_indexes(&table) {
             rows.add(&[
                 ("schemaname", text(table.schema.as_str())),
                 ("tablename", text(table.name.as_str())),
                 ("indexname", text(index.name.as_str())),
-                (
-                    "indexdef",
-                    text(index_definition(
-                        &table,
-                        index,
-                        ctx.catalog.comment(index.oid, ZONE_LABEL),
-                        &show,
-                    )?),
-                ),
+                ("indexdef", text(shown_index_definition(ctx, &table, index, false)?)),
             ]);
         }
     }

@@ -1,0 +1,142 @@
+//! Compares searches of inverted and vector indexes with scans of an unindexed copy.
+
+use sql::session::Session;
+use txn::testing::LocalCluster;
+
+use crate::{engine, ok, session};
+
+const EXTENSIONS: &str = "create extension pg_trgm; create extension hstore; \
+    create extension btree_gin; create extension btree_gist; create extension vector";
+
+const DOCUMENTS: &str = "select g, nullif(g % 9, 8),
+    case g % 10 when 0 then '[\"a\", 1, [2], {\"k\": null}]' when 1 then '\"a\"' when 2 then null
+        else jsonb_build_object('k', g % 7, 'o', jsonb_build_object('l', array[g % 3, 5]), 'a' || g % 2, true) end,
+    case g % 11 when 0 then '{}' when 1 then '{null,1}' else array[g % 5, g % 13] end,
+    format('w%s:1 x%s:2A all:3', g % 4, g % 25)::tsvector,
+    (array['Apple', 'grape', 'Äpfel', 'a_b', ''])[g % 5 + 1] || (array[' pie', 'fruit'])[g % 2 + 1],
+    hstore('k' || g % 3, nullif(g % 4, 0)::text),
+    int4range(nullif(g * 3, 30), nullif(g * 3 + g % 6 * 7, 74))
+    from generate_series(1, 120) g";
+
+/// Index definitions, each with conditions that it must serve.
+#[rustfmt::skip]
+const SEARCHES: &[(&str, &[&str])] = &[
+    ("gin (j)", &[
+        r#"j @> '{"k": 3.0}'"#, r#"j @> '{"o": {"l": [5, 1]}, "k": 2}'"#, r#"j @> '"a"'"#, "j @> '[[2]]'",
+        r#"j @> '{"o": {}}'"#, "j @> '{}'", r#"'[{"k": null}]' <@ j"#, "j ? 'a'", "j ?| '{a1,a,null}'",
+        "j ?& '{a0,k}'", "j ?& '{}'", "j @? '$.o.l[*] ? (@ == 2)'", "j @@ '$.k == 1 || $.k == null'",
+        "j @? '$.k == 99'",
+    ]),
+    ("gin ((j -> 'o') jsonb_path_ops) where n < 5", &[r#"j -> 'o' @> '{"l": [1]}' and n < 3"#]),
+    ("gin (n, a)", &[
+        "a @> '{1,3}'", "a @> '{}'", "a && '{12,null}'", "a <@ '{1,2,3}'", "a = '{null,1}'", "a = '{}'",
+        "n = 2 and a @> '{1}'", "n > 6::int8 or a @> '{7}'", "n in (1, 4) and a @> (select array[2])",
+    ]),
+    ("gist (v)", &[
+        "v @@ 'w1 & x5'", "v @@ 'x1:*'", "v @@ 'all & !w2'", "v @@ '!w2 | x2'", "v @@ 'w3 <-> (x3 | x7:A)'",
+    ]),
+    ("gin (t gin_trgm_ops)", &[
+        "t like '%pple p%'", "t ilike 'aPP_ef%'", r"t like 'a\_b%'", "t like '%e'", "t like '%Äpf%'",
+        "t ~* '^applex?f|grap+e '", "t = 'grape pie'", "t % 'aple pie'", "'grap' <% t", "t %>> 'pies pie'",
+        "t like any ('{gra%,%pfel%}')",
+    ]),
+    ("gin (h)", &["h @> 'k1=>2'", "h @> 'k2=>NULL'", "h ? 'k0'", "h ?| '{k1,k2}'"]),
+    ("gist (r)", &["r && '[100,130)'", "r @> 70", "r <@ '[20,99)'", "r -|- '[0,51)'", "r @> 'empty'::int4range"]),
+];
+
+async fn assert_uses(one: &mut Session, query: &str, index: &str) {
+    let plan = ok(one, &format!("explain {query}")).await.join("\n");
+    assert!(plan.contains(&format!("using {index} ")), "{query}:\n{plan}");
+}
+
+async fn compare(one: &mut Session) {
+    for (number, (_, conditions)) in SEARCHES.iter().enumerate() {
+        for condition in *conditions {
+            let query =
+                |table| format!("select id from {table} where {condition} order by id desc");
+            assert_uses(one, &query("d"), &format!("d{number}")).await;
+            let expected = ok(one, &query("plain")).await;
+            assert!(expected.len() > 1, "{condition} matches nothing");
+            assert_eq!(ok(one, &query("d")).await, expected, "{condition}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn inverted_indexes_agree_with_table_scans() {
+    let one = &mut session(&engine(&LocalCluster::new()));
+    ok(one, EXTENSIONS).await;
+    let columns = "n int, j jsonb, a int[], v tsvector, t varchar(30), h hstore, r int4range";
+    for table in ["d", "plain"] {
+        ok(one, &format!("create table {table} (id int primary key, {columns})")).await;
+        ok(one, &format!("insert into {table} {DOCUMENTS}")).await;
+    }
+    for (number, (definition, _)) in SEARCHES.iter().enumerate() {
+        // Builds alternate between batches and ingestion.
+        ok(one, &format!("set ingest_threshold = {}", number % 2 * 50)).await;
+        ok(one, &format!("create index d{number} on d using {definition}")).await;
+    }
+    compare(one).await;
+    for change in [
+        "alter table # alter id type int8 using id * 1",
+        "begin",
+        "update # set id = id + 1 where id > 90",
+        "update # set j = j || '{\"k\": 3}', a = a || 3, t = t || ' pie', n = 2 where a @> '{4}'",
+        "delete from # where v @@ 'x9'",
+    ] {
+        for table in ["d", "plain"] {
+            ok(one, &change.replace('#', table)).await;
+        }
+    }
+    compare(one).await;
+    ok(one, "delete from d; commit").await;
+    assert_eq!(ok(one, "select pg_indexes_size('d')").await[0], "0");
+}
+
+/// Returns a query's first row and the number of table rows that it read through an index.
+async fn counted(one: &mut Session, query: &str) -> (String, i64) {
+    let read = "select sum(idx_tup_read) from pg_stat_user_indexes";
+    let before: i64 = ok(one, read).await[0].parse().unwrap();
+    let row = ok(one, query).await.remove(0);
+    (row, ok(one, read).await[0].parse::<i64>().unwrap() - before)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_parameter_decides_between_the_index_and_the_table() {
+    let one = &mut session(&engine(&LocalCluster::new()));
+    ok(one, "create table t (a int[]); create index on t using gin (a)").await;
+    ok(one, "insert into t select array[sign(g % 10), -1 - g % 7] from generate_series(1, 1400) g")
+        .await;
+    ok(one, "prepare q (int[]) as select count(*) from t where a @> $1").await;
+    assert_eq!(counted(one, "execute q ('{0}')").await, ("140".into(), 140));
+    assert_eq!(counted(one, "execute q ('{1}')").await, ("1260".into(), 1_400));
+    let (both, read) = counted(one, "execute q ('{0,-3}')").await;
+    assert!(both == "20" && read < 30, "{both} of {read}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn vector_searches_find_the_nearest_rows_that_pass_the_filter() {
+    let one = &mut session(&engine(&LocalCluster::new()));
+    ok(one, EXTENSIONS).await;
+    ok(one, "create table t (id int primary key, e vector(12)); set hnsw.ef_search = 1").await;
+    let metrics = [("l2", "<->"), ("ip", "<#>"), ("cosine", "<=>"), ("l1", "<+>")];
+    for (name, _) in metrics {
+        ok(one, &format!("create index {name} on t using hnsw (e vector_{name}_ops)")).await;
+    }
+    let vector = "array(select 2 + sin(g * d * d) from generate_series(1, 12) d)::vector";
+    ok(one, &format!("insert into t select g, {vector} from generate_series(1, 400) g")).await;
+    ok(one, "insert into t values (0, null), (-100, array_fill(0, '{12}')::vector)").await;
+    ok(one, "update t set e = e + e where id % 9 = 0").await;
+    for (name, operator) in metrics {
+        for (filter, most_read) in [("true", 30), ("id % 8 = 0", 30), ("id % 100 = 0", 402)] {
+            let query = |exact: &str| {
+                let order = format!("(e {operator} '[1,2,3,1,2,3,2,2,2,3,1,2]') {exact}");
+                format!("select array(select id from t where {filter} order by {order} limit 10)")
+            };
+            assert_uses(one, &query(""), name).await;
+            let (found, read) = counted(one, &query("")).await;
+            assert_eq!(found, ok(one, &query("+ 0")).await[0], "{name} where {filter}");
+            assert!((10..=most_read).contains(&read), "{name} where {filter} read {read} rows");
+        }
+    }
+}
