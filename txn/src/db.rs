@@ -95,6 +95,12 @@ impl Db {
         Db { sender: self.sender.beside(server), reports: self.reports }
     }
 
+    /// Sets the test for whether this is the cluster's only node, which saves replicated locks
+    /// (V6 of `coordinator::isolation`). A wrong answer can only cause a serialization failure.
+    pub fn detect_single_node(&self, test: impl Fn() -> bool + Send + Sync + 'static) {
+        self.sender.is_single_node.get_or_init(|| Box::new(test));
+    }
+
     /// Creates an empty set of session locks. `connection` is for diagnostics. Sends nothing.
     pub fn session_locks(&self, connection: i32) -> SessionLocks {
         SessionLocks::new(self.sender.clone(), connection)

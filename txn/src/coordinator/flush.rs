@@ -100,6 +100,7 @@ impl Txn {
     /// Forgets the reads of a finished nested statement, except those that the commit depends on.
     pub fn end_nested_statement(&mut self, outer: OuterReads) {
         self.state.reads = outer.0;
+        self.track_local_locks();
         for span in self.firm.iter() {
             self.state.reads.insert(span.start, span.end);
         }

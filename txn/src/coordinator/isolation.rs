@@ -28,6 +28,10 @@
 //!   timestamp than the remover is therefore not enough: if the lock was lost, a refresh fails on
 //!   any other transaction's write to the key. A reference written too late for the check lands
 //!   above it and forces that refresh.
+//! - V6. A cluster's only node loses its transactions together with its locks. READ COMMITTED there
+//!   takes *local* locks in place of replicated ones. They stay in memory, and their keys are firm
+//!   until they are released. FOR KEY SHARE is still replicated, because it admits writes that would
+//!   fail the refresh.
 //!
 //! If a write depends on data that no row lock protects (a table descriptor, or a span being
 //! empty), the reader must declare it firm with [`Txn::rely`].
@@ -49,6 +53,8 @@ use crate::api::{BatchError, ErrorKind, LockStrength, WaitPolicy};
 
 /// Number of firm keys beyond which READ COMMITTED replicates its locks.
 const MAX_FIRM: usize = 1_000;
+/// Maximum local locks per transaction (V6). Each statement refreshes their keys.
+const MAX_LOCAL_LOCKS: usize = 32;
 
 /// A transaction's isolation level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -105,6 +111,7 @@ impl Txn {
         (self.relies, self.repeats) = (false, 0);
         // Keep only the reads of earlier statements that the commit depends on.
         self.state.reads = self.firm.clone();
+        self.track_local_locks();
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.refresh_reads(now, deadline).await;
         self.survives = false;
@@ -135,6 +142,7 @@ impl Txn {
         (self.pinned, self.relies) = (None, false);
         self.firm = self.firm_before.clone();
         self.state.reads = self.firm.clone();
+        self.track_local_locks();
         // Keep the uncertainty interval and observed timestamps (V4).
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.refresh_reads(now, deadline).await;
@@ -146,6 +154,21 @@ impl Txn {
     pub(super) fn replicates(&self) -> bool {
         let is_much = self.isolation == Isolation::ReadCommitted && self.firm.len() >= MAX_FIRM;
         self.replicates || is_much
+    }
+
+    /// Returns whether a local lock can stand in for this replicated one (V6).
+    pub(super) fn may_lock_locally(&self, lock: RowLock) -> bool {
+        self.isolation == Isolation::ReadCommitted
+            && lock.strength != LockStrength::KeyShare
+            && self.local_locks.len() < MAX_LOCAL_LOCKS
+            && self.sender.is_single_node.get().is_some_and(|test| test())
+    }
+
+    /// Adds the keys of the local locks to a read set that has been reset.
+    pub(super) fn track_local_locks(&mut self) {
+        for key in self.local_locks.keys() {
+            self.state.reads.insert(key.clone(), successor(key));
+        }
     }
 
     /// Records the span that a read covered and the keys that it found.
@@ -198,6 +221,7 @@ impl Txn {
         // A span deletion depends on the scan that counted its rows.
         if self.isolation != Isolation::Serializable && self.erased.is_empty() {
             self.state.reads = std::mem::take(&mut self.firm);
+            self.track_local_locks();
         }
     }
 

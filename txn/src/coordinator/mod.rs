@@ -147,6 +147,8 @@ pub struct Txn {
     firm: SpanSet,
     /// `firm` at the start of the current statement.
     firm_before: SpanSet,
+    /// The keys and numbers of the locks that stand in for replicated ones (V6 of `isolation`).
+    local_locks: BTreeMap<Bytes, u32>,
     /// How often the present statement has been repeated.
     repeats: u32,
     /// New reads are added to `firm`.
@@ -212,6 +214,7 @@ impl Txn {
             isolation,
             firm: SpanSet::default(),
             firm_before: SpanSet::default(),
+            local_locks: BTreeMap::new(),
             repeats: 0,
             relies: false,
             replicates: false,

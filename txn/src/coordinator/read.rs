@@ -147,13 +147,20 @@ impl Txn {
     /// Tries the local fast path for a locking read, after [`Txn::may_lock`]. Returns `None` if a
     /// request is needed, as it always is once the transaction has intents (R3).
     fn fast_lock(&mut self, key: &Bytes, lock: RowLock) -> Option<Option<Bytes>> {
-        if self.flushed || self.replicates() {
+        let is_local = self.replicates();
+        if self.flushed || is_local && !self.may_lock_locally(lock) {
             return None;
         }
-        let mode = lock.mode(*self.locks.get(key)?, false);
-        let read = self.sender.here()?.fast_lock(&self.state.meta, key, mode)?;
-        let covered = (key.clone(), successor(key));
-        self.note_read(covered, Some((lock, false)), std::iter::once(key.clone()));
+        let number = *self.locks.get(key)?;
+        let read =
+            self.sender.here()?.fast_lock(&self.state.meta, key, lock.mode(number, false))?;
+        if is_local {
+            self.local_locks.insert(key.clone(), number);
+            self.state.reads.insert(key.clone(), successor(key));
+        } else {
+            let covered = (key.clone(), successor(key));
+            self.note_read(covered, Some((lock, false)), std::iter::once(key.clone()));
+        }
         if let Some(log) = &mut self.read_log {
             log.note_fast_read(&self.sender, key, read.value.as_ref());
         }

@@ -6,7 +6,7 @@
 //!   ([`FanOutDeadline`]), so it times out only when it stops making progress.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -42,6 +42,8 @@ pub(crate) struct Gateway {
     pub(crate) first_beats: Arc<FirstHeartbeats>,
     pub(crate) settings: ClusterSettings,
     pub(crate) running: Arc<RunningTxns>,
+    /// See [`crate::db::Db::detect_single_node`].
+    pub(crate) is_single_node: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     routing: Arc<dyn Routing<BatchProtocol>>,
 }
 
@@ -158,6 +160,7 @@ impl Sender {
             config: Arc::new(config),
             first_beats: Arc::default(),
             running: Arc::default(),
+            is_single_node: OnceLock::new(),
             settings: ClusterSettings::default(),
         };
         Sender { gateway: Arc::new(gateway), here: None }

@@ -197,6 +197,7 @@ impl Txn {
     /// Releases the locks taken since a savepoint, in the background.
     pub(super) fn release_since(&mut self, savepoint: Savepoint) {
         let Some(numbers) = self.lock_numbers.roll_back(savepoint) else { return };
+        self.local_locks.retain(|_, number| *number < numbers.first);
         let mut keys = Vec::new();
         self.locks.retain(|key, number| {
             let stays = *number < numbers.first;
