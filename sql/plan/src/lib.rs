@@ -76,6 +76,8 @@ pub struct Plan {
     pub in_batches: bool,
     /// The statistics that the planner consulted. A cached plan is rebuilt when they change.
     pub statistics: Vec<StatisticsStamp>,
+    /// Schemas and names that the binder searched in vain. A cached plan is rebuilt if one exists.
+    pub absent_names: Vec<(String, String)>,
 }
 
 /// Grows the stack, because the trees are as deep as the statement's nesting.
@@ -125,6 +127,7 @@ impl Plan {
             in_batches: false,
             row_security: Vec::new(),
             statistics: Vec::new(),
+            absent_names: Vec::new(),
         }
     }
 }

@@ -48,7 +48,8 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::roles::ROLES;
-use txn::db::{Db, TxnError, TxnOptions};
+use tokio::sync::Notify;
+use txn::db::{Db, Txn, TxnError, TxnOptions};
 use txn::{Env, Timestamp};
 
 use crate::codec::{self, invalid};
@@ -96,6 +97,35 @@ struct State {
     relied_until: Timestamp,
 }
 
+/// A node's unused leases on a table, which it no longer shares.
+#[derive(Clone, Copy)]
+pub(crate) struct Release {
+    table: TableId,
+    holder: u64,
+    /// The end of the lease at each released level.
+    ends: [Option<Timestamp>; 3],
+    relied_until: Timestamp,
+}
+
+impl Release {
+    /// Removes the leases from the node's row, unless they have been renewed (L6, L10).
+    pub(crate) async fn write(self, txn: &mut Txn) -> Result<(), TxnError> {
+        let own = keys::lease(self.table, self.holder);
+        let Some(bytes) = txn.get(own.clone()).await? else { return Ok(()) };
+        let row: LeaseRecord = codec::decode(&bytes).map_err(invalid)?;
+        let left = row.with_ends(|level, end| match Some(end) <= self.ends[level as usize] {
+            true => Timestamp::ZERO,
+            false => end,
+        });
+        match left.blocks_until(Level::Structure) == Timestamp::ZERO {
+            true => txn.delete(own)?,
+            false => txn.put(own, codec::encode(&left))?,
+        }
+        txn.commit_after(self.relied_until);
+        Ok(())
+    }
+}
+
 /// Cleanup that a node with leases runs every [`SWEEP`].
 pub type Sweep = fn(&Arc<Leases>) -> BoxFuture<'_, ()>;
 
@@ -109,6 +139,8 @@ pub struct Leases {
     ids: Ids,
     sweep: Sweep,
     state: Mutex<State>,
+    /// Signals that a table is no longer `busy`.
+    settled: Notify,
     /// Cache of decoded descriptors.
     pub(crate) decoded: DescriptorCache,
     statistics: Arc<Statistics>,
@@ -120,7 +152,8 @@ impl Leases {
         let holder = env.rng.next_u64();
         let (state, decoded) = (Mutex::default(), DescriptorCache::default());
         let statistics = Arc::new(Statistics::new(db.clone(), env.clone()));
-        Arc::new(Leases { db, env, holder, ids: Ids::default(), sweep, state, decoded, statistics })
+        let (ids, settled) = (Ids::default(), Notify::new());
+        Arc::new(Leases { db, env, holder, ids, sweep, state, settled, decoded, statistics })
     }
 
     pub(crate) fn db(&self) -> &Db {
@@ -209,10 +242,17 @@ impl Leases {
     /// Requests a lease and waits briefly for it.
     pub(crate) async fn acquire(self: &Arc<Self>, table: QualifiedTableId) {
         self.want(table);
-        let give_up = self.env.clock.monotonic() + ACQUIRE;
-        while self.state().busy.contains(&table.id) && self.env.clock.monotonic() < give_up {
-            self.env.clock.sleep(Duration::from_millis(1)).await;
-        }
+        let wait = async {
+            loop {
+                let settled = self.settled.notified();
+                if !self.state().busy.contains(&table.id) {
+                    return;
+                }
+                settled.await;
+            }
+        };
+        // After a timeout the caller finds no lease and does without (L5).
+        let _ = self.env.clock.timeout(ACQUIRE, wait).await;
     }
 
     /// Acquires a private lease despite a held schema lock (L8).
@@ -235,6 +275,7 @@ impl Leases {
         let task = async move {
             leases.take_or_renew(table, claim).await;
             leases.state().busy.remove(&table.id);
+            leases.settled.notify_waiters();
         };
         self.env.tasks.spawn("schema lease", Box::pin(task));
     }
@@ -379,38 +420,29 @@ impl Leases {
     /// Stops sharing the leases that block a change at this level, and releases the unused ones
     /// (L6).
     pub(crate) async fn give_back(&self, id: TableId, change: Level) {
-        let now = self.env.clock.now();
-        let unused = {
-            let held = &mut self.state().held;
-            held.withdraw(id, change);
-            Level::ALL.map(|level| held.unused(id, level, now).filter(|_| level >= change))
-        };
-        if unused.iter().all(Option::is_none) {
-            return;
-        }
-        let (own, relied_until) = (keys::lease(id, self.holder), self.relied_until());
-        let removed = self.db.run(TxnOptions::default(), move |txn| {
-            let own = own.clone();
-            Box::pin(async move {
-                let Some(bytes) = txn.get(own.clone()).await? else { return Ok::<_, TxnError>(()) };
-                let row: LeaseRecord = codec::decode(&bytes).map_err(invalid)?;
-                let left = row.with_ends(|level, end| match Some(end) <= unused[level as usize] {
-                    true => Timestamp::ZERO,
-                    false => end,
-                });
-                match left.blocks_until(Level::Structure) == Timestamp::ZERO {
-                    true => txn.delete(own)?,
-                    false => txn.put(own, codec::encode(&left))?,
-                }
-                txn.commit_after(relied_until);
-                Ok(())
-            })
-        });
+        let Some(release) = self.withdraw(id, change) else { return };
+        let removed = self.db.run(TxnOptions::default(), move |txn| Box::pin(release.write(txn)));
         if removed.await.is_ok() {
-            for (level, end) in Level::ALL.into_iter().zip(unused) {
-                let Some(end) = end else { continue };
-                self.state().held.forget_unused(id, level, end);
-            }
+            self.forget_released(release);
+        }
+    }
+
+    /// Stops sharing the leases that block a change at this level, and returns the unused ones.
+    pub(crate) fn withdraw(&self, table: TableId, change: Level) -> Option<Release> {
+        let now = self.env.clock.now();
+        let State { held, relied_until, .. } = &mut *self.state();
+        held.withdraw(table, change);
+        let ends =
+            Level::ALL.map(|level| held.unused(table, level, now).filter(|_| level >= change));
+        let release = Release { table, holder: self.holder, ends, relied_until: *relied_until };
+        ends.iter().any(Option::is_some).then_some(release)
+    }
+
+    /// Forgets the leases of a committed release.
+    pub(crate) fn forget_released(&self, release: Release) {
+        for (level, end) in Level::ALL.into_iter().zip(release.ends) {
+            let Some(end) = end else { continue };
+            self.state().held.forget_unused(release.table, level, end);
         }
     }
 

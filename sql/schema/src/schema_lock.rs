@@ -47,7 +47,7 @@ use crate::activity::TableLock;
 use crate::codec::{self, Fence, Heartbeat, invalid};
 use crate::deadlock::{Detector, Holder, Verdict, Waiter};
 use crate::keys;
-use crate::lease::{Leases, MAX_LEASES};
+use crate::lease::{Leases, MAX_LEASES, Release};
 use crate::lease_state::{Lease, LeaseRecord};
 use crate::level::Level;
 use crate::schema_lock_state::{HeldLock, SchemaLock, closed_by, held_schema_locks};
@@ -97,6 +97,17 @@ pub(crate) enum WaitOutcome {
     Waited,
     /// The change waits for the caller, which must not queue behind it.
     Awaited,
+}
+
+/// The result of an attempt to take a schema lock.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Seized {
+    /// Another change holds it.
+    No,
+    /// Leases may remain.
+    Held,
+    /// No affected lease remains.
+    Shut,
 }
 
 /// A wait for a schema lock.
@@ -296,7 +307,7 @@ impl SchemaLockGuard {
     /// raise it to `Structure`.
     pub(crate) async fn try_seize(leases: &Arc<Leases>, table: TableId) -> Option<Self> {
         let mut schema_lock = SchemaLockGuard::new(leases, table, Level::Structure);
-        let is_seized = schema_lock.seize(Some(BRIEFLY)).await == Ok(true);
+        let is_seized = schema_lock.seize(Some(BRIEFLY), None).await == Ok(Seized::Held);
         schema_lock.level = Level::Privileges;
         is_seized.then_some(schema_lock)
     }
@@ -328,8 +339,13 @@ impl SchemaLockGuard {
         let mut wait = Wait::new(leases, table, patience);
         loop {
             let schema_lock = SchemaLockGuard::new(leases, table, level);
-            while !schema_lock.seize(wait.patience.limit).await.or_sql()? {
-                wait.pause().await?;
+            let mut release = if own.is_empty() { leases.withdraw(table, level) } else { None };
+            loop {
+                match schema_lock.seize(wait.patience.limit, release.take()).await.or_sql()? {
+                    Seized::No => _ = wait.pause().await?,
+                    Seized::Held => break,
+                    Seized::Shut => return Ok(schema_lock),
+                }
             }
             own.clear();
             wait.patience.waiter.holdings.leases.remove(&table.0);
@@ -342,34 +358,50 @@ impl SchemaLockGuard {
         }
     }
 
-    /// Takes the schema lock and starts its heartbeats. Returns false if another change holds it.
-    async fn seize(&self, lock_timeout: Option<Duration>) -> Result<bool, TxnError> {
+    /// Takes the schema lock and starts its heartbeats. With `release`, the same transaction
+    /// releases those leases and shuts the schema lock if they were the last.
+    async fn seize(
+        &self,
+        lock_timeout: Option<Duration>,
+        release: Option<Release>,
+    ) -> Result<Seized, TxnError> {
         let SchemaLockGuard { table, owner, level, .. } = *self;
         let until = self.leases.env().clock.now().saturating_add(ALIVE);
-        let seized = self.leases.db().run(TxnOptions::default(), move |txn| {
+        let seized = self.leases.db().run_dated(TxnOptions::default(), move |txn| {
             Box::pin(async move {
                 txn.set_lock_timeout(lock_timeout);
                 // An earlier attempt may have committed without an acknowledgement.
                 if closed_by(txn, table).await?.is_some_and(|found| found.owner != owner) {
-                    return Ok::<_, TxnError>(false);
+                    return Ok::<_, TxnError>(Seized::No);
                 }
-                txn.put(keys::schema_lock(table), codec::encode(&row(owner, level, true)))?;
+                let mut is_shut = false;
+                if let Some(release) = release {
+                    release.write(txn).await?;
+                    is_shut = is_drained(txn, table, level).await?;
+                }
+                txn.put(keys::schema_lock(table), codec::encode(&row(owner, level, !is_shut)))?;
                 txn.put(
                     keys::heartbeat(table),
                     codec::encode(&Heartbeat { owner, until: until.raw() }),
                 )?;
-                Ok(true)
+                Ok(if is_shut { Seized::Shut } else { Seized::Held })
             })
         });
-        let is_seized = seized.await?;
-        if is_seized {
-            self.deadline.extend(until);
-            let (deadline, life) = (self.deadline.clone(), Arc::downgrade(&self.life));
-            let heartbeats =
-                heartbeat(self.leases.clone(), keys::heartbeat(table), owner, deadline, life);
-            self.leases.env().tasks.spawn("schema gate", Box::pin(heartbeats));
+        let (seized, at) = seized.await?;
+        if seized == Seized::No {
+            return Ok(seized);
         }
-        Ok(is_seized)
+        self.deadline.extend(until);
+        let (deadline, life) = (self.deadline.clone(), Arc::downgrade(&self.life));
+        let heartbeats =
+            heartbeat(self.leases.clone(), keys::heartbeat(table), owner, deadline, life);
+        self.leases.env().tasks.spawn("schema gate", Box::pin(heartbeats));
+        if let Some(release) = release {
+            self.leases.forget_released(release);
+            // The change next reads at the local time, which must not precede the leases' end.
+            self.leases.env().clock.reach(at).await;
+        }
+        Ok(seized)
     }
 
     /// Drains the affected leases and shuts the schema lock. Returns false if the schema lock must
@@ -494,8 +526,23 @@ fn row(owner: u64, level: Level, renewable: bool) -> SchemaLock {
     SchemaLock { until: u64::MAX, owner, renewable, level: level.into(), shut_for_writes: false }
 }
 
+/// Returns whether no lease blocks a change at `level`. Deletes expired leases.
+async fn is_drained(txn: &mut Txn, table: TableId, level: Level) -> Result<bool, TxnError> {
+    let (start, end) = keys::leases(table);
+    let rows = txn.scan(start, end, MAX_LEASES).await?;
+    let mut is_last = rows.len() < MAX_LEASES;
+    for row in rows {
+        let lease: LeaseRecord = codec::decode(&row.value).map_err(invalid)?;
+        is_last &= lease.blocks_until(level) < txn.read_ts();
+        if lease.blocks_until(Level::Structure) < txn.read_ts() {
+            txn.delete(row.key)?;
+        }
+    }
+    Ok(is_last)
+}
+
 /// Shuts the schema lock at `level` if no affected lease remains (L3), or leaves it held at that
-/// level. Deletes expired leases. Returns whether it is shut, or `None` if `owner` lost it.
+/// level. Returns whether it is shut, or `None` if `owner` lost it.
 async fn shut(
     leases: &Leases,
     table: TableId,
@@ -506,16 +553,7 @@ async fn shut(
         Box::pin(async move {
             let found = closed_by(txn, table).await?.filter(|found| found.owner == owner);
             let Some(schema_lock) = found else { return Ok::<_, TxnError>(None) };
-            let (start, end) = keys::leases(table);
-            let rows = txn.scan(start, end, MAX_LEASES).await?;
-            let mut is_last = rows.len() < MAX_LEASES;
-            for row in rows {
-                let lease: LeaseRecord = codec::decode(&row.value).map_err(invalid)?;
-                is_last &= lease.blocks_until(level) < txn.read_ts();
-                if lease.blocks_until(Level::Structure) < txn.read_ts() {
-                    txn.delete(row.key)?;
-                }
-            }
+            let is_last = is_drained(txn, table, level).await?;
             if is_last || schema_lock.level != level {
                 let shut_for_writes = schema_lock.is_shut_for(Level::Writes);
                 let next = SchemaLock { shut_for_writes, ..row(owner, level, !is_last) };

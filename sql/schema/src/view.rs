@@ -26,7 +26,7 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::types::{SqlType, TextStyle, UserType};
 
 use crate::comments::Comment;
-use crate::store::{Missing, TxnCatalog};
+use crate::store::{Missing, QualifiedName, TxnCatalog};
 
 /// The session context for catalog lookups.
 #[derive(Clone, Debug)]
@@ -92,6 +92,8 @@ pub struct StatementCatalog<'a> {
     missing: Mutex<BTreeSet<Missing>>,
     /// A name was found in another schema than the first.
     is_shadowable: AtomicBool,
+    /// A lookup passed over an unusable schema, or an object of another kind.
+    has_passed_over: AtomicBool,
     statistics: Mutex<UsedStatistics>,
     policies: Option<&'a PolicyDecisions>,
 }
@@ -114,6 +116,7 @@ impl<'a> StatementCatalog<'a> {
             absent,
             missing,
             is_shadowable,
+            has_passed_over: AtomicBool::new(false),
             statistics: Mutex::default(),
             policies: None,
         }
@@ -129,10 +132,29 @@ impl<'a> StatementCatalog<'a> {
         std::mem::take(&mut *self.missing.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Returns whether a new object earlier in the search path could shadow a resolved name.
-    /// Descriptor versions would not reveal that.
-    pub fn is_shadowable(&self) -> bool {
-        self.is_shadowable.load(Ordering::Relaxed)
+    /// Returns the names under which a new object could change a lookup's result, which descriptor
+    /// versions would not reveal. Returns `None` if the results depend on more than that.
+    pub fn absent_names(&self) -> Option<Vec<QualifiedName>> {
+        if !self.is_shadowable.load(Ordering::Relaxed) {
+            return Some(Vec::new());
+        }
+        let names = self.absent.iter().filter_map(|absent| match absent {
+            Missing::Name(name) => Some(name.clone()),
+            _ => None,
+        });
+        (!self.has_passed_over.load(Ordering::Relaxed)).then(|| names.collect())
+    }
+
+    /// Looks up a name in one schema, ignoring an object of another kind.
+    fn wanted_in(
+        &self,
+        schema: &str,
+        name: &str,
+        is_wanted: impl Fn(&TableDescriptor) -> bool,
+    ) -> Option<Arc<TableDescriptor>> {
+        let found = Some(self.in_schema(schema, name)?).filter(|found| is_wanted(found));
+        self.has_passed_over.fetch_or(found.is_none(), Ordering::Relaxed);
+        found
     }
 
     fn by_name(&self) -> &ByName<'a> {
@@ -167,6 +189,7 @@ impl<'a> StatementCatalog<'a> {
         self.identity.search_path.iter().filter(|schema| {
             let may_use = system::is_virtual_schema(schema) || self.may_use_schema(schema);
             self.is_shadowable.fetch_or(!may_use, Ordering::Relaxed);
+            self.has_passed_over.fetch_or(!may_use, Ordering::Relaxed);
             may_use
         })
     }
@@ -178,7 +201,7 @@ impl<'a> StatementCatalog<'a> {
         name: &str,
         is_wanted: impl Fn(&TableDescriptor) -> bool,
     ) -> Option<Arc<TableDescriptor>> {
-        let found = |schema: &str| self.in_schema(schema, name).filter(|found| is_wanted(found));
+        let found = |schema: &str| self.wanted_in(schema, name, &is_wanted);
         match schema {
             Some(schema) => found(schema),
             None => self.usable_path().find_map(|schema| found(schema)),
@@ -327,8 +350,7 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        let relation =
-            |schema: &str| self.in_schema(schema, name).filter(|found| found.is_relation());
+        let relation = |schema: &str| self.wanted_in(schema, name, TableDescriptor::is_relation);
         Ok(match schema {
             Some(schema) => relation(schema),
             None => {

@@ -36,6 +36,7 @@ mod temporary;
 mod told;
 mod transitions;
 mod upgrade;
+mod waits;
 
 use std::sync::Arc;
 use std::time::Duration;

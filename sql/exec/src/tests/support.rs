@@ -157,6 +157,7 @@ pub(crate) fn plan(root: Node) -> Plan {
         tables,
         required_privileges: vec![],
         row_security: vec![],
+        absent_names: vec![],
         ctes,
         writes,
         looks_up: sql_catalog::CatalogPreload::Nothing,

@@ -25,7 +25,8 @@ const OBJECT_KEYS: [&str; 10] = [
 ];
 
 /// System tables that are large enough for a lookup by such a column to pay.
-const LARGE_SYSTEM_TABLES: [&str; 7] = [
+const LARGE_SYSTEM_TABLES: [&str; 8] = [
+    "pg_collation",
     "pg_class",
     "pg_type",
     "pg_attribute",

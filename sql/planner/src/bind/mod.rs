@@ -435,6 +435,7 @@ impl<'a> Binder<'a> {
             tables: self.tables,
             required_privileges: self.required_privileges,
             row_security: self.policies.applied,
+            absent_names: Vec::new(),
             ctes: self.ctes,
             writes: self.writes,
             looks_up: self.looks_up,

@@ -43,7 +43,9 @@ fn computed(
             arguments: None,
             keeps_calls: false,
         };
-        let Some((mut expr, is_users)) = bind::indexed(table, *id, &environment) else { continue };
+        let bind = || bind::indexed(table, *id, &environment);
+        let bound = facts.indexed.borrow_mut().entry((table.id, *id)).or_insert_with(bind).clone();
+        let Some((mut expr, is_users)) = bound else { continue };
         if is_users && purpose == Purpose::Show {
             continue;
         }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::OnceLock;
 
 use sql_catalog::CatalogView;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::function::{Function, ParamType};
 pub(crate) use sql_plan::conjuncts;
 use sql_plan::{Expr, Node, node};
@@ -34,8 +34,12 @@ pub(crate) struct Facts<'a> {
     source: StatisticsSource,
     /// Statistics are read once, so that all rules see the same ones.
     tables: RefCell<BTreeMap<TableId, Rc<TableProfile>>>,
+    /// The results of `bind::indexed`, which parses a stored expression.
+    pub(super) indexed: RefCell<IndexedExpressions>,
     budget: Cell<usize>,
 }
+
+type IndexedExpressions = BTreeMap<(TableId, ColumnId), Option<(Expr, bool)>>;
 
 /// A comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +81,7 @@ impl<'a> Facts<'a> {
             cte_rows: RefCell::default(),
             source,
             tables: RefCell::default(),
+            indexed: RefCell::default(),
             budget: Cell::new(PLANNING_BUDGET),
         }
     }

@@ -267,6 +267,13 @@ fn few_here(node: &Node) -> Option<usize> {
         Node::Apply(node::Apply { kind: JoinKind::Semi | JoinKind::Anti, input, .. }) => {
             few(input)?
         }
+        // The arrays of system tables, such as an index's columns, are short.
+        Node::Apply(node::Apply { input, inner, .. })
+            if matches!(**inner, Node::TableFunction(_))
+                && input.contains(&|node| matches!(node, Node::VirtualScan(_))) =>
+        {
+            few(input)?
+        }
         Node::Apply(node::Apply { input, inner, .. }) => few(input)?.checked_mul(few(inner)?)?,
         Node::Join(node::Join { kind: JoinKind::Semi | JoinKind::Anti, left, .. }) => few(left)?,
         _ => return None,

@@ -10,7 +10,7 @@ use sql_catalog::{CatalogPreload, system};
 use sql_exec::{ExecContext, Execution};
 use sql_plan::{Expr, Node, Plan};
 use sql_planner::bind::Environment;
-use sql_schema::store::{Missing, concurrent_change};
+use sql_schema::store::{Missing, QualifiedName, concurrent_change};
 use sql_schema::view::PolicyDecisions;
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
@@ -37,14 +37,14 @@ fn is_among(names: &str, name: &str) -> bool {
     names.split(' ').any(|known| known == name)
 }
 
-/// Binds, and also returns whether a name is shadowable. With `browses`, descriptors are browsed
-/// where possible instead of acquired, so that a `regclass` literal waits for no schema change.
+/// Binds, and also returns `StatementCatalog::absent_names`. With `browses`, descriptors are
+/// browsed where possible instead of acquired, so that a `regclass` literal waits for no change.
 pub(crate) async fn bind<T>(
     cx: &mut StatementContext<'_>,
     parameters: &[SqlType],
     browses: bool,
     bind: impl Fn(&Environment<'_>) -> SqlResult<T>,
-) -> SqlResult<(T, bool)> {
+) -> SqlResult<(T, Option<Vec<QualifiedName>>)> {
     if !cx.session.identity.is_first(cx.session.settings.present()) {
         // Name resolution skips the schemas that the role may not use.
         cx.roles().await?;
@@ -65,7 +65,7 @@ pub(crate) async fn bind<T>(
             });
             let missing = view.take_missing();
             if missing.is_empty() && policies.is_complete() {
-                return bound.map(|bound| (bound, view.is_shadowable()));
+                return bound.map(|bound| (bound, view.absent_names()));
             }
             missing
         };

@@ -300,15 +300,15 @@ impl<'a> StatementContext<'a> {
             };
             Box::pin(catalog.load(txn, what)).await?;
         }
-        let (mut plan, is_shadowable) =
-            self.bind_shadowable(query, parameters, &shape, names_objects).await?;
+        let (mut plan, is_cacheable) =
+            self.bind_shaped(query, parameters, &shape, names_objects).await?;
         let shows_names = self.load_names(&plan, names_objects).await?;
         if shows_names {
             plan.looks_up = plan.looks_up.max(CatalogPreload::Objects);
         }
         let plan = Arc::new(plan);
         // An uncommitted version may be rolled back and its number reused.
-        let may_keep = !self.open.catalog.is_changing() && !is_shadowable;
+        let may_keep = !self.open.catalog.is_changing() && is_cacheable;
         if may_keep {
             plan_cache::keep(self, key, plan.clone());
         }
@@ -343,6 +343,12 @@ impl<'a> StatementContext<'a> {
 
     /// Acquires the tables of a plan, and says whether they are as the plan assumes (P1).
     pub async fn is_current(&mut self, plan: &Plan) -> SqlResult<bool> {
+        for (schema, name) in &plan.absent_names {
+            if Box::pin(self.open.catalog.table(&mut self.open.txn, schema, name)).await?.is_some()
+            {
+                return Ok(false);
+            }
+        }
         for (id, version) in &plan.tables {
             if id.0 < FIRST_USER_ID {
                 continue;
@@ -365,11 +371,11 @@ impl<'a> StatementContext<'a> {
 
     /// Binds a query.
     async fn bind(&mut self, query: &Query, parameters: &[SqlType]) -> SqlResult<Plan> {
-        self.bind_shadowable(query, parameters, &Shape::Plain, false).await.map(|(plan, _)| plan)
+        self.bind_shaped(query, parameters, &Shape::Plain, false).await.map(|(plan, _)| plan)
     }
 
-    /// Binds a query and returns whether a new object could shadow one of its names.
-    async fn bind_shadowable(
+    /// Binds a query and returns whether `is_current` can validate its names later.
+    async fn bind_shaped(
         &mut self,
         query: &Query,
         parameters: &[SqlType],
@@ -392,12 +398,14 @@ impl<'a> StatementContext<'a> {
         let mut attempts = 0;
         loop {
             // The binder may have seen descriptors that were only browsed. Each round acquires one.
-            let bound = descriptors::bind(self, parameters, browses, &plan).await?;
-            if self.is_current(&bound.0).await? {
-                return Ok(bound);
+            let (mut bound, absent) = descriptors::bind(self, parameters, browses, &plan).await?;
+            if self.is_current(&bound).await? {
+                let is_cacheable = absent.is_some();
+                bound.absent_names = absent.unwrap_or_default();
+                return Ok((bound, is_cacheable));
             }
             attempts += 1;
-            if attempts > bound.0.tables.len() {
+            if attempts > bound.tables.len() {
                 return Err(concurrent_change());
             }
         }

@@ -141,13 +141,14 @@ async fn plan_original(
     let share = |environment: &Environment<'_>| {
         Ok(template::plan(query, original, environment).map(|(mut shared, sharing)| {
             shared.statistics = environment.catalog.statistics_used();
-            (Arc::new(shared), sharing)
+            (shared, sharing)
         }))
     };
-    let (shared, is_shadowable) = descriptors::bind(cx, &key.parameters, false, share).await?;
-    if let Some((shared, sharing)) = shared.filter(|_| !is_shadowable) {
+    let (shared, absent_names) = descriptors::bind(cx, &key.parameters, false, share).await?;
+    if let (Some((mut shared, sharing)), Some(absent_names)) = (shared, absent_names) {
+        shared.absent_names = absent_names;
         literals.misses.store(0, Ordering::Relaxed);
-        keep(cx, PlanKey { shape: Shape::Template(sharing), ..key }, shared);
+        keep(cx, PlanKey { shape: Shape::Template(sharing), ..key }, Arc::new(shared));
     }
     Ok(plan)
 }

@@ -1,12 +1,14 @@
 //! Finds the descriptors that a scan of a system table asks for by name or OID.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
 
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{is_virtual_schema, table_of_row_type};
 use sql_values::error::SqlResult;
-use sql_values::types::{Datum, NAME_MAX};
+use sql_values::types::{CollationDef, Datum, NAME_MAX};
 
 use super::Builder;
 
@@ -33,6 +35,22 @@ pub(super) fn descriptors(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
 /// Like [`descriptors`], but only relations.
 pub(super) fn relations(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Descriptors> {
     Ok(descriptors(rows, ctx)?.into_iter().filter(|table| table.is_relation()).collect())
+}
+
+/// Returns at least the wanted collations, with their owners.
+pub(super) fn collations(
+    rows: &Builder<'_>,
+    ctx: &EvalContext<'_>,
+) -> SqlResult<Vec<(CollationDef, u32)>> {
+    static BUILT_IN: LazyLock<BTreeMap<u32, CollationDef>> =
+        LazyLock::new(|| CollationDef::built_in().map(|def| (def.oid, def)).collect());
+    match rows.wanted.equal.iter().find(|(column, _)| column == "oid") {
+        Some((_, Datum::Oid(0))) => Ok(Vec::new()),
+        Some((_, Datum::Oid(oid))) if BUILT_IN.contains_key(oid) => {
+            Ok(vec![(BUILT_IN[oid].clone(), BOOTSTRAP_ROLE)])
+        }
+        _ => ctx.catalog.collations(),
+    }
 }
 
 /// Returns `None` if the value of this column does not identify descriptors.

@@ -186,7 +186,9 @@ impl SystemTables<'_> {
                     ]);
                 }
             }
-            "pg_collation" => ctx.catalog.collations()?.iter().for_each(|one| collation(rows, one)),
+            "pg_collation" => {
+                super::lookup::collations(rows, ctx)?.iter().for_each(|one| collation(rows, one))
+            }
             "pg_language" => {
                 for (oid, name, is_trusted) in [
                     (oids::INTERNAL, "internal", false),

@@ -1,0 +1,117 @@
+//! Tests of the work that migrations and job queues are spared.
+
+use std::sync::Arc;
+
+use txn::api::RequestKind;
+use txn::testing::LocalCluster;
+
+use super::{DEFAULT_NODE_BYTES, Memory, Session, SqlEngine, db, engine, ok, session, state};
+
+const BEGIN: &str = "begin isolation level read committed";
+
+/// Returns two sessions of a cluster's only node, with a table of two rows.
+async fn single_node(cluster: &Arc<LocalCluster>) -> Box<[Session; 2]> {
+    let db = db(cluster).beside(cluster.server().local_server());
+    db.detect_single_node(|| true);
+    let engine = SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES));
+    let mut sessions = Box::new([session(&engine), session(&engine)]);
+    ok(&mut sessions[0], "create table t (id int primary key, n int)").await;
+    ok(&mut sessions[0], "insert into t values (1, 0), (2, 0)").await;
+    sessions
+}
+
+/// Counts the requests sent so far that pass a test.
+fn count(cluster: &LocalCluster, test: fn(&RequestKind) -> bool) -> usize {
+    let requests = cluster.sent().into_iter().flat_map(|batch| batch.requests);
+    requests.filter_map(|request| request.kind).filter(test).count()
+}
+
+fn is_replicated_lock(request: &RequestKind) -> bool {
+    matches!(request, RequestKind::Get(get) if get.mode.is_some_and(|mode| mode.replicated))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_node_excludes_writers_without_replicating_locks() {
+    let cluster = LocalCluster::new();
+    let [first, second] = &mut *single_node(&cluster).await;
+    ok(first, BEGIN).await;
+    ok(first, "update t set n = n + 1 where id = 1; insert into t values (3, 0)").await;
+    assert_eq!(count(&cluster, is_replicated_lock), 0);
+    assert_eq!(state(second, "select from t where id = 1 for update nowait").await, "55P03");
+
+    // Neither a released lock nor FOR KEY SHARE makes the commit depend on the row.
+    ok(first, "savepoint s; update t set n = 9 where id = 2; rollback to s").await;
+    ok(second, "update t set n = n + 1 where id = 2").await;
+    ok(first, "select from t where id = 2 for key share").await;
+    assert_ne!(count(&cluster, is_replicated_lock), 0);
+    ok(second, "update t set n = n + 1 where id = 2").await;
+    assert_eq!(ok(first, "select n from t order by id").await[..3], ["1", "2", "0"]);
+    ok(first, "commit").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_local_lock_loses_no_update() {
+    for rest in ["commit", "select from t where id = 2; commit"] {
+        let cluster = LocalCluster::new();
+        let [first, second] = &mut *single_node(&cluster).await;
+        ok(first, BEGIN).await;
+        // This replicated lock writes the record, so the transaction survives the lease change.
+        ok(first, "select from t where id = 2 for key share").await;
+        ok(first, "update t set n = n + 1 where id = 1").await;
+        cluster.change_lease(b"t");
+        ok(second, "update t set n = n + 10 where id = 1").await;
+        assert_eq!(state(first, rest).await, "40001");
+        assert_eq!(ok(second, "select n from t where id = 1").await[0], "10");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_an_idle_table_takes_its_schema_lock_in_one_commit() {
+    let cluster = LocalCluster::new();
+    let mut session = session(&engine(&cluster));
+    ok(&mut session, "create table t (id int primary key)").await;
+    ok(&mut session, "select from t").await;
+    let commits = || count(&cluster, |request| matches!(request, RequestKind::EndTxn(_)));
+    let before = commits();
+    ok(&mut session, "begin; alter table t add n int").await;
+    assert_eq!(commits() - before, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plan_is_cached_until_a_new_object_shadows_one_of_its_names() {
+    let cluster = LocalCluster::new();
+    let own = engine(&cluster);
+    let (mut reader, mut other) = (session(&own), session(&engine(&cluster)));
+    ok(&mut other, "create schema s; create table t as select 'a'::varchar v").await;
+    ok(&mut reader, "set search_path = s, public").await;
+    let (query, before) = ("select upper(v) from t where v <> ''", own.cached_plans());
+    ok(&mut reader, &format!("prepare p as {query}")).await;
+    for (change, expected) in [
+        ("select", "A"),
+        ("create table s.t as select 'b'::varchar v", "B"),
+        ("create function upper(varchar) returns text return 'public'", "public"),
+        ("create function s.upper(varchar) returns text return 's'", "s"),
+    ] {
+        ok(&mut other, change).await;
+        for text in [query, query, query, "execute p"] {
+            assert_eq!(ok(&mut reader, text).await[0], expected, "{change}: {text}");
+        }
+        assert!(own.cached_plans() > before);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn schema_queries_look_up_columns_and_collations_by_key() {
+    let mut session = session(&engine(&LocalCluster::new()));
+    ok(&mut session, "create collation own from \"C\"").await;
+    let columns = "a int, b text collate \"C\", c text collate own, primary key (c, b, a)";
+    ok(&mut session, &format!("create table t ({columns})")).await;
+    let query = "select attname, coalesce(collname, '-')
+        from (select indrelid, indkey, generate_subscripts(indkey, 1) n
+            from pg_index where indrelid = 't'::regclass) i
+        join pg_attribute on attrelid = indrelid and attnum = indkey[n]
+        left join pg_collation c on c.oid = attcollation order by n";
+    assert_eq!(ok(&mut session, query).await[..3], ["c,own", "b,C", "a,-"]);
+    let plan = ok(&mut session, &format!("explain (costs off) {query}")).await.join("\n");
+    assert!(plan.contains("Nested Loop") && !plan.contains("Hash"), "{plan}");
+}
