@@ -437,6 +437,10 @@ pub(crate) struct StartSingleNode {
     /// The address for the web console, /metrics and the /health checks. [default: disabled]
     #[arg(long, value_name = "ADDR")]
     pub http_addr: Option<String>,
+    /// For development and tests: commit without waiting for the disk. A power loss or system crash
+    /// can then lose commits or damage the store. Has no effect once another node has joined.
+    #[arg(long)]
+    pub unsafe_no_fsync: bool,
     #[command(flatten)]
     pub sql_limits: SqlLimits,
     #[command(flatten)]

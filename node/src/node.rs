@@ -61,6 +61,8 @@ pub struct NodeConfig {
     pub audit: AuditLog,
     /// Caches and threads of a real node's storage engine.
     pub engine: FjallOptions,
+    /// A real node without peers acknowledges writes without syncing its Raft log.
+    pub skips_fsync: bool,
 }
 
 impl From<StoreConfig> for NodeConfig {
@@ -74,6 +76,7 @@ impl From<StoreConfig> for NodeConfig {
             placement: Some(Policy::default()),
             audit: AuditLog::default(),
             engine: FjallOptions::default(),
+            skips_fsync: false,
         }
     }
 }
@@ -171,6 +174,10 @@ impl Node {
         let limit_cache = Arc::new(server.column_cache_limiter());
         let db = Db::new(env.clone(), Arc::new(router.clone()), config.txn)
             .beside(server.local_server());
+        if config.members.len() == 1 {
+            let reports = db.reports().clone();
+            db.detect_single_node(move || reports.nodes().len() == 1);
+        }
         settings::apply_to_store(
             db.settings(),
             Tuner::new(&handle),

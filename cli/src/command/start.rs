@@ -71,6 +71,8 @@ pub(crate) fn run_alone(runtime: &Runtime, start: StartSingleNode) -> anyhow::Re
     let security = credentials::for_node(&start.security, &start.store, addresses.clone())?;
     let login = FirstLogin::new(security.as_ref(), &start.security, addresses)?;
     runtime.block_on(async {
+        let mut range_options = start.engine.with_ranges(start.range_options);
+        range_options.skips_fsync = start.unsafe_no_fsync;
         let options = ProcessOptions {
             audit_log: start.audit.path(&start.store, start.security.insecure),
             security,
@@ -81,7 +83,7 @@ pub(crate) fn run_alone(runtime: &Runtime, start: StartSingleNode) -> anyhow::Re
             join: None,
             locality: Locality::default(),
             files: FileBudget::acquire(1)?,
-            range_options: start.engine.with_ranges(start.range_options),
+            range_options,
         };
         Box::pin(serve(options, login, start.http_addr.as_deref(), start.sql_limits)).await
     })

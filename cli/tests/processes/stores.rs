@@ -118,3 +118,30 @@ fn resetting_a_replicated_log_needs_force() {
     insert(cluster.node(1), 4);
     assert_eq!(cluster.node(1).sql("SELECT count(*) FROM t"), "4\n");
 }
+
+#[test]
+fn commits_without_fsync_survive_a_killed_process() {
+    let (directory, addresses) = (tempfile::tempdir().unwrap(), free());
+    let setup = "export MERIDIAN_UNSAFE_NO_FSYNC=true";
+    let mut node = Node::start_after(setup, directory.path(), &addresses);
+    node.sql("CREATE TABLE t (id int PRIMARY KEY)");
+    // The log rewrites this file after each sync.
+    let synced = || fs::read(directory.path().join("alone/log/SYNCED")).unwrap();
+    let mut last = 0;
+    // Housekeeping may still sync now and then.
+    eventually("a commit without a sync", || {
+        let before = synced();
+        last += 1;
+        node.sql(&format!("INSERT INTO t VALUES ({last})"));
+        (synced() == before).then_some(())
+    });
+    assert!(node.log().contains("fsync is off"));
+    node.signal("-KILL");
+    node.ended();
+
+    let node = Node::start_alone(directory.path(), &addresses);
+    assert_eq!(node.sql("SELECT count(*) FROM t").trim(), last.to_string());
+    let before = synced();
+    node.sql("INSERT INTO t VALUES (0)");
+    assert_ne!(synced(), before);
+}

@@ -554,6 +554,7 @@ fn live(
         placement: growth.map(|growth| growth.policy.clone()),
         audit: node::audit::AuditLog::default(),
         engine: Default::default(),
+        skips_fsync: false,
     };
     let node = Node::start(env, config, store_engine, log)?;
     if let Some(tap) = tap {

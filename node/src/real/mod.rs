@@ -39,6 +39,7 @@ mod tasks;
 pub mod temp_files;
 mod time;
 pub mod transport;
+mod unsynced_log;
 
 pub use object_stores::object_stores;
 pub use ports::SparePort;

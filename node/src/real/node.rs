@@ -14,8 +14,8 @@ use kv::env::Env;
 use kv::failure::Failure;
 use kv::ids::NodeId;
 use kv::lineage::Lineage;
-use kv::log::LogError;
 use kv::log::raft_engine::RaftEngineLog;
+use kv::log::{LogError, RaftLog};
 use kv::range::bootstrap::{IdentError, StoreIdent, bootstrap, join, read_ident};
 use kv::range::nodes::MembershipStatus;
 use kv::store::OpenError;
@@ -30,6 +30,7 @@ use super::pki::NodeTls;
 use super::rpc::Address;
 use super::setup::{Access, Membership, verify_store};
 use super::transport::{ClusterId, RealTransport, TransportConfig};
+use super::unsynced_log::UnsyncedLog;
 use super::{RealScope, RealTime, WorkRuntime, os_rng};
 use crate::node::{Node, NodeConfig};
 use crate::scope::ScopeHandle;
@@ -153,7 +154,7 @@ impl RealNode {
             error => StartError::Open(error),
         };
         let log = RaftEngineLog::open(options.directory.join("log"));
-        let log = Arc::new(log.map_err(|error| explain(error.into()))?);
+        let mut log: Arc<dyn RaftLog> = Arc::new(log.map_err(|error| explain(error.into()))?);
         let supported = Binary::current().supported;
         match read_ident(&*engine)? {
             Some(ident) if ident.cluster_id != options.cluster_id => {
@@ -202,6 +203,10 @@ impl RealNode {
             mutant: None,
         };
         let config = NodeConfig { members, ..options.config };
+        if config.skips_fsync && config.members.len() == 1 {
+            tracing::warn!("fsync is off: a power loss can lose commits or damage the store");
+            log = Arc::new(UnsyncedLog { log, transport: Arc::downgrade(&transport) });
+        }
         let node = Node::start(env, config, engine.clone(), log).map_err(explain)?;
         if let Some((task, why)) = scope.handle().unstarted() {
             return Err(StartError::Thread(task, why));

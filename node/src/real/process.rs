@@ -88,6 +88,8 @@ pub struct RangeOptions {
     pub column_cache_bytes: usize,
     /// Caches and threads of this node's storage engine.
     pub engine: FjallOptions,
+    /// See [`NodeConfig::skips_fsync`].
+    pub skips_fsync: bool,
 }
 
 impl Default for RangeOptions {
@@ -102,6 +104,7 @@ impl Default for RangeOptions {
             placement,
             column_cache_bytes,
             engine: FjallOptions::default(),
+            skips_fsync: false,
         }
     }
 }
@@ -122,6 +125,7 @@ impl RangeOptions {
             txn,
             garbage,
             engine: self.engine.clone(),
+            skips_fsync: self.skips_fsync,
             placement: Some(self.placement.clone()),
             ..store.into()
         }

@@ -280,6 +280,11 @@ impl RealTransport {
         self.shared.is_removed.load(Ordering::Relaxed).then(failure)
     }
 
+    /// Returns whether the address of any other node is known.
+    pub(crate) fn has_peers(&self) -> bool {
+        !self.peers.read().unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+
     /// Stops dialling a node.
     pub fn remove(&self, node: NodeId) {
         self.peers.write().unwrap_or_else(PoisonError::into_inner).remove(&node);
