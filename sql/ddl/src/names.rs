@@ -66,7 +66,10 @@ impl SchemaChanger<'_> {
         name.within(self.cx.session.database)?;
         let present = self.cx.session.settings.present();
         let said = name.schema.as_deref().map(|schema| present.schema_said(schema));
-        let is_own = said.is_some() && said == present.temporary.as_deref();
+        let is_own = match said {
+            Some(_) => said == present.temporary.as_deref(),
+            None => present.temporary.is_some() && self.cx.session.settings.creates_temporary(),
+        };
         match lasting {
             PersistenceSpec::Temporary(_) if said.is_none() || is_own => {
                 return Ok((self.enter_temporary().await?, persistence_of(lasting)));

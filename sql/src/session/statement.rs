@@ -301,7 +301,7 @@ impl Session {
                 self.read_ahead().await?;
                 self.ensure_open();
                 self.note_whole(mode.last);
-                if change.makes_temporary() {
+                if change.makes_temporary() || self.settings.creates_temporary() {
                     self.ensure_temporary().await?;
                 }
                 // At every isolation level, a schema change's catalog and row reads must hold at

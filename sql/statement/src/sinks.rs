@@ -3,12 +3,28 @@
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use sql_catalog::function::EvalContext;
-use sql_exec::Row;
 use sql_exec::sink::{Notice, ResultSink};
+use sql_exec::{ExecContext, Row};
 use sql_functions as func;
 use sql_plan::{OutputColumn, Plan};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
+
+/// Like [`append_names`], and also knows the objects that the statement's functions have created.
+pub(crate) fn append_current_names(
+    row: &mut Row,
+    columns: &[OutputColumn],
+    context: &ExecContext<'_>,
+) -> SqlResult<()> {
+    if !context.routines.has_changed_settings() {
+        return append_names(row, columns, &context.eval);
+    }
+    let mut result = Ok(());
+    context.routines.with_current_settings(context.eval, &mut |eval| {
+        result = append_names(row, columns, &eval);
+    });
+    result
+}
 
 /// Appends the catalog names of a row's OID values, for [`give`] to display.
 pub(crate) fn append_names(
@@ -54,7 +70,7 @@ pub fn give(sink: &mut dyn ResultSink, columns: &[OutputColumn], row: &[Datum]) 
 pub(crate) struct Named<'a> {
     pub(crate) sink: &'a mut dyn ResultSink,
     pub(crate) plan: &'a Plan,
-    pub(crate) eval: &'a EvalContext<'a>,
+    pub(crate) context: &'a ExecContext<'a>,
 }
 
 impl ResultSink for Named<'_> {
@@ -63,7 +79,7 @@ impl ResultSink for Named<'_> {
     }
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
         let mut row = row.to_vec();
-        append_names(&mut row, &self.plan.columns, self.eval)?;
+        append_current_names(&mut row, &self.plan.columns, self.context)?;
         give(self.sink, &self.plan.columns, &row)
     }
     fn complete(&mut self, tag: &str) -> SqlResult<()> {

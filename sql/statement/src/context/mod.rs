@@ -66,7 +66,7 @@ use txn::db::Txn;
 
 use crate::engine::{Shape, SqlEngine};
 use crate::notify::{Listening, NotifyActions};
-use crate::sinks::{Collected, Named, append_names};
+use crate::sinks::{Collected, Named, append_current_names};
 use advisory::{SessionAdvisory, StatementAdvisory};
 use authority::{CurrentRole, SessionIdentity};
 use plan_writes::{inserted, verb, writes_itself};
@@ -926,7 +926,7 @@ async fn run_as(
             Ok(RunResult::Count(0))
         }
         RunMode::Run(sink) if plan.columns.iter().any(|column| column.ty.holds_names()) => {
-            let mut named = Named { sink, plan, eval: &context.eval };
+            let mut named = Named { sink, plan, context };
             Ok(RunResult::Count(exec::run(plan, txn, context, &mut named).await?))
         }
         RunMode::Run(sink) => Ok(RunResult::Count(exec::run(plan, txn, context, sink).await?)),
@@ -936,7 +936,7 @@ async fn run_as(
         RunMode::Fetch(execution, max) => {
             let mut rows = execution.next_chunk(plan, txn, context, max).await?;
             for row in &mut rows {
-                append_names(row, &plan.columns, &context.eval)?;
+                append_current_names(row, &plan.columns, context)?;
             }
             Ok(RunResult::Rows(rows))
         }

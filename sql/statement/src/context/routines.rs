@@ -17,7 +17,7 @@ use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::{
     Body, EvalContext, LargeObjectRequest, ParamType, SettingChange, UserFunctionCall, Volatility,
 };
-use sql_catalog::system;
+use sql_catalog::{CatalogPreload, system};
 use sql_exec::changes::TriggerCall;
 use sql_exec::{BufferedWrites, OrSql, Routines};
 use sql_parse::{Parsed, Statement};
@@ -234,8 +234,14 @@ impl StatementRoutines<'_> {
         if let (Some(place), Some(unwritten)) = (unwritten, inner.unwritten.take()) {
             *place = unwritten;
         }
+        let mut loaded = Ok(());
+        if values.is_ok() && inner.catalog.has_nested_change() {
+            // The statement's later expressions look objects up in the changed catalog.
+            let lent = BorrowedTxn::new(txn, &mut inner);
+            loaded = Box::pin(lent.open.catalog.load(&mut lent.open.txn, self.plan.looks_up)).await;
+        }
         self.progress().open = Some(inner);
-        let values = values?;
+        let values = loaded.and(values)?;
         if self.outer.assignments.latest() != latest_setting {
             self.has_changed_settings.store(true, Ordering::Relaxed);
         }
@@ -282,8 +288,20 @@ impl Routines for StatementRoutines<'_> {
         let Ok(Some(settings)) = self.outer.assignments.current() else { return run(eval) };
         let (present, absent) = (settings.present(), BTreeSet::new());
         let identity = super::identity(&self.session.identity, self.session.database, present);
-        let catalog = &StatementCatalog::new(self.outer.catalog, identity, &absent);
-        run(EvalContext { time_zone: &present.time_zone, style: present.style, catalog, ..eval });
+        let inner = self.progress().open.take();
+        let changed = inner.as_ref().map(|open| &open.catalog).filter(|fork| {
+            fork.has_nested_change() && self.plan.looks_up >= CatalogPreload::Objects
+        });
+        let catalog =
+            StatementCatalog::new(changed.unwrap_or(self.outer.catalog), identity, &absent);
+        run(EvalContext {
+            time_zone: &present.time_zone,
+            style: present.style,
+            catalog: &catalog,
+            ..eval
+        });
+        drop(catalog);
+        self.progress().open = inner;
     }
 
     fn fire<'f>(

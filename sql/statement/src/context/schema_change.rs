@@ -76,7 +76,11 @@ pub(super) async fn run(
     if statement.as_of.is_some() {
         return Err(SqlError::unsupported("AS OF SYSTEM TIME in a function"));
     }
-    if matches!(&statement.statement, Statement::Ddl(change) if change.makes_temporary()) {
+    let changed = cx.open.assignments.current()?;
+    if let Statement::Ddl(change) = &statement.statement
+        && (change.makes_temporary()
+            || changed.as_deref().unwrap_or(cx.session.settings).creates_temporary())
+    {
         ensure_temporary(cx).await?;
     }
     let (session, settings) = (cx.session, set_config::current(cx).await?);

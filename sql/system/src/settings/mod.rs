@@ -462,6 +462,12 @@ impl Settings {
         }
     }
 
+    /// True if the search path begins with `pg_temp`, which makes new objects temporary.
+    pub fn creates_temporary(&self) -> bool {
+        let path = self.get("search_path").unwrap_or_default();
+        schemas_in_path(&path).first().is_some_and(|first| first == TEMPORARY_SCHEMA)
+    }
+
     /// Sets or clears the temporary schema.
     pub fn set_temporary(&mut self, schema: Option<Arc<str>>) {
         self.present.temporary = schema;
