@@ -6,6 +6,7 @@ mod applications;
 mod external;
 mod lint;
 mod package;
+mod suites;
 mod tasks;
 
 use std::path::{Path, PathBuf};
@@ -27,6 +28,9 @@ fn main() -> ExitCode {
     let outcome = match name {
         "package" => build_packages(task, &args[1..]),
         "applications" => run_applications(task, &args[1..]).map_err(|error| error.to_string()),
+        "suites" => {
+            suites::run(&args[1..], || Ok(run(task, &[])?)).map_err(|error| error.to_string())
+        }
         "lint-scripts" => run(task, &[])
             .and_then(|()| lint::scripts(&workspace_root()).map_err(|error| error.to_string())),
         _ => run(task, &args[1..]),

@@ -22,16 +22,17 @@ pub(crate) fn target_dir() -> PathBuf {
     crate::workspace_root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()))
 }
 
-fn run_installer(command: &mut Command) -> Result<String> {
+/// Runs an installer, with its output in the cache's log.
+pub(crate) fn run_installer(command: &mut Command) -> Result<String> {
     fs::create_dir_all(cache())?;
     run(command, &cache().join("install.log"))
 }
 
 /// Calls `install` with a directory to create, unless that directory already holds `pins`.
-fn cached(
+pub(crate) fn cached<T>(
     name: &str,
     pins: &str,
-    install: impl FnOnce(&Path) -> Result<String>,
+    install: impl FnOnce(&Path) -> Result<T>,
 ) -> Result<PathBuf> {
     let directory = cache().join(name);
     let stamp = directory.join(".installed");

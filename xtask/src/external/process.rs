@@ -25,6 +25,8 @@ pub(crate) struct Service {
     log: PathBuf,
     /// The signal that stops the program and its children.
     pub(crate) stop_signal: &'static str,
+    /// The longest wait for the program.
+    pub(crate) deadline: Duration,
 }
 
 impl Service {
@@ -37,7 +39,7 @@ impl Service {
         let name = command.get_program().to_string_lossy().into_owned();
         let child = command.stdin(Stdio::null()).stderr(append_to(log)?).spawn();
         let child = child.map_err(|error| format!("cannot start {name}: {error}"))?;
-        Ok(Service { child, name, log: log.to_owned(), stop_signal: "KILL" })
+        Ok(Service { child, name, log: log.to_owned(), stop_signal: "KILL", deadline: DEADLINE })
     }
 
     /// Waits until `is_ready` returns true. Fails if the program exits first.
@@ -77,7 +79,7 @@ impl Service {
 
     fn pause(&self, began: Instant, pause: Duration) -> Result<()> {
         std::thread::sleep(pause);
-        if began.elapsed() > DEADLINE { self.fail("timed out") } else { Ok(()) }
+        if began.elapsed() > self.deadline { self.fail("timed out") } else { Ok(()) }
     }
 
     fn fail(&self, reason: &str) -> Result<()> {

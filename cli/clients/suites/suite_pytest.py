@@ -1,0 +1,38 @@
+"""A pytest plugin that records outcomes and selects the tests that use a database."""
+
+import gc
+from typing import Any
+
+from suite_outcomes import record
+
+
+def pytest_addoption(parser: Any) -> None:
+    parser.addoption("--with-fixture", help="run only the tests that use this fixture")
+    parser.addoption("--run-last", help="run the test with this name after the others")
+
+
+def pytest_collection_modifyitems(config: Any, items: list[Any]) -> None:
+    if fixture := config.getoption("--with-fixture"):
+        items[:] = [item for item in items if fixture in item.fixturenames]
+    if last := config.getoption("--run-last"):
+        items.sort(key=lambda item: item.name == last)
+
+
+def pytest_collection_finish() -> None:
+    # psycopg's leak tests collect garbage often. This keeps pytest's own objects out of each scan.
+    gc.collect()
+    gc.freeze()
+
+
+def pytest_runtest_logreport(report: Any) -> None:
+    if not report.passed:
+        crash = getattr(report.longrepr, "reprcrash", None)
+        record(report.outcome, report.nodeid, crash.message if crash else str(report.longrepr))
+    elif report.when == "call":
+        record("passed", report.nodeid)
+
+
+def pytest_sessionfinish(exitstatus: int) -> None:
+    # Other statuses mean that the run was interrupted or never began.
+    if exitstatus in (0, 1):
+        record("finished", "")
