@@ -432,7 +432,14 @@ where
         if is_owed || !end.is_raised() {
             tokio::select! {
                 biased;
-                frame = self.wire.reader.frame() => return Ok(frame?),
+                frame = self.wire.reader.frame() => {
+                    // The signal may have been raised before this frame arrived.
+                    let frame = frame?;
+                    let is_sync = frame.as_ref().is_some_and(|frame| frame.tag == b'S');
+                    if !end.is_raised() || is_sync && !self.ready {
+                        return Ok(frame);
+                    }
+                }
                 () = end.wait() => {}
             }
         }

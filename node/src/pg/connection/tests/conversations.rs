@@ -251,6 +251,15 @@ async fn a_stop_ends_idle_sessions_and_waits_for_statements() {
     }
 }
 
+#[tokio::test]
+async fn a_query_that_arrives_after_termination_does_not_run() {
+    let server = server(Limits::recommended());
+    let mut client = connect(&server).await;
+    server.stop();
+    client.query("rows 1").send().await;
+    assert_eq!(tags(&client.answers().await), "E:57P01");
+}
+
 /// I5: shutdown waits for Sync. Otherwise a driver reports only 57P01 for a committed statement.
 #[tokio::test]
 async fn a_stop_waits_for_the_sync_with_which_a_statement_was_committed() {
