@@ -97,3 +97,39 @@ async fn signatures_may_name_pseudo_types() {
     assert_eq!(ok(&mut session, query).await[0], "t,t,array_out(anyarray),1263");
     assert_eq!(state(&mut session, "create table t (a cstring)").await, "42P16");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_cast_gives_a_parameter_its_domain() {
+    let mut session = session(&engine(&LocalCluster::new()));
+    ok(&mut session, "create domain positive as int check (value > 0)").await;
+    prepare(&mut session, "select $1::positive + $1", &[]).await;
+    let described =
+        ok(&mut session, "select parameter_types::text from pg_prepared_statements").await;
+    assert_eq!(described[0], "{positive}");
+    assert_eq!(call(&mut session, &[text("2")]).await, "4");
+    assert_eq!(call(&mut session, &[text("0")]).await, "23514");
+}
+
+#[tokio::test(start_paused = true)]
+async fn void_parameters_are_not_arguments() {
+    let mut session = session(&engine(&LocalCluster::new()));
+    let create = "create function twice(a int, out b int) language sql as 'select 2 * a'";
+    ok(&mut session, create).await;
+    for query in ["select twice($1, $2)", "select * from twice($1, $2) as result"] {
+        prepare(&mut session, query, &["int", "void"]).await;
+        assert_eq!(call(&mut session, &[text("4"), Value::Null]).await, "8", "{query}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn binary_rows_declare_their_field_types() {
+    let mut session = session(&engine(&LocalCluster::new()));
+    let rows = "select row(null::int, n::varchar) from generate_series(1, 2) n order by n desc";
+    prepare(&mut session, &format!("copy ({rows}) to stdout (format binary)"), &[]).await;
+    let mut told = Told::default();
+    session.bind("", "s", &[]).await.expect("binds");
+    session.execute("", 0, true, &mut told).await.expect("runs");
+    // Two fields: a NULL integer, and a varchar of one byte.
+    let start = [2, 23, -1, 1043, 1].map(i32::to_be_bytes).concat();
+    assert_eq!(told.copied.windows(start.len()).filter(|bytes| *bytes == start).count(), 2);
+}

@@ -162,7 +162,7 @@ impl<'a> Evaluator<'a> {
             }
             Expr::Row(items, names) => {
                 let record = Record::named(self.all(items, row)?, names.clone());
-                let record = Datum::Record(Arc::new(record));
+                let record = Datum::Record(Arc::new(record.with_types(items.iter().map(Expr::ty))));
                 if record_depth(&record) > MAX_RECORD_DEPTH {
                     let text = format!("records may be nested {MAX_RECORD_DEPTH} deep at most");
                     return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text).into());

@@ -48,6 +48,8 @@ const SHAPED: u8 = 22;
 const RANGE: u8 = 23;
 /// An enum in an untyped record: its type number and its label's sort key. Never stored.
 const LABELLED: u8 = 24;
+/// Followed by pairs of a field position and a type OID, and by the record. Never stored.
+const DECLARED: u8 = 25;
 
 /// Encodes a row. `row` has all columns, in table order.
 pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
@@ -310,6 +312,14 @@ fn put_datum(out: &mut BytesMut, value: &Datum, left: u8) -> SqlResult<()> {
         }
         Datum::Range(range) => put_range(out, range, left)?,
         Datum::Record(record) => {
+            if left > DEPTH_MAX && !record.declared().is_empty() {
+                out.put_u8(DECLARED);
+                put_varint(out, record.declared().len() as u64);
+                for (at, oid) in record.declared() {
+                    put_signed(out, *at as i64);
+                    put_signed(out, i64::from(*oid));
+                }
+            }
             // Stored records omit field names: readers take the current names from the type.
             if let Some(names) = record.names().filter(|_| left > DEPTH_MAX) {
                 out.put_u8(NAMED);
@@ -493,6 +503,15 @@ fn get_datum(rest: &mut &[u8], left: u8) -> SqlResult<Datum> {
         }
         RANGE => get_range(rest, left)?.into(),
         RECORD => Datum::record(get_values(rest, left)?),
+        DECLARED if left > DEPTH_MAX => {
+            let count = get_varint(rest)?;
+            let field = |_| Ok((get_fitting(rest)?, get_fitting(rest)?));
+            let declared = (0..count).map(field).collect::<SqlResult<_>>()?;
+            let Datum::Record(record) = get_datum(rest, left)? else {
+                return Err(corrupted("row has field types for a non-record"));
+            };
+            Datum::Record(Arc::new(Arc::unwrap_or_clone(record).with_declared(declared)))
+        }
         NAMED => {
             let count = get_varint(rest)?;
             let name = |_| Ok(String::from_utf8_lossy(get_bytes(rest)?).into());

@@ -271,11 +271,24 @@ impl Binder<'_> {
             ast::CastKind::DoubleColon => self.source_map.operator_after(input),
             _ => self.pos(whole),
         };
-        let ty = self.type_of(ty).map_err(|error| error.at_if(position))?;
+        let ty = match self.type_of(ty) {
+            Ok(ty) => ty,
+            Err(_) if types::last_name(ty).is_some_and(|name| name == "anyarray") => {
+                return cast_to_any_array(self.expr(input)?).map_err(|error| error.at_if(position));
+            }
+            Err(error) => return Err(error.at_if(position)),
+        };
         if let (ast::Expr::Array(array), Some(element)) = (bare(input), ty.element()) {
             return self.array(array, Some((element, ty)));
         }
         let (expr, place) = self.located(input)?;
+        if let (Expr::Param(index, SqlType::Unknown), SqlType::Domain(_)) = (&expr, ty) {
+            // Describe reports the domain. The cast still checks its constraints.
+            let index = *index;
+            let cast = self.explicit_cast(expr, ty, place, position)?;
+            self.parameters[index] = ty;
+            return Ok(cast);
+        }
         self.explicit_cast(expr, ty, place, position)
     }
 
@@ -359,6 +372,15 @@ impl Binder<'_> {
         })?;
         Ok(Expr::Array(exprs, array))
     }
+}
+
+/// A cast to `anyarray` accepts any array and keeps its type.
+fn cast_to_any_array(expr: Expr) -> SqlResult<Expr> {
+    if expr.ty().base().element().is_some() {
+        return Ok(expr);
+    }
+    let text = format!("cannot cast type {} to anyarray", expr.ty().name());
+    Err(SqlError::new(SqlState::CANNOT_COERCE, text))
 }
 
 /// Strips enclosing parentheses.

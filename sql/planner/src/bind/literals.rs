@@ -31,6 +31,8 @@ pub(crate) fn with_literals(
         Literal::Number(digits) => number(digits).ok(),
         // Names add dependencies to a plan, and an interval's modifier affects how it is parsed.
         Literal::String(_) if ty.holds_names() || matches!(ty, SqlType::Interval(_)) => None,
+        // A constant of a domain would bypass its checks.
+        Literal::String(_) if matches!(ty, SqlType::Domain(_)) => None,
         Literal::String(text) => binder.literal(text, *ty, false).ok(),
     };
     let literals = query.literals.as_ref()?.values.iter();

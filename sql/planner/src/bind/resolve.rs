@@ -349,7 +349,11 @@ impl Binder<'_> {
         given: CallArguments,
         position: Option<u32>,
     ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
-        let (args, is_variadic) = self.variadic(given.args)?;
+        let (mut args, is_variadic) = self.variadic(given.args)?;
+        if given.names.is_empty() {
+            // JDBC passes a parameter of type void in the place of each OUT argument.
+            args.retain(|(arg, _)| !matches!(arg, Expr::Param(_, SqlType::Void)));
+        }
         let given = CallArguments { args, ..given };
         let mut all = match callee.is_elsewhere() {
             true => Vec::new(),

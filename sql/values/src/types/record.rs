@@ -1,4 +1,4 @@
-//! `record`: anonymous rows. Field types are inferred from the values' representations.
+//! `record`: anonymous rows. A field's type follows from its value, unless the record declares it.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -8,23 +8,53 @@ use bytes::{Buf, BufMut, BytesMut};
 use super::array::write_quoted;
 use super::definition::{Codec, Form, Named, TypeDef};
 use super::wire::{invalid, read_sized, too_short, write_sized};
-use super::{Datum, SqlType, TextFormat};
+use super::{Datum, SqlType, TextFormat, UserType};
 use crate::error::{SqlError, SqlResult, SqlState};
 
 /// Names of fields.
 pub type Names = Arc<[Arc<str>]>;
 
 /// A row as a value.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Record {
     values: Box<[Datum]>,
     names: Option<Names>,
+    declared: Box<[(usize, u32)]>,
+}
+
+impl PartialEq for Record {
+    fn eq(&self, other: &Record) -> bool {
+        self.values == other.values && self.names == other.names
+    }
 }
 
 impl Record {
     /// Creates a record with optional field names.
     pub fn named(values: Vec<Datum>, names: Option<Names>) -> Record {
-        Record { values: values.into(), names }
+        Record { values: values.into(), names, declared: Box::default() }
+    }
+
+    /// Declares the built-in types that values do not show, such as `varchar` or that of a NULL.
+    /// Drivers choose a decoder by the OID that the binary form gives each field.
+    pub fn with_types(self, types: impl Iterator<Item = SqlType>) -> Record {
+        let differing = types.zip(self.iter()).enumerate().filter_map(|(at, (ty, value))| {
+            let ty = ty.base();
+            let is_hidden = ty != SqlType::Unknown && ty != value.natural_type();
+            (is_hidden && UserType::of(ty.element().unwrap_or(ty)).is_none())
+                .then(|| (at, ty.oid()))
+        });
+        let declared = differing.collect();
+        self.with_declared(declared)
+    }
+
+    /// Restores the result of [`Record::declared`].
+    pub fn with_declared(self, declared: Box<[(usize, u32)]>) -> Record {
+        Record { declared, ..self }
+    }
+
+    /// The position and type OID of each field whose value does not show its type, in order.
+    pub fn declared(&self) -> &[(usize, u32)] {
+        &self.declared
     }
 
     /// The names of its fields, if they are known.
@@ -115,8 +145,10 @@ pub(super) fn write(
 fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
     let Datum::Record(values) = value else { return value.send_as_it_is(ty, out) };
     out.put_i32(values.len() as i32);
-    for value in values.iter() {
-        let ty = value.natural_type();
+    let mut declared = values.declared.iter().peekable();
+    for (at, value) in values.iter().enumerate() {
+        let oid = declared.next_if(|(field, _)| *field == at).map(|(_, oid)| *oid);
+        let ty = oid.and_then(SqlType::from_oid).unwrap_or_else(|| value.natural_type());
         out.put_u32(ty.oid());
         write_sized(value, ty, out);
     }
