@@ -5,6 +5,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "`name` identifies each")]
 pub enum Extension {
+    Bloom,
     BtreeGin,
     BtreeGist,
     Citext,
@@ -16,7 +17,8 @@ pub enum Extension {
 
 impl Extension {
     /// All extensions, by name.
-    pub const ALL: [Extension; 7] = [
+    pub const ALL: [Extension; 8] = [
+        Extension::Bloom,
         Extension::BtreeGin,
         Extension::BtreeGist,
         Extension::Citext,
@@ -28,6 +30,7 @@ impl Extension {
 
     fn properties(self) -> [&'static str; 3] {
         match self {
+            Extension::Bloom => ["bloom", "1.0", "indexes for equality on any of several columns"],
             Extension::BtreeGin => ["btree_gin", "1.3", "scalar columns in GIN indexes"],
             Extension::BtreeGist => ["btree_gist", "1.7", "scalar columns in GiST indexes"],
             Extension::Citext => ["citext", "1.6", "case-insensitive text"],
@@ -61,6 +64,7 @@ impl Extension {
     /// Returns the extension that a type, function, operator or operator class belongs to.
     pub fn of_oid(oid: u32) -> Option<Extension> {
         Some(match oid / 100 {
+            139 => Extension::Bloom,
             140 => Extension::Citext,
             141 => Extension::Hstore,
             142 => Extension::Trigram,

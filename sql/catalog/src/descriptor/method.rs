@@ -20,23 +20,26 @@ pub enum IndexMethod {
     Hnsw,
     /// A vector index.
     Ivfflat,
+    /// Stored as an inverted index, which also serves any subset of its columns.
+    Bloom,
 }
 
 impl IndexMethod {
     /// Every method. Descriptors store a position in this list.
-    pub const ALL: [IndexMethod; 8] = {
+    pub const ALL: [IndexMethod; 9] = {
         use IndexMethod::*;
-        [Btree, Hash, Brin, Gin, Gist, Spgist, Hnsw, Ivfflat]
+        [Btree, Hash, Brin, Gin, Gist, Spgist, Hnsw, Ivfflat, Bloom]
     };
 
     /// Returns the name in SQL.
     pub fn name(self) -> &'static str {
-        ["btree", "hash", "brin", "gin", "gist", "spgist", "hnsw", "ivfflat"][self as usize]
+        ["btree", "hash", "brin", "gin", "gist", "spgist", "hnsw", "ivfflat", "bloom"]
+            [self as usize]
     }
 
     /// Returns the OID in `pg_am`.
     pub fn oid(self) -> u32 {
-        [403, 405, 3_580, 2_742, 783, 4_000, 14_920, 14_921][self as usize]
+        [403, 405, 3_580, 2_742, 783, 4_000, 14_920, 14_921, 13_900][self as usize]
     }
 
     /// True for the methods that find nearest neighbours.

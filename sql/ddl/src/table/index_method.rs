@@ -16,7 +16,7 @@ enum Values {
     Switch,
 }
 
-const OPTIONS: [(IndexMethod, &str, Values); 10] = [
+const OPTIONS: [(IndexMethod, &str, Values); 12] = [
     (IndexMethod::Gin, "fastupdate", Values::Switch),
     (IndexMethod::Gin, "gin_pending_list_limit", Values::Between(64, i32::MAX as i64)),
     (IndexMethod::Gist, "buffering", Values::Switch),
@@ -27,6 +27,8 @@ const OPTIONS: [(IndexMethod, &str, Values); 10] = [
     (IndexMethod::Hnsw, "m", Values::Between(2, 100)),
     (IndexMethod::Hnsw, "ef_construction", Values::Between(4, 1_000)),
     (IndexMethod::Ivfflat, "lists", Values::Between(1, 32_768)),
+    (IndexMethod::Bloom, "length", Values::Between(1, 4_096)),
+    (IndexMethod::Bloom, "col1", Values::Between(1, 4_095)),
 ];
 
 fn invalid(text: String) -> SqlError {
@@ -120,7 +122,10 @@ pub(super) fn check_options(index: &IndexDescriptor) -> SqlResult<()> {
         return Ok(());
     }
     for (name, value) in index.options.iter().filter(|(name, _)| name != "zone") {
-        let known = OPTIONS.iter().find(|known| known.0 == index.method && known.1 == name);
+        // `col1` to `col32` have the same bounds.
+        let column = name.strip_prefix("col").and_then(|number| number.parse::<u8>().ok());
+        let listed = if matches!(column, Some(1..=32)) { "col1" } else { name.as_str() };
+        let known = OPTIONS.iter().find(|known| known.0 == index.method && known.1 == listed);
         match known.ok_or_else(|| invalid(format!("unrecognized parameter \"{name}\"")))?.2 {
             Values::Between(min, max) => {
                 if !value.parse().is_ok_and(|value| (min..=max).contains(&value)) {
