@@ -115,3 +115,28 @@ async fn schema_queries_look_up_columns_and_collations_by_key() {
     let plan = ok(&mut session, &format!("explain (costs off) {query}")).await.join("\n");
     assert!(plan.contains("Nested Loop") && !plan.contains("Hash"), "{plan}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_update_looks_up_its_batch_by_key() {
+    let mut session = session(&engine(&LocalCluster::new()));
+    let schema = "create table job (name text, id int, state int, primary key (name, id))
+            partition by list (name);
+        create table a partition of job for values in ('a');
+        create table b partition of job for values in ('b');
+        insert into job select 'a', g, 0 from generate_series(1, 5) g";
+    ok(&mut session, schema).await;
+    let claim = "select id from job where name = $1 order by id limit $2 for update skip locked";
+    let update = "update job set state = state + 1";
+    for statement in [
+        format!("with n as ({claim}) {update} from n where name = $1 and job.id = n.id"),
+        format!("{update} where name = $1 and id in ({claim})"),
+        format!("{update} where name = $1 and id in (select unnest($3))"),
+    ] {
+        ok(&mut session, &format!("prepare p (text, int8, int[]) as {statement}")).await;
+        let plan = ok(&mut session, "explain analyze execute p ('a', 2, '{2, 3, 3}')").await;
+        assert!(plan.join("\n").contains("Index Cond: ((name = $1) AND (id = "), "{plan:#?}");
+        ok(&mut session, "deallocate p").await;
+    }
+    let states = ok(&mut session, "select array_agg(state order by id) from job").await;
+    assert_eq!(states[0], "{2,3,1,0,0}");
+}

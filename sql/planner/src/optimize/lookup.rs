@@ -40,7 +40,10 @@ fn rewrite(node: Node, facts: &Facts<'_>) -> Node {
         return node;
     }
     let better = few(&left).is_none()
-        && (few(&right).is_some() || is_locked(&left) || is_far_smaller(&right, &left, facts));
+        && (few(&right).is_some()
+            || is_locked(&left)
+            || is_far_smaller(&right, &left, facts)
+            || facts.writes && left.contains(&locks) && is_batch(&right, facts));
     if better
         && kind == JoinKind::Inner
         && let Some(node) = exchanged(&left, &right, &equal, condition.as_ref(), facts)
@@ -63,6 +66,19 @@ fn is_far_smaller(outer: &Node, inner: &Node, facts: &Facts<'_>) -> bool {
     matches!(inner, Node::Scan(scan) if facts.table(&scan.table).is_large())
         && facts.spend(outer.size())
         && cost(outer).rows * 2.0 * super::cost::ROUND_TRIP < cost(inner).total()
+}
+
+/// True if the rows are a client's list of keys, or were claimed from a queue. A parameter sets
+/// their number, so no estimate shows that they are fewer than the rows of the queue.
+fn is_batch(node: &Node, facts: &Facts<'_>) -> bool {
+    let locks = |node: &Node| {
+        matches!(node, Node::LockRows(_) | Node::Scan(node::Scan { lock: Some(_), .. }))
+    };
+    if node.contains(&|node| matches!(node, Node::Scan(_))) {
+        return node.contains(&|node| matches!(node, Node::Limit(_)) && node.contains(&locks));
+    }
+    facts.has_volatile_cte && node.contains(&|node| matches!(node, Node::CteScan(_)))
+        || super::estimate::profile(node, SlotSet::ALL, facts).cost.rows <= FEW as f64
 }
 
 /// Builds an Apply that looks up the right side by index for each left row.
