@@ -316,7 +316,8 @@ impl StatementCatalog<'_> {
         printed.ok().or_else(|| {
             let table = &mut |name: &Name| self.called(condition, name);
             let query = sql_parse::display_query(&condition.query, table).ok()?;
-            Some(query.split_once(" WHERE ")?.1.trim_end_matches(';').to_owned())
+            let condition = query.split_once(" WHERE ")?.1.trim_end_matches(';');
+            Some(format!("({})", sql_parse::without_parentheses(condition)))
         })
     }
 

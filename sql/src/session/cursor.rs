@@ -51,6 +51,7 @@ impl Session {
             let mut cx = self.statement_context()?;
             let plan = portal::plan_of(&mut cx, &prepared, query).await?;
             cx.check_needs(&plan).await?;
+            prepared.declared_plan = (!plan.row_security.is_empty()).then_some(plan);
         }
         let mut portal = Portal::new(Arc::new(prepared), mode.params.to_vec());
         portal.scroll = match declare.scroll {

@@ -53,6 +53,8 @@ pub(super) struct Prepared {
     pub(super) columns: Option<Vec<OutputColumn>>,
     /// Rows include their primary keys, for cursors.
     pub(super) gives_keys: bool,
+    /// The plan of a cursor over tables with row security. It keeps the declaring role's policies.
+    pub(super) declared_plan: Option<Arc<Plan>>,
     /// The text of the PREPARE or DECLARE that created it, if any.
     pub(super) written: Option<String>,
     /// When it was made, in microseconds since 2000.
@@ -76,7 +78,16 @@ impl Prepared {
         columns: Option<Vec<OutputColumn>>,
     ) -> Self {
         let plan = Mutex::default();
-        Prepared { parsed, types, columns, gives_keys: false, written: None, since: 0, plan }
+        Prepared {
+            parsed,
+            types,
+            columns,
+            gives_keys: false,
+            declared_plan: None,
+            written: None,
+            since: 0,
+            plan,
+        }
     }
 
     /// Returns the cached plan if the settings match. The caller must check its table versions.
@@ -219,6 +230,11 @@ pub(super) async fn plan_of(
     prepared: &Prepared,
     query: &Query,
 ) -> SqlResult<Arc<Plan>> {
+    if let Some(plan) = &prepared.declared_plan
+        && cx.is_current(plan).await?
+    {
+        return Ok(plan.clone());
+    }
     if let Some(plan) = prepared.plan(cx.session.settings.present())
         && cx.is_current(&plan).await?
         && cx.open.catalog.statistics.are_current(&plan.statistics)

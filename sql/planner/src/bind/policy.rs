@@ -148,7 +148,8 @@ impl ProtectedTable {
         binder.policies.open.push((policy.oid, clause, view));
 
         let mut scope = Scope::default();
-        let item = Item { name: name.name.clone(), ..Item::of(&self.table) };
+        let item =
+            Item { name: name.name.clone(), schema: name.schema.clone(), ..Item::of(&self.table) };
         scope.add(item, relation_columns(binder, &self.table, &name));
         if self.has_family {
             scope.add_more();

@@ -8,9 +8,8 @@ use sql_catalog::descriptor::policy::{AppliedPolicies, TableAccess, restricts};
 use sql_catalog::descriptor::roles::Authority;
 use sql_plan::Plan;
 use sql_schema::store::{TxnCatalog, concurrent_change};
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use super::authority::denied;
 use super::{FIRST_USER_ID, StatementContext};
 
 /// Borrows `cx` to plan an internal query, which sees all rows of the tables that its text names.
@@ -76,10 +75,13 @@ pub(super) async fn is_current(cx: &mut StatementContext<'_>, plan: &Plan) -> Sq
 pub(super) fn check_setting(cx: &StatementContext<'_>, plan: &Plan) -> SqlResult<()> {
     match plan.row_security.iter().find(|applied| applied.positions.is_some()) {
         Some(applied) if cx.session.settings.get("row_security").as_deref() == Some("off") => {
-            Err(denied(format!(
-                "query would be affected by row-level security policy for table \"{}\"",
-                applied.source.name
-            )))
+            Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                format!(
+                    "query would be affected by row-level security policy for table \"{}\"",
+                    applied.source.name
+                ),
+            ))
         }
         _ => Ok(()),
     }
