@@ -29,6 +29,8 @@ fn a_store_of_format_9_opens_in_place_at_the_base_version() {
         (set_password, "meridian node finalize-upgrade"),
         ("ALTER TABLE customer ENABLE ROW LEVEL SECURITY", "required for row-level security"),
         ("SELECT lo_create(0)", "required for large objects"),
+        ("CREATE EXTENSION hstore", "required for extensions"),
+        ("CREATE TABLE searched (words tsvector)", "text search types"),
     ] {
         let error = text(&node.try_sql(statement).stderr);
         assert!(error.contains(expected), "{statement}: {error}");

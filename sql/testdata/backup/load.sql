@@ -69,3 +69,9 @@ CREATE TABLE searched (tags int[], kinds regclass[], span int4range, EXCLUDE USI
 CREATE INDEX ON searched USING gin (tags);
 CREATE INDEX ON searched USING gin (kinds);
 INSERT INTO searched VALUES ('{1,2}', '{searched,customer}', '[1,40)'), ('{2,3}', '{customer}', '[40,50)');
+CREATE EXTENSION citext;
+CREATE EXTENSION hstore SCHEMA app;
+CREATE EXTENSION vector;
+CREATE TABLE extended (name citext PRIMARY KEY, labels app.hstore DEFAULT 'a=>1', place vector(2),
+    words tsvector GENERATED ALWAYS AS (to_tsvector('english', name)) STORED);
+INSERT INTO extended (name, place) VALUES ('Walruses', '[1,2]');

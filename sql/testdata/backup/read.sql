@@ -31,3 +31,4 @@ SELECT oid, pg_get_userbyid(lomowner), lomacl, md5(lo_get(oid)), obj_description
     FROM pg_largeobject_metadata;
 SELECT (SELECT span FROM searched WHERE tags @> '{3}'), (SELECT span FROM searched WHERE kinds @> '{searched}'),
     (SELECT tags FROM searched WHERE span @> 20);
+SELECT *, app.akeys(labels), place <-> '[1,0]'::vector FROM extended WHERE name = 'WALRUSES';

@@ -4,12 +4,12 @@
 use sql_catalog::descriptor::extension::{descriptor_name, types_of};
 use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
 use sql_catalog::system::{EXTENSIONS, is_temporary_schema, is_virtual_schema};
-use sql_parse::{AlterExtension, CreateExtension, DropExtension, Name};
+use sql_parse::{AlterExtension, CreateExtension, DropExtension};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 
 use crate::changer::{Done, Run, SchemaChanger, Table};
-use crate::errors::{notice, undefined_object};
+use crate::errors::{no_schema, notice, undefined_object};
 use crate::object_address::ObjectAddress;
 
 fn is_built_in(name: &str) -> bool {
@@ -65,6 +65,31 @@ async fn check_type_names(
     Ok(())
 }
 
+/// Returns the named schema, or the first on the search path. The members are trusted, so the role
+/// needs no privilege on it.
+async fn target_schema(
+    changer: &mut SchemaChanger<'_>,
+    named: Option<String>,
+) -> SqlResult<String> {
+    let path = changer.cx.session.settings.present().search_path.to_vec();
+    for schema in named.clone().map_or(path, |named| vec![named]) {
+        let open = &mut *changer.cx.open;
+        if is_virtual_schema(&schema) || is_temporary_schema(&schema) {
+            if named.is_some() {
+                return Err(SqlError::unsupported(format!("an extension in schema {schema}")));
+            }
+        } else if open.catalog.schema(&mut open.txn, &schema).await?.is_some() {
+            return Ok(schema);
+        }
+    }
+    Err(match named {
+        Some(schema) => no_schema(&schema),
+        None => {
+            SqlError::new(SqlState::INVALID_SCHEMA_NAME, "no schema has been selected to create in")
+        }
+    })
+}
+
 impl Run for CreateExtension {
     const NAME: &str = "CREATE EXTENSION";
 
@@ -102,11 +127,7 @@ impl Run for CreateExtension {
                 "installing extension \"{name}\" in schema public, because pg_catalog is read-only"
             )));
         }
-        let target = Name { database: None, schema, name: name.clone(), position: None };
-        let schema = changer.target_schema(&target).await?;
-        if is_temporary_schema(&schema) {
-            return Err(SqlError::unsupported("an extension in a temporary schema"));
-        }
+        let schema = target_schema(changer, schema).await?;
         check_type_names(changer, extension, &schema).await?;
         let (id, kind) =
             (TableId(changer.allocate(1).await?), DescriptorKind::Extension(extension));

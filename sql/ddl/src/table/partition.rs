@@ -118,6 +118,9 @@ pub(super) async fn partitioning_of(
     let mut key = Vec::with_capacity(by.parts.len());
     for part in &by.parts {
         let part = key_part(changer, &whole, part).await?;
+        if part.ty.ignores_case() {
+            return Err(SqlError::unsupported("a partition key of type citext"));
+        }
         if part.ty.text_order().is_some() {
             return Err(SqlError::unsupported("a partition key with a collation of ICU's"));
         }

@@ -221,8 +221,24 @@ impl Evaluator<'_> {
                 let call = Expr::Call { function, args, ty: *ty };
                 self.eval_rows(&call, batch, Some(mask), 2 * FULL_BYTES)
             }
+            // As in `1 - (embedding <=> $1::text::vector)`.
+            Expr::Call { .. } if expr.any(&mut is_search_argument) && is_plain_call(expr) => {
+                let mut call = expr.clone();
+                self.compute_search_arguments(&mut call)?;
+                self.eval_rows(&call, batch, Some(mask), 2 * FULL_BYTES)
+            }
             _ => self.eval_rows(expr, batch, Some(mask), 2 * FULL_BYTES),
         }
+    }
+
+    /// Replaces the arguments that satisfy [`is_search_argument`] with their values.
+    fn compute_search_arguments(&self, expr: &mut Expr) -> SqlResult<()> {
+        if is_search_argument(expr) {
+            *expr = Expr::Const(self.value(expr, &[])?, expr.ty());
+        } else if let Expr::Call { args, .. } = expr {
+            args.iter_mut().try_for_each(|arg| self.compute_search_arguments(arg))?;
+        }
+        Ok(())
     }
 
     /// Evaluates row by row, decoding only the referenced slots. Rows outside `mask` are left NULL.
@@ -261,12 +277,34 @@ impl Evaluator<'_> {
     }
 }
 
+/// True for a query or vector that is the same for all rows, such as `to_tsquery($1)`. Computing it
+/// costs much more than comparing a row with it.
+fn is_search_argument(expr: &Expr) -> bool {
+    use SqlType::{HalfVec, SparseVec, TsQuery, Vector};
+    matches!(expr, Expr::Call { .. } | Expr::Cast { .. })
+        && matches!(expr.ty(), TsQuery | Vector(_) | HalfVec(_) | SparseVec(_))
+        && expr.slots().is_empty()
+}
+
+/// True if a copy of the expression can be evaluated: no cache identifies a part by its address.
+fn is_plain_call(expr: &Expr) -> bool {
+    use Expr::{Array, Call, Cast, Coalesce, Const, Param, Slot};
+    !expr.any(&mut |part| {
+        !matches!(
+            part,
+            Array(..) | Call { .. } | Cast { .. } | Coalesce(..) | Const(..) | Param(..) | Slot(..)
+        )
+    })
+}
+
 /// True if a cast leaves every value unchanged.
 fn is_relabeling(from: SqlType, to: SqlType) -> bool {
     matches!(
         (from, to),
-        (SqlType::Text | SqlType::Varchar(_), SqlType::Text | SqlType::Varchar(None))
-            | (SqlType::Char(_), SqlType::Char(None))
+        (
+            SqlType::Text | SqlType::Varchar(_) | SqlType::Citext,
+            SqlType::Text | SqlType::Varchar(None)
+        ) | (SqlType::Char(_), SqlType::Char(None))
             | (SqlType::Numeric(_), SqlType::Numeric(None))
     )
 }

@@ -112,7 +112,7 @@ fn encode(out: &mut Vec<u8>, ty: SqlType, value: &Datum) -> SqlResult<()> {
             let oid = value.as_i64().unwrap_or(0) as u32;
             ordered::put_integer(out, oid);
         }
-        (Form::Packed, Datum::Packed(of, bytes)) if of.def().oid == ty.oid() => {
+        (Form::Packed, Datum::Packed(of, bytes)) if of.def().oid == ty.def().oid => {
             put_string(out, bytes);
         }
         (Form::Enum, Datum::Enum(value)) => put_string(out, value.place()),
