@@ -35,6 +35,8 @@ fn response(client: &mut Raw) -> Result<Vec<u8>, String> {
 fn fast_path_calls_stream_a_large_object() {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start_alone(directory.path(), &free());
+    // Waits until the node accepts connections.
+    node.sql("SELECT 1");
     let (client, oid) = (&mut Raw::connect(&node), 7u32.to_be_bytes());
     assert_eq!(call(client, LO_CREATE, &[&oid]), Ok(oid.to_vec()));
     assert!(node.sql("SELECT 'found ' || oid FROM pg_largeobject_metadata").contains("found 7"));
