@@ -1,5 +1,6 @@
 //! Identifies the objects, and parts of objects, that can be dropped.
 
+use sql_catalog::descriptor::extension::installed_by;
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
@@ -92,6 +93,9 @@ impl ObjectAddress {
                 let kind = table.object_kind().keyword().to_ascii_lowercase();
                 let name = match table.user_type() {
                     Some(ty) => named(table, &ty.ty().name()),
+                    None if let Some(extension) = installed_by(table) => {
+                        extension.name().to_owned()
+                    }
                     None => named(table, &quoted_identifier(name_in_errors(table))),
                 };
                 return format!("{kind} {name}");

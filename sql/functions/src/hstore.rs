@@ -1,12 +1,13 @@
 //! The functions, operators and casts of the `hstore` extension.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::heap_bytes;
 use sql_values::types::hstore::{Pair, from_pairs, get, null_key, pairs};
 use sql_values::types::json::{Document, is_number, write_string};
-use sql_values::types::{Array, Datum, SqlType};
+use sql_values::types::{Array, Datum, Record, SqlType};
 
 use super::CastContext::Explicit;
 use super::cast::{by, input, parsed_bytes};
@@ -149,21 +150,33 @@ fn of_record(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     built(ctx, fields.iter().map(|(name, text)| (&**name, text.as_deref())))
 }
 
-/// Replaces the fields that the map names. The last argument is the number of the row type.
+/// Returns the fields of a call's result. The binder appends a row type's number, or else the
+/// names and type numbers of a record's fields.
+fn result_fields(appended: &[Datum]) -> Option<Vec<(&str, SqlType)>> {
+    let type_of = |number: &Datum| SqlType::numbered(number.as_i64()?);
+    if let [Datum::Array(names), Datum::Array(types)] = appended {
+        let fields = names.iter().zip(types.iter());
+        return fields.map(|(name, ty)| optional_text(name).zip(type_of(ty))).collect();
+    }
+    let SqlType::Composite(ty) = type_of(appended.first()?)?.underlying() else { return None };
+    Some(ty.fields.iter().map(|field| (&*field.name, field.ty)).collect())
+}
+
+/// Replaces the fields of a row that the map names.
 fn populate(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let ty = args.get(2).and_then(Datum::as_i64).and_then(SqlType::numbered);
-    let Some(SqlType::Composite(ty)) = ty.map(SqlType::underlying) else {
+    let Some(fields) = result_fields(&args[2..]).filter(|fields| !fields.is_empty()) else {
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "first argument must be a rowtype"));
     };
     let Datum::Packed(_, map) = &args[1] else { return Ok(args[0].clone()) };
     let map: BTreeMap<_, _> = pairs(map).collect();
-    let fields = ty.fields.iter().enumerate();
-    let values = fields.map(|(at, field)| match (map.get(&*field.name), &args[0]) {
-        (Some(Some(text)), _) => input(ctx, field.ty.underlying(), text),
-        (None, Datum::Record(old)) => Ok(old.get(at).cloned().unwrap_or(Datum::Null)),
-        _ => Ok(Datum::Null),
-    });
-    Ok(ty.row(values.collect::<SqlResult<_>>()?))
+    let values =
+        fields.iter().enumerate().map(|(at, (name, ty))| match (map.get(name), &args[0]) {
+            (Some(Some(text)), _) => input(ctx, ty.underlying(), text),
+            (None, Datum::Record(old)) => Ok(old.get(at).cloned().unwrap_or(Datum::Null)),
+            _ => Ok(Datum::Null),
+        });
+    let names = fields.iter().map(|(name, _)| Arc::<str>::from(*name)).collect();
+    Ok(Datum::Record(Arc::new(Record::named(values.collect::<SqlResult<_>>()?, Some(names)))))
 }
 
 /// Returns each pair's key, value or both.

@@ -8,6 +8,7 @@ use sql_values::memory::datum_bytes;
 use sql_values::types::datetime::interval_out_of_range;
 use sql_values::types::{Datum, Interval, TypeId};
 
+use super::comparable::comparable;
 use super::signature::*;
 use super::{Accumulator, EvalContext, Function};
 
@@ -136,11 +137,9 @@ struct Mode {
 
 impl Accumulator for Mode {
     fn add(&mut self, _: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
-        let [value] = args else { return Ok(()) };
-        if value.is_null() {
-            return Ok(());
-        }
-        if self.last.0 > 0 && self.last.1.compare(value).is_eq() {
+        let Some(value) = args.first().filter(|value| !value.is_null()) else { return Ok(()) };
+        let form = |value: &Datum| comparable(value, args.get(1).unwrap_or(&Datum::Null));
+        if self.last.0 > 0 && form(&self.last.1)?.compare(&form(value)?).is_eq() {
             self.last.0 += 1;
         } else {
             self.last = (1, value.clone());

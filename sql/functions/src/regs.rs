@@ -3,6 +3,7 @@
 use sql_catalog::descriptor::roles::{name_of_role, role_of_name};
 use sql_catalog::function::Operator;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType};
 
@@ -97,7 +98,9 @@ pub(super) fn oid_of(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResul
             let written = ctx.catalog.routines(schema.as_deref(), &name)?;
             let mut all = written.iter().flat_map(|group| group.routines());
             let found = all.find(|own| takes(&mut own.inputs().map(|input| input.ty.oid())));
-            Ok(found.map(|found| found.oid))
+            let mut members = visible_members(ctx, schema.as_deref(), &name)?.iter();
+            let member = members.find(|own| takes(&mut own.args.iter().map(|arg| arg.oid())));
+            Ok(found.map(|found| found.oid).or(member.map(|member| member.oid)))
         }
         SqlType::RegOper => {
             let Some(name) = operator_name(ctx, text)? else { return Ok(None) };
@@ -237,6 +240,19 @@ fn to_regrole(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn to_regcollation(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     found(ctx, SqlType::RegCollation, args)
+}
+
+/// Returns the functions of a name that an extension provides in a schema or on the search path.
+pub(super) fn visible_members(
+    ctx: &EvalContext<'_>,
+    schema: Option<&str>,
+    name: &str,
+) -> SqlResult<&'static [&'static Function]> {
+    let members = ctx.functions.extension_functions(name);
+    match members.first().and_then(|member| Extension::of_oid(member.oid)) {
+        Some(extension) if ctx.catalog.extension(schema, extension)?.is_some() => Ok(members),
+        _ => Ok(&[]),
+    }
 }
 
 /// Functions to register, listed by oid.

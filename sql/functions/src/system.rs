@@ -198,9 +198,11 @@ pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResu
             match ctx.functions.functions(&name) {
                 [] => {
                     let written = ctx.catalog.routines(schema.as_deref(), &name)?;
-                    let mut routines = written.iter().flat_map(|group| group.routines());
-                    match (routines.next(), routines.next()) {
-                        (Some(only), None) => Ok(Some(only.oid)),
+                    let routines = written.iter().flat_map(|group| group.routines());
+                    let members = regs::visible_members(ctx, schema.as_deref(), &name)?.iter();
+                    let mut oids = routines.map(|own| own.oid).chain(members.map(|own| own.oid));
+                    match (oids.next(), oids.next()) {
+                        (Some(only), None) => Ok(Some(only)),
                         (Some(_), Some(_)) => Err(SqlError::new(
                             SqlState::AMBIGUOUS_FUNCTION,
                             format!("more than one function named \"{bare}\""),

@@ -84,8 +84,8 @@ fn unaccent(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     without_accents(ctx, text(args, args.len() - 1)?).map(Datum::text)
 }
 
-/// Functions to register, listed by oid.
+/// Functions to register, listed by oid. They are immutable because the rules are compiled in.
 pub(super) static FUNCTIONS: &[Function] = &[
-    scalar(14_310, "unaccent", &[TEXT], TEXT, unaccent).stable(),
-    scalar(14_311, "unaccent", &[REGDICTIONARY, TEXT], TEXT, unaccent).stable(),
+    scalar(14_310, "unaccent", &[TEXT], TEXT, unaccent),
+    scalar(14_311, "unaccent", &[REGDICTIONARY, TEXT], TEXT, unaccent),
 ];

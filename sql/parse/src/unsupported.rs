@@ -19,6 +19,7 @@ pub(super) fn object(cursor: &mut Cursor<'_>, word: &str) -> SqlResult<Statement
     if !OBJECTS.split(' ').any(|known| known == what) {
         return Err(error);
     }
+    let what = if what == "text" { "text search" } else { what.as_str() };
     Ok(Statement::Unsupported(format!("{word} {what}").to_ascii_uppercase()))
 }
 

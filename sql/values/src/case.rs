@@ -1,6 +1,15 @@
-//! Case folding for `citext`, trigrams and text search. Indexes store its results.
+//! Letters and their case, for `citext`, trigrams and text search. Indexes store the results.
 
 use std::borrow::Cow;
+
+/// Like [`char::is_alphanumeric`], but excludes fractions, superscripts and circled numbers.
+#[inline]
+pub fn is_letter_or_digit(c: char) -> bool {
+    match c {
+        '\u{80}'..'\u{600}' | '\u{2000}'..'\u{a000}' => c.is_alphabetic(),
+        _ => c.is_alphanumeric(),
+    }
+}
 
 /// Lower-cases one character, regardless of its context.
 #[inline]

@@ -3,7 +3,7 @@
 //! A word is a lower-cased run of letters and digits, with two spaces before it and one after it.
 //! A trigram has 24 bits: its three ASCII characters, or else a checksum of its UTF-8 bytes.
 
-use crate::case::fold_char;
+use crate::case::{fold_char, is_letter_or_digit};
 
 const START: [char; 2] = [' '; 2];
 
@@ -38,7 +38,7 @@ fn pack([a, b]: [char; 2], c: char) -> u32 {
 pub fn for_each(text: &str, mut visit: impl FnMut(u32, bool)) {
     let mut previous = START;
     for c in text.chars().chain([' ']) {
-        if c.is_alphanumeric() {
+        if is_letter_or_digit(c) {
             let c = fold_char(c);
             visit(pack(previous, c), false);
             previous = [previous[1], c];
@@ -75,7 +75,7 @@ pub fn of_like_pattern(pattern: &str) -> Vec<u32> {
             continue;
         }
         let c = if c == '\\' { chars.next().unwrap_or(' ') } else { c };
-        let c = if c.is_alphanumeric() { fold_char(c) } else { ' ' };
+        let c = if is_letter_or_digit(c) { fold_char(c) } else { ' ' };
         if let [Some(a), Some(b)] = previous
             && [b, c] != START
         {

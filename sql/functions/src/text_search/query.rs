@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use sql_values::case::is_letter_or_digit;
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use sql_values::types::tsquery::{Connective, Node, Term, TsQuery, TsQueryBuilder, parse_with};
@@ -11,7 +12,6 @@ use sql_values::types::{Datum, SqlType};
 use super::configuration::{Configuration, current};
 use super::document;
 use super::matching::satisfies;
-use super::tokens::is_letter_or_digit;
 use crate::signature::*;
 use crate::{EvalContext, Function};
 

@@ -5,6 +5,7 @@
 
 use std::cell::Cell;
 
+use sql_values::case::is_letter_or_digit;
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::types::tsvector::is_space;
@@ -50,17 +51,8 @@ const EMAIL_DEPTH_MAX: u8 = 6;
 /// The number of scanned bytes that count as a unit of work.
 const WORK_BYTES: usize = 128;
 
-/// Non-ASCII digits count as letters. Fractions, superscripts and circled numbers do not.
-fn is_letter(c: char) -> bool {
-    c.is_alphabetic() || matches!(c, '\u{600}'..'\u{2000}' | '\u{a000}'..) && c.is_numeric()
-}
-
-pub(super) fn is_letter_or_digit(c: char) -> bool {
-    c.is_ascii_digit() || is_letter(c)
-}
-
 fn continues_word(c: char) -> bool {
-    if c.is_ascii() { c.is_ascii_alphanumeric() } else { is_letter(c) || is_combining_mark(c) }
+    is_letter_or_digit(c) || !c.is_ascii() && is_combining_mark(c)
 }
 
 fn continues_xml_name(c: char) -> bool {

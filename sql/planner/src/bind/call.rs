@@ -19,7 +19,7 @@ use super::candidates::CallArguments;
 use super::collate::{
     agreed, bind_collation_for, collated_min_max, derivation_of, in_collation, with_collation,
 };
-use super::comparable::normalize_operands;
+use super::comparable::{normalize_operands, normalize_values};
 use super::domain::with_domain_checks;
 use super::fold::fold_constant;
 use super::function_columns::{described, reads_rows, set_types};
@@ -507,6 +507,13 @@ impl Binder<'_> {
                 }
             }
         }
+        // The type `record` does not tell the executor how the fields compare.
+        let counts_rows = distinct
+            && function.name == "count"
+            && fold.is_none()
+            && order.is_empty()
+            && matches!(args.as_slice(), [Expr::Row(..)]);
+        let args = if counts_rows { normalize_values(self, args)? } else { args };
         let (function, args) = in_collation(self, function, args)?;
         let call = AggregateCall { function, args, distinct, filter, order, ty, fold };
         self.note_aggregate(call, position)

@@ -83,7 +83,7 @@ pub(super) fn internal_function(binder: &Binder<'_>, name: &str) -> SqlResult<&'
 }
 
 /// Normalizes values so that they compare without type information.
-fn normalize_values(binder: &Binder<'_>, exprs: Vec<Expr>) -> SqlResult<Vec<Expr>> {
+pub(super) fn normalize_values(binder: &Binder<'_>, exprs: Vec<Expr>) -> SqlResult<Vec<Expr>> {
     let pattern = common_pattern(binder, &exprs);
     if pattern.is_null() {
         return Ok(exprs);

@@ -16,8 +16,8 @@ use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
 use sql_values::types::SqlType;
 
-use super::Binder;
 use super::udf::{Callee, user_functions};
+use super::{Binder, LocatedExpr};
 
 /// Resolves a type name that matches no user-defined type. Also returns the descriptor of the
 /// extension through which the name is visible.
@@ -157,6 +157,15 @@ pub(super) fn required_by(operator: &Operator) -> Option<Extension> {
     let mut sides = operator.left.into_iter().chain([operator.right]);
     Extension::of_oid(operator.oid)
         .filter(|_| sides.all(|side| Extension::of_oid(side.oid()).is_none()))
+}
+
+/// Drops the schema that dumps write before an operator of `citext`. The comparison then uses sort
+/// keys, and matches the same condition in a query.
+pub(super) fn plain_operator<'n>(name: &'n str, operands: &[LocatedExpr]) -> &'n str {
+    match name.rsplit_once('.') {
+        Some((_, bare)) if operands.iter().all(|(expr, _)| expr.ty().ignores_case()) => bare,
+        _ => name,
+    }
 }
 
 /// Returns the candidates for an operator. Bound SQL does not qualify operators, so an extension

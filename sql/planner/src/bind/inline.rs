@@ -59,6 +59,10 @@ pub(super) fn inline_scalar(
     if columns[0].ty != ty {
         expr = binder.try_coerce(expr, ty, CastContext::Assignment, None).ok()??;
     }
+    // Applications wrap stable functions in immutable ones to use them in indexes.
+    if function.volatility == Volatility::Immutable && !expr.is_immutable() {
+        return None;
+    }
     let mut uses = vec![0; args.len()];
     expr.look(&mut |part, _| count(part, &mut uses));
     if function.strict && (!is_strict(&expr) || uses.contains(&0)) {

@@ -7,6 +7,7 @@ use sql_values::types::{Datum, SqlType};
 use sqlparser::ast;
 
 use super::aggregate::nested_aggregate;
+use super::comparable::{constant, pattern_of};
 use super::compare::bind_distinct_from;
 use super::level::AGGREGATES;
 use super::{Binder, LocatedExpr, output};
@@ -74,7 +75,7 @@ fn ordered_rows(
     }
     let count = direct.len();
     let args = direct.into_iter().chain(columns).collect();
-    let (function, args, ty) = binder.function(name, args, position)?;
+    let (function, mut args, ty) = binder.function(name, args, position)?;
     if !matches!(function.body, Body::OrderedSet(_)) {
         let text =
             format!("{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP");
@@ -83,6 +84,9 @@ fn ordered_rows(
     let keys = args[count..].iter().zip(options);
     let order = keys.map(|(key, options)| output::sort_key(key.clone(), options));
     let order = order.collect::<SqlResult<Vec<SortKey>>>()?;
+    // `mode` compares its values, so it needs their collation.
+    let pattern = Some(pattern_of(ty)).filter(|pattern| name == "mode" && !pattern.is_null());
+    args.extend(pattern.map(constant));
     binder.note_aggregate(
         AggregateCall { function, args, distinct: false, filter, order, ty, fold: None },
         position,

@@ -239,11 +239,15 @@ impl Binder<'_> {
         operands: Vec<(Expr, Option<u32>)>,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
+        let name = extension::plain_operator(name, &operands);
         let (operands, derivation) = collated_operands(self, name, operands, false)?;
         let (operator, exprs, ty) = self.resolve_operator(name, operands, position)?;
         let function = self.functions.function_of(&operator)?;
         let mut exprs = normalize_operands(self, function, exprs)?;
-        if function.with_type {
+        if function.with_type && ty == SqlType::Record {
+            let fields = exprs.first().and_then(|row| row_fields(self, row));
+            exprs.extend(described(&fields.unwrap_or_default()));
+        } else if function.with_type {
             exprs.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
         }
         fold_constant(

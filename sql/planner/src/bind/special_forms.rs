@@ -253,7 +253,9 @@ fn bind_quantified(
         }
         _ => array,
     };
-    let (operands, _) = collated_operands(binder, &name, vec![input, (array, place)], true)?;
+    let operands = vec![input, (array, place)];
+    let name = super::extension::plain_operator(&name, &operands).to_owned();
+    let (operands, _) = collated_operands(binder, &name, operands, true)?;
     let Ok([input, (array, _)]) = <[LocatedExpr; 2]>::try_from(operands) else {
         return Err(SqlError::internal("an operator without its operands"));
     };

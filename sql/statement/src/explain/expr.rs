@@ -52,7 +52,8 @@ pub(super) struct ExprPrinter<'p> {
 
 impl<'p> ExprPrinter<'p> {
     pub(super) fn new() -> Self {
-        let operators = sql_functions::registry().all_operators().into_iter();
+        // Of two operators with one function, such as `@@` and `@@@`, the lower OID wins.
+        let operators = sql_functions::registry().all_operators().into_iter().rev();
         ExprPrinter {
             operators: operators.map(|operator| (operator.function, operator.name)).collect(),
             outer: Vec::new(),
