@@ -31,6 +31,7 @@ fn a_store_of_format_9_opens_in_place_at_the_base_version() {
         ("SELECT lo_create(0)", "required for large objects"),
         ("CREATE EXTENSION hstore", "required for extensions"),
         ("CREATE TABLE searched (words tsvector)", "text search types"),
+        ("CREATE TABLE apart (n int, EXCLUDE (n WITH =))", "exclusion constraints"),
     ] {
         let error = text(&node.try_sql(statement).stderr);
         assert!(error.contains(expected), "{statement}: {error}");

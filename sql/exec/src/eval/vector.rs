@@ -22,7 +22,6 @@ use arrow_arith::boolean;
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, BooleanArray, UInt32Array};
 use arrow_buffer::BooleanBuffer;
-use sql_catalog::function::Body;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Pool, heap_bytes};
@@ -209,17 +208,6 @@ impl Evaluator<'_> {
                 let mut builder = ColumnBuilder::new(expr.ty());
                 builder.push(&self.value(expr, &[])?)?;
                 Ok(builder.finish())
-            }
-            // As in `document @@ to_tsquery($1)`: compute the second argument only once.
-            Expr::Call { function, args, ty }
-                if let [slot @ Expr::Slot(..), fixed @ (Expr::Call { .. } | Expr::Cast { .. })] =
-                    &args[..]
-                    && matches!(function.body, Body::Scalar(_))
-                    && fixed.slots().is_empty() =>
-            {
-                let args = vec![slot.clone(), Expr::Const(self.value(fixed, &[])?, fixed.ty())];
-                let call = Expr::Call { function, args, ty: *ty };
-                self.eval_rows(&call, batch, Some(mask), 2 * FULL_BYTES)
             }
             // As in `1 - (embedding <=> $1::text::vector)`.
             Expr::Call { .. } if expr.any(&mut is_search_argument) && is_plain_call(expr) => {

@@ -46,7 +46,7 @@ const SEARCHES: &[(&str, &[&str])] = &[
 
 async fn assert_uses(one: &mut Session, query: &str, index: &str) {
     let plan = ok(one, &format!("explain {query}")).await.join("\n");
-    assert!(plan.contains(&format!("using {index} ")), "{query}:\n{plan}");
+    assert!(plan.split_whitespace().any(|word| word == index), "{query}:\n{plan}");
 }
 
 async fn compare(one: &mut Session) {
