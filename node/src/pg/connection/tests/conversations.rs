@@ -134,7 +134,10 @@ async fn after_an_error_everything_up_to_sync_is_skipped() {
     assert_eq!(client.talk().await, "E:08P01 Z:I");
     client.put('Q', b"\xff\0");
     assert_eq!(client.talk().await, "E:22021 Z:I");
+    // A truncated FunctionCall, then a complete one for an unknown function.
     client.put('F', b"\0\0\0\x01");
+    assert_eq!(client.talk().await, "E:08P01 Z:I");
+    client.put('F', b"\0\0\0\x01\0\0\0\0\0\0");
     assert_eq!(client.talk().await, "E:0A000 Z:I");
 }
 

@@ -73,7 +73,7 @@ async fn a_text_that_cannot_be_read_fails_its_block() {
     assert_eq!(client.put('Q', b"insert \xe9\0").talk().await, "E:22021 Z:E");
     assert_eq!(client.query("commit").query("begin").talk().await, "C:COMMIT Z:I");
     assert_eq!(tags(&client.answers().await), "C:BEGIN Z:T");
-    assert_eq!(client.put('F', b"\0\0\0\0").talk().await, "E:0A000 Z:E");
+    assert_eq!(client.put('F', b"\0\0\0\0").talk().await, "E:08P01 Z:E");
 }
 
 #[tokio::test(start_paused = true)]
