@@ -1,17 +1,17 @@
 """A pytest plugin that records outcomes and selects the tests that use a database."""
 
 import gc
-from typing import Any
 
+import pytest
 from suite_outcomes import record
 
 
-def pytest_addoption(parser: Any) -> None:
+def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--with-fixture", help="run only the tests that use this fixture")
     parser.addoption("--run-last", help="run the test with this name after the others")
 
 
-def pytest_collection_modifyitems(config: Any, items: list[Any]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Function]) -> None:
     if fixture := config.getoption("--with-fixture"):
         items[:] = [item for item in items if fixture in item.fixturenames]
     if last := config.getoption("--run-last"):
@@ -24,7 +24,7 @@ def pytest_collection_finish() -> None:
     gc.freeze()
 
 
-def pytest_runtest_logreport(report: Any) -> None:
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     if not report.passed:
         crash = getattr(report.longrepr, "reprcrash", None)
         record(report.outcome, report.nodeid, crash.message if crash else str(report.longrepr))
