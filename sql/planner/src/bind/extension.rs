@@ -10,7 +10,7 @@ use std::sync::Arc;
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::extension::{Provider, is_recent};
-use sql_catalog::function::{Function, LargeObjectRequest, Operator, ParamType};
+use sql_catalog::function::{Body, Function, LargeObjectRequest, Operator, ParamType};
 use sql_parse::types::NamedType;
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
@@ -105,6 +105,22 @@ fn large_object_overloads(
         }
     }
     Ok(all)
+}
+
+/// Returns the user's overloads that may be older than the text search or large object functions of
+/// the same name. A call that fits one of them keeps its meaning, even if a built-in fits better.
+pub(super) fn older_overloads(
+    callee: &Callee,
+    all: &[&'static Function],
+    types: &[SqlType],
+) -> Vec<&'static Function> {
+    let (mut own, core): (Vec<&'static Function>, Vec<&'static Function>) =
+        all.iter().copied().partition(|function| matches!(function.body, Body::UserFunction(_)));
+    let applies = (is_large_object_function(&callee.name) || are_text_search(&core))
+        && !types.iter().any(|ty| is_recent(*ty));
+    let is_new = |param: &ParamType| matches!(param, ParamType::Exact(ty) if is_recent(*ty));
+    own.retain(|function| applies && !function.args.iter().chain([&function.result]).any(is_new));
+    own
 }
 
 /// Returns all overloads for a call, or `None` if neither an extension nor text search has any.

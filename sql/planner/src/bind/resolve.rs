@@ -364,12 +364,15 @@ impl Binder<'_> {
             false => self.functions.functions(&callee.name).to_vec(),
         };
         let types = given.types();
-        let fitting = candidates(&all, types.len(), &given.names, is_variadic).into_iter();
-        let params: Vec<_> = fitting.map(|candidate| candidate.params).collect();
-        let is_known = matches!(self.choose(&types, &params), Choice::One(_));
+        let has_match = |binder: &Self, all: &[&'static Function]| {
+            let fitting = candidates(all, types.len(), &given.names, is_variadic).into_iter();
+            let params: Vec<_> = fitting.map(|candidate| candidate.params).collect();
+            matches!(binder.choose(&types, &params), Choice::One(_))
+        };
         if let Some(overloads) = extension::overloads(self, callee, &types)? {
-            all = overloads;
-        } else if callee.schema.is_some() || !is_known {
+            let older = extension::older_overloads(callee, &overloads, &types);
+            all = if has_match(self, &older) { older } else { overloads };
+        } else if callee.schema.is_some() || !has_match(self, &all) {
             all.extend(user_functions(self, callee)?);
         }
         let name = callee.to_string();
