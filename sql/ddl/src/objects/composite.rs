@@ -6,6 +6,7 @@ use sql_exec::sink::Notice;
 use sql_parse::{AlterTypeAction, ColumnSpec, Name};
 use sql_plan::Expr;
 use sql_schema::links;
+use sql_statement::context::schema_change::check_unused;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{CompositeType, Datum, Field, Identity, SqlType, UserType};
 
@@ -174,6 +175,7 @@ async fn drop_from_rows(
     ty: &'static CompositeType,
     dropped: usize,
 ) -> SqlResult<()> {
+    check_unused(&mut changer.cx, "ALTER TABLE", user).await?;
     let old = changer.cx.follow_change(user.id).await?;
     let has_views = !links::views(&mut changer.cx.open.txn, old.place()).await?.is_empty();
     let (mut new, mut values) = ((*old).clone(), Vec::new());

@@ -5,6 +5,7 @@ use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_parse::{Drop, DropSequence, DropTable, Truncate};
 use sql_schema::links;
+use sql_statement::context::schema_change::check_unused;
 use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -104,6 +105,7 @@ async fn truncate(changer: &mut SchemaChanger<'_>, truncate: &Truncate) -> SqlRe
             )));
     }
     for table in &tables {
+        check_unused(&mut changer.cx, "TRUNCATE", table).await?;
         changer.cx.fire_statement(table, Event::Truncate, Timing::Before).await?;
     }
     for table in &tables {

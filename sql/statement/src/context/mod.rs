@@ -582,6 +582,7 @@ impl<'a> StatementContext<'a> {
             outer,
             calls: self.calls,
             plan,
+            sequences: &sequences,
             schema_locks: tokio::sync::Mutex::new(&mut *self.schema_locks),
             inner: Mutex::default(),
             has_changed_settings: false.into(),

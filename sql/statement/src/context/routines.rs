@@ -32,6 +32,7 @@ use txn::db::{Savepoint, Suspended, Txn};
 
 use super::authority::Definer;
 use super::nested::{self, Wanted};
+use super::sequences::StatementSequences;
 use super::set_config::{self, Clauses};
 use super::transaction::{OpenTxn, Outer};
 use super::{SessionContext, StatementContext, schema_change};
@@ -124,6 +125,7 @@ pub(crate) struct StatementRoutines<'a> {
     pub(crate) calls: Depth,
     /// The calling statement.
     pub(crate) plan: &'a Plan,
+    pub(crate) sequences: &'a StatementSequences<'a>,
     pub(crate) schema_locks: tokio::sync::Mutex<&'a mut SchemaLocks>,
     pub(crate) inner: Mutex<Progress>,
     pub(crate) has_changed_settings: AtomicBool,
@@ -233,6 +235,9 @@ impl StatementRoutines<'_> {
         };
         if let (Some(place), Some(unwritten)) = (unwritten, inner.unwritten.take()) {
             *place = unwritten;
+        }
+        if inner.catalog.has_nested_change() {
+            self.sequences.note_changes(&inner.catalog);
         }
         let mut loaded = Ok(());
         if values.is_ok() && inner.catalog.has_nested_change() {

@@ -162,6 +162,18 @@ async fn active_tables(cx: &mut StatementContext<'_>) -> SqlResult<Vec<Arc<Table
     Ok(tables)
 }
 
+/// Fails with 55006 if a calling statement uses a table whose rows `command` is about to replace.
+pub async fn check_unused(
+    cx: &mut StatementContext<'_>,
+    command: &str,
+    table: &TableDescriptor,
+) -> SqlResult<()> {
+    if active_tables(cx).await?.iter().any(|used| used.id == table.id) {
+        return Err(in_use(command, table));
+    }
+    Ok(())
+}
+
 /// Runs a statement, and fails with 55006 if it disturbs the `active` tables.
 async fn run_beside(
     cx: &mut StatementContext<'_>,
@@ -169,15 +181,6 @@ async fn run_beside(
     statement: &Parsed,
     parameters: (&[SqlType], &[Datum]),
 ) -> SqlResult<u64> {
-    if let Statement::Ddl(Ddl::Truncate(truncate)) = &statement.statement {
-        for (name, _) in &truncate.tables {
-            if let Some(table) = cx.find_table(name).await?
-                && active.iter().any(|used| used.id == table.id)
-            {
-                return Err(in_use("TRUNCATE", &table));
-            }
-        }
-    }
     let session = cx.session;
     let (count, notices) = session.ddl.run(cx, statement, parameters).await?;
     for notice in notices.into_iter().filter(|notice| session.settings.wants(notice)) {

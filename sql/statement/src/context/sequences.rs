@@ -131,6 +131,8 @@ pub(crate) struct StatementSequences<'a> {
     taken: Mutex<BTreeMap<TableId, Taken>>,
     /// The announced `nextval` calls that have not run yet.
     announced: Mutex<BTreeMap<TableId, u64>>,
+    /// The objects that the statement's functions have changed, which `catalog` does not show yet.
+    changed_by_calls: Mutex<BTreeSet<TableId>>,
 }
 
 /// The current role's privileges and the tables that the statement inserts into.
@@ -283,12 +285,27 @@ impl<'a> StatementSequences<'a> {
             bound,
             taken: Mutex::default(),
             announced: Mutex::default(),
+            changed_by_calls: Mutex::default(),
         }
     }
 
     fn taken(&self) -> MutexGuard<'_, BTreeMap<TableId, Taken>> {
         // Nothing panics while it is held.
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn changed_by_calls(&self) -> MutexGuard<'_, BTreeSet<TableId>> {
+        self.changed_by_calls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Applies N4 to the sequences that a function has changed, and abandons their blocks.
+    pub(crate) fn note_changes(&self, nested: &TxnCatalog) {
+        *self.changed_by_calls() = nested.changed().collect();
+        self.taken().retain(|id, _| !nested.is_changed(*id));
+    }
+
+    fn is_changed(&self, id: TableId) -> bool {
+        self.catalog.is_changed(id) || self.changed_by_calls().contains(&id)
     }
 
     /// Counts a `nextval` call. Returns the number of announced calls, including this one.
@@ -376,7 +393,7 @@ impl<'a> StatementSequences<'a> {
         request: Request,
         step: Step<T>,
     ) -> SqlResult<T> {
-        if self.catalog.is_changed(request.id) {
+        if self.is_changed(request.id) {
             return step(txn, request).await.or_sql()?;
         }
         let mut tries = 0;
@@ -409,7 +426,7 @@ impl<'a> StatementSequences<'a> {
         id: TableId,
     ) -> SqlResult<(TableDescriptor, SequenceState)> {
         let place = self.catalog.database().place(id);
-        let stored = if self.catalog.is_changed(id) {
+        let stored = if self.is_changed(id) {
             sequence::read(txn, place).await
         } else {
             sequence::read(&mut self.db.begin(TxnOptions::default()), place).await
@@ -421,7 +438,8 @@ impl<'a> StatementSequences<'a> {
 
     /// The version of a sequence's descriptor.
     async fn version(&self, txn: &mut Txn, id: TableId) -> SqlResult<u64> {
-        match self.catalog.known_by_id(id) {
+        let is_current = !self.changed_by_calls().contains(&id);
+        match self.catalog.known_by_id(id).filter(|_| is_current) {
             Some(table) => Ok(table.version),
             None => Ok(self.read(txn, id).await?.0.version),
         }
@@ -442,7 +460,7 @@ impl<'a> StatementSequences<'a> {
         if let Some(value) = self.of_cache(txn, id).await? {
             return Ok(value);
         }
-        let is_own = self.catalog.is_changed(id);
+        let is_own = self.is_changed(id);
         if !is_own {
             request.size = request.size.max(announced.min(MAX_BLOCK));
         }
