@@ -1,7 +1,6 @@
 //! Identifies the objects, and parts of objects, that can be dropped.
 
 use sql_catalog::descriptor::extension::installed_by;
-use sql_catalog::descriptor::extension::installed_by;
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
@@ -97,7 +96,6 @@ impl ObjectAddress {
                     None if let Some(extension) = installed_by(table) => {
                         extension.name().to_owned()
                     }
-                    None if installed_by(table).is_some() => name_in_errors(table).to_owned(),
                     None => named(table, &quoted_identifier(name_in_errors(table))),
                 };
                 return format!("{kind} {name}");
