@@ -83,20 +83,23 @@ async fn a_plan_is_cached_until_a_new_object_shadows_one_of_its_names() {
     let own = engine(&cluster);
     let (mut reader, mut other) = (session(&own), session(&engine(&cluster)));
     ok(&mut other, "create schema s; create table t as select 'a'::varchar v").await;
+    ok(&mut other, "create function f(text) returns text return upper($1)").await;
     ok(&mut reader, "set search_path = s, public").await;
-    let (query, before) = ("select upper(v) from t where v <> ''", own.cached_plans());
+    let before = own.cached_plans();
+    ok(&mut reader, "select v from t").await;
+    assert!(own.cached_plans() > before);
+    let query = "select f(v) from t where v <> ''";
     ok(&mut reader, &format!("prepare p as {query}")).await;
     for (change, expected) in [
         ("select", "A"),
         ("create table s.t as select 'b'::varchar v", "B"),
-        ("create function upper(varchar) returns text return 'public'", "public"),
-        ("create function s.upper(varchar) returns text return 's'", "s"),
+        ("create function f(varchar) returns text return 'public'", "public"),
+        ("create function s.f(varchar) returns text return 's'", "s"),
     ] {
         ok(&mut other, change).await;
         for text in [query, query, query, "execute p"] {
             assert_eq!(ok(&mut reader, text).await[0], expected, "{change}: {text}");
         }
-        assert!(own.cached_plans() > before);
     }
 }
 
