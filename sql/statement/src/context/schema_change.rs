@@ -9,7 +9,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_exec::OrSql;
-use sql_parse::{Control, Ddl, Discard, Parsed, Statement};
+use sql_parse::{Control, Discard, Parsed, Statement};
 use sql_plan::{Node, Plan, node};
 use sql_schema::temporary::TemporarySchema;
 use sql_values::error::{SqlError, SqlResult, SqlState};
