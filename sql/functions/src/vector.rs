@@ -159,7 +159,9 @@ fn convert(ctx: &EvalContext<'_>, value: &Datum, to: TypeId) -> SqlResult<Datum>
         Datum::Array(items) => {
             check_dimensions(to, items.len())?;
             let element = |item: &Datum| match item {
-                Datum::Numeric(number) => ctx.spend(1).map(|()| number.to_f32()),
+                Datum::Numeric(number) => {
+                    ctx.spend(1).and_then(|()| finite(TypeId::Vector, number.to_f32()))
+                }
                 _ => item.as_f64().map(|number| number as f32).ok_or_else(|| {
                     SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "array must not contain nulls")
                 }),
