@@ -1,6 +1,7 @@
 """A pytest plugin that records outcomes and selects the tests that use a database."""
 
 import gc
+import re
 
 import pytest
 from suite_outcomes import record
@@ -25,11 +26,13 @@ def pytest_collection_finish() -> None:
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    # SQLAlchemy appends the server's version to the names of its classes.
+    test = re.sub(r"_postgresql\+psycopg[\d_]*", "", report.nodeid)
     if not report.passed:
         crash = getattr(report.longrepr, "reprcrash", None)
-        record(report.outcome, report.nodeid, crash.message if crash else str(report.longrepr))
+        record(report.outcome, test, crash.message if crash else str(report.longrepr))
     elif report.when == "call":
-        record("passed", report.nodeid)
+        record("passed", test)
 
 
 def pytest_sessionfinish(exitstatus: int) -> None:
