@@ -94,8 +94,11 @@ fn extend(
     range.log.push(after.clone());
 
     // Use the old bounds: a merge inherits the right side's GC threshold after this event.
+    // A frozen range that a crash has restored can apply a new leader's empty entry after its keys
+    // have passed to the merged range (M6 of `range::merge`). Its freeze was checked.
+    let is_frozen = matches!(old.merging, Some(Merging::Frozen(_)));
     require!(
-        state.applied.gc_threshold >= model.floors.max(old.span()),
+        is_frozen || state.applied.gc_threshold >= model.floors.max(old.span()),
         "I6 of kv::api",
         "{id} has a lower floor than its keys had before"
     );
