@@ -131,7 +131,7 @@ fn zipf(rng: &mut Rng, from: usize, to: usize) -> usize {
 fn build(both: &mut [Client; 2], index: &str) {
     let [ours, theirs] =
         both.each_mut().map(|it| it.timed(&[format!("CREATE INDEX ON {index}")]).1);
-    println!("build {index}: {ours:.0} ms, PostgreSQL {theirs:.0} ms");
+    eprintln!("build {index}: {ours:.0} ms, PostgreSQL {theirs:.0} ms");
 }
 
 fn documents(both: &mut [Client; 2], rows: usize, rng: &mut Rng) {
@@ -160,11 +160,11 @@ fn documents(both: &mut [Client; 2], rows: usize, rng: &mut Rng) {
     for key in ["title gin_trgm_ops", "body", "meta", "tags"] {
         build(both, &format!("doc USING gin ({key})"));
     }
-    println!("{rows} documents; mean ms of Meridian / PostgreSQL; * exceeds {TARGET_RATIO} times");
+    eprintln!("{rows} documents; mean ms of Meridian / PostgreSQL; * exceeds {TARGET_RATIO} times");
     let mut compare = |name: &str, condition: &dyn Fn(&mut Rng) -> String| {
         let select = "SELECT concat(count(*), ' ', sum(id), ' ', max(title)) FROM doc WHERE";
         let queries = Vec::from_iter((0..QUERIES).map(|_| format!("{select} {}", condition(rng))));
-        print!("{name:<18}");
+        eprint!("{name:<18}");
         let mut matches = 0;
         for pass in ["first", "repeated"] {
             let [(found, ours), (expected, theirs)] = both.each_mut().map(|it| it.timed(&queries));
@@ -173,9 +173,9 @@ fn documents(both: &mut [Client; 2], rows: usize, rng: &mut Rng) {
                 found.iter().filter_map(|it| it[0].split(' ').next()?.parse::<usize>().ok());
             matches = counts.sum::<usize>() / QUERIES;
             let mark = if ours / theirs > TARGET_RATIO { '*' } else { ' ' };
-            print!("  {pass} {ours:6.2} / {theirs:5.2} = {:4.1}{mark}", ours / theirs);
+            eprint!("  {pass} {ours:6.2} / {theirs:5.2} = {:4.1}{mark}", ours / theirs);
         }
-        println!("  {matches} rows");
+        eprintln!("  {matches} rows");
     };
     compare("jsonb, one key", &|rng| format!(r#"meta @> '{{"owner": {}}}'"#, rng.u32(..2_000)));
     compare("jsonb, two keys", &|rng| {
@@ -213,7 +213,7 @@ fn vectors(both: &mut [Client; 2], rows: usize, rng: &mut Rng) {
         (filter, queries, exact, unindexed)
     });
     build(both, index);
-    println!("{rows} clustered vectors of {DIMENSIONS} dimensions; 10 results; one client");
+    eprintln!("{rows} clustered vectors of {DIMENSIONS} dimensions; 10 results; one client");
     for (filter, queries, exact, unindexed) in cases {
         let [(recall, rate), (their_recall, their_rate)] = both.each_mut().map(|client| {
             client.timed(&queries);
@@ -222,7 +222,7 @@ fn vectors(both: &mut [Client; 2], rows: usize, rng: &mut Rng) {
                 found.iter().zip(&exact).flat_map(|(a, b)| a.iter().filter(|id| b.contains(id)));
             (hits.count() as f64 / exact.concat().len() as f64, 1e3 / time)
         });
-        println!(
+        eprintln!(
             "WHERE {filter}: recall {recall:.3} at {rate:.0}/s ({:.0}/s without the index); \
              pgvector {their_recall:.3} at {their_rate:.0}/s",
             1e3 / unindexed
@@ -239,7 +239,7 @@ fn searches_beside_postgresql() {
     let node = Node::start_alone(directory.path(), &[sql, rpc, http]);
     node.sql("SELECT 1");
     let mut both = [Client::connect(&node.sql, "defaultdb"), Client::connect(&theirs, "postgres")];
-    println!("PostgreSQL {}", both[1].query("SHOW server_version")[0]);
+    eprintln!("PostgreSQL {}", both[1].query("SHOW server_version")[0]);
     let size = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
     if let rows @ 1.. = size("ROWS", 100_000_usize) {
         documents(&mut both, rows, &mut Rng::with_seed(1));

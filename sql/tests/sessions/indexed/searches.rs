@@ -96,9 +96,9 @@ async fn inverted_indexes_agree_with_table_scans() {
 /// Returns a query's first row and the number of table rows that it read through an index.
 async fn counted(one: &mut Session, query: &str) -> (String, i64) {
     let read = "select sum(idx_tup_read) from pg_stat_user_indexes";
-    let before: i64 = ok(one, read).await[0].parse().unwrap();
+    let before: i64 = ok(one, read).await[0].parse().expect("a count");
     let row = ok(one, query).await.remove(0);
-    (row, ok(one, read).await[0].parse::<i64>().unwrap() - before)
+    (row, ok(one, read).await[0].parse::<i64>().expect("a count") - before)
 }
 
 #[tokio::test(start_paused = true)]
