@@ -2,6 +2,7 @@
 
 use sha2::{Digest, Sha256};
 use sql_values::error::SqlResult;
+use sql_values::memory::heap_bytes;
 use sql_values::types::{Datum, SqlType, TextFormat, TypeId, tid};
 
 use super::signature::*;
@@ -10,27 +11,35 @@ use super::{EvalContext, Function, ParamType};
 const ROW_ID: ParamType = ParamType::Exact(SqlType::Tid);
 const ROW_IDS: ParamType = ParamType::Exact(TypeId::Tid.array());
 
-fn of_key(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    Ok(tid::of_key(args))
+fn of_key(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let id = tid::of_key(args);
+    ctx.reserve(heap_bytes(&id))?;
+    Ok(id)
 }
 
-/// Returns one part of the key in a `tid`, or NULL if it holds no such key. The arguments after the
-/// `tid` are a sample of the result, the part's index, and a record with a sample of each part.
-fn part_of(value: &Datum, args: &[Datum]) -> SqlResult<Datum> {
-    let (at, Some(Datum::Record(samples))) = (int4(args, 2)? as usize, args.get(3)) else {
-        return Ok(Datum::Null);
+/// Returns a function that extracts one part of the key in a `tid`, or NULL if it holds no such
+/// key. The arguments after the `tid` are a sample of the result, the part's index, and a record
+/// with a sample of each part.
+fn part_reader(args: &[Datum]) -> SqlResult<impl Fn(&Datum) -> Datum> {
+    let at = int4(args, 2)? as usize;
+    let types: Vec<_> = match args.get(3) {
+        Some(Datum::Record(samples)) => samples.iter().map(Datum::natural_type).collect(),
+        _ => Vec::new(),
     };
-    let types: Vec<_> = samples.iter().map(Datum::natural_type).collect();
-    let key = tid::key_of(value, &types).filter(|_| types.get(at) == Some(&args[1].natural_type()));
-    Ok(key.map_or(Datum::Null, |mut key| key.swap_remove(at)))
+    let fits = types.get(at) == Some(&args[1].natural_type());
+    Ok(move |value: &Datum| {
+        let key = if fits { tid::key_of(value, &types) } else { None };
+        key.map_or(Datum::Null, |mut key| key.swap_remove(at))
+    })
 }
 
 fn key_part(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    part_of(&args[0], args)
+    Ok(part_reader(args)?(&args[0]))
 }
 
 fn key_parts(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    array(args, 0)?.map(|value| part_of(value, args)).map(Datum::Array)
+    let part_of = part_reader(args)?;
+    array(args, 0)?.map(|value| Ok(part_of(value))).map(Datum::Array)
 }
 
 /// Hashes a row's values. The result fits an `integer` and avoids PostgreSQL's reserved IDs.
