@@ -358,7 +358,12 @@ fn examples_of_every_type_go_round_in_keys_and_rows() {
                 let key = encoded(ty, value, descending);
                 let mut rest = &key[..];
                 let again = decode_key_datum(&mut rest, ty, descending).unwrap();
-                assert!(rest.is_empty() && ty.compare(&again, value).is_eq(), "{ty:?} {value:?}");
+                // A `citext` key lacks the spelling, and decodes to its sort key.
+                let is_same = match ty.ignores_case() {
+                    true => encoded(ty, &again, descending) == key,
+                    false => ty.compare(&again, value).is_eq(),
+                };
+                assert!(rest.is_empty() && is_same, "{ty:?} {value:?}");
             }
         }
         for pair in values.windows(2) {
