@@ -110,7 +110,9 @@ fn the_observer_names_the_rule_that_a_mutant_breaks() {
 fn the_ingestion_scenario_passes_and_finds_mutants() {
     let complaints = |seed, mutant| {
         let options = SeedOptions { seed, mutant, parts: Parts::Ingestion, ..Default::default() };
-        run_seed(&options).complaints
+        let outcome = run_seed(&options);
+        assert!(mutant.is_some() || outcome.report.kinds > 1, "{}", outcome.report);
+        outcome.complaints
     };
     assert_eq!(complaints(1, None), Vec::<String>::new());
     for mutant in [Mutant::RunBelowReads, Mutant::ChunkSurvivesRun, Mutant::SpanClearedEarly] {

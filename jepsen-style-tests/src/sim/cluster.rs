@@ -30,6 +30,7 @@ use tokio::time::Instant;
 use txn::db::Db;
 
 use crate::level::Level;
+use crate::nemesis::FaultKind;
 use crate::observer::{Observer, Tap};
 use crate::rng::SeedRng;
 use crate::sim::mutant_bias;
@@ -108,6 +109,8 @@ pub struct Cluster {
     pub faults: RefCell<Vec<String>>,
     /// Snapshots installed by processes that have ended.
     pub snapshots: Cell<u64>,
+    /// The kind of each fault that the nemesis has injected.
+    pub injected: RefCell<Vec<FaultKind>>,
 }
 
 impl Cluster {
@@ -190,6 +193,7 @@ impl Cluster {
             level: Cell::default(),
             faults: RefCell::default(),
             snapshots: Cell::default(),
+            injected: RefCell::default(),
         };
         for id in ALL {
             cluster.restart(id);

@@ -84,6 +84,7 @@ pub(super) async fn run(
         match &step.action {
             Action::Inflict(fault) => {
                 in_force.0.push(fault.clone());
+                cluster.injected.borrow_mut().push(fault.kind());
                 inflict(&cluster, fault).await;
             }
             Action::Heal(fault) => {

@@ -210,20 +210,21 @@ pub struct SeedOutcome {
 }
 
 impl SeedOutcome {
-    /// The outcome of a seed that ended before its workloads did.
+    /// The outcome of a scenario, of the drills, or of a seed that ended before its workloads did.
     fn without_histories(
         options: &SeedOptions,
         cluster: &Cluster,
         violation: Option<String>,
     ) -> Self {
         let complaints: Vec<String> = violation.into_iter().chain(cluster.faults.take()).collect();
+        let injected = cluster.injected.take();
         let report = SeedReport {
             seed: options.seed,
             through: options.through(),
             simulated: cluster.age(),
             counts: Counts::default(),
-            faults: 0,
-            kinds: 0,
+            faults: injected.len(),
+            kinds: injected.iter().collect::<BTreeSet<_>>().len(),
             snapshots: cluster.snapshots.get(),
             verdict: Verdict::of(complaints.clone()),
             cpu: Duration::ZERO,
