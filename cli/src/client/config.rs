@@ -276,6 +276,12 @@ mod tests {
     }
 
     #[test]
+    fn a_password_may_contain_a_question_mark() {
+        assert_eq!(target("postgres://u:x?y@a:1/d?dbname=e", &[]), "u:x?y@a:1/e");
+        assert_eq!(target("postgres://a:1/d?user=u@v", &[]), "u@v:@a:1/d");
+    }
+
+    #[test]
     fn the_last_value_of_a_repeated_keyword_applies() {
         assert_eq!(target("host=a port=1 port=2", &[]), "root:@a:2/defaultdb");
         assert_eq!(target("postgres://a:1/d?port=2&dbname=e", &[]), "root:@a:2/e");
@@ -296,7 +302,7 @@ mod tests {
             "postgresql://u:secret@a/d?sslmode=strict",
             "postgresql://u:secret@a/d?sslcrl=x",
             "postgresql://u:secret",
-            "postgresql://u:x?secret@a/d?sslmode=require",
+            "postgresql://u:x/?secret@a/d?sslmode=require",
             "postgre://u:secret@a/d?sslmode=require",
             "password='secret",
         ] {

@@ -32,7 +32,11 @@ pub(super) fn parse(text: &str) -> anyhow::Result<Parameters> {
 }
 
 fn url(text: &str) -> anyhow::Result<Vec<(String, String)>> {
-    let (text, query) = text.split_once('?').unwrap_or((text, ""));
+    // As in libpq, an `@` before the first `/` ends credentials, which may contain a `?`.
+    let start = text.find(['@', '/']).unwrap_or(0);
+    let start = if text[start..].starts_with('@') { start } else { 0 };
+    let (text, query) = text.split_at(text[start..].find('?').map_or(text.len(), |at| start + at));
+    let query = query.strip_prefix('?').unwrap_or(query);
     let (credentials, location) = text.rsplit_once('@').unwrap_or(("", text));
     let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
     let (servers, database) = location.split_once('/').unwrap_or((location, ""));

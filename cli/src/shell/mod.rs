@@ -154,7 +154,9 @@ fn run_scripts(shell: &mut Shell<'_>, statements: &Statements) -> anyhow::Result
             Outcome::Done => {}
             Outcome::Quit => break,
             Outcome::Failed => {
-                if let Some(line) = source.item_line {
+                // Programs parse the default error output, so it gains no line.
+                let may_add_line = statements.format.is_some() || io::stderr().is_terminal();
+                if let Some(line) = source.item_line.filter(|_| may_add_line) {
                     eprintln!("The script stopped at line {line}.");
                 }
                 return Ok(ExitCode::FAILURE);

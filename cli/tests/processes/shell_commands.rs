@@ -91,6 +91,10 @@ fn scripts(shell: &Shell<'_>) {
     shell.write("in/first", "SELECT :'v';\n\\ir second\n");
     shell.write("in/second", "SELECT 2 AS n \\gset\nSELECT 1 / :d;\n");
     shell.prints("\\set v 'it''s'\n\\set d 1\n\\i in/first\n\\echo :n", "it's\n1\n2\n");
+    assert_eq!(
+        shell.run("SELECT 1 / 0").unwrap_err(),
+        "ERROR: division by zero\nSQLSTATE: 22012\n"
+    );
     shell.fails("\\set d 0\n\\i in/second", "in/second stopped at line 2.");
     shell.fails("\\i script", "nested more than 32 deep");
     shell.prints("\\o log\nSELECT 1;\n\\o\nSELECT\n2 \\watch 0 count=2", "2\n2\n");
