@@ -141,8 +141,14 @@ pub fn resolve_or_name(
     let DataType::Custom(name, modifiers) = element else { return Ok((resolved?, None)) };
     let is_member = || SqlType::from_any_name(&last_name(element)?)?.extension();
     let needs_catalog = match &resolved {
-        // A user's type named `tid` can be older than the built-in one, and hides it.
-        Ok(ty) => name.0.len() == 1 && ty.element().unwrap_or(*ty) == SqlType::Tid,
+        // A user's type can be older than these built-in ones, and hides them.
+        Ok(ty) => {
+            name.0.len() == 1
+                && matches!(
+                    ty.element().unwrap_or(*ty),
+                    SqlType::Tid | SqlType::Refcursor | SqlType::CString
+                )
+        }
         Err(error) => {
             error.state == SqlState::UNDEFINED_OBJECT
                 && (modifiers.is_empty() || is_member().is_some())

@@ -184,9 +184,9 @@ impl<'a> StatementCatalog<'a> {
     }
 
     /// The search path without the schemas that the role may not use. A plan that depends on a
-    /// skipped schema is not shared with other roles.
-    fn usable_path(&self) -> impl Iterator<Item = &String> {
-        self.identity.search_path.iter().filter(|schema| {
+    /// skipped schema is not shared with other roles. `name` is the object to find, if any.
+    fn usable_path(&self, name: &str) -> impl Iterator<Item = &String> {
+        system::search_order(self.identity.search_path, name).filter(|schema| {
             let may_use = system::is_virtual_schema(schema) || self.may_use_schema(schema);
             self.is_shadowable.fetch_or(!may_use, Ordering::Relaxed);
             self.has_passed_over.fetch_or(!may_use, Ordering::Relaxed);
@@ -204,7 +204,7 @@ impl<'a> StatementCatalog<'a> {
         let found = |schema: &str| self.wanted_in(schema, name, &is_wanted);
         match schema {
             Some(schema) => found(schema),
-            None => self.usable_path().find_map(|schema| found(schema)),
+            None => self.usable_path(name).find_map(|schema| found(schema)),
         }
     }
 
@@ -356,7 +356,7 @@ impl CatalogView for StatementCatalog<'_> {
             Some(schema) => relation(schema),
             None => {
                 let mut skipped = false;
-                self.usable_path().find_map(|schema| {
+                self.usable_path(name).find_map(|schema| {
                     let found = relation(schema);
                     match found {
                         // A new object in an earlier schema could shadow it.
@@ -416,7 +416,7 @@ impl CatalogView for StatementCatalog<'_> {
         if let Some(schema) = schema {
             return Ok(self.in_schema(schema, &name).into_iter().collect());
         }
-        let path = self.usable_path();
+        let path = self.usable_path(&name);
         let mut found = Vec::new();
         // As in PostgreSQL, a temporary function is found only by its qualified name.
         let path = path.filter(|schema| !system::is_temporary_schema(schema));
@@ -545,7 +545,7 @@ impl CatalogView for StatementCatalog<'_> {
             system::exists(schema) && (*schema != system::PUBLIC || self.catalog.has_public())
                 || self.catalog.known_schemas().any(|(known, _)| known == schema.as_str())
         };
-        self.usable_path().filter(exists).cloned().collect()
+        self.usable_path("").filter(exists).cloned().collect()
     }
 
     fn database(&self) -> &str {

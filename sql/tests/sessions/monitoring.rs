@@ -73,6 +73,21 @@ async fn statements_are_grouped_across_literals_and_protocols() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_statements_function_can_omit_the_text() {
+    let (engine, mut admin) = setup().await;
+    ok(&mut session(&engine).with_number(1), "SELECT 1").await;
+    let query = |argument| {
+        format!("SELECT calls, length(s.query) IS NULL FROM pg_stat_statements({argument}) s")
+    };
+    assert_eq!(rows(&mut admin, &query("true")).await, ["1,f"]);
+    assert_eq!(rows(&mut admin, &query("showtext := false")).await, ["1,t"]);
+    assert!(rows(&mut admin, &query("NULL")).await.is_empty());
+    assert_eq!(state(&mut admin, &query("")).await, "42883");
+    ok(&mut admin, &format!("CREATE VIEW v AS {}", query("false"))).await;
+    assert_eq!(rows(&mut admin, "TABLE v").await, ["1,t"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn other_roles_statements_need_pg_monitor() {
     let (engine, mut guest) = setup().await;
     let mut client = session(&engine).with_number(1);

@@ -225,7 +225,7 @@ impl Binder<'_> {
                 }
             }
         }
-        let has_order = !callee.is_elsewhere()
+        let has_order = super::extension::has_built_in_arguments(self, callee)
             && (self.functions.argument_names(name).is_some() && !named.is_empty()
                 || self.functions.defaults(name).is_some());
         if has_order {
@@ -697,7 +697,7 @@ pub(crate) fn function_name(name: &ast::ObjectName, database: &str) -> SqlResult
     }
     let name = parts.pop().unwrap_or_default();
     let schema = parts.pop().and_then(|schema| match system::is_virtual_schema(&schema) {
-        true => super::extension::large_object_qualifier(&name),
+        true => super::extension::built_in_qualifier(&name),
         false => Some(schema),
     });
     Ok(Callee { schema, name })

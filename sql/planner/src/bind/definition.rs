@@ -143,7 +143,7 @@ impl Binder<'_> {
                     (Provider::of_oid(function.oid), self.functions.functions(name));
                 if provider != Provider::Core
                     || are_text_search(core)
-                    || extension::is_large_object_function(name)
+                    || extension::yields_to_users(name)
                 {
                     self.record(position, || {
                         Resolution::Function(provider.qualifier(), name.to_owned())

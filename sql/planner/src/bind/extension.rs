@@ -19,6 +19,8 @@ use sql_values::types::SqlType;
 use super::udf::{Callee, user_functions};
 use super::{Binder, LocatedExpr};
 
+const RESET_STATEMENTS: &str = "pg_stat_statements_reset";
+
 /// Resolves a type name that matches no user-defined type. Also returns the descriptor of the
 /// extension through which the name is visible.
 pub fn find_provided_type(
@@ -78,25 +80,39 @@ pub(super) fn are_text_search(functions: &[&'static Function]) -> bool {
         })
 }
 
-/// True for the names of the large object functions, which users of earlier releases could define.
-pub(super) fn is_large_object_function(name: &str) -> bool {
+/// True for built-in functions that a user's function hides, because users of earlier releases
+/// could define it: those for large objects, and two that monitoring tools call.
+pub(super) fn yields_to_users(name: &str) -> bool {
     let readers = "lo_close lo_get lo_lseek lo_lseek64 lo_open lo_tell lo_tell64 loread";
-    name.starts_with("lo")
-        && (LargeObjectRequest::is_written_by(name) || readers.split(' ').any(|it| it == name))
+    matches!(name, "pg_current_wal_lsn" | RESET_STATEMENTS)
+        || name.starts_with("lo")
+            && (LargeObjectRequest::is_written_by(name) || readers.split(' ').any(|it| it == name))
 }
 
-/// Returns the qualifier that selects a built-in large object function over a user's.
-pub(super) fn large_object_qualifier(name: &str) -> Option<String> {
-    is_large_object_function(name).then(|| Provider::Core.qualifier())
+/// Returns the qualifier that selects such a built-in function over a user's.
+pub(super) fn built_in_qualifier(name: &str) -> Option<String> {
+    yields_to_users(name).then(|| Provider::Core.qualifier())
 }
 
-fn large_object_overloads(
+/// Returns whether a call takes the argument names and defaults of the built-in function.
+pub(super) fn has_built_in_arguments(binder: &Binder<'_>, callee: &Callee) -> bool {
+    let schema = callee.schema.as_deref();
+    match callee.name == RESET_STATEMENTS {
+        true if schema.and_then(Provider::parse).is_some() => true,
+        true if binder.catalog.has_routines(schema, &callee.name) => false,
+        _ => !callee.is_elsewhere(),
+    }
+}
+
+fn yielding_overloads(
     binder: &mut Binder<'_>,
     callee: &Callee,
 ) -> SqlResult<Vec<&'static Function>> {
     let mut all = binder.functions.functions(&callee.name).to_vec();
     match callee.schema.as_deref() {
         Some(schema) if Provider::parse(schema).is_some() => {}
+        // PostgreSQL installs the extension in `public`.
+        Some(_) if callee.name == RESET_STATEMENTS && has_built_in_arguments(binder, callee) => {}
         None if !binder.catalog.has_routines(None, &callee.name) => {}
         schema => {
             let own = user_functions(binder, callee)?;
@@ -116,7 +132,7 @@ pub(super) fn older_overloads(
 ) -> Vec<&'static Function> {
     let (mut own, core): (Vec<&'static Function>, Vec<&'static Function>) =
         all.iter().copied().partition(|function| matches!(function.body, Body::UserFunction(_)));
-    let applies = (is_large_object_function(&callee.name) || are_text_search(&core))
+    let applies = (yields_to_users(&callee.name) || are_text_search(&core))
         && !types.iter().any(|ty| is_recent(*ty));
     let is_new = |param: &ParamType| matches!(param, ParamType::Exact(ty) if is_recent(*ty));
     own.retain(|function| applies && !function.args.iter().chain([&function.result]).any(is_new));
@@ -129,8 +145,8 @@ pub(super) fn overloads(
     callee: &Callee,
     types: &[SqlType],
 ) -> SqlResult<Option<Vec<&'static Function>>> {
-    if is_large_object_function(&callee.name) {
-        return large_object_overloads(binder, callee).map(Some);
+    if yields_to_users(&callee.name) {
+        return yielding_overloads(binder, callee).map(Some);
     }
     let schema = callee.schema.as_deref();
     let provider = schema.and_then(Provider::parse);

@@ -1,5 +1,7 @@
 //! The FROM clause: tables, subqueries, functions and LATERAL.
 
+mod statement_statistics;
+
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::function::{Function, ParamType};
 use sql_parse::{name, syntax};
@@ -336,6 +338,12 @@ impl Binder<'_> {
     ) -> SqlResult<Source> {
         let is_rows_from = syntax::is_rows_from(name);
         let (name, args, position) = self.written_call(name, args)?;
+        if !ordinality
+            && let Some(mut rows) = statement_statistics::bind_call(self, &name, &args, position)?
+        {
+            rename(&mut rows.scope, alias)?;
+            return Ok(rows);
+        }
         let mut said = Vec::new();
         let calls = match name.name.as_str() {
             // Multi-argument `unnest` zips one call per array.

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sql_catalog::system::search_order;
 use sql_parse::{IsolationLevel, Name, TEMPORARY_SCHEMA};
 use sql_planner::DisabledOptimization;
 use sql_values::encoding::Encoding;
@@ -164,7 +165,7 @@ impl ParsedSettings {
     pub fn schemas_of(&self, name: &Name) -> Vec<String> {
         match &name.schema {
             Some(schema) => vec![self.schema_said(schema).to_owned()],
-            None => self.search_path.to_vec(),
+            None => search_order(&self.search_path, &name.name).cloned().collect(),
         }
     }
 }

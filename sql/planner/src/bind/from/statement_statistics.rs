@@ -1,0 +1,55 @@
+//! `pg_stat_statements(showtext)` in FROM, which reads the view of the same name.
+
+use sql_catalog::system;
+use sql_plan::{Expr, Node, node};
+use sql_values::error::SqlResult;
+use sqlparser::ast::FunctionArg;
+
+use crate::bind::Binder;
+use crate::bind::join::Source;
+use crate::bind::level::{Clause, Level};
+use crate::bind::scope::{Item, Scope};
+use crate::bind::table::scan;
+use crate::bind::udf::{Callee, user_functions};
+
+const NAME: &str = "pg_stat_statements";
+
+/// Binds the call. Returns `None` for any other function, including a user's of this name.
+pub(super) fn bind_call(
+    binder: &mut Binder<'_>,
+    callee: &Callee,
+    args: &[FunctionArg],
+    position: Option<u32>,
+) -> SqlResult<Option<Source>> {
+    if callee.name != NAME || callee.is_elsewhere() || !user_functions(binder, callee)?.is_empty() {
+        return Ok(None);
+    }
+    let Some(view) = system::table("pg_catalog", NAME) else { return Ok(None) };
+    let level = Level::new(Scope::default(), Clause::Function);
+    let given = binder.within(level, |binder| binder.arguments_of(callee, args, position))?.0;
+    let [(argument, place)] = given.args.as_slice() else { return Ok(None) };
+    if given.names.iter().any(|name| name != "showtext") {
+        return Ok(None);
+    }
+    let shows_text = binder.boolean(argument.clone(), NAME, *place)?;
+    binder.depend(&view);
+
+    let exprs = view.columns.iter().enumerate().map(|(slot, column)| {
+        let (value, ty) = (Expr::Slot(slot, column.ty), column.ty);
+        match column.name.as_str() {
+            "query" | "sample_plan" => {
+                Expr::Case { branches: vec![(shows_text.clone(), value)], otherwise: None, ty }
+            }
+            _ => value,
+        }
+    });
+    let exprs = exprs.collect();
+    // The function is strict.
+    let predicate = Expr::Not(Box::new(Expr::IsNull(Box::new(shows_text))));
+    let rows = Node::Filter(node::Filter { input: Box::new(scan(&view, None)), predicate });
+    let node = Node::Project(node::Project { input: Box::new(rows), exprs });
+    let mut scope = Scope::default();
+    let columns = view.columns.iter().map(|column| (column.name.clone(), column.ty, None, false));
+    scope.add(Item::derived(NAME.to_owned()), columns);
+    Ok(Some(Source { node, scope, lateral: false }))
+}
