@@ -14,6 +14,7 @@ use arrow_row::{RowConverter, Rows, SortField};
 use arrow_schema::{DataType, SortOptions};
 use sql_catalog::function::EvalContext;
 use sql_values::error::SqlResult;
+use sql_values::types::pattern::comparable;
 use sql_values::types::{Datum, Form, Numeric, SqlType, TypeId};
 
 use crate::batch::arrow_bug;
@@ -150,6 +151,10 @@ fn put_value(out: &mut Vec<u8>, ty: SqlType, value: &Datum) -> SqlResult<()> {
         }
         Datum::Record(values) => {
             out.push(tag(Form::Record));
+            let is_anonymous = !matches!(ty.underlying(), SqlType::Composite(_));
+            let pattern = values.pattern().filter(|_| is_anonymous);
+            let normalized = pattern.map(|pattern| comparable(value, pattern)).transpose()?;
+            let values = if let Some(Datum::Record(own)) = &normalized { own } else { values };
             for (at, value) in values.iter().enumerate() {
                 let declared = match ty.underlying() {
                     SqlType::Composite(ty) => ty.fields.get(at).map(|field| field.ty),

@@ -2,12 +2,12 @@
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::heap_bytes;
+use sql_values::types::pattern::comparable;
 use sql_values::types::{
     ARRAY_DIMENSIONS_MAX, Array, Datum, Dimension, Interval, Numeric, datetime, too_many_dimensions,
 };
 
 use super::arithmetic::out_of_range;
-use super::comparable::comparable;
 use super::signature::*;
 use super::{EvalContext, Function, SetRows};
 

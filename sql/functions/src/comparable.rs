@@ -1,14 +1,12 @@
 //! Comparisons that need information from the binder: blank padding and collations.
-//!
-//! For arrays and records, the binder passes a *pattern*. A string's pattern is an array of a
-//! padding flag and a collation ([`IcuOrder::text`], or NULL for byte order). A record's pattern is
-//! a record of patterns. An array uses its element's pattern. All other types use NULL.
+//! For arrays and records, the binder passes a [pattern](sql_values::types::pattern).
 
 use std::cmp::Ordering;
 
 use sql_values::case::fold;
 use sql_values::error::SqlResult;
 use sql_values::memory::heap_bytes;
+use sql_values::types::pattern::comparable;
 use sql_values::types::{Datum, IcuOrder, TypeId};
 
 use super::signature::*;
@@ -16,35 +14,6 @@ use super::{Accumulator, EvalContext, Function, ParamType};
 
 /// Approximate upper bound on the ratio of sort key length to text length.
 const KEY_GROWTH: usize = 8;
-
-/// Returns a value whose default order equals the order of `value` under `pattern`.
-pub(super) fn comparable(value: &Datum, pattern: &Datum) -> SqlResult<Datum> {
-    Ok(match (value, pattern) {
-        (_, Datum::Null) => value.clone(),
-        (Datum::Array(values), _) => Datum::Array(values.map(|value| comparable(value, pattern))?),
-        (Datum::Record(fields), Datum::Record(patterns)) if fields.len() == patterns.len() => {
-            let fields = fields.iter().zip(patterns.iter());
-            Datum::record(fields.map(|(a, b)| comparable(a, b)).collect::<SqlResult<_>>()?)
-        }
-        (Datum::Text(text), Datum::Array(how))
-            if let [Datum::Bool(is_padded), order] = &how[..] =>
-        {
-            let text = if *is_padded { text.trim_end_matches(' ') } else { text };
-            match order {
-                // The result must stay a string, so encode each key byte as code point byte + 1.
-                Datum::Text(order) => {
-                    let key = IcuOrder::of_text(order)?.key(text).into_iter();
-                    Datum::text(
-                        key.filter_map(|byte| char::from_u32(u32::from(byte) + 1))
-                            .collect::<String>(),
-                    )
-                }
-                _ => Datum::text(text),
-            }
-        }
-        _ => value.clone(),
-    })
-}
 
 fn counted(ctx: &EvalContext<'_>, value: &Datum, pattern: &Datum) -> SqlResult<Datum> {
     ctx.reserve(heap_bytes(value).saturating_mul(KEY_GROWTH))?;

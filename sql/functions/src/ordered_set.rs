@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::datum_bytes;
 use sql_values::types::datetime::interval_out_of_range;
+use sql_values::types::pattern::comparable;
 use sql_values::types::{Datum, Interval, TypeId};
 
-use super::comparable::comparable;
 use super::signature::*;
 use super::{Accumulator, EvalContext, Function};
 

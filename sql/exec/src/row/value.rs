@@ -50,6 +50,8 @@ const RANGE: u8 = 23;
 const LABELLED: u8 = 24;
 /// Followed by pairs of a field position and a type OID, and by the record. Never stored.
 const DECLARED: u8 = 25;
+/// Followed by a comparison pattern and the record. Never stored.
+const PATTERNED: u8 = 26;
 
 /// Encodes a row. `row` has all columns, in table order.
 pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
@@ -312,6 +314,10 @@ fn put_datum(out: &mut BytesMut, value: &Datum, left: u8) -> SqlResult<()> {
         }
         Datum::Range(range) => put_range(out, range, left)?,
         Datum::Record(record) => {
+            if let Some(pattern) = record.pattern().filter(|_| left > DEPTH_MAX) {
+                out.put_u8(PATTERNED);
+                put_datum(out, pattern, left)?;
+            }
             if left > DEPTH_MAX && !record.declared().is_empty() {
                 out.put_u8(DECLARED);
                 put_varint(out, record.declared().len() as u64);
@@ -503,6 +509,13 @@ fn get_datum(rest: &mut &[u8], left: u8) -> SqlResult<Datum> {
         }
         RANGE => get_range(rest, left)?.into(),
         RECORD => Datum::record(get_values(rest, left)?),
+        PATTERNED if left > DEPTH_MAX => {
+            let pattern = get_datum(rest, left)?;
+            let Datum::Record(record) = get_datum(rest, left)? else {
+                return Err(corrupted("row has a comparison pattern for a non-record"));
+            };
+            Datum::Record(Arc::new(Arc::unwrap_or_clone(record).with_pattern(pattern)))
+        }
         DECLARED if left > DEPTH_MAX => {
             let count = get_varint(rest)?;
             let field = |_| Ok((get_fitting(rest)?, get_fitting(rest)?));

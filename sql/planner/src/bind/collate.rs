@@ -9,10 +9,11 @@ use sql_catalog::function::{Body, Function};
 use sql_parse::name;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::pattern::pattern_of;
 use sql_values::types::{DEFAULT_COLLATION, Datum, Derivation, IcuOrder, SqlType, TypeId};
 use sqlparser::ast;
 
-use super::comparable::{constant, internal_function, pattern_of};
+use super::comparable::{constant, internal_function};
 use super::fold::fold_constant;
 use super::{Binder, LocatedExpr};
 

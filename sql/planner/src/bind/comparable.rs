@@ -1,13 +1,13 @@
 //! Comparison of `character(n)` and collated text inside arrays and rows.
 //!
 //! Array and row comparisons see no types, so the binder inserts a call that normalizes such text
-//! first. A *pattern* locates it: for text, an array of the padding flag and sort order; for a row,
-//! a row of patterns; for an array, its element's pattern; otherwise NULL.
+//! first. A [pattern](sql_values::types::pattern) locates it.
 
 use sql_catalog::function::{Function, ParamType};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::{Datum, Form, SqlType};
+use sql_values::types::pattern::{of_fields, pattern_of};
+use sql_values::types::{Datum, SqlType};
 
 use super::Binder;
 use super::access::row_fields;
@@ -17,27 +17,6 @@ use super::fold::fold_constant;
 const SEARCHES: [&str; 2] = ["array_position", "array_positions"];
 /// Array functions that also return the compared values, and so take the pattern as an argument.
 const CHANGES: [&str; 2] = ["array_remove", "array_replace"];
-
-pub(super) fn pattern_of(ty: SqlType) -> Datum {
-    if let Some(element) = ty.element() {
-        return pattern_of(element);
-    }
-    match (ty.underlying(), ty.form() == Form::Padded, ty.text_order()) {
-        (SqlType::Composite(ty), ..) => {
-            of_fields(ty.fields.iter().map(|field| pattern_of(field.ty)))
-        }
-        (_, false, None) => Datum::Null,
-        (_, is_padded, order) => {
-            let order = order.map_or(Datum::Null, |order| Datum::text(order.text()));
-            Datum::Array(vec![Datum::Bool(is_padded), order].into())
-        }
-    }
-}
-
-fn of_fields(fields: impl Iterator<Item = Datum>) -> Datum {
-    let fields: Vec<Datum> = fields.collect();
-    if fields.iter().all(Datum::is_null) { Datum::Null } else { Datum::record(fields) }
-}
 
 /// Merges two operands' patterns. A row constructor may have less type information than the other
 /// side.

@@ -3,11 +3,12 @@
 use sql_catalog::function::Body;
 use sql_plan::{AggregateCall, Expr, SortKey};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::pattern::pattern_of;
 use sql_values::types::{Datum, SqlType};
 use sqlparser::ast;
 
 use super::aggregate::nested_aggregate;
-use super::comparable::{constant, pattern_of};
+use super::comparable::constant;
 use super::compare::bind_distinct_from;
 use super::level::AGGREGATES;
 use super::{Binder, LocatedExpr, output};

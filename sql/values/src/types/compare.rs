@@ -7,6 +7,7 @@ use std::hash::{Hash, Hasher};
 
 use super::datetime::interval_span;
 use super::json::Json;
+use super::pattern::comparable;
 use super::{Datum, Form, Numeric, SqlType, TypeId};
 
 impl SqlType {
@@ -32,10 +33,11 @@ impl SqlType {
                 }
                 a.len().cmp(&b.len()).then_with(|| a.compare_shapes(b))
             }
-            (Form::Record, Datum::Record(a), Datum::Record(b)) => match self.underlying() {
-                SqlType::Composite(ty) => ty.compare(a, b),
-                _ => compare_all(a, b),
-            },
+            (Form::Record, Datum::Record(a), Datum::Record(b))
+                if let SqlType::Composite(ty) = self.underlying() =>
+            {
+                ty.compare(a, b)
+            }
             _ => a.compare(b),
         }
     }
@@ -108,7 +110,15 @@ impl Datum {
             (Datum::Array(a), Datum::Array(b)) => {
                 compare_all(a, b).then_with(|| a.compare_shapes(b))
             }
-            (Datum::Record(a), Datum::Record(b)) => compare_all(a, b),
+            (Datum::Record(a), Datum::Record(b)) => {
+                if let Some(pattern) = a.pattern().or(b.pattern())
+                    && let Ok(Datum::Record(a)) = comparable(self, pattern)
+                    && let Ok(Datum::Record(b)) = comparable(other, pattern)
+                {
+                    return compare_all(&a, &b);
+                }
+                compare_all(a, b)
+            }
             (Datum::Range(a), Datum::Range(b)) => a.compare(b),
             (a, b) => a.compare_unlike(b),
         }
@@ -209,7 +219,10 @@ impl Datum {
             Datum::Packed(ty, v) => (ty, v).hash(state),
             Datum::Enum(value) => value.place().hash(state),
             Datum::Array(values) => hash_all(values, state),
-            Datum::Record(values) => hash_all(values, state),
+            Datum::Record(values) => match values.pattern().map(|own| comparable(self, own)) {
+                Some(Ok(Datum::Record(normalized))) => hash_all(&normalized, state),
+                _ => hash_all(values, state),
+            },
             Datum::Range(range) => {
                 for bound in range.bounds.iter().flat_map(|(lower, upper)| [lower, upper]) {
                     bound.inclusive.hash(state);

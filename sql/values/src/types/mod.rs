@@ -30,6 +30,7 @@ mod money;
 mod network;
 pub mod numeric;
 mod oid;
+pub mod pattern;
 mod range;
 mod range_type;
 mod record;

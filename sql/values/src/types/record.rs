@@ -7,6 +7,7 @@ use bytes::{Buf, BufMut, BytesMut};
 
 use super::array::write_quoted;
 use super::definition::{Codec, Form, Named, TypeDef};
+use super::pattern::{of_fields, pattern_of};
 use super::wire::{invalid, read_sized, too_short, write_sized};
 use super::{Datum, SqlType, TextFormat, UserType};
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -20,6 +21,7 @@ pub struct Record {
     values: Box<[Datum]>,
     names: Option<Names>,
     declared: Box<[(usize, u32)]>,
+    pattern: Option<Box<Datum>>,
 }
 
 impl PartialEq for Record {
@@ -31,12 +33,16 @@ impl PartialEq for Record {
 impl Record {
     /// Creates a record with optional field names.
     pub fn named(values: Vec<Datum>, names: Option<Names>) -> Record {
-        Record { values: values.into(), names, declared: Box::default() }
+        Record { values: values.into(), names, declared: Box::default(), pattern: None }
     }
 
     /// Declares the built-in types that values do not show, such as `varchar` or that of a NULL.
-    /// Drivers choose a decoder by the OID that the binary form gives each field.
-    pub fn with_types(self, types: impl Iterator<Item = SqlType>) -> Record {
+    /// Drivers choose a decoder by the OID that the binary form gives each field. The types also
+    /// determine how the record's strings compare.
+    pub fn with_types(mut self, types: impl Iterator<Item = SqlType> + Clone) -> Record {
+        if types.clone().any(|ty| !pattern_of(ty).is_null()) {
+            self = self.with_pattern(of_fields(types.clone().map(pattern_of)));
+        }
         let differing = types.zip(self.iter()).enumerate().filter_map(|(at, (ty, value))| {
             let ty = ty.base();
             let is_hidden = ty != SqlType::Unknown && ty != value.natural_type();
@@ -55,6 +61,16 @@ impl Record {
     /// The position and type OID of each field whose value does not show its type, in order.
     pub fn declared(&self) -> &[(usize, u32)] {
         &self.declared
+    }
+
+    /// Restores the result of [`Record::pattern`].
+    pub fn with_pattern(self, pattern: Datum) -> Record {
+        Record { pattern: Some(Box::new(pattern)), ..self }
+    }
+
+    /// The [comparison pattern](super::pattern), if a field does not compare bytewise.
+    pub fn pattern(&self) -> Option<&Datum> {
+        self.pattern.as_deref()
     }
 
     /// The names of its fields, if they are known.
