@@ -322,6 +322,31 @@ fn unterminated(text: &str, source_map: &SourceMap, message: &str, location: Loc
     SqlError::new(SqlState::SYNTAX_ERROR, format!("{what} at or near \"{rest}\"")).at(position)
 }
 
+/// True if the word TABLE after these tokens begins a query.
+fn expects_query(before: &[TokenWithSpan]) -> bool {
+    use Keyword::{
+        ALL, ANALYZE, AS, CREATE, DECLARE, DISTINCT, EXCEPT, EXPLAIN, FOR, INSERT, INTERSECT, INTO,
+        PREPARE, UNION, VERBOSE, WITH,
+    };
+    let (Some(first), Some(last)) = (before.first(), before.last()) else { return true };
+    let is_any =
+        |token: &TokenWithSpan, words: &[Keyword]| words.iter().any(|word| is(Some(token), *word));
+    // The longest target is `INSERT INTO d.s.t AS a`.
+    let is_insert = |two: &[TokenWithSpan]| is(two.first(), INSERT) && is(two.last(), INTO);
+    match last.token {
+        Token::LParen => true,
+        Token::RParen => before.iter().any(|token| is_any(token, &[INSERT, WITH, EXPLAIN])),
+        Token::Word(_) if is_any(last, &[AS]) => is_any(first, &[CREATE, PREPARE, EXPLAIN]),
+        Token::Word(_) if is_any(last, &[FOR]) => is_any(first, &[DECLARE]),
+        Token::Word(_) if is_any(last, &[EXPLAIN, ANALYZE, VERBOSE]) => is_any(first, &[EXPLAIN]),
+        Token::Word(_) => {
+            is_any(last, &[UNION, EXCEPT, INTERSECT, ALL, DISTINCT, Keyword::VALUE])
+                || !is_any(last, &[INTO]) && before.windows(2).rev().take(8).any(is_insert)
+        }
+        _ => false,
+    }
+}
+
 /// Rewrites two forms that sqlparser lacks: `TABLE t` as `SELECT * FROM t`, and ROWS FROM as a
 /// call.
 fn patch(tokens: &mut Vec<TokenWithSpan>) {
@@ -329,7 +354,6 @@ fn patch(tokens: &mut Vec<TokenWithSpan>) {
     if !tokens.iter().any(|token| words.iter().any(|word| is(Some(token), *word))) {
         return;
     }
-    let creates = is(tokens.first(), Keyword::CREATE);
     // `ROWS FROM` without a parenthesis behind it is a column named `rows` before the FROM clause.
     let calls = tokens.windows(3).filter(|three| {
         is(three.first(), Keyword::ROWS)
@@ -346,15 +370,10 @@ fn patch(tokens: &mut Vec<TokenWithSpan>) {
     let mut rest = std::mem::take(tokens).into_iter().peekable();
     while let Some(token) = rest.next() {
         let before = patched.last();
-        let follows_set = is(before, Keyword::UNION)
-            || is(before, Keyword::EXCEPT)
-            || is(before, Keyword::INTERSECT)
-            || is(before, Keyword::ALL)
-            || creates && is(before, Keyword::AS);
-        let starts_query = before.is_none_or(|t| matches!(t.token, Token::LParen)) || follows_set;
-        let word_next = matches!(rest.peek().map(|t| &t.token), Some(Token::Word(_)));
+        let word_next = matches!(rest.peek().map(|t| &t.token), Some(Token::Word(_)))
+            && !is(rest.peek(), Keyword::FROM);
         let here = Some(&token);
-        if is(here, Keyword::TABLE) && starts_query && word_next {
+        if is(here, Keyword::TABLE) && word_next && expects_query(&patched) {
             let words = [Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")];
             patched.extend(words.into_iter().map(|word| TokenWithSpan::new(word, token.span)));
         } else if is(here, Keyword::ROWS)
