@@ -291,6 +291,7 @@ impl ColumnDescriptor {
             (false, false) => self.name == other.name,
             (true, true) => {
                 self.is_row_id() && other.is_row_id()
+                    || self.id == layout::XMIN && other.id == layout::XMIN
                     || self.generated.is_some() && self.generated == other.generated
             }
             _ => false,
@@ -300,7 +301,7 @@ impl ColumnDescriptor {
     /// Returns whether this is the automatic, unique row ID of a table without a declared primary
     /// key.
     pub fn is_row_id(&self) -> bool {
-        self.hidden && self.generated.is_none()
+        self.hidden && self.generated.is_none() && self.id != layout::XMIN
     }
 
     /// Creates a column without constraints.

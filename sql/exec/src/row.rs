@@ -37,7 +37,9 @@ use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
-pub(crate) use value::{Encoded, Projection, decode_passing, encode_passing, missing};
+pub(crate) use value::{
+    Encoded, Projection, append_column, decode_passing, encode_passing, missing,
+};
 pub use value::{
     decode_columns, decode_datum, decode_row, decode_wanted, encode_datum, encode_row,
 };

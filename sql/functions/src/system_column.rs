@@ -42,9 +42,13 @@ fn key_parts(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     array(args, 0)?.map(|value| Ok(part_of(value))).map(Datum::Array)
 }
 
-/// Hashes a row's values. The result fits an `integer` and avoids PostgreSQL's reserved IDs.
-/// Adding a column without a default does not change it.
+/// Returns the first argument, a row's stored `xmin`, or else hashes the others, the row's values.
+/// The hash fits an `integer` and avoids PostgreSQL's reserved IDs. Adding a column without a
+/// default does not change it.
 fn row_version(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    if let Some(Datum::Oid(stored)) = args.first() {
+        return Ok(Datum::xid(*stored));
+    }
     let mut hash = Sha256::new();
     for (at, value) in (0u32..).zip(args).filter(|(_, value)| !value.is_null()) {
         let text = value.to_text(value.natural_type(), &TextFormat::UTC);

@@ -9,6 +9,9 @@ use super::{ColumnId, IndexId};
 /// The column that stores [`Transition::mark`].
 pub const MARK: ColumnId = ColumnId(0);
 
+/// The column that stores a row's `xmin`. Only the descriptors in plans that read it list it.
+pub const XMIN: ColumnId = ColumnId(u16::MAX);
+
 /// The name prefix of shadow columns. Clients cannot send it, so only catalog-generated SQL can
 /// reference them.
 pub const CARRIER_SIGN: char = '\0';

@@ -72,6 +72,14 @@ pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
     Ok(out.freeze())
 }
 
+/// Appends a column that an encoded row lacks.
+pub(crate) fn append_column(row: Bytes, column: ColumnId, value: &Datum) -> SqlResult<Bytes> {
+    let mut out = BytesMut::from(row);
+    put_varint(&mut out, u64::from(column.0));
+    put_datum(&mut out, value, DEPTH_MAX)?;
+    Ok(out.freeze())
+}
+
 /// Decodes the columns with the given stored IDs, in that order. `None` means that the column was
 /// added after the row was written, so its value is the default it was added with, or NULL.
 pub fn decode_columns(bytes: &[u8], wanted: &[ColumnId]) -> SqlResult<Vec<Option<Datum>>> {

@@ -21,6 +21,7 @@ impl Run<'_> {
         row: &mut [Datum],
         rules: &WriteRules,
     ) -> SqlResult<()> {
+        super::xmin::assign(self.txn, table, row);
         for (at, expr) in &rules.generated {
             let is_carrier =
                 |column: &ColumnDescriptor| table.layout.shadow_column(column.id).is_some();

@@ -9,7 +9,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use super::ingest::log_change;
 use super::policy::Policies;
 use super::search_entries;
-use super::shown;
+use super::{shown, xmin};
 use crate::context::Run;
 use crate::row::Row;
 use crate::store::{self, Entry};
@@ -83,7 +83,11 @@ impl Run<'_> {
                 search_entries::replace(self, (table, index), [None, Some(&row), None])?;
                 continue;
             }
-            let entry = store::entry(table, index, &row)?;
+            let mut entry = store::entry(table, index, &row)?;
+            // An UPDATE inserts a row that changes its partition.
+            if policies.stage == PolicyStage::Updated {
+                entry.value = xmin::append(self.txn, (table, index), entry.value)?;
+            }
             // Arbiter indexes were checked above.
             let is_arbiter = on_conflict.is_some() && arbiter.is_none_or(|id| id == index.id);
             let is_open = entry.exclusive && !is_arbiter;

@@ -36,6 +36,7 @@ mod policy;
 mod prefetch;
 mod search_entries;
 mod trigger;
+mod xmin;
 
 use std::collections::VecDeque;
 

@@ -10,7 +10,7 @@ use txn::Mutant;
 
 use super::ingest::log_change;
 use super::policy::Policies;
-use super::search_entries;
+use super::{search_entries, xmin};
 use crate::context::Run;
 use crate::row::Row;
 use crate::store;
@@ -205,12 +205,15 @@ impl Run<'_> {
                     }
                     self.shared.pending.contest(after.key.clone(), error)?;
                 }
-            } else if position > 0 && store::entry(table, index, old)?.value == after.value {
+            } else if !table.holds_rows(index)
+                && store::entry(table, index, old)?.value == after.value
+            {
                 continue;
             } else if standing == EntryState::Duplicate {
                 return Err(self.duplicate(table, index, new));
             }
-            self.shared.pending.set(after.key, Some(after.value))?;
+            let value = xmin::append(self.txn, (table, index), after.value)?;
+            self.shared.pending.set(after.key, Some(value))?;
         }
         log_change(self, table, old)?;
         log_change(self, table, new)?;

@@ -12,7 +12,7 @@ use crate::context::Run;
 pub(super) struct Policies<'p> {
     table: &'p TableDescriptor,
     checks: &'p [PolicyCheck],
-    stage: PolicyStage,
+    pub(super) stage: PolicyStage,
     leaf: Option<&'p Leaf>,
 }
 

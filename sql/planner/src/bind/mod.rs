@@ -336,6 +336,10 @@ pub(crate) struct Binder<'a> {
     /// OIDs of the functions currently being inlined.
     inlining: Vec<u32>,
     presence_markers: scope::PresenceMarkers,
+    /// True once a reference to `xmin` has been bound.
+    needs_xmin: bool,
+    /// True if tables include their stored `xmin`.
+    scans_xmin: bool,
     keeps_calls: bool,
 }
 
@@ -376,28 +380,30 @@ impl<'a> Binder<'a> {
             is_call: false,
             inlining: Vec::new(),
             presence_markers: scope::PresenceMarkers::None,
+            needs_xmin: false,
+            scans_xmin: false,
             keeps_calls: environment.keeps_calls,
         }
     }
 
-    /// Runs `bind`, then reruns it from the saved state if it needs [`scope::PresenceMarkers`].
-    fn with_presence_markers<T>(
-        &mut self,
-        bind: impl Fn(&mut Self) -> SqlResult<T>,
-    ) -> SqlResult<T> {
+    /// Runs `bind`, then reruns it from the saved state if it needs [`scope::PresenceMarkers`] or
+    /// the stored `xmin`.
+    fn with_hidden_columns<T>(&mut self, bind: impl Fn(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
         let before = self.clone();
         let bound = bind(self)?;
-        if self.presence_markers != scope::PresenceMarkers::Wanted {
-            return Ok(bound);
-        }
-        *self = Binder { presence_markers: scope::PresenceMarkers::Made, ..before };
+        let presence_markers = match self.presence_markers {
+            scope::PresenceMarkers::Wanted => scope::PresenceMarkers::Made,
+            _ if self.needs_xmin == self.scans_xmin => return Ok(bound),
+            unchanged => unchanged,
+        };
+        *self = Binder { presence_markers, scans_xmin: self.needs_xmin, ..before };
         bind(self)
     }
 
     fn statement(&mut self, query: &Query) -> SqlResult<(Node, Vec<OutputColumn>)> {
         self.is_call = query.kind == QueryKind::Call;
         let (root, columns) = self
-            .with_presence_markers(|binder| match &*query.ast {
+            .with_hidden_columns(|binder| match &*query.ast {
                 ast::Statement::Query(query) => binder.query(query, None),
                 ast::Statement::Insert(insert) => bind_insert(binder, insert),
                 ast::Statement::Update(update) => bind_update(binder, update),

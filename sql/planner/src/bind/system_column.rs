@@ -1,9 +1,10 @@
-//! The system columns `ctid`, `xmin` and `xmax`. Rows do not store them: `ctid` is computed from
-//! the primary key, and `xmin` from all columns.
+//! The system columns `ctid`, `xmin` and `xmax`. `ctid` is computed from the primary key. `xmin`
+//! is stored in updated rows, and computed from all columns in the others.
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::layout::{MARK, XMIN};
+use sql_catalog::descriptor::{ColumnDescriptor, DescriptorKind, TableDescriptor};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType, tid};
@@ -15,6 +16,19 @@ use super::scope::Scope;
 /// True for the system columns other than `tableoid`.
 pub(super) fn is_system_column(name: &str) -> bool {
     matches!(name, "ctid" | "xmin" | "xmax" | "cmin" | "cmax")
+}
+
+/// Adds the stored `xmin` to a table as a hidden column, if the statement reads any `xmin`.
+pub(super) fn with_xmin(binder: &Binder<'_>, table: Arc<TableDescriptor>) -> Arc<TableDescriptor> {
+    if !binder.scans_xmin || !matches!(table.kind, DescriptorKind::Table) {
+        return table;
+    }
+    let mut table = Arc::unwrap_or_clone(table);
+    let column = ColumnDescriptor::new(XMIN, "stored xmin", SqlType::Oid);
+    // A schema change's mark must stay last.
+    let at = table.position(MARK).unwrap_or(table.columns.len());
+    table.columns.insert(at, ColumnDescriptor { hidden: true, ..column });
+    Arc::new(table)
 }
 
 fn xid(number: u32) -> Expr {
@@ -58,7 +72,12 @@ pub(super) fn bind_system_column(
     for at in &places {
         binder.require_column(Some((table.id, table.columns[*at].id)));
     }
-    let args = places.iter().map(|at| Expr::Slot(first + at, table.columns[*at].ty)).collect();
+    let slot = |at: usize| Expr::Slot(first + at, table.columns[at].ty);
+    let mut args: Vec<Expr> = places.into_iter().map(slot).collect();
+    if name == "xmin" {
+        binder.needs_xmin = true;
+        args.insert(0, table.position(XMIN).map_or(Expr::Const(Datum::Null, SqlType::Oid), slot));
+    }
     let function = binder.functions.function(oid).ok_or_else(|| refusal(""))?;
     Ok(Expr::Call { function, args, ty })
 }

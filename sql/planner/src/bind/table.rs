@@ -14,6 +14,7 @@ use sql_values::types::{Datum, SqlType};
 
 use super::domain::default_of_type;
 use super::scope::{Column, Item};
+use super::system_column::with_xmin;
 use super::{Binder, fold};
 
 /// A table's columns as a scope takes them.
@@ -112,7 +113,7 @@ impl Binder<'_> {
                 if self.view.is_none() {
                     self.named.push((name.clone(), table.clone()));
                 }
-                Ok(table)
+                Ok(with_xmin(self, table))
             }
             None => {
                 let shown = match &name.schema {

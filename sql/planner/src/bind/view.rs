@@ -114,7 +114,7 @@ pub(crate) fn bind_view(
     environment: &Environment<'_>,
 ) -> SqlResult<Plan> {
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
-    let root = binder.with_presence_markers(|binder| expand_view(binder, view))?;
+    let root = binder.with_hidden_columns(|binder| expand_view(binder, view))?;
     binder.finish(root, Vec::new())
 }
 
