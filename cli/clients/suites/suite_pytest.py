@@ -9,14 +9,11 @@ from suite_outcomes import record
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--with-fixture", help="run only the tests that use this fixture")
-    parser.addoption("--run-last", help="run the test with this name after the others")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Function]) -> None:
     if fixture := config.getoption("--with-fixture"):
         items[:] = [item for item in items if fixture in item.fixturenames]
-    if last := config.getoption("--run-last"):
-        items.sort(key=lambda item: item.name == last)
 
 
 def pytest_collection_finish() -> None:

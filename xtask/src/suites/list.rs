@@ -47,10 +47,7 @@ pub(super) const SUITES: &[Suite] = &[
         name: "asyncpg",
         source: Source::PyPi,
         setup: &[],
-        // This test expects rows in insertion order without ORDER BY. When it fails, it leaves its
-        // table behind, and the rest of its class cannot start.
-        arguments: "-m pytest tests --import-mode=append \
-                    --run-last=test_executemany_client_failure_in_transaction",
+        arguments: "-m pytest tests --import-mode=append",
         excluded: &[
             // These name other hosts or start their own servers.
             "TestConnectParams",
