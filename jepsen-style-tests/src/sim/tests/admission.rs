@@ -1,9 +1,11 @@
 //! The CPU pacer and the queue of long queries. Sleeps stand in for computation.
 
 use std::cell::Cell;
+use std::pin::pin;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::costs::plain_seed;
@@ -28,14 +30,27 @@ async fn background_work_is_throttled_only_beside_many_short_statements() {
         let at = holder(&cluster).await;
         let env = cluster.node(at).unwrap().0.env().clone();
         let mut client = WireClient::open(&cluster, at).await.unwrap();
+        let threads = Semaphore::new(2);
         // Counts the slices of each task in a second, beside two statements after each pause.
-        let mut slices = async |tasks: usize, pause: Duration| -> Vec<u32> {
+        // A task that `blocks` waits for something else after each slice, like a stage of a scan.
+        let mut slices = async |tasks: usize, blocks: bool, pause: Duration| -> Vec<u32> {
             let (counts, end) = (vec![Cell::new(0); tasks], Instant::now() + 1_000 * MS);
             let work = counts.iter().map(async |count| {
+                let mut thread = threads.acquire().await;
                 while Instant::now() < end {
-                    env.pace().await;
+                    let mut turn = pin!(env.pace());
+                    while futures::poll!(&mut turn).is_pending() {
+                        drop(thread);
+                        futures::pending!();
+                        thread = threads.acquire().await;
+                    }
                     sleep(MS).await;
                     count.set(count.get() + 1);
+                    if blocks {
+                        drop(thread);
+                        sleep(3 * MS).await;
+                        thread = threads.acquire().await;
+                    }
                 }
             });
             let statements = async {
@@ -47,14 +62,16 @@ async fn background_work_is_throttled_only_beside_many_short_statements() {
             join(join_all(work), statements).await;
             counts.iter().map(Cell::get).collect()
         };
-        let beside_few = slices(1, 100 * MS).await[0];
+        let beside_few = slices(1, false, 100 * MS).await[0];
         assert!(beside_few > 950, "{beside_few}");
         sleep(3_000 * MS).await;
-        slices(1, MS).await;
+        slices(1, false, MS).await;
         // Six tasks share a quarter of two cores.
-        let beside_many = slices(6, MS).await;
-        assert!(beside_many.iter().all(|count| (60..130).contains(count)), "{beside_many:?}");
-        let afterwards = slices(1, 1_000 * MS).await[0];
+        for blocks in [false, true] {
+            let counts = slices(6, blocks, MS).await;
+            assert!(counts.iter().all(|count| (60..130).contains(count)), "{blocks}: {counts:?}");
+        }
+        let afterwards = slices(1, false, 1_000 * MS).await[0];
         assert!(afterwards > 950, "{afterwards}");
         cluster.stop().await;
     })
