@@ -52,6 +52,11 @@ impl Input {
         self.batch.as_ref()?.slice(self.at.checked_sub(1)?, most)
     }
 
+    /// Returns the rows of a whole batch from `at` on to the input.
+    pub(super) fn put_back(&mut self, batch: Batch, at: usize) {
+        (self.batch, self.at) = (Some(batch), at);
+    }
+
     /// Returns the next batch, or only its next row if `singly`.
     pub(crate) async fn next_batch(
         &mut self,
@@ -60,7 +65,10 @@ impl Input {
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
         if !singly {
-            return self.op.next(node, run).await;
+            return match self.batch.take().and_then(|batch| batch.slice(self.at, usize::MAX)) {
+                None => self.op.next(node, run).await,
+                rest => Ok(rest),
+            };
         }
         if self.batch.as_ref().is_none_or(|batch| self.at == batch.len()) {
             (self.batch, self.at) = (self.op.next(node, run).await?, 0);

@@ -14,6 +14,8 @@
 //!   per left row, so each row tries one candidate, then two more, and so on. If a batch fails, its
 //!   pairs are re-evaluated one by one, up to each row's first match.
 //! - J4. A join that drops unmatched probe rows offers its integer keys to the probe input's scan.
+//! - J5. An anti join over a SKIP LOCKED scan reads its build input only when a probe row has a key.
+//!   A queue consumer wants few rows, and most jobs belong to no group that could block them.
 
 mod partitioned;
 mod probe;
@@ -22,7 +24,8 @@ mod sides;
 mod spooled;
 mod table;
 
-use sql_plan::node;
+use arrow_array::Array;
+use sql_plan::{JoinKind, Node, WaitPolicy, node};
 use sql_values::error::SqlResult;
 
 use self::probe::Probe;
@@ -46,6 +49,8 @@ pub(crate) struct Join {
 }
 
 enum State {
+    /// All probe rows so far had a NULL key (J5).
+    Deferred,
     Start,
     Probing(Box<Table>, Option<Box<Probe>>),
     /// The probe input has ended, and the table emits its own rows.
@@ -59,7 +64,15 @@ enum State {
 
 impl Join {
     pub(super) fn open(node: &node::Join) -> Self {
-        Join { input: Input::new(Sides::of(node).probe), state: State::Start, read: None }
+        let sides = Sides::of(node);
+        let defers = node.kind == JoinKind::Anti
+            && sides.probe_alone == Alone::Unmatched
+            && sides.probe.contains(&|node| {
+                matches!(node, Node::Scan(node::Scan { looks: Some(lock), .. })
+                    if lock.policy == WaitPolicy::Skip)
+            });
+        let state = if defers { State::Deferred } else { State::Start };
+        Join { input: Input::new(sides.probe), state, read: None }
     }
 
     pub(super) async fn next(
@@ -70,6 +83,21 @@ impl Join {
         let sides = &Sides::of(node);
         loop {
             match &mut self.state {
+                State::Deferred => {
+                    let Some(batch) = self.input.next_batch(sides.probe, false, run).await? else {
+                        return Ok(None);
+                    };
+                    let lacks_key = |row: &usize| {
+                        sides.key_slots().any(|(slot, _)| batch.columns()[slot].is_null(*row))
+                    };
+                    let count = (0..batch.len()).take_while(lacks_key).count();
+                    let unmatched = batch.slice(0, count);
+                    self.input.put_back(batch, count);
+                    if unmatched.is_some() {
+                        return Ok(unmatched);
+                    }
+                    self.state = State::Start;
+                }
                 State::Start => self.state = Box::pin(self.build(sides, run)).await?,
                 State::Probing(table, current) => {
                     if let Some(probe) = current

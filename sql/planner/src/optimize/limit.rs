@@ -9,6 +9,7 @@ use sql_values::types::{Datum, SqlType};
 
 use super::facts::Facts;
 use super::properties::is_reorderable;
+use super::queue_join::reads_queue;
 
 /// Applies the rule from the top down, removing sorts before pushing limits.
 pub(crate) fn bound(mut node: Node, facts: &Facts<'_>) -> Node {
@@ -102,7 +103,8 @@ pub(super) fn needs_reversal(node: &Node, keys: &[SortKey], facts: &Facts<'_>) -
             None
         }
         Node::Join(node::Join { left: input, .. }) | Node::Apply(node::Apply { input, .. })
-            if is_reorderable(node, facts) && reads_only(input, keys) =>
+            if (is_reorderable(node, facts) || reads_queue(node, facts))
+                && reads_only(input, keys) =>
         {
             needs_reversal(input, keys, facts)
         }

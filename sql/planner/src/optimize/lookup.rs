@@ -82,7 +82,7 @@ fn is_batch(node: &Node, facts: &Facts<'_>) -> bool {
 }
 
 /// Builds an Apply that looks up the right side by index for each left row.
-fn looked_up(
+pub(super) fn looked_up(
     kind: JoinKind,
     left: &Node,
     right: &Node,

@@ -36,6 +36,7 @@ mod postpone_effects;
 mod properties;
 mod prune;
 mod pushdown;
+mod queue_join;
 mod sampling;
 mod scan_cost;
 mod search;

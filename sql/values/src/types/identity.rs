@@ -1,5 +1,8 @@
 //! Type lookup and `pg_type` properties, derived from [`TypeDef`].
 
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
 use super::definition::{Form, TypeDef};
 use super::{ElementType, SqlType, TypeId, UserType};
 use crate::extension::Extension;
@@ -29,7 +32,10 @@ impl SqlType {
 
     /// The type with this oid, without modifier.
     pub fn from_oid(oid: u32) -> Option<SqlType> {
-        if let Some(id) = SqlType::find(|def| def.oid == oid) {
+        // Decoding a stored enum, jsonb or tsvector value calls this.
+        static SCALARS: LazyLock<BTreeMap<u32, TypeId>> =
+            LazyLock::new(|| TypeId::ALL.iter().rev().map(|id| (id.def().oid, *id)).collect());
+        if let Some(id) = SCALARS.get(&oid) {
             return Some(id.def().ty);
         }
         SqlType::find(|def| def.array_oid == oid && oid != 0).map(TypeId::array)

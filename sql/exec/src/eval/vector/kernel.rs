@@ -74,6 +74,9 @@ impl VectorKernel {
             ("textnlike" | "bpcharnlike", _) => return like(true, false),
             ("texticlike" | "bpchariclike", _) => return like(false, true),
             ("texticnlike" | "bpcharicnlike", _) => return like(true, true),
+            // Each label has one encoding, but the encodings are not in label order.
+            ("enum_eq", _) => (Family::Physical, "eq"),
+            ("enum_ne", _) => (Family::Physical, "ne"),
             ("int2mod" | "int4mod" | "int8mod", _) => return Some(V::Remainder),
             _ if let Some(kernel) = function.kernel.filter(|kernel| accepts(*kernel).is_some()) => {
                 return Some(V::Compare(Family::Physical, kernel));
