@@ -89,6 +89,7 @@ pub use sql_schema::activity::{
     Addresses, ClientCertificate, PID_BLOCK, PID_BLOCKS, Remote, TlsInfo,
 };
 pub use sql_statement::context::authority::{Login, login};
+pub use sql_statement::context::sequences::return_reserves;
 pub use sql_statement::engine::SqlEngine;
 pub use sql_statement::notify::Notification;
 pub use sql_system::settings::Keepalive;

@@ -48,6 +48,7 @@ impl DdlRunner for NestedDdl {
             if let Some(what) = sql_ddl::runs_alone(change) {
                 return Err(needs_own_transaction(what));
             }
+            super::return_reserves(cx.session.engine).await;
             let done = sql_ddl::run_nested(cx, change, parameters).await;
             self.log(cx, change, &statement.text, done.as_ref().err())?;
             let (tag, notices) = done.map_err(|error| redact::error(error, &statement.text))?;

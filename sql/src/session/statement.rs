@@ -84,6 +84,9 @@ impl Session {
         admission::begin_statement(self, &parsed.statement);
         as_of::find_time(self, parsed).await?;
         self.note_side_effects(&parsed.statement);
+        if matches!(parsed.statement, Statement::Ddl(_)) {
+            Box::pin(super::return_reserves(&self.engine)).await;
+        }
         let mut attempts = Attempts::for_statement(self, &parsed.statement);
         if !matches!(parsed.statement, Statement::Control(_) | Statement::Fetch { .. }) {
             self.begin_statement(None).await?;

@@ -2,8 +2,9 @@
 //!
 //! A reserved value is issued only after a read shows that the stored sequence is unchanged. Most
 //! calls thus cost a read instead of a commit, while values still rise in real time across nodes
-//! and `setval` takes effect at once. The node returns unused values when the sequence goes idle.
-//! They become a gap if the node stops, or if another node uses the sequence first.
+//! and `setval` takes effect at once. The node returns unused values when the sequence goes idle,
+//! before a schema change and when it stops. They become a gap if the node crashes, or if another
+//! node uses the sequence first.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,6 +18,8 @@ use sql_catalog::descriptor::sequence::{Block, SequenceState};
 const AHEAD: u64 = 32;
 /// A sequence is busy after this many reservations by one node, without a pause or another change.
 const BUSY_STREAK: u64 = 500;
+/// The same for a cluster's only node, where no other node can turn the reserve into a gap.
+const SINGLE_NODE_STREAK: u64 = 8;
 /// A sequence is idle after a pause of this length.
 pub(crate) const IDLE: Duration = Duration::from_millis(100);
 
@@ -65,10 +68,16 @@ impl Reserves {
         all.get(&key).filter(|one| !one.unused.is_empty()).map(|one| one.revision.stamp)
     }
 
+    /// Returns the sequences that have unused values.
+    pub(crate) fn all_pending(&self) -> Vec<Key> {
+        self.all().iter().filter(|(_, one)| !one.unused.is_empty()).map(|(key, _)| *key).collect()
+    }
+
     /// Returns the number of extra values that the next reservation should include.
-    pub(crate) fn extra(&self, key: Key, now: Duration) -> u64 {
+    pub(crate) fn extra(&self, key: Key, now: Duration, is_single_node: bool) -> u64 {
+        let busy = if is_single_node { SINGLE_NODE_STREAK } else { BUSY_STREAK };
         match self.all().get(&key) {
-            Some(one) if one.streak >= BUSY_STREAK && !one.is_idle(now) => AHEAD,
+            Some(one) if one.streak >= busy && !one.is_idle(now) => AHEAD,
             _ => 0,
         }
     }

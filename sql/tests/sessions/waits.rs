@@ -143,3 +143,62 @@ async fn a_queue_update_looks_up_its_batch_by_key() {
     let states = ok(&mut session, "select array_agg(state order by id) from job").await;
     assert_eq!(states[0], "{2,3,1,0,0}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_single_node_reserves_sequence_values_early_and_leaves_no_gap() {
+    let cluster = LocalCluster::new();
+    let [session, _] = &mut *single_node(&cluster).await;
+    ok(session, "create sequence s").await;
+    let commits = || count(&cluster, |request| matches!(request, RequestKind::EndTxn(_)));
+    for (change, first) in [
+        ("select", 1),
+        ("alter sequence s maxvalue 999", 31),
+        ("begin; alter sequence s restart; rollback", 61),
+        ("alter sequence s restart", 1),
+    ] {
+        ok(session, change).await;
+        let before = commits();
+        for value in first..first + 30 {
+            assert_eq!(ok(session, "select nextval('s')").await[0], value.to_string(), "{change}");
+        }
+        assert!(commits() - before < 25, "{change}");
+    }
+    ok(session, "set lock_timeout = '1s'").await;
+    assert_eq!(ok(session, "select nextval('s')").await[0], "31");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_join_stops_at_its_limit() {
+    let node = engine(&LocalCluster::new());
+    let (mut first, mut second) = (session(&node), session(&node));
+    let schema = "create type state as enum ('todo', 'doing');
+        create table job (id int primary key, rank int not null, state state, batch int);
+        create index on job (rank desc, id) where state = 'todo';
+        create table batch (id int primary key, is_open bool);
+        insert into batch values (0, false), (1, true);
+        insert into job select g, -g, 'todo', case when g % 3 = 0 then g % 2 end
+            from generate_series(1, 60) g;
+        update job set state = 'doing' where id = 60";
+    ok(&mut first, schema).await;
+    let unblocked = "not exists (select from job o where o.batch = j.batch and o.state <> 'todo')";
+    let open = "exists (select from batch b where b.id = j.batch and is_open)";
+    for (condition, step) in [(unblocked, "never executed"), (open, "Nested Loop")] {
+        for order in ["rank desc, id", "id", "rank, id desc"] {
+            let all = format!(
+                "select id from job j where state = 'todo' and {condition} order by {order}"
+            );
+            let claim = |rows| format!("{all} limit {rows} for update of j skip locked");
+            let plan = ok(&mut first, &format!("explain analyze {}", claim(2))).await.join("\n");
+            assert!(plan.contains(step) && !plan.contains("Sort"), "{plan}");
+            let mut expected = ok(&mut first, &all).await;
+            ok(&mut first, BEGIN).await;
+            assert_eq!(ok(&mut first, &claim(2)).await[..2], expected[..2]);
+            let mut rest = ok(&mut second, &claim(99)).await;
+            ok(&mut first, "commit").await;
+            // Drop the command tags.
+            rest.pop();
+            expected.pop();
+            assert_eq!(rest, expected[2..]);
+        }
+    }
+}

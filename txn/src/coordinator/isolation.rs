@@ -156,12 +156,17 @@ impl Txn {
         self.replicates || is_much
     }
 
+    /// True if this node appears to be the cluster's only one.
+    pub fn is_on_single_node(&self) -> bool {
+        self.sender.is_single_node.get().is_some_and(|test| test())
+    }
+
     /// Returns whether a local lock can stand in for this replicated one (V6).
     pub(super) fn may_lock_locally(&self, lock: RowLock) -> bool {
         self.isolation == Isolation::ReadCommitted
             && lock.strength != LockStrength::KeyShare
             && self.local_locks.len() < MAX_LOCAL_LOCKS
-            && self.sender.is_single_node.get().is_some_and(|test| test())
+            && self.is_on_single_node()
     }
 
     /// Adds the keys of the local locks to a read set that has been reset.

@@ -49,6 +49,8 @@ const MAX_BLOCK: u64 = 1_024;
 const MAX_KNOWN: usize = 10_000;
 /// Maximum retries after an ambiguous reservation.
 const MAX_TRIES: usize = 5;
+/// The longest wait to return reserved values. The caller may itself be blocking their sequence.
+const MAX_RETURN: Duration = Duration::from_millis(250);
 
 /// A session's state for the sequences it has used.
 #[derive(Default)]
@@ -156,6 +158,20 @@ struct Request {
     lock_timeout: Option<Duration>,
 }
 
+impl Request {
+    fn new(database: DatabaseId, id: TableId) -> Self {
+        Request {
+            database,
+            id,
+            size: 1,
+            value: 0,
+            is_called: true,
+            stamp: None,
+            lock_timeout: None,
+        }
+    }
+}
+
 fn missing(id: TableId) -> SqlError {
     SqlError::new(SqlState::INTERNAL_ERROR, format!("could not open relation with OID {}", id.0))
 }
@@ -198,6 +214,15 @@ async fn return_reserve(db: &Db, queues: &SequenceQueues, reserves: &Reserves, r
         let request = Request { value, stamp: Some(stamp), ..request };
         let _ = Box::pin(db.run(TxnOptions::default(), move |txn| set(txn, request))).await;
     }
+}
+
+/// Returns all values that this node reserved ahead, before an event that would make them a gap.
+pub async fn return_reserves(engine: &SqlEngine) {
+    let (queues, reserves) = (&engine.sequence_queues, &engine.sequence_reserves);
+    let returns = reserves.all_pending().into_iter().map(|(database, id)| {
+        return_reserve(&engine.db, queues, reserves, Request::new(database, id))
+    });
+    engine.env.clock.timeout(MAX_RETURN, futures::future::join_all(returns)).await;
 }
 
 /// Starts a task that returns the rest of the reservation with `stamp` if the sequence goes idle.
@@ -318,16 +343,7 @@ impl<'a> StatementSequences<'a> {
     }
 
     fn request(&self, id: TableId) -> Request {
-        let lock_timeout = self.lock_timeout;
-        Request {
-            database: self.catalog.database(),
-            id,
-            size: 1,
-            value: 0,
-            is_called: true,
-            stamp: None,
-            lock_timeout,
-        }
+        Request { lock_timeout: self.lock_timeout, ..Request::new(self.catalog.database(), id) }
     }
 
     fn check_may_write(&self, id: TableId, what: &str) -> SqlResult<()> {
@@ -477,8 +493,9 @@ impl<'a> StatementSequences<'a> {
                 return self.session.took(id, value, None).map(|()| value);
             }
             request.size = head.demand();
-        } else if may_queue && reserves.pending((request.database, id)).is_some() {
-            return_reserve(self.db, queues, reserves, request).await;
+        } else if !is_own && reserves.pending((request.database, id)).is_some() {
+            let returned = return_reserve(self.db, queues, reserves, request);
+            self.engine.env.clock.timeout(self.lock_timeout.unwrap_or(MAX_RETURN), returned).await;
         }
         let ReservedBlock { mut block, revision, is_cached } = match head.is_some() {
             true => self.take_for_queue(txn, request).await?,
@@ -508,7 +525,7 @@ impl<'a> StatementSequences<'a> {
                 return Ok(ReservedBlock { block, revision, is_cached: false });
             }
         }
-        let size = request.size + reserves.extra(key, clock.monotonic());
+        let size = request.size + reserves.extra(key, clock.monotonic(), txn.is_on_single_node());
         let mut reserved = self.step(txn, Request { size, ..request }, take).await?;
         if !reserved.is_cached {
             let ReservedBlock { block, revision, .. } = reserved;
