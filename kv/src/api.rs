@@ -28,7 +28,7 @@ use futures::future::BoxFuture;
 use prost::Message;
 
 use crate::clock::Timestamp;
-use crate::engine::{EngineError, EngineSnapshot, Visit};
+use crate::engine::{EngineError, EngineSnapshot, FoundValue, Visit};
 use crate::failure::Failure;
 use crate::ids::{NodeId, RangeId};
 use crate::keys::{self, Space};
@@ -100,6 +100,28 @@ impl RangeSnapshot {
     ) -> Result<Option<Bytes>, EngineError> {
         assert!(self.start <= key && key < &self.end[..], "read of an undeclared key");
         self.engine.get(&keys::engine_key(space, key, suffix))
+    }
+
+    /// Like [`EngineSnapshot::get_each`], with user keys, for a space without suffixes.
+    ///
+    /// # Panics
+    /// As [`RangeSnapshot::get`].
+    pub fn get_each(
+        &self,
+        space: Space,
+        wanted: &[&[u8]],
+        found: &mut FoundValue<'_>,
+    ) -> Result<(), EngineError> {
+        let (mut one, mut all) = (Vec::new(), Vec::new());
+        let mut places = Vec::with_capacity(wanted.len());
+        for &key in wanted {
+            assert!(self.start <= key && key < &self.end[..], "read of an undeclared key");
+            keys::engine_key_into(space, key, &mut one);
+            places.push(all.len()..all.len() + one.len());
+            all.extend_from_slice(&one);
+        }
+        let encoded: Vec<&[u8]> = places.into_iter().map(|place| &all[place]).collect();
+        self.engine.get_each(&encoded, found)
     }
 
     /// Entries of one key with suffixes at or after `from_suffix`, ascending by suffix. Lazy.

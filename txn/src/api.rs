@@ -81,6 +81,16 @@ pub trait LocalServer: Send + Sync {
         keys: &[Bytes],
     ) -> Option<Vec<Option<Bytes>>>;
 
+    /// Like [`LocalServer::fast_read_many`] for keys in any order within a half-open span. Returns
+    /// the rows that exist. The timestamp cache may record the whole span.
+    fn fast_read_rows(
+        &self,
+        txn: &TxnMeta,
+        observed: Option<Timestamp>,
+        span: (&Bytes, &Bytes),
+        keys: &[&[u8]],
+    ) -> Option<Rows>;
+
     /// Reads an uncontended key and takes an unreplicated lock on it. Returns `None`, without
     /// effect, if a batch is needed.
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead>;

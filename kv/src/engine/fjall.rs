@@ -55,7 +55,7 @@ use super::fjall_spans::SpanCache;
 use super::read_pool::{ReadPool, pooled, pooled_scan};
 use super::{
     DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, EngineStats,
-    Visit,
+    FoundValue, Visit,
 };
 use crate::keys::Space;
 
@@ -464,6 +464,18 @@ impl FjallSnapshot {
 impl EngineSnapshot for FjallSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.rows.get(self.batches, key, || Ok(self.read(key)?.map(to_bytes)))
+    }
+
+    fn get_each(&self, keys: &[&[u8]], found: &mut FoundValue<'_>) -> Result<(), EngineError> {
+        let (values, places) = self.rows.get_cached(self.batches, keys);
+        for (at, (key, place)) in keys.iter().zip(places).enumerate() {
+            if let Some(place) = place {
+                found(at, &values[place])?;
+            } else if let Some(value) = self.get(key)? {
+                found(at, &value)?;
+            }
+        }
+        Ok(())
     }
 
     fn scan(&self, mut range: Range<Bytes>) -> EngineIter<'_> {

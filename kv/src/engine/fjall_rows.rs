@@ -11,6 +11,7 @@
 //!   hash stripe.
 
 use std::hash::{BuildHasherDefault, Hasher};
+use std::ops::Range;
 use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
@@ -28,6 +29,7 @@ const STRIPES: usize = 64;
 const ROW_BYTES_MAX: usize = 1 << 10;
 /// Approximate overhead per entry.
 const ENTRY_BYTES: u64 = 96;
+const CACHE_LINE: usize = 64;
 
 /// A sharded cache of current row values.
 pub(super) struct RowCache([Mutex<Shard>; SHARDS]);
@@ -61,7 +63,7 @@ impl RowCache {
 
     /// Picks the shard and stripe from hash bits that the hash table does not use.
     fn place(&self, hash: u64) -> (MutexGuard<'_, Shard>, usize) {
-        let shard = self.0[(hash >> 32) as usize % SHARDS].lock();
+        let shard = self.0[shard_of(hash)].lock();
         (shard.expect("no panic while rows are cached"), (hash >> 40) as usize % STRIPES)
     }
 
@@ -95,6 +97,41 @@ impl RowCache {
         shard.rows.remove(&hash);
     }
 
+    /// Returns a buffer of the cached values as of `batch`, and each key's place in it.
+    ///
+    /// Each shard is locked once and read in short loops, so that the memory stalls overlap.
+    pub(super) fn get_cached(
+        &self,
+        batch: u64,
+        keys: &[&[u8]],
+    ) -> (Vec<u8>, Vec<Option<Range<usize>>>) {
+        let mut wanted: Vec<(u64, usize)> = keys.iter().map(|key| xxh3_64(key)).zip(0..).collect();
+        wanted.sort_unstable_by_key(|(hash, _)| shard_of(*hash));
+        let (mut values, mut places) = (Vec::new(), vec![None; keys.len()]);
+        for group in wanted.chunk_by(|a, b| shard_of(a.0) == shard_of(b.0)) {
+            let (shard, _) = self.place(group[0].0);
+            // Unlike `get`, `peek` has no atomic write that would wait for earlier loads.
+            let rows: Vec<_> = group.iter().map(|(hash, _)| shard.rows.peek(hash)).collect();
+            let lines = rows.iter().flatten().flat_map(|row| row.bytes.iter().step_by(CACHE_LINE));
+            std::hint::black_box(lines.fold(0, |all: u8, byte| all ^ byte));
+            for (hash, at) in group {
+                if let Some(row) = shard.rows.get(hash)
+                    && let (known, value) = row.bytes.split_at(row.key_len.into())
+                    && row.since <= batch
+                    && row.has_value
+                    && known == keys[*at]
+                {
+                    if values.is_empty() {
+                        values.reserve(keys.len() * row.bytes.len());
+                    }
+                    places[*at] = Some(values.len()..values.len() + value.len());
+                    values.extend_from_slice(value);
+                }
+            }
+        }
+        (values, places)
+    }
+
     /// Returns the value as of `batch`, calling `read` on a miss.
     pub(super) fn get<E>(
         &self,
@@ -122,6 +159,10 @@ impl RowCache {
         }
         Ok(value)
     }
+}
+
+fn shard_of(hash: u64) -> usize {
+    (hash >> 32) as usize % SHARDS
 }
 
 /// Returns true for newest versions and intents, the targets of point lookups.
@@ -191,7 +232,7 @@ mod tests {
             cache.write(batch as u64, &[op]);
             states.push(next);
         };
-        let mut misses = 0;
+        let (mut misses, mut batched_hits) = (0, 0);
         for _ in 0..20_000 {
             if rng.below(8) == 0 {
                 write(&mut states, key());
@@ -206,7 +247,15 @@ mod tests {
                 Ok::<_, ()>(states[batch].get(&key).cloned())
             });
             assert_eq!(found, Ok(states[batch].get(&key).cloned()));
+            let keys: [&[u8]; 3] = [&key, &[Space::Data as u8, 7], &key];
+            let (values, places) = cache.get_cached(batch as u64, &keys);
+            for (key, place) in keys.into_iter().zip(places) {
+                let Some(place) = place else { continue };
+                assert_eq!(states[batch][key], values[place]);
+                batched_hits += 1;
+            }
         }
+        assert!(batched_hits > 5_000, "{batched_hits}");
         assert!(misses < 12_000, "{misses}");
         assert!(cache.0.iter().map(|of| of.lock().unwrap().rows.weight()).sum::<u64>() <= BYTES);
     }

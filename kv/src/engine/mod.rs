@@ -106,6 +106,15 @@ pub type EngineIter<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), EngineE
 pub trait EngineSnapshot: Send + Sync {
     /// The value under `key`, if there is one.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
+    /// Calls `found` for each key that has a value, in the order of `keys`.
+    fn get_each(&self, keys: &[&[u8]], found: &mut FoundValue<'_>) -> Result<(), EngineError> {
+        for (at, key) in keys.iter().enumerate() {
+            if let Some(value) = self.get(key)? {
+                found(at, &value)?;
+            }
+        }
+        Ok(())
+    }
     /// Entries with keys in `range`, ascending. Lazy: taking one entry reads about one entry.
     fn scan(&self, range: Range<Bytes>) -> EngineIter<'_>;
     /// Entries with keys in `range`, descending. Lazy.
@@ -128,6 +137,9 @@ pub trait EngineSnapshot: Send + Sync {
         Ok(())
     }
 }
+
+/// Takes the position of a requested key, and its value.
+pub type FoundValue<'a> = dyn FnMut(usize, &[u8]) -> Result<(), EngineError> + 'a;
 
 /// Takes a key and its value, and says whether it wants to see more.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, EngineError> + 'a;

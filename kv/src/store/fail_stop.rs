@@ -11,7 +11,8 @@ use futures::future::{BoxFuture, FutureExt};
 use raft::eraftpb::Entry;
 
 use crate::engine::{
-    DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineSnapshot, EngineStats, Visit,
+    DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineSnapshot, EngineStats,
+    FoundValue, Visit,
 };
 use crate::ids::RangeId;
 use crate::log::{GroupState, LogBatch, LogError, RaftLog};
@@ -106,6 +107,10 @@ impl Engine for FailStopEngine {
 impl EngineSnapshot for FailStopSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.watch(self.snapshot.get(key))
+    }
+
+    fn get_each(&self, keys: &[&[u8]], found: &mut FoundValue<'_>) -> Result<(), EngineError> {
+        self.watch(self.snapshot.get_each(keys, found))
     }
 
     fn scan(&self, range: Range<Bytes>) -> EngineIter<'_> {

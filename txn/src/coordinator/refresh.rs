@@ -38,6 +38,7 @@ impl Txn {
         to: Timestamp,
         deadline: Duration,
     ) -> Result<(), TxnError> {
+        self.state.reads.sort_keys(&self.sender.config);
         let at_goal = BatchRequest {
             txn: Some(TxnMeta {
                 read_ts: to.raw(),

@@ -15,6 +15,7 @@ use kv::keys::successor;
 
 use crate::api::Span;
 use crate::coordinator::config::Config;
+use crate::rows::Rows;
 
 /// Keys that differ within this prefix length are of different kinds, and their gap is *wide*.
 const KIND_BYTES: usize = 2;
@@ -26,19 +27,23 @@ const WIDE_GAPS: usize = 64;
 pub(crate) struct SpanSet {
     spans: BTreeMap<Bytes, Bytes>,
     key_bytes: usize,
+    /// Keys that are not yet in `spans`. Most read sets are never refreshed, and need no order.
+    unsorted: Vec<Rows>,
+    unsorted_bytes: usize,
 }
 
 impl SpanSet {
     pub(crate) fn is_empty(&self) -> bool {
-        self.spans.is_empty()
+        self.spans.is_empty() && self.unsorted.is_empty()
     }
 
     pub(crate) fn len(&self) -> usize {
         self.spans.len()
     }
 
-    /// Ascending.
+    /// Ascending. [`Self::sort_keys`] must have followed any [`Self::insert_keys`].
     pub(crate) fn iter(&self) -> impl Iterator<Item = Span> + '_ {
+        assert!(self.unsorted.is_empty(), "the set has unsorted keys");
         self.spans.iter().map(|(start, end)| Span { start: start.clone(), end: end.clone() })
     }
 
@@ -65,6 +70,26 @@ impl SpanSet {
         }
         self.key_bytes += start.len() + end.len();
         self.spans.insert(start, end);
+    }
+
+    /// Adds the keys of `keys` to a set of reads.
+    pub(crate) fn insert_keys(&mut self, keys: Rows, config: &Config) {
+        self.unsorted_bytes += size_of::<Rows>() + keys.bytes();
+        self.unsorted.push(keys);
+        if self.unsorted_bytes > config.max_read_span_bytes / 4 {
+            self.sort_keys(config);
+        }
+    }
+
+    /// Turns the keys from [`Self::insert_keys`] into spans.
+    pub(crate) fn sort_keys(&mut self, config: &Config) {
+        self.unsorted_bytes = 0;
+        for keys in std::mem::take(&mut self.unsorted) {
+            for (key, _) in keys.iter() {
+                self.insert(Bytes::copy_from_slice(key), successor(key));
+            }
+            self.condense_reads(config);
+        }
     }
 
     /// Keeps a set of reads within its bounds.

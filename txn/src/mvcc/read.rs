@@ -30,7 +30,7 @@ use super::version::{Times, Version, VersionRef};
 use crate::api::SequenceRange;
 use crate::concurrency::{DeadSpan, without};
 use crate::mvcc::Intent;
-use crate::rows::RowsBuilder;
+use crate::rows::{Rows, RowsBuilder};
 
 /// Maximum conflicts reported at once. Those of a finished transaction are resolved together.
 pub(super) const MAX_CONFLICTS: usize = 256;
@@ -250,6 +250,32 @@ impl Reader<'_> {
         let range_tombstones = RangeTombstones::over_key(self.snapshot, key)?;
         let value = self.read_key(key, intent, newest, &range_tombstones, &mut outcome)?;
         Ok((value, outcome))
+    }
+
+    /// Reads keys within a half-open span, in their order. Returns `None` on a conflict or an
+    /// uncertain version.
+    pub(crate) fn rows(
+        &self,
+        (start, end): (&Bytes, &Bytes),
+        wanted: &[&[u8]],
+    ) -> Result<Option<Rows>, EngineError> {
+        let mut outcome = Outcome::default();
+        if self.has_intents || !self.overlay.is_empty() {
+            for key in wanted {
+                let (value, one) = self.value(&Bytes::copy_from_slice(key))?;
+                if !one.conflicts.is_empty() || one.uncertain.is_some() {
+                    return Ok(None);
+                }
+                value.iter().for_each(|value| outcome.push(key, value));
+            }
+        } else {
+            let range_tombstones = RangeTombstones::over(self.snapshot, start, end)?;
+            self.snapshot.get_each(Space::Data, wanted, &mut |at, stored| {
+                let newest = VersionRef::of(stored)?;
+                self.read_version(wanted[at], newest, &range_tombstones, &mut outcome)
+            })?;
+        }
+        Ok(outcome.uncertain.is_none().then(|| outcome.rows.finish()))
     }
 
     /// Reads at most `limit` rows of a span.

@@ -25,6 +25,8 @@ use crate::observer::{self, TxnEvent};
 pub(super) const CHUNK_BYTES: usize = 512 << 10;
 /// The most cached chunks that one step returns.
 const STEP_CHUNKS: usize = 64;
+/// Scanning this many rows costs about as much as a point read.
+const ROWS_PER_READ: usize = 8;
 
 pub(super) struct ChunkReader<'a> {
     pub(super) server: &'a ServerState,
@@ -45,7 +47,7 @@ impl ChunkReader<'_> {
         if self.request.of_past
             && let Some(snapshot) = server.ranges.look_back(self.range, (start, end), read_ts)?
         {
-            let outcome = self.scan(&snapshot, (start, end), Uncertainty::NONE, &[])?;
+            let outcome = self.scan(&snapshot, (start, end), Uncertainty::NONE, &[], true)?;
             let chunks = Vec::from_iter(self.chunk(outcome, end));
             self.report(start, &chunks, true);
             return Ok(chunks);
@@ -99,7 +101,10 @@ impl ChunkReader<'_> {
         let observed = observed.map(|observed| Timestamp::from_raw(observed.ts));
         let uncertainty = server.uncertainty(self.txn, observed, &eval.lease);
         let dead = server.dead.within((start, end), lookup.read_ts);
-        let mut outcome = self.scan(&eval.snapshot, (start, end), uncertainty, &dead)?;
+        let has_intents = server.may_have_intents(&eval.descriptor);
+        let mut outcome =
+            self.scan(&eval.snapshot, (start, end), uncertainty, &dead, has_intents)?;
+        server.intents.count_reads(self.range, outcome.rows.len() / ROWS_PER_READ);
         for span in std::mem::take(&mut outcome.dead) {
             server.dead.add(span, server.env.clock.now());
         }
@@ -118,10 +123,11 @@ impl ChunkReader<'_> {
         (start, end): (&Bytes, &Bytes),
         uncertainty: Uncertainty,
         dead: &[(Bytes, Bytes)],
+        has_intents: bool,
     ) -> Result<Outcome, RangeError> {
         let reader = Reader {
             snapshot,
-            has_intents: true,
+            has_intents,
             overlay: &BTreeMap::new(),
             txn_id: &self.txn.id,
             sequence: self.txn.sequence,

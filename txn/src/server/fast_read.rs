@@ -23,6 +23,11 @@ use super::ServerState;
 use crate::api::{ContendedLock, FastRead, LocalServer, LockMode, TxnMeta};
 use crate::mvcc::Reader;
 use crate::observer::{self, TxnEvent};
+use crate::rows::Rows;
+
+/// From this many keys on, one timestamp cache entry covers a read of rows. Separate entries would
+/// soon evict others, which delays the timestamps of all writers.
+const MIN_KEYS_PER_SPAN: usize = 16;
 
 impl LocalServer for ServerState {
     fn fast_read(
@@ -47,6 +52,40 @@ impl LocalServer for ServerState {
         let mut values = Vec::with_capacity(keys.len());
         read_keys(self, txn, observed, keys, false, &mut |value| values.push(value))?;
         Some(values)
+    }
+
+    fn fast_read_rows(
+        &self,
+        txn: &TxnMeta,
+        observed: Option<Timestamp>,
+        span: (&Bytes, &Bytes),
+        keys: &[&[u8]],
+    ) -> Option<Rows> {
+        if !self.env.tasks.is_running() {
+            return None;
+        }
+        let read_ts = Timestamp::from_raw(txn.read_ts);
+        if keys.len() < MIN_KEYS_PER_SPAN {
+            keys.iter().for_each(|key| self.reads.add_key(key, read_ts, Some(&txn.id)));
+        } else {
+            self.reads.add(span.0, span.1, read_ts, Some(&txn.id));
+        }
+        if self.latches.written_within(span.0, span.1).is_some()
+            && keys.iter().any(|key| self.latches.is_written(key))
+        {
+            return None;
+        }
+        let read = |reader: &Reader<'_>| reader.rows(span, keys).ok().flatten();
+        let rows = with_reader(self, txn, observed, span, (keys.len(), false), read)?;
+        let mut found = rows.iter().peekable();
+        for key in keys {
+            observer::report(&self.env, || TxnEvent::Glanced {
+                txn: txn.clone(),
+                key: Bytes::copy_from_slice(key),
+                value: found.next_if(|row| row.0 == *key).map(|row| Bytes::copy_from_slice(row.1)),
+            });
+        }
+        Some(rows)
     }
 
     fn fast_lock(&self, txn: &TxnMeta, key: &Bytes, mode: LockMode) -> Option<FastRead> {
@@ -83,10 +122,44 @@ fn read_keys(
     {
         return None;
     }
+    with_reader(server, txn, observed, (start, &end), (wanted.len(), to_write), |reader| {
+        for key in wanted {
+            // The fallback batch meets the same error and stops the store.
+            let (value, outcome) = reader.value(key).ok()?;
+            if is_late {
+                server.reads.add_key(key, read_ts, Some(&txn.id));
+            }
+            if !outcome.conflicts.is_empty() || outcome.uncertain.is_some() {
+                return None;
+            }
+            observer::report(&server.env, || TxnEvent::Glanced {
+                txn: txn.clone(),
+                key: key.clone(),
+                value: value.clone(),
+            });
+            found(value);
+        }
+        Some(())
+    })
+}
+
+/// Takes a snapshot for `count` keys that have passed the check of I1.
+fn with_reader<T>(
+    server: &ServerState,
+    txn: &TxnMeta,
+    observed: Option<Timestamp>,
+    (start, end): (&Bytes, &Bytes),
+    (count, to_write): (usize, bool),
+    read: impl FnOnce(&Reader<'_>) -> Option<T>,
+) -> Option<T> {
+    let read_ts = Timestamp::from_raw(txn.read_ts);
     let findings = server.intents.findings();
-    let eval = server.ranges.begin_here(&Access::read((start, &end), read_ts))?;
+    let eval = server.ranges.begin_here(&Access::read((start, end), read_ts))?;
     if server.unread.has(&eval.descriptor) {
         return None;
+    }
+    if count > 1 {
+        server.intents.count_reads(eval.descriptor.id(), count - 1);
     }
     let reader = Reader {
         snapshot: &eval.snapshot,
@@ -104,21 +177,5 @@ fn read_keys(
         dead_min: usize::MAX,
         locking: to_write,
     };
-    for key in wanted {
-        // The fallback batch meets the same error and stops the store.
-        let (value, outcome) = reader.value(key).ok()?;
-        if is_late {
-            server.reads.add_key(key, read_ts, Some(&txn.id));
-        }
-        if !outcome.conflicts.is_empty() || outcome.uncertain.is_some() {
-            return None;
-        }
-        observer::report(&server.env, || TxnEvent::Glanced {
-            txn: txn.clone(),
-            key: key.clone(),
-            value: value.clone(),
-        });
-        found(value);
-    }
-    Some(())
+    read(&reader)
 }

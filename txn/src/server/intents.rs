@@ -90,6 +90,13 @@ impl Intents {
         (false, Some(known.number))
     }
 
+    /// Counts further reads, for a request that does the work of many.
+    pub(super) fn count_reads(&self, range: RangeId, count: usize) {
+        if let Some(known) = self.state().ranges.get_mut(&range) {
+            known.left = known.left.saturating_sub(count as u64);
+        }
+    }
+
     /// Records that an intent was proposed or settled. `is_lost` means that the outcome is unknown.
     pub(super) fn note(&self, range: RangeId, is_lost: bool) {
         let mut state = self.state();
