@@ -1,6 +1,7 @@
 //! Point reads, and row lookups for secondary index entries.
 
 mod entries;
+mod found;
 mod lookups;
 mod matching;
 mod nearest;
@@ -16,9 +17,10 @@ use txn::db::Isolation;
 use txn::rows::Rows;
 
 pub(crate) use self::entries::{EntryDecoder, index_of};
+pub(crate) use self::found::FoundRows;
 pub(crate) use self::lookups::{FIRST_LOOKUPS, LookupQueue, next_count};
 pub(crate) use self::matching::{Candidates, Matcher};
-pub(crate) use self::searches::searched_keys;
+pub(crate) use self::searches::run_search;
 use crate::batch::{Batch, BatchBuilder, MAX_ROWS};
 use crate::context::Run;
 use crate::errors::{OrSql, of_table};

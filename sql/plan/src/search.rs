@@ -3,7 +3,7 @@
 //! A search only narrows a scan of the whole primary index to candidate rows. The scan keeps its
 //! filter and its order, so the executor may ignore any part of the search.
 
-use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
 use sql_catalog::function::Function;
 use sql_values::distance::Metric;
 use sql_values::types::{Form, SqlType};
@@ -155,6 +155,11 @@ pub struct IndexSearch {
     pub rows: f64,
     /// With more candidates than this, reading the table is cheaper.
     pub max_rows: usize,
+    /// Replaces `max_rows` if no row needs to be fetched.
+    pub max_keys: usize,
+    /// Set if the condition also implies the filter: the columns that the parent reads. If the
+    /// index answers the condition exactly, the scan may skip the filter and leave the others NULL.
+    pub output: Option<Vec<ColumnId>>,
 }
 
 impl SearchCondition {

@@ -30,7 +30,7 @@ use crate::context::Run;
 use crate::errors::{OrSql, of_table};
 use crate::pushdown::{JoinFilter, PushedScan, Step};
 use crate::read::{
-    self, Candidates, EntryDecoder, Keys, LookupQueue, Matcher, ReadMode, next_count,
+    self, Candidates, EntryDecoder, FoundRows, Keys, LookupQueue, Matcher, ReadMode, next_count,
 };
 use crate::store;
 
@@ -50,6 +50,8 @@ pub(crate) struct Scan {
     /// The number of index entries still to be dropped without fetching their rows.
     skip: u64,
     pub(super) join_filters: Vec<JoinFilter>,
+    /// Replaces `started` for a search without locks or side effects.
+    found: Option<Box<FoundRows>>,
     /// The memory of a search's candidates.
     _held: Option<Reservation>,
 }
@@ -114,6 +116,9 @@ impl Scan {
 
     async fn next_of(&mut self, node: &node::Scan, run: &mut Run<'_>) -> SqlResult<Option<Batch>> {
         let node::Scan { table, spans, filter, limit, reverse, .. } = node;
+        if let Some(found) = &mut self.found {
+            return Box::pin(found.next(node, run)).await;
+        }
         let how = ReadMode::of(node, run);
         let index = read::index_of(node)?;
         let started = match &mut self.started {
@@ -122,10 +127,15 @@ impl Scan {
                 run.ctx.changes.count_reads(node, 1, 0);
                 let mut keys = read::keys(table, index, spans, run).await?;
                 if let Some(search) = &node.search
-                    && let Some((found, held)) =
-                        Box::pin(read::searched_keys(node, search, run)).await?
+                    && let Some(found) =
+                        Box::pin(read::run_search(node, search, run)).await?.map(Box::new)
                 {
-                    (keys, self._held) = (found, Some(held));
+                    if FoundRows::can_read(node, run) {
+                        return Box::pin(self.found.insert(found).next(node, run)).await;
+                    }
+                    if let Some((points, held)) = found.into_points(node)? {
+                        (keys, self._held) = (points, Some(held));
+                    }
                 }
                 let prefetched = super::prefetch::rows(node, &keys, run);
                 if prefetched.is_some() {

@@ -124,6 +124,11 @@ impl InputColumn {
         })
     }
 
+    /// True if it comes from an inverted or vector index, where values rarely repeat.
+    pub(super) fn is_search(&self) -> bool {
+        self.search.is_some()
+    }
+
     fn decode_entries(&self, entries: &Rows) -> Option<ArrayRef> {
         if let Some(WireSearch { start, is_value }) = self.search {
             let mut builder = BinaryBuilder::new();

@@ -21,9 +21,6 @@ use crate::store;
 /// The entries of an ordinary page.
 const PAGE: usize = 512;
 
-/// Receives an entry's primary key columns and, if it was requested, its value.
-type Visitor<'v> = dyn FnMut(&[u8], &[u8]) + Send + 'v;
-
 pub(crate) struct EntryReader {
     unread: Range<Bytes>,
     /// The offset of the term in the keys.
@@ -52,11 +49,11 @@ impl EntryReader {
         Some(Box::new(ScanStream::new(span, program.encode_to_vec().into(), rows)))
     }
 
-    /// Visits the next entries in key order.
+    /// Visits the next entries in key order: their primary key columns and, if requested, values.
     pub(crate) async fn next(
         &mut self,
         run: &mut Run<'_>,
-        visit: &mut Visitor<'_>,
+        visit: &mut (impl FnMut(&[u8], &[u8]) + Send),
     ) -> SqlResult<()> {
         run.ctx.eval.interrupt.spend(PAGE as u32)?;
         run.step().await?;

@@ -37,7 +37,7 @@ enum Offsets {
 }
 
 impl Packed {
-    pub(super) fn new(mut values: ArrayRef) -> Packed {
+    pub(super) fn new(values: ArrayRef) -> Packed {
         let packed = match values.data_type() {
             DataType::Int32 => numbers(values.as_primitive::<Int32Type>()),
             DataType::Int64 => numbers(values.as_primitive::<Int64Type>()),
@@ -46,10 +46,12 @@ impl Packed {
             DataType::Binary => dictionary(&values, values.as_binary::<i32>().iter()),
             _ => None,
         };
-        packed.unwrap_or_else(|| {
-            values.shrink_to_fit();
-            Packed::Plain(values)
-        })
+        packed.unwrap_or_else(|| Packed::plain(values))
+    }
+
+    pub(super) fn plain(mut values: ArrayRef) -> Packed {
+        values.shrink_to_fit();
+        Packed::Plain(values)
     }
 
     /// Returns the size of the heap data.

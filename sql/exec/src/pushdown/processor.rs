@@ -78,10 +78,11 @@ impl ScanProgram for Program {
 
     fn decode(&self, rows: &Rows, positions: &[usize]) -> Option<Vec<Column>> {
         let wanted: Vec<_> = positions.iter().map(|at| &self.columns[*at]).collect();
+        let is_search = wanted.iter().any(|column| column.is_search());
         let column = |values: ArrayRef| {
             let unpacked_bytes = values.len() * values.data_type().primitive_width().unwrap_or(4)
                 + variable_bytes(&values);
-            let packed = Packed::new(values);
+            let packed = if is_search { Packed::plain(values) } else { Packed::new(values) };
             Column { bytes: packed.bytes(), unpacked_bytes, values: Arc::new(packed) }
         };
         let arrays = columns::decode(&wanted, rows, &Pool::new(TASK_BYTES))?;

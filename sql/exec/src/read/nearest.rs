@@ -3,6 +3,8 @@
 //! Each entry gives an interval for its row's distance. The search takes rows by ascending upper
 //! end until enough have passed the filter, and adds all rows whose intervals begin before that end.
 
+use std::cmp::Ordering;
+
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_catalog::function::{Body, Function};
 use sql_plan::node;
@@ -29,6 +31,12 @@ struct Neighbour {
     key: RowKey,
 }
 
+impl Neighbour {
+    fn order(&self, other: &Self) -> Ordering {
+        self.high.total_cmp(&other.high).then_with(|| self.key.cmp(&other.key))
+    }
+}
+
 /// The entries with the lowest upper ends.
 struct Closest {
     kept: Vec<Neighbour>,
@@ -41,6 +49,7 @@ struct Closest {
 }
 
 impl Closest {
+    #[inline]
     fn offer(&mut self, key: &[u8], (score, margin): (f64, f64)) {
         let (low, high) = (score - margin, score + margin);
         if high < self.cutoff {
@@ -49,13 +58,15 @@ impl Closest {
             if self.kept.len() >= 2 * self.capacity {
                 self.trim();
             }
-        } else {
-            self.dropped = self.dropped.min(low);
+        } else if low < self.dropped {
+            self.dropped = low;
         }
     }
 
     fn trim(&mut self) {
-        self.kept.sort_by(|a, b| a.high.total_cmp(&b.high));
+        if self.kept.len() > self.capacity {
+            self.kept.select_nth_unstable_by(self.capacity, Neighbour::order);
+        }
         for gone in self.kept.drain(self.capacity.min(self.kept.len())..) {
             (self.cutoff, self.dropped) = (self.cutoff.min(gone.high), self.dropped.min(gone.low));
         }
@@ -96,6 +107,7 @@ async fn closest(
         }
     }
     closest.trim();
+    closest.kept.sort_unstable_by(Neighbour::order);
     Ok(Some(closest))
 }
 

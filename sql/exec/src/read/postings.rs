@@ -23,6 +23,10 @@ const FIRST_ENTRIES: usize = 16;
 const SPANS_PER_REQUEST: usize = 256;
 /// Fetching a row costs about as much as reading this many entries, if most of them are cached.
 const ENTRIES_PER_FETCH: usize = 64;
+/// The same for a redundant list, which is less likely to be cached.
+const REDUNDANT_ENTRIES_PER_FETCH: usize = 32;
+/// Below this many candidates, a redundant list is read only if its first entries remove some.
+const MANY_CANDIDATES: usize = 512;
 /// This many candidates are not worth another request.
 const FEW_CANDIDATES: usize = 8;
 /// A conjunction may start from this many times the candidates that it may end with.
@@ -37,6 +41,7 @@ struct List {
     unread: Vec<EntryReader>,
     start: usize,
     is_ordered: bool,
+    is_redundant: bool,
 }
 
 enum Tree {
@@ -55,17 +60,33 @@ struct Search {
     lists: Vec<List>,
     held: Reservation,
     is_out_of_memory: bool,
+    saves_all_fetches: bool,
+    /// No candidate was kept merely because a list was left unread.
+    is_exact: bool,
 }
 
-/// Returns a superset of the matching rows in key order, or `None` if it would have more than
-/// `max_rows` or need too much memory.
+/// What a search is worth to its scan.
+#[derive(Clone, Copy)]
+pub(super) struct Budget {
+    /// The most candidates.
+    pub(super) max_rows: usize,
+    /// An exact result needs no row fetches.
+    pub(super) saves_all_fetches: bool,
+    /// The scan needs only this many first rows of an exact result.
+    pub(super) limit: Option<usize>,
+}
+
+/// Returns a superset of the matching rows in key order, and whether all of them match the query.
+/// Returns `None` if it would have more than `max_rows` or need too much memory.
 pub(super) async fn candidates(
     query: Query,
-    max_rows: usize,
+    Budget { max_rows, saves_all_fetches, limit }: Budget,
     run: &mut Run<'_>,
-) -> SqlResult<Option<Vec<RowKey>>> {
+) -> SqlResult<Option<(Vec<RowKey>, bool)>> {
     let held = run.shared.pool.reserve();
-    let (mut search, mut spans) = (Search { lists: vec![], held, is_out_of_memory: false }, vec![]);
+    let (lists, mut spans) = (Vec::new(), Vec::new());
+    let mut search =
+        Search { lists, held, is_out_of_memory: false, saves_all_fetches, is_exact: true };
     let Some(mut tree) = search.add(query, &mut spans) else { return Ok(None) };
     for part in spans.chunks(SPANS_PER_REQUEST) {
         run.step().await?;
@@ -83,8 +104,18 @@ pub(super) async fn candidates(
         }
     }
     search.lists.iter_mut().for_each(List::sort_if_complete);
+    if let (&Tree::List(at), Some(limit)) = (&tree, limit)
+        && search.lists[at].is_ordered
+        && limit <= max_rows
+    {
+        while search.lists[at].keys.len() < limit && search.extend(at, run).await? {}
+        if search.lists[at].keys.len() >= limit {
+            return Ok(Some((search.lists.swap_remove(at).keys, true)));
+        }
+    }
     search.sort_by_size(&mut tree);
-    search.generate(&tree, max_rows, run).await
+    let keys = search.generate(&tree, max_rows, run).await?;
+    Ok(keys.map(|keys| (keys, search.is_exact)))
 }
 
 impl List {
@@ -105,10 +136,11 @@ impl Search {
     fn add(&mut self, query: Query, all: &mut Vec<(usize, Range<Bytes>)>) -> Option<Tree> {
         match query {
             Query::Unrestricted => None,
-            Query::Entries { spans, start, is_ordered } => {
+            Query::Entries { spans, start, is_ordered, is_redundant } => {
                 let at = self.lists.len();
                 all.extend(spans.into_iter().map(|span| (at, span)));
-                self.lists.push(List { keys: Vec::new(), unread: Vec::new(), start, is_ordered });
+                let (keys, unread) = (Vec::new(), Vec::new());
+                self.lists.push(List { keys, unread, start, is_ordered, is_redundant });
                 Some(Tree::List(at))
             }
             Query::AtLeast(count, parts) => {
@@ -248,11 +280,19 @@ impl Search {
                 misses += usize::from(!is_hit);
                 verdicts.push(is_hit);
             }
+            let open = keys.len() - verdicts.len();
             // An unordered list removes nothing before its end.
-            let saved = if list.is_ordered { misses + FEW_CANDIDATES } else { keys.len() };
-            let pays = keys.len() - verdicts.len() > FEW_CANDIDATES
-                && list.keys.len() < saved * ENTRIES_PER_FETCH;
+            let worth = if self.saves_all_fetches || !list.is_ordered {
+                keys.len() * ENTRIES_PER_FETCH
+            } else if list.is_redundant && open < MANY_CANDIDATES {
+                misses * REDUNDANT_ENTRIES_PER_FETCH
+            } else {
+                (misses + FEW_CANDIDATES) * ENTRIES_PER_FETCH
+            };
+            let saved = if self.saves_all_fetches && open > 0 { keys.len() } else { open };
+            let pays = saved > FEW_CANDIDATES && list.keys.len() < worth;
             if !pays || !self.extend(at, run).await? {
+                self.is_exact &= open == 0;
                 verdicts.resize(keys.len(), true);
                 return Ok(verdicts);
             }

@@ -10,7 +10,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use crate::row;
 
 /// Longer terms are truncated, which preserves their order.
-const MAX_TERM_BYTES: usize = 256;
+pub(super) const MAX_TERM_BYTES: usize = 256;
 /// Precedes the escaped bytes 00 and 01. Two of them end a term.
 const ESCAPE: u8 = 1;
 const FIRST_COLUMN: u8 = 0x20;
@@ -80,25 +80,50 @@ pub(crate) fn suffix(key: &[u8], start: usize) -> SqlResult<&[u8]> {
 pub(crate) struct RowKey {
     /// The first bytes, padded with zeros, and then their number.
     head: (u64, u64, u64),
-    tail: Option<Arc<[u8]>>,
+    tail: Option<Arc<Vec<u8>>>,
 }
 
 impl RowKey {
     const HEAD_BYTES: usize = 23;
 
+    #[inline]
     pub(crate) fn new(suffix: &[u8]) -> Self {
+        if !(1..=8).contains(&suffix.len()) {
+            return Self::of_any_length(suffix);
+        }
+        // Integer keys are assembled in a register, which is several times faster than a copy.
+        let word = suffix.iter().fold(0_u64, |word, byte| (word << 8) | u64::from(*byte));
+        RowKey { head: (word << (64 - 8 * suffix.len()), 0, suffix.len() as u64), tail: None }
+    }
+
+    fn of_any_length(suffix: &[u8]) -> Self {
         let (first, rest) = suffix.split_at(suffix.len().min(Self::HEAD_BYTES));
         let mut words = [[0; 8]; 3];
         words.as_flattened_mut()[..first.len()].copy_from_slice(first);
         words[2][7] = first.len() as u8;
         let head = words.map(u64::from_be_bytes).into();
-        RowKey { head, tail: (!rest.is_empty()).then(|| rest.into()) }
+        RowKey { head, tail: (!rest.is_empty()).then(|| Arc::new(rest.to_vec())) }
+    }
+
+    /// Returns the memory that it occupies.
+    pub(crate) fn bytes(&self) -> usize {
+        size_of::<Self>() + self.tail.as_ref().map_or(0, |tail| size_of::<Self>() + tail.len())
+    }
+
+    /// Appends the encoded columns.
+    pub(crate) fn append_to(&self, out: &mut Vec<u8>) {
+        let end = out.len() + usize::from(self.head.2 as u8);
+        out.extend_from_slice(<[u64; 3]>::from(self.head).map(u64::to_be_bytes).as_flattened());
+        out.truncate(end);
+        if let Some(tail) = &self.tail {
+            out.extend_from_slice(tail);
+        }
     }
 
     /// Returns the row's key in the primary index.
     pub(crate) fn in_table(&self, table: &TableDescriptor) -> SqlResult<Bytes> {
         let words = <[u64; 3]>::from(self.head).map(u64::to_be_bytes);
         let head = &words.as_flattened()[..usize::from(words[2][7])];
-        row::key_of_suffix(table, [head, self.tail.as_deref().unwrap_or_default()])
+        row::key_of_suffix(table, [head, self.tail.as_ref().map_or(&[][..], |tail| &tail[..])])
     }
 }

@@ -8,8 +8,10 @@
 //! - N1. A row's entries depend on that row alone. Writers therefore share no keys, and builds,
 //!   splits and restores treat them like any other entries.
 //! - N2. A row that satisfies a condition has the terms that the condition's [`Query`] asks for.
-//!   Other rows may have them too, because terms are hashed and truncated.
+//!   Other rows may have them too, because terms are hashed and truncated, unless the condition
+//!   [`is_exact`].
 
+mod exact;
 pub(crate) mod interval;
 mod json;
 pub(crate) mod key;
@@ -26,6 +28,7 @@ use sql_values::types::{Datum, SqlType};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::row::{self, VALUE_VERSION};
+pub(crate) use exact::is_exact;
 use key::TermSpace;
 pub(crate) use query::Query;
 pub(crate) use terms::{of_condition, of_range};

@@ -21,6 +21,8 @@ pub(crate) enum Query {
         start: usize,
         /// There is only one term, so the entries are in primary key order.
         is_ordered: bool,
+        /// The other parts of its conjunction probably remove the same rows.
+        is_redundant: bool,
     },
     /// At least this many of the parts hold, and at least one. No part is `Unrestricted`.
     AtLeast(usize, Vec<Query>),
@@ -30,12 +32,17 @@ impl Query {
     pub(crate) const NOTHING: Query = Query::AtLeast(1, Vec::new());
 
     pub(super) fn term(space: &TermSpace, term: &[u8]) -> Query {
-        Query::Entries { spans: vec![space.span(term)], start: space.start.len(), is_ordered: true }
+        Query::Entries {
+            spans: vec![space.span(term)],
+            start: space.start.len(),
+            is_ordered: true,
+            is_redundant: false,
+        }
     }
 
     pub(super) fn spans(space: &TermSpace, mut spans: Vec<Range<Bytes>>) -> Query {
         spans.retain(|span| span.start < span.end);
-        Query::Entries { spans, start: space.start.len(), is_ordered: false }
+        Query::Entries { spans, start: space.start.len(), is_ordered: false, is_redundant: false }
     }
 
     pub(super) fn at_least(count: usize, mut parts: Vec<Query>) -> Query {
@@ -58,7 +65,12 @@ impl Query {
     }
 
     /// Like [`Self::all`] for redundant parts, such as overlapping trigrams. Keeps only a sample.
-    pub(super) fn sample_of_all(parts: Vec<Query>) -> Query {
+    pub(super) fn sample_of_all(mut parts: Vec<Query>) -> Query {
+        for part in &mut parts {
+            if let Query::Entries { is_redundant, .. } = part {
+                *is_redundant = true;
+            }
+        }
         let step = parts.len().div_ceil(MAX_CONJUNCTS).max(1);
         Query::all(parts.into_iter().step_by(step).collect())
     }

@@ -20,6 +20,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sql_catalog::function::Volatility;
+use sql_plan::search::SearchExprs;
 use sql_plan::{Expr, Node, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
@@ -140,9 +141,11 @@ fn of_itself(node: &Node) -> Source {
     Source { has_effects, is_dear, ..Source::default() }
 }
 
-/// Returns whether the scan's spans depend on outer rows.
+/// Returns whether the scan's spans or search depend on outer rows.
 fn is_lookup(scan: &node::Scan) -> bool {
-    scan.spans.iter().flat_map(|span| span.exprs()).any(refers_out)
+    let mut searches = false;
+    scan.search.visit_exprs(&mut |expr: &Expr| searches |= refers_out(expr));
+    searches || scan.spans.iter().flat_map(|span| span.exprs()).any(refers_out)
 }
 
 /// Moves a correlated filter out of an otherwise uncorrelated scan, so that the scan can be cached.

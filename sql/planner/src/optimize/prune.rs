@@ -88,12 +88,18 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
             looks,
             limit,
             reverse,
-            search,
+            mut search,
         }) => {
             let mut needed = wanted.clone();
             filter.iter().for_each(|filter| add(filter, &mut needed));
             let (columns, moved) = keep(columns, &needed);
             filter.iter_mut().for_each(|filter| renumber(filter, &moved));
+            if let (Some(search), Some(filter)) = (&mut search, &filter) {
+                let slots = wanted.iter().filter_map(|slot| moved.get(*slot).copied().flatten());
+                let is_implied =
+                    super::search::implies(&search.condition, filter, (&table, &columns));
+                search.output = is_implied.then(|| slots.map(|slot| columns[slot]).collect());
+            }
             (
                 Node::Scan(node::Scan {
                     table,

@@ -4,7 +4,7 @@
 //! is selective, and tells the executor at how many candidates a table scan becomes cheaper.
 
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
-use sql_catalog::descriptor::{IndexDescriptor, IndexId};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
 use sql_catalog::function::Function;
 use sql_plan::search::{IndexSearch, SearchCondition, SearchOperator, SearchTest, TermKind};
 use sql_plan::{Expr, IndexSpan, KeyBound, KeyValues, Node, node};
@@ -25,6 +25,8 @@ const TEST_SELECTIVITY: f64 = 0.005;
 const MIN_CANDIDATE_LIMIT: f64 = 1_000.0;
 /// More deeply nested ORs are left to the filter.
 const MAX_DEPTH: usize = 8;
+/// Longer conjunctions are always rechecked, because matching them takes quadratic time.
+const MAX_IMPLIED: usize = 64;
 
 /// A key column of an inverted or vector index.
 struct IndexedColumn {
@@ -210,13 +212,45 @@ pub(super) fn matching(
     }
     let (condition, share) = condition(scan, &columns, parts, 0, facts)?;
     let rows = facts.table(&scan.table).rows;
-    let mut max_rows = rows * cost::SCAN_ROW / cost::FETCH;
-    if let Some(wanted) = wanted {
-        // With `n` matches, the search reads `n` entries and the scan `wanted * rows / n` rows.
-        max_rows = max_rows.min((wanted * rows * cost::SCAN_ROW / cost::CACHED_ROW).sqrt());
-    }
-    let max_rows = max_rows.max(MIN_CANDIDATE_LIMIT) as usize;
-    Some(Box::new(IndexSearch { condition, rows: clamp_rows(rows * share), max_rows }))
+    // With `n` matches, the search reads `n` entries and the scan `wanted * rows / n` rows.
+    let break_even = |wanted: f64| (wanted * rows * cost::SCAN_ROW / cost::CACHED_ROW).sqrt();
+    let max_keys = wanted.map_or(f64::INFINITY, break_even);
+    let max_rows = max_keys.min(rows * cost::SCAN_ROW / cost::FETCH);
+    let [max_rows, max_keys] = [max_rows, max_keys].map(|it| it.max(MIN_CANDIDATE_LIMIT) as usize);
+    let rows = clamp_rows(rows * share);
+    Some(Box::new(IndexSearch { condition, rows, max_rows, max_keys, output: None }))
+}
+
+/// True if every row that satisfies `condition` passes a filter over `columns`.
+pub(super) fn implies(
+    condition: &SearchCondition,
+    filter: &Expr,
+    source: (&TableDescriptor, &[ColumnId]),
+) -> bool {
+    grow_stack(|| match (condition, filter) {
+        (_, Expr::And(parts)) => {
+            parts.len() <= MAX_IMPLIED && parts.iter().all(|part| implies(condition, part, source))
+        }
+        (SearchCondition::And(all), _) => all.iter().any(|one| implies(one, filter, source)),
+        (SearchCondition::Or(all), Expr::Or(arms)) => {
+            all.len() == arms.len()
+                && all.iter().zip(arms).all(|(one, arm)| implies(one, arm, source))
+        }
+        (SearchCondition::Column(index, at, test), Expr::Call { function, args, .. }) => {
+            let (table, columns) = source;
+            let SearchTest::Match(tested, value) = &**test else { return false };
+            let Some(index) = table.index(*index) else { return false };
+            let Some((kind, _)) = TermKind::of(table, index, *at) else { return false };
+            let column = Some(&index.key[*at].0);
+            let is_test = |side: usize| {
+                matches!(&args[side], Expr::Slot(slot, _) if columns.get(*slot) == column)
+                    && args[1 - side] == *value
+                    && operator(kind, function, side) == Some(*tested)
+            };
+            args.len() == 2 && (0..2).any(is_test)
+        }
+        _ => false,
+    })
 }
 
 /// Lets the table scans below a planned top-N sort by distance use a vector index.
@@ -289,5 +323,5 @@ fn nearest_search(
     let all = facts.table(&scan.table).rows;
     let max_rows = (all * cost::SCAN_ROW / cost::FETCH).max(MIN_CANDIDATE_LIMIT) as usize;
     let rows = clamp_rows(super::demand::row_count(Some(count))?.min(all));
-    Some(Box::new(IndexSearch { condition, rows, max_rows }))
+    Some(Box::new(IndexSearch { condition, rows, max_rows, max_keys: max_rows, output: None }))
 }

@@ -1,9 +1,12 @@
 //! Compares searches of inverted and vector indexes with scans of an unindexed copy.
 
-use sql::session::Session;
+use std::sync::Arc;
+
+use sql::memory::{DEFAULT_NODE_BYTES, Memory};
+use sql::session::{Session, SqlEngine};
 use txn::testing::LocalCluster;
 
-use crate::{engine, ok, session};
+use crate::{db, engine, ok, run, session};
 
 const EXTENSIONS: &str = "create extension pg_trgm; create extension hstore; \
     create extension btree_gin; create extension btree_gist; create extension vector";
@@ -31,9 +34,12 @@ const SEARCHES: &[(&str, &[&str])] = &[
     ("gin (n, a)", &[
         "a @> '{1,3}'", "a @> '{}'", "a && '{12,null}'", "a <@ '{1,2,3}'", "a = '{null,1}'", "a = '{}'",
         "n = 2 and a @> '{1}'", "n > 6::int8 or a @> '{7}'", "n in (1, 4) and a @> (select array[2])",
+        "a && '{}' or a @> '{null}' or a @> '{12}'", "a && '{11,12}'",
     ]),
     ("gist (v)", &[
         "v @@ 'w1 & x5'", "v @@ 'x1:*'", "v @@ 'all & !w2'", "v @@ '!w2 | x2'", "v @@ 'w3 <-> (x3 | x7:A)'",
+        "v @@ 'w1:A | x2:A'", "v @@ 'x5 <-> w1 | x6'", "v @@ 'x1:* & (w1 | w2)'", "v @@ 'w1' and id % 3 = 0",
+        "v @@ 'x1' or v @@ 'w2' and id % 3 = 0", "v @@ 'w1' and v @@ '!x5'",
     ]),
     ("gin (t gin_trgm_ops)", &[
         "t like '%pple p%'", "t ilike 'aPP_ef%'", r"t like 'a\_b%'", "t like '%e'", "t like '%Äpf%'",
@@ -107,11 +113,90 @@ async fn a_parameter_decides_between_the_index_and_the_table() {
     ok(one, "create table t (a int[]); create index on t using gin (a)").await;
     ok(one, "insert into t select array[sign(g % 10), -1 - g % 7] from generate_series(1, 1400) g")
         .await;
-    ok(one, "prepare q (int[]) as select count(*) from t where a @> $1").await;
+    ok(one, "prepare q (int[]) as select count(a) from t where a @> $1").await;
     assert_eq!(counted(one, "execute q ('{0}')").await, ("140".into(), 140));
     assert_eq!(counted(one, "execute q ('{1}')").await, ("1260".into(), 1_400));
+    let from_keys = counted(one, "select count(*) from t where a @> '{1}'").await;
+    assert_eq!(from_keys, ("1260".into(), 1_260));
     let (both, read) = counted(one, "execute q ('{0,-3}')").await;
     assert!(both == "20" && read < 30, "{both} of {read}");
+}
+
+/// Returns an engine that reads from its own node directly, as a server does.
+fn local_engine(cluster: &Arc<LocalCluster>) -> Arc<SqlEngine> {
+    let db = db(cluster).beside(cluster.server().local_server());
+    SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES))
+}
+
+#[tokio::test(start_paused = true)]
+async fn searches_without_rechecks_agree_with_table_scans() {
+    let one = &mut session(&local_engine(&LocalCluster::new()));
+    let rows = "select g, repeat('k', g % 30), g * 1.50, \
+        array['a' || g % 2, 'b' || g % 3, 'c' || g % 41, repeat('l', 300) || g % 5] \
+        from generate_series(1, 150) g";
+    ok(one, "create role reader").await;
+    for key in ["(id)", "(k, id)", "(n) using hash"] {
+        for table in ["d", "plain"] {
+            let columns = "id int, k text, n numeric, a text[]";
+            ok(one, &format!("create table {table} ({columns}, primary key {key})")).await;
+            ok(one, &format!("insert into {table} {rows}")).await;
+        }
+        ok(one, "create index on d using gin (a); alter table d add x int default 7").await;
+        ok(one, "alter table plain add x int default 7").await;
+        ok(one, "begin").await;
+        for text in [
+            "select count(*) from # where a @> '{a1}'",
+            "select count(*) from # where a @> '{a1,b1}'",
+            "select count(*) from # where a @> '{a1,c3}'",
+            "select count(*) from # where a @> array[repeat('l', 300) || 1]",
+            "select id, k from # where a && '{b1,c2}' order by k desc, id desc",
+            "select n from # where a @> '{b1}' order by n",
+            "select x, k from # where a @> '{a0}' order by id limit 20 offset 3",
+            "select id from # where a @> '{a0}' order by id desc limit 5",
+            "select id from # where a @> '{a0}' and id % 7 = 0 order by id limit 5",
+            "select (select max(id) from # where a @> array['c' || g]) from generate_series(1, 3) g",
+            "select (select count(*) from # where a @> '{a1}' and cardinality(a) > g + 1) from generate_series(1, 3) g",
+            "declare c# cursor for select * from # where a @> '{a0}' order by id; fetch c#",
+            "update # set a = '{a1}', x = 8 where id % 4 = 0; delete from # where id % 9 = 0",
+            "fetch all c#; close c#",
+            "select sum(x) from # where a @> '{a1}'",
+            "select count(*) from # where a @> '{a0}'",
+            "alter table # enable row level security; grant select on # to reader",
+            "create policy p on # using (x = 8)",
+            "set role reader; select count(*) from # where a @> '{a1}'; reset role",
+        ] {
+            let expected = ok(one, &text.replace('#', "plain")).await;
+            assert_eq!(ok(one, &text.replace('#', "d")).await, expected, "{key}: {text}");
+        }
+        ok(one, "rollback; drop table d, plain").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn searches_conflict_only_with_writes_that_change_their_result() {
+    let engine = local_engine(&LocalCluster::new());
+    let (one, two) = (&mut session(&engine), &mut session(&engine));
+    ok(one, "create table t (id int primary key, n int, a int[]); create table log (n int)").await;
+    ok(one, "create index on t using gin (a)").await;
+    ok(one, "insert into t select g, 0, array[g % 2] from generate_series(1, 200) g").await;
+    for (output, write, conflicts) in [
+        ("sum(n)", "update t set n = n + 1 where id = 50", true),
+        ("sum(n)", "update t set n = n + 1 where id = 51", false),
+        ("sum(id)", "update t set n = n + 1 where id = 50", false),
+        ("count(*)", "delete from t where id = 50", true),
+        ("count(*)", "update t set a = '{0}' where id = 51", true),
+    ] {
+        // The writer is older, so only the timestamp cache keeps its write from the reader.
+        ok(two, "begin; select count(*) from log").await;
+        let search = format!("select {output} from t where a @> '{{0}}'");
+        ok(one, "begin").await;
+        let before = ok(one, &search).await;
+        ok(two, &format!("{write}; commit; select count(*) from log")).await;
+        assert_eq!(ok(one, &search).await, before, "{output}: {write}");
+        let end = run(one, "insert into log values (1); commit").await;
+        assert_eq!(end.is_err(), conflicts, "{output}: {write}: {end:?}");
+        ok(one, "rollback").await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
