@@ -230,6 +230,7 @@ impl Rewriter {
             key: _,
             other_nulls: _,
             partial: _,
+            predicate_buckets: _,
             include: _,
             nulls_equal: _,
             buckets: _,

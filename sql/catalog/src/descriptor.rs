@@ -235,6 +235,9 @@ pub struct IndexDescriptor {
     /// True for a partial index. Its last key column is hidden, and is true where the predicate
     /// holds and NULL elsewhere. In an ordered index, excluded rows have entries that never conflict.
     pub partial: bool,
+    /// True for a partial index with two buckets: one for the rows that satisfy its predicate, and
+    /// one for all others. Such an index is not hash-sharded.
+    pub predicate_buckets: bool,
     /// INCLUDE columns. Recorded only; entries do not store them.
     pub include: Vec<ColumnId>,
     /// NULLS NOT DISTINCT: the uniqueness check treats NULLs as equal.
@@ -335,6 +338,7 @@ impl IndexDescriptor {
             key,
             other_nulls: Vec::new(),
             partial: false,
+            predicate_buckets: false,
             include: Vec::new(),
             nulls_equal: false,
             buckets: 0,
@@ -356,6 +360,11 @@ impl IndexDescriptor {
     /// Returns the operator class at a position of the key, unless it is the default.
     pub fn class(&self, at: usize) -> Option<&str> {
         self.classes.iter().find(|(position, _)| *position == at).map(|(_, name)| name.as_str())
+    }
+
+    /// The number of hash or predicate buckets, or zero if keys have no bucket byte.
+    pub fn bucket_count(&self) -> u8 {
+        if self.predicate_buckets { 2 } else { self.buckets }
     }
 
     /// The key columns that were declared.

@@ -267,6 +267,7 @@ pub(crate) fn plan_of_rewrite(old: &Table, values: Vec<Expr>) -> Plan {
         limit: None,
         looks: None,
         search: None,
+        implies_predicate: None,
         reverse: false,
     });
     Plan::of(Node::Project(node::Project { input: Box::new(scan), exprs: values }))

@@ -170,11 +170,11 @@ pub(crate) async fn rows_of(
 
 /// Runs a point scan. Returns the row's columns if it exists and passes the filter.
 pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult<Option<Row>> {
-    let node::Scan { table, index, spans, columns, .. } = node;
+    let node::Scan { table, index, columns, .. } = node;
     let how = ReadMode::of(node, run);
     let index = table.index(*index);
     let index = index.ok_or_else(|| SqlError::internal("no such index"))?;
-    let Some(Keys::Point(key)) = keys(table, index, spans, run).await?.pop() else {
+    let Some(Keys::Point(key)) = keys(node, index, run).await?.pop() else {
         return Ok(None);
     };
     let named = |error| of_table(error, &table.name);

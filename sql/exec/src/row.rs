@@ -255,7 +255,7 @@ fn columns_in<'k>(
     key: &'k [u8],
 ) -> SqlResult<&'k [u8]> {
     let rest = key.strip_prefix(&index_prefix(table.place(), index.id)[..]);
-    let rest = rest.and_then(|rest| rest.get(usize::from(index.buckets > 0)..));
+    let rest = rest.and_then(|rest| rest.get(usize::from(index.bucket_count() > 0)..));
     rest.ok_or_else(|| corrupted("key does not belong to its index"))
 }
 
@@ -312,7 +312,7 @@ pub fn point_key(
     values: &[Datum],
 ) -> SqlResult<Bytes> {
     let mut key = append_values(table, index, values)?;
-    if index.buckets > 0 {
+    if index.bucket_count() > 0 {
         buckets::insert(&mut key, index_prefix(table.place(), index.id).len(), index);
     }
     Ok(key.into())
@@ -329,7 +329,7 @@ pub fn boundaries(
         return Err(SqlError::unsupported("splitting an inverted or vector index at a value"));
     }
     let span = prefix_span(&append_values(table, index, values)?);
-    Ok(match index.buckets {
+    Ok(match index.bucket_count() {
         0 => vec![span.start],
         _ => in_buckets(table, index, &span, false).into_iter().map(|span| span.start).collect(),
     })

@@ -19,7 +19,7 @@ pub(crate) enum Keys {
     Point(Bytes),
     /// `[start, end)`, not empty.
     Span(Bytes, Bytes),
-    /// One span per bucket of a hash-sharded index, and the offset of the columns in its keys.
+    /// One span per bucket of an index, and the offset of the columns in its keys.
     Buckets(Vec<Range<Bytes>>, usize),
 }
 
@@ -83,13 +83,13 @@ pub(crate) fn simple_point_key(
     row::point_key(table, index, &values).ok()
 }
 
-/// Returns the union of the spans as disjoint keys in index order. No spans means the whole index.
+/// Returns the union of a scan's spans as disjoint keys in index order. No spans means the whole index.
 pub(crate) async fn keys(
-    table: &TableDescriptor,
+    scan: &node::Scan,
     index: &IndexDescriptor,
-    spans: &[IndexSpan],
     run: &mut Run<'_>,
 ) -> SqlResult<Vec<Keys>> {
+    let (table, spans) = (&*scan.table, scan.spans.as_slice());
     if let Some(key) = simple_point_key(table, index, spans, run.ctx.params)
         && !run.ctx.eval.interrupt.is_due()
     {
@@ -124,14 +124,23 @@ pub(crate) async fn keys(
         }
         overlaps
     });
+    // A proof that fails to evaluate proves nothing. The filter reports the error if it matters.
+    let first_bucket_only = match scan.implies_predicate.as_deref() {
+        Some(Expr::Const(value, _)) => *value == Datum::Bool(true),
+        Some(proof) => run.eval(proof, &[]).await.is_ok_and(|value| value == Datum::Bool(true)),
+        None => false,
+    };
     let keys = parts.into_iter().map(|(span, equal)| {
         if is_point(&equal) {
             return row::point_key(table, index, &equal).map(Keys::Point);
         }
-        if index.buckets == 0 {
+        if index.bucket_count() == 0 {
             return Ok(Keys::Span(span.start, span.end));
         }
-        let spans = row::in_buckets(table, index, &span, equal.len() == types.len());
+        let mut spans = row::in_buckets(table, index, &span, equal.len() == types.len());
+        if first_bucket_only && index.predicate_buckets {
+            spans.truncate(1);
+        }
         Ok(match spans.as_slice() {
             [only] => Keys::Span(only.start.clone(), only.end.clone()),
             _ => Keys::Buckets(spans, row::index_prefix(table.place(), index.id).len() + 1),

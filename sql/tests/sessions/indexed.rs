@@ -2,6 +2,7 @@
 
 mod catalog;
 mod conditions;
+mod partial;
 mod searches;
 
 use txn::testing::LocalCluster;

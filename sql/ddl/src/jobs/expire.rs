@@ -108,6 +108,7 @@ async fn delete(
         lock: Some(RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE }),
         looks: None,
         search: None,
+        implies_predicate: None,
         limit: None,
         reverse: false,
     };

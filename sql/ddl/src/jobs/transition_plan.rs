@@ -212,6 +212,7 @@ impl Planner<'_> {
         self.form.during.building.push(IndexDescriptor {
             unique,
             partial: index.partial,
+            predicate_buckets: index.predicate_buckets,
             nulls_equal: index.nulls_equal,
             buckets: index.buckets,
             method: index.method,

@@ -14,6 +14,7 @@ use sql_statement::context::undefined;
 use sql_system::tables::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
+use txn::version::Gate;
 
 use super::key::{MAX_KEY, check_covers};
 use super::{column_type, constraint, index_method, online};
@@ -130,7 +131,7 @@ pub(super) async fn create_on(
     let index = IndexDescriptor::new(id, changer.allocate(1).await?, name, key);
     let partial = create.predicate.is_some();
     let (unique, nulls_equal) = (create.unique, create.unique && create.nulls_equal);
-    let index = IndexDescriptor {
+    let mut index = IndexDescriptor {
         unique,
         nulls_equal,
         partial,
@@ -145,6 +146,10 @@ pub(super) async fn create_on(
         other_nulls: (0..create.parts.len()).filter(|at| create.parts[*at].other_nulls).collect(),
         ..index
     };
+    index.predicate_buckets = partial
+        && index.is_ordered()
+        && index.buckets == 0
+        && changer.cx.open.txn.version().is_active(Gate::PredicateBuckets);
     index_method::check(&table, &index)?;
     Box::pin(index_method::check_extensions(changer, &table, &index)).await?;
     table.next_index += 1;

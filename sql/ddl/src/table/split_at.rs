@@ -17,7 +17,7 @@ impl Run for SplitAt {
         let (table, index) = changer.index_or_primary(&self.name, self.of_index).await?;
         let column = |at| row::key_column(&table, &index, at).map(|(ty, _)| ty);
         let types = (0..index.key.len()).map(column).collect::<SqlResult<Vec<_>>>()?;
-        let most = ROWS_MAX / usize::from(index.buckets.max(1));
+        let most = ROWS_MAX / usize::from(index.bucket_count().max(1));
         if self.rows.len() > most {
             let text = format!("more than {most} rows in SPLIT AT");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));

@@ -128,7 +128,7 @@ impl LookupJoin {
                 row[*slot] = outer.datum(*slot, count)?;
             }
             run.outer.push(row);
-            let keys = read::keys(&scan.table, index, &scan.spans, run).await;
+            let keys = read::keys(scan, index, run).await;
             row = run.outer.pop().unwrap_or_default();
             run.shared.pool.set_scratch(scratch);
             queue.extend(count as u32, keys?);

@@ -83,7 +83,7 @@ async fn read_spans(scan: &node::Scan, outer: &Batch, run: &mut Run<'_>) -> SqlR
     let mut spans = BTreeSet::new();
     for row in 0..outer.len() {
         run.outer.push(outer.row(row)?);
-        let keys = read::keys(&scan.table, index, &scan.spans, run).await;
+        let keys = read::keys(scan, index, run).await;
         run.outer.pop();
         run.shared.pool.set_scratch(scratch);
         match keys.as_deref() {

@@ -115,7 +115,7 @@ impl Scan {
     }
 
     async fn next_of(&mut self, node: &node::Scan, run: &mut Run<'_>) -> SqlResult<Option<Batch>> {
-        let node::Scan { table, spans, filter, limit, reverse, .. } = node;
+        let node::Scan { table, filter, limit, reverse, .. } = node;
         if let Some(found) = &mut self.found {
             return Box::pin(found.next(node, run)).await;
         }
@@ -125,7 +125,7 @@ impl Scan {
             Some(started) => started,
             none => {
                 run.ctx.changes.count_reads(node, 1, 0);
-                let mut keys = read::keys(table, index, spans, run).await?;
+                let mut keys = read::keys(node, index, run).await?;
                 if let Some(search) = &node.search
                     && let Some(found) =
                         Box::pin(read::run_search(node, search, run)).await?.map(Box::new)

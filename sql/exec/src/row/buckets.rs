@@ -9,6 +9,9 @@
 //!   (I3 of `row`), so they share a bucket and a uniqueness check reads one key.
 //! - H2. Apart from the bucket, keys match those of an unsharded index. Scans merge the buckets in
 //!   that order (`op::scan`), so the planner can rely on index order without knowing about buckets.
+//! - H3. A partial index keeps the rows that satisfy its predicate in bucket 1, and the others in
+//!   bucket 2. A scan reads only the first if its conditions imply the predicate. The second keeps a
+//!   cached plan correct for all parameter values.
 
 use std::ops::Range;
 
@@ -26,11 +29,19 @@ fn bucket_of(columns: &[u8], buckets: u8) -> u8 {
     ((stirred >> 32) % u64::from(buckets)) as u8 + 1
 }
 
+fn bucket_in(index: &IndexDescriptor, columns: &[u8]) -> u8 {
+    match index.predicate_buckets {
+        // The last column is ascending, and either true or NULL.
+        true => 1 + u8::from(columns.last() == Some(&super::key::NULL)),
+        false => bucket_of(columns, index.buckets),
+    }
+}
+
 /// Inserts the bucket byte at `start`. The rest of the key must be exactly the index's columns.
 #[inline]
 pub(super) fn insert(key: &mut Vec<u8>, start: usize, index: &IndexDescriptor) {
-    if index.buckets > 0 {
-        key.insert(start, bucket_of(&key[start..], index.buckets));
+    if index.bucket_count() > 0 {
+        key.insert(start, bucket_in(index, &key[start..]));
     }
 }
 
@@ -52,8 +63,8 @@ pub fn in_buckets(
         .start
         .get(prefix.len()..)
         .filter(|_| is_one_key)
-        .map(|columns| bucket_of(columns, index.buckets));
-    let buckets = only.map_or(1..=index.buckets, |only| only..=only);
+        .map(|columns| bucket_in(index, columns));
+    let buckets = only.map_or(1..=index.bucket_count(), |only| only..=only);
     buckets.map(|bucket| within(bucket, &span.start)..within(bucket, &span.end)).collect()
 }
 

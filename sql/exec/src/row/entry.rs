@@ -40,7 +40,8 @@ impl EntryLayout {
                 }
             }
         }
-        let start = index_prefix(table.place(), index.id).len() + usize::from(index.buckets > 0);
+        let start =
+            index_prefix(table.place(), index.id).len() + usize::from(index.bucket_count() > 0);
         Ok(EntryLayout { start, fields, index_columns: index.key.len() })
     }
 

@@ -18,7 +18,7 @@ use super::{corrupted, ordered};
 /// Tag of a non-NULL value. Descending columns invert every byte, so NULL sorts first there.
 const VALUE: u8 = 0x10;
 /// Tag of NULL, which sorts after every value.
-const NULL: u8 = 0xf0;
+pub(super) const NULL: u8 = 0xf0;
 /// Array terminator, which sorts before every element.
 const ARRAY_END: u8 = 0x01;
 

@@ -280,6 +280,7 @@ pub(crate) fn scan(index: IndexId, spans: Vec<IndexSpan>) -> Node {
         limit: None,
         looks: None,
         search: None,
+        implies_predicate: None,
         reverse: false,
     })
 }

@@ -55,7 +55,7 @@ async fn whole_spans(run: &mut Run<'_>, node: &Node) -> SqlResult<Option<(KeySpa
     let Node::Delete(Delete { table, input, leaves: None, returning: None, .. }) = node else {
         return Ok(None);
     };
-    let Node::Scan(Scan { index, spans, filter: None, limit: None, .. }) = &**input else {
+    let Node::Scan(scan @ Scan { index, spans, filter: None, limit: None, .. }) = &**input else {
         return Ok(None);
     };
     // Referencing foreign keys, triggers and change logs need the individual rows.
@@ -73,7 +73,7 @@ async fn whole_spans(run: &mut Run<'_>, node: &Node) -> SqlResult<Option<(KeySpa
     if !others.is_empty() && !spans.is_empty() {
         return Ok(None);
     }
-    Ok(match &read::keys(table, primary, spans, run).await?[..] {
+    Ok(match &read::keys(scan, primary, run).await?[..] {
         [Keys::Span(start, end)] => Some(((start.clone(), end.clone()), others)),
         _ => None,
     })

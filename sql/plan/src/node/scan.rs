@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescriptor};
-use sql_values::types::{Form, SqlType};
+use sql_values::types::{Datum, Form, SqlType};
 
 use super::column_types;
 use crate::display::{ExprFormatter, names};
@@ -38,16 +38,22 @@ pub struct Scan {
     pub reverse: bool,
     /// Narrows a scan of the whole primary index to the rows that other indexes list.
     pub search: Option<Box<IndexSearch>>,
+    /// For an index with predicate buckets: a condition over parameters, under which all wanted
+    /// rows satisfy the index's predicate.
+    pub implies_predicate: Option<Box<Expr>>,
 }
 
 shape! {
-    Scan { spans, filter, search }
+    Scan { spans, filter, search, implies_predicate }
     inputs |_visit| {}
     exprs |visit| {
         for span in spans {
             span_exprs!(span, visit);
         }
         search.visit_exprs(visit);
+        if let Some(proof) = implies_predicate {
+            visit(proof);
+        }
         filter.into_iter().for_each(visit);
     }
 }
@@ -81,6 +87,11 @@ impl Scan {
         self.lock.is_some() || self.looks.is_some()
     }
 
+    /// True if it reads only the matching rows of a partial index, whatever the parameters.
+    pub fn always_implies_predicate(&self) -> bool {
+        matches!(self.implies_predicate.as_deref(), Some(Expr::Const(Datum::Bool(true), _)))
+    }
+
     /// True if the spans of several executions may be read in one request.
     pub fn allows_batched_lookups(&self) -> bool {
         let Some(index) = self.table.index(self.index) else { return false };
@@ -89,7 +100,9 @@ impl Scan {
         self.exprs(&mut |expr| is_simple = is_simple && !expr.waits() && !expr.is_volatile());
         is_simple
             && !self.spans.is_empty()
-            && (index.buckets == 0 || self.spans.iter().all(is_point))
+            && (index.bucket_count() == 0
+                || self.always_implies_predicate()
+                || self.spans.iter().all(is_point))
     }
 
     pub(super) fn slot_types(&self) -> Vec<SqlType> {

@@ -92,6 +92,7 @@ pub(crate) fn scan(table: &Arc<TableDescriptor>, lock: Option<RowLock>) -> Node 
                 limit: None,
                 looks: None,
                 search: None,
+                implies_predicate: None,
                 reverse: false,
             })
         }

@@ -12,6 +12,7 @@ use sql_plan::search::IndexSearch;
 use sql_plan::{Expr, IndexSpan, KeyBound, Node, Pattern, node};
 use sql_values::types::{Datum, SqlType};
 
+use super::computed::{Proof, predicate_proofs};
 use super::constraint::{KeyColumn, is_repeatable};
 use super::cost::{self, Cost};
 use super::demand::{Demand, SlotSet};
@@ -53,10 +54,22 @@ struct Score {
     pattern: bool,
     /// Columns that must be NULL, which often holds for most rows.
     nulls: usize,
+    /// How well the predicate of a partial index fits.
+    predicate: PredicateFit,
     /// No equality has a list of values.
     single: bool,
     /// Rows need no second read.
     primary: bool,
+}
+
+/// Whether a scan can skip the rows that a partial index excludes.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum PredicateFit {
+    Never,
+    #[default]
+    Irrelevant,
+    ByParameters,
+    Always,
 }
 
 impl Score {
@@ -101,12 +114,16 @@ struct Path {
     found: SpanSet,
     /// True if it yields the demanded order.
     is_ordered: bool,
+    /// See [`node::Scan::implies_predicate`].
+    proof: Option<Box<Expr>>,
 }
 
 /// Returns a path for each index. The first has the best score.
 fn paths(scan: &node::Scan, parts: &[Expr], demand: Demand<'_>, facts: &Facts<'_>) -> Vec<Path> {
     let node::Scan { table, columns, .. } = scan;
-    let parts = [parts, &super::computed::implied(table, columns, parts, facts)].concat();
+    let proofs = predicate_proofs(table, columns, parts, facts);
+    let parts: Vec<_> =
+        parts.iter().cloned().chain(proofs.iter().filter_map(Proof::column)).collect();
     let paths = table.indexes.iter().filter(|index| index.is_ordered()).map(|index| {
         let key = index.key.iter().map_while(|(id, _)| {
             let slot = columns.iter().position(|column| column == id)?;
@@ -117,14 +134,26 @@ fn paths(scan: &node::Scan, parts: &[Expr], demand: Demand<'_>, facts: &Facts<'_
         let widest = found.spans.iter().map(|span| Score::of(span, index)).min();
         let is_ordered = demand.order.is_empty()
             || super::limit::direction(table, index, &found.spans, columns, demand.order).is_some();
-        let score = Score {
+        let mut score = Score {
             sorted: is_ordered
                 && !demand.order.is_empty()
                 && demand.rows.is_some_and(|rows| rows <= MAX_ORDERED_FETCHES),
             primary: index.id == table.primary_id(),
             ..widest.unwrap_or_default()
         };
-        Path { score, index: index.id, found, is_ordered }
+        let predicate = index.key.last().filter(|_| index.predicate_buckets).map(|(id, _)| *id);
+        let proof = proofs.iter().find(|proof| Some(columns[proof.slot]) == predicate);
+        // A predicate alone may match most rows, so only cost or a queue's claim selects its index.
+        let is_claim = scan.is_locking() && demand.rows.is_some();
+        let is_useful = !found.spans.is_empty() || score.sorted || is_claim;
+        score.predicate = match proof {
+            _ if predicate.is_none() || !is_useful => PredicateFit::Irrelevant,
+            Some(proof) if proof.column().is_some() => PredicateFit::Always,
+            Some(_) => PredicateFit::ByParameters,
+            None => PredicateFit::Never,
+        };
+        let proof = proof.map(|proof| Box::new(proof.condition.clone()));
+        Path { score, index: index.id, found, is_ordered, proof }
     });
     let mut paths: Vec<Path> = paths.collect();
     paths.sort_by_key(|path| std::cmp::Reverse(path.score));
@@ -166,8 +195,11 @@ fn cheapest(
     };
     let price = |path: &Path| {
         let gives_order = path.is_ordered && !demand.order.is_empty();
+        let is_narrowed = matches!(path.proof.as_deref(), Some(Expr::Const(..)))
+            || path.score.predicate == PredicateFit::ByParameters;
         let margin = match path.found.spans.is_empty() {
             false => 1.0,
+            true if is_narrowed && restricted().next().is_none() => 1.0,
             true if !path.score.primary && !gives_order => return None,
             true if restricted().next().is_none() || path.index == favorite.index => 1.0,
             true if scan.is_locking() || !table.is_large() => return None,
@@ -186,6 +218,12 @@ fn cheapest(
             true => read,
             false => scan_cost::with_cache(read, scan, path.index, &path.found.spans),
         };
+        let read = match is_narrowed {
+            true => {
+                scan_cost::within_predicate(read, rows, scan, path.index, &path.found.spans, facts)
+            }
+            false => read,
+        };
         let read = Cost { rows: rows.min(read.rows), ..read };
         let cost = if path.is_ordered { read } else { read.sorted(demand.rows) };
         Some(margin * cost.up_to(cost::fraction(demand.rows, cost.rows)))
@@ -202,6 +240,7 @@ fn conditions(scan: &node::Scan) -> Vec<Expr> {
 pub(super) fn tentative(mut scan: node::Scan, facts: &Facts<'_>) -> Node {
     if let Some(path) = best(&scan, &conditions(&scan), facts) {
         (scan.index, scan.spans) = (path.index, path.found.spans);
+        scan.implies_predicate = None;
     }
     Node::Scan(scan)
 }
@@ -243,7 +282,7 @@ pub(super) fn settled(scan: node::Scan, demand: Demand<'_>, facts: &Facts<'_>) -
             return union;
         }
         // A pattern parameter decides at run time between its index and a table scan.
-        if score == (Score { pattern: true, ..Score::default() })
+        if score == (Score { pattern: true, predicate: score.predicate, ..Score::default() })
             && let Some(test) = has_prefix(&path.found.spans, facts)
         {
             let whole =
@@ -283,7 +322,13 @@ fn read_by(scan: node::Scan, parts: Vec<Expr>, path: Path) -> Node {
     let SpanSet { spans, enforced } = path.found;
     let rest = parts.into_iter().zip(enforced).filter(|(_, enforced)| !enforced);
     let filter = conjunction(rest.map(|(part, _)| part).collect());
-    Node::Scan(node::Scan { index: path.index, spans, filter, ..scan })
+    Node::Scan(node::Scan {
+        index: path.index,
+        spans,
+        filter,
+        implies_predicate: path.proof,
+        ..scan
+    })
 }
 
 /// Builds a test, never NULL, of whether the spans' first pattern looks as if it has a prefix.

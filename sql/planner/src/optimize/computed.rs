@@ -135,6 +135,31 @@ pub(super) fn implied(
     parts: &[Expr],
     facts: &Facts<'_>,
 ) -> Vec<Expr> {
+    predicate_proofs(table, columns, parts, facts).iter().filter_map(Proof::column).collect()
+}
+
+/// Shows that a scan's conditions imply the predicate of a partial index.
+pub(super) struct Proof {
+    /// The slot of the predicate's column.
+    pub(super) slot: usize,
+    /// Constant true, or the condition that the parameters must satisfy.
+    pub(super) condition: Expr,
+}
+
+impl Proof {
+    /// Returns the predicate's column if it is true whatever the parameters.
+    pub(super) fn column(&self) -> Option<Expr> {
+        matches!(self.condition, Expr::Const(..)).then_some(Expr::Slot(self.slot, SqlType::Bool))
+    }
+}
+
+/// Returns a proof for each partial index whose predicate the conditions can imply.
+pub(super) fn predicate_proofs(
+    table: &Arc<TableDescriptor>,
+    columns: &[ColumnId],
+    parts: &[Expr],
+    facts: &Facts<'_>,
+) -> Vec<Proof> {
     if parts.is_empty() || !table.indexes.iter().any(|index| index.partial) {
         return Vec::new();
     }
@@ -147,8 +172,11 @@ pub(super) fn implied(
         let Expr::Case { mut branches, .. } = expr else { return None };
         let (condition, _) = branches.pop().filter(|_| table.indexes.iter().any(is_last))?;
         let proof = bind::implies(&given, &condition, facts.functions, facts.catalog);
-        let holds = matches!(proof, Expr::Const(Datum::Bool(true), _));
-        holds.then_some(Expr::Slot(slot, SqlType::Bool))
+        let may_hold = match &proof {
+            Expr::Const(value, _) => *value == Datum::Bool(true),
+            proof => !proof.waits() && !proof.is_volatile() && !super::subquery::refers_out(proof),
+        };
+        may_hold.then_some(Proof { slot, condition: proof })
     });
     follows.collect()
 }

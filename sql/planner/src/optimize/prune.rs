@@ -89,6 +89,7 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
             limit,
             reverse,
             mut search,
+            implies_predicate,
         }) => {
             let mut needed = wanted.clone();
             filter.iter().for_each(|filter| add(filter, &mut needed));
@@ -112,6 +113,7 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, SlotMap) {
                     limit,
                     reverse,
                     search,
+                    implies_predicate,
                 }),
                 moved,
             )

@@ -88,33 +88,10 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             let right = Box::new(push(*right, Vec::new(), facts));
             filtered(Node::SetOp(node::SetOp { left, right, except, all }), up)
         }
-        Node::Scan(node::Scan {
-            table,
-            index,
-            spans,
-            columns,
-            filter,
-            lock,
-            looks,
-            limit: None,
-            reverse,
-            search,
-        }) => {
-            let mut all = filter.map(conjuncts).unwrap_or_default();
+        Node::Scan(scan @ node::Scan { limit: None, .. }) => {
+            let mut all = scan.filter.map(conjuncts).unwrap_or_default();
             all.append(&mut parts);
-            let filter = conjunction(all);
-            Node::Scan(node::Scan {
-                table,
-                index,
-                spans,
-                columns,
-                filter,
-                lock,
-                looks,
-                limit: None,
-                reverse,
-                search,
-            })
+            Node::Scan(node::Scan { filter: conjunction(all), ..scan })
         }
         Node::VirtualScan(node::VirtualScan { table, columns, filter }) => {
             let mut all = filter.map(conjuncts).unwrap_or_default();

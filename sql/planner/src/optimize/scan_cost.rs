@@ -101,6 +101,21 @@ pub(super) fn with_cache(
     Cost { run: read.run - cached * (uncached - cost::CACHED_ROW), ..read }
 }
 
+/// Subtracts the cost of the entries that a partial index excludes. At least `matches` remain.
+pub(super) fn within_predicate(
+    read: Cost,
+    matches: f64,
+    scan: &node::Scan,
+    index: IndexId,
+    spans: &[IndexSpan],
+    facts: &Facts<'_>,
+) -> Cost {
+    let Some((id, _)) = scan.table.index(index).and_then(|it| it.key.last()) else { return read };
+    let share = 1.0 - facts.table(&scan.table).column(&scan.table, *id).null_fraction;
+    let fixed = read.run.min(if spans.is_empty() { cost::FULL_SCAN } else { cost::SEEK });
+    Cost { run: fixed + (read.run - fixed) * share.max(matches / read.rows).min(1.0), ..read }
+}
+
 /// Returns the cost of a scan's reads, the selectivity of its filter, and its columns.
 pub(super) fn of_scan(
     scan: &node::Scan,
@@ -127,5 +142,10 @@ pub(super) fn of_scan(
     // The filter may repeat the conditions of the spans.
     let is_new = |part: &&Expr| !part.slots().iter().all(|slot| in_spans.contains(slot));
     let parts = scan.filter.iter().flat_map(conjuncts_of).filter(is_new);
-    (cost, selectivity::filter(parts, &mut columns, facts), columns)
+    let share = selectivity::filter(parts, &mut columns, facts);
+    let cost = match scan.always_implies_predicate() {
+        true => within_predicate(cost, cost.rows * share, scan, scan.index, &scan.spans, facts),
+        false => cost,
+    };
+    (cost, share, columns)
 }

@@ -22,6 +22,11 @@ struct GatedVersion {
 /// Newest first.
 const GATED_VERSIONS: &[GatedVersion] = &[
     GatedVersion {
+        byte: 21,
+        gate: Gate::PredicateBuckets,
+        is_needed: |table| table.maintained().any(|index| index.predicate_buckets),
+    },
+    GatedVersion {
         byte: 20,
         gate: Gate::SearchIndexes,
         is_needed: |table| {

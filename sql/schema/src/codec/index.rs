@@ -48,6 +48,9 @@ pub(super) struct Index {
     /// Gated: indexes into [`ExclusionOperator::ALL`].
     #[prost(uint32, repeated, tag = "103")]
     exclusion: Vec<u32>,
+    /// Gated.
+    #[prost(bool, tag = "104")]
+    predicate_buckets: bool,
     /// Since version 17.
     #[prost(message, repeated, tag = "102")]
     options: Vec<StorageOption>,
@@ -83,6 +86,7 @@ pub(super) fn encode_index(index: &IndexDescriptor) -> Index {
         deferral: number_of(&DEFERRALS, &index.deferral),
         primary: index.primary && index.id != FIRST_INDEX,
         partial: index.partial,
+        predicate_buckets: index.predicate_buckets,
         include: numbers(&index.include),
         buckets: index.buckets.into(),
         method: number_of(&IndexMethod::ALL, &index.method),
@@ -112,6 +116,7 @@ pub(super) fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
         key: key.collect::<SqlResult<_>>()?,
         other_nulls: (0..index.key.len()).filter(|at| index.key[*at].other_nulls).collect(),
         partial: index.partial,
+        predicate_buckets: index.predicate_buckets,
         include: column_ids(&index.include)?,
         method: numbered(&IndexMethod::ALL, index.method)?,
         exclusion: exclusion.collect::<SqlResult<_>>()?,

@@ -114,7 +114,7 @@ pub(super) fn within(table: &TableDescriptor, key: &[u8]) -> Option<String> {
         return Some(format!("{} (end)", table.maintained().find(ends)?.name));
     };
     let mut values = Vec::new();
-    if let Some((bucket, columns)) = rest.split_first().filter(|_| index.buckets > 0) {
+    if let Some((bucket, columns)) = rest.split_first().filter(|_| index.bucket_count() > 0) {
         values.push(format!("bucket {bucket}"));
         rest = columns;
     }
