@@ -30,6 +30,8 @@ pub(crate) struct Quantized {
     header: [f64; 5],
     codes: Vec<i16>,
     length: f64,
+    /// The reciprocal of the number of dimensions.
+    per_dimension: f64,
 }
 
 /// Returns the value of a vector's entry.
@@ -70,11 +72,13 @@ impl Quantized {
             (sum, squares) = (sum + code, squares + code * code);
         }
         let header = [offset, step, f64::sqrt(error), sum, squares];
-        Some(Quantized { metric, header, codes, length })
+        let per_dimension = (codes.len() as f64).recip();
+        Some(Quantized { metric, header, codes, length, per_dimension })
     }
 
     /// Returns a score that grows with the distance to a stored vector, and its likely margin of
     /// error. The score is NaN if the distance is. Returns `None` if the dimensions differ.
+    #[inline]
     pub(crate) fn estimate(&self, stored: &[u8]) -> Option<(f64, f64)> {
         let (header, codes) = stored.split_first_chunk::<HEADER_BYTES>()?;
         if codes.len() != self.codes.len() {
@@ -108,11 +112,19 @@ impl Quantized {
             + own_step * own_step * own_squares
             + step * step * squares
             - 2.0 * products;
-        let spread = 2.0 * (error + own_error) * (squared.max(error * error) / count).sqrt();
+        let spread =
+            2.0 * (error + own_error) * (squared.max(error * error) * self.per_dimension).sqrt();
         Some((squared - error * error, DEVIATIONS * spread))
     }
 }
 
+/// With groups of this size, the compiler uses whole vector registers, which halves the time.
 fn dot(a: &[i16], b: &[u8]) -> i32 {
+    let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<32>(), b.as_chunks::<32>());
+    a.iter().zip(b).fold(short_dot(a_rest, b_rest), |sum, (a, b)| sum.wrapping_add(short_dot(a, b)))
+}
+
+#[inline(always)]
+fn short_dot(a: &[i16], b: &[u8]) -> i32 {
     a.iter().zip(b).fold(0, |sum, (a, b)| sum.wrapping_add(i32::from(*a) * i32::from(*b)))
 }

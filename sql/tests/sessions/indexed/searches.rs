@@ -203,19 +203,20 @@ async fn searches_conflict_only_with_writes_that_change_their_result() {
 async fn vector_searches_find_the_nearest_rows_that_pass_the_filter() {
     let one = &mut session(&engine(&LocalCluster::new()));
     ok(one, EXTENSIONS).await;
-    ok(one, "create table t (id int primary key, e vector(12)); set hnsw.ef_search = 1").await;
+    ok(one, "create table t (id int primary key, e vector(36)); set hnsw.ef_search = 1").await;
     let metrics = [("l2", "<->"), ("ip", "<#>"), ("cosine", "<=>"), ("l1", "<+>")];
     for (name, _) in metrics {
         ok(one, &format!("create index {name} on t using hnsw (e vector_{name}_ops)")).await;
     }
-    let vector = "array(select 2 + sin(g * d * d) from generate_series(1, 12) d)::vector";
+    let vector = "array(select 2 + sin(g * d * d) from generate_series(1, 36) d)::vector";
     ok(one, &format!("insert into t select g, {vector} from generate_series(1, 400) g")).await;
-    ok(one, "insert into t values (0, null), (-100, array_fill(0, '{12}')::vector)").await;
+    ok(one, "insert into t values (0, null), (-100, array_fill(0, '{36}')::vector)").await;
     ok(one, "update t set e = e + e where id % 9 = 0").await;
     for (name, operator) in metrics {
         for (filter, most_read) in [("true", 30), ("id % 8 = 0", 30), ("id % 100 = 0", 402)] {
             let query = |exact: &str| {
-                let order = format!("(e {operator} '[1,2,3,1,2,3,2,2,2,3,1,2]') {exact}");
+                let target = ["1,2,3,1,2,3,2,2,2,3,1,2"; 3].join(",");
+                let order = format!("(e {operator} '[{target}]') {exact}");
                 format!("select array(select id from t where {filter} order by {order} limit 10)")
             };
             assert_uses(one, &query(""), name).await;
