@@ -21,6 +21,7 @@ use crate::version::NodeVersion;
 
 pub use observer::{Admission, Event, Observer, ReplicaStatus, WriteId};
 pub use pacer::Pacer;
+use pacer::Slice;
 
 /// Random numbers. Each purpose gets its own stream so that one consumer does not shift another.
 pub trait Rng: Send + Sync {
@@ -149,7 +150,7 @@ impl Env {
     /// The caller must hold no latches.
     pub async fn pace(&self) {
         match self.tasks.pacer() {
-            Some(pacer) => Box::pin(pacer.wait(self, true)).await,
+            Some(pacer) => Box::pin(pacer.wait(self, Slice::Yielding)).await,
             None => self.tasks.give_way().await,
         }
     }
@@ -157,7 +158,14 @@ impl Env {
     /// Like [`Env::pace`], but does not yield unless background work is throttled.
     pub async fn throttle(&self) {
         if let Some(pacer) = self.tasks.pacer() {
-            Box::pin(pacer.wait(self, false)).await;
+            Box::pin(pacer.wait(self, Slice::Continuing)).await;
+        }
+    }
+
+    /// Like [`Env::throttle`], before a response that makes a peer request more background work.
+    pub async fn throttle_peer(&self) {
+        if let Some(pacer) = self.tasks.pacer() {
+            Box::pin(pacer.wait(self, Slice::Requested)).await;
         }
     }
 

@@ -109,7 +109,7 @@ const PAGE_BYTES: usize = 128 << 10;
 async fn paced(env: Arc<Env>, serve: BoxFuture<'static, RpcResponse>) -> RpcResponse {
     let response = serve.await;
     match &response.body {
-        Some(ResponseBody::Payload(page)) if page.len() >= PAGE_BYTES => env.throttle().await,
+        Some(ResponseBody::Payload(page)) if page.len() >= PAGE_BYTES => env.throttle_peer().await,
         _ => env.note_short(),
     }
     response

@@ -15,13 +15,17 @@
 //! - P1. A task holds nothing of the pacer's while it computes or waits for anything else, so
 //!   pacing cannot deadlock. Callers must not hold latches.
 //! - P2. Waiters run in arrival order, and none waits longer than [`WAIT_MAX`].
+//! - P3. A waiter that joins a burst wakes the next one, which runs once a thread is free. A task
+//!   that blocks early therefore does not waste the burst. A waiter that finds the burst over keeps
+//!   its place.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
 use super::Env;
 use crate::clock::Clock;
@@ -32,6 +36,8 @@ const BURST: Duration = Duration::from_millis(3);
 const BURST_SLICES: usize = 256;
 /// A burst that overruns lengthens the next pause, but counts for no more than this.
 const BURST_CHARGED_MAX: Duration = Duration::from_millis(8);
+/// Timers are late by about this much even on a free thread.
+const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
 /// The shortest pause in which demand is measured.
 const PROBE: Duration = Duration::from_millis(2);
 /// The bounds of the interval between probes.
@@ -62,16 +68,51 @@ struct State {
     has_work: bool,
     burst_end: Duration,
     burst_slices: usize,
+    last_ticket: u64,
+    /// Throttled tasks, by ticket.
+    waiters: BTreeMap<u64, oneshot::Sender<Wake>>,
 }
 
-#[derive(Clone, Default)]
+impl State {
+    fn wake_first(&mut self, wake: Wake) {
+        while self.waiters.pop_first().is_some_and(|(_, waiter)| waiter.send(wake).is_err()) {}
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Wake {
+    /// The burst counts from when the waiter runs, however long it waits for a thread.
+    BeginBurst,
+    /// See P3.
+    JoinBurst,
+}
+
+/// The work that follows a wait.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Slice {
+    /// Local work, before which the task also yields.
+    Yielding,
+    /// Local work that only throttling delays.
+    Continuing,
+    /// A peer's next request. It occupies no thread yet, so P3 would admit all waiters at once.
+    Requested,
+}
+
+/// What a task does before its next slice.
+enum Turn {
+    Run,
+    Yield,
+    YieldWith(Arc<Semaphore>),
+    Wait(oneshot::Receiver<Wake>),
+}
+
+#[derive(Default)]
 enum Mode {
     #[default]
     Free,
     /// A task holds a permit while it yields.
     Interleaved(Arc<Semaphore>),
-    /// A permit starts a burst.
-    Throttled(Arc<Semaphore>),
+    Throttled,
 }
 
 impl Pacer {
@@ -125,8 +166,9 @@ impl Pacer {
 
     /// Makes all waiters follow a new mode.
     fn set_mode(&self, mode: Mode) {
-        let old = std::mem::replace(&mut self.state().mode, mode);
-        if let Mode::Interleaved(turns) | Mode::Throttled(turns) = old {
+        let mut state = self.state();
+        state.waiters.clear();
+        if let Mode::Interleaved(turns) = std::mem::replace(&mut state.mode, mode) {
             turns.close();
         }
     }
@@ -137,8 +179,8 @@ impl Pacer {
         state.burst_slices = BURST_SLICES * self.cores;
     }
 
-    /// Returns the mode for the caller's next slice, or `None` during a burst.
-    fn enter(self: &Arc<Self>, env: &Env) -> Option<Mode> {
+    /// Decides on the caller's next slice. `ticket` is set once it has waited.
+    fn enter(self: &Arc<Self>, env: &Env, slice: Slice, ticket: &mut Option<u64>) -> Turn {
         let mut state = self.state();
         state.has_work = true;
         match state.mode {
@@ -147,38 +189,50 @@ impl Pacer {
                 drop(state);
                 let controller = Controller { pacer: self.clone(), clock: env.clock.clone() };
                 env.tasks.spawn("pacer", Box::pin(controller.run()));
-                Some(Mode::Free)
+                if slice == Slice::Yielding { Turn::Yield } else { Turn::Run }
             }
-            Mode::Throttled(_)
+            Mode::Throttled
                 if state.burst_slices > 0 && env.clock.monotonic() < state.burst_end =>
             {
                 state.burst_slices -= 1;
-                None
+                if ticket.is_some() && slice != Slice::Requested {
+                    state.wake_first(Wake::JoinBurst);
+                }
+                Turn::Run
             }
-            _ => Some(state.mode.clone()),
+            Mode::Throttled => {
+                state.last_ticket += 1;
+                let ticket = *ticket.get_or_insert(state.last_ticket);
+                let (waiter, wake) = oneshot::channel();
+                state.waiters.insert(ticket, waiter);
+                Turn::Wait(wake)
+            }
+            _ if slice != Slice::Yielding => Turn::Run,
+            Mode::Free => Turn::Yield,
+            Mode::Interleaved(ref turns) => Turn::YieldWith(turns.clone()),
         }
     }
 
-    /// Waits until the caller may run a slice. Unless it `yields`, only throttling delays it.
-    pub(super) async fn wait(self: &Arc<Self>, env: &Env, yields: bool) {
+    /// Waits until the caller may run a slice.
+    pub(super) async fn wait(self: &Arc<Self>, env: &Env, slice: Slice) {
         let turn = async {
-            while let Some(mode) = self.enter(env) {
-                match mode {
-                    Mode::Throttled(turns) => {
-                        let Ok(permit) = turns.acquire().await else { continue };
-                        permit.forget();
-                        self.begin_burst(&env.clock);
-                    }
-                    _ if !yields => {}
-                    Mode::Free => return true,
-                    Mode::Interleaved(turns) => {
+            let mut ticket = None;
+            loop {
+                match self.enter(env, slice, &mut ticket) {
+                    Turn::Run => return false,
+                    Turn::Yield => return true,
+                    Turn::YieldWith(turns) => {
                         let Ok(_permit) = turns.acquire().await else { continue };
                         env.tasks.give_way().await;
+                        return false;
+                    }
+                    Turn::Wait(wake) => {
+                        if wake.await == Ok(Wake::BeginBurst) {
+                            self.begin_burst(&env.clock);
+                        }
                     }
                 }
-                break;
             }
-            false
         };
         match env.clock.timeout(WAIT_MAX, turn).await {
             // Outside the timeout, so that the free mode needs no timer.
@@ -218,8 +272,8 @@ impl Controller {
 
     /// Alternates pauses and bursts. Returns false if the first pause finds too little demand.
     async fn throttle_while_busy(&self) -> bool {
-        let (pacer, turns) = (&self.pacer, Arc::new(Semaphore::new(0)));
-        pacer.set_mode(Mode::Throttled(turns.clone()));
+        let pacer = &self.pacer;
+        pacer.set_mode(Mode::Throttled);
         // The running slices end, and the requests that they delayed are served.
         self.clock.sleep(PROBE / 2).await;
         let (mut pause, mut quiet, mut was_busy) = (PROBE, 0, false);
@@ -227,13 +281,14 @@ impl Controller {
             was_busy = true;
             let began = self.clock.monotonic();
             pacer.begin_burst(&self.clock);
-            turns.add_permits(pacer.cores);
-            let has_waiters = turns.forget_permits(pacer.cores) < pacer.cores;
+            let has_waiters = !pacer.state().waiters.is_empty();
+            (0..pacer.cores).for_each(|_| pacer.state().wake_first(Wake::BeginBurst));
             self.clock.sleep(BURST).await;
             let has_work = std::mem::take(&mut pacer.state().has_work);
             quiet = if has_work || has_waiters { 0 } else { quiet + 1 };
             // The timer is late if the slices occupied all threads.
-            let took = self.clock.monotonic().saturating_sub(began).min(BURST_CHARGED_MAX);
+            let took = self.clock.monotonic().saturating_sub(began + TIMER_RESOLUTION);
+            let took = took.clamp(BURST, BURST_CHARGED_MAX);
             let share = pacer.share_percent.load(Relaxed);
             pause = (took * (100 - share) / share).max(PROBE / 2);
         }
