@@ -127,6 +127,14 @@ impl StoreHandle {
         self.shared.failure.get().cloned()
     }
 
+    /// Completes once the store has stopped.
+    pub async fn failed(&self) {
+        let failed = self.shared.failed.notified();
+        if self.shared.failure.get().is_none() {
+            failed.await;
+        }
+    }
+
     /// Queues Raft messages, dropping those that name a sender other than `from`. Under overload,
     /// drops messages with entries before votes and heartbeats.
     pub fn receive(&self, from: NodeId, mut messages: Vec<RaftMessage>) {

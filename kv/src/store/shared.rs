@@ -57,6 +57,8 @@ pub(crate) struct Shared {
     unsynced: Mutex<Unsynced>,
     /// Numbers of the last started and last completed engine sync.
     syncs: (AtomicU64, AtomicU64),
+    /// Wakes all its waiters when `failure` is set.
+    pub(crate) failed: Notify,
     /// Requests an immediate engine sync.
     pub(crate) sync_due: Notify,
     synced: Notify,
@@ -415,6 +417,7 @@ impl Shared {
         let line = why.clone();
         if self.failure.set(why).is_ok() {
             tracing::error!(why = %line, "the store stops. {}", line.remedy());
+            self.failed.notify_waiters();
             self.wake.notify_one();
         }
     }

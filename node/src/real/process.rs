@@ -43,8 +43,9 @@ use crate::sessions::Sessions;
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 /// Timeout for transferring the node's leases at shutdown.
 const DRAIN_PATIENCE: Duration = Duration::from_secs(3);
-/// Polling interval for store failure and readiness.
-const FAILURE_POLL: Duration = Duration::from_millis(100);
+/// Polling intervals for readiness and removal, while the node is ready and while it is not.
+const READY_POLL: Duration = Duration::from_millis(500);
+const NOT_READY_POLL: Duration = Duration::from_millis(100);
 
 /// The operator's settings for a node.
 #[derive(Clone, Debug)]
@@ -262,9 +263,11 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
     pub async fn failed(&self, health: Option<&Health>) -> Failure {
         let node = self.node.node();
         loop {
+            let report = self.monitor.report();
+            let not_ready = node.trouble().or(report.not_ready);
+            let period = if not_ready.is_some() { NOT_READY_POLL } else { READY_POLL };
             if let Some(health) = health {
-                let report = self.monitor.report();
-                health.set(match (node.trouble().or(report.not_ready), report.under_replicated) {
+                health.set(match (not_ready, report.under_replicated) {
                     (Some(why), _) => Readiness::NotReady(why),
                     (None, Some(why)) => Readiness::Degraded(why),
                     (None, None) => Readiness::Ready,
@@ -275,7 +278,11 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
             {
                 return failure;
             }
-            node.env().clock.pace(FAILURE_POLL).await;
+            tokio::select! {
+                biased;
+                () = node.store().failed() => {}
+                () = node.env().clock.pace(period) => {}
+            }
         }
     }
 

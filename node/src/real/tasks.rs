@@ -3,7 +3,7 @@
 //! ```text
 //!  process runtime:    listeners, handshakes and cancel requests, health, Raft links,
 //!                      control links, store liveness, closed timestamps
-//!  dedicated threads:  consensus, apply, sync (using the process runtime's timers)
+//!  dedicated threads:  consensus, apply, sync (each with its own timers)
 //!  work runtime:       sessions and their sockets, calls to peers, incoming requests
 //! ```
 //!

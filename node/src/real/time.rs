@@ -6,10 +6,12 @@ use std::time::{Duration, Instant, SystemTime};
 use futures::future::BoxFuture;
 use kv::clock::TimeSource;
 
+use crate::scope::thread_timers;
+
 /// The common origin that aligns all periodic loops in the process.
 static FIRST_BEAT: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// Wall clock, monotonic clock and tokio's timers.
+/// Wall clock, monotonic clock and timers.
 pub struct RealTime {
     start: Instant,
 }
@@ -39,12 +41,21 @@ impl TimeSource for RealTime {
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        Box::pin(tokio::time::sleep(duration))
+        match Instant::now().checked_add(duration) {
+            Some(deadline) => sleep_until(deadline),
+            None => Box::pin(std::future::pending()),
+        }
     }
 
     fn pace(&self, period: Duration) -> BoxFuture<'static, ()> {
-        let due = *FIRST_BEAT + next_beat(FIRST_BEAT.elapsed(), period);
-        Box::pin(tokio::time::sleep_until(due.into()))
+        sleep_until(*FIRST_BEAT + next_beat(FIRST_BEAT.elapsed(), period))
+    }
+}
+
+fn sleep_until(deadline: Instant) -> BoxFuture<'static, ()> {
+    match thread_timers::Sleep::until(deadline) {
+        Some(timer) => Box::pin(timer),
+        None => Box::pin(tokio::time::sleep_until(deadline.into())),
     }
 }
 

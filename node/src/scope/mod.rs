@@ -12,6 +12,7 @@
 //! scope's owner must check [`ScopeHandle::panicked`].
 
 mod call;
+pub(crate) mod thread_timers;
 
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
@@ -190,7 +191,7 @@ impl ScopeHandle {
         let scope = self.clone();
         let run = move || {
             let ended = std::panic::AssertUnwindSafe(|| {
-                runtime.block_on(async move {
+                thread_timers::run(&runtime, async move {
                     let aborted = pin!(scope.aborted());
                     futures::future::select(aborted, tracked).await;
                 });

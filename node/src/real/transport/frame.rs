@@ -7,8 +7,8 @@
 //! - I3. The reader assembles at most one maximum-size frame, or a few KiB before the handshake.
 
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use futures::stream::BoxStream;
@@ -61,7 +61,22 @@ pub(super) struct FrameReader {
     checksum: Checksum,
     /// The beginning of a frame that has several chunks.
     partial: BytesMut,
-    chunks_read: Arc<AtomicU64>,
+    last_heard: Arc<LastHeard>,
+}
+
+/// When the last verified chunk arrived (I2).
+#[derive(Default)]
+pub(super) struct LastHeard(Mutex<Option<Instant>>);
+
+impl LastHeard {
+    fn record(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// Returns `None` if no chunk has arrived since the last call.
+    pub(super) fn take(&self) -> Option<Instant> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
 }
 
 impl FrameReader {
@@ -70,13 +85,12 @@ impl FrameReader {
             chunks: chunks.boxed(),
             checksum: Checksum::default(),
             partial: BytesMut::new(),
-            chunks_read: Arc::default(),
+            last_heard: Arc::default(),
         }
     }
 
-    /// Returns the counter of verified chunks (I2).
-    pub(super) fn chunks_read(&self) -> Arc<AtomicU64> {
-        self.chunks_read.clone()
+    pub(super) fn last_heard(&self) -> Arc<LastHeard> {
+        self.last_heard.clone()
     }
 
     /// Reads the next message, of at most `bytes_max` bytes. Cancel-safe.
@@ -97,7 +111,7 @@ impl FrameReader {
             if length > bytes_max {
                 return Err(invalid(format!("{length} bytes exceed the limit of {bytes_max}")));
             }
-            self.chunks_read.fetch_add(1, Ordering::Relaxed);
+            self.last_heard.record();
             if length == data.len() {
                 return M::decode(data).map_err(invalid);
             }

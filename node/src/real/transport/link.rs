@@ -5,14 +5,13 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kv::env::TaskScope;
 use kv::ids::NodeId;
 
 use super::Shared;
-use super::frame::{FRAME_BYTES_MAX, FrameReader, HELLO_BYTES_MAX, LinkError};
+use super::frame::{FRAME_BYTES_MAX, FrameReader, HELLO_BYTES_MAX, LastHeard, LinkError};
 use super::proto::Frame;
 use super::wire::removed;
 use super::writer::FrameWriter;
@@ -20,11 +19,8 @@ use crate::liveness::{KEEPALIVE, SILENCE_MAX};
 use crate::real::rpc::Connection;
 use crate::scope::ScopeHandle;
 
-/// Interval between silence checks. Counting checks instead of elapsed time keeps a paused process
-/// from declaring all peers silent.
-const LOOK: Duration = Duration::from_millis(250);
-const SILENT_LOOKS: u128 = SILENCE_MAX.as_millis() / LOOK.as_millis();
-const KEEPALIVE_LOOKS: u128 = KEEPALIVE.as_millis() / LOOK.as_millis();
+/// Lets a node that requested its own removal receive the answer.
+const REMOVAL_GRACE: Duration = Duration::from_millis(250);
 
 /// A bidirectional gRPC stream on a connection of its own. Closed on drop.
 pub(super) struct Link {
@@ -55,7 +51,7 @@ impl Link {
         mut take: impl FnMut(Frame, bool),
     ) -> LinkError {
         let Link { reader, writer, .. } = self;
-        let heard = reader.chunks_read();
+        let heard = reader.last_heard();
         let read = async {
             loop {
                 let frame: Frame = reader.next(FRAME_BYTES_MAX).await?;
@@ -87,32 +83,28 @@ impl Drop for Link {
     }
 }
 
-/// Sends keepalives until the peer goes silent or is removed.
+/// Sends keepalives until the peer goes silent or is removed. All links send theirs together,
+/// which wakes each node once.
 async fn keep_alive(
     shared: &Shared,
     peer: NodeId,
     writer: &FrameWriter,
-    heard: &AtomicU64,
+    heard: &LastHeard,
 ) -> LinkError {
-    let (mut before, mut silent) = (heard.load(Ordering::Relaxed), 0);
-    let (mut said, mut quiet) = (writer.queued(), 0);
-    while silent < SILENT_LOOKS {
-        // One more interval lets a node that requested its own removal receive the answer.
-        let is_revoked = shared.is_revoked(peer);
-        shared.clock().pace(LOOK).await;
-        if is_revoked {
+    let (clock, mut silence) = (shared.clock(), Duration::ZERO);
+    while silence < SILENCE_MAX {
+        if shared.is_revoked(peer) {
+            clock.sleep(REMOVAL_GRACE).await;
             return LinkError::Refused(removed(peer));
         }
-        let now = heard.load(Ordering::Relaxed);
-        silent = if now == before { silent + 1 } else { 0 };
-        before = now;
-        quiet = if writer.queued() == said { quiet + 1 } else { 0 };
-        if quiet >= KEEPALIVE_LOOKS {
-            // A full queue needs no keepalive.
-            let _ = writer.send(shared.sign_of_life(peer));
-            quiet = 0;
-        }
-        said = writer.queued();
+        let (start, left) = (Instant::now(), SILENCE_MAX - silence);
+        let wait = if left < KEEPALIVE { clock.sleep(left) } else { clock.pace(KEEPALIVE) };
+        wait.await;
+        let (before, since) = heard.take().map_or((silence, start), |at| (Duration::ZERO, at));
+        // The cap keeps a paused process from declaring all peers silent.
+        silence = before + since.elapsed().min(KEEPALIVE);
+        // A full queue needs no keepalive.
+        let _ = writer.send(shared.sign_of_life(peer));
     }
     LinkError::Down("the peer is silent".into())
 }
