@@ -162,6 +162,8 @@ fn mixed(node: &Node, backups: &std::path::Path) {
     for clients in [1, 8] {
         node.sql("DROP INDEX t_pad_idx");
         wait_until_idle(node);
+        // An index build may split the range, which empties the column cache. `scans_alone` had it.
+        node.sql(SCAN);
         let reads = || load_for(node, clients, POINT_READ, 3_000);
         let alone = reads();
         print(&format!("point reads, {clients} client(s)"), &alone, alone.rate);
@@ -179,7 +181,24 @@ fn mixed(node: &Node, backups: &std::path::Path) {
     node.sql("DROP INDEX t_pad_idx");
 }
 
+/// Alternates the numbers of clients, because the speed of a shared machine drifts within seconds.
+fn point_read_goodput(node: &Node) {
+    let clients = [4, CROWD / 10, CROWD];
+    let rounds = [(); 9].map(|()| {
+        wait_until_idle(node);
+        clients.map(|clients| load_for(node, clients, POINT_READ, 700).rate)
+    });
+    let rates = [0, 1, 2].map(|at| {
+        let mut rates = rounds.map(|round| round[at]);
+        rates.sort_by(f64::total_cmp);
+        rates[rates.len() / 2]
+    });
+    let percent = 100.0 * rates[2] / rates[0].max(rates[1]);
+    eprintln!("median point reads by {clients:?} clients: {rates:.0?}/s, goodput {percent:.0}%");
+}
+
 fn overload(node: &Node) {
+    point_read_goodput(node);
     for (name, sql, seconds) in [("point reads", POINT_READ, 3), ("sorts", SMALL_SORT, 14)] {
         wait_until_idle(node);
         let before = resident_mib(node);
@@ -253,7 +272,7 @@ fn cluster(directory: &std::path::Path) {
 }
 
 #[test]
-#[ignore = "a benchmark of two minutes"]
+#[ignore = "a benchmark of three minutes"]
 fn admission_benchmark() {
     let wants = |part| std::env::var("PARTS").map_or(true, |parts: String| parts.contains(part));
     let rows = std::env::var("ROWS").map_or(1_000_000, |rows| rows.parse().unwrap());
