@@ -32,7 +32,8 @@ const SELECT_BYTES: usize = 16 << 10;
 /// The remaining statements of a query string.
 pub struct Script {
     text: String,
-    pool: Pool,
+    /// Set if there are deferred statements.
+    pool: Option<Pool>,
     /// The next statements, already parsed.
     parsed: VecDeque<Parsed>,
     /// The following statements, to be parsed again.
@@ -51,12 +52,7 @@ struct DeferredStatement {
 impl Script {
     /// Returns a script without statements.
     pub fn empty() -> Script {
-        Script {
-            text: String::new(),
-            pool: Pool::new(0),
-            parsed: VecDeque::new(),
-            later: VecDeque::new(),
-        }
+        Script { text: String::new(), pool: None, parsed: VecDeque::new(), later: VecDeque::new() }
     }
 
     pub(crate) fn of(parsed: Parsed) -> Script {
@@ -86,7 +82,7 @@ impl Script {
         pool: &Pool,
         check: fn(&[TokenWithSpan], &SourceMap) -> SqlResult<()>,
     ) -> SqlResult<Script> {
-        let mut script = Script { pool: pool.clone(), ..Script::empty() };
+        let mut script = Script::empty();
         let mut kept = 0;
         let mut held = pool.reserve();
         let mut read = Text::read(text, 0, &mut held)?;
@@ -100,7 +96,7 @@ impl Script {
             let before = read.source_map.of_span(first.span).unwrap_or(1) - 1;
             check(&piece.0, &read.source_map)?;
             kept += to - from;
-            let parsed = script.parse(&read, piece)?;
+            let parsed = Script::parse(pool, &read, piece)?;
             if kept <= KEPT_TEXT || script.parsed.is_empty() {
                 script.parsed.push_back(parsed);
             } else {
@@ -108,13 +104,17 @@ impl Script {
             }
         }
         if !script.later.is_empty() {
-            script.text = text.to_owned();
+            (script.text, script.pool) = (text.to_owned(), Some(pool.clone()));
         }
         Ok(script)
     }
 
-    fn parse(&self, read: &Text<'_>, (mut tokens, end): StatementTokens) -> SqlResult<Parsed> {
-        let mut bytes = self.pool.reserve();
+    fn parse(
+        pool: &Pool,
+        read: &Text<'_>,
+        (mut tokens, end): StatementTokens,
+    ) -> SqlResult<Parsed> {
+        let mut bytes = pool.reserve();
         bytes.grow(bytes_of(&tokens))?;
         let source = read.source(&mut tokens)?;
         let text = match (tokens.first(), tokens.last()) {
@@ -124,7 +124,7 @@ impl Script {
         // Parsing consumes the tokens, so a failed statement is tokenized again to classify its
         // error.
         let again = || {
-            let read = Text::read(&text, 0, &mut self.pool.reserve());
+            let read = Text::read(&text, 0, &mut pool.reserve());
             read.ok()
                 .and_then(|mut read| read.pieces.pop())
                 .map(|piece| piece.0)
@@ -143,10 +143,12 @@ impl Script {
     }
 
     fn parse_later(&self, later: &DeferredStatement) -> SqlResult<Parsed> {
+        let pool =
+            self.pool.as_ref().ok_or_else(|| SqlError::internal("the script has no pool"))?;
         let part = self.text.get(later.from..later.to).unwrap_or_default();
-        let mut read = Text::read(part, later.before, &mut self.pool.reserve())?;
+        let mut read = Text::read(part, later.before, &mut pool.reserve())?;
         let piece = std::mem::take(&mut read.pieces).into_iter().next();
-        self.parse(&read, piece.unwrap_or_default())
+        Script::parse(pool, &read, piece.unwrap_or_default())
     }
 
     /// How many statements are left.

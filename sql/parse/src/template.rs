@@ -70,8 +70,10 @@ fn quoted_len(text: &str, quote: char) -> Option<usize> {
 fn number_len(text: &str) -> Option<usize> {
     let sign = usize::from(text.starts_with('-'));
     let len = sign + prefix_len(&text[sign..], |byte| is_in_word(byte) || byte == b'.');
-    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    (len <= MAX_NUMBER_BYTES && text[sign..len].splitn(2, '.').all(is_digits)).then_some(len)
+    let is_digits = |part: &[u8]| !part.is_empty() && part.iter().all(u8::is_ascii_digit);
+    (len <= MAX_NUMBER_BYTES
+        && text.as_bytes()[sign..len].splitn(2, |byte| *byte == b'.').all(is_digits))
+    .then_some(len)
 }
 
 /// The scanner's position in the grammar.
@@ -135,7 +137,8 @@ impl Scanner {
         };
         self.expects_operand =
             matches!(operator, "=" | "<>" | "!=" | "<" | "<=" | ">" | ">=" | "+" | "-" | "*");
-        (!operator.contains("--") && !operator.contains("/*")).then_some(operator.len())
+        let has_comment = operator.as_bytes().windows(2).any(|pair| matches!(pair, b"--" | b"/*"));
+        (!has_comment).then_some(operator.len())
     }
 }
 
@@ -145,7 +148,8 @@ impl<'t> SplitText<'t> {
         let start = source.trim_ascii_start();
         if source.len() > MAX_TEXT_BYTES
             || !is_among(FIRST_WORDS, &start[..prefix_len(start, is_in_word)])
-            || source.contains(['\\', '\0'])
+            || source.contains('\\')
+            || source.contains('\0')
         {
             return None;
         }

@@ -248,6 +248,8 @@ impl ActivityEntry {
         (own.doing, own.since) = (doing, now);
         if doing == ActivityState::Nothing {
             own.transaction = None;
+            // Frees the transaction's memory while it is still in this core's cache.
+            own.locks.take_if(|locks| locks.strong_count() == 0);
         }
     }
 }

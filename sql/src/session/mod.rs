@@ -59,6 +59,7 @@ use sql_schema::monitoring::Recorder;
 use sql_schema::store::SchemaLocks;
 use sql_schema::temporary::TemporarySchema;
 use sql_statement::admission::SessionScheduler;
+use sql_statement::boxed::pin_in_place;
 use sql_statement::context::advisory::SessionAdvisory;
 use sql_statement::context::authority::LoginIdentity;
 use sql_statement::context::conflict;
@@ -434,7 +435,11 @@ impl Session {
                 self.retry.scope = self.new_retry_scope(self.text_len - self.queue.len());
                 sink.mark();
             }
-            let Some(parsed) = self.queue.next() else { return Ok(Step::Done) };
+            let Some(parsed) = self.queue.next() else {
+                // Its memory is still in this core's cache now.
+                self.queue = Script::empty();
+                return Ok(Step::Done);
+            };
             let mode = Mode { types: &[], params: &[], last: self.queue.is_empty() };
             let step = match &parsed {
                 Ok(parsed) => self.timed(parsed, mode, sink).await,
@@ -466,10 +471,10 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Step> {
         let Some(limit) = self.start_timer() else {
-            return Box::pin(self.run_statement(parsed, mode, sink)).await;
+            return pin_in_place(|| self.run_statement(parsed, mode, sink)).await;
         };
         let clock = self.engine.env.clock.clone();
-        let run = Box::pin(self.run_statement(parsed, mode, sink));
+        let run = pin_in_place(|| self.run_statement(parsed, mode, sink));
         match clock.timeout(limit, run).await {
             Some(Ok(Step::Done)) => {
                 self.interrupt.set_timeout(None);
@@ -708,7 +713,7 @@ impl Session {
     /// because a future is as large as its largest state and is copied when moved.
     async fn finish_implicit(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         match &self.state {
-            State::Open(open) if !open.explicit => Box::pin(self.commit(sink)).await,
+            State::Open(open) if !open.explicit => pin_in_place(|| self.commit(sink)).await,
             _ => Ok(()),
         }
     }

@@ -130,6 +130,8 @@ struct CachedPlan {
     plan: Arc<Plan>,
     /// The time of its last use.
     used: u64,
+    /// Its key in `by_use`. Only eviction brings it up to `used`, which keeps lookups cheap.
+    listed: u64,
     bytes: usize,
 }
 
@@ -147,10 +149,8 @@ impl PlanKey {
 impl Plans {
     fn get(&mut self, key: &PlanKey) -> Option<Arc<Plan>> {
         let kept = self.by_key.get_mut(key)?;
-        let key = self.by_use.remove(&kept.used).unwrap_or_else(|| key.clone());
         self.clock += 1;
         kept.used = self.clock;
-        self.by_use.insert(self.clock, key);
         Some(kept.plan.clone())
     }
 
@@ -163,17 +163,23 @@ impl Plans {
         self.clock += 1;
         self.bytes += bytes;
         self.by_use.insert(self.clock, key.clone());
-        self.by_key.insert(key, CachedPlan { plan, used: self.clock, bytes });
+        self.by_key.insert(key, CachedPlan { plan, used: self.clock, listed: self.clock, bytes });
         while (self.by_key.len() > MAX_PLANS || self.bytes > MAX_PLANS_BYTES)
             && let Some((_, oldest)) = self.by_use.pop_first()
         {
-            self.forget(&oldest);
+            match self.by_key.get_mut(&oldest) {
+                Some(kept) if kept.listed < kept.used => {
+                    kept.listed = kept.used;
+                    self.by_use.insert(kept.used, oldest);
+                }
+                _ => self.forget(&oldest),
+            }
         }
     }
 
     fn forget(&mut self, key: &PlanKey) {
         if let Some(kept) = self.by_key.remove(key) {
-            self.by_use.remove(&kept.used);
+            self.by_use.remove(&kept.listed);
             self.bytes -= kept.bytes;
         }
     }

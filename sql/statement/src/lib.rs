@@ -7,6 +7,7 @@
 //! The modules are listed in reading order.
 
 pub mod admission;
+pub mod boxed;
 mod cursors;
 pub mod dry_run;
 pub mod explain;

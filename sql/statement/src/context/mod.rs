@@ -64,6 +64,7 @@ use sql_values::types::{Datum, SqlType};
 use txn::Mutant;
 use txn::db::Txn;
 
+use crate::boxed::pin_in_place;
 use crate::engine::{Shape, SqlEngine};
 use crate::notify::{Listening, NotifyActions};
 use crate::sinks::{Collected, Named, append_current_names};
@@ -266,7 +267,8 @@ impl<'a> StatementContext<'a> {
         parameters: &[SqlType],
     ) -> SqlResult<Arc<Plan>> {
         if let Some(literals) = &query.literals {
-            return Box::pin(plan_cache::plan_with_literals(self, query, literals, text)).await;
+            return pin_in_place(|| plan_cache::plan_with_literals(self, query, literals, text))
+                .await;
         }
         self.plan_shaped(query, text, parameters, Shape::Plain).await.map(|(plan, _)| plan)
     }
