@@ -31,11 +31,15 @@ impl Session {
             let text = format!("prepared statement \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_PREPARED_STATEMENT, text));
         }
-        let mut statements = self.script(text)?;
-        let statement = statements.next().transpose()?;
-        if !statements.is_empty() {
-            let text = "cannot insert multiple commands into a prepared statement";
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+        // A shared tree is not charged to the memory budget, so named statements get their own.
+        let mut statement = if name.is_empty() { self.engine.shared_query(text) } else { None };
+        if statement.is_none() {
+            let mut statements = self.script(text)?;
+            statement = statements.next().transpose()?;
+            if !statements.is_empty() {
+                let text = "cannot insert multiple commands into a prepared statement";
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+            }
         }
         let types = parameters::declared_types(self, statement.as_ref(), oids).await?;
         let prepared = self.prepare(statement, types).await?;

@@ -76,6 +76,7 @@ pub struct SqlEngine {
     plans: Arc<Mutex<Plans>>,
     pub(crate) parsed_bodies: Arc<ParseCache<Block>>,
     pub(crate) parsed_statements: Arc<ParseCache<Parsed>>,
+    prepared_texts: Arc<ParseCache<OnceLock<Option<Box<Parsed>>>>>,
     templates: Arc<ParseCache<OnceLock<Option<Box<Template>>>>>,
     pub(crate) sequence_queues: Arc<SequenceQueues>,
     pub(crate) sequence_reserves: Arc<Reserves>,
@@ -212,6 +213,7 @@ impl SqlEngine {
             plans,
             parsed_bodies: Arc::default(),
             parsed_statements: Arc::default(),
+            prepared_texts: Arc::default(),
             templates: Arc::default(),
             sequence_queues: Arc::default(),
             sequence_reserves: Arc::default(),
@@ -271,6 +273,26 @@ impl SqlEngine {
         let entry = entry.ok().filter(|_| !is_new)?;
         let template = entry.get_or_init(|| split.parse().map(Box::new)).as_ref()?;
         Some(split.into_script(template))
+    }
+
+    /// Returns a query that clients keep sending in Parse messages, without parsing it again.
+    pub fn shared_query(&self, text: &str) -> Option<Parsed> {
+        const MAX_TEXT_BYTES: usize = 4_096;
+        let start = text.trim_ascii_start().get(..4).filter(|_| text.len() <= MAX_TEXT_BYTES)?;
+        // Other statements may contain secrets, and rarely repeat.
+        ["sele", "inse", "upda", "dele", "with"]
+            .iter()
+            .find(|it| it.eq_ignore_ascii_case(start))?;
+        let mut is_new = false;
+        let entry = self.prepared_texts.get(text, |_| {
+            is_new = true;
+            Ok(OnceLock::new())
+        });
+        let parse = || {
+            let mut script = Script::read(text, &sql_values::memory::Pool::new(usize::MAX)).ok()?;
+            script.next()?.ok().filter(|_| script.is_empty()).map(Box::new)
+        };
+        entry.ok().filter(|_| !is_new)?.get_or_init(parse).as_deref().cloned()
     }
 
     /// Counts the cached plans.

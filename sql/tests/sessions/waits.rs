@@ -202,3 +202,17 @@ async fn a_queue_join_stops_at_its_limit() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_parse_shares_its_tree_and_keeps_its_errors() {
+    let node = engine(&LocalCluster::new());
+    let mut session = session(&node);
+    for (text, is_valid) in
+        [("select $1", true), ("select 1; select 2", false), ("select (", false)]
+    {
+        for _ in 0..3 {
+            assert_eq!(session.parse("", text, &[]).await.is_ok(), is_valid, "{text}");
+        }
+        assert_eq!(node.shared_query(text).is_some(), is_valid, "{text}");
+    }
+}
