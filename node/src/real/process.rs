@@ -294,6 +294,8 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
     /// Closes sessions, transfers leases and stops the node.
     pub async fn stop(self) {
         self.sql.stop(STOP_PATIENCE).await;
+        let sessions: &Sessions = self.sql.factory().borrow();
+        Box::pin(sql::session::return_reserves(sessions.engine())).await;
         self.node.node().store().drain(DRAIN_PATIENCE).await;
         let audit = self.node.node().audit().clone();
         self.node.stop().await;
