@@ -17,6 +17,8 @@ impl SqlType {
             (_, Datum::Text(a), Datum::Text(b)) if let Some(order) = self.text_order() => {
                 order.compare(self.unpadded(a), self.unpadded(b))
             }
+            // Long padding is slow to trim.
+            (Form::Padded, Datum::Text(a), Datum::Text(b)) if a == b => Ordering::Equal,
             (Form::Padded, Datum::Text(a), Datum::Text(b)) => {
                 a.trim_end_matches(' ').cmp(b.trim_end_matches(' '))
             }
