@@ -18,9 +18,11 @@ impl Log for Forwarder {
             Level::Error => tracing::error!(target: "library", "{source}: {message}"),
             Level::Warn => tracing::warn!(target: "library", "{source}: {message}"),
             Level::Info => tracing::debug!(target: "library", "{source}: {message}"),
-            Level::Debug | Level::Trace => {
+            _ if source.starts_with("fjall") || source.starts_with("lsm_tree") => {
                 tracing::trace!(target: "library", "{source}: {message}")
             }
+            // Other libraries' details can contain secrets: the SQL parser prints every literal.
+            Level::Debug | Level::Trace => {}
         }
     }
 

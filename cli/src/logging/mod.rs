@@ -59,7 +59,10 @@ impl CurrentLevel {
     }
 
     fn admits(&self, metadata: &Metadata<'_>) -> bool {
-        *metadata.level() <= self.get() && metadata.target() != TARGET
+        // The HTTP/2 library describes every frame, which would bury the node's own messages.
+        let is_frame = *metadata.level() == Level::DEBUG && metadata.target().starts_with("h2::");
+        let level = if is_frame { Level::TRACE } else { *metadata.level() };
+        level <= self.get() && metadata.target() != TARGET
     }
 }
 

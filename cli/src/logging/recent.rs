@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
-use tracing::Metadata;
+use tracing::{Level, Metadata};
 
 use super::fields::{Fields, json_line};
 
@@ -35,6 +35,10 @@ impl Recent {
     pub(super) fn push(&self, event: &Metadata<'_>, mut fields: Fields) {
         // Unlike the target, the module cannot be chosen at the call site.
         let module = event.module_path().unwrap_or_default();
+        if *event.level() > Level::INFO && !is_safe(module, "message", true) {
+            // Without its message, the entry would only displace useful ones.
+            return;
+        }
         for (name, value) in &mut fields.0 {
             if !is_safe(module, name, value.is_string()) {
                 *value = REDACTED.into();

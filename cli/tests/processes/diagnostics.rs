@@ -51,6 +51,7 @@ fn a_bundle_covers_all_nodes_and_holds_no_user_data() {
     ));
     assert!(text(&node.try_sql(&insert).stderr).contains("23505"));
     assert!(node.log().contains(&format!("INSERT INTO {SECRET}_table")));
+    assert!(!node.log().contains("h2::"));
 
     let files = eventually("all nodes answer", || {
         Some(bundle(&rpc, directory.path()))
@@ -74,6 +75,17 @@ fn a_bundle_covers_all_nodes_and_holds_no_user_data() {
     cluster.kill(2);
     let summary = &bundle(&rpc, directory.path())["bundle/summary.txt"];
     assert_eq!([": collected", ": missing"].map(|word| summary.matches(word).count()), [1, 2]);
+}
+
+#[test]
+fn the_trace_level_logs_no_secrets_and_does_not_flood_bundles() {
+    let (directory, [sql, rpc]) = (tempfile::tempdir().unwrap(), free());
+    let node =
+        Node::start_or_join(&directory.path().join("n"), &sql, &rpc, None, &["--log", "trace"]);
+    node.sql(&format!("SELECT hmac('text', '{SECRET}', 'md5')"));
+    assert!(!bundle(&rpc, directory.path())["bundle/n1/log.jsonl"].contains("h2::"));
+    let log = node.log();
+    assert!(log.contains("h2::") && !log.contains(SECRET));
 }
 
 /// Starts an OTLP/HTTP collector. Returns its URL and the spans that it receives.
