@@ -27,6 +27,7 @@ pub(super) enum Names {
     Databases,
     Roles,
     Settings,
+    ClusterSettings,
 }
 
 /// Returns the start of the word at `cursor`, and groups of candidates. A group is offered only if
@@ -82,6 +83,11 @@ pub(super) fn analyze(line: &str, cursor: usize) -> (usize, Vec<Vec<Names>>) {
         Some(_) => vec![vec![names(qualifier.clone())]],
         None => vec![vec![names(None), Names::Schemas(".")], vec![Names::Keywords]],
     };
+    if let Some(groups) = in_setting(&before) {
+        // A dot is part of a setting's name.
+        let name = format!("{}.", qualifier.as_deref().unwrap_or_default());
+        return (line[..start].strip_suffix(&name).map_or(start, str::len), groups);
+    }
     let groups = match command {
         Some(command) if command.starts_with("df") => in_schema(Names::Functions),
         Some(command) if command.starts_with(['d', 'z']) => in_schema(Names::Relations),
@@ -94,15 +100,26 @@ pub(super) fn analyze(line: &str, cursor: usize) -> (usize, Vec<Vec<Names>>) {
         _ if follows("database") => vec![vec![Names::Databases]],
         _ if follows("role user") => vec![vec![Names::Roles]],
         _ if follows("index") => vec![vec![Names::Indexes], vec![Names::Keywords]],
-        _ if before.len() == 1 && follows("show set reset") => {
-            vec![
-                vec![Names::Settings, Names::Words("cluster jobs ranges schedules")],
-                vec![Names::Keywords],
-            ]
-        }
         _ => in_expression(&statement, previous, qualifier),
     };
     (start, groups)
+}
+
+/// Returns the candidates in SET, RESET, SHOW and ALTER SYSTEM, up to the setting's name.
+fn in_setting(before: &[String]) -> Option<Vec<Vec<Names>>> {
+    let words = before.join(" ").to_lowercase();
+    let names = match words.split(' ').collect::<Vec<_>>()[..] {
+        ["show"] => vec![Names::Settings, Names::Words("cluster events jobs ranges schedules")],
+        ["set" | "reset"] => vec![Names::Settings, Names::Words("cluster")],
+        ["set", "local" | "session"] => vec![Names::Settings],
+        ["show", "cluster"] => vec![Names::Words("setting settings")],
+        ["set" | "reset", "cluster"] => vec![Names::Words("setting")],
+        [_, "cluster", "setting"] | ["alter", "system", "set" | "reset"] => {
+            return Some(vec![vec![Names::ClusterSettings], vec![Names::Settings]]);
+        }
+        _ => return None,
+    };
+    Some(vec![names, vec![Names::Keywords]])
 }
 
 fn in_expression(
@@ -182,6 +199,9 @@ mod tests {
             ("create index on t (|", "", columns("t")),
             ("select * from t wh|", "wh", Some(Names::Keywords)),
             ("\\copy t from 'a/b|", "a/b", Some(Names::Files)),
+            ("set cluster setting gc|", "gc", Some(Names::ClusterSettings)),
+            ("ALTER SYSTEM SET range.s|", "range.s", Some(Names::ClusterSettings)),
+            ("show hnsw.|", "hnsw.", Some(Names::Settings)),
             ("select 'from |", "", None),
         ] {
             let (cursor, line) = (marked.find('|').unwrap(), marked.replace('|', ""));

@@ -81,11 +81,16 @@ impl SqlCompleter {
             Names::Databases => "quote_ident(datname) FROM pg_database WHERE datallowconn".into(),
             Names::Roles => "quote_ident(rolname) FROM pg_roles".into(),
             Names::Settings => "lower(name) FROM pg_settings".into(),
+            Names::ClusterSettings => return self.first_column("SHOW CLUSTER SETTINGS".into()),
         };
+        self.first_column(format!("SELECT {query}"))
+    }
+
+    fn first_column(&mut self, query: String) -> Vec<String> {
         if let Some(names) = self.cache.get(&query) {
             return names.clone();
         }
-        let names = self.look_up(&format!("SELECT {query}")).unwrap_or_default();
+        let names = self.look_up(&query).unwrap_or_default();
         self.cache.entry(query).or_insert(names).clone()
     }
 
@@ -103,7 +108,7 @@ impl SqlCompleter {
             .block_on(async { tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await })
             .ok()??;
         (self.config, self.client) = (Some(config), Some(client));
-        Some(rows.ok()?.into_iter().flatten().flatten().collect())
+        Some(rows.ok()?.into_iter().filter_map(|row| row.into_iter().next().flatten()).collect())
     }
 }
 
