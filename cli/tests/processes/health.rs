@@ -73,4 +73,13 @@ fn a_lost_quorum_is_logged_once_and_named_in_errors() {
     let nodes = format!("cannot reach n2 at {}, n3 at {}", rpc[1], rpc[2]);
     assert!(said.contains("58000") && said.contains("range r") && said.contains(&nodes), "{said}");
     assert_eq!(logged(), 1);
+
+    let await_event = |cluster: &Cluster, kind: &str| {
+        eventually(kind, || {
+            text(&cluster.node(0).try_sql("SHOW EVENTS").stdout).contains(kind).then_some(())
+        });
+    };
+    await_event(&cluster, "quorum_lost");
+    cluster.restart(1);
+    await_event(&cluster, "quorum_restored");
 }

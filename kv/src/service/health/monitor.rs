@@ -34,6 +34,8 @@ pub struct HealthReport {
     pub not_ready: Option<String>,
     /// Which of its ranges have fewer reachable voters than they should, if any.
     pub under_replicated: Option<String>,
+    /// Which of its ranges have no reachable majority, if any.
+    pub lost_quorum: Option<String>,
 }
 
 /// A handle to the task that watches a node's health.
@@ -42,7 +44,7 @@ pub struct HealthMonitor(watch::Receiver<HealthReport>);
 impl HealthMonitor {
     /// Starts the task. It ends with the node.
     pub fn start(env: &Env, store: &StoreHandle) -> HealthMonitor {
-        let first = HealthReport { not_ready: Some("starting".into()), under_replicated: None };
+        let first = HealthReport { not_ready: Some("starting".into()), ..HealthReport::default() };
         let (reports, receiver) = watch::channel(first);
         env.tasks.spawn_urgent("health", Box::pin(run(env.clone(), store.clone(), reports)));
         HealthMonitor(receiver)
@@ -164,14 +166,20 @@ impl State {
         });
         // While only some ranges lack a quorum, no other node would serve clients better.
         let cannot_compare = if lost_quorum.is_some() && lost.len() == local.len() {
-            lost_quorum.map(|lost| format!("this node does not hear from a majority; {lost}"))
+            lost_quorum
+                .as_ref()
+                .map(|lost| format!("this node does not hear from a majority; {lost}"))
         } else if !unheard.is_empty() {
             Some(format!("waiting to hear from the leader of {}", name_ranges(&unheard)))
         } else {
             was_suspended.then(|| "catching up after the process was suspended".to_owned())
         };
         let not_ready = self.readiness(cannot_compare, now);
-        HealthReport { not_ready, under_replicated: describe("under-replicated:", &short) }
+        HealthReport {
+            not_ready,
+            under_replicated: describe("under-replicated:", &short),
+            lost_quorum,
+        }
     }
 
     fn log_quorum(&mut self, lost: Option<&str>) {

@@ -1,7 +1,7 @@
 //! Measures a node, for Prometheus and the console.
 //!
 //! Each layer counts its own work. This module reads those counters on request, and samples some of
-//! them into a [`history`]. It writes nothing, and a lost quorum delays it only briefly.
+//! them into a [`history`]. It writes only events, and a lost quorum delays it only briefly.
 
 pub(super) mod cached;
 mod exposition;
@@ -82,13 +82,29 @@ impl Monitor {
     async fn sample(self: Arc<Self>) {
         let (clock, store) = (&self.node.env().clock, self.node.store());
         let period = SAMPLE_SECONDS * 1_000_000;
+        let mut has_quorum = true;
         loop {
             let now = clock.now_us();
             let due = (now + period / 4).next_multiple_of(period);
             clock.sleep(Duration::from_micros(due - now)).await;
             let sample = Sample::take(due / 1_000_000, store, &self.engine);
             self.history().record(sample, store);
+            has_quorum = self.record_quorum(has_quorum);
         }
+    }
+
+    /// Records an outage in the event log. The node registry cannot, because it needs a majority.
+    /// Returns whether all local ranges have a quorum.
+    fn record_quorum(&self, had_quorum: bool) -> bool {
+        let (lost, events) = (self.report().lost_quorum, &self.engine.events);
+        match (had_quorum, &lost) {
+            (true, Some(lost)) => events.record("quorum_lost", "", lost),
+            (false, None) => {
+                events.record("quorum_restored", "", "all ranges on this node have a quorum again")
+            }
+            _ => {}
+        }
+        lost.is_none()
     }
 
     /// Runs an HTTP request's work beside statements, where it cannot delay heartbeats. It keeps
