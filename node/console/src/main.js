@@ -34,9 +34,24 @@ const PAGES = [
     needs: 'superuser',
     about: 'Where data is stored, and which keys are busy',
   },
-  { title: 'Statements', open: statements, about: 'Statistics and plans from all nodes' },
-  { title: 'Sessions', open: sessions, about: 'Connections and lock waits on all nodes' },
-  { title: 'Jobs', open: jobs, about: 'Backups, schedules and schema changes' },
+  {
+    title: 'Statements',
+    open: statements,
+    seesAll: 'monitor',
+    about: 'Statistics and plans from all nodes',
+  },
+  {
+    title: 'Sessions',
+    open: sessions,
+    seesAll: 'monitor',
+    about: 'Connections and lock waits on all nodes',
+  },
+  {
+    title: 'Jobs',
+    open: jobs,
+    seesAll: 'superuser',
+    about: 'Backups, schedules and schema changes',
+  },
   {
     title: 'Settings',
     open: settings,
@@ -65,9 +80,10 @@ async function identify() {
 }
 
 const viewer = await identify();
-const pages = PAGES.filter(
-  ({ needs }) => !needs || (needs === 'monitor' ? viewer.monitor : viewer.superuser),
-);
+/** @param {string | undefined} privilege */
+const has = (privilege) =>
+  !privilege || (privilege === 'monitor' ? viewer.monitor : viewer.superuser);
+const pages = PAGES.filter(({ needs }) => has(needs));
 const navigation = el('nav', { 'aria-label': 'Pages' });
 const heading = el('div');
 const health = el('a', { class: 'verdict', href: '#overview', 'aria-live': 'polite' });
@@ -111,7 +127,8 @@ function showPage() {
       ),
     ),
   );
-  outlet.replaceChildren(el('div', 'stack', current.view.content));
+  const scope = !has(page.seesAll) && notice('info', `Your role sees only its own ${page.id}.`);
+  outlet.replaceChildren(el('div', 'stack', scope, current.view.content));
   navigation
     .querySelector('[aria-current=page]')
     ?.scrollIntoView({ block: 'nearest', inline: 'center' });

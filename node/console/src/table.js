@@ -33,7 +33,10 @@ export class Table {
     this.element = card(options.title, options.filter && this.#filter, this.#body);
     this.#filter.addEventListener('input', () => this.#draw());
     this.#body.addEventListener('click', ({ target }) => {
-      const button = target instanceof Element && target.closest('button');
+      if (!(target instanceof Element)) return;
+      // A click anywhere in a row opens its details, unless it ends a text selection.
+      const row = getSelection()?.toString() ? null : target.closest('tbody tr');
+      const button = target.closest('button') ?? row?.querySelector('button');
       if (button) this.#press(button.name, Number(button.value));
     });
     this.#draw();

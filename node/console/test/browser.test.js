@@ -176,6 +176,8 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
     await see('dialog pre:last-child', 'accounts');
     await capture('plan');
     await press('Close');
+    await page.locator('td.number').first().click();
+    await press('Close');
   });
 
   await t.test('offers an ordinary role only its own work', async () => {
@@ -183,6 +185,7 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
     await logIn('app', 'secret');
     await visit('Sessions');
     await see('.empty', 'No client is connected');
+    await see('.notice', 'only its own sessions');
     assert.deepEqual(await page.locator('nav a').allTextContents(), [
       'Statements',
       'Sessions',
@@ -214,6 +217,8 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
       await see('td', '');
       await capture(`outage-${name.toLowerCase()}`);
     }
+    await visit('Events');
+    await see('.badge.critical', 'quorum lost');
   });
 
   await t.test('marks its data as out of date when its own node stops', async () => {

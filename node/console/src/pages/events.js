@@ -3,6 +3,16 @@ import { dateTime, nodeName } from '../format.js';
 import { Table } from '../table.js';
 import { badge, nodeLabel } from '../widgets.js';
 
+/** @type {Record<string, Tone>} */
+const TONES = {
+  node_down: 'critical',
+  quorum_lost: 'critical',
+  disk_full: 'critical',
+  node_up: 'good',
+  quorum_restored: 'good',
+  disk_ok: 'good',
+};
+
 /** @param {ClusterEvent} event */
 const kindOf = (event) => event.kind.replaceAll('_', ' ');
 
@@ -16,7 +26,7 @@ const EVENTS = {
     {
       title: 'Kind',
       value: kindOf,
-      cell: (event) => badge(event.user ? 'info' : 'neutral', kindOf(event)),
+      cell: (event) => badge(TONES[event.kind] ?? (event.user ? 'info' : 'neutral'), kindOf(event)),
     },
     { title: 'Event', kind: 'main', value: (event) => event.message },
     { title: 'User', value: (event) => event.user || null },
