@@ -107,7 +107,9 @@ mod privilege;
 mod cast;
 
 mod citext;
+mod fuzzy_match;
 mod hstore;
+mod ltree;
 mod trigram;
 mod unaccent;
 mod vector;
@@ -120,6 +122,7 @@ mod registry;
 pub use cast::{cast, input, output, parsed_bytes};
 pub use information_schema::{Sizes, specific_name};
 pub use registry::registry;
+pub use routine::parameter_default;
 pub use system::{index_definition, index_options, shown_index_definition};
 pub use text_search::document_of;
 pub use trigger::trigger_parts;

@@ -7,12 +7,12 @@ use sql_catalog::function::{Builtins, Function, Registry};
 use super::{
     acl, address, advisory, aggregate, arguments, arithmetic, array, as_of, binary, bit, cast,
     citext, comparable, comparison, datetime, definition, describe, encoding, enumeration,
-    extension, format, hash, hstore, information_schema, integral, io, json, large_object, lsn,
-    macaddr, money, monitoring, names, network, notify, numeric, operators, ordered_set, overlap,
-    partition, pgcrypto, privilege, random, range, record_image, regexp, regs, relation_size,
-    routine, sequence, server, session, similar, size, snapshot, statistics, system, system_column,
-    template, text, text_search, timetz, transition, trigger, trigonometry, trigram, unaccent,
-    unicode, variance, vector, window,
+    extension, format, fuzzy_match, hash, hstore, information_schema, integral, io, json,
+    large_object, lsn, ltree, macaddr, money, monitoring, names, network, notify, numeric,
+    operators, ordered_set, overlap, partition, pgcrypto, privilege, random, range, record_image,
+    regexp, regs, relation_size, routine, sequence, server, session, similar, size, snapshot,
+    statistics, system, system_column, template, text, text_search, timetz, transition, trigger,
+    trigonometry, trigram, unaccent, unicode, variance, vector, window,
 };
 
 static FAMILIES: &[&[Function]] = &[
@@ -79,7 +79,9 @@ static FAMILIES: &[&[Function]] = &[
     trigonometry::FUNCTIONS,
     unicode::FUNCTIONS,
     citext::FUNCTIONS,
+    fuzzy_match::FUNCTIONS,
     hstore::FUNCTIONS,
+    ltree::FUNCTIONS,
     trigram::FUNCTIONS,
     unaccent::FUNCTIONS,
     vector::FUNCTIONS,
@@ -111,6 +113,7 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
             text_search::OPERATORS,
             citext::OPERATORS,
             hstore::OPERATORS,
+            ltree::OPERATORS,
             trigram::OPERATORS,
             vector::OPERATORS,
             &comparison::OPERATORS_OF_TYPES,

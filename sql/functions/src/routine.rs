@@ -7,8 +7,25 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::types::Datum;
 
 use super::naming::{type_called, written_function};
-use super::signature::{OID, TEXT, oid, scalar};
-use super::{Body, EvalContext, Function, Volatility};
+use super::signature::{INT4, OID, TEXT, int, oid, scalar};
+use super::{Body, EvalContext, Function, ParamType, Volatility};
+
+/// Formats a parameter's default. A NULL is stored without its type.
+pub fn parameter_default(ctx: &EvalContext<'_>, parameter: &Parameter) -> Option<String> {
+    let text = parameter.default.as_deref()?;
+    Some(match (text.eq_ignore_ascii_case("null"), parameter.ty) {
+        (true, ParamType::Exact(_)) => format!("NULL::{}", type_called(ctx, parameter.ty)),
+        (true, _) => "NULL".to_owned(),
+        _ => ctx.catalog.shown_expression(text).unwrap_or_else(|_| ctx.catalog.with_names(text)),
+    })
+}
+
+fn argument_default(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let Some((group, oid)) = written_function(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
+    let at = usize::try_from(int(args, 1)? - 1).ok();
+    let parameter = group.routine(oid).and_then(|routine| routine.parameters.get(at?));
+    Ok(parameter.and_then(|it| parameter_default(ctx, it)).map_or(Datum::Null, Datum::text))
+}
 
 /// Formats a parameter declaration.
 fn parameter(
@@ -31,11 +48,7 @@ fn parameter(
         text.push(' ');
     }
     text += &type_called(ctx, parameter.ty);
-    if let Some(default) = parameter.default.as_ref().filter(|_| with_default) {
-        let default = ctx
-            .catalog
-            .shown_expression(default)
-            .unwrap_or_else(|_| ctx.catalog.with_names(default));
+    if let Some(default) = with_default.then(|| parameter_default(ctx, parameter)).flatten() {
         text += &format!(" DEFAULT {default}");
     }
     text
@@ -173,5 +186,6 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2162, "pg_get_function_arguments", &[OID], TEXT, function_arguments).stable(),
     scalar(2165, "pg_get_function_result", &[OID], TEXT, function_result).stable(),
     scalar(2232, "pg_get_function_identity_arguments", &[OID], TEXT, identity_arguments).stable(),
+    scalar(3808, "pg_get_function_arg_default", &[OID, INT4], TEXT, argument_default).stable(),
     scalar(6197, "pg_get_function_sqlbody", &[OID], TEXT, function_body).stable(),
 ];

@@ -24,6 +24,8 @@ pub enum TermKind {
     JsonPathsAndKeys,
     /// The keys and pairs of an `hstore`.
     Pairs,
+    /// An `ltree` in its stored form, of which its ancestors are prefixes.
+    LabelPath,
     /// The lexemes of a `tsvector`.
     Lexemes,
     /// A string's trigrams.
@@ -57,6 +59,7 @@ impl TermKind {
             _ => match (ty.underlying(), ty.form()) {
                 (SqlType::TsVector, _) => TermKind::Lexemes,
                 (SqlType::Hstore, _) => TermKind::Pairs,
+                (SqlType::Ltree, _) => TermKind::LabelPath,
                 (_, Form::Jsonb) => TermKind::JsonPathsAndKeys,
                 (_, Form::Array) => TermKind::Elements,
                 (_, Form::Range | Form::Multirange) => TermKind::Range,

@@ -9,7 +9,9 @@ pub enum Extension {
     BtreeGin,
     BtreeGist,
     Citext,
+    FuzzyMatch,
     Hstore,
+    Ltree,
     Trigram,
     Unaccent,
     Vector,
@@ -17,12 +19,14 @@ pub enum Extension {
 
 impl Extension {
     /// All extensions, by name.
-    pub const ALL: [Extension; 8] = [
+    pub const ALL: [Extension; 10] = [
         Extension::Bloom,
         Extension::BtreeGin,
         Extension::BtreeGist,
         Extension::Citext,
+        Extension::FuzzyMatch,
         Extension::Hstore,
+        Extension::Ltree,
         Extension::Trigram,
         Extension::Unaccent,
         Extension::Vector,
@@ -34,7 +38,9 @@ impl Extension {
             Extension::BtreeGin => ["btree_gin", "1.3", "scalar columns in GIN indexes"],
             Extension::BtreeGist => ["btree_gist", "1.7", "scalar columns in GiST indexes"],
             Extension::Citext => ["citext", "1.6", "case-insensitive text"],
+            Extension::FuzzyMatch => ["fuzzystrmatch", "1.1", "edit distance and Soundex"],
             Extension::Hstore => ["hstore", "1.8", "maps from text keys to text values"],
+            Extension::Ltree => ["ltree", "1.2", "paths in a tree of labels"],
             Extension::Trigram => ["pg_trgm", "1.6", "similarity search with trigrams"],
             Extension::Unaccent => ["unaccent", "1.1", "removal of diacritics"],
             Extension::Vector => ["vector", "0.8.1", "vectors and nearest-neighbor search"],
@@ -64,6 +70,8 @@ impl Extension {
     /// Returns the extension that a type, function, operator or operator class belongs to.
     pub fn of_oid(oid: u32) -> Option<Extension> {
         Some(match oid / 100 {
+            137 => Extension::FuzzyMatch,
+            138 => Extension::Ltree,
             139 => Extension::Bloom,
             140 => Extension::Citext,
             141 => Extension::Hstore,

@@ -57,8 +57,8 @@ fn convert(ty: SqlType, mut bytes: &[u8], text: Convert<'_>, depth: usize) -> Sq
     let element = match (ty, ty.form()) {
         _ if depth > MAX_DEPTH => return Err(malformed()),
         (SqlType::InternalChar, _) => return Ok(bytes.to_vec()),
-        // The version byte of `jsonb` and `jsonpath` is ASCII.
-        (SqlType::Json | SqlType::Jsonpath, _)
+        // The version byte that some of these types begin with is ASCII.
+        (SqlType::Json | SqlType::Jsonpath | SqlType::Ltree | SqlType::Lquery, _)
         | (_, Form::Text | Form::Padded | Form::Enum | Form::Jsonb) => return text(bytes),
         (SqlType::TsVector | SqlType::TsQuery, _) if !bytes.is_ascii() => {
             return Err(SqlError::unsupported(format!(

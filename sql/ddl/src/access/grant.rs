@@ -16,7 +16,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use super::role;
 use crate::changer::{Done, Run, SchemaChanger};
 use crate::columns::column;
-use crate::errors::no_schema;
+use crate::errors::{no_schema, notice, undefined_object};
 
 impl Run for Grant {
     const NAME: &str = "GRANT";
@@ -42,7 +42,14 @@ impl Run for DefaultPrivileges {
             "TABLES" => Securable::Table,
             "SEQUENCES" => Securable::Sequence,
             "FUNCTIONS" => Securable::Routine,
-            "TYPES" | "SCHEMAS" => {
+            "TYPES" => {
+                let giving = giving(changer, &self.roles, self.revokes, self.option, false).await?;
+                return Ok((
+                    Self::NAME.into(),
+                    vec![public_usage("type", &self.privileges, &giving)?],
+                ));
+            }
+            "SCHEMAS" => {
                 let text = format!("default privileges on {}", self.on);
                 return Err(SqlError::unsupported(text));
             }
@@ -339,6 +346,20 @@ async fn give(
                 notices.extend(told.await?);
             }
         }
+        GrantTarget::Types(names) => {
+            for name in names {
+                if changer.find_type(name).await?.is_none() {
+                    return Err(undefined_object(format!("type \"{}\" does not exist", name.name)));
+                }
+            }
+            notices.push(public_usage("type", specs, &giving)?);
+        }
+        GrantTarget::Languages(names) => {
+            if let Some(name) = names.iter().find(|name| *name != "sql" && *name != "plpgsql") {
+                return Err(undefined_object(format!("language \"{name}\" does not exist")));
+            }
+            notices.push(public_usage("language", specs, &giving)?);
+        }
         GrantTarget::LargeObjects(oids) => {
             notices = give_on_large_objects(changer, oids, specs, &giving).await?
         }
@@ -355,6 +376,19 @@ async fn give(
         }
     }
     Ok(((if revokes { "REVOKE" } else { "GRANT" }).into(), notices))
+}
+
+/// Checks a change of privileges on a kind of object that PUBLIC may always use. Only revoking
+/// from PUBLIC could change who has access, so only that is refused.
+fn public_usage(kind: &str, specs: &[PrivilegeSpec], giving: &GrantChange) -> SqlResult<Notice> {
+    if let Some(other) = specs.iter().find(|spec| spec.word != "USAGE" && spec.word != "ALL") {
+        let text = format!("invalid privilege type {} for {kind}", other.word);
+        return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, text));
+    }
+    if giving.revokes && giving.roles.contains(&EVERYBODY) {
+        return Err(SqlError::unsupported(format!("revoking privileges on a {kind} from PUBLIC")));
+    }
+    Ok(notice(format!("no privileges changed: all roles may use every {kind}")))
 }
 
 async fn granted_relation(

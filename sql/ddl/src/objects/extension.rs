@@ -169,9 +169,9 @@ impl Run for DropExtension {
         let (mut dropped, mut notices) = (Vec::new(), Vec::new());
         for (at, name) in self.names.iter().enumerate() {
             if is_built_in(name) {
-                return Err(SqlError::unsupported(format!(
-                    "dropping \"{name}\", which is built in"
-                )));
+                notices
+                    .push(notice(format!("extension \"{name}\" is built in and stays available")));
+                continue;
             }
             match find(changer, name).await? {
                 Some(_) if self.names[..at].contains(name) => {}

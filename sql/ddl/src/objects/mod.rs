@@ -12,5 +12,6 @@ mod extension;
 mod range;
 mod routine;
 mod schema;
+mod statistics;
 pub(crate) mod types;
 pub(crate) mod view;

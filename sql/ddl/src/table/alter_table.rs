@@ -402,7 +402,10 @@ impl SchemaChanger<'_> {
 /// ALTER TABLE.
 async fn alter_table(changer: &mut SchemaChanger<'_>, alter: &AlterTable) -> SqlResult<Done> {
     let tag = || "ALTER TABLE".to_owned();
-    if alter.if_exists && changer.cx.find_table(&alter.name).await?.is_none() {
+    if alter.if_exists
+        && changer.cx.find_table(&alter.name).await?.is_none()
+        && changer.find_index(&alter.name).await?.is_none()
+    {
         let text = format!("relation \"{}\" does not exist, skipping", alter.name.name);
         return Ok((tag(), vec![notice(text)]));
     }

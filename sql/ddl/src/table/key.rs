@@ -2,6 +2,7 @@
 
 use sql_catalog::descriptor::family::KeySource;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
+use sql_parse::{ConstraintKind, ConstraintSpec};
 use sql_planner::bind::{self, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -100,4 +101,30 @@ pub(super) async fn columns_of_key(
         }
     }
     Ok(found)
+}
+
+/// Removes each UNIQUE constraint of CREATE TABLE that repeats the primary key or an earlier one.
+/// The remaining constraint takes its name, unless it has one.
+pub(super) fn without_duplicates(constraints: &[ConstraintSpec]) -> Vec<ConstraintSpec> {
+    let (mut kept, mut at) = (constraints.to_vec(), 0);
+    while let Some(own) = kept.get(at) {
+        let is_same = |other: &ConstraintSpec| {
+            matches!(
+                (&own.kind, &other.kind),
+                (ConstraintKind::Unique(a), ConstraintKind::Unique(b) | ConstraintKind::PrimaryKey(b))
+                    if a == b
+            ) && (&own.include, &own.options, own.buckets)
+                == (&other.include, &other.options, other.buckets)
+                && (&own.deferrable, own.nulls_equal) == (&other.deferrable, other.nulls_equal)
+        };
+        let primary = kept.iter().position(|it| matches!(it.kind, ConstraintKind::PrimaryKey(_)));
+        match primary.into_iter().chain(0..at).find(|other| is_same(&kept[*other])) {
+            Some(original) => {
+                kept[original].name = kept[original].name.take().or(kept[at].name.take());
+                kept.remove(at);
+            }
+            None => at += 1,
+        }
+    }
+    kept
 }

@@ -80,7 +80,7 @@ pub(super) async fn with_likes<'l>(
     create: &'l CreateTable,
 ) -> SqlResult<(Vec<ColumnSpec>, Vec<ConstraintSpec>, Vec<LikeSource<'l>>)> {
     let (mut columns, mut models) = (Vec::new(), Vec::new());
-    let mut constraints = create.constraints.clone();
+    let mut constraints = super::key::without_duplicates(&create.constraints);
     let mut likes = create.likes.iter().peekable();
     for at in 0..=create.columns.len() {
         while let Some(like) = likes.next_if(|like| like.at == at) {

@@ -9,11 +9,11 @@ use sql_values::types::json::{Json, text_of};
 use sql_values::types::jsonpath::Path;
 use sql_values::types::tsquery::{Connective, Node, TsQuery};
 use sql_values::types::tsvector::TsVector;
-use sql_values::types::{Datum, SqlType, hstore};
+use sql_values::types::{Datum, SqlType, hstore, ltree};
 
 use super::interval::{self, Interval};
 use super::json::{self, PathQuery};
-use super::key::TermSpace;
+use super::key::{MAX_TERM_BYTES, TermSpace};
 use super::query::{MAX_DEPTH, Query};
 use crate::row::encode_key_datum;
 
@@ -60,6 +60,7 @@ pub(super) fn of_value(
                 emit(&json::pair_term(key, value));
             }
         }
+        (K::LabelPath, Datum::Packed(_, path)) => emit(path),
         (K::Lexemes, Datum::Packed(_, bytes)) => {
             TsVector::of(bytes).lexemes().for_each(|lexeme| emit(lexeme.word));
         }
@@ -149,6 +150,7 @@ pub(crate) fn of_condition(
             let terms = terms_as(kind)?;
             Query::at_least(shared_trigrams(operator, terms.len(), ctx), terms)
         }
+        (K::LabelPath, _, Datum::Packed(_, bytes)) => of_label_path(space, operator, bytes),
         (K::Range, ..) => of_range_operator(space, ty, operator, value)?,
         _ => Query::Unrestricted,
     })
@@ -165,6 +167,26 @@ fn shared_trigrams(operator: O, trigrams: usize, ctx: &EvalContext<'_>) -> usize
     });
     let threshold: f64 = threshold.and_then(|text| text.parse().ok()).unwrap_or(0.0);
     (threshold * ROUNDING * trigrams.max(1) as f64).ceil() as usize
+}
+
+/// Returns the query for an `ltree` column and a stored path or pattern.
+fn of_label_path(space: &TermSpace, operator: O, bytes: &[u8]) -> Query {
+    let descendants = |path: &[u8]| match path {
+        [] => Query::Unrestricted,
+        _ => Query::spans(space, vec![space.between(path, path)]),
+    };
+    match operator {
+        O::Equals => Query::term(space, bytes),
+        O::ContainedBy => descendants(bytes),
+        O::Regex => descendants(&ltree::fixed_prefix(bytes)),
+        O::Contains => {
+            // Longer ancestors are truncated to the same term as the path itself.
+            let short =
+                ltree::ancestors(bytes).take_while(|it| it.len() < bytes.len().min(MAX_TERM_BYTES));
+            Query::any(short.chain([bytes]).map(|path| Query::term(space, path)).collect())
+        }
+        _ => Query::Unrestricted,
+    }
 }
 
 fn of_range_operator(

@@ -284,6 +284,12 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
         return Ok(None);
     }
     cursor.eat("column");
+    // ALTER INDEX identifies an expression by its number.
+    if cursor.number().is_some() {
+        cursor.expect("set statistics")?;
+        cursor.number().ok_or_else(|| cursor.error())?;
+        return cursor.finish().map(|()| Some(AlterAction::Nothing));
+    }
     let Ok(column) = cursor.ident() else { return Ok(None) };
     if cursor.eat("drop expression") {
         let if_exists = cursor.eat("if exists");

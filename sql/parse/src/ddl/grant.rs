@@ -56,6 +56,10 @@ pub enum GrantTarget {
     Databases(Vec<String>),
     /// Large objects.
     LargeObjects(Vec<u32>),
+    /// Types and domains.
+    Types(Vec<Name>),
+    /// Languages.
+    Languages(Vec<String>),
 }
 
 /// GRANT.
@@ -141,6 +145,12 @@ fn on(cursor: &mut Cursor<'_>) -> SqlResult<GrantTarget> {
     if let Some(other) = others.into_iter().find(|word| cursor.is(word)) {
         // A table may have such a name.
         if !(cursor.is_at(1, "to") || cursor.is_at(1, "from")) {
+            if cursor.eat("type") || cursor.eat("domain") {
+                return Ok(GrantTarget::Types(cursor.list(|cursor| cursor.name())?));
+            }
+            if cursor.eat("language") {
+                return Ok(GrantTarget::Languages(cursor.list(|cursor| cursor.ident())?));
+            }
             let text = format!("privileges on {}", other.to_uppercase());
             return Err(SqlError::unsupported(text));
         }

@@ -33,6 +33,7 @@ mod schedule;
 mod schema;
 mod sequence;
 mod split_at;
+mod statistics;
 mod stored_settings;
 mod trigger;
 mod view;
@@ -89,6 +90,7 @@ pub use sequence::{
     AlterSequence, AlterSequenceAction, CreateSequence, DropSequence, OwnedBy, SequenceOption,
 };
 pub use split_at::SplitAt;
+pub use statistics::{AlterStatistics, CreateStatistics, DropStatistics};
 pub use stored_settings::{AlterDatabaseSettings, AlterRoleSettings};
 pub use trigger::{AlterTrigger, CreateTrigger, DropTrigger, Triggers};
 pub use view::{CreateTableAs, CreateView, DropView, Refresh, ViewCheck, ViewFlags, view_options};
@@ -167,6 +169,9 @@ macro_rules! changes {
             AlterPolicy: "alter";
             DropPolicy: "drop";
             AlterLargeObject: "alter";
+            CreateStatistics: "create";
+            AlterStatistics: "alter";
+            DropStatistics: "drop";
         }
     };
 }

@@ -1,13 +1,13 @@
 //! Binding of function calls, aggregates and function-like syntax.
 
 use sql_catalog::descriptor::extension::is_recent;
-use sql_catalog::function::{Body, Function, ParamType, Registry};
+use sql_catalog::function::{Body, CastContext, CastMethod, Function, ParamType, Registry};
 use sql_catalog::system;
 use sql_parse::{name, syntax};
 use sql_plan::walk::own_slot;
 use sql_plan::{AggregateCall, Expr, SortKey};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, Field, MAX_TIME_DIGITS, SqlType, UserType};
+use sql_values::types::{Datum, Field, Form, MAX_TIME_DIGITS, SqlType, UserType};
 use sqlparser::ast::{
     self, DuplicateTreatment, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
     FunctionArguments,
@@ -27,6 +27,7 @@ use super::group::bind_grouping_call;
 use super::inline::inline_scalar;
 use super::level::{AGGREGATES, SETS};
 use super::ordered_set::{bind_ordered_set, set_in_aggregate};
+use super::scope::WholeRows;
 use super::set_returning::{forbid_set_calls, register_set_call};
 use super::subquery::{array_subquery, scalar_subquery};
 use super::udf::{
@@ -110,6 +111,9 @@ impl Binder<'_> {
             "pg_collation_for" if args.len() == 1 => bind_collation_for(self, &args[0].0),
             "pg_typeof" if args.len() == 1 => {
                 let oid = args.first().map_or(SqlType::Unknown, |(expr, _)| expr.ty()).oid();
+                if oid == SqlType::Record.oid() && self.whole_rows == WholeRows::Anonymous {
+                    self.whole_rows = WholeRows::TypeWanted;
+                }
                 Ok(Expr::Const(Datum::Oid(oid), SqlType::RegType))
             }
             "current_timestamp" | "current_time" | "localtimestamp" | "localtime"
@@ -321,8 +325,10 @@ impl Binder<'_> {
         let name = callee.name.as_str();
         let known = self.functions.functions(name);
         if callee.schema.is_none()
-            && (known.is_empty() || arg.ty() == SqlType::Unknown)
             && let Some(ty) = SqlType::from_name(name)
+            && (known.is_empty()
+                || arg.ty() == SqlType::Unknown
+                || is_plain_cast(self, name, arg.ty().base(), ty))
             && !(is_recent(ty) && self.catalog.has_routines(None, name))
         {
             return Ok(Some(ty));
@@ -660,6 +666,21 @@ impl Binder<'_> {
             if reads_rows(function) { with_domain_checks(self, field, *only)? } else { field };
         Ok((None, vec![field], columns))
     }
+}
+
+/// Returns whether `name(value)` is a cast without a function, although other casts to the type
+/// have functions of that name.
+fn is_plain_cast(binder: &Binder<'_>, name: &str, from: SqlType, to: SqlType) -> bool {
+    let needs_no_function = match binder.functions.cast(from, to.base()) {
+        _ if from == to.base() => true,
+        Some(cast) => !matches!(cast.method, CastMethod::Function(_)),
+        None => from.form() != Form::Record && binder.can_coerce(from, to, CastContext::Explicit),
+    };
+    // `"char"(x)` names another type than SQL's `char`.
+    needs_no_function
+        && name != "char"
+        && binder.functions.functions(name).iter().all(|it| it.args != [ParamType::Exact(from)])
+        && !binder.catalog.has_routines(None, name)
 }
 
 /// True iff a word is the name of one of Unicode's normal forms.

@@ -139,6 +139,11 @@ pub(super) fn older_overloads(
     own
 }
 
+/// Returns whether a function belongs to `pgcrypto` or `uuid-ossp`.
+fn is_always_installed(function: &Function) -> bool {
+    (15_500..15_600).contains(&function.oid) || function.name == "gen_random_uuid"
+}
+
 /// Returns all overloads for a call, or `None` if neither an extension nor text search has any.
 pub(super) fn overloads(
     binder: &mut Binder<'_>,
@@ -161,6 +166,13 @@ pub(super) fn overloads(
                 && is_visible(binder, callee, extension)? =>
         {
             members.to_vec()
+        }
+        // Applications qualify these with the schema in which they created the extension.
+        None if callee.is_elsewhere()
+            && core.first().is_some_and(|function| is_always_installed(function))
+            && !binder.catalog.has_routines(schema, &callee.name) =>
+        {
+            return Ok(Some(core.to_vec()));
         }
         None if are_text_search(core) && (provider.is_some() || schema.is_none()) => core.to_vec(),
         None if are_text_search(core) => return user_functions(binder, callee).map(Some),

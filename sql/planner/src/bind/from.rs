@@ -1,6 +1,6 @@
 //! The FROM clause: tables, subqueries, functions and LATERAL.
 
-mod statement_statistics;
+mod system_views;
 
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::function::{Function, ParamType};
@@ -339,7 +339,7 @@ impl Binder<'_> {
         let is_rows_from = syntax::is_rows_from(name);
         let (name, args, position) = self.written_call(name, args)?;
         if !ordinality
-            && let Some(mut rows) = statement_statistics::bind_call(self, &name, &args, position)?
+            && let Some(mut rows) = system_views::bind_call(self, &name, &args, position)?
         {
             rename(&mut rows.scope, alias)?;
             return Ok(rows);

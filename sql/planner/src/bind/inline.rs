@@ -110,7 +110,8 @@ fn bind_inline_body(
 ) -> Option<BoundBody> {
     let is_known = binder.inlining.contains(&function.oid);
     let has_names = args.iter().any(|arg| arg.ty().holds_names());
-    if binder.keeps_calls || written.writes || written.is_procedure || is_known || has_names {
+    // `written.writes` is also true for an unchecked body, as in a restored dump. Binding decides.
+    if binder.keeps_calls || written.is_procedure || is_known || has_names {
         return None;
     }
     let group = binder.catalog.table_by_id(TableId(written.group)).ok()??;

@@ -155,7 +155,7 @@ fn fields_as_columns(
     row: Expr,
     position: Option<u32>,
 ) -> SqlResult<Vec<Output>> {
-    let Some(fields) = row_fields(binder, &row) else {
+    let Some(fields) = record_fields(binder, &row).or_else(|| row_fields(binder, &row)) else {
         let text = match row.ty() {
             SqlType::Record => "record type has not been registered".to_owned(),
             ty => format!("type {} is not composite", ty.name()),

@@ -336,6 +336,7 @@ pub(crate) struct Binder<'a> {
     /// OIDs of the functions currently being inlined.
     inlining: Vec<u32>,
     presence_markers: scope::PresenceMarkers,
+    whole_rows: scope::WholeRows,
     /// True once a reference to `xmin` has been bound.
     needs_xmin: bool,
     /// True if tables include their stored `xmin`.
@@ -380,17 +381,27 @@ impl<'a> Binder<'a> {
             is_call: false,
             inlining: Vec::new(),
             presence_markers: scope::PresenceMarkers::None,
+            whole_rows: scope::WholeRows::None,
             needs_xmin: false,
             scans_xmin: false,
             keeps_calls: environment.keeps_calls,
         }
     }
 
-    /// Runs `bind`, then reruns it from the saved state if it needs [`scope::PresenceMarkers`] or
-    /// the stored `xmin`.
+    /// Runs `bind`, then reruns it from the saved state if it needs [`scope::PresenceMarkers`], the
+    /// stored `xmin` or typed [`scope::WholeRows`].
     fn with_hidden_columns<T>(&mut self, bind: impl Fn(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
-        let before = self.clone();
-        let bound = bind(self)?;
+        let mut before = self.clone();
+        let mut bound = bind(self);
+        let is_invalid = bound.as_ref().is_err_and(|error| error.state.0.starts_with("42"));
+        if self.whole_rows == scope::WholeRows::TypeWanted
+            || self.whole_rows == scope::WholeRows::Anonymous && is_invalid
+        {
+            before.whole_rows = scope::WholeRows::Typed;
+            self.clone_from(&before);
+            bound = bind(self);
+        }
+        let bound = bound?;
         let presence_markers = match self.presence_markers {
             scope::PresenceMarkers::Wanted => scope::PresenceMarkers::Made,
             _ if self.needs_xmin == self.scans_xmin => return Ok(bound),

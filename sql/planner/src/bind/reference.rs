@@ -11,7 +11,7 @@ use sqlparser::ast;
 
 use super::Binder;
 use super::qualify::qualify_column;
-use super::scope::{PresenceMarkers, Scope};
+use super::scope::{PresenceMarkers, Scope, WholeRows};
 use super::suggest::{Missing, similar_column};
 use super::system_column::{bind_system_column, is_system_column};
 use super::udf::{procedural_variable, resolve_argument};
@@ -241,6 +241,11 @@ impl Binder<'_> {
             let visible = table.columns.iter().filter(|column| !column.hidden);
             sources = visible.map(|column| Some((table.id, column.id))).collect();
         }
+        match (&called.table, self.whole_rows) {
+            (Some(_), WholeRows::None) => self.whole_rows = WholeRows::Anonymous,
+            (Some(table), WholeRows::Typed) => row = typed_row(row, system::type_of_rows(table)?),
+            _ => {}
+        }
         let stored = called.table.iter().filter(|table| table.view().is_none());
         let has_value =
             stored.flat_map(|table| &table.columns).any(|column| column.not_null && !column.hidden);
@@ -400,6 +405,22 @@ fn whole_row(scope: &Scope, item: usize) -> Expr {
     }
     let names = entries().map(|e| e.name.as_str().into()).collect();
     unless_absent(scope, item, Expr::Row(entries().map(|e| e.expr.clone()).collect(), Some(names)))
+}
+
+/// Gives the result of [`whole_row`] its table's row type.
+fn typed_row(row: Expr, ty: SqlType) -> Expr {
+    match (row, ty) {
+        (Expr::Row(values, _), SqlType::Composite(of)) if values.len() == of.fields.len() => {
+            Expr::Cast { input: Box::new(Expr::Row(values, None)), ty, explicit: false }
+        }
+        (Expr::Case { mut branches, otherwise: Some(row), .. }, _) => {
+            let row = typed_row(*row, ty);
+            let ty = row.ty();
+            branches.iter_mut().for_each(|(_, absent)| *absent = Expr::Const(Datum::Null, ty));
+            Expr::Case { branches, otherwise: Some(Box::new(row)), ty }
+        }
+        (other, _) => other,
+    }
 }
 
 /// Makes `value` NULL where an outer join found no row, that is, where the item's columns and

@@ -185,3 +185,20 @@ impl Scope {
         })
     }
 }
+
+/// How a statement types whole-row references to tables.
+///
+/// They are first bound as anonymous records, which the optimizer can split into columns and which
+/// clients of earlier releases expect in results. A statement that needs the tables' row types is
+/// then bound again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WholeRows {
+    /// No reference has been bound.
+    None,
+    /// References have the type `record`.
+    Anonymous,
+    /// The statement must be bound again.
+    TypeWanted,
+    /// References have their table's row type.
+    Typed,
+}

@@ -438,6 +438,9 @@ pub(super) fn schema_of_built_in(function: &Function) -> &'static str {
 fn built_in_functions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     let mut namespaces = Namespaces::default();
     for own in registry().all_functions() {
+        if !routines::is_wanted(rows, own.oid, own.name) {
+            continue;
+        }
         let schema = match namespaces.of(ctx, own.oid)? {
             Some(oids::PG_CATALOG) => sql_catalog::system::schema_oid(schema_of_built_in(own)),
             other => other,
@@ -445,6 +448,9 @@ fn built_in_functions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
         schema.into_iter().for_each(|schema| function(rows, own, schema));
     }
     for own in io::functions() {
+        if !routines::is_wanted(rows, own.oid, own.name) {
+            continue;
+        }
         namespaces
             .of(ctx, own.oid)?
             .into_iter()

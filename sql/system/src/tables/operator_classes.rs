@@ -58,7 +58,7 @@ const MULTIRANGES: u32 = 4_537;
 /// The classes that do not derive from a B-tree class: OID, method, name, input type, default flag.
 /// An extension's classes have OIDs in its block.
 #[rustfmt::skip]
-const OTHER_CLASSES: [(u32, IndexMethod, &str, u32, bool); 20] = [
+const OTHER_CLASSES: [(u32, IndexMethod, &str, u32, bool); 21] = [
     (10_100, Gin, "array_ops", ARRAYS, true),
     (10_101, Gin, "jsonb_ops", 3_802, true),
     (10_102, Gin, "jsonb_path_ops", 3_802, false),
@@ -73,6 +73,7 @@ const OTHER_CLASSES: [(u32, IndexMethod, &str, u32, bool); 20] = [
     (10_111, Brin, "range_inclusion_ops", RANGES, true),
     (10_112, Brin, "inet_inclusion_ops", 869, false),
     (10_113, Btree, "range_ops", RANGES, true),
+    (13_890, Gist, "gist_ltree_ops", 13_800, true),
     (13_901, Bloom, "int4_ops", 23, true),
     (13_902, Bloom, "text_ops", 25, true),
     (14_190, Gin, "gin_hstore_ops", 14_100, true),

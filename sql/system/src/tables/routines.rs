@@ -44,12 +44,24 @@ pub(super) fn aggregate(rows: &mut Builder<'_>, routine: &RoutineDescriptor) {
     ]);
 }
 
+/// Returns false if a scan of `pg_proc` asks for another OID or name.
+pub(super) fn is_wanted(rows: &Builder<'_>, oid: u32, name: &str) -> bool {
+    rows.wanted.equal.iter().all(|(column, value)| match (column.as_str(), value) {
+        ("oid", Datum::Oid(wanted)) => *wanted == oid,
+        ("proname", Datum::Text(wanted)) => **wanted == *name,
+        _ => true,
+    })
+}
+
 /// Adds a user-defined function's `pg_proc` row.
 pub(super) fn written(
     rows: &mut Builder<'_>,
     group: &TableDescriptor,
     routine: &RoutineDescriptor,
 ) {
+    if !is_wanted(rows, routine.oid, group.routine_name()) {
+        return;
+    }
     let types = |parameters: &mut dyn Iterator<Item = &Parameter>| -> Vec<Datum> {
         parameters.map(|parameter| Datum::Oid(parameter.ty.oid())).collect()
     };

@@ -24,6 +24,7 @@ mod integer;
 pub mod json;
 pub mod jsonpath;
 mod lsn;
+pub mod ltree;
 mod macaddr;
 mod macaddr8;
 mod money;
@@ -316,6 +317,10 @@ types! {
     HalfVec(Option<u32>) = vector::HALFVEC;
     /// `sparsevec`, with its dimensions if declared.
     SparseVec(Option<u32>) = vector::SPARSEVEC;
+    /// `ltree`: a path of labels.
+    Ltree = ltree::LTREE;
+    /// `lquery`: a pattern for `ltree`.
+    Lquery = ltree::LQUERY;
 }
 
 /// An array's element type, with its modifier.

@@ -143,11 +143,7 @@ pub(super) fn parameters(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlRe
                 ("dtd_identifier", text(number.to_string())),
                 (
                     "parameter_default",
-                    parameter
-                        .default
-                        .as_deref()
-                        .and_then(|default| ctx.catalog.shown_expression(default).ok())
-                        .map_or(Datum::Null, text),
+                    sql_functions::parameter_default(ctx, parameter).map_or(Datum::Null, text),
                 ),
             ];
             rows.add(&[routine.named(ctx), own, described_param(ctx, parameter.ty)].concat());

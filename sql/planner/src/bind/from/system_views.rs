@@ -1,4 +1,4 @@
-//! `pg_stat_statements(showtext)` in FROM, which reads the view of the same name.
+//! Functions in FROM that read a system view: `pg_stat_statements` and `pg_show_all_settings`.
 
 use sql_catalog::system;
 use sql_plan::{Expr, Node, node};
@@ -21,10 +21,23 @@ pub(super) fn bind_call(
     args: &[FunctionArg],
     position: Option<u32>,
 ) -> SqlResult<Option<Source>> {
-    if callee.name != NAME || callee.is_elsewhere() || !user_functions(binder, callee)?.is_empty() {
+    let name = match (callee.name.as_str(), args) {
+        (NAME, [_]) => NAME,
+        ("pg_show_all_settings", []) => "pg_settings",
+        _ => return Ok(None),
+    };
+    if callee.is_elsewhere() || !user_functions(binder, callee)?.is_empty() {
         return Ok(None);
     }
-    let Some(view) = system::table("pg_catalog", NAME) else { return Ok(None) };
+    let Some(view) = system::table("pg_catalog", name) else { return Ok(None) };
+    binder.depend(&view);
+    let mut scope = Scope::default();
+    let columns = view.columns.iter().map(|column| (column.name.clone(), column.ty, None, false));
+    scope.add(Item::derived(callee.name.clone()), columns);
+    if args.is_empty() {
+        return Ok(Some(Source { node: scan(&view, None), scope, lateral: false }));
+    }
+
     let level = Level::new(Scope::default(), Clause::Function);
     let given = binder.within(level, |binder| binder.arguments_of(callee, args, position))?.0;
     let [(argument, place)] = given.args.as_slice() else { return Ok(None) };
@@ -32,7 +45,6 @@ pub(super) fn bind_call(
         return Ok(None);
     }
     let shows_text = binder.boolean(argument.clone(), NAME, *place)?;
-    binder.depend(&view);
 
     let exprs = view.columns.iter().enumerate().map(|(slot, column)| {
         let (value, ty) = (Expr::Slot(slot, column.ty), column.ty);
@@ -48,8 +60,5 @@ pub(super) fn bind_call(
     let predicate = Expr::Not(Box::new(Expr::IsNull(Box::new(shows_text))));
     let rows = Node::Filter(node::Filter { input: Box::new(scan(&view, None)), predicate });
     let node = Node::Project(node::Project { input: Box::new(rows), exprs });
-    let mut scope = Scope::default();
-    let columns = view.columns.iter().map(|column| (column.name.clone(), column.ty, None, false));
-    scope.add(Item::derived(NAME.to_owned()), columns);
     Ok(Some(Source { node, scope, lateral: false }))
 }
