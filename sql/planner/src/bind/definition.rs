@@ -93,6 +93,14 @@ impl Binder<'_> {
             .filter(|recorder| Arc::ptr_eq(&recorder.source_map, &self.source_map))
     }
 
+    /// True in a view or stored expression, unless it is being bound for the first time.
+    pub(crate) fn is_in_stored_definition(&mut self) -> bool {
+        match self.recorder() {
+            Some(recorder) => matches!(recorder.reading, ConstantMode::Stored(_)),
+            None => self.view.is_some() || self.is_in_stored_clause(),
+        }
+    }
+
     fn record(&mut self, position: Option<u32>, resolution: impl FnOnce() -> Resolution) {
         if let (Some(recorder), Some(position)) = (self.recorder(), position) {
             recorder.resolutions.entry(position).or_insert_with(resolution);

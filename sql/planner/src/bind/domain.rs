@@ -130,7 +130,12 @@ pub(super) fn cast_row(
             false => error.detail(detail).at_if(position),
         }
     };
-    let Expr::Row(parts, _) = row else { return Err(refused(String::new())) };
+    let Expr::Row(mut parts, _) = row else { return Err(refused(String::new())) };
+    // A stored constructor lacks the fields that were added to the type later.
+    if binder.is_in_stored_definition() {
+        let added = ty.fields.iter().skip(parts.len());
+        parts.extend(added.map(|field| Expr::Const(Datum::Null, field.ty)));
+    }
     if parts.len() != ty.fields.len() {
         let many = if parts.len() < ty.fields.len() { "few" } else { "many" };
         return Err(refused(format!("Input has too {many} columns.")));

@@ -10,12 +10,13 @@ use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::{SqlType, UserType};
+use sql_values::types::SqlType;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::{Enclosing, Fragment, ITEM, Printer, Shape, unknown};
 use crate::bind::resolve::operator_name;
 use crate::bind::scope::{Entry, Scope};
+use crate::bind::system_column::is_system_column;
 
 /// Returns a column's FROM item index and current name.
 fn column_text(scope: &Scope, entry: &Entry) -> Option<(usize, String)> {
@@ -124,6 +125,7 @@ impl Printer<'_, '_> {
             return match self.row_name(name) {
                 Some(_) if self.is_bare => Err(unknown(expr)),
                 Some((name, _)) => Ok(Fragment::new(format!("{name}.*"), ty, Shape::Column)),
+                None if is_system_column(name) => Ok(Fragment::new(name.clone(), ty, Shape::Plain)),
                 None => Ok(Fragment::new(name.to_uppercase(), ty, Shape::Plain)),
             };
         };
@@ -210,8 +212,29 @@ impl Printer<'_, '_> {
         Ok((sides.collect::<SqlResult<_>>()?, ty))
     }
 
+    /// Prints a row constructor with a cast to `ty`, if that is composite. Fields that were added to
+    /// the type later are NULL.
+    pub(super) fn typed_row(&mut self, row: &Fragment, ty: SqlType) -> SqlResult<Option<Fragment>> {
+        let SqlType::Composite(composite) = ty else { return Ok(None) };
+        if !(1..=composite.fields.len()).contains(&row.fields.len()) {
+            return Ok(None);
+        }
+        let mut fields = Vec::with_capacity(composite.fields.len());
+        for (at, field) in composite.fields.iter().enumerate() {
+            fields.push(match row.fields.get(at) {
+                Some(value) => self.converted(value.clone(), field.ty)?,
+                None => Fragment::new("NULL".to_owned(), field.ty, Shape::Plain),
+            });
+        }
+        let text = format!("{}::{}", self.row(fields)?.text, self.type_name(ty)?);
+        Ok(Some(Fragment::new(text, ty, Shape::Plain)))
+    }
+
     /// Converts a value as an explicit cast does.
     pub(super) fn converted(&mut self, piece: Fragment, ty: SqlType) -> SqlResult<Fragment> {
+        if let Some(row) = self.typed_row(&piece, ty)? {
+            return Ok(row);
+        }
         let stand = self.binder.explicit_cast(piece.stand.clone(), ty, None, None)?;
         self.fitted(piece, &stand)
     }
@@ -685,15 +708,8 @@ impl Printer<'_, '_> {
             return self.array(elements);
         }
         let piece = self.expr(input)?;
-        if let Some(UserType::Composite(composite)) = UserType::of(ty)
-            && !piece.fields.is_empty()
-            && piece.fields.len() == composite.fields.len()
-        {
-            let fields = piece.fields.into_iter().zip(composite.fields.iter());
-            let fields = fields.map(|(value, field)| self.converted(value, field.ty));
-            let fields = fields.collect::<SqlResult<Vec<_>>>()?;
-            let text = format!("{}::{}", self.row(fields)?.text, self.type_name(ty)?);
-            return Ok(Fragment::new(text, ty, Shape::Plain));
+        if let Some(row) = self.typed_row(&piece, ty)? {
+            return Ok(row);
         }
         if let ast::Expr::QualifiedWildcard(..) = inner {
             // Without the cast, a select list would expand the row into its columns.

@@ -407,6 +407,17 @@ fn print_expression(
     printer.seen.extend(is_trigger.then(|| (0, sides.to_vec())));
     let piece = printer.at(Level::new(scope, Clause::Check), |printer| {
         let piece = printer.expr(&expression.ast)?;
+        // A default's constructor can be older than some fields of the column's type.
+        let columns = table.columns.iter().filter(|column| column.default.as_deref() == Some(text));
+        let types: Vec<_> = columns.map(|column| column.ty).collect();
+        if let [ty, others @ ..] = types.as_slice()
+            && others.iter().all(|other| other == ty)
+            && let Some(UserType::Composite(composite)) = UserType::of(*ty)
+            && piece.fields.len() < composite.fields.len()
+            && let Some(row) = printer.typed_row(&piece, *ty)?
+        {
+            return Ok(row);
+        }
         printer.settled(piece)
     })?;
     Ok(laid_out(&piece.text))
