@@ -144,6 +144,8 @@ fn of_record(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Datum::Record(record) = &args[0] else { return Ok(Datum::Null) };
     let mut fields = Vec::with_capacity(record.len());
     for (at, value) in record.iter().enumerate() {
+        let as_text = crate::io::field_as_text(ctx, record, at)?;
+        let value = as_text.as_ref().unwrap_or(value);
         let text = (!value.is_null()).then(|| ctx.output(value.natural_type(), value));
         fields.push((record.name(at), text.transpose()?));
     }

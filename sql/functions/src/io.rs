@@ -9,6 +9,16 @@ use sql_values::types::{Datum, Form, Named, SqlType, TypeDef, TypeId};
 
 use super::signature::{BYTEA as BYTES, scalar};
 
+/// Returns a field as text if its value alone would print wrongly, like that of a `regclass`.
+pub(crate) fn field_as_text(
+    ctx: &EvalContext<'_>,
+    record: &sql_values::types::Record,
+    at: usize,
+) -> SqlResult<Option<Datum>> {
+    let ty = record.output_type(at).filter(|_| !record[at].is_null());
+    ty.map(|ty| ctx.output(ty, &record[at]).map(Datum::text)).transpose()
+}
+
 /// A type's functions in `pg_type`, by oid; zero is none.
 #[derive(Clone, Copy, Default)]
 pub struct TypeFunctions {

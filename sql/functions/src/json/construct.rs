@@ -82,6 +82,8 @@ pub(super) fn write_json(
         Datum::Record(record) => {
             out.push('{');
             for (at, value) in record.iter().enumerate() {
+                let as_text = crate::io::field_as_text(ctx, record, at)?;
+                let value = as_text.as_ref().unwrap_or(value);
                 out.push_str(if at > 0 { between } else { "" });
                 write_string(&record.name(at), out);
                 out.push(':');
@@ -134,6 +136,8 @@ pub(super) fn write_jsonb(
         Datum::Record(record) => {
             writer.object();
             for (at, value) in record.iter().enumerate() {
+                let as_text = crate::io::field_as_text(ctx, record, at)?;
+                let value = as_text.as_ref().unwrap_or(value);
                 writer.key(&record.name(at));
                 write_jsonb(ctx, value, writer)?;
             }

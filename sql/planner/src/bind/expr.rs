@@ -78,6 +78,9 @@ impl Binder<'_> {
 
     /// ROW(…): parts of unknown type become text only when nothing else decides them.
     pub(crate) fn row(&mut self, exprs: Vec<Expr>) -> SqlResult<Expr> {
+        if exprs.iter().any(|expr| expr.ty().is_named()) {
+            self.look_up(sql_catalog::CatalogPreload::Objects);
+        }
         Ok(Expr::Row(exprs, None))
     }
 

@@ -489,6 +489,13 @@ impl Binder<'_> {
             ty = ty.collated(derivation)?;
         }
         let mut exprs = normalize_search_arguments(self, function, exprs)?;
+        // `hstore` of a NULL row, such as OLD in an INSERT trigger, still has the row's keys.
+        if let ("hstore", Body::Scalar(_), Some(ty @ SqlType::Composite(row))) =
+            (function.name, function.body, first)
+        {
+            exprs.push(Expr::Const(row.row(Vec::new()), ty));
+            exprs = vec![Expr::Coalesce(exprs, ty)];
+        }
         if function.with_values {
             exprs.extend(exprs.first().map(|expr| values_of(expr.ty())));
         }

@@ -99,7 +99,12 @@ impl CompositeType {
     /// Builds a value. Missing trailing fields are NULL.
     pub fn row(&self, mut values: Vec<Datum>) -> Datum {
         values.resize(self.fields.len(), Datum::Null);
-        Datum::Record(Arc::new(Record::named(values, self.names.clone())))
+        let mut row = Record::named(values, self.names.clone());
+        let types = self.fields.iter().map(|field| field.ty);
+        if types.clone().any(super::record::needs_type_for_output) {
+            row = row.with_types(types);
+        }
+        Datum::Record(Arc::new(row))
     }
 
     /// Converts a stored value, or a value of another version of the type, to this version.

@@ -63,6 +63,12 @@ impl Record {
         &self.declared
     }
 
+    /// Returns a field's declared type, if its text form depends on that.
+    pub fn output_type(&self, at: usize) -> Option<SqlType> {
+        let found = self.declared.binary_search_by_key(&at, |(field, _)| *field).ok()?;
+        SqlType::from_oid(self.declared[found].1).filter(|ty| needs_type_for_output(*ty))
+    }
+
     /// Restores the result of [`Record::pattern`].
     pub fn with_pattern(self, pattern: Datum) -> Record {
         Record { pattern: Some(Box::new(pattern)), ..self }
@@ -83,6 +89,11 @@ impl Record {
         let named = self.names.as_ref().and_then(|names| names.get(at)).cloned();
         named.unwrap_or_else(|| format!("f{}", at + 1).into())
     }
+}
+
+/// True for the types whose values look like plain OIDs or arrays, but print differently.
+pub(super) fn needs_type_for_output(ty: SqlType) -> bool {
+    ty != SqlType::Oid && matches!(ty.form(), Form::Oid | Form::Multirange)
 }
 
 impl Deref for Record {
@@ -124,7 +135,9 @@ const CODEC: Codec = Codec {
     },
     write: |value, ty, format, out| match value {
         Datum::Record(values) => {
-            write(values, values.iter().map(Datum::natural_type), format, out);
+            let ty =
+                |at: usize| values.output_type(at).unwrap_or_else(|| values[at].natural_type());
+            write(values, (0..values.len()).map(ty), format, out);
         }
         other => other.write_as_it_is(ty, format, out),
     },
