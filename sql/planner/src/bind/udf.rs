@@ -296,6 +296,12 @@ fn bind_variable(
     let Some(field) = field else { return Ok(Some(value)) };
     let fields = row_fields(binder, &value).unwrap_or_default();
     let found = fields.iter().position(|(known, _)| known == field);
+    // A trigger declares `new.ctid` and `old.ctid` as variables of their own.
+    if found.is_none()
+        && let Some(own) = arguments.place(&format!("{}.{field}", arguments.names[at]))
+    {
+        return binder.parameter(own, position).map(Some);
+    }
     found.map(|at| field_at(binder, &value, at, fields[at].1)).transpose()
 }
 

@@ -1,4 +1,4 @@
-//! Assignment to a part of a variable: a field, an element, a slice or a `jsonb` subscript.
+//! Assignment to a part of a variable: a field, an element, a slice or a `jsonb` or `hstore` key.
 
 use futures::future::BoxFuture;
 use sql_parse::procedural::PathItem;
@@ -41,6 +41,10 @@ pub(super) fn replaced<'f>(
             [PathItem::Subscripts(texts)] if ty.underlying() == SqlType::Jsonb => {
                 Box::pin(with_jsonb_part(call, whole, texts, value)).await?
             }
+            [PathItem::Subscripts(keys)] if ty.underlying() == SqlType::Hstore => {
+                let key = keys.first().ok_or_else(mismatch)?;
+                Box::pin(with_hstore_value(call, whole, key, value)).await?
+            }
             [PathItem::Subscripts(texts), rest @ ..] => {
                 let mut subscripts = Vec::new();
                 for text in texts {
@@ -81,6 +85,24 @@ async fn subscript(call: &mut Interpreter<'_, '_>, text: &str) -> SqlResult<i32>
 
 async fn bound(call: &mut Interpreter<'_, '_>, text: &str) -> SqlResult<Option<i32>> {
     if text.is_empty() { Ok(None) } else { subscript(call, text).await.map(Some) }
+}
+
+async fn with_hstore_value(
+    call: &mut Interpreter<'_, '_>,
+    whole: Datum,
+    key: &str,
+    value: Datum,
+) -> SqlResult<Datum> {
+    let key = call.value(key, Some(SqlType::Text)).await?.0;
+    let before = call.variables.len();
+    call.declare_all(vec![
+        Variable::new("Whole", SqlType::Hstore, whole),
+        Variable::new("Key", SqlType::Text, key),
+        Variable::new("Part", SqlType::Text, value),
+    ]);
+    let result = call.value(r#"hstore_set_element("Whole", "Key", "Part")"#, None).await;
+    call.forget(before);
+    Ok(result?.0)
 }
 
 async fn with_jsonb_part(

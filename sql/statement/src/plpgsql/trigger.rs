@@ -6,7 +6,7 @@ use sql_catalog::system;
 use sql_exec::changes::TriggerCall;
 use sql_parse::procedural::Block;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Array, CompositeType, Datum, Dimension, SqlType};
+use sql_values::types::{Array, CompositeType, Datum, Dimension, SqlType, tid};
 
 use super::values::Variable;
 use super::{FOUND, Flow, Interpreter};
@@ -40,6 +40,14 @@ fn record(
         false => value.clone(),
     });
     ty.row(values.collect())
+}
+
+/// Returns the `ctid` of NEW or OLD.
+fn ctid(firing: &TriggerCall<'_>, row: Option<&[Datum]>) -> Option<Datum> {
+    let key = firing.table.primary()?.key.iter();
+    let key = key.map(|(id, _)| row?.get(firing.table.position(*id)?).cloned());
+    let key: Vec<Datum> = key.collect::<Option<_>>()?;
+    (!key.iter().any(Datum::is_null)).then(|| tid::of_key(&key))
 }
 
 fn variables(firing: &TriggerCall<'_>, row: &'static CompositeType) -> SqlResult<Vec<Variable>> {
@@ -98,7 +106,14 @@ impl StatementContext<'_> {
         };
         let columns = firing.trigger.is_row.then(|| row.fields.iter().map(|f| f.ty).collect());
         let mut interpreter = Interpreter::of(self, format!("{name}()"), columns, SqlType::Trigger);
-        interpreter.declare_all(variables(firing, row)?);
+        let mut variables = variables(firing, row)?;
+        if routine.text.contains("ctid") || routine.text.contains("CTID") {
+            for (name, row) in [("new.ctid", firing.new), ("old.ctid", firing.old)] {
+                let value = ctid(firing, row).unwrap_or(Datum::Null);
+                variables.push(Variable::new(name, SqlType::Tid, value));
+            }
+        }
+        interpreter.declare_all(variables);
         match interpreter.body(&block).await? {
             Flow::Return(Some(value)) => Ok(value),
             _ => {

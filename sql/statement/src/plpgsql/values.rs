@@ -292,6 +292,9 @@ impl Interpreter<'_, '_> {
                 })
             }
             PathItem::Subscripts(_) if ty.underlying() == SqlType::Jsonb => Ok(SqlType::Jsonb),
+            PathItem::Subscripts(keys) if ty.underlying() == SqlType::Hstore && keys.len() == 1 => {
+                Ok(SqlType::Text)
+            }
             PathItem::Slice(_) if ty.underlying().element().is_some() => Ok(ty.underlying()),
             PathItem::Subscripts(_) | PathItem::Slice(_) => {
                 ty.underlying().element().ok_or_else(|| {
