@@ -359,6 +359,11 @@ impl IndexDescriptor {
 
     /// Returns the operator class at a position of the key, unless it is the default.
     pub fn class(&self, at: usize) -> Option<&str> {
+        self.class_clause(at)?.split(' ').next()
+    }
+
+    /// Like [`Self::class`], followed by any parameters: `gist_trgm_ops (siglen='32')`.
+    pub fn class_clause(&self, at: usize) -> Option<&str> {
         self.classes.iter().find(|(position, _)| *position == at).map(|(_, name)| name.as_str())
     }
 

@@ -10,7 +10,9 @@ use sql_values::types::{Datum, SqlType, UserType};
 use super::signature::{
     BOOL, INT4, OID, RECORD, TEXT, TEXT_ARRAY, boolean, function, oid, scalar, set, text,
 };
-use super::system::{always_null, column_name, key_parts, qualified, relation, table_of_text};
+use super::system::{
+    always_null, column_name, key_parts, qualified, relation, table_of_text, with_clause,
+};
 use super::{EvalContext, Function, SetRows};
 
 fn set_config(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
@@ -143,12 +145,27 @@ fn get_constraintdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
     };
     if index.is_exclusion() {
         let show = |text: &str| ctx.catalog.shown_over(&table, text, is_pretty(args));
-        let parts = key_parts(&table, index, &show)?.into_iter().zip(&index.exclusion);
-        let parts: Vec<_> = parts.map(|(part, it)| format!("{part} WITH {}", it.name())).collect();
+        let mut parts = key_parts(&table, index, &show)?;
+        for ((part, operator), (id, _)) in
+            parts.iter_mut().zip(&index.exclusion).zip(index.declared())
+        {
+            // Only these methods compare `citext` with its own operators.
+            let is_citext = matches!(index.method.name(), "btree" | "hash")
+                && table
+                    .position(*id)
+                    .is_some_and(|at| table.columns[at].ty.base() == SqlType::Citext);
+            let name = ctx.catalog.member_called(
+                is_citext.then_some(sql_values::extension::Extension::Citext),
+                operator.name(),
+            )?;
+            let name = if name == operator.name() { name } else { format!("OPERATOR({name})") };
+            *part = format!("{part} WITH {name}");
+        }
         let predicate = table.predicate(index).map(show).transpose()?;
         let predicate = predicate.map_or(String::new(), |text| format!(" WHERE ({text})"));
         let (method, parts) = (index.method.name(), parts.join(", "));
-        let text = format!("EXCLUDE USING {method} ({parts}){include}{predicate}{deferral}");
+        let with = with_clause(index, None);
+        let text = format!("EXCLUDE USING {method} ({parts}){include}{with}{predicate}{deferral}");
         return Ok(Datum::text(text));
     }
     Ok(Datum::text(format!("{kind} ({}){include}{deferral}", columns.join(", "))))

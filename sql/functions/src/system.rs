@@ -473,7 +473,7 @@ pub(super) fn key_parts(
             (true, false) => " DESC NULLS LAST",
             (true, true) => " DESC",
         };
-        let class = index.class(at).map_or(String::new(), |class| format!(" {class}"));
+        let class = index.class_clause(at).map_or(String::new(), |class| format!(" {class}"));
         Ok(format!("{}{class}{order}", key_part(table, *id, show)?))
     };
     index.declared().iter().enumerate().map(part).collect()
@@ -503,6 +503,15 @@ pub fn index_definition(
     if index.nulls_equal {
         text.push_str(" NULLS NOT DISTINCT");
     }
+    text.push_str(&with_clause(index, zone));
+    if let Some(predicate) = table.predicate(index) {
+        text.push_str(&format!(" WHERE {}", show(predicate)?));
+    }
+    Ok(text)
+}
+
+/// Prints the storage parameters of an index, if it has any.
+pub(super) fn with_clause(index: &IndexDescriptor, zone: Option<String>) -> String {
     let options =
         index_options(index, zone).into_iter().map(|(name, value)| {
             match quoted_identifier(&value) == value {
@@ -510,13 +519,8 @@ pub fn index_definition(
                 false => format!("{}='{}'", quoted_identifier(&name), value.replace('\'', "''")),
             }
         });
-    if options.len() > 0 {
-        text.push_str(&format!(" WITH ({})", options.collect::<Vec<_>>().join(", ")));
-    }
-    if let Some(predicate) = table.predicate(index) {
-        text.push_str(&format!(" WHERE {}", show(predicate)?));
-    }
-    Ok(text)
+    let options = options.collect::<Vec<_>>().join(", ");
+    if options.is_empty() { options } else { format!(" WITH ({options})") }
 }
 
 /// Lists the storage parameters of an index, including its bucket count and zone configuration.
@@ -554,8 +558,12 @@ pub fn shown_index_definition(
 ) -> SqlResult<String> {
     let mut shown = index.clone();
     for (_, class) in &mut shown.classes {
-        let trigram = class.ends_with("_trgm_ops").then_some(Extension::Trigram);
-        let extension = trigram.or(index.method.is_vector().then_some(Extension::Vector));
+        let extension = match class.split(' ').next() {
+            Some("gin_trgm_ops" | "gist_trgm_ops") => Some(Extension::Trigram),
+            Some("gist_hstore_ops") => Some(Extension::Hstore),
+            Some("citext_pattern_ops") => Some(Extension::Citext),
+            _ => index.method.is_vector().then_some(Extension::Vector),
+        };
         *class = ctx.catalog.member_called(extension, class)?;
     }
     let zone = ctx.catalog.comment(index.oid, system::ZONE_LABEL);

@@ -25,17 +25,12 @@ pub(super) fn object(cursor: &mut Cursor<'_>, word: &str) -> SqlResult<Statement
 
 /// Token patterns of unsupported features, anchored at the start of the statement. `_` matches any
 /// token, `…` matches any number of tokens, and `|` separates alternatives.
-const FEATURES: [(&str, &str); 9] = [
+const FEATURES: [(&str, &str); 7] = [
     ("… xmlelement|xmlexists|xmlforest|xmlparse|xmlpi|xmlroot|xmlserialize|xmltable (", "XML"),
     ("create … table … of", "a table of a type"),
     ("alter table … of", "a table of a type"),
     ("explain … create|declare|refresh", "EXPLAIN of anything but a query"),
     ("… tablesample … repeatable ( _ +|-|*|/|::|(", "an expression in REPEATABLE"),
-    (
-        "create … index … ( siglen|values_per_range|n_distinct_per_range|false_positive_rate",
-        "a parameter of an operator class",
-    ),
-    ("create|alter … exclude … with ( fillfactor|buffering", "WITH in an exclusion constraint"),
     ("create … rule … do", "CREATE RULE"),
     ("alter type … attribute … , add|alter|drop attribute", "ALTER TYPE with several actions"),
 ];

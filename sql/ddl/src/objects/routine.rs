@@ -28,6 +28,7 @@ use sql_statement::context::set_config::check_may_set;
 use sql_statement::plpgsql::validate;
 use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::extension::Extension;
 use sql_values::types::SqlType;
 
 use crate::access::owner;
@@ -503,11 +504,32 @@ async fn check_statements(
     Ok(writes)
 }
 
+/// True for `ALTER FUNCTION unaccent(text) IMMUTABLE`, which migrations run before they index the
+/// function. It is already immutable.
+async fn makes_unaccent_immutable(
+    changer: &mut SchemaChanger<'_>,
+    alter: &AlterRoutine,
+) -> SqlResult<bool> {
+    let name = &alter.name.name;
+    let is_only_change = matches!(&alter.action, AlterRoutineAction::Options(options)
+        if options.volatility == Some("IMMUTABLE") && options.strict.is_none()
+            && options.others.is_empty() && options.settings.is_empty());
+    if name.name != "unaccent" || !is_only_change {
+        return Ok(false);
+    }
+    let find =
+        |it: &Environment<'_>| it.catalog.extension(name.schema.as_deref(), Extension::Unaccent);
+    Ok(changer.cx.bind_with(&[], find).await?.is_some())
+}
+
 async fn alter_routine(changer: &mut SchemaChanger<'_>, alter: &AlterRoutine) -> SqlResult<()> {
     if matches!(alter.action, AlterRoutineAction::Rename(_) | AlterRoutineAction::SetSchema(_)) {
         definition::upgrade_users(changer, &alter.name.name.name).await?;
     }
     let Some((group, oid)) = changer.find_routine(alter.kind, &alter.name).await? else {
+        if makes_unaccent_immutable(changer, alter).await? {
+            return Ok(());
+        }
         return Err(changer.no_routine(alter.kind, &alter.name).await);
     };
     let old = changer.cx.begin_change(group.id).await?;

@@ -21,6 +21,9 @@ pub(super) async fn add_exclusion(
         let text = "exclusion constraints are not supported on partitioned tables";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
     }
+    if constraint.buckets > 0 {
+        return Err(SqlError::unsupported("hash sharding of an exclusion constraint"));
+    }
     if let Some(name) = &constraint.name {
         changer.check_free(&table.schema, name).await?;
         if table.constraint_names().any(|known| known == name) {

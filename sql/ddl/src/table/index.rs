@@ -122,9 +122,10 @@ pub(super) async fn create_on(
     let mut classes = Vec::new();
     for (at, (part, (id, _))) in create.parts.iter().zip(&key).enumerate() {
         if let (Some(class), Some(column)) = (&part.class, table.position(*id))
-            && !operator_classes::is_default(method, Some(class), table.columns[column].ty)?
+            && (!operator_classes::is_default(method, Some(class), table.columns[column].ty)?
+                || !part.class_options.is_empty())
         {
-            classes.push((at, class.clone()));
+            classes.push((at, index_method::class_clause(method, class, &part.class_options)?));
         }
     }
     let id = IndexId(table.next_index);

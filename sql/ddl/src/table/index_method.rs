@@ -49,6 +49,30 @@ pub(super) fn operator(name: &str) -> SqlResult<ExclusionOperator> {
         .ok_or_else(|| SqlError::unsupported(format!("operator {name} in an exclusion constraint")))
 }
 
+/// Checks the parameters of an operator class. Returns the class with them as SQL.
+pub(super) fn class_clause(
+    method: IndexMethod,
+    class: &str,
+    options: &[(String, String)],
+) -> SqlResult<String> {
+    let mut shown = Vec::new();
+    for (name, value) in options {
+        let has_signature = matches!(class, "gist_trgm_ops" | "gist_hstore_ops" | "tsvector_ops");
+        let valid = match name.as_str() {
+            "siglen" if method == IndexMethod::Gist && has_signature => 1.0..=2_024.0,
+            "values_per_range" if class.ends_with("_multi_ops") => 8.0..=256.0,
+            "n_distinct_per_range" if class.ends_with("_bloom_ops") => -1.0..=f64::from(i32::MAX),
+            "false_positive_rate" if class.ends_with("_bloom_ops") => 0.0001..=0.25,
+            _ => return Err(invalid(format!("unrecognized parameter \"{name}\""))),
+        };
+        if !value.parse::<f64>().is_ok_and(|value| valid.contains(&value)) {
+            return Err(invalid(format!("value {value} out of bounds for option \"{name}\"")));
+        }
+        shown.push(format!("{name}='{value}'"));
+    }
+    Ok(if shown.is_empty() { class.to_owned() } else { format!("{class} ({})", shown.join(", ")) })
+}
+
 /// Checks a new or changed index.
 pub(super) fn check(table: &TableDescriptor, index: &IndexDescriptor) -> SqlResult<()> {
     check_clauses(index)?;

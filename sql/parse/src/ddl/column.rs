@@ -90,9 +90,9 @@ impl ConstraintKind {
     /// Pops the next storage clauses from `said`, if this constraint is a key.
     fn buckets_among(&self, said: &mut VecDeque<Storage>) -> Storage {
         match self {
-            ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) => {
-                said.pop_front().unwrap_or_default()
-            }
+            ConstraintKind::PrimaryKey(_)
+            | ConstraintKind::Unique(_)
+            | ConstraintKind::Exclusion(_) => said.pop_front().unwrap_or_default(),
             _ => Storage::default(),
         }
     }

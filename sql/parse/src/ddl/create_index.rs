@@ -2,6 +2,7 @@
 
 use sql_values::error::SqlResult;
 use sqlparser::ast;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::buckets::Storage;
 use super::tree;
@@ -42,6 +43,9 @@ pub struct CreateIndex {
     pub predicate: Option<String>,
 }
 
+/// Parameter names and values.
+type ClassOptions = Vec<(String, String)>;
+
 /// A part of an index's key.
 #[derive(Clone, Debug)]
 pub struct IndexPart {
@@ -57,6 +61,8 @@ pub struct IndexPart {
     pub other_nulls: bool,
     /// The operator class, if one is named.
     pub class: Option<String>,
+    /// The parameters of the operator class.
+    pub class_options: ClassOptions,
 }
 
 /// The index and operators of an EXCLUDE constraint.
@@ -114,7 +120,15 @@ fn part(column: &ast::IndexColumn) -> SqlResult<IndexPart> {
         _ => None,
     };
     let name = label(bare).unwrap_or_else(|| "expr".into());
-    Ok(IndexPart { column, expr: plainly(bare), name, descending, other_nulls, class })
+    Ok(IndexPart {
+        column,
+        expr: plainly(bare),
+        name,
+        descending,
+        other_nulls,
+        class,
+        class_options: Vec::new(),
+    })
 }
 
 /// Returns the word that an expression contributes to a generated index name.
@@ -152,6 +166,38 @@ fn label(mut expr: &ast::Expr) -> Option<String> {
     }
 }
 
+/// Parses the operator class parameters of each key part, and returns the remaining tokens.
+fn split_class_options(
+    cursor: &Cursor<'_>,
+    tokens: &[TokenWithSpan],
+) -> SqlResult<(Vec<TokenWithSpan>, Vec<ClassOptions>)> {
+    let open = tokens.iter().position(|token| token.token == Token::LParen);
+    let index = open.map_or(tokens.len(), |open| open + 1);
+    let mut rest = Cursor { source: cursor.source, tokens, end: cursor.end, index };
+    let (mut kept, mut all, mut options) = (tokens[..index].to_vec(), Vec::new(), Vec::new());
+    // A class follows the part's first name or parenthesis, whereas a function begins the part.
+    let (mut is_past_value, mut follows_item) = (false, false);
+    while rest.peek().is_some_and(|token| *token != Token::RParen) {
+        let item = super::buckets::group(&mut rest);
+        kept.extend_from_slice(item);
+        let token = &item[0].token;
+        if *token == Token::Comma {
+            all.push(std::mem::take(&mut options));
+            is_past_value = false;
+        } else if let Token::Word(word) = token {
+            is_past_value |= follows_item;
+            let is_class = is_past_value && word.value.to_ascii_lowercase().ends_with("_ops");
+            if is_class && rest.peek() == Some(&Token::LParen) {
+                options = super::view::option_list(&mut rest)?;
+            }
+        }
+        follows_item = matches!(token, Token::Word(_) | Token::LParen);
+    }
+    all.push(options);
+    kept.extend_from_slice(&tokens[rest.index..]);
+    Ok((kept, all))
+}
+
 impl CreateIndex {
     pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
         if !(cursor.is("index") || cursor.is("unique") && cursor.is_at(1, "index")) {
@@ -163,9 +209,13 @@ impl CreateIndex {
         if let Some(only) = only {
             tokens.remove(only);
         }
+        let (tokens, class_options) = split_class_options(cursor, &tokens)?;
         match &*tree(cursor, tokens)? {
             ast::Statement::CreateIndex(create) => {
-                let create = of(create, &cursor.source.source_map)?;
+                let mut create = of(create, &cursor.source.source_map)?;
+                for (part, options) in create.parts.iter_mut().zip(class_options) {
+                    part.class_options = options;
+                }
                 Ok(Some(CreateIndex { only: only.is_some(), buckets, options, ..create }))
             }
             _ => Ok(None),

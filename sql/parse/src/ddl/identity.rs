@@ -43,7 +43,7 @@ pub(super) struct ExtractedClauses {
     pub(super) nulls_equal: VecDeque<bool>,
     /// The storage clauses of each inline PRIMARY KEY and UNIQUE.
     pub(super) column_buckets: VecDeque<buckets::Storage>,
-    /// The storage clauses of each table-level PRIMARY KEY and UNIQUE.
+    /// The storage clauses of each table-level PRIMARY KEY, UNIQUE and EXCLUDE.
     pub(super) table_buckets: VecDeque<buckets::Storage>,
 }
 
@@ -62,6 +62,7 @@ pub(super) fn tree(
             matches!(before, Token::Word(word) if word.value.eq_ignore_ascii_case("as"))
         };
         let is_unique = part.is("unique");
+        let is_exclusion = part.is("exclude");
         let is_primary = part.is("key")
             && part.index > 0
             && Cursor { index: part.index - 1, ..part }.is("primary");
@@ -69,6 +70,11 @@ pub(super) fn tree(
         part.index += 1;
         if is_identity {
             said.identities.push_back(in_parentheses(&mut part)?);
+        }
+        if is_exclusion && let Some(end) = end_of_exclusion_columns(&part) {
+            kept.extend_from_slice(&tokens[part.index..end]);
+            part.index = end;
+            said.table_buckets.push_back(buckets::of_key(&mut part)?);
         }
         if is_unique || is_primary {
             let start = part.index;
@@ -92,6 +98,23 @@ pub(super) fn tree(
     }
     let tree = cursor.source.statement(kept, cursor.end)?;
     Ok((tree, said))
+}
+
+/// Finds the end of `[USING method] (... WITH operator) [INCLUDE (...)]`, if that is next.
+fn end_of_exclusion_columns(cursor: &Cursor<'_>) -> Option<usize> {
+    let start = cursor.index + if cursor.is("using") { 2 } else { 0 };
+    let mut part = Cursor { index: start, ..*cursor };
+    part.peek().filter(|token| **token == Token::LParen)?;
+    buckets::group(&mut part);
+    // A table or function may be named `exclude`.
+    let has_operator = (start..part.index).any(|index| Cursor { index, ..*cursor }.is("with"));
+    let before = cursor.index.checked_sub(2).map(|index| Cursor { index, ..*cursor })?;
+    let is_table =
+        before.is("table") || before.is("exists") || before.peek() == Some(&Token::Period);
+    if part.eat("include") {
+        buckets::group(&mut part);
+    }
+    (has_operator && !is_table).then_some(part.index)
 }
 
 pub(super) fn in_parentheses(cursor: &mut Cursor<'_>) -> SqlResult<Vec<SequenceOption>> {

@@ -74,7 +74,7 @@ pub(super) fn encode_index(index: &IndexDescriptor) -> Index {
         column: column.0.into(),
         descending,
         other_nulls: index.other_nulls.contains(&at),
-        class: index.class(at).map(str::to_owned),
+        class: index.class_clause(at).map(str::to_owned),
     });
     Index {
         id: index.id.0,
