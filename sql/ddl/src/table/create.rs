@@ -111,9 +111,10 @@ pub(crate) async fn create_table(
     Ok(("CREATE TABLE".into(), notices))
 }
 
-/// Fails with 42701 for the name of a system column.
+/// Fails with 42701 for `tableoid`. A column may hide the other system columns, because
+/// applications of earlier releases have columns with their names.
 pub(super) fn check_not_system_column(name: &str) -> SqlResult<()> {
-    if !matches!(name, "tableoid" | "ctid" | "xmin" | "xmax" | "cmin" | "cmax") {
+    if name != "tableoid" {
         return Ok(());
     }
     let text = format!("column name \"{name}\" conflicts with a system column name");
