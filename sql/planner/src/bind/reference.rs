@@ -48,11 +48,13 @@ impl Binder<'_> {
             }
         }
         if let Some((level, expr, name, table, source)) = found {
-            // A table's own `ctid` hides one that an outer query has selected.
-            if name == "ctid"
-                && expr.ty() == SqlType::Tid
-                && let Some(inner) = self.only_table(&name, level, position)?
-            {
+            // A table's own system column hides one that an outer query has selected.
+            let is_selected = match name.as_str() {
+                "ctid" => expr.ty() == SqlType::Tid,
+                "xmin" | "xmax" => expr.ty() == SqlType::Xid && source.is_none(),
+                _ => false,
+            };
+            if is_selected && let Some(inner) = self.only_table(&name, level, position)? {
                 return self.system_column(inner, &name, position);
             }
             self.require_column(source);
@@ -235,6 +237,7 @@ impl Binder<'_> {
         };
         let (mut row, name) = (whole_row(scope, item), called.name.clone());
         let own = scope.entries.iter().filter(|entry| entry.table == Some(item));
+        let has_names = own.clone().any(|entry| entry.expr.ty().is_named());
         let mut sources: Vec<_> = own.map(|entry| entry.source).collect();
         if let (Some(table), Some(current)) = (&called.table, current_row(self, scope, item)) {
             row = unless_absent(scope, item, current);
@@ -251,6 +254,9 @@ impl Binder<'_> {
             stored.flat_map(|table| &table.columns).any(|column| column.not_null && !column.hidden);
         if called.nullable && !has_value && self.presence_markers == PresenceMarkers::None {
             self.presence_markers = PresenceMarkers::Wanted;
+        }
+        if has_names {
+            self.look_up(sql_catalog::CatalogPreload::Objects);
         }
         sources.into_iter().for_each(|source| self.require_column(source));
         Ok(self.read(level, row, name, position))

@@ -457,6 +457,11 @@ impl Binder<'_> {
         let Candidate { function, mut params, places, repeats, .. } = candidate;
         if self.functions.function(function.oid).is_some() {
             self.look_up(CatalogPreload::of_call(function));
+            // The function may print a row's `regclass` fields.
+            let has_names = |(arg, _): &LocatedExpr| matches!(arg.ty(), SqlType::Composite(row) if row.fields.iter().any(|it| it.ty.is_named()));
+            if given.args.iter().any(has_names) {
+                self.look_up(CatalogPreload::Objects);
+            }
             self.writes |= LargeObjectRequest::is_written_by(function.name);
         }
         let mut args = given.args;

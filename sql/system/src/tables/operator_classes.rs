@@ -58,7 +58,7 @@ const MULTIRANGES: u32 = 4_537;
 /// The classes that do not derive from a B-tree class: OID, method, name, input type, default flag.
 /// An extension's classes have OIDs in its block.
 #[rustfmt::skip]
-const OTHER_CLASSES: [(u32, IndexMethod, &str, u32, bool); 21] = [
+const OTHER_CLASSES: [(u32, IndexMethod, &str, u32, bool); 22] = [
     (10_100, Gin, "array_ops", ARRAYS, true),
     (10_101, Gin, "jsonb_ops", 3_802, true),
     (10_102, Gin, "jsonb_path_ops", 3_802, false),
@@ -76,6 +76,7 @@ const OTHER_CLASSES: [(u32, IndexMethod, &str, u32, bool); 21] = [
     (13_890, Gist, "gist_ltree_ops", 13_800, true),
     (13_901, Bloom, "int4_ops", 23, true),
     (13_902, Bloom, "text_ops", 25, true),
+    (14_090, Btree, "citext_pattern_ops", 25, false),
     (14_190, Gin, "gin_hstore_ops", 14_100, true),
     (14_191, Gist, "gist_hstore_ops", 14_100, true),
     (14_290, Gin, "gin_trgm_ops", 25, false),
