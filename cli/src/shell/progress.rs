@@ -18,6 +18,7 @@ const JOB_POLL: Duration = Duration::from_secs(1);
 /// A status line on stderr, if that is a terminal.
 pub(super) struct Progress {
     is_enabled: Cell<bool>,
+    is_cancelling: Cell<bool>,
     begun: Instant,
     line: RefCell<Option<ProgressBar>>,
     rows: Cell<u64>,
@@ -28,6 +29,7 @@ impl Progress {
     pub(super) fn new(is_wanted: bool) -> Progress {
         Progress {
             is_enabled: Cell::new(is_wanted && std::io::stderr().is_terminal()),
+            is_cancelling: Cell::default(),
             begun: Instant::now(),
             line: RefCell::default(),
             rows: Cell::default(),
@@ -37,6 +39,10 @@ impl Progress {
 
     pub(super) fn is_enabled(&self) -> bool {
         self.is_enabled.get()
+    }
+
+    pub(super) fn cancel_requested(&self) {
+        self.is_cancelling.set(true);
     }
 
     pub(super) fn received_row(&self) {
@@ -97,6 +103,7 @@ impl Progress {
             return;
         }
         let detail = match self.rows.get() {
+            _ if self.is_cancelling.get() => "cancelling; Ctrl-C again quits the shell".to_owned(),
             0 => self.detail.borrow().clone(),
             rows => format!("received {} rows", HumanCount(rows)),
         };
@@ -107,6 +114,8 @@ impl Progress {
         };
         let message = format!("[{:.1} s] {detail}", self.begun.elapsed().as_secs_f64());
         self.line.borrow_mut().get_or_insert_with(create).set_message(message);
+        // At the right margin, the echo of Ctrl-C would wrap, and the line could not be erased.
+        eprint!("\r");
     }
 }
 

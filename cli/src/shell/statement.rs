@@ -126,6 +126,7 @@ fn exchange(
     let canceller = client.canceller();
     let cancel = async {
         if tokio::signal::ctrl_c().await.is_ok() {
+            progress.cancel_requested();
             // The statement's own response reports the outcome.
             let _ = Box::pin(canceller).await;
         }

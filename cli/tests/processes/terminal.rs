@@ -87,6 +87,7 @@ fn the_shell_completes_copies_pages_cancels_and_reconnects() {
         ("select 1 from shop.orders o where o.rem", "o.\"Remark\""),
         ("select generate_ser", "generate_series("),
         ("\\copy t from row", "rows.csv"),
+        ("alter system set range.s", "set range.size_max"),
     ] {
         shell.begin(typed);
         shell.keys("Tab");
@@ -105,7 +106,11 @@ fn the_shell_completes_copies_pages_cancels_and_reconnects() {
     shell.keys("q");
 
     shell.enter("select pg_sleep(600);", "Ctrl-C cancels");
+    cluster.node(0).signal("-STOP");
     shell.keys("C-c");
+    shell.shows("Ctrl-C again quits");
+    cluster.node(0).signal("-CONT");
+    eventually("the status is erased", || (!shell.screen().contains("Ctrl-C")).then_some(()));
     shell.shows("SQLSTATE: 57014");
     shell.enter("\\copy shop.orders (id) from program 'sleep 1; seq 10 20000; sleep 600'", "");
     shell.shows("sent 64.00 KiB");
