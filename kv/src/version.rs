@@ -55,7 +55,6 @@ gates! {
     LargeObjects = 2, "large objects";
     Extensions = 2, "extensions, text search types and the type tid";
     SearchIndexes = 2, "inverted and vector indexes, exclusion constraints";
-    /// Partial indexes that keep the entries of matching rows together.
     PredicateBuckets = 2, "bucketed partial indexes";
 }
 
