@@ -66,6 +66,16 @@ fn check(snapshot: &dyn EngineSnapshot, versions: &Versions, rng: &Seeded) -> u6
     for key in (0..8).map(|_| random_key(rng)) {
         assert_eq!(snapshot.get(&key).unwrap().as_ref(), model.get(&key), "{key:?} at {number}");
     }
+    let keys: Vec<Bytes> = (0..8).map(|_| random_key(rng)).collect();
+    let (wanted, mut found) = (Vec::from_iter(keys.iter().map(|key| &key[..])), Vec::new());
+    let mut add = |at: usize, value: &[u8]| {
+        found.push((at, Bytes::copy_from_slice(value)));
+        Ok(())
+    };
+    snapshot.get_each(&wanted, &mut add).unwrap();
+    let stored =
+        keys.iter().enumerate().filter_map(|(at, key)| Some((at, model.get(key)?.clone())));
+    assert_eq!(found, Vec::from_iter(stored), "get_each at {number}");
     let first = rng.below(KEYS).saturating_sub(10);
     let (span, reverse) = (key(first)..key(first + 12), rng.below(2) == 0);
     let mut expected: Vec<_> =
