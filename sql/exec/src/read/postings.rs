@@ -46,6 +46,8 @@ struct List {
 
 enum Tree {
     List(usize),
+    /// The rows that a list lacks. It supplies no candidates.
+    Without(usize),
     AtLeast(usize, Vec<Tree>),
 }
 
@@ -54,6 +56,7 @@ enum Tree {
 enum Size {
     Known(usize),
     Reaches(Reverse<RowKey>),
+    Unbounded,
 }
 
 struct Search {
@@ -143,6 +146,10 @@ impl Search {
                 self.lists.push(List { keys, unread, start, is_ordered, is_redundant });
                 Some(Tree::List(at))
             }
+            Query::Without(entries) => match self.add(*entries, all)? {
+                Tree::List(at) => Some(Tree::Without(at)),
+                _ => None,
+            },
             Query::AtLeast(count, parts) => {
                 let parts = parts.into_iter().map(|part| self.add(part, all));
                 Some(Tree::AtLeast(count, parts.collect::<Option<_>>()?))
@@ -153,6 +160,7 @@ impl Search {
     /// Puts the smallest parts first, and returns the size of the largest list that must be read.
     fn sort_by_size(&self, tree: &mut Tree) -> Size {
         match tree {
+            Tree::Without(_) => Size::Unbounded,
             Tree::List(at) => match &self.lists[*at] {
                 list if list.unread.is_empty() => Size::Known(list.keys.len()),
                 list => {
@@ -200,6 +208,7 @@ impl Search {
         Box::pin(async move {
             let (count, parts) = match tree {
                 Tree::AtLeast(count, parts) => (*count, parts),
+                Tree::Without(_) => return Ok(None),
                 Tree::List(at) => {
                     while self.lists[*at].keys.len() <= most && self.extend(*at, run).await? {}
                     let list = &self.lists[*at];
@@ -250,7 +259,8 @@ impl Search {
                 run.step().await?;
                 let asked: Vec<&RowKey> = open.iter().map(|at| keys[*at]).collect();
                 let verdicts = match part {
-                    Tree::List(at) => self.probe(*at, &asked, run).await?,
+                    Tree::List(at) => self.probe(*at, false, &asked, run).await?,
+                    Tree::Without(at) => self.probe(*at, true, &asked, run).await?,
                     Tree::AtLeast(count, parts) => {
                         let (none, parts) = (vec![0; asked.len()], Vec::from_iter(parts));
                         self.count_hits(&asked, none, *count, &parts, run).await?
@@ -264,10 +274,11 @@ impl Search {
         })
     }
 
-    /// Returns for each sorted key whether a list may have it.
+    /// Returns for each sorted key whether a list may have it or, if `is_negated`, may lack it.
     async fn probe(
         &mut self,
         at: usize,
+        is_negated: bool,
         keys: &[&RowKey],
         run: &mut Run<'_>,
     ) -> SqlResult<Vec<bool>> {
@@ -276,7 +287,7 @@ impl Search {
             let list = &self.lists[at];
             while let Some(key) = keys.get(verdicts.len()).filter(|key| list.decides(key)) {
                 position += list.keys[position..].iter().take_while(|own| own < key).count();
-                let is_hit = list.keys.get(position) == Some(*key);
+                let is_hit = (list.keys.get(position) == Some(*key)) != is_negated;
                 misses += usize::from(!is_hit);
                 verdicts.push(is_hit);
             }

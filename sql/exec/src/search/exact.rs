@@ -14,7 +14,9 @@ const MAX_TEXT_BYTES: usize = MAX_TERM_BYTES / 2 - 8;
 pub(crate) fn is_exact((kind, ty): (K, SqlType), operator: O, value: &Datum) -> bool {
     let are_whole = |all: &[Datum]| !all.is_empty() && all.iter().all(has_own_term);
     match (kind, operator, value) {
-        (K::Lexemes, O::Matches, Datum::Packed(_, bytes)) => is_boolean(TsQuery::of(bytes), 0),
+        (K::Lexemes, O::Matches, Datum::Packed(_, bytes)) => {
+            is_boolean(TsQuery::of(bytes), 0) && needs_term(TsQuery::of(bytes))
+        }
         (K::Elements, O::Contains | O::Overlaps, Datum::Array(all)) => {
             use SqlType as T;
             matches!(
@@ -37,13 +39,24 @@ fn has_own_term(value: &Datum) -> bool {
     }
 }
 
-/// True for AND and OR over lexemes and prefixes. Entries have no weights or positions.
+/// True for AND and OR over terms and negated terms. Entries have no weights or positions.
 fn is_boolean(query: TsQuery<'_>, depth: usize) -> bool {
     match query.node() {
         Node::Term(term) => term.weights == 0 && (1..MAX_TEXT_BYTES).contains(&term.word.len()),
         Node::Binary(Connective::And | Connective::Or, left, right) => {
             depth < MAX_DEPTH && is_boolean(left, depth + 1) && is_boolean(right, depth + 1)
         }
-        Node::Empty | Node::Not(_) | Node::Binary(..) => false,
+        Node::Not(inner) => matches!(inner.node(), Node::Term(_)) && is_boolean(inner, depth),
+        Node::Empty | Node::Binary(..) => false,
+    }
+}
+
+/// True if a match of a boolean query has an entry. Otherwise it could not be told from NULL.
+fn needs_term(query: TsQuery<'_>) -> bool {
+    match query.node() {
+        Node::Term(_) => true,
+        Node::Binary(Connective::Or, left, right) => needs_term(left) && needs_term(right),
+        Node::Binary(_, left, right) => needs_term(left) || needs_term(right),
+        Node::Empty | Node::Not(_) => false,
     }
 }

@@ -24,6 +24,8 @@ pub(crate) enum Query {
         /// The other parts of its conjunction probably remove the same rows.
         is_redundant: bool,
     },
+    /// The row has none of the `Entries`. Their terms must be neither hashed nor truncated.
+    Without(Box<Query>),
     /// At least this many of the parts hold, and at least one. No part is `Unrestricted`.
     AtLeast(usize, Vec<Query>),
 }

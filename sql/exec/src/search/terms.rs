@@ -11,6 +11,7 @@ use sql_values::types::tsquery::{Connective, Node, TsQuery};
 use sql_values::types::tsvector::TsVector;
 use sql_values::types::{Datum, SqlType, hstore, ltree};
 
+use super::exact::is_exact;
 use super::interval::{self, Interval};
 use super::json::{self, PathQuery};
 use super::key::{MAX_TERM_BYTES, TermSpace};
@@ -139,7 +140,9 @@ pub(crate) fn of_condition(
             let combine = if operator == O::HasAnyKey { Query::any } else { Query::all };
             combine(keys.collect())
         }
-        (K::Lexemes, _, Datum::Packed(_, bytes)) => of_tsquery(space, TsQuery::of(bytes), 0),
+        (K::Lexemes, _, Datum::Packed(_, bytes)) => {
+            of_tsquery(space, TsQuery::of(bytes), is_exact((kind, ty), operator, value), 0)
+        }
         (K::Trigrams, O::Equals, _) => Query::sample_of_all(terms_as(kind)?),
         (K::Trigrams, O::Like | O::ILike, Datum::Text(pattern)) => like(pattern),
         (K::Trigrams, O::Regex | O::IRegex, Datum::Text(regex)) => match like_patterns(regex) {
@@ -217,7 +220,7 @@ fn of_range_operator(
     })
 }
 
-fn of_tsquery(space: &TermSpace, query: TsQuery<'_>, depth: usize) -> Query {
+fn of_tsquery(space: &TermSpace, query: TsQuery<'_>, may_negate: bool, depth: usize) -> Query {
     let is_or = |connective: &Connective| matches!(connective, Connective::Or);
     match query.node() {
         Node::Empty => Query::NOTHING,
@@ -232,10 +235,13 @@ fn of_tsquery(space: &TermSpace, query: TsQuery<'_>, depth: usize) -> Query {
                     Node::Binary(inner, left, right) if is_or(&inner) == is_or(&outer) => {
                         stack.extend([right, left]);
                     }
-                    _ => parts.push(of_tsquery(space, next, depth + 1)),
+                    _ => parts.push(of_tsquery(space, next, may_negate, depth + 1)),
                 }
             }
             if is_or(&outer) { Query::any(parts) } else { Query::all(parts) }
+        }
+        Node::Not(term) if may_negate => {
+            Query::Without(Box::new(of_tsquery(space, term, false, depth)))
         }
         Node::Not(_) | Node::Binary(..) => Query::Unrestricted,
     }

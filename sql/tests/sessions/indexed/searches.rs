@@ -40,6 +40,8 @@ const SEARCHES: &[(&str, &[&str])] = &[
         "v @@ 'w1 & x5'", "v @@ 'x1:*'", "v @@ 'all & !w2'", "v @@ '!w2 | x2'", "v @@ 'w3 <-> (x3 | x7:A)'",
         "v @@ 'w1:A | x2:A'", "v @@ 'x5 <-> w1 | x6'", "v @@ 'x1:* & (w1 | w2)'", "v @@ 'w1' and id % 3 = 0",
         "v @@ 'x1' or v @@ 'w2' and id % 3 = 0", "v @@ 'w1' and v @@ '!x5'",
+        "v @@ '!x1:* & w1'", "v @@ 'w1 & (!x5 | x9) | x2'", "v @@ 'w1 & !all:A'", "v @@ 'w1 <-> !all'",
+        "v @@ 'x3 & !w3'",
     ]),
     ("gin (t gin_trgm_ops)", &[
         "t like '%pple p%'", "t ilike 'aPP_ef%'", r"t like 'a\_b%'", "t like '%e'", "t like '%Äpf%'",
