@@ -395,8 +395,12 @@ async fn fill(
     query: &str,
     parameters: (&[SqlType], &[Datum]),
 ) -> SqlResult<u64> {
-    // The query may end in a comment.
-    let text = format!("insert into {} select * from ({query}\n) q", quoted(table));
+    // A WITH clause that writes must stay at the top level. The query may end in a comment.
+    let text =
+        match query.trim_start().get(..4).is_some_and(|word| word.eq_ignore_ascii_case("with")) {
+            true => format!("insert into {} {query}", quoted(table)),
+            false => format!("insert into {} select * from ({query}\n) q", quoted(table)),
+        };
     sql_statement::context::fill::run(&mut changer.cx, table.id, &text, parameters).await
 }
 

@@ -106,7 +106,8 @@ fn determined(slot: usize, keys: &[Expr], scope: &Scope) -> bool {
             entry.table.is_some() && matches!(entry.expr, Expr::Slot(s, _) if s == slot)
         })
     };
-    let Some(item) = entry_of(slot).and_then(|entry| entry.table) else { return false };
+    let item = entry_of(slot).and_then(|entry| entry.table);
+    let Some(item) = item.or_else(|| scope.item_of_xmin(slot)) else { return false };
     let Some(table) = scope.items.get(item).and_then(|item| item.table.as_ref()) else {
         return false;
     };

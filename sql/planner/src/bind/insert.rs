@@ -37,21 +37,21 @@ pub(super) fn bind_insert(
     };
     let target = bind_target(binder, target, Write::Insert)?;
     let table = &target;
-    let targets = target_columns(binder, &target, &insert.columns)?;
     let implicit = insert.columns.is_empty();
-    let written: Vec<usize> = match insert.source.as_deref().map(|query| &*query.body) {
+    let width = match insert.source.as_deref().map(|query| &*query.body) {
         // Without a column list, a short row leaves the last columns to their defaults.
         Some(SetExpr::Values(values))
             if implicit
                 && !values.rows.is_empty()
                 && insert.source.as_deref().is_some_and(is_plain) =>
         {
-            let width = expand_row_variables(binder, &values.rows[0].content)?.len();
-            targets.iter().take(width).map(|target| target.column).collect()
+            expand_row_variables(binder, &values.rows[0].content)?.len()
         }
-        Some(_) => targets.iter().map(|target| target.column).collect(),
-        None => Vec::new(),
+        Some(_) => usize::MAX,
+        None => 0,
     };
+    let targets = target_columns(binder, &target, &insert.columns, width)?;
+    let written: Vec<usize> = targets.iter().take(width).map(|target| target.column).collect();
     binder.require_written(&target, Privileges::INSERT, &written);
     let before = match &insert.source {
         Some(query) => push_with(binder, query.with.as_ref())?,
@@ -109,15 +109,20 @@ pub(super) fn bind_insert(
     Ok((Node::Insert(insert), columns))
 }
 
-/// Resolves the target column list, which defaults to all visible columns.
+/// Resolves the target column list, which defaults to all visible columns. A view's computed
+/// column ends that list if the `width` values of a row do not reach it.
 pub(super) fn target_columns(
     binder: &Binder<'_>,
     target: &Target,
     names: &[ast::ObjectName],
+    width: usize,
 ) -> SqlResult<Vec<InsertColumn>> {
     if names.is_empty() {
         let whole = |column| InsertColumn { column, part: Vec::new(), position: None };
-        let all = target.all_columns().into_iter();
+        let all = target
+            .all_columns()
+            .into_iter()
+            .take_while(|(at, place)| place.is_some() || *at < width);
         let column = |(at, place): (usize, Option<usize>)| {
             place.map(whole).ok_or_else(|| target.refuse(at, Write::Insert))
         };

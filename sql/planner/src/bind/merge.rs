@@ -198,7 +198,7 @@ fn merged_row(
             }
         })
         .collect::<SqlResult<_>>()?;
-    let targets = target_columns(binder, table, &columns)?;
+    let targets = target_columns(binder, table, &columns, usize::MAX)?;
     let written: Vec<usize> = targets.iter().map(|target| target.column).collect();
     binder.require_written(table, Privileges::INSERT, &written);
     let mut full = default_values(binder, table)?;

@@ -5,6 +5,7 @@ use std::slice::Iter;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::layout::CARRIER_SIGN;
+use sql_catalog::descriptor::layout::XMIN;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_plan::{Expr, MORE_SLOTS};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -176,6 +177,23 @@ impl Scope {
         let name = &self.items.get(entry.table?)?.name;
         let is_only = self.items.iter().filter(|item| item.name == *name).count() == 1;
         (is_only && !name.is_empty()).then(|| name.clone())
+    }
+
+    /// Returns an item's table and the slot of its first column, which may be hidden.
+    pub(super) fn table_of(&self, item: usize) -> Option<(Arc<TableDescriptor>, usize)> {
+        let table = self.items[item].table.clone()?;
+        let entry = self.entries.iter().find(|entry| entry.table == Some(item))?;
+        let Expr::Slot(slot, _) = entry.expr else { return None };
+        let first = slot.checked_sub(table.position(entry.source?.1)?)?;
+        Some((table, first))
+    }
+
+    /// Finds the item whose stored `xmin` is in a slot.
+    pub(super) fn item_of_xmin(&self, slot: usize) -> Option<usize> {
+        let slot_in = |item| {
+            self.table_of(item).and_then(|(table, first)| Some(first + table.position(XMIN)?))
+        };
+        (0..self.items.len()).find(|item| slot_in(*item) == Some(slot))
     }
 
     /// Finds a FROM item by name.

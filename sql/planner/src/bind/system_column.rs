@@ -46,7 +46,7 @@ pub(super) fn bind_system_column(
         return Err(refusal(" in a table's definition"));
     }
     let scope = &binder.levels[binder.levels.len() - 1 - level].scope;
-    let (table, first) = table_of(scope, item).ok_or_else(|| refusal(" of this relation"))?;
+    let (table, first) = scope.table_of(item).ok_or_else(|| refusal(" of this relation"))?;
     let has_children = scope.items[item].oid.is_some();
     let (oid, ty, places) = match name {
         "xmax" => return Ok(scope.upsert_xmax.clone().unwrap_or_else(|| xid(0))),
@@ -80,15 +80,6 @@ pub(super) fn bind_system_column(
     }
     let function = binder.functions.function(oid).ok_or_else(|| refusal(""))?;
     Ok(Expr::Call { function, args, ty })
-}
-
-/// Returns an item's table and the slot of its first column, which may be hidden.
-fn table_of(scope: &Scope, item: usize) -> Option<(Arc<TableDescriptor>, usize)> {
-    let table = scope.items[item].table.clone()?;
-    let entry = scope.entries.iter().find(|entry| entry.table == Some(item))?;
-    let Expr::Slot(slot, _) = entry.expr else { return None };
-    let first = slot.checked_sub(table.position(entry.source?.1)?)?;
-    Some((table, first))
 }
 
 /// Returns the positions in `parent` of the primary key of `leaf`.

@@ -101,7 +101,7 @@ impl CompositeType {
         values.resize(self.fields.len(), Datum::Null);
         let mut row = Record::named(values, self.names.clone());
         let types = self.fields.iter().map(|field| field.ty);
-        if types.clone().any(super::record::needs_type_for_output) {
+        if types.clone().any(record::needs_type_for_output) {
             row = row.with_types(types);
         }
         Datum::Record(Arc::new(row))
