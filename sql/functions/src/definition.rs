@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::policy::restricts;
 use sql_catalog::descriptor::roles::role_of_name;
+use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
 use sql_catalog::system::{checked_table, rule_oid};
 use sql_values::error::SqlResult;
@@ -47,9 +48,18 @@ fn changes(table: &TableDescriptor) -> i32 {
     }
 }
 
+/// Like [`changes`], for the writes that INSTEAD OF triggers handle.
+fn triggered_changes(table: &TableDescriptor, with_triggers: bool) -> i32 {
+    let bits = [(Event::Update, 4), (Event::Insert, 8), (Event::Delete, 16)].into_iter();
+    bits.filter(|(event, _)| with_triggers && table.has_instead(*event)).map(|(_, bit)| bit).sum()
+}
+
 fn is_updatable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let table = ctx.catalog.table_by_id(TableId(oid(args, 0)?))?;
-    Ok(Datum::Int4(table.map_or(0, |table| changes(&table))))
+    let with_triggers = boolean(args, 1)?;
+    Ok(Datum::Int4(
+        table.map_or(0, |table| changes(&table) | triggered_changes(&table, with_triggers)),
+    ))
 }
 
 fn is_column_updatable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -59,7 +69,11 @@ fn is_column_updatable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum
         None => column > 0,
     };
     // PostgreSQL requires both UPDATE and DELETE.
-    Ok(Datum::Bool(table.is_some_and(|table| changes(&table) & 20 == 20 && is_written(&table))))
+    let with_triggers = boolean(args, 2)? && column > 0;
+    Ok(Datum::Bool(table.is_some_and(|table| {
+        let automatic = changes(&table) & if is_written(&table) { 20 } else { 16 };
+        (automatic | triggered_changes(&table, with_triggers)) & 20 == 20
+    })))
 }
 
 fn access_method_property(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

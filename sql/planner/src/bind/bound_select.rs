@@ -33,7 +33,9 @@ impl BoundSelect {
         exprs.extend(&mut self.having);
         exprs.extend(&mut self.extras);
         exprs.extend(&mut self.groups);
-        exprs.extend(level.sets.iter_mut().flat_map(|set| &mut set.args));
+        // A call that GROUP BY has expanded no longer evaluates its arguments.
+        let pending = level.sets.iter_mut().filter(|set| set.place.is_none());
+        exprs.extend(pending.flat_map(|set| &mut set.args));
         for (window, call) in &mut level.windows {
             exprs.extend(window.exprs_mut());
             exprs.extend(call.args.iter_mut().chain(&mut call.filter));

@@ -304,8 +304,11 @@ impl Binder<'_> {
             let mut scope = Scope::default();
             scope.add(
                 Item::derived(name.name),
-                columns.into_iter().map(|c| (c.name, c.ty, c.source, false)),
+                columns.iter().map(|c| (c.name.clone(), c.ty, c.source, false)),
             );
+            for (entry, column) in scope.entries.iter_mut().zip(columns) {
+                entry.fields = column.fields;
+            }
             scope.star.truncate(scope.star.len() - hidden);
             return Ok(Source { node, scope, lateral: false });
         }

@@ -66,7 +66,17 @@ pub(super) fn inline_scalar(
     let mut uses = vec![0; args.len()];
     expr.look(&mut |part, _| count(part, &mut uses));
     if function.strict && (!is_strict(&expr) || uses.contains(&0)) {
-        return None;
+        // A domain's check cannot call functions, so checks test for NULL arguments themselves.
+        if binder.levels.last()?.clause != super::level::Clause::Check || expr.has_subquery() {
+            return None;
+        }
+        let guards = args.iter().enumerate().map(|(at, arg)| {
+            (Expr::IsNull(Box::new(Expr::Param(at, arg.ty()))), Expr::Const(Datum::Null, ty))
+        });
+        if !args.is_empty() {
+            expr = Expr::Case { branches: guards.collect(), otherwise: Some(Box::new(expr)), ty };
+        }
+        uses.iter_mut().for_each(|uses| *uses += 1);
     }
     may_replace(args, &uses).then_some(())?;
     binder.repeat(expr.size()).ok()?;

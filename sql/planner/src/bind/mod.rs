@@ -116,7 +116,7 @@ pub(crate) use target::writable;
 pub use trigger::{bind_trigger_condition, columns_of_condition};
 pub use udf::{Arguments, bind_cast, bind_free};
 pub(crate) use udf::{bind_as, bind_typed};
-pub use view::QueryDescription;
+pub use view::{QueryDescription, view_column_sources};
 pub(crate) use view::{bind_view, described};
 pub use write_rules::as_generated;
 

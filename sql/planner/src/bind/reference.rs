@@ -416,8 +416,9 @@ fn whole_row(scope: &Scope, item: usize) -> Expr {
 /// Gives the result of [`whole_row`] its table's row type.
 fn typed_row(row: Expr, ty: SqlType) -> Expr {
     match (row, ty) {
-        (Expr::Row(values, _), SqlType::Composite(of)) if values.len() == of.fields.len() => {
-            Expr::Cast { input: Box::new(Expr::Row(values, None)), ty, explicit: false }
+        (Expr::Row(values, names), SqlType::Composite(of)) if values.len() == of.fields.len() => {
+            // The names distinguish the row from a constructor, which compares NULLs differently.
+            Expr::Cast { input: Box::new(Expr::Row(values, names)), ty, explicit: false }
         }
         (Expr::Case { mut branches, otherwise: Some(row), .. }, _) => {
             let row = typed_row(*row, ty);

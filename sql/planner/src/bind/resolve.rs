@@ -13,6 +13,7 @@ use super::collate::{agreed, check_searchable, collated_operands};
 use super::comparable::{normalize_operands, normalize_search_arguments};
 use super::fold::fold_constant;
 use super::function_columns::described;
+use super::scope::WholeRows;
 use super::udf::{Callee, bind_argument_default, user_functions};
 use super::{Binder, LocatedExpr, extension};
 
@@ -378,6 +379,17 @@ impl Binder<'_> {
         let name = callee.to_string();
         let (function, args, ty) = self.function_of(&all, &name, given, is_variadic, position)?;
         self.record_call(position, &callee.name, function);
+        // The body of a polymorphic function finds a row's fields through the argument's type.
+        if self.whole_rows == WholeRows::Anonymous
+            && matches!(function.body, Body::UserFunction(_))
+            && function.args.iter().zip(&args).any(|(param, arg)| {
+                let ty = arg.ty();
+                !matches!(param, ParamType::Exact(_))
+                    && ty.element().unwrap_or(ty) == SqlType::Record
+            })
+        {
+            self.whole_rows = WholeRows::TypeWanted;
+        }
         Ok((self.with_columns(function, &args, position)?, args, ty))
     }
 

@@ -90,7 +90,7 @@ pub(crate) fn expand(mut node: Node, level: &mut Level, wanted: &dyn Fn(usize) -
     let mut needed: Vec<bool> = (0..level.sets.len()).map(wanted).collect();
     for index in (0..needed.len()).rev() {
         // Arguments were bound before their call.
-        if needed[index] {
+        if needed[index] && level.sets[index].place.is_none() {
             let slots = level.sets[index].args.iter().flat_map(Expr::slots);
             slots.filter_map(set_of).for_each(|argument| needed[argument] = true);
         }

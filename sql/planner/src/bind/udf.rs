@@ -24,7 +24,7 @@ use sql_values::types::{Field, SqlType, UserType, kept};
 use sqlparser::ast;
 
 use super::access::{field_at, row_fields};
-use super::domain::with_domain_checks;
+use super::domain::{cast_row, with_domain_checks};
 use super::level::{Clause, Level};
 use super::scope::Scope;
 use super::{Binder, Environment};
@@ -389,7 +389,18 @@ fn coerce_result(
         }
         is_same = false;
         let from = column.ty;
-        let cast = binder.try_coerce(slot, *ty, CastContext::Assignment, None)?;
+        let cast = match (column.fields.take(), *ty) {
+            (Some(fields), SqlType::Composite(row_type)) => {
+                let fields = fields.into_iter().enumerate();
+                let fields =
+                    fields.map(|(at, (_, ty))| Expr::Field(Box::new(slot.clone()), at, ty));
+                let row = Expr::Row(fields.collect(), None);
+                let row = cast_row(binder, row, row_type, CastContext::Assignment, None)?;
+                let branches = vec![(Expr::Not(Box::new(Expr::IsNull(Box::new(slot)))), row)];
+                Some(Expr::Case { branches, otherwise: None, ty: *ty })
+            }
+            _ => binder.try_coerce(slot, *ty, CastContext::Assignment, None)?,
+        };
         exprs.push(cast.ok_or_else(|| {
             let detail = match types.len() {
                 1 => format!("Actual return type is {}.", from.name()),

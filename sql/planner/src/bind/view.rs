@@ -6,8 +6,8 @@
 use std::mem::{replace, take};
 use std::sync::Arc;
 
-use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::view::{ViewDescriptor, ViewName};
+use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::system;
 use sql_parse::Name;
 use sql_parse::source_map::SourceMap;
@@ -21,6 +21,24 @@ use super::{Binder, Environment, table};
 
 /// The rows of a view: its own columns, in their order.
 pub(super) fn expand_view(binder: &mut Binder<'_>, view: &Arc<TableDescriptor>) -> SqlResult<Node> {
+    let (node, columns) = bind_definition(binder, view)?;
+    Ok(as_declared(node, &columns, view))
+}
+
+/// Returns, for each column of a view, the column that it passes through unchanged, if any.
+pub fn view_column_sources(
+    view: &Arc<TableDescriptor>,
+    environment: &Environment<'_>,
+) -> SqlResult<Vec<Option<(TableId, ColumnId)>>> {
+    let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
+    let (_, columns) = binder.with_hidden_columns(|binder| bind_definition(binder, view))?;
+    Ok(columns.iter().map(|column| column.source).collect())
+}
+
+fn bind_definition(
+    binder: &mut Binder<'_>,
+    view: &Arc<TableDescriptor>,
+) -> SqlResult<(Node, Vec<OutputColumn>)> {
     let Some(definition) = view.view() else {
         return Err(SqlError::internal("a view without a query"));
     };
@@ -36,8 +54,7 @@ pub(super) fn expand_view(binder: &mut Binder<'_>, view: &Arc<TableDescriptor>) 
     binder.view = view_outside;
     (binder.levels, binder.withs, binder.locking) = outside;
     binder.source_map = source_map;
-    let (node, columns) = bound.map_err(|error| SqlError { position: None, ..error })?;
-    Ok(as_declared(node, &columns, view))
+    bound.map_err(|error| SqlError { position: None, ..error })
 }
 
 /// Returns a table's columns. Within a view, only those present at its creation are visible,

@@ -114,7 +114,8 @@ fn bind_cte(
     let name = name::fold(&cte.alias.name);
     let recursion = binder.source_map.recursion(cte);
     if recursive {
-        return bind_recursive(binder, cte, &name, &recursion);
+        let (node, columns) = bind_recursive(binder, cte, &name, &recursion)?;
+        return Ok((node, without_fields(columns)));
     }
     if recursion != sql_parse::Recursion::default() {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, "WITH query is not recursive"));
@@ -123,6 +124,11 @@ fn bind_cte(
     let place = binder.source_map.of_ident(&cte.alias.name);
     rename(&mut columns, cte, &name).map_err(|error| error.at_if(place))?;
     Ok((node, columns))
+}
+
+/// Forgets the fields of `record` columns, which may differ between the terms of a recursion.
+fn without_fields(columns: Vec<OutputColumn>) -> Vec<OutputColumn> {
+    columns.into_iter().map(|column| OutputColumn { fields: None, ..column }).collect()
 }
 
 /// Resolves a CTE by name.
@@ -143,7 +149,11 @@ pub(super) fn resolve_cte(binder: &mut Binder<'_>, name: &str) -> SqlResult<Opti
         }
         Kind::Recursion(number, columns, hidden) => {
             let types = types(&columns);
-            (Node::WorkTableScan(node::WorkTableScan { number, types }), columns, hidden)
+            (
+                Node::WorkTableScan(node::WorkTableScan { number, types }),
+                without_fields(columns),
+                hidden,
+            )
         }
         Kind::Anew { cte, recursive, levels, withs } => {
             // Hide the names of the levels between definition and reference. They still count

@@ -19,6 +19,7 @@ mod sequences;
 mod session_objects;
 mod statements;
 mod statistics;
+mod view_rules;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -12,7 +12,7 @@ use sql_catalog::descriptor::{
 };
 use sql_catalog::function::EvalContext;
 use sql_catalog::partition::bound_text;
-use sql_catalog::system::{ZONE_LABEL, check_oid, default_oid, is_view, row_type, rule_oid};
+use sql_catalog::system::{ZONE_LABEL, check_oid, default_oid, is_view, row_type};
 use sql_functions::{index_options, io, shown_index_definition};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, NAME_MAX, SqlType, TypeId, UserType, cut_bytes};
@@ -74,7 +74,7 @@ impl SystemTables<'_> {
             "pg_constraint" => constraints,
             "pg_tables" => tables_view,
             "pg_indexes" => return indexes_view(rows, ctx).map(|()| true),
-            "pg_rewrite" => rules,
+            "pg_rewrite" => return super::view_rules::rules(rows, ctx).map(|()| true),
             "pg_inherits" => inherits,
             "pg_partitioned_table" => partitioned,
             "pg_trigger" => triggers,
@@ -169,20 +169,6 @@ fn options(table: &TableDescriptor) -> Datum {
     });
     let all: Vec<Datum> = switches.chain(check).collect();
     if all.is_empty() { Datum::Null } else { Datum::Array(all.into()) }
-}
-
-/// Adds a view's `_RETURN` rule.
-fn rules(rows: &mut Builder<'_>, table: &TableDescriptor) {
-    if table.view().is_some() {
-        rows.add(&[
-            ("oid", Datum::Oid(rule_oid(table))),
-            ("rulename", text("_RETURN")),
-            ("ev_class", Datum::Oid(table.id.0)),
-            ("ev_type", letter('1')),
-            ("ev_enabled", letter('O')),
-            ("is_instead", Datum::Bool(true)),
-        ]);
-    }
 }
 
 pub(super) fn named_indexes(table: &TableDescriptor) -> impl Iterator<Item = &IndexDescriptor> {

@@ -1,0 +1,50 @@
+//! `pg_rewrite`, which has a `_RETURN` rule for each view.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::function::EvalContext;
+use sql_catalog::system::rule_oid;
+use sql_planner::bind::{Environment, view_column_sources};
+use sql_values::error::SqlResult;
+use sql_values::types::Datum;
+
+use super::{Builder, letter, lookup, text};
+
+pub(super) fn rules(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    let reads_action = (rows.table.columns.iter().zip(&rows.wanted.reads))
+        .any(|(column, is_read)| *is_read && column.name == "ev_action");
+    for view in lookup::relations(rows, ctx)?.iter().filter(|table| table.view().is_some()) {
+        ctx.spend(1)?;
+        rows.add(&[
+            ("oid", Datum::Oid(rule_oid(view))),
+            ("rulename", text("_RETURN")),
+            ("ev_class", Datum::Oid(view.id.0)),
+            ("ev_type", letter('1')),
+            ("ev_enabled", letter('O')),
+            ("is_instead", Datum::Bool(true)),
+            ("ev_action", if reads_action { text(action(view, ctx)) } else { Datum::Null }),
+        ]);
+    }
+    Ok(())
+}
+
+/// Returns the part of PostgreSQL's query tree that names the source of each column. PostgREST
+/// parses it to find the keys of views.
+fn action(view: &Arc<TableDescriptor>, ctx: &EvalContext<'_>) -> String {
+    let environment = Environment {
+        catalog: ctx.catalog,
+        functions: sql_functions::registry(),
+        parameters: &[],
+        arguments: None,
+        keeps_calls: true,
+    };
+    // One view that no longer binds must not make the catalog unreadable.
+    let sources = view_column_sources(view, &environment).unwrap_or_default();
+    let columns = view.columns.iter().filter(|column| !column.hidden);
+    let entries = columns.zip(sources).map(|(own, source)| {
+        let (table, column) = source.map_or((0, 0), |(table, column)| (table.0, column.0));
+        format!("{{TARGETENTRY :resno {} :resorigtbl {table} :resorigcol {column}}}", own.id.0)
+    });
+    format!("({{QUERY :targetList ({})}})", entries.collect::<Vec<_>>().join(" "))
+}
