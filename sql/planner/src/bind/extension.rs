@@ -20,6 +20,16 @@ use super::udf::{Callee, user_functions};
 use super::{Binder, LocatedExpr};
 
 const RESET_STATEMENTS: &str = "pg_stat_statements_reset";
+/// The administration functions that release 9695701 did not have.
+const ADMINISTRATION: [&str; 7] = [
+    "pg_current_wal_lsn",
+    "pg_export_snapshot",
+    "pg_reload_conf",
+    "pg_stat_clear_snapshot",
+    "pg_stat_force_next_flush",
+    "pg_stat_reset",
+    RESET_STATEMENTS,
+];
 
 /// Resolves a type name that matches no user-defined type. Also returns the descriptor of the
 /// extension through which the name is visible.
@@ -81,10 +91,10 @@ pub(super) fn are_text_search(functions: &[&'static Function]) -> bool {
 }
 
 /// True for built-in functions that a user's function hides, because users of earlier releases
-/// could define it: those for large objects, and two that monitoring tools call.
+/// could define it: those for large objects, and [`ADMINISTRATION`].
 pub(super) fn yields_to_users(name: &str) -> bool {
     let readers = "lo_close lo_get lo_lseek lo_lseek64 lo_open lo_tell lo_tell64 loread";
-    matches!(name, "pg_current_wal_lsn" | RESET_STATEMENTS)
+    ADMINISTRATION.contains(&name)
         || name.starts_with("lo")
             && (LargeObjectRequest::is_written_by(name) || readers.split(' ').any(|it| it == name))
 }
