@@ -54,6 +54,13 @@ impl PolymorphicTypes {
     }
 }
 
+/// Returns whether a value's representation alone would print as something else, such as an OID.
+fn needs_type_to_print(ty: SqlType) -> bool {
+    ty.holds_names()
+        || ty.form() == Form::Multirange
+        || matches!(ty, SqlType::InternalChar | SqlType::RegConfig | SqlType::RegDictionary)
+}
+
 /// The result of overload resolution.
 pub(crate) enum Choice {
     /// The index of the best candidate.
@@ -498,6 +505,13 @@ impl Binder<'_> {
             let text = "could not determine polymorphic type because input has type unknown";
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position));
         }
+        if let ("array_to_string" | "array_to_json", Body::Scalar(_)) =
+            (function.name, function.body)
+            && let Some((array, place)) = args.first_mut()
+            && array.ty().element().is_some_and(needs_type_to_print)
+        {
+            *array = self.explicit_cast(array.clone(), TypeId::Text.array(), *place, *place)?;
+        }
         let first = args.first().map(|(arg, _)| arg.ty());
         let (args, derivation) = agreed(args)?;
         let (exprs, mut ty) = self.fit(&params, function.result, args, position)?;
@@ -596,13 +610,9 @@ impl Binder<'_> {
         };
         let mut exprs = Vec::with_capacity(args.len());
         for ((expr, place), param) in args.into_iter().zip(params) {
-            let takes_any = matches!(param, ParamType::Any | ParamType::AnyElement);
-            let looks_otherwise = expr.ty().holds_names()
-                || expr.ty().form() == Form::Multirange
-                || matches!(
-                    expr.ty(),
-                    SqlType::InternalChar | SqlType::RegConfig | SqlType::RegDictionary
-                );
+            let takes_any =
+                matches!(param, ParamType::Any | ParamType::AnyElement | ParamType::AnyNonArray);
+            let looks_otherwise = needs_type_to_print(expr.ty());
             // Vectors convert to JSON as arrays, but to text as space-separated numbers.
             let is_vector = matches!(expr.ty(), SqlType::OidVector | SqlType::Int2Vector);
             if takes_any && is_vector && result == ParamType::Exact(SqlType::Text) {
