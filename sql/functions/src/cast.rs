@@ -3,7 +3,7 @@
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::json::Json;
 use sql_values::types::{
-    Datum, Interval, NAME_MAX, Numeric, SqlType, TypeId, byte_in, cut_bytes, datetime,
+    Array, Datum, Interval, NAME_MAX, Numeric, SqlType, TypeId, byte_in, cut_bytes, datetime,
     internal_char, shown_byte,
 };
 
@@ -56,7 +56,14 @@ pub fn cast(
             };
             ctx.reserve_elements(values.len())?;
             let cast_one = |v: &Datum| cast(ctx, v.clone(), from_element, to_element, explicit);
-            Datum::Array(values.map(cast_one)?)
+            let converted = values.map(cast_one)?;
+            Datum::Array(match from {
+                // These types imply a lower bound of zero, which an ordinary array must record.
+                SqlType::Int2Vector | SqlType::OidVector if !converted.is_empty() => {
+                    Array::shaped(converted.to_vec(), converted.dimensions(0).into_owned())?
+                }
+                _ => converted,
+            })
         }
         _ => {
             let text = output(ctx, from, &value)?;

@@ -106,7 +106,12 @@ pub(super) async fn add_constraint(
         && !matches!(constraint.kind, ConstraintKind::PrimaryKey(_))
         && taken.contains(name)
     {
-        return Err(duplicate_constraint(table, name));
+        // The new index's name conflicts first. Idempotent migrations catch that error.
+        let is_relation = table.name == *name || table.indexes.iter().any(|it| it.name == *name);
+        return Err(match constraint.kind {
+            ConstraintKind::Unique(_) if is_relation => crate::errors::taken(name),
+            _ => duplicate_constraint(table, name),
+        });
     }
     match &constraint.kind {
         // These are added separately.

@@ -74,7 +74,13 @@ fn bind_subscript(
 ) -> SqlResult<Expr> {
     let element = element_of(array.ty(), position)?;
     let (places, is_slice) = bind_array_indexes(binder, written)?;
-    let array = Box::new(array);
+    let array = Box::new(match element.array() {
+        // A slice of an `int2vector` or `oidvector` is an ordinary array.
+        Some(ty) if is_slice && matches!(array.ty(), SqlType::Int2Vector | SqlType::OidVector) => {
+            Expr::Cast { input: Box::new(array), ty, explicit: false }
+        }
+        _ => array,
+    });
     Ok(match is_slice {
         true => Expr::Slice(array, places),
         false => Expr::Subscript(array, places, element),

@@ -16,6 +16,7 @@ use sqlparser::ast::{
 use super::access::{field_at, row_fields};
 use super::aggregate::{nested_aggregate, query_of};
 use super::candidates::CallArguments;
+use super::coerce::relabelled;
 use super::collate::{
     agreed, bind_collation_for, collated_min_max, derivation_of, in_collation, with_collation,
 };
@@ -494,8 +495,15 @@ impl Binder<'_> {
         let (function, args, ty) = self.any_function(callee, given, position)?;
         let fold = bind_user_aggregate(self, function, &args)?;
         for (key, place) in order.iter_mut().zip(places).filter(|_| distinct) {
-            // Ignore implicit casts when matching.
-            let Some(arg) = args.iter().find(|arg| as_written(arg) == as_written(&key.expr)) else {
+            // Ignore implicit casts when matching. A polymorphic argument also loses its modifier.
+            let own = key.expr.ty();
+            let widened = derivation_of(&key.expr)
+                .is_none()
+                .then(|| relabelled(key.expr.clone(), own.base()));
+            let is_key = |arg: &&Expr| {
+                as_written(arg) == as_written(&key.expr) || widened.as_ref() == Some(*arg)
+            };
+            let Some(arg) = args.iter().find(is_key) else {
                 return Err(SqlError::new(
                     SqlState::INVALID_COLUMN_REFERENCE,
                     "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list",

@@ -429,7 +429,7 @@ fn modified(value: Datum, read_as: SqlType, ty: SqlType, explicit: bool) -> Expr
 }
 
 /// Relabels a value with a less specific type.
-fn relabelled(expr: Expr, to: SqlType) -> Expr {
+pub(super) fn relabelled(expr: Expr, to: SqlType) -> Expr {
     match expr {
         Expr::Slot(slot, _) => Expr::Slot(slot, to),
         Expr::Outer { level, slot, .. } => Expr::Outer { level, slot, ty: to },

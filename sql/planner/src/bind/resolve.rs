@@ -280,7 +280,7 @@ impl Binder<'_> {
             self.depend(&found);
         }
         let params = params_of(&operator);
-        let (exprs, ty) = self.fit(&params, operator.result, operands, position)?;
+        let (exprs, ty) = self.fit(&params, operator.result, operands, true, position)?;
         Ok((operator, exprs, ty))
     }
 
@@ -514,8 +514,9 @@ impl Binder<'_> {
         }
         let first = args.first().map(|(arg, _)| arg.ty());
         let (args, derivation) = agreed(args)?;
-        let (exprs, mut ty) = self.fit(&params, function.result, args, position)?;
-        if !matches!(function.body, Body::UserFunction(_)) {
+        let is_built_in = !matches!(function.body, Body::UserFunction(_));
+        let (exprs, mut ty) = self.fit(&params, function.result, args, is_built_in, position)?;
+        if is_built_in {
             check_searchable(function.name, derivation)?;
             ty = ty.collated(derivation)?;
         }
@@ -590,6 +591,7 @@ impl Binder<'_> {
         params: &[ParamType],
         result: ParamType,
         args: Vec<(Expr, Option<u32>)>,
+        is_built_in: bool,
         position: Option<u32>,
     ) -> SqlResult<(Vec<Expr>, SqlType)> {
         let types: Vec<SqlType> = args.iter().map(|(expr, _)| expr.ty().base()).collect();
@@ -610,8 +612,8 @@ impl Binder<'_> {
         };
         let mut exprs = Vec::with_capacity(args.len());
         for ((expr, place), param) in args.into_iter().zip(params) {
-            let takes_any =
-                matches!(param, ParamType::Any | ParamType::AnyElement | ParamType::AnyNonArray);
+            let takes_any = is_built_in
+                && matches!(param, ParamType::Any | ParamType::AnyElement | ParamType::AnyNonArray);
             let looks_otherwise = needs_type_to_print(expr.ty());
             // Vectors convert to JSON as arrays, but to text as space-separated numbers.
             let is_vector = matches!(expr.ty(), SqlType::OidVector | SqlType::Int2Vector);

@@ -41,7 +41,7 @@ pub(super) fn bind_user_aggregate(
     binder.require_call(folded.group, function.oid);
     let located = |arg: &Expr| (arg.clone(), None);
     let given: Vec<LocatedExpr> = args.iter().map(located).collect();
-    let (_, state) = binder.fit(function.args, folded.state, given, None)?;
+    let (_, state) = binder.fit(function.args, folded.state, given, true, None)?;
     let start = match &folded.start {
         Some(text) => {
             let literal = Expr::Const(Datum::text(text.as_str()), SqlType::Unknown);
