@@ -236,6 +236,14 @@ fn conditions(scan: &node::Scan) -> Vec<Expr> {
     scan.filter.clone().map(conjuncts).unwrap_or_default()
 }
 
+/// Chooses only indexes. Scans keep their filters, so conditions can be added and the choice redone.
+pub(super) fn choose_tentatively(node: Node, facts: &Facts<'_>) -> Node {
+    match node {
+        Node::Scan(scan) => tentative(scan, facts),
+        node => super::over_inputs(node, &mut |input| choose_tentatively(input, facts)),
+    }
+}
+
 /// Sets the index and spans but keeps the whole filter, so that the choice can be made again.
 pub(super) fn tentative(mut scan: node::Scan, facts: &Facts<'_>) -> Node {
     if let Some(path) = best(&scan, &conditions(&scan), facts) {

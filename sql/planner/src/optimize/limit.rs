@@ -8,8 +8,7 @@ use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::Facts;
-use super::properties::is_reorderable;
-use super::queue_join::reads_queue;
+use super::properties::{is_reorderable, reads_queue};
 
 /// Applies the rule from the top down, removing sorts before pushing limits.
 pub(crate) fn bound(mut node: Node, facts: &Facts<'_>) -> Node {

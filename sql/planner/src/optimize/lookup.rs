@@ -16,7 +16,7 @@ const FEW: usize = 32;
 pub(crate) fn join_by_index(node: Node, facts: &Facts<'_>) -> Node {
     match node {
         Node::Join(_) if is_reorderable(&node, facts) => node,
-        Node::Join(_) => rewrite(super::physical::choose_tentatively(node, facts), facts),
+        Node::Join(_) => rewrite(super::access_path::choose_tentatively(node, facts), facts),
         node => super::over_inputs(node, &mut |input| join_by_index(input, facts)),
     }
 }
@@ -106,7 +106,7 @@ pub(super) fn looked_up(
     parts.extend(condition.cloned().map(conjuncts).unwrap_or_default());
     let parts = parts.into_iter().map(|part| to_inner(part, width)).collect();
     let inner = super::pushdown::push(inner, parts, facts);
-    let inner = super::physical::choose_tentatively(inner, facts);
+    let inner = super::access_path::choose_tentatively(inner, facts);
     // Ranges of several left rows could each cover most of the index.
     if !is_by_index(&inner, equal.is_empty() && few(left) == Some(1)) {
         return None;

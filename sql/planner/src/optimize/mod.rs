@@ -141,7 +141,7 @@ fn in_expr(expr: &mut Expr, facts: &Facts<'_>) {
 
 /// Returns a copy of `node` with `parts` pushed down and indexes tentatively chosen.
 fn narrowed(node: &Node, parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
-    physical::choose_tentatively(pushdown::push(node.clone(), parts, facts), facts)
+    access_path::choose_tentatively(pushdown::push(node.clone(), parts, facts), facts)
 }
 
 /// Takes the node, leaving an empty placeholder.

@@ -18,14 +18,6 @@ pub(crate) fn choose(node: Node, facts: &Facts<'_>) -> Node {
     plan(node, Demand::all_rows(SlotSet::ALL), facts)
 }
 
-/// Chooses only indexes. Scans keep their filters, so conditions can be added and the choice redone.
-pub(super) fn choose_tentatively(node: Node, facts: &Facts<'_>) -> Node {
-    match node {
-        Node::Scan(scan) => access_path::tentative(scan, facts),
-        node => super::over_inputs(node, &mut |input| choose_tentatively(input, facts)),
-    }
-}
-
 fn plan(node: Node, demand: Demand<'_>, facts: &Facts<'_>) -> Node {
     grow_stack(|| match node {
         Node::Scan(scan) => access_path::settled(scan, demand, facts),

@@ -2,7 +2,7 @@
 
 use sql_catalog::descriptor::ColumnId;
 use sql_catalog::function::Volatility;
-use sql_plan::{Expr, JoinKind, KeyValues, Node, node};
+use sql_plan::{Expr, JoinKind, KeyValues, Node, WaitPolicy, node};
 use sql_values::stack::grow_stack;
 
 use super::constraint::{ColumnConstraint, KeyColumn};
@@ -36,6 +36,25 @@ fn check(node: &Node, joins: &mut usize, facts: &Facts<'_>) -> bool {
         node.exprs(&mut |expr| allowed = allowed && !expr.is_volatile());
         allowed && node.subplans().into_iter().all(|plan| is_reorderable(plan, facts))
     })
+}
+
+/// True if the node streams the rows of a SKIP LOCKED scan, and has no other locks or effects.
+pub(super) fn reads_queue(node: &Node, facts: &Facts<'_>) -> bool {
+    let mut applies = grow_stack(|| match node {
+        Node::Scan(scan) => {
+            scan.lock.or(scan.looks).is_some_and(|lock| lock.policy == WaitPolicy::Skip)
+        }
+        Node::Project(node::Project { input, .. }) | Node::Filter(node::Filter { input, .. }) => {
+            reads_queue(input, facts)
+        }
+        Node::Join(node::Join { kind, left: input, right: inner, .. })
+        | Node::Apply(node::Apply { kind, input, inner, .. }) => {
+            *kind != JoinKind::Full && reads_queue(input, facts) && is_reorderable(inner, facts)
+        }
+        _ => false,
+    });
+    node.exprs(&mut |expr| applies = applies && !expr.is_volatile());
+    applies
 }
 
 /// True if no two rows have the same non-NULL values in `slots`. Without slots, the node has at

@@ -3,33 +3,13 @@
 //! Joins that lock rows are not ordered by cost. If the queue is the first input and an index has
 //! its order, the join can still stop at the limit, so a claim does not slow down with the backlog.
 
-use sql_plan::{JoinKind, Node, WaitPolicy, node};
-use sql_values::stack::grow_stack;
+use sql_plan::{Node, node};
 
 use super::demand::{Demand, SlotSet};
 use super::facts::Facts;
 use super::limit::{needs_reversal, reads_only};
-use super::properties::is_reorderable;
+use super::properties::reads_queue;
 use super::{join_plan, lookup};
-
-/// True if the node streams the rows of a SKIP LOCKED scan, and has no other locks or effects.
-pub(super) fn reads_queue(node: &Node, facts: &Facts<'_>) -> bool {
-    let mut applies = grow_stack(|| match node {
-        Node::Scan(scan) => {
-            scan.lock.or(scan.looks).is_some_and(|lock| lock.policy == WaitPolicy::Skip)
-        }
-        Node::Project(node::Project { input, .. }) | Node::Filter(node::Filter { input, .. }) => {
-            reads_queue(input, facts)
-        }
-        Node::Join(node::Join { kind, left: input, right: inner, .. })
-        | Node::Apply(node::Apply { kind, input, inner, .. }) => {
-            *kind != JoinKind::Full && reads_queue(input, facts) && is_reorderable(inner, facts)
-        }
-        _ => false,
-    });
-    node.exprs(&mut |expr| applies = applies && !expr.is_volatile());
-    applies
-}
 
 /// True if only the first rows of a join are wanted, in an order of its queue.
 pub(super) fn applies(node: &Node, demand: Demand<'_>, facts: &Facts<'_>) -> bool {
