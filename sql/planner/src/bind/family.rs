@@ -17,7 +17,6 @@ use sql_values::types::{Datum, SqlType};
 
 use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
-use super::system_column::with_xmin;
 use super::{Binder, table};
 
 /// A table and its descendants.
@@ -110,7 +109,7 @@ pub(super) fn expand_hierarchy(
                 continue;
             };
             binder.depend(&child);
-            let child = with_xmin(binder, child);
+            let child = table::with_xmin(binder, child);
             let below = binder.deeper(|binder| expand_hierarchy(binder, &child))?;
             members.push(below.unwrap_or(Family { table: child, members: Vec::new() }));
         }
@@ -124,7 +123,7 @@ pub(super) fn expand_hierarchy(
                     continue;
                 }
                 match binder.catalog.table_by_id(child.table)? {
-                    Some(child) => all.push(with_xmin(binder, child)),
+                    Some(child) => all.push(table::with_xmin(binder, child)),
                     None => is_whole = false,
                 }
             }

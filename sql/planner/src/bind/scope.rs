@@ -4,8 +4,7 @@ use std::iter::Chain;
 use std::slice::Iter;
 use std::sync::Arc;
 
-use sql_catalog::descriptor::layout::CARRIER_SIGN;
-use sql_catalog::descriptor::layout::XMIN;
+use sql_catalog::descriptor::layout::{CARRIER_SIGN, XMIN};
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_plan::{Expr, MORE_SLOTS};
 use sql_values::error::{SqlError, SqlResult, SqlState};

@@ -1,10 +1,8 @@
 //! The system columns `ctid`, `xmin` and `xmax`. `ctid` is computed from the primary key. `xmin`
 //! is stored in updated rows, and computed from all columns in the others.
 
-use std::sync::Arc;
-
-use sql_catalog::descriptor::layout::{MARK, XMIN};
-use sql_catalog::descriptor::{ColumnDescriptor, DescriptorKind, TableDescriptor};
+use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::layout::XMIN;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType, tid};
@@ -16,19 +14,6 @@ use super::scope::Scope;
 /// True for the system columns other than `tableoid`.
 pub(super) fn is_system_column(name: &str) -> bool {
     matches!(name, "ctid" | "xmin" | "xmax" | "cmin" | "cmax")
-}
-
-/// Adds the stored `xmin` to a table as a hidden column, if the statement reads any `xmin`.
-pub(super) fn with_xmin(binder: &Binder<'_>, table: Arc<TableDescriptor>) -> Arc<TableDescriptor> {
-    if !binder.scans_xmin || !matches!(table.kind, DescriptorKind::Table) {
-        return table;
-    }
-    let mut table = Arc::unwrap_or_clone(table);
-    let column = ColumnDescriptor::new(XMIN, "stored xmin", SqlType::Oid);
-    // A schema change's mark must stay last.
-    let at = table.position(MARK).unwrap_or(table.columns.len());
-    table.columns.insert(at, ColumnDescriptor { hidden: true, ..column });
-    Arc::new(table)
 }
 
 fn xid(number: u32) -> Expr {

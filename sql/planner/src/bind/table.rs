@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::layout::{MARK, XMIN};
 use sql_catalog::descriptor::view::ViewName;
 use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, DescriptorKind, Identity, TableDescriptor, TableId,
@@ -14,7 +15,6 @@ use sql_values::types::{Datum, SqlType};
 
 use super::domain::default_of_type;
 use super::scope::{Column, Item};
-use super::system_column::with_xmin;
 use super::{Binder, fold};
 
 /// A table's columns as a scope takes them.
@@ -65,6 +65,19 @@ impl Item {
             is_scalar: false,
         }
     }
+}
+
+/// Adds the stored `xmin` to a table as a hidden column, if the statement reads any `xmin`.
+pub(super) fn with_xmin(binder: &Binder<'_>, table: Arc<TableDescriptor>) -> Arc<TableDescriptor> {
+    if !binder.scans_xmin || !matches!(table.kind, DescriptorKind::Table) {
+        return table;
+    }
+    let mut table = Arc::unwrap_or_clone(table);
+    let column = ColumnDescriptor::new(XMIN, "stored xmin", SqlType::Oid);
+    // A schema change's mark must stay last.
+    let at = table.position(MARK).unwrap_or(table.columns.len());
+    table.columns.insert(at, ColumnDescriptor { hidden: true, ..column });
+    Arc::new(table)
 }
 
 /// Builds a full scan of all columns.
