@@ -28,6 +28,8 @@ pub enum Resolution {
     Column,
     /// The field has this name.
     Field(String),
+    /// The star of `(row).*` stands for these fields.
+    Fields(Vec<String>),
 }
 
 /// Parses an expression and keeps the positions of its tokens.
@@ -53,6 +55,22 @@ fn name_of(token: Option<&TokenWithSpan>) -> Option<String> {
     }
 }
 
+/// Returns where the row begins in tokens that end in `(row).`, `t.rows[1].` or the like.
+fn start_of_row(tokens: &[TokenWithSpan]) -> usize {
+    let mut depth = 0usize;
+    let start = (1..tokens.len()).rfind(|at| {
+        match tokens[*at].token {
+            Token::RParen | Token::RBracket => depth += 1,
+            Token::LParen | Token::LBracket => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        depth == 0
+            && matches!(tokens[*at].token, Token::LParen | Token::Word(_))
+            && tokens[at - 1].token != Token::Period
+    });
+    start.unwrap_or(0)
+}
+
 /// Applies resolutions, which are keyed by character position. Also removes comments and gives
 /// every string the plain form.
 pub fn with_resolutions(text: &str, resolutions: &BTreeMap<u32, Resolution>) -> SqlResult<String> {
@@ -63,10 +81,13 @@ pub fn with_resolutions(text: &str, resolutions: &BTreeMap<u32, Resolution>) -> 
     let is = |at: usize, token: Token| tokens.get(at).is_some_and(|found| found.token == token);
     let literal = |value: &str| format!("'{}'", value.replace('\'', "''"));
     let (mut result, mut copied, mut at) = (String::with_capacity(text.len()), 0, 0);
+    // The offset in `result` of each token.
+    let mut offsets = Vec::with_capacity(tokens.len());
     while at < tokens.len() {
         let from = start(at).max(copied);
         let gap = &text[copied..from];
         result.push_str(if gap.trim().is_empty() { gap } else { " " });
+        offsets.resize(at + 1, result.len());
         let mut last = at;
         while is(last + 1, Token::Period) && name_of(tokens.get(last + 2)).is_some() {
             last += 2;
@@ -83,6 +104,11 @@ pub fn with_resolutions(text: &str, resolutions: &BTreeMap<u32, Resolution>) -> 
                 (format!("'{oid}'::{ty}"), if has_cast { at + 2 } else { at })
             }
             (Some(Resolution::Field(new)), Some(_)) => (quoted_identifier(new), at),
+            (Some(Resolution::Fields(names)), None) => {
+                let row = &result[offsets[start_of_row(&tokens[..at])]..];
+                let names: Vec<_> = names.iter().map(|name| quoted_identifier(name)).collect();
+                (names.join(&format!(", {row}")), at)
+            }
             (Some(Resolution::Column), Some(label)) => (label, last),
             (Some(Resolution::Object(qualifier)), Some(label)) => {
                 (format!("{qualifier}.{label}"), last)

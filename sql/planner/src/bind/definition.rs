@@ -179,6 +179,26 @@ impl Binder<'_> {
         }
     }
 
+    /// Records the fields that `(row).*` selects, since the row's type may gain more.
+    pub(crate) fn record_star(&mut self, item: &ast::Expr, row: SqlType) {
+        if let ast::Expr::CompoundFieldAccess { root, access_chain } = item
+            && matches!(
+                **root,
+                ast::Expr::Nested(_) | ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_)
+            )
+            && let Some(AccessExpr::Dot(ast::Expr::Identifier(star))) = access_chain.last()
+            && let SqlType::Composite(old) = row.underlying()
+            && !old.fields.is_empty()
+        {
+            let named = match self.recorder.as_ref().map(|recorder| &recorder.reading) {
+                Some(ConstantMode::Stored(Some(UserType::Composite(new)))) if *new == old => *new,
+                _ => old,
+            };
+            let names = named.fields.iter().take(old.fields.len()).map(|it| it.name.to_string());
+            self.record(self.source_map.of_ident(star), || Resolution::Fields(names.collect()));
+        }
+    }
+
     /// Records that the definition names a column.
     pub(crate) fn record_column(&mut self, source: Option<(TableId, ColumnId)>) {
         if let Some(recorder) = self.recorder() {

@@ -62,7 +62,7 @@ pub(super) fn bind_select_list(
         let unwrapped = parenthesized_star(item);
         let (item, parentheses) =
             unwrapped.as_ref().map_or((item, 0), |(item, count)| (item, *count));
-        if let Some(fields) = expand_fields(binder, item)? {
+        if let Some(fields) = expand_fields(binder, item, parentheses)? {
             outputs.extend(fields);
             check_targets(outputs.len())?;
             continue;
@@ -112,7 +112,11 @@ pub(super) fn bind_select_list(
 }
 
 /// Expands `(row).*` or `table.column.*`. Returns `None` for other items.
-fn expand_fields(binder: &mut Binder<'_>, item: &SelectItem) -> SqlResult<Option<Vec<Output>>> {
+fn expand_fields(
+    binder: &mut Binder<'_>,
+    item: &SelectItem,
+    parentheses: usize,
+) -> SqlResult<Option<Vec<Output>>> {
     let (row, position) = match item {
         SelectItem::UnnamedExpr(expr) if let Some((root, chain)) = syntax::field_wildcard(expr) => {
             let position = binder.pos(root);
@@ -147,6 +151,9 @@ fn expand_fields(binder: &mut Binder<'_>, item: &SelectItem) -> SqlResult<Option
         }
         _ => return Ok(None),
     };
+    if let (SelectItem::UnnamedExpr(expr), 0) = (item, parentheses) {
+        binder.record_star(expr, row.ty());
+    }
     fields_as_columns(binder, row, position).map(Some)
 }
 

@@ -334,6 +334,13 @@ impl Binder<'_> {
                 if let Some(argument) = resolve_argument(self, Some(table), name, position)? {
                     return Ok(argument);
                 }
+                if self.arguments.is_some_and(|arguments| arguments.conflict.is_some())
+                    && let Some(row) = resolve_argument(self, None, table, position)?
+                    && matches!(row.ty(), SqlType::Composite(_))
+                {
+                    let text = format!("record \"{table}\" has no field \"{name}\"");
+                    return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, text));
+                }
                 self.missing = Some(Missing::Table(table.to_owned()));
                 Err(self.missing_table(table).at_if(position))
             }

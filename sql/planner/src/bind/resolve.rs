@@ -477,7 +477,10 @@ impl Binder<'_> {
         if self.functions.function(function.oid).is_some() {
             self.look_up(CatalogPreload::of_call(function));
             // The function may print a row's `regclass` fields.
-            let has_names = |(arg, _): &LocatedExpr| matches!(arg.ty(), SqlType::Composite(row) if row.fields.iter().any(|it| it.ty.is_named()));
+            let has_names = |(arg, _): &LocatedExpr| match arg.ty().element().unwrap_or(arg.ty()) {
+                SqlType::Composite(row) => row.fields.iter().any(|it| it.ty.is_named()),
+                _ => false,
+            };
             if given.args.iter().any(has_names) {
                 self.look_up(CatalogPreload::Objects);
             }

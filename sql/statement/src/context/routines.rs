@@ -424,7 +424,10 @@ impl StatementContext<'_> {
             row.truncate(outcome.columns.len());
             values.push(match &names {
                 Some(names) if !is_wanted_whole => {
-                    Datum::Record(Arc::new(Record::named(row, Some(names.clone()))))
+                    let types = outcome.columns.iter().map(|(_, ty)| *ty);
+                    Datum::Record(Arc::new(
+                        Record::named(row, Some(names.clone())).with_types(types),
+                    ))
                 }
                 _ if row.is_empty() => Datum::Null,
                 _ => match row.swap_remove(0) {

@@ -55,8 +55,9 @@ impl Interpreter<'_, '_> {
         }
         let outputs = self.outputs.iter().map(|at| &self.variables[*at]);
         let names: Names = outputs.clone().map(|output| Arc::from(output.name.as_str())).collect();
+        let types = outputs.clone().map(|output| output.ty);
         let values = outputs.map(|output| output.value.clone()).collect();
-        Datum::Record(Arc::new(Record::named(values, Some(names))))
+        Datum::Record(Arc::new(Record::named(values, Some(names)).with_types(types)))
     }
 
     /// Evaluates an expression as the function's result type.
@@ -108,7 +109,7 @@ impl Interpreter<'_, '_> {
         if let SqlType::Composite(ty) = self.result.underlying() {
             return Ok(ty.row(values));
         }
-        Ok(Datum::Record(Arc::new(Record::named(values, names))))
+        Ok(Datum::Record(Arc::new(Record::named(values, names).with_types(to.iter().copied()))))
     }
 
     /// RETURN NEXT.
