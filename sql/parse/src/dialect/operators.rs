@@ -211,6 +211,10 @@ pub(crate) fn prefix(
                 Ok(Expr::Prefixed { prefix: Ident::new(prefix), value })
             }));
         }
+        Token::Word(word) if is_name(word.keyword, parser) => {
+            let name = parser.parse_identifier().map(Expr::Identifier);
+            return Some(name.and_then(|name| parser.parse_compound_expr(name, vec![])));
+        }
         // sqlparser forgets the precision.
         token if is_word(token, Keyword::INTERVAL) => {
             let (open, digits, close) = (
@@ -228,15 +232,13 @@ pub(crate) fn prefix(
         }
         token if is_word(token, Keyword::TRIM) => {
             let side = match &parser.peek_nth_token_ref(2).token {
-                token if is_word(token, Keyword::LEADING) => TrimWhereField::Leading,
-                token if is_word(token, Keyword::TRAILING) => TrimWhereField::Trailing,
-                token if is_word(token, Keyword::BOTH) => TrimWhereField::Both,
-                _ => return None,
+                token if is_word(token, Keyword::LEADING) => Some(TrimWhereField::Leading),
+                token if is_word(token, Keyword::TRAILING) => Some(TrimWhereField::Trailing),
+                token if is_word(token, Keyword::BOTH) => Some(TrimWhereField::Both),
+                _ => None,
             };
-            if !is_word(&parser.peek_nth_token_ref(3).token, Keyword::FROM) {
-                return None;
-            }
-            return Some(trim_blanks(parser, side));
+            let next = &parser.peek_nth_token_ref(2 + usize::from(side.is_some())).token;
+            return is_word(next, Keyword::FROM).then(|| trim_from(parser, side));
         }
         // A scalar query.
         Token::LParen if is_word(&parser.peek_nth_token_ref(1).token, Keyword::VALUES) => {
@@ -348,14 +350,28 @@ fn precise_interval(parser: &mut Parser<'_>, digits: u64) -> Result<Expr, Parser
     }))
 }
 
-/// `TRIM(LEADING FROM text)`.
-fn trim_blanks(parser: &mut Parser<'_>, side: TrimWhereField) -> Result<Expr, ParserError> {
-    for _ in 0..4 {
+/// `TRIM([side] FROM text [, characters])`.
+fn trim_from(parser: &mut Parser<'_>, side: Option<TrimWhereField>) -> Result<Expr, ParserError> {
+    for _ in 0..3 + usize::from(side.is_some()) {
         parser.advance_token();
     }
     let expr = Box::new(parser.parse_expr()?);
+    let trim_what = match parser.consume_token(&Token::Comma) {
+        true => Some(Box::new(parser.parse_expr()?)),
+        false => None,
+    };
     parser.expect_token(&Token::RParen)?;
-    Ok(Expr::Trim { expr, trim_where: Some(side), trim_what: None, trim_characters: None })
+    Ok(Expr::Trim { expr, trim_where: side, trim_what, trim_characters: None })
+}
+
+/// True if a keyword that can begin a special form is a name, judging by the next token.
+fn is_name(keyword: Keyword, parser: &Parser<'_>) -> bool {
+    let next = || &parser.peek_nth_token_ref(1).token;
+    match keyword {
+        Keyword::EXISTS | Keyword::TRIM => *next() != Token::LParen,
+        Keyword::INTERVAL => matches!(next(), Token::Word(_) | Token::Plus | Token::Minus),
+        _ => false,
+    }
 }
 
 /// `POSITION(needle IN hay)`.

@@ -8,7 +8,7 @@ use txn::testing::LocalCluster;
 
 use crate::{db, engine, ok, run, session};
 
-const EXTENSIONS: &str = "create extension pg_trgm; create extension hstore; \
+const EXTENSIONS: &str = "create extension pg_trgm; create extension hstore; create extension ltree; \
     create extension btree_gin; create extension btree_gist; create extension vector";
 
 const DOCUMENTS: &str = "select g, nullif(g % 9, 8),
@@ -18,7 +18,8 @@ const DOCUMENTS: &str = "select g, nullif(g % 9, 8),
     format('w%s:1 x%s:2A all:3', g % 4, g % 25)::tsvector,
     (array['Apple', 'grape', 'Äpfel', 'a_b', ''])[g % 5 + 1] || (array[' pie', 'fruit'])[g % 2 + 1],
     hstore('k' || g % 3, nullif(g % 4, 0)::text),
-    int4range(nullif(g * 3, 30), nullif(g * 3 + g % 6 * 7, 74))
+    int4range(nullif(g * 3, 30), nullif(g * 3 + g % 6 * 7, 74)),
+    subpath(format('a%s.b%s.c', g % 3, g % 14)::ltree, 0, g % 5)
     from generate_series(1, 120) g";
 
 /// Index definitions, each with conditions that it must serve.
@@ -50,6 +51,7 @@ const SEARCHES: &[(&str, &[&str])] = &[
     ]),
     ("gin (h)", &["h @> 'k1=>2'", "h @> 'k2=>NULL'", "h ? 'k0'", "h ?| '{k1,k2}'"]),
     ("gist (r)", &["r && '[100,130)'", "r @> 70", "r <@ '[20,99)'", "r -|- '[0,51)'", "r @> 'empty'::int4range"]),
+    ("gist (p)", &["p <@ 'a1.b1'", "p @> 'a2.b2.c.d'", "p = 'a0'", "p ~ 'a1.*.c'", "p <@ ''"]),
 ];
 
 async fn assert_uses(one: &mut Session, query: &str, index: &str) {
@@ -74,7 +76,8 @@ async fn compare(one: &mut Session) {
 async fn inverted_indexes_agree_with_table_scans() {
     let one = &mut session(&engine(&LocalCluster::new()));
     ok(one, EXTENSIONS).await;
-    let columns = "n int, j jsonb, a int[], v tsvector, t varchar(30), h hstore, r int4range";
+    let columns =
+        "n int, j jsonb, a int[], v tsvector, t varchar(30), h hstore, r int4range, p ltree";
     for table in ["d", "plain"] {
         ok(one, &format!("create table {table} (id int primary key, {columns})")).await;
         ok(one, &format!("insert into {table} {DOCUMENTS}")).await;
