@@ -521,7 +521,7 @@ pub(crate) fn writable(
     environment: &Environment<'_>,
 ) -> SqlResult<Writable> {
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
-    Ok(match resolve_base_table(&mut binder, view)? {
+    Ok(match binder.with_hidden_columns(|binder| resolve_base_table(binder, view))? {
         Err(reason) => Writable { columns: Vec::new(), refused: Some(reason) },
         Ok(target) => {
             let written = target.all_columns().into_iter().filter(|(_, place)| place.is_some());
