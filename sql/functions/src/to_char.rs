@@ -88,7 +88,9 @@ fn along(
             rest = tail;
             continue;
         }
-        let found = FIELDS.iter().find_map(|field| {
+        let initial = rest.as_bytes()[0];
+        let mut fields = FIELDS.iter().filter(|it| it.as_bytes()[0].eq_ignore_ascii_case(&initial));
+        let found = fields.find_map(|field| {
             let upper = rest.strip_prefix(field).map(|tail| (false, tail));
             let lower = || rest.strip_prefix(&field.to_ascii_lowercase()).map(|tail| (true, tail));
             upper.or_else(lower).map(|(lower, tail)| (*field, lower, tail))
