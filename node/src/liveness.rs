@@ -1,6 +1,6 @@
 //! Failure detection timeouts, shared by production and simulation.
 //!
-//! Both ends of a link send at least a keepalive every [`KEEPALIVE`]. A link that is silent for
+//! Both ends of a call link send a keepalive every [`KEEPALIVE`]. A link that is silent for
 //! [`SILENCE_MAX`] is closed: the peer has lost power, is paused or is partitioned. Pending calls
 //! fail with an unknown outcome, and new calls fail immediately until the peer responds again. This
 //! bounds the wait for a dead node without limiting the duration of a call.

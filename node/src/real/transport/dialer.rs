@@ -85,7 +85,7 @@ impl Dialer {
         let take = |frame, admitted| user.heard(frame, admitted);
         tokio::select! {
             biased;
-            why = link.run(&self.shared, self.peer, false, take) => Err(why),
+            why = link.run(&self.shared, self.peer, self.purpose, false, take) => Err(why),
             _ = self.address.changed() => Ok(()),
         }
     }

@@ -1,7 +1,11 @@
 //! The loop that runs at both ends of an open link.
 //!
-//! Each side sends at least every [`KEEPALIVE`] and closes the link after [`SILENCE_MAX`] without
-//! input: see [`crate::liveness`].
+//! Each side sends a keepalive every [`KEEPALIVE`] and closes the link after [`SILENCE_MAX`]
+//! without input: see [`crate::liveness`]. Two exceptions halve an idle node's keepalives:
+//!
+//! - No failover waits for a Raft or bulk link to close. These omit every second keepalive, and
+//!   tolerate one more interval of silence.
+//! - A control link sends none while lease support keeps it in steady use.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,7 +16,7 @@ use kv::ids::NodeId;
 
 use super::Shared;
 use super::frame::{FRAME_BYTES_MAX, FrameReader, HELLO_BYTES_MAX, LastHeard, LinkError};
-use super::proto::Frame;
+use super::proto::{Frame, Purpose};
 use super::wire::removed;
 use super::writer::FrameWriter;
 use crate::liveness::{KEEPALIVE, SILENCE_MAX};
@@ -47,6 +51,7 @@ impl Link {
         &mut self,
         shared: &Shared,
         peer: NodeId,
+        purpose: Purpose,
         answers: bool,
         mut take: impl FnMut(Frame, bool),
     ) -> LinkError {
@@ -67,7 +72,7 @@ impl Link {
             end.unwrap_err()
         };
         let read = pin!(read);
-        let look = pin!(keep_alive(shared, peer, writer, &heard));
+        let look = pin!(keep_alive(shared, peer, purpose, writer, &heard));
         tokio::select! {
             biased;
             // First, so that a busy reader cannot use up the task's budget and delay keepalives.
@@ -88,23 +93,33 @@ impl Drop for Link {
 async fn keep_alive(
     shared: &Shared,
     peer: NodeId,
+    purpose: Purpose,
     writer: &FrameWriter,
     heard: &LastHeard,
 ) -> LinkError {
     let (clock, mut silence) = (shared.clock(), Duration::ZERO);
-    while silence < SILENCE_MAX {
+    let is_relaxed = matches!(purpose, Purpose::Raft | Purpose::Bulk);
+    let silence_max = if is_relaxed { SILENCE_MAX + KEEPALIVE } else { SILENCE_MAX };
+    let (mut queued, mut was_used, mut omits) = (writer.queued(), false, true);
+    while silence < silence_max {
         if shared.is_revoked(peer) {
             clock.sleep(REMOVAL_GRACE).await;
             return LinkError::Refused(removed(peer));
         }
-        let (start, left) = (Instant::now(), SILENCE_MAX - silence);
+        let (start, left) = (Instant::now(), silence_max - silence);
         let wait = if left < KEEPALIVE { clock.sleep(left) } else { clock.pace(KEEPALIVE) };
         wait.await;
         let (before, since) = heard.take().map_or((silence, start), |at| (Duration::ZERO, at));
         // The cap keeps a paused process from declaring all peers silent.
         silence = before + since.elapsed().min(KEEPALIVE);
-        // A full queue needs no keepalive.
-        let _ = writer.send(shared.sign_of_life(peer));
+        let is_used = writer.queued() != queued;
+        omits =
+            if is_relaxed { !omits } else { purpose == Purpose::Control && is_used && was_used };
+        if !omits {
+            // A full queue needs no keepalive.
+            let _ = writer.send(shared.sign_of_life(peer));
+        }
+        (queued, was_used) = (writer.queued(), is_used);
     }
     LinkError::Down("the peer is silent".into())
 }

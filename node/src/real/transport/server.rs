@@ -151,7 +151,7 @@ impl Acceptor {
             let _ = link.writer.send(encode(&Opened { header, hello, ..Opened::default() }));
             let why = match purpose {
                 Purpose::Raft => self.deliver_raft(peer, link).await,
-                _ => self.serve_calls(&executor, peer, link).await,
+                _ => self.serve_calls(&executor, peer, purpose, link).await,
             };
             tracing::debug!(%peer, ?purpose, %why, "link closed");
         };
@@ -215,11 +215,17 @@ impl Acceptor {
                 inbound.raft(peer, frame.messages);
             }
         };
-        link.run(&self.shared, peer, false, deliver).await
+        link.run(&self.shared, peer, Purpose::Raft, false, deliver).await
     }
 
     /// Serves a peer's requests until the link closes.
-    async fn serve_calls(&self, executor: &Executor, peer: NodeId, mut link: Link) -> LinkError {
+    async fn serve_calls(
+        &self,
+        executor: &Executor,
+        peer: NodeId,
+        purpose: Purpose,
+        mut link: Link,
+    ) -> LinkError {
         let writer = link.writer.clone();
         let take = |frame: Frame, admitted| {
             for call in frame.calls {
@@ -228,7 +234,7 @@ impl Acceptor {
         };
         tokio::select! {
             biased;
-            why = link.run(&self.shared, peer, true, take) => why,
+            why = link.run(&self.shared, peer, purpose, true, take) => why,
             // A disk stall may block the handlers. Closing the link fails all pending calls.
             () = self.shared.stalled() => LinkError::Down("disk stalled".into()),
         }

@@ -138,7 +138,6 @@ impl FrameWriter {
     }
 
     /// Frames ever queued.
-    #[cfg(test)]
     pub(super) fn queued(&self) -> u64 {
         self.state().queued
     }
