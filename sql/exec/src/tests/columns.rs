@@ -24,7 +24,7 @@ pub(crate) fn samples(ty: SqlType) -> Vec<Datum> {
             "0|0.00|1|1.0|1.00|-1.5|0.001|-0.00001|10000|12345.6789|9223372036854775808.123|1e37|9e37|\
              -9e37|1e38|1e-38|1e-39|999999999999999999999999999999999999|NaN|Infinity|-Infinity"
         }
-        Form::Text | Form::Padded => {
+        Form::Text | Form::Padded | Form::Enum => {
             "|a|a |a\t|aba|Ab|%B|éaß|%|a%|%a|a%a|%b%a%|%%|a_a|a\\|year|MONTH|day"
         }
         Form::Date | Form::Timestamp => {

@@ -5,6 +5,7 @@ use sql_catalog::function::{Body, Function, ParamType};
 use sql_functions::registry;
 use sql_plan::Expr;
 use sql_values::memory::Pool;
+use sql_values::types::{EnumType, Label};
 use txn::testing::TestRng;
 
 use super::*;
@@ -184,8 +185,15 @@ fn every_kernel_matches_its_scalar_function() {
     let session = Session::default();
     let context = session.context();
     let evaluator = Evaluator::new(&context, &[]);
+    let label =
+        |text: &'static str| Label { oid: 1, place: text.as_bytes().into(), text: text.into() };
+    let labels = vec![label("a"), label("aba"), label("year")].into();
+    let words =
+        EnumType { oid: 20_000, array_oid: 20_001, schema: "s".into(), name: "e".into(), labels };
+    let words = SqlType::Enum(words.kept().unwrap());
     let exact = |param: &ParamType| match param {
         ParamType::Exact(ty) => *ty,
+        ParamType::AnyEnum => words,
         other => panic!("a kernel for {other:?}"),
     };
     let mut kernels = 0;
