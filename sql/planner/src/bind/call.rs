@@ -587,9 +587,11 @@ impl Binder<'_> {
         callee: &Callee,
         given: CallArguments,
         written: Option<Vec<(String, SqlType)>>,
+        aliases: usize,
         position: Option<u32>,
     ) -> SqlResult<TableFunction> {
         let (function, mut args, ty) = self.any_function(callee, given, position)?;
+        self.check_function_row(ty, aliases)?;
         let name = callee.name.as_str();
         let returns_anything = ty == SqlType::Record && function.columns.is_empty();
         if written.is_some() && !returns_anything {

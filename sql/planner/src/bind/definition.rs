@@ -14,7 +14,7 @@ use sql_catalog::function::{Body, CastContext, Function};
 use sql_parse::source_map::SourceMap;
 use sql_parse::{Resolution, VALUE, name};
 use sql_plan::Expr;
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
 use sqlparser::ast::{self, AccessExpr, Visit};
 
@@ -197,6 +197,28 @@ impl Binder<'_> {
             let names = named.fields.iter().take(old.fields.len()).map(|it| it.name.to_string());
             self.record(self.source_map.of_ident(star), || Resolution::Fields(names.collect()));
         }
+    }
+
+    /// Refuses a change of the row type of a function in FROM that would break this definition.
+    /// `aliases` counts the column aliases from the function's first column on.
+    pub(crate) fn check_function_row(&mut self, row: SqlType, aliases: usize) -> SqlResult<()> {
+        let Some(ConstantMode::Stored(Some(UserType::Composite(new)))) =
+            self.recorder().map(|recorder| &recorder.reading)
+        else {
+            return Ok(());
+        };
+        let SqlType::Composite(old) = row.underlying() else { return Ok(()) };
+        let mut pairs = old.fields.iter().zip(new.fields.iter()).skip(aliases);
+        let shifts_aliases = new.fields.len() > old.fields.len() && aliases > old.fields.len();
+        if *new != old || !shifts_aliases && pairs.all(|(old, new)| old.name == new.name) {
+            return Ok(());
+        }
+        let text = format!(
+            "cannot alter type {} because a view or other definition reads it from a function in FROM",
+            old.identity.name
+        );
+        Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text)
+            .hint("Drop that object, alter the type, and create the object again."))
     }
 
     /// Records that the definition names a column.

@@ -412,10 +412,13 @@ impl Binder<'_> {
         };
         let bound = self.laterally(level, |binder| {
             let mut bound = Vec::with_capacity(calls.len());
+            let mut aliases = alias.map_or(0, |alias| alias.columns.len());
             for (at, (name, args, position)) in calls.iter().enumerate() {
                 let args = binder.arguments_of(name, args, *position)?;
                 let own = said.get(at).cloned().flatten().or_else(|| written.clone());
-                bound.push((name, binder.table_function(name, args, own, *position)?));
+                let function = binder.table_function(name, args, own, aliases, *position)?;
+                aliases = aliases.saturating_sub(function.2.len());
+                bound.push((name, function));
             }
             Ok(bound
                 .into_iter()
