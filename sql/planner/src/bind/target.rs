@@ -347,10 +347,14 @@ fn over_table(node: Node, table: &TableDescriptor) -> Result<(Vec<Expr>, Vec<Exp
 
 /// Returns a view's SELECT, unless a clause makes the view non-updatable.
 fn plain_select(query: &ast::Query) -> Result<&ast::Select, Reason> {
-    let SetExpr::Select(select) = &*query.body else {
-        return Err(
-            "Views containing UNION, INTERSECT, or EXCEPT are not automatically updatable.",
-        );
+    let select = match &*query.body {
+        SetExpr::Select(select) => &**select,
+        SetExpr::Query(parenthesized) => plain_select(parenthesized)?,
+        _ => {
+            return Err(
+                "Views containing UNION, INTERSECT, or EXCEPT are not automatically updatable.",
+            );
+        }
     };
     let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(by, _) if by.is_empty());
     let refused = [
