@@ -41,9 +41,9 @@ impl TimeSource for RealTime {
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        match Instant::now().checked_add(duration) {
-            Some(deadline) => sleep_until(deadline),
-            None => Box::pin(std::future::pending()),
+        match Instant::now().checked_add(duration).and_then(thread_timers::Sleep::until) {
+            Some(timer) => Box::pin(timer),
+            None => Box::pin(tokio::time::sleep(duration)),
         }
     }
 
