@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds target/optimised/meridian: a release that the compiler has laid out by a profile of its own work (profile-guided optimisation).
 # A statement runs through hundreds of functions once each, so that much of its time goes into fetching code; with a profile what runs
-# lies together, and what only errors need lies elsewhere. See docs/performance.md.
+# lies together, and what only errors need lies elsewhere. See docs/reference/performance.md.
 #
 # Takes two release builds. Needs what cli/benches needs, and llvm-profdata of the compiler's LLVM (`rustup component add llvm-tools`, or
 # say where it is by LLVM_PROFDATA).

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # What the README's two commands take to build in a checkout that has never been built, and what the tests and `cargo check` take again
-# after one function is added to each FILE: seconds by the wall and of the processor. Downloads are not counted. See docs/performance.md.
+# after one function is added to each FILE: seconds by the wall and of the processor. Downloads are not counted. See docs/reference/performance.md.
 #     git clone . /tmp/fresh && cli/benches/build_times.sh /tmp/fresh sql/exec/src/op/limit.rs txn/src/lib.rs
 set -euo pipefail
 cd "${1:?usage: build_times.sh CHECKOUT [FILE...]}"

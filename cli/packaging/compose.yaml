@@ -1,4 +1,4 @@
-# A three-node cluster with TLS and passwords. Create the secrets first: see docs/install.md.
+# A three-node cluster with TLS and passwords. Create the secrets first: see docs/start/install.md.
 name: meridian
 
 x-image: &image

@@ -1,4 +1,4 @@
-# A three-node cluster with TLS and passwords. Create the Secret first: see docs/install.md.
+# A three-node cluster with TLS and passwords. Create the Secret first: see docs/start/install.md.
 
 # Gives each pod a stable name. Peers must find a node before it is ready.
 apiVersion: v1

@@ -61,7 +61,7 @@ fn a_weaker_level_holds_its_own_model_and_not_the_next_one() {
     }
 }
 
-/// With clock skew, real-time order requires commit wait (docs/transactions.md).
+/// With clock skew, real-time order requires commit wait (docs/develop/transactions.md).
 #[test]
 fn later_writes_are_seen_without_earlier_ones_unless_commits_wait() {
     for strict in [false, true] {

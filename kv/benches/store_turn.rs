@@ -2,7 +2,7 @@
 //!
 //! One node with an in-memory engine and log and a paused clock isolates the store's work for one
 //! write (proposal to response) and for one tick. Run `cargo bench -p kv --bench store_turn`; the
-//! figures are in `docs/performance.md`.
+//! figures are in `docs/reference/performance.md`.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark that fails may simply stop")]
 #![expect(clippy::disallowed_methods, reason = "it has a runtime of its own")]

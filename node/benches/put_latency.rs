@@ -3,7 +3,7 @@
 //! Three real nodes share this process and one disk, so a put's syncs contend. The synced write is
 //! measured alone and three at once; ratios use the former. Baselines and cluster alternate each
 //! round, so both see the same machine load. Run with `cargo bench -p node --bench put_latency`; it
-//! ends within 40 seconds on any machine. Results are in `docs/performance.md`.
+//! ends within 40 seconds on any machine. Results are in `docs/reference/performance.md`.
 
 #![expect(clippy::print_stdout, reason = "the table is the result")]
 #![expect(clippy::unwrap_used, reason = "a benchmark that fails may simply stop")]

@@ -1,5 +1,5 @@
 # Prometheus alert rules. Give each cluster one scrape job whose name starts with "meridian".
-# docs/troubleshooting.md says what to do for each alert.
+# docs/operate/troubleshooting.md says what to do for each alert.
 groups:
   - name: meridian
     rules:

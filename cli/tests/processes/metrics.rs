@@ -40,8 +40,8 @@ fn words<'t>(text: &'t str, prefix: &str) -> BTreeSet<&'t str> {
 #[test]
 fn the_manual_covers_every_alert() {
     for page in [
-        include_str!("../../../docs/operations.md"),
-        include_str!("../../../docs/troubleshooting.md"),
+        include_str!("../../../docs/operate/operations.md"),
+        include_str!("../../../docs/operate/troubleshooting.md"),
     ] {
         assert_eq!(words(page, "Meridian"), words(ALERTS, "Meridian"));
     }

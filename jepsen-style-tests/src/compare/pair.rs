@@ -183,7 +183,7 @@ impl Pair {
         let (ours, theirs) = self.both(&text).await;
         let verdict = match (&ours, &theirs) {
             _ if is_tied_in_error(&text, &theirs) => Verdict::Aside(TIED.into()),
-            // Meridian lets rows swap unique keys in any order (docs/sql.md).
+            // Meridian lets rows swap unique keys in any order (docs/reference/sql.md).
             (Response::Rows(_), Response::Refused(state, _)) if state == "23505" && is_update => {
                 Verdict::Aside("unique keys of rows that are updated".into())
             }

@@ -71,7 +71,7 @@ pub(super) fn compare(
         (Response::Refused(state, what), _) if state == "0A000" => {
             Verdict::Aside(format!("0A000 {what}"))
         }
-        // Beside ANY or ALL a subquery may use an expression that is grouped by (docs/sql.md).
+        // Beside ANY or ALL a subquery may use an expression that is grouped by (docs/reference/sql.md).
         (_, Response::Refused(_, what)) if what.starts_with("subquery uses ungrouped column") => {
             Verdict::Aside("a group's key in a subquery".into())
         }

@@ -59,7 +59,7 @@ const FORMS: &[(&[&str], &str)] = &[
     (&["json_to_record", "jsonb_to_record"], "(SELECT json_agg(r) FROM {} r (a integer, k text))"),
 ];
 
-/// Functions with differences documented in `docs/sql.md`. Differing rows are not recorded.
+/// Functions with differences documented in `docs/reference/sql.md`. Differing rows are not recorded.
 const DIFFERENT: &[&str] = &[
     // PostgreSQL sums the squares too, which may overflow.
     "avg",

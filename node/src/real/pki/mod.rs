@@ -6,7 +6,7 @@
 //! `node.key`. A node with neither authenticates with a [`Token`] and fetches the CA from a member.
 //!
 //! A completed handshake only identifies the [`Peer`]. Each service decides what that peer may do.
-//! `docs/security.md` has the threat model.
+//! `docs/operate/security.md` has the threat model.
 
 mod authority;
 mod certificate;
