@@ -56,6 +56,14 @@ gates! {
     Extensions = 2, "extensions, text search types and the type tid";
     SearchIndexes = 2, "inverted and vector indexes, exclusion constraints";
     PredicateBuckets = 2, "bucketed partial indexes";
+    ObjectGrants = 3, "privileges on types and languages, and the roles for all data";
+    ScopedLocks = 3, "separate locks for roles and databases";
+    DamageRepair = 3, "store checks and the repair of damaged replicas";
+    BackupSettings = 3, "cluster settings and schedules in backups";
+    ReaderPush = 3, "reads that pass an open transaction's writes";
+    Revocation = 3, "single-use tokens and revoked credentials";
+    StatisticsObjects = 3, "extended statistics";
+    NewerSql = 3, "newer types, functions and syntax in stored definitions";
 }
 
 /// The command that activates a new version, for messages.
@@ -69,7 +77,7 @@ impl ClusterVersion {
     /// The version of a cluster that has never recorded one.
     pub const BASE: Self = ClusterVersion(1);
     /// The newest version that this build supports.
-    pub const NEWEST: Self = ClusterVersion(2);
+    pub const NEWEST: Self = ClusterVersion(3);
 
     /// Reads a protobuf field. An absent field means [`Self::BASE`].
     pub fn from_field(field: u32) -> Self {
