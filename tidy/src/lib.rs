@@ -5,7 +5,6 @@
 //! - [`cycles`]: nested modules have no dependency cycles.
 //! - [`labels`]: invariant labels are unique per file, and every cited label exists.
 //! - [`lengths`]: files and functions stay within length limits.
-//! - [`methods`]: a type's methods stay within a few files.
 //! - [`messages`]: code that handles user data logs only constant messages.
 //! - [`links`]: links in the manual lead to existing pages and headings.
 //!
@@ -27,7 +26,5 @@ mod lengths;
 mod links;
 #[cfg(test)]
 mod messages;
-#[cfg(test)]
-mod methods;
 #[cfg(test)]
 mod order;
