@@ -9,13 +9,14 @@ use std::ops::ControlFlow;
 
 use sql_values::error::SqlResult;
 use sql_values::memory::Pool;
-use sqlparser::ast::{self, Spanned, TableFactor, Visit, Visitor};
+use sqlparser::ast::{self, Spanned, TableFactor};
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
 use crate::Name;
 use crate::name::object;
 use crate::source::{Source, Text};
 use crate::source_map::SourceMap;
+use crate::walk::{self, Node};
 
 /// Text replacements: maps a one-based start character to the exclusive end and the new text.
 pub type Edits = BTreeMap<u32, (u32, String)>;
@@ -67,19 +68,13 @@ impl Names<'_> {
             self.edits.insert(from, (to, text));
         }
     }
-}
 
-impl Visitor for Names<'_> {
-    type Break = ();
-
-    fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
-        let ctes = query.with.iter().flat_map(|with| &with.cte_tables);
-        self.queries.extend(ctes.map(|cte| crate::name::fold(&cte.alias.name)));
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
-        let TableFactor::Table { name, alias, args: None, .. } = factor else {
+    fn visit(&mut self, node: Node<'_>) -> ControlFlow<()> {
+        if let Node::Query(query) = node {
+            let ctes = query.with.iter().flat_map(|with| &with.cte_tables);
+            self.queries.extend(ctes.map(|cte| crate::name::fold(&cte.alias.name)));
+        }
+        let Node::TableFactor(TableFactor::Table { name, alias, args: None, .. }) = node else {
             return ControlFlow::Continue(());
         };
         let Ok(said) = object(name, self.source_map) else { return ControlFlow::Continue(()) };
@@ -139,17 +134,17 @@ pub fn display_query(
     table: &mut dyn FnMut(&Name) -> Option<CurrentNames>,
 ) -> SqlResult<String> {
     let query = crate::parse_query(text)?;
-    let edits = names_in(&*query.ast, &query.source_map, table);
+    let edits = names_in(&query.ast, &query.source_map, table);
     laid_out(&edited(text, &edits))
 }
 
 fn names_in(
-    tree: &impl Visit,
+    tree: &ast::Statement,
     source_map: &SourceMap,
     table: &mut dyn FnMut(&Name) -> Option<CurrentNames>,
 ) -> Edits {
     let mut names = Names { source_map, edits: Edits::new(), queries: Vec::new(), table };
-    let _: ControlFlow<()> = tree.visit(&mut names);
+    let _: ControlFlow<()> = walk::nodes(tree, |node| names.visit(node));
     names.edits
 }
 

@@ -6,6 +6,7 @@
 
 mod clause;
 pub mod source_map;
+pub mod walk;
 
 mod escapes;
 mod scan;

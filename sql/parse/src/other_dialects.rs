@@ -9,8 +9,9 @@ use sql_values::stack::grow_stack;
 use sqlparser::ast::{
     self, AlterTableOperation, ColumnOption, Expr, FunctionArg, FunctionArgExpr,
     FunctionArgumentClause, FunctionArguments, SetExpr, Statement, TableConstraint, TableFactor,
-    Visit, Visitor,
 };
+
+use crate::walk::{self, Node};
 
 type Checked = ControlFlow<SqlError>;
 
@@ -18,7 +19,15 @@ const PASSED: Checked = ControlFlow::Continue(());
 
 /// Fails with a syntax error if the statement has such a clause.
 pub(crate) fn check(statement: &Statement) -> SqlResult<()> {
-    grow_stack(|| statement.visit(&mut Checker)).break_value().map_or(Ok(()), Err)
+    let check = |node: Node<'_>| match node {
+        Node::Statement(statement) => Checker.pre_visit_statement(statement),
+        Node::Query(query) => Checker.pre_visit_query(query),
+        Node::Select(select) => Checker.pre_visit_select(select),
+        Node::TableFactor(factor) => Checker.pre_visit_table_factor(factor),
+        Node::Expr(expr) => Checker.pre_visit_expr(expr),
+        Node::Relation(_) => PASSED,
+    };
+    grow_stack(|| walk::nodes(statement, check)).break_value().map_or(Ok(()), Err)
 }
 
 /// Reports the first clause that is present, by the token at which PostgreSQL would stop.
@@ -38,9 +47,7 @@ fn refuse_any(clause: Option<impl ToString>) -> Checked {
 
 struct Checker;
 
-impl Visitor for Checker {
-    type Break = SqlError;
-
+impl Checker {
     fn pre_visit_statement(&mut self, statement: &Statement) -> Checked {
         match statement {
             Statement::Insert(insert) => refuse(&[

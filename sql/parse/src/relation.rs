@@ -11,6 +11,7 @@ use crate::display::{Edits, edited};
 use crate::name::fold;
 use crate::source::Source;
 use crate::source_map::SourceMap;
+use crate::walk;
 
 /// Finds where an expression names a column. Fields and argument names do not count.
 fn column_spans(text: &str, name: &str) -> SqlResult<Vec<Span>> {
@@ -20,7 +21,7 @@ fn column_spans(text: &str, name: &str) -> SqlResult<Vec<Span>> {
         Expr::Identifier(ident) => Some(ident.span),
         _ => None,
     };
-    let _: ControlFlow<()> = ast::visit_expressions(&*parsed, |part| {
+    let _: ControlFlow<()> = walk::expressions(&*parsed, |part| {
         match part {
             Expr::Identifier(ident) => columns.push(ident.clone()),
             Expr::CompoundIdentifier(idents) => columns.extend(idents.last().cloned()),

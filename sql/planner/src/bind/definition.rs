@@ -12,11 +12,12 @@ use sql_catalog::descriptor::extension::Provider;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::function::{Body, CastContext, Function};
 use sql_parse::source_map::SourceMap;
+use sql_parse::walk;
 use sql_parse::{Resolution, VALUE, name};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
-use sqlparser::ast::{self, AccessExpr, Visit};
+use sqlparser::ast::{self, AccessExpr};
 
 use super::extension::{self, are_text_search};
 use super::level::{Clause, Level};
@@ -342,10 +343,10 @@ impl Binder<'_> {
     pub(super) fn finish_definition(
         mut self,
         text: &str,
-        tree: &impl Visit,
+        tree: &impl walk::Tree,
         is_one_table: bool,
     ) -> SqlResult<BoundDefinition> {
-        let visited = ast::visit_expressions(tree, |expr| {
+        let visited = walk::expressions(tree, |expr| {
             self.record_syntax(expr, is_one_table)
                 .map_or_else(ControlFlow::Break, ControlFlow::Continue)
         });

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use sql_catalog::CatalogView;
+use sql_parse::walk;
 use sql_parse::{Query, name};
 use sql_values::stack::grow_stack;
 
@@ -17,7 +18,7 @@ pub(super) const MIN_TABLES: usize = 4;
 pub(super) fn request_relations(query: &Query, catalog: &dyn CatalogView) {
     let mut pending = Vec::new();
     let _: ControlFlow<()> = grow_stack(|| {
-        sqlparser::ast::visit_relations(&*query.ast, |relation| {
+        walk::relations(&*query.ast, |relation| {
             let name = name::object(relation, &query.source_map);
             pending.push(name.and_then(|name| catalog.table(name.schema.as_deref(), &name.name)));
             ControlFlow::Continue(())

@@ -7,6 +7,7 @@ use sql_catalog::descriptor::trigger::{Enabled, Event, Events, Timing, TriggerDe
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_parse as parse;
 use sql_parse::name;
+use sql_parse::walk;
 use sql_plan::{BoundTrigger, Expr, TransitionLayout};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
@@ -184,7 +185,7 @@ pub fn bind_trigger_condition(
 pub fn columns_of_condition(table: &TableDescriptor, condition: &str) -> SqlResult<Vec<ColumnId>> {
     let condition = parse::parse_expression(condition)?;
     let mut found = Vec::new();
-    let _: ControlFlow<()> = ast::visit_expressions(&*condition.ast, |part| {
+    let _: ControlFlow<()> = walk::expressions(&*condition.ast, |part| {
         if let ast::Expr::CompoundIdentifier(idents) = part
             && let Some(name) = idents.last().map(name::fold)
         {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use sql_parse::name;
 use sql_parse::source_map::SourceMap;
+use sql_parse::walk;
 use sql_plan::{Node, OutputColumn, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::{Tree, grow_stack};
@@ -211,12 +212,12 @@ pub(super) fn refers(query: &ast::Query, name: &str) -> bool {
     names_table(query, name)
 }
 
-fn names_table<V: ast::Visit>(tree: &V, name: &str) -> bool {
+fn names_table<V: walk::Tree>(tree: &V, name: &str) -> bool {
     let is_it = |relation: &ast::ObjectName| match unqualified(relation) {
         Some(found) if found == name => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     };
-    grow_stack(|| ast::visit_relations(tree, is_it).is_break())
+    grow_stack(|| walk::relations(tree, is_it).is_break())
 }
 
 /// Sorts CTEs in dependency order, since RECURSIVE allows forward references.
@@ -233,7 +234,7 @@ pub(super) fn order<'w>(
     let read_by = |at: usize| {
         let mut read = BTreeSet::new();
         let _: ControlFlow<()> = grow_stack(|| {
-            ast::visit_relations(&all[at].query, |relation| {
+            walk::relations(&*all[at].query, |relation| {
                 read.extend(unqualified(relation).and_then(|name| names.get(&name)).copied());
                 ControlFlow::Continue(())
             })

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::function::ParamType;
+use sql_parse::walk;
 use sql_parse::{name, syntax};
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
@@ -737,7 +738,7 @@ fn table_schema(parts: &[String]) -> Option<&str> {
 
 /// Returns whether the expression reads a column.
 fn reads(expr: &ast::Expr) -> bool {
-    let found = ast::visit_expressions(expr, |part| match part {
+    let found = walk::expressions(expr, |part| match part {
         ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     });

@@ -6,6 +6,7 @@
 use std::ops::ControlFlow;
 
 use sql_parse::source_map::SourceMap;
+use sql_parse::walk;
 use sql_parse::{Cycle, Recursion, Search};
 use sql_plan::{Expr, JoinKind, Node, OutputColumn, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -24,10 +25,10 @@ fn invalid(text: String) -> SqlError {
 }
 
 /// Returns the source positions of references to `name`, in order.
-fn references<V: ast::Visit>(tree: &V, name: &str, source_map: &SourceMap) -> Vec<Option<u32>> {
+fn references<V: walk::Tree>(tree: &V, name: &str, source_map: &SourceMap) -> Vec<Option<u32>> {
     let mut found = Vec::new();
     let _: ControlFlow<()> = grow_stack(|| {
-        ast::visit_relations(tree, |relation| {
+        walk::relations(tree, |relation| {
             if unqualified(relation).is_some_and(|known| known == name) {
                 found.push(source_map.of_name(relation));
             }
