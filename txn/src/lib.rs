@@ -61,4 +61,4 @@ mod scripts;
 pub use kv::clock::{Clock, Timestamp};
 pub use kv::env::Env;
 pub use kv::mutant::Mutant;
-pub use kv::{report, version};
+pub use kv::{boxed, report, version};

@@ -18,10 +18,9 @@ mod text;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use arrow_arith::boolean;
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, BooleanArray, UInt32Array};
-use arrow_buffer::BooleanBuffer;
+use arrow_buffer::{BooleanBuffer, NullBuffer};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Pool, heap_bytes};
@@ -161,11 +160,14 @@ impl Evaluator<'_> {
             }
             Expr::Not(input) => {
                 let input = self.vector(input, batch, mask)?;
-                Ok(Arc::new(boolean::not(booleans(&input)?).map_err(arrow_bug)?))
+                let input = booleans(&input)?;
+                Ok(Arc::new(BooleanArray::new(!input.values(), input.nulls().cloned())))
             }
             Expr::IsNull(input) => {
                 let input = self.vector(input, batch, mask)?;
-                Ok(Arc::new(boolean::is_null(&input).map_err(arrow_bug)?))
+                let valid = input.logical_nulls();
+                let nulls = valid.map_or(BooleanBuffer::new_unset(input.len()), |it| !it.inner());
+                Ok(Arc::new(BooleanArray::new(nulls, None)))
             }
             Expr::And(parts) => connect(parts, true, mask, truth),
             Expr::Or(parts) => connect(parts, false, mask, truth),
@@ -304,16 +306,30 @@ fn connect(
     mask: &BooleanBuffer,
     evaluate: impl Fn(&Expr, &BooleanBuffer) -> SqlResult<ArrayRef>,
 ) -> SqlResult<ArrayRef> {
-    let combine = if is_and { boolean::and_kleene } else { boolean::or_kleene };
     let mut result = BooleanArray::new(if is_and { mask.clone() } else { !mask }, None);
     for part in parts {
         let open = !&rows_with(&result, !is_and);
         if open.count_set_bits() == 0 {
             break;
         }
-        result = combine(&result, booleans(&evaluate(part, &open)?)?).map_err(arrow_bug)?;
+        result = combine(&result, booleans(&evaluate(part, &open)?)?, is_and)?;
     }
     Ok(Arc::new(result))
+}
+
+/// Computes AND or OR in three-valued logic.
+fn combine(left: &BooleanArray, right: &BooleanArray, is_and: bool) -> SqlResult<BooleanArray> {
+    if left.len() != right.len() {
+        return Err(SqlError::internal("operands of different lengths"));
+    }
+    let values =
+        if is_and { left.values() & right.values() } else { left.values() | right.values() };
+    // One operand decides the result with FALSE for AND, or with TRUE for OR.
+    let valid = NullBuffer::union(left.nulls(), right.nulls()).map(|both| {
+        let decided = &rows_with(left, !is_and) | &rows_with(right, !is_and);
+        NullBuffer::new(both.inner() | &decided)
+    });
+    Ok(BooleanArray::new(values, valid))
 }
 
 /// Returns the mask of the rows that have the given truth value.
