@@ -283,6 +283,10 @@ mutants! {
     /// A parallel commit is acknowledged with a write above its record's timestamp (breaks
     /// G1 of `coordinator::parallel_commit`).
     AcknowledgeLateWrites "acknowledge-late-writes" Keys 60;
+    /// A transaction commits below a reader that has passed it (breaks P1 of `server::pass`).
+    CommitBelowPush "commit-below-push" Keys 20;
+    /// A transaction is staged below a reader that has passed it (breaks P1 of `server::pass`).
+    StageBelowPush "stage-below-push" Keys 40;
     /// A staging transaction's intents are resolved before its record is committed (breaks
     /// G3 of `coordinator::parallel_commit`).
     ResolveBeforeRecord "resolve-before-record" Keys 200;

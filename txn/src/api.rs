@@ -206,6 +206,10 @@ pub struct BatchRequest {
     /// A read-only historical batch. Any replica that is complete up to its timestamp may serve it.
     #[prost(bool, tag = "9")]
     pub of_past: bool,
+    /// Plain reads and refreshes may push an open writer above their timestamp and ignore its
+    /// intents (`server::pass`). Requires `Gate::ReaderPush`.
+    #[prost(bool, tag = "10")]
+    pub may_pass: bool,
 }
 
 /// A position in a key's lock queue. Best effort: it does not survive a lease change.
@@ -704,6 +708,9 @@ pub struct Heartbeat {
     /// The coordinator's clock.
     #[prost(fixed64, tag = "1")]
     pub now: u64,
+    /// Sets [`TxnRecord::is_committing`] if a reader has pushed the transaction.
+    #[prost(bool, tag = "2")]
+    pub is_committing: bool,
 }
 
 /// Pushes a blocking transaction.
@@ -721,6 +728,10 @@ pub struct PushTxn {
     /// The pusher's clock. The anchor's lease holder forwards its own to it.
     #[prost(fixed64, tag = "4")]
     pub now: u64,
+    /// If not zero, asks that the pushee commit above this timestamp. See
+    /// [`TxnRecord::pushed_above`].
+    #[prost(fixed64, tag = "5")]
+    pub above: u64,
 }
 
 /// Finishes intents and locks of one transaction.
@@ -837,6 +848,13 @@ pub struct TxnRecord {
     /// If staging: the writes on which the commit depends.
     #[prost(message, repeated, tag = "9")]
     pub in_flight: Vec<InFlight>,
+    /// If pending: readers at or below this timestamp have ignored the transaction's intents, so it
+    /// must commit later. Requires `Gate::ReaderPush`.
+    #[prost(fixed64, tag = "10")]
+    pub pushed_above: u64,
+    /// If pending: the commit has begun, and `pushed_above` no longer rises.
+    #[prost(bool, tag = "11")]
+    pub is_committing: bool,
 }
 
 /// The answer to a batch.

@@ -38,6 +38,7 @@ use futures::future::select_all;
 use kv::api::SendError;
 use kv::clock::Timestamp;
 use kv::range::descriptor::RangeDescriptor;
+use kv::version::Gate;
 
 pub use self::history::History;
 pub use crate::api::Change;
@@ -346,6 +347,7 @@ impl Feed {
             requests: kinds.into_iter().map(request).collect(),
             max_wait_ms: Some(self.sender.config.lock_poll.as_millis() as u32),
             packs_rows: true,
+            may_pass: self.sender.env.version.is_active(Gate::ReaderPush),
             of_past: !self.options.behind.is_zero(),
             ..BatchRequest::default()
         }

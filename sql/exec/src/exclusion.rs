@@ -165,9 +165,11 @@ impl ExclusionCheck<'_> {
             true => Some(Box::pin(txn.begin_nested_statement()).await.or_sql()?),
             false => None,
         };
+        let awaited = txn.await_writers(true);
         for probe in probes {
             Box::pin(txn.scan_spans(&probe.spans(), PAGE)).await.or_sql()?;
         }
+        txn.await_writers(awaited);
         if let Some(outer) = outer {
             txn.end_nested_statement(outer);
         }
@@ -187,6 +189,7 @@ impl ExclusionCheck<'_> {
             false => None,
         };
         let (visible, relied) = (txn.lift_pin(), txn.rely(is_final));
+        let awaited = txn.await_writers(true);
         let mut found = Ok(None);
         for probe in probes {
             found = Box::pin(self.find_in(probe, pending, txn)).await;
@@ -194,6 +197,7 @@ impl ExclusionCheck<'_> {
                 break;
             }
         }
+        txn.await_writers(awaited);
         txn.rely(relied);
         txn.resume(visible);
         if let Some(outer) = outer {

@@ -255,6 +255,9 @@ impl Session {
 
     /// Processes a chunk of COPY data.
     pub async fn copy_data(&mut self, data: &[u8]) -> SqlResult<()> {
+        if let State::Open(open) = &mut self.state {
+            open.txn.note_request();
+        }
         let result = self.take_data(data, false).await;
         result.map_err(|error| self.failed(error))
     }

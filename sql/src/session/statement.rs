@@ -93,6 +93,7 @@ impl Session {
         } else if let State::Open(open) = &mut self.state {
             // SET ROLE and LOCK TABLE check current privileges too.
             open.catalog.begin_statement();
+            open.txn.note_request();
         }
         if streams_rows(&parsed.statement) {
             self.note_restartable();
@@ -141,6 +142,7 @@ impl Session {
         self.changing = false;
         let State::Open(open) = &mut self.state else { return Ok(()) };
         open.catalog.begin_statement();
+        open.txn.note_request();
         if open.is_read_committed() {
             Box::pin(open.begin_statement()).await?;
         } else if open.explicit && open.statements == 0 && !open.txn.has_read() {

@@ -14,6 +14,7 @@ mod cursors;
 mod damage;
 mod enums;
 mod explain;
+mod idle_writers;
 mod indexed;
 mod ingestion;
 mod job_history;

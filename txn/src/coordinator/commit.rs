@@ -74,6 +74,7 @@ use super::cleanup::{Outcome, Unresolved, commit_resolving};
 use super::deadline::CommitDeadline;
 use super::error::{RetryCause, TxnError};
 use super::heartbeat::{Heartbeater, aborted_error, status};
+use super::passing::pushed_above;
 use super::sender::{Answer, Backoff, FanOutDeadline, request, writes};
 use super::spans::named_or_covered;
 use super::wait::LockWait;
@@ -122,6 +123,7 @@ impl Txn {
         if let Some(first) = first {
             self.state.anchor_at(first, &self.sender.env);
         }
+        self.follow_last_write();
         // The writes are final (G6), so savepoints are no longer needed.
         self.buffer.prepare_commit();
         let mut keys = self.held_keys(true);
@@ -317,7 +319,10 @@ impl Txn {
             self.check_commit_deadline(ts)?;
             match self.end(keys, deadline).await? {
                 Attempt::Committed(ts) => return Ok(ts),
-                Attempt::MoveTo(ts) => self.state.forward_writes(ts),
+                Attempt::MoveTo(ts) => {
+                    self.state.forward_writes(ts);
+                    self.stop_pushes(deadline).await?;
+                }
                 Attempt::Moved | Attempt::Waiting | Attempt::Unknown => {}
                 Attempt::TooLarge => return Err(TxnError::TooLarge),
             }
@@ -435,7 +440,7 @@ impl Txn {
             }
             Err(SendError::Unknown) => {
                 let again = Arc::new(batch(Vec::new()));
-                self.find_out(again).await.map(Attempt::Committed)
+                self.find_out(again).await
             }
             Err(error) => self.unsent(error),
         }
@@ -443,7 +448,7 @@ impl Txn {
 
     /// Settles a commit whose response was lost: queries the record, and resends the commit while
     /// it is undecided.
-    async fn find_out(&mut self, end: Arc<BatchRequest>) -> Result<Timestamp, TxnError> {
+    async fn find_out(&mut self, end: Arc<BatchRequest>) -> Result<Attempt, TxnError> {
         // Use a fresh deadline, since the lost response may have exhausted the old one.
         let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
         let anchor = self.state.meta.anchor.clone();
@@ -454,7 +459,14 @@ impl Txn {
             // A batch error says nothing about the record.
             if asked.response.error.is_none() {
                 match status(&asked.response) {
-                    Some(TxnStatus::Committed) => return Ok(self.recorded_ts(&asked)),
+                    Some(TxnStatus::Committed) => {
+                        return Ok(Attempt::Committed(self.recorded_ts(&asked)));
+                    }
+                    // No delivery of this commit can succeed any more (P1 of `server::pass`).
+                    Some(TxnStatus::Pending) if pushed_above(&asked) >= self.state.write_ts() => {
+                        self.phase = Phase::Open;
+                        return Ok(Attempt::MoveTo(pushed_above(&asked).next()));
+                    }
                     Some(TxnStatus::Aborted) => {
                         self.phase = Phase::Open;
                         return Err(aborted_error());
@@ -468,7 +480,7 @@ impl Txn {
             {
                 match (&ended.response.error, status(&ended.response)) {
                     (None, Some(TxnStatus::Aborted)) => {}
-                    (None, _) => return Ok(self.recorded_ts(&ended)),
+                    (None, _) => return Ok(Attempt::Committed(self.recorded_ts(&ended))),
                     (Some(error), _) => refused |= error.kind == ErrorKind::Aborted as i32,
                 }
             }

@@ -32,6 +32,7 @@ impl Txn {
                 return Err(TxnError::Invalid("a key must not be empty".into()));
             }
             if start < end {
+                self.requests.note_write();
                 self.erased.push(Span { start, end });
             }
         }

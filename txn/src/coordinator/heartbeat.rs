@@ -131,7 +131,7 @@ async fn beat_once(
     let now = sender.env.clock.now().raw();
     let batch = BatchRequest {
         txn: Some(meta.clone()),
-        requests: vec![request(RequestKind::Heartbeat(Heartbeat { now }))],
+        requests: vec![request(RequestKind::Heartbeat(Heartbeat { now, is_committing: false }))],
         ..BatchRequest::default()
     };
     let answer = sender.send_to_key(&meta.anchor, Arc::new(batch), true, deadline).await?.response;

@@ -139,7 +139,7 @@ impl Txn {
         }
         self.lock_numbers.keep_since(savepoint);
         self.repeats += 1;
-        (self.pinned, self.relies) = (None, false);
+        (self.pinned, self.relies, self.awaits_writers) = (None, false, false);
         self.firm = self.firm_before.clone();
         self.state.reads = self.firm.clone();
         self.track_local_locks();

@@ -10,7 +10,8 @@
 //!    outgrows it sends intents early (`flush`) without waiting (`pipeline`), and then tracks only
 //!    their spans.
 //! 2. `read` queries leaseholders range by range and overlays the buffer. Locking reads lock and
-//!    wait at the leaseholder (`wait`). `scan_stream` has leaseholders compute on long scans.
+//!    wait at the leaseholder (`wait`), and plain reads pass idle writers (`passing`).
+//!    `scan_stream` has leaseholders compute on long scans.
 //! 3. `refresh` advances the read timestamp when a server requires it, after checking that the read
 //!    set (`spans`) is unchanged. `certainty` avoids this for read-only work.
 //! 4. `delete_span` deletes whole spans, as a transaction's only write.
@@ -18,7 +19,8 @@
 //!    parallel (`parallel_commit`) or in sequence. `heartbeat` keeps the transaction alive,
 //!    `cleanup` resolves intents after the acknowledgement, and `commit_wait` optionally delays the
 //!    acknowledgement.
-//! 6. `state` holds the timestamps and observed clock readings.
+//! 6. `state` holds the timestamps and observed clock readings. `write_time` bounds how early a
+//!    commit may be.
 //! 7. `session` provides locks that outlive transactions.
 //! 8. `sender` finds ranges, divides work among them and retries when they move.
 //!
@@ -57,6 +59,7 @@ mod heartbeat;
 mod heartbeat_state;
 mod isolation;
 mod parallel_commit;
+mod passing;
 mod pipeline;
 mod read;
 mod read_log;
@@ -71,6 +74,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod wait;
+mod write_time;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -114,6 +118,7 @@ use sender::Sender;
 use spans::SpanSet;
 use state::TxnState;
 use wait::LockNumbering;
+use write_time::RequestTimes;
 
 /// Maximum number of ignored sequence ranges, which arise from rolling back sent writes.
 const MAX_IGNORED: usize = 10_000;
@@ -155,6 +160,9 @@ pub struct Txn {
     repeats: u32,
     /// New reads are added to `firm`.
     relies: bool,
+    /// See [`Txn::await_writers`].
+    awaits_writers: bool,
+    requests: RequestTimes,
     /// Locks are replicated.
     replicates: bool,
     certainty: Certainty,
@@ -219,6 +227,8 @@ impl Txn {
             local_locks: BTreeMap::new(),
             repeats: 0,
             relies: false,
+            awaits_writers: false,
+            requests: RequestTimes::default(),
             replicates: false,
             certainty: Certainty::default(),
             read_log: None,
@@ -529,6 +539,7 @@ impl Txn {
         if value.len() > MAX_VALUE_BYTES {
             return Err(TxnError::RowTooLarge { bytes: value.len() });
         }
+        self.requests.note_write();
         self.buffer.put(key, Some(value))
     }
 
@@ -536,6 +547,7 @@ impl Txn {
     pub fn delete(&mut self, key: Bytes) -> Result<(), TxnError> {
         self.ensure_writes()?;
         self.ready(&key)?;
+        self.requests.note_write();
         self.buffer.put(key, None)
     }
 
@@ -567,7 +579,7 @@ impl Txn {
             self.state.ignore(undone);
         }
         self.release_since(savepoint);
-        (self.pinned, self.relies) = (None, false);
+        (self.pinned, self.relies, self.awaits_writers) = (None, false, false);
         Ok(())
     }
 

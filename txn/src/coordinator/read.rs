@@ -30,7 +30,9 @@ use super::read_log::ReadLog;
 use super::row_lock::RowLock;
 use super::sender::{Backoff, request};
 use super::wait::LockWait;
-use crate::api::{ErrorKind, Get, Heartbeat, MAX_KEY_BYTES, RequestKind, Response, Scan, Span};
+use crate::api::{
+    BatchRequest, ErrorKind, Get, Heartbeat, MAX_KEY_BYTES, RequestKind, Response, Scan, Span,
+};
 use crate::mvcc::Order;
 use crate::rows::{Rows, RowsBuilder};
 
@@ -506,9 +508,10 @@ impl Txn {
             let beats = lock.is_some() && self.replicates() && self.needs_record(&range);
             if beats {
                 let now = self.sender.env.clock.now().raw();
-                requests.push(request(RequestKind::Heartbeat(Heartbeat { now })));
+                requests
+                    .push(request(RequestKind::Heartbeat(Heartbeat { now, is_committing: false })));
             }
-            let batch = self.state.batch(requests);
+            let batch = BatchRequest { may_pass: self.may_pass(), ..self.state.batch(requests) };
             let batch = wait.complete(batch, self.wait_budget(&wait)?);
             let sent = self.sender.send(range.clone(), Arc::new(batch), true, deadline);
             let answer = match self.unless_aborted(sent).await? {

@@ -6,6 +6,7 @@ use futures::future;
 use kv::clock::Timestamp;
 use kv::keys::successor;
 use kv::mutant::Mutant;
+use kv::version::Gate;
 
 use super::Txn;
 use super::error::TxnError;
@@ -45,6 +46,8 @@ impl Txn {
                 write_ts: self.state.write_ts().max(to).raw(),
                 ..self.state.meta.clone()
             }),
+            // A read that passed an idle writer must be able to pass it again.
+            may_pass: self.version().is_active(Gate::ReaderPush),
             ..self.state.fixed_batch(Vec::new())
         };
         let batch = |spans: &[Span], is_kept| {

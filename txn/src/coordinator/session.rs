@@ -196,7 +196,8 @@ impl SessionLocks {
             (txn, beats && range.contains_key(&state.meta.anchor))
         };
         let mode = Some(mode);
-        let beat = beats.then(|| request(RequestKind::Heartbeat(Heartbeat { now })));
+        let beat =
+            beats.then(|| request(RequestKind::Heartbeat(Heartbeat { now, is_committing: false })));
         let get = request(RequestKind::Get(Get { key: key.clone(), lock: true, mode }));
         let requests = beat.into_iter().chain([get]).collect();
         let txn = Some(txn);

@@ -14,7 +14,7 @@ use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys::{self, Space};
 
-use super::finished::Finished;
+use super::finished::Owners;
 use super::intent;
 use super::layout::{self, Order};
 use super::range_tombstone::RangeTombstones;
@@ -48,7 +48,7 @@ pub(crate) struct Changed {
 /// Returns the first batch of changes in `(from, to]` within a half-open span.
 pub(crate) fn changes(
     snapshot: &RangeSnapshot,
-    finished: &BTreeMap<Bytes, Finished>,
+    owners: &Owners,
     (start, end): (&Bytes, &Bytes),
     (from, to): (Timestamp, Timestamp),
 ) -> Result<Changed, EngineError> {
@@ -79,7 +79,7 @@ pub(crate) fn changes(
             reach = key;
             break;
         }
-        match finished.get(&intent.txn.id) {
+        match owners.finished.get(&intent.txn.id) {
             Some(finished) => {
                 let version = finished.version_of(&intent).filter(|version| is_within(version.ts));
                 if let Some(version) = version {
@@ -90,8 +90,8 @@ pub(crate) fn changes(
                     touched.insert(key, (newest, Some(version)));
                 }
             }
-            None if intent.ts() <= to => found.conflicts.push((key, intent)),
-            None => {}
+            None if to < intent.ts() || owners.is_pushed_above(&intent, to) => {}
+            None => found.conflicts.push((key, intent)),
         }
         if found.conflicts.len() == MAX_CONFLICTS {
             break;

@@ -1,4 +1,6 @@
-//! Final transaction outcomes and their effect on intents.
+//! Transaction outcomes and their effect on intents.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -6,6 +8,23 @@ use kv::clock::Timestamp;
 use super::intent::Intent;
 use super::version::Version;
 use crate::api::{Resolve, SequenceRange, TxnRecord, TxnStatus};
+
+/// What one batch has learned about the owners of the intents that it met, by transaction ID.
+#[derive(Debug, Default)]
+pub struct Owners {
+    /// The transactions that have ended.
+    pub finished: BTreeMap<Bytes, Finished>,
+    /// Transactions that were still open after the batch arrived, and can commit only above these
+    /// timestamps.
+    pub pushed: BTreeMap<Bytes, Timestamp>,
+}
+
+impl Owners {
+    /// Returns whether the intent's owner was pushed to commit above `ts`.
+    pub fn is_pushed_above(&self, intent: &Intent, ts: Timestamp) -> bool {
+        self.pushed.get(&intent.txn.id).is_some_and(|above| ts <= *above)
+    }
+}
 
 /// How a transaction ended. Never changes.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -34,7 +34,7 @@ mod write;
 
 pub(crate) use changes::{Changed, changes};
 pub use describe::describe;
-pub use finished::Finished;
+pub use finished::{Finished, Owners};
 pub use intent::Intent;
 pub use layout::Order;
 pub(crate) use layout::{erased_at, newest, newest_ts_of_span, put as put_version_over};

@@ -11,6 +11,8 @@
 //! - I5. A limited scan examines the versions and intents of every key from its starting point to
 //!   its resume key, and of no key beyond.
 //! - I6. A dead span is read as empty ([`crate::concurrency::DeadSpans`]).
+//! - I7. An intent whose owner was pushed above the read timestamp is no conflict. It is not
+//!   uncertain either, because its owner was still open after the reader began.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -22,7 +24,7 @@ use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys::{self, Space};
 
-use super::finished::Finished;
+use super::finished::{Finished, Owners};
 use super::intent;
 use super::layout::{self, Order};
 use super::range_tombstone::RangeTombstones;
@@ -72,8 +74,8 @@ pub struct Reader<'a> {
     pub sequence: u32,
     /// Rolled-back writes, which are hidden.
     pub ignored: &'a [SequenceRange],
-    /// Transactions known to be finished. A non-locking reader treats their intents as resolved.
-    pub finished: &'a BTreeMap<Bytes, Finished>,
+    /// Lets a non-locking reader treat intents as resolved (I4) or ignore them (I7).
+    pub owners: &'a Owners,
     /// The read timestamp.
     pub read_ts: Timestamp,
     /// Ignored by a locking reader.
@@ -561,7 +563,7 @@ impl Reader<'_> {
     /// Returns the outcome of the intent's transaction, except to locking readers, which need the
     /// intent resolved.
     fn finished_owner(&self, intent: &Intent) -> Option<&Finished> {
-        self.finished.get(&intent.txn.id).filter(|_| !self.locking)
+        self.owners.finished.get(&intent.txn.id).filter(|_| !self.locking)
     }
 
     fn is_uncertain(&self, Times { ts, local_ts }: Times) -> bool {
@@ -569,9 +571,9 @@ impl Reader<'_> {
     }
 
     fn conflicts_with(&self, intent: &Intent) -> bool {
-        self.locking
-            || intent.ts() <= self.read_ts
-            || self.uncertainty.contains(intent.ts(), intent.local_ts())
+        let may_be_seen = intent.ts() <= self.read_ts
+            || self.uncertainty.contains(intent.ts(), intent.local_ts());
+        self.locking || may_be_seen && !self.owners.is_pushed_above(intent, self.read_ts)
     }
 }
 
@@ -673,7 +675,7 @@ mod tests {
             txn_id: &own,
             sequence: 1,
             ignored: &[],
-            finished: &BTreeMap::new(),
+            owners: &Owners::default(),
             read_ts: ts(10),
             uncertainty: Uncertainty::NONE,
             dead: &[],
@@ -718,7 +720,7 @@ mod tests {
         }
         let refreshed = crate::mvcc::refresh(
             &snapshot,
-            (b"own", &BTreeMap::new()),
+            (b"own", &Owners::default()),
             ((&key(20), &end), &[]),
             ts(1),
             ts(9),

@@ -375,7 +375,7 @@ impl World {
             },
         };
         let reading = Reading { at: ts(at), uncertainty, locking: self.rng.below(5) == 0 };
-        let (overlay, finished) = (BTreeMap::new(), BTreeMap::new());
+        let (overlay, owners) = (BTreeMap::new(), Owners::default());
         let dead = self.dead.within((low, high), ts(at));
         let reader = Reader {
             snapshot,
@@ -384,7 +384,7 @@ impl World {
             txn_id: &OWN,
             sequence: 1,
             ignored: &[],
-            finished: &finished,
+            owners: &owners,
             read_ts: ts(at),
             uncertainty,
             dead: &dead,
@@ -412,7 +412,7 @@ impl World {
         let from = ts(lowest + self.rng.below(at + 1 - lowest));
         let dead = self.dead.within((&start, &end), from);
         let span = ((&start[..], &end[..]), &dead[..]);
-        let refreshed = refresh(snapshot, (&OWN, &finished), span, from, reading.at).unwrap();
+        let refreshed = refresh(snapshot, (&OWN, &owners), span, from, reading.at).unwrap();
         let changed = |versions: &BTreeMap<Timestamp, Version>| {
             versions.range(from.next()..).any(|(ts, _)| *ts <= reading.at)
         };

@@ -1,13 +1,11 @@
 //! Intent resolution and read refresh.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use kv::api::{RangeSnapshot, WriteBatch};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 
-use super::finished::Finished;
+use super::finished::{Finished, Owners};
 use super::intent;
 use super::layout::{self, Order};
 use super::range_tombstone::RangeTombstones;
@@ -66,12 +64,12 @@ pub enum Refreshed {
 type Bounds<'a> = (&'a [u8], &'a [u8]);
 
 /// Checks whether `txn_id` would read the same from the span at `to` as at `from`. It is
-/// uncommitted, so all versions belong to others. Intents of `finished` transactions count as
+/// uncommitted, so all versions belong to others. Intents of finished transactions count as
 /// resolved. A range tombstone in the interval is a change even if it deleted nothing. Spans `dead`
 /// since `from` are skipped.
 pub fn refresh(
     snapshot: &RangeSnapshot,
-    (txn_id, finished): (&[u8], &BTreeMap<Bytes, Finished>),
+    (txn_id, owners): (&[u8], &Owners),
     ((start, end), dead): (Bounds<'_>, &[(Bytes, Bytes)]),
     from: Timestamp,
     to: Timestamp,
@@ -93,12 +91,12 @@ pub fn refresh(
         if found.txn.id == txn_id {
             continue;
         }
-        if let Some(finished) = finished.get(&found.txn.id) {
+        if let Some(finished) = owners.finished.get(&found.txn.id) {
             let version = finished.version_of(&found);
             if version.is_some_and(|version| from < version.ts && version.ts <= to) {
                 return Ok(Refreshed::Changed(key));
             }
-        } else if found.ts() <= to {
+        } else if found.ts() <= to && !owners.is_pushed_above(&found, to) {
             conflicts.push((key, found));
             if conflicts.len() >= MAX_CONFLICTS {
                 break;

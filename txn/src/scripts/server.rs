@@ -177,7 +177,9 @@ impl Client {
                 let (span, from_ts) = (span(&positions), self.moved_from);
                 vec![RequestKind::Refresh(Refresh { span, from_ts, is_kept: false })]
             }
-            "beat" => vec![RequestKind::Heartbeat(Heartbeat { now: now.raw() })],
+            "beat" => {
+                vec![RequestKind::Heartbeat(Heartbeat { now: now.raw(), is_committing: false })]
+            }
             "collect" => {
                 let (txn_id, anchor) = (self.meta.id.clone(), self.meta.anchor.clone());
                 vec![RequestKind::CollectTxn(CollectTxn { txn_id, anchor })]

@@ -18,7 +18,7 @@ use super::ServerState;
 use super::column_cache::{Chunk, Epoch, Lookup};
 use crate::api::{BatchRequest, Span, TxnMeta};
 use crate::concurrency::LatchSpan;
-use crate::mvcc::{Order, Outcome, Reader, Uncertainty};
+use crate::mvcc::{Order, Outcome, Owners, Reader, Uncertainty};
 use crate::observer::{self, TxnEvent};
 
 /// A chunk ends once its keys and values have this size.
@@ -132,7 +132,7 @@ impl ChunkReader<'_> {
             txn_id: &self.txn.id,
             sequence: self.txn.sequence,
             ignored: &self.txn.ignored,
-            finished: &BTreeMap::new(),
+            owners: &Owners::default(),
             read_ts: self.lookup.read_ts,
             uncertainty,
             dead,

@@ -19,7 +19,7 @@ use crate::api::{
     TxnMeta, WaitPolicy,
 };
 use crate::concurrency::QueueGuard;
-use crate::mvcc::{Finished, Intent, Version};
+use crate::mvcc::{Finished, Intent, Owners, Version};
 
 /// How a request wants to lock its keys.
 #[derive(Clone, Copy, Debug)]
@@ -65,8 +65,8 @@ pub(super) enum Conflict {
         /// Set if the batch wants to lock or write the first key.
         mode: Option<Mode>,
     },
-    /// Intents met by a refresh. It does not wait for them, but those of finished transactions may
-    /// be harmless.
+    /// Intents met by a refresh. It does not wait for them, but those of finished or pushed
+    /// transactions may be harmless.
     Refresh(Vec<(Bytes, Intent)>),
 }
 
@@ -160,8 +160,8 @@ pub(super) struct Evaluation<'a> {
     pub(super) place: Option<&'a QueueGuard>,
     /// Transactions that are not finished, as far as is known.
     pub(super) alive: &'a BTreeSet<Bytes>,
-    /// Conflicting transactions known to be finished.
-    pub(super) finished: &'a BTreeMap<Bytes, Finished>,
+    /// Conflicting transactions known to be finished or pushed.
+    pub(super) owners: &'a Owners,
     /// There may be intents on the range.
     pub(super) has_intents: bool,
     /// The replica's node that is low on disk space, if any.
@@ -205,7 +205,7 @@ impl<'a> Evaluation<'a> {
         request: &'a BatchRequest,
         plan: &Plan,
         place: Option<&'a QueueGuard>,
-        (alive, finished): (&'a BTreeSet<Bytes>, &'a BTreeMap<Bytes, Finished>),
+        (alive, owners): (&'a BTreeSet<Bytes>, &'a Owners),
         (now, read_ts, write_ts): (Timestamp, Timestamp, Timestamp),
     ) -> Self {
         Evaluation {
@@ -214,7 +214,7 @@ impl<'a> Evaluation<'a> {
             request,
             place,
             alive,
-            finished,
+            owners,
             has_intents: server.may_have_intents(&eval.descriptor),
             shortage: plan.puts.then(|| server.ranges.shortage(&eval.descriptor)).flatten(),
             locked: BTreeSet::new(),

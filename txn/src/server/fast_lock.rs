@@ -16,7 +16,7 @@ use super::read::answer;
 use super::wait::alone;
 use crate::api::{FastRead, Get, LockMode, RequestKind, TxnMeta};
 use crate::concurrency::{LatchSpan, owned};
-use crate::mvcc::{Reader, Uncertainty};
+use crate::mvcc::{Owners, Reader, Uncertainty};
 
 /// See [`crate::api::LocalServer::fast_lock`].
 pub(super) fn try_lock(
@@ -48,7 +48,7 @@ pub(super) fn try_lock(
         txn_id: &txn.id,
         sequence: txn.sequence,
         ignored: &txn.ignored,
-        finished: &BTreeMap::new(),
+        owners: &Owners::default(),
         read_ts,
         uncertainty: Uncertainty::NONE,
         dead: &[],

@@ -21,7 +21,7 @@ use kv::mutant::Mutant;
 
 use super::ServerState;
 use crate::api::{ContendedLock, FastRead, LocalServer, LockMode, TxnMeta};
-use crate::mvcc::Reader;
+use crate::mvcc::{Owners, Reader};
 use crate::observer::{self, TxnEvent};
 use crate::rows::Rows;
 
@@ -170,7 +170,7 @@ fn with_reader<T>(
         txn_id: &txn.id,
         sequence: txn.sequence,
         ignored: &txn.ignored,
-        finished: &BTreeMap::new(),
+        owners: &Owners::default(),
         read_ts,
         uncertainty: server.uncertainty(txn, observed, &eval.lease),
         dead: &[],

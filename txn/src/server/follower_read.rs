@@ -21,7 +21,7 @@ use super::command::{MAX_ANSWER_BYTES, answer_changes, rows_limit};
 use super::plan::Plan;
 use super::read::answer;
 use crate::api::{BatchRequest, Changes, RequestKind, Response, TxnMeta};
-use crate::mvcc::{Order, Outcome, Reader, Uncertainty};
+use crate::mvcc::{Order, Outcome, Owners, Reader, Uncertainty};
 use crate::observer::{self, TxnEvent};
 
 impl ServerState {
@@ -87,7 +87,7 @@ impl ServerState {
     ) -> Result<Option<Response>, RangeError> {
         let (start, end) = (&changes.span.start, &changes.span.end);
         let from = Timestamp::from_raw(changes.from_ts);
-        let found = crate::mvcc::changes(view, &BTreeMap::new(), (start, end), (from, ts));
+        let found = crate::mvcc::changes(view, &Owners::default(), (start, end), (from, ts));
         let found = self.sound(found)?;
         // The GC threshold only rises, so if `from` is readable now, the snapshot was complete.
         if self.ranges.look_back(range, (start, end), from)?.is_none() {
@@ -111,7 +111,7 @@ fn read(
         txn_id: &txn.id,
         sequence: txn.sequence,
         ignored: &[],
-        finished: &BTreeMap::new(),
+        owners: &Owners::default(),
         read_ts: Timestamp::from_raw(txn.read_ts),
         uncertainty: Uncertainty::NONE,
         dead: &[],

@@ -2,8 +2,8 @@
 //!
 //! A marker is a timestamp under a record's key in a separate timestamp cache. A record may be
 //! created only if its marker is below the transaction's `min_ts`. Aborting a transaction without a
-//! record leaves a marker. Only the coordinator creates the record, so it learns of the abort by
-//! commit time.
+//! record leaves a marker. A commit needs the record or the right to create it, so the coordinator
+//! learns of the abort by then.
 //!
 //! - I1. A blocking marker blocks forever. The next leaseholder either receives the markers
 //!   ([`super::summary`]) or uses its lease start, which is above them, as a low-water mark. (A

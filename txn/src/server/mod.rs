@@ -48,6 +48,7 @@ mod garbage;
 mod intents;
 mod markers;
 mod observed;
+mod pass;
 mod plan;
 mod prefetch;
 mod processed_scan;
@@ -102,7 +103,7 @@ use crate::concurrency::{
     CacheConfig, DeadSpans, EndedTxns, LatchGuard, LatchSpan, Latches, LockTable, QueueGuard,
     TimestampCache, Waits, Watchers,
 };
-use crate::mvcc::Finished;
+use crate::mvcc::Owners;
 use crate::processor::ScanProcessor;
 use crate::sync::Mutex;
 
@@ -162,8 +163,10 @@ struct Attempt {
     read_ts: Timestamp,
     write_ts: Timestamp,
     place: Option<QueueGuard>,
-    /// Conflicting transactions known to be finished.
-    finished: BTreeMap<Bytes, Finished>,
+    /// Conflicting transactions known to be finished or pushed.
+    owners: Owners,
+    /// See [`BatchRequest::may_pass`].
+    may_pass: bool,
     /// Conflicting transactions found to be live, for requests that do not wait.
     alive: BTreeSet<Bytes>,
     /// Places in queues from earlier deliveries.
@@ -410,7 +413,8 @@ impl ServerState {
             read_ts: Timestamp::from_raw(txn.read_ts),
             write_ts: Timestamp::from_raw(txn.write_ts).max(Timestamp::from_raw(txn.read_ts)),
             place: None,
-            finished: BTreeMap::new(),
+            owners: Owners::default(),
+            may_pass: request.may_pass,
             alive: BTreeSet::new(),
             tickets: tickets.map(|ticket| (ticket.key.clone(), ticket.number)).collect(),
             waiting: None,
@@ -565,7 +569,7 @@ impl ServerState {
         }
         let times = (now, attempt.read_ts, attempt.write_ts);
         let place = attempt.place.as_ref();
-        let others = (&attempt.alive, &attempt.finished);
+        let others = (&attempt.alive, &attempt.owners);
         let mut evaluation = Evaluation::new(self, &eval, request, plan, place, others, times);
         let result = evaluation.run().await;
         attempt.locked.append(&mut evaluation.locked);

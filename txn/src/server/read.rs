@@ -53,7 +53,7 @@ impl Evaluation<'_> {
             txn_id: &txn.id,
             sequence: txn.sequence,
             ignored: &txn.ignored,
-            finished: self.finished,
+            owners: self.owners,
             read_ts: self.read_ts,
             uncertainty: self.uncertainty(txn),
             dead: &[],

@@ -1,6 +1,7 @@
 //! Logic shared by the commands on transaction records.
 //!
-//! - I1. Only the coordinator creates its record, and only while the markers allow it.
+//! - I1. A record is created only while the markers allow it: by its coordinator, or as a pending
+//!   record by a reader's push.
 //! - I2. A finalized record never changes.
 //! - I3. A commit has one timestamp for reads and writes, below its deadline.
 //! - I4. A one-phase commit leaves no record: its batch removes any that a heartbeat created.
@@ -27,6 +28,13 @@ pub(super) fn answer(record: TxnRecord) -> Response {
 
 pub(super) fn aborted() -> Stop {
     error(ErrorKind::Aborted, Timestamp::ZERO, "the transaction was aborted by another")
+}
+
+/// Returns the timestamp that a commit at `ts` must move to, if a reader has pushed the transaction
+/// that far (P1 of `server::pass`).
+pub(super) fn pushed_beyond(record: &TxnRecord, ts: Timestamp) -> Option<Timestamp> {
+    let above = Timestamp::from_raw(record.pushed_above);
+    (ts <= above).then(|| above.next())
 }
 
 /// True iff the record will never change.

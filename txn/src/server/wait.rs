@@ -5,7 +5,7 @@
 //! pushes the holder and follows its edges transitively. If the holder has finished, its intents
 //! are resolved here and the batch is evaluated again. When the batch's wait limit expires, the
 //! response is `Waiting` and the gateway resends, since only it knows the client's timeout and
-//! whether the client is still there.
+//! whether the client is still there. A plain read waits only briefly, and then tries to [`pass`].
 //!
 //! - I1. Blocking others never aborts a transaction. Only a deadlock victim (the last in
 //!   transaction order) or an expired transaction is aborted.
@@ -35,6 +35,7 @@ use kv::rpc::RangeError;
 use tokio::sync::oneshot;
 
 use super::evaluation::{Conflict, Mode, Stop, error, refresh_failed};
+use super::pass::{self, Passage};
 use super::{Attempt, ServerState};
 use crate::api::{
     BatchError, BatchRequest, BreakWait, ErrorKind, PushTxn, Request, RequestKind, Response, Span,
@@ -68,6 +69,8 @@ struct AwaitedConflict<'a> {
     mode: Option<Mode>,
     /// The end key of the batch's span.
     end: &'a Bytes,
+    /// When a plain reader stops waiting in order to push the writer.
+    until: Option<Duration>,
 }
 
 /// The event that ends a wait.
@@ -96,15 +99,21 @@ impl ServerState {
     ) -> Result<(), WaitError> {
         match conflict {
             Conflict::Locked(key, mode) => {
-                let blocker = AwaitedConflict { key: &key, mode: Some(mode), end };
+                let blocker = AwaitedConflict { key: &key, mode: Some(mode), end, until: None };
                 self.wait_for(range, txn, blocker, attempt).await
             }
             Conflict::Intents { found, mode } => {
                 let is_news = attempt.recall(self, &found);
                 let Some((key, _)) = found.first() else { return Ok(()) };
-                // A non-locking reader treats the intents of finished transactions as resolved.
-                if mode.is_some() || !is_news {
-                    self.wait_for(range, txn, AwaitedConflict { key, mode, end }, attempt).await?;
+                let passage = match mode {
+                    Some(_) => Passage::Blocked,
+                    // A non-locking reader treats the intents of finished transactions as resolved.
+                    None if is_news => Passage::Free,
+                    None => self.pass(txn, &found, attempt).await,
+                };
+                if passage != Passage::Free {
+                    let blocker = AwaitedConflict { key, mode, end, until: passage.retry_at() };
+                    self.wait_for(range, txn, blocker, attempt).await?;
                 }
                 if mode.is_none() {
                     self.sweep_met(range, end, &found, attempt);
@@ -112,7 +121,9 @@ impl ServerState {
                 Ok(())
             }
             Conflict::Refresh(found) => {
-                if attempt.recall(self, &found) {
+                if attempt.recall(self, &found)
+                    || self.pass(txn, &found, attempt).await == Passage::Free
+                {
                     return Ok(());
                 }
                 let Some((key, intent)) = found.first() else { return Ok(()) };
@@ -129,6 +140,38 @@ impl ServerState {
         }
     }
 
+    /// Tries to get a plain read or a refresh past the intents that it found.
+    async fn pass(
+        &self,
+        txn: &TxnMeta,
+        found: &[(Bytes, Intent)],
+        attempt: &mut Attempt,
+    ) -> Passage {
+        if !attempt.may_pass {
+            return Passage::Blocked;
+        }
+        let ts = attempt.read_ts;
+        let writers = match pass::writers(found, &attempt.owners, ts, &self.env.clock) {
+            Ok(writers) => writers,
+            Err(passage) => return passage,
+        };
+        let push = |intent: &&Intent| {
+            let (pushee, last_active) = (intent.txn.clone(), intent.local_ts());
+            async move { self.push_above(Some(txn), &pushee, last_active, ts).await }
+        };
+        let answers = future::join_all(writers.iter().map(push).collect::<Vec<_>>()).await;
+        let mut passage = Passage::Blocked;
+        for (intent, (record, _)) in writers.iter().zip(answers).filter_map(|(i, a)| Some((i, a?)))
+        {
+            if pass::learn(&mut attempt.owners, intent, &record, ts)
+                || attempt.learn(self, &intent.txn.id, Some(record))
+            {
+                passage = Passage::Free;
+            }
+        }
+        passage
+    }
+
     /// Schedules background resolution of the finished transactions' intents that a reader met.
     fn sweep_met(
         self: &Arc<Self>,
@@ -140,7 +183,7 @@ impl ServerState {
         let mut seen = BTreeSet::new();
         for (key, intent) in found {
             let id = &intent.txn.id;
-            if let Some(finished) = attempt.finished.get(id)
+            if let Some(finished) = attempt.owners.finished.get(id)
                 && seen.insert(id)
             {
                 let span = Span { start: key.clone(), end: end.clone() };
@@ -176,6 +219,9 @@ impl ServerState {
                         return Ok(());
                     }
                 }
+            }
+            if blocker.until.is_some_and(|until| until <= now) {
+                return Ok(());
             }
             if left.is_zero() {
                 return Err(WaitError::Stop(attempt.still_waiting(blocker.key, now)));
@@ -347,7 +393,7 @@ impl ServerState {
         for holder in self.locks.in_the_way(blocker.key, &txn.id, mode.strength) {
             let id = &holder.txn.id;
             let mut pause = FIRST_ROUND;
-            while !attempt.finished.contains_key(id) && !attempt.alive.contains(id) {
+            while !attempt.owners.finished.contains_key(id) && !attempt.alive.contains(id) {
                 let pushed = self.push(Some(txn), &holder.txn, holder.last_active).await;
                 let record = pushed.map(|(record, _)| record);
                 let is_staged =
@@ -389,11 +435,23 @@ impl ServerState {
         pushee: &TxnMeta,
         last_active: Timestamp,
     ) -> Option<(TxnRecord, Vec<Wait>)> {
+        self.push_above(pusher, pushee, last_active, Timestamp::ZERO).await
+    }
+
+    /// Like [`Self::push`], and asks that an open transaction commit above `above`.
+    async fn push_above(
+        &self,
+        pusher: Option<&TxnMeta>,
+        pushee: &TxnMeta,
+        last_active: Timestamp,
+        above: Timestamp,
+    ) -> Option<(TxnRecord, Vec<Wait>)> {
         let push = PushTxn {
             pushee: pushee.clone(),
             last_active: last_active.raw(),
             force: false,
             now: self.env.clock.now().raw(),
+            above: above.raw(),
         };
         let request = alone(pusher.cloned(), RequestKind::PushTxn(Box::new(push)));
         let answer = self.send(pushee.anchor.clone(), request).await?;
@@ -430,7 +488,7 @@ impl ServerState {
         attempt: &Attempt,
     ) -> Result<bool, WaitError> {
         let id = &holder.txn.id;
-        let Some(finished) = attempt.finished.get(id) else { return Ok(false) };
+        let Some(finished) = attempt.owners.finished.get(id) else { return Ok(false) };
         if blocker.mode.is_some() {
             let span = Span { start: blocker.key.clone(), end: blocker.end.clone() };
             self.resolve_for(range, id, finished, span).await.map_err(WaitError::Refused)?;
@@ -478,7 +536,7 @@ impl Attempt {
     fn learn(&mut self, server: &ServerState, id: &Bytes, record: Option<TxnRecord>) -> bool {
         let Some(finished) = record.as_ref().and_then(Finished::of_record) else { return false };
         server.finished.learn(id, &finished);
-        self.finished.insert(id.clone(), finished);
+        self.owners.finished.insert(id.clone(), finished);
         true
     }
 
@@ -487,10 +545,10 @@ impl Attempt {
         let mut is_news = false;
         for (_, intent) in found {
             let id = &intent.txn.id;
-            if !self.finished.contains_key(id)
+            if !self.owners.finished.contains_key(id)
                 && let Some(finished) = server.finished.recall(id)
             {
-                self.finished.insert(id.clone(), finished);
+                self.owners.finished.insert(id.clone(), finished);
                 is_news = true;
             }
         }

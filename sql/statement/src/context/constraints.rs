@@ -757,7 +757,9 @@ impl StatementContext<'_> {
         let sees_all =
             self.open.is_read_committed() && self.open.txn.try_catch_up().await.or_sql()?;
         let relied = self.open.txn.rely(!(sees_all && is_held));
+        let awaited = self.open.txn.await_writers(true);
         let rows = self.look(text, types, values).await;
+        self.open.txn.await_writers(awaited);
         self.open.txn.rely(relied);
         rows
     }

@@ -17,6 +17,7 @@ mod fake;
 mod fast_read;
 mod large;
 mod lifetimes;
+mod passing;
 mod reads;
 mod server;
 mod span_batches;

@@ -26,7 +26,7 @@ impl Command for Changes {
         let (start, end) = (&self.span.start, &self.span.end);
         let times = (Timestamp::from_raw(self.from_ts), evaluation.read_ts);
         let snapshot = &evaluation.eval.snapshot;
-        let found = mvcc::changes(snapshot, evaluation.finished, (start, end), times)?;
+        let found = mvcc::changes(snapshot, evaluation.owners, (start, end), times)?;
         if !found.conflicts.is_empty() {
             evaluation.discovered(&found.conflicts);
             return Err(Stop::Conflict(Conflict::Intents { found: found.conflicts, mode: None }));

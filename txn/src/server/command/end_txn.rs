@@ -9,7 +9,7 @@ use crate::mvcc::{self, Version, record};
 use crate::server::evaluation::{Effect, Evaluation, NewVersion, Stop, error};
 use crate::server::markers::{Creation, committed_record};
 use crate::server::plan::Plan;
-use crate::server::records::{aborted, answer, is_finished};
+use crate::server::records::{aborted, answer, is_finished, pushed_beyond};
 
 impl Command for EndTxn {
     fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
@@ -52,6 +52,11 @@ impl Command for EndTxn {
         }
         if !self.commit {
             return Ok(answer(evaluation.abort(txn, found, self)));
+        }
+        if let Some(ts) = found.as_ref().and_then(|it| pushed_beyond(it, evaluation.write_ts))
+            && !evaluation.server.env.mutation(Mutant::CommitBelowPush)
+        {
+            return Err(error(ErrorKind::RetryAt, ts, "a reader has passed the writes"));
         }
         if evaluation.write_ts != evaluation.read_ts {
             if !evaluation.request.can_forward

@@ -38,6 +38,7 @@ impl Command for Heartbeat {
         // Neither a late delivery nor a fast gateway clock may overstate liveness.
         let alive = self.now.min(evaluation.now.raw());
         record.heartbeat_ts = record.heartbeat_ts.max(alive);
+        record.is_committing |= self.is_committing && record.pushed_above != 0;
         evaluation.put_record(txn, &record);
         Ok(answer(record))
     }

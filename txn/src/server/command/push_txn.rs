@@ -1,9 +1,10 @@
-//! Pushes a blocking transaction: reports its status, or aborts it if it has expired.
+//! Pushes a blocking transaction: reports its status, moves its commit above a reader
+//! (`server::pass`), or aborts it if it has expired.
 //!
 //! - I1. A push never aborts a committed or live transaction. (Deadlock victims abort themselves;
 //!   see `server::wait`.)
-//! - I2. A push never creates a record. If there is none, it leaves a marker, which the coordinator
-//!   meets later.
+//! - I2. An abort never creates a record. If there is none, it leaves a marker, which the
+//!   coordinator meets later.
 //! - I3. If the record is missing and cannot be created, remaining intents are uncommitted: a
 //!   committed record is collected only after its last intent is resolved.
 //! - I4. An expired transaction is aborted unless it is staged, since it may then have committed
@@ -17,13 +18,14 @@ use crate::api::{PushTxn, Response, TXN_EXPIRY, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop};
 use crate::server::markers::{Creation, committed_record};
-use crate::server::plan::{Plan, check_txn};
+use crate::server::plan::{Plan, check_ts, check_txn};
 use crate::server::records::{self, is_finished};
 
 impl Command for PushTxn {
     fn declare(&self, plan: &mut Plan, _: BatchContext<'_>) -> Result<(), String> {
         let pushee = &self.pushee;
         check_txn(pushee)?;
+        check_ts(self.above)?;
         plan.record(&pushee.anchor, &pushee.id, pushee.min_ts, true)
     }
 
@@ -63,6 +65,16 @@ impl Command for PushTxn {
         let last_active = Timestamp::from_raw(record.heartbeat_ts.max(self.last_active));
         let expired = evaluation.now > last_active.saturating_add(TXN_EXPIRY);
         if !expired {
+            // P2 and P3 of `server::pass`.
+            let can_move = record.status() == TxnStatus::Pending && !record.is_committing;
+            if can_move && record.pushed_above < self.above {
+                // Moving to the present also serves the readers that queue behind this push.
+                record.pushed_above = self.above.max(evaluation.now.raw());
+                // A new record needs a sign of life, or garbage collection would abort it.
+                record.heartbeat_ts =
+                    last_active.min(evaluation.now).raw().max(record.heartbeat_ts);
+                evaluation.put_record(pushee, &record);
+            }
             let waits =
                 evaluation.server.waits.of(&pushee.id, evaluation.server.env.clock.monotonic());
             return Ok(Response { waits, ..records::answer(record) });

@@ -23,7 +23,7 @@ impl Command for Refresh {
         let (start, end) = (&self.span.start, &self.span.end);
         let from = Timestamp::from_raw(self.from_ts);
         let snapshot = &evaluation.eval.snapshot;
-        let whose = (&txn.id[..], evaluation.finished);
+        let whose = (&txn.id[..], evaluation.owners);
         let span = (&start[..], &end[..]);
         let dead = evaluation.server.dead.within(span, from);
         // After a lost FOR KEY SHARE lock, later writes conflict too

@@ -3,6 +3,7 @@
 //! - G1. The record is staged only at the timestamp at which all reads are valid.
 
 use kv::clock::Timestamp;
+use kv::mutant::Mutant;
 
 use super::{BatchContext, Command};
 use crate::api::{ErrorKind, MAX_ONE_PHASE_WRITES, Response, Stage, TxnRecord, TxnStatus};
@@ -10,7 +11,7 @@ use crate::mvcc::record;
 use crate::server::evaluation::{Evaluation, Stop, error};
 use crate::server::markers::{Creation, committed_record};
 use crate::server::plan::Plan;
-use crate::server::records::{aborted, answer, is_finished};
+use crate::server::records::{aborted, answer, is_finished, pushed_beyond};
 
 impl Command for Stage {
     fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
@@ -28,6 +29,13 @@ impl Command for Stage {
         let txn = evaluation.txn()?;
         let found = record::get(&evaluation.eval.snapshot, &txn.anchor, &txn.id)?;
         if let Some(found) = found.as_ref().filter(|found| is_finished(found)) {
+            return Ok(answer(found.clone()));
+        }
+        if let Some(found) = &found
+            && pushed_beyond(found, Timestamp::from_raw(txn.write_ts)).is_some()
+            && !evaluation.server.env.mutation(Mutant::StageBelowPush)
+        {
+            // The pending record tells the coordinator to continue in two phases.
             return Ok(answer(found.clone()));
         }
         if found.is_none() {
@@ -51,6 +59,7 @@ impl Command for Stage {
             priority: txn.priority,
             ignored: txn.ignored.clone(),
             in_flight: self.writes.clone(),
+            ..TxnRecord::default()
         };
         evaluation.put_record(txn, &staged);
         evaluation.batch_ts = evaluation.batch_ts.max(evaluation.write_ts);

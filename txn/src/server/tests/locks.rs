@@ -102,7 +102,9 @@ fn beat(txn: &TestTxn) -> tokio::task::JoinHandle<()> {
     tokio::spawn(async move {
         loop {
             let now = txn.cluster.env.clock.now().raw();
-            txn.send(&at, vec![RequestKind::Heartbeat(Heartbeat { now })]).await.unwrap();
+            txn.send(&at, vec![RequestKind::Heartbeat(Heartbeat { now, is_committing: false })])
+                .await
+                .unwrap();
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     })
