@@ -679,6 +679,7 @@ impl TableDescriptor {
         match self.kind {
             DescriptorKind::Sequence(_) => Securable::Sequence,
             DescriptorKind::Routines(_) => Securable::Routine,
+            DescriptorKind::Type(_) => Securable::Type,
             _ => Securable::Table,
         }
     }

@@ -16,6 +16,7 @@ use sql_values::types::Datum;
 use txn::rows::Rows;
 
 use crate::changer::{SchemaChanger, Table};
+use crate::computed::IndexExpressions;
 use crate::rows;
 
 /// One request is enough to rule out a table with fewer rows.
@@ -144,10 +145,13 @@ pub(crate) async fn rewrite(
     }
     let replaced = new.indexes.iter().map(|index| index.id).collect();
     let (staging, mut writer) = stage(changer, new, replaced).await?;
-    let plan = rows::plan_of_rewrite(old, values.clone());
+    let mut planned = values.clone();
+    let index_expressions = IndexExpressions::take(new, &mut planned);
+    let plan = rows::plan_of_rewrite(old, planned);
     let (mut execution, mut count) = (Execution::new(&plan, &changer.cx.memory()), 0);
     while !execution.is_done() {
-        for row in changer.cx.fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await? {
+        let batch = changer.cx.fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
+        for row in index_expressions.complete(changer, batch).await? {
             rows::check_not_null(new, &row)?;
             writer.add(&row, count)?;
             count += 1;

@@ -21,6 +21,7 @@ mod changer;
 mod level;
 
 mod columns;
+mod computed;
 mod dispatch;
 mod do_block;
 mod errors;

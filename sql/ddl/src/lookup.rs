@@ -290,12 +290,13 @@ impl SchemaChanger<'_> {
         Ok(None)
     }
 
-    /// Resolves a column's user-defined type and collation.
+    /// Resolves a column's user-defined type and collation, and checks USAGE on the type.
     pub(crate) async fn typed(&mut self, spec: &ColumnSpec) -> SqlResult<ColumnSpec> {
         let mut spec = spec.clone();
         if let Some(named) = spec.named.take() {
             spec.ty = self.type_named(&named).await.map_err(|error| error.at_if(spec.position))?;
         }
+        Box::pin(sql_statement::context::usage::check_type(&mut self.cx, spec.ty)).await?;
         spec.ty = self.collated(spec.ty, spec.collation.take().as_ref()).await?;
         Ok(spec)
     }

@@ -118,6 +118,7 @@ impl SchemaChanger<'_> {
 
     /// Prepares to create an object in the session's temporary schema, and returns its name.
     async fn enter_temporary(&mut self) -> SqlResult<String> {
+        sql_statement::context::restricted::forbid(&self.cx.session, "create temporary table")?;
         if let Some(bound) = self.cx.current_role.bound.clone()
             && let Some(table) = self.cx.roles().await?
             && let Some(roles) = table.roles()

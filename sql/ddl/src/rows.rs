@@ -9,7 +9,6 @@ use sql_catalog::descriptor::{
 };
 use sql_exec::{Execution, OrSql, Row, bulk, row, search, store};
 use sql_plan::{Expr, Node, Plan, node};
-use sql_planner::bind::{self, Environment};
 use sql_schema::level::Level;
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -17,6 +16,8 @@ use sql_values::types::{Datum, SqlType};
 
 use crate::changer::{SchemaChanger, Table};
 use crate::columns::column_name;
+use crate::computed::IndexExpressions;
+pub(crate) use crate::computed::generated_value;
 use crate::errors::{about, shown_key};
 
 /// Maximum rows indexed without a job.
@@ -277,13 +278,14 @@ async fn move_rows(
     changer: &mut SchemaChanger<'_>,
     old: &Table,
     new: &TableDescriptor,
-    values: Vec<Expr>,
+    mut values: Vec<Expr>,
 ) -> SqlResult<()> {
     for index in &old.indexes {
         clear_index(changer, old, index).await?;
     }
     // Buffered writes would hide the old rows.
     changer.cx.open.txn.write_through([]).await.or_sql()?;
+    let index_expressions = IndexExpressions::take(new, &mut values);
     let plan = plan_of_rewrite(old, values);
     let mut execution = Execution::new(&plan, &changer.cx.memory());
     // A called function resets the statement's snapshot, so restore it for each batch.
@@ -294,6 +296,7 @@ async fn move_rows(
         if rows.is_empty() {
             return Ok(());
         }
+        let rows = index_expressions.complete(changer, rows).await?;
         rows.iter().try_for_each(|row| check_not_null(new, row))?;
         for index in &new.indexes {
             add_entries(changer, new, index, &rows).await?;
@@ -389,19 +392,4 @@ pub(crate) async fn check_no_nulls(
     let text =
         format!("select 1 from only {target} where {column} is not distinct from null limit 1");
     if changer.cx.query(&text).await?.is_empty() { Ok(()) } else { Err(contains_null(table, name)) }
-}
-
-/// The expression of a generated column.
-pub(crate) async fn generated_value(
-    changer: &mut SchemaChanger<'_>,
-    table: &Table,
-    text: &str,
-    column: &str,
-    ty: SqlType,
-) -> SqlResult<Expr> {
-    let expression = sql_parse::parse_expression(text)?;
-    let bind = |environment: &Environment<'_>| {
-        bind::bind_value(&expression, table, column, ty, environment)
-    };
-    changer.cx.bind_with(&[], bind).await
 }

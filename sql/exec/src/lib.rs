@@ -56,6 +56,7 @@ mod batch_policy;
 pub mod profile;
 
 pub mod access;
+mod authorized;
 pub mod changes;
 mod context;
 mod eval;
@@ -80,6 +81,7 @@ use sql_values::stack::GrowStack;
 use txn::db::Txn;
 
 use crate::sink::ResultSink;
+pub use authorized::{Authorized, PrivilegeCheck};
 pub use batch::{Batch, MAX_ROWS};
 pub use context::{
     AdvisoryLocks, ExecContext, NoAdvisoryLocks, NoRoutines, NoSequences, NoVirtualTables,
@@ -97,7 +99,7 @@ pub use write::unique_violation;
 /// Runs a statement to completion and streams its rows to the sink. The session sends the column
 /// descriptions and the command tag. Returns the number of rows written, or returned by a query.
 pub async fn run(
-    plan: &Plan,
+    Authorized(plan): Authorized<'_>,
     txn: &mut Txn,
     ctx: &ExecContext<'_>,
     sink: &mut dyn ResultSink,
@@ -135,7 +137,7 @@ pub async fn run(
 
 /// Runs an INSERT without RETURNING whose rows may go to `load`. The caller finishes the load.
 pub async fn run_load(
-    plan: &Plan,
+    Authorized(plan): Authorized<'_>,
     txn: &mut Txn,
     ctx: &ExecContext<'_>,
     load: &mut Option<Box<bulk::Load>>,
@@ -154,7 +156,7 @@ pub fn is_single_row(plan: &Plan) -> bool {
 
 /// Runs a statement to completion for EXPLAIN ANALYZE, and discards its rows.
 pub async fn run_profiled(
-    plan: &Plan,
+    Authorized(plan): Authorized<'_>,
     txn: &mut Txn,
     ctx: &ExecContext<'_>,
     profile: &mut profile::Profile,
@@ -183,7 +185,7 @@ pub async fn let_leave(txn: &mut Txn, sink: &mut dyn ResultSink) -> SqlResult<()
 /// Runs a single-row INSERT without subqueries once per parameter list, as one statement. Returns
 /// the number of rows written, or an error with the zero-based index of the failing list.
 pub async fn run_each(
-    plan: &Plan,
+    Authorized(plan): Authorized<'_>,
     txn: &mut Txn,
     ctx: &ExecContext<'_>,
     params: &[Row],
@@ -293,6 +295,12 @@ impl Execution {
         self.started || self.given > 0 || self.written.is_some()
     }
 
+    /// Authorizes further fetches of an execution that has started. As in PostgreSQL, a cursor's
+    /// privileges are not checked again.
+    pub fn resumed<'p>(&self, plan: &'p Plan) -> Option<Authorized<'p>> {
+        self.is_begun().then_some(Authorized(plan))
+    }
+
     /// Returns the number of rows written or, for a query, returned so far.
     pub fn affected(&self) -> u64 {
         self.written.unwrap_or(self.given)
@@ -305,7 +313,7 @@ impl Execution {
 
     /// Returns the next `max` rows, or fewer at the end. A statement that writes first runs to
     /// completion and applies its writes to the transaction.
-    pub async fn next_rows(
+    pub(crate) async fn next_rows(
         &mut self,
         plan: &Plan,
         txn: &mut Txn,
@@ -340,7 +348,7 @@ impl Execution {
     /// Returns up to `max` rows of the next batch, which bounds their memory. Empty at the end.
     pub async fn next_chunk(
         &mut self,
-        plan: &Plan,
+        Authorized(plan): Authorized<'_>,
         txn: &mut Txn,
         ctx: &ExecContext<'_>,
         max: usize,

@@ -3,13 +3,14 @@
 
 use bytes::Bytes;
 use sql_catalog::descriptor::IndexDescriptor;
-use sql_plan::{Expr, Node, Plan, node};
+use sql_plan::{Expr, Node, node};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::interrupt::Interrupt;
 use sql_values::types::Datum;
 use txn::db::Txn;
 
 use crate::access::AccessKey;
+use crate::authorized::Authorized;
 use crate::errors::{OrSql, of_table};
 use crate::row::Row;
 use crate::spans::simple_point_key;
@@ -26,7 +27,7 @@ pub struct PointRead<'p> {
 
 impl<'p> PointRead<'p> {
     /// Recognises a plan that is a point read with these parameters.
-    pub fn of(plan: &'p Plan, params: &[Datum]) -> Option<Self> {
+    pub fn of(Authorized(plan): Authorized<'p>, params: &[Datum]) -> Option<Self> {
         let (source, projection) = match &plan.root {
             Node::Project(project) => (&*project.input, Some(&project.exprs[..])),
             root => (root, None),

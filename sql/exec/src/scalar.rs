@@ -13,7 +13,7 @@ use crate::eval::Evaluator;
 /// Returns the plan's only expression, if it depends on nothing but the parameters.
 pub fn expression(plan: &Plan) -> Option<&Expr> {
     let needs_context = !plan.tables.is_empty()
-        || !plan.required_privileges.is_empty()
+        || !plan.required_privileges().is_empty()
         || !plan.ctes.is_empty()
         || plan.looks_up > CatalogPreload::Nothing
         || plan.in_batches;

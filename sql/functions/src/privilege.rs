@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, EVERYBODY, Privileges, Rights, Securable};
-use sql_catalog::descriptor::roles::{Authority, Roles, role_of_name};
-use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor, TableId};
+use sql_catalog::descriptor::roles::{Authority, LANGUAGES, Roles, role_of_name};
+use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor, TableId, table_of_row_type};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, SqlType, UserType};
 
 use super::naming::{schema_oid, written_function};
 use super::signature::*;
@@ -117,13 +117,20 @@ fn rights_of(table: &TableDescriptor) -> Rights {
     rights
 }
 
+fn has_on_table(role: &Authority, table: &TableDescriptor, asked: &RequestedPrivileges) -> Datum {
+    let mut asked = asked.clone();
+    // `pg_write_all_data` does not cover system tables.
+    if table.id.0 < 16_384 && !role.is_superuser {
+        asked.retain(|(wanted, _)| *wanted == Privileges::SELECT);
+    }
+    has_one(role, &rights_of(table), table.securable(), &asked)
+}
+
 fn table(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (authority, args) = asked(ctx, args, 2)?;
     let found = relation_at(ctx, args)?;
     let asked = privileges_of(args, Securable::Table)?;
-    Ok(found.map_or(Datum::Null, |table| {
-        has_one(&authority, &rights_of(&table), table.securable(), &asked)
-    }))
+    Ok(found.map_or(Datum::Null, |table| has_on_table(&authority, &table, &asked)))
 }
 
 fn sequence(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -145,7 +152,7 @@ fn on_columns<'c>(
     asked: &RequestedPrivileges,
 ) -> Datum {
     let yes = Datum::Bool(true);
-    if has_one(authority, &rights_of(table), table.securable(), asked) == yes {
+    if has_on_table(authority, table, asked) == yes {
         return yes;
     }
     let mut parts = columns.filter_map(|column| table.rights.parts.get(&column.id.0.into()));
@@ -245,36 +252,46 @@ fn routine(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     })
 }
 
-/// Tests USAGE on an object that every role may use.
-fn usage_of_all(args: &[Datum], exists: bool, is_owner: bool) -> SqlResult<Datum> {
-    let mut has = false;
-    for part in text(args, args.len().saturating_sub(1))?.split(',') {
-        has |= match part.trim().to_ascii_lowercase().as_str() {
-            "usage" => true,
-            "usage with grant option" => is_owner,
-            _ => return Err(unrecognized(part.trim())),
-        };
-    }
-    Ok(if exists { Datum::Bool(has) } else { Datum::Null })
-}
-
 fn of_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (authority, args) = asked(ctx, args, 2)?;
     let ty = object_at(ctx, SqlType::RegType, args)?;
-    let made = ctx.catalog.table_by_id(TableId(ty))?;
-    let is_owner = made.map_or(authority.is_superuser, |made| authority.owns(&made.rights.own));
-    usage_of_all(args, reg_name(ctx, SqlType::RegType, ty)?.is_some(), is_owner)
+    let asked = privileges_of(args, Securable::Type)?;
+    if reg_name(ctx, SqlType::RegType, ty)?.is_none() {
+        return Ok(Datum::Null);
+    }
+    let rights = match table_of_row_type(ty) {
+        Some((table, _)) => ctx
+            .catalog
+            .table_by_id(TableId(table))?
+            .map(|table| Rights { owner: table.rights.own.owner, grants: None }),
+        // An array has the privileges of its elements, whose OID precedes its own.
+        None => {
+            let mut found = None;
+            for id in [ty, ty.saturating_sub(1)] {
+                let made = ctx.catalog.table_by_id(TableId(id))?;
+                let is_it = |made: UserType| made.oid() == ty || made.array_oid() == ty;
+                found = found.or(made.filter(|made| made.user_type().is_some_and(is_it)));
+            }
+            found.map(|made| made.rights.own.clone())
+        }
+    };
+    Ok(has_one(&authority, &rights.unwrap_or_default(), Securable::Type, &asked))
 }
 
 fn language(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (authority, args) = asked(ctx, args, 2)?;
-    if let Some(Datum::Text(name)) = args.first()
-        && !matches!(&**name, "sql" | "plpgsql" | "internal")
-    {
-        let text = format!("language \"{name}\" does not exist");
-        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
-    }
-    usage_of_all(args, true, authority.is_superuser)
+    let found = match args.first() {
+        Some(Datum::Text(name)) => {
+            let found = LANGUAGES.iter().find(|(_, known)| *known == &**name);
+            Some(found.ok_or_else(|| undefined("language", name))?)
+        }
+        _ => LANGUAGES.iter().find(|(known, _)| args.first() == Some(&Datum::Oid(*known))),
+    };
+    let asked = privileges_of(args, Securable::Language)?;
+    Ok(found.map_or(Datum::Null, |(_, name)| {
+        let rights = ctx.catalog.roles().map(|roles| roles.language(name)).unwrap_or_default();
+        has_one(&authority, &rights, Securable::Language, &asked)
+    }))
 }
 
 /// Tests privileges that cannot be granted, so only superusers have them. `words` lists the valid

@@ -24,6 +24,7 @@ macro_rules! children {
                     | Expr::IsNull(input)
                     | Expr::Field(input, ..)
                     | Expr::Elements(input)
+                    | Expr::Guarded(input, _)
                     | Expr::Checked { input, .. } => visit(input),
                     Expr::IsDistinct { sides, .. } => {
                         let (left, right) = &$($mut)? **sides;

@@ -220,6 +220,7 @@ impl ExprFormatter {
                 format!("({} with {places} = {})", self.expr(array), self.expr(value))
             }
             Expr::Field(row, at, _) => format!("{}.{}", self.expr(row), at + 1),
+            Expr::Guarded(input, _) => self.expr(input),
             Expr::Elements(array) => format!("variadic {}", self.expr(array)),
             Expr::Checked { input, ty, .. } => format!("{}:{}", self.expr(input), ty.name()),
             Expr::Subquery { kind, .. } => match kind {

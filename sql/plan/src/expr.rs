@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql_catalog::function::Function;
 use sql_values::types::{Datum, Names, SqlType};
 
-use crate::{DomainConstraints, Node};
+use crate::{DomainConstraints, Node, RequiredPrivilege};
 
 /// A typed expression with all names resolved.
 #[derive(Clone, Debug, PartialEq)]
@@ -131,6 +131,9 @@ pub enum Expr {
         /// The type.
         ty: SqlType,
     },
+    /// An expression that was bound outside a statement, with the privileges that it requires. The
+    /// executor refuses it, so it runs only after [`crate::Plan::of`] has adopted them.
+    Guarded(Box<Expr>, Arc<[RequiredPrivilege]>),
     /// A subquery as a value. Its plan sees this expression's row at [`Expr::Outer`] level 0.
     Subquery {
         /// How the rows become a value.
@@ -208,6 +211,16 @@ pub struct SortKey {
 }
 
 impl Expr {
+    /// True if both compute the same value, whatever privileges they require.
+    pub fn is_same_as(&self, other: &Expr) -> bool {
+        match (self, other) {
+            (Expr::Guarded(input, _), other) | (other, Expr::Guarded(input, _)) => {
+                input.is_same_as(other)
+            }
+            _ => self == other,
+        }
+    }
+
     /// The type of its value.
     pub fn ty(&self) -> SqlType {
         match self {
@@ -233,7 +246,7 @@ impl Expr {
             | Expr::Quantified { .. }
             | Expr::InList { .. } => SqlType::Bool,
             Expr::Row(..) => SqlType::Record,
-            Expr::Elements(array) => array.ty(),
+            Expr::Elements(input) | Expr::Guarded(input, _) => input.ty(),
             Expr::Slice(array, _) | Expr::Changed { array, .. } => array.ty(),
         }
     }

@@ -37,7 +37,7 @@ use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
 use sql_catalog::function::Body;
 use sql_catalog::statistics::StatisticsStamp;
-use sql_values::types::SqlType;
+use sql_values::types::{Datum, SqlType};
 
 pub use domain::DomainConstraints;
 pub use effects::Effects;
@@ -62,8 +62,8 @@ pub struct Plan {
     pub parameters: Vec<SqlType>,
     /// Tables (with the versions bound against) that must not have changed when it runs.
     pub tables: Vec<(TableId, u64)>,
-    /// The privileges required to execute the plan.
-    pub required_privileges: Vec<RequiredPrivilege>,
+    /// Private, so that other crates can add requirements but not remove them.
+    required_privileges: Vec<RequiredPrivilege>,
     /// The policies in the plan. Only roles with the same policies may run it.
     pub row_security: Vec<AppliedPolicies>,
     /// Materialized CTEs, read by [`Node::CteScan`], in dependency order.
@@ -90,31 +90,56 @@ impl Drop for Plan {
 }
 
 impl Plan {
-    /// Wraps a node that has no source statement. The plan needs only EXECUTE on its calls and has
-    /// no column names.
-    pub fn of(root: Node) -> Self {
-        let (mut looks_up, mut required_privileges) = (CatalogPreload::Nothing, Vec::new());
-        root.exprs(&mut |expr| {
-            expr.look(&mut |part, _| {
-                if let Expr::Call { function, .. } = part
-                    && let Body::UserFunction(written) = function.body
-                {
-                    let mut need =
-                        RequiredPrivilege::new(TableId(written.group), Some(function.oid), None);
-                    need.add(Privileges::EXECUTE, []);
-                    required_privileges.push(need);
+    /// Wraps a node that has no source statement. The plan requires the privileges of its
+    /// [`Expr::Guarded`] parts and EXECUTE on its calls. It has no column names.
+    pub fn of(mut root: Node) -> Self {
+        let (mut looks_up, mut required) = (CatalogPreload::Nothing, Vec::new());
+        root.change(0, &mut |part, _| {
+            while let Expr::Guarded(input, needs) = part {
+                merge_privileges(&mut required, needs.to_vec());
+                *part = std::mem::replace(&mut **input, Expr::Const(Datum::Null, SqlType::Unknown));
+            }
+            if let Expr::Call { function, .. } = part
+                && let Body::UserFunction(written) = function.body
+            {
+                let mut need =
+                    RequiredPrivilege::new(TableId(written.group), Some(function.oid), None);
+                need.add(Privileges::EXECUTE, []);
+                merge_privileges(&mut required, vec![need]);
+            }
+            looks_up = looks_up.max(match part {
+                Expr::Call { function, .. } => CatalogPreload::of_call(function),
+                Expr::Cast { input, ty, .. } if ty.holds_names() || input.ty().holds_names() => {
+                    CatalogPreload::Objects
                 }
-                looks_up = looks_up.max(match part {
-                    Expr::Call { function, .. } => CatalogPreload::of_call(function),
-                    Expr::Cast { input, ty, .. }
-                        if ty.holds_names() || input.ty().holds_names() =>
-                    {
-                        CatalogPreload::Objects
-                    }
-                    _ => CatalogPreload::Nothing,
-                });
+                _ => CatalogPreload::Nothing,
             });
+            true
         });
+        let mut plan = Plan::new(root, required);
+        plan.looks_up = looks_up;
+        plan
+    }
+
+    /// Returns the privileges required to execute the plan.
+    pub fn required_privileges(&self) -> &[RequiredPrivilege] {
+        &self.required_privileges
+    }
+
+    /// Takes the root of another plan for use within this one, which then also has that plan's
+    /// requirements and dependencies. This plan must have no CTEs.
+    pub fn absorb(&mut self, mut other: Plan) -> Node {
+        self.ctes.append(&mut other.ctes);
+        self.tables.append(&mut other.tables);
+        self.required_privileges.append(&mut other.required_privileges);
+        self.row_security.append(&mut other.row_security);
+        self.looks_up = self.looks_up.max(other.looks_up);
+        let nothing = Node::Values(node::Values { rows: Vec::new(), types: Vec::new() });
+        std::mem::replace(&mut other.root, nothing)
+    }
+
+    /// Starts the plan of a bound statement. The binder fills in the other fields.
+    pub fn new(root: Node, required_privileges: Vec<RequiredPrivilege>) -> Self {
         Plan {
             root,
             columns: Vec::new(),
@@ -123,7 +148,7 @@ impl Plan {
             required_privileges,
             ctes: Vec::new(),
             writes: false,
-            looks_up,
+            looks_up: CatalogPreload::Nothing,
             in_batches: false,
             row_security: Vec::new(),
             statistics: Vec::new(),

@@ -17,6 +17,8 @@ pub struct RequiredPrivilege {
     pub view: Option<TableId>,
     /// The statement's own text names the object, which requires USAGE on its schema.
     pub is_named: bool,
+    /// The reference is in the body of an inlined function.
+    pub is_inlined: bool,
     /// Applies only if the statement reads a column of this view, through which it writes.
     pub if_reads: Option<TableId>,
     /// Each privilege and its columns. With no columns listed, any one column suffices.
@@ -31,6 +33,7 @@ impl RequiredPrivilege {
             routine,
             view,
             is_named: false,
+            is_inlined: false,
             if_reads: None,
             rights: Vec::new(),
         }
@@ -39,7 +42,7 @@ impl RequiredPrivilege {
     /// Returns whether both entries refer to the same object through the same view.
     pub fn is_like(&self, other: &RequiredPrivilege) -> bool {
         (self.table, self.routine, self.view) == (other.table, other.routine, other.view)
-            && self.if_reads == other.if_reads
+            && (self.if_reads, self.is_inlined) == (other.if_reads, other.is_inlined)
     }
 
     /// Adds a required privilege on `columns`.

@@ -77,6 +77,11 @@ impl Expr {
         })
     }
 
+    /// True if a part of the expression is [`Expr::Guarded`].
+    pub fn is_guarded(&self) -> bool {
+        self.any(&mut |part| matches!(part, Expr::Guarded(..)))
+    }
+
     /// True iff a subquery is somewhere in it.
     pub fn has_subquery(&self) -> bool {
         self.any(&mut |part| matches!(part, Expr::Subquery { .. }))

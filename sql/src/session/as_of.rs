@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use sql_parse::{AsOf, Control, Ddl, Parsed, Statement};
 use sql_statement::context::transaction::{HistoricalRead, OpenTxn, State};
+use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Interval, SqlType, TextFormat};
 use txn::Timestamp;
@@ -101,22 +102,19 @@ async fn time_of(session: &mut Session, as_of: &AsOf) -> SqlResult<Timestamp> {
     };
     let had_read = matches!(&session.state, State::Open(open) if open.txn.has_read());
     let text = format!("SELECT {}", as_of.text);
-    if let Ok(plan) = session.statement_context()?.bind_text(&text).await {
-        if !plan.parameters.is_empty() {
-            return Err(
-                SqlError::unsupported("a parameter in AS OF SYSTEM TIME").at_if(as_of.position)
-            );
-        }
-        // The expression runs without policies and privilege checks.
-        if !plan.row_security.is_empty() {
-            return Err(said("only constant expressions are allowed"));
-        }
-        if !plan.required_privileges.is_empty() {
-            session.statement_context()?.check_needs(&plan).await?;
-        }
+    let placed = |error| SqlError { position: as_of.position, ..error };
+    let mut cx = session.statement_context()?;
+    let plan = cx.bind_text(&text).await.map_err(placed)?;
+    if !plan.parameters.is_empty() {
+        return Err(SqlError::unsupported("a parameter in AS OF SYSTEM TIME").at_if(as_of.position));
     }
-    let rows = session.statement_context()?.query(&text).await;
-    let mut rows = rows.map_err(|error| SqlError { position: as_of.position, ..error })?;
+    // The plan was bound without policies.
+    if !plan.row_security.is_empty() {
+        return Err(said("only constant expressions are allowed"));
+    }
+    let mut rows = Collected::default();
+    Box::pin(cx.run(&plan, &[], &mut rows)).await.map_err(placed)?;
+    let mut rows = rows.0;
     let has_read = matches!(&session.state, State::Open(open) if open.txn.has_read());
     if has_read != had_read || rows.len() != 1 {
         return Err(said("only constant expressions are allowed"));

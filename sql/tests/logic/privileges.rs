@@ -147,7 +147,8 @@ async fn privilege_matrix_matches_postgres() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/privileges");
     let only = std::env::var("ONLY").unwrap_or_default();
     let mut differences = Vec::new();
-    let names = "relations columns sequences routines schemas owners policies large_objects";
+    let names = "relations columns sequences routines schemas owners policies large_objects \
+        expressions restricted types languages all_data";
     for name in names.split(' ') {
         if !name.contains(&only) {
             continue;

@@ -150,16 +150,18 @@ pub struct TableAccess {
 pub struct AppliedPolicies {
     /// The access.
     pub access: TableAccess,
-    /// The descriptor that supplies the policies. A historical read uses the current one.
+    /// The descriptor that supplies the policies.
     pub source: Arc<TableDescriptor>,
     /// Positions among the source's policies, or `None` if the access is exempt.
     pub positions: Option<Vec<usize>>,
+    /// For a historical read, the policies of its time, which rows must also satisfy.
+    pub earlier: Option<Box<AppliedPolicies>>,
 }
 
 impl PartialEq for AppliedPolicies {
     fn eq(&self, other: &Self) -> bool {
         (self.access, self.source.version) == (other.access, other.source.version)
-            && self.positions == other.positions
+            && (&self.positions, &self.earlier) == (&other.positions, &other.earlier)
     }
 }
 
@@ -171,6 +173,7 @@ impl AppliedPolicies {
             access,
             source: table.clone(),
             positions,
+            earlier: None,
         })
     }
 

@@ -132,11 +132,15 @@ pub enum Securable {
     Database,
     /// A large object.
     LargeObject,
+    /// A user-defined type or a domain.
+    Type,
+    /// A language of functions.
+    Language,
 }
 
 impl Securable {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Securable; 7] = [
+    pub const ALL: [Securable; 9] = [
         Securable::Table,
         Securable::Column,
         Securable::Sequence,
@@ -144,6 +148,8 @@ impl Securable {
         Securable::Schema,
         Securable::Database,
         Securable::LargeObject,
+        Securable::Type,
+        Securable::Language,
     ];
 
     /// Returns all privileges that apply to this class.
@@ -163,6 +169,7 @@ impl Securable {
                 Privileges::SELECT.and(Privileges::UPDATE).and(Privileges::USAGE)
             }
             Securable::Routine => Privileges::EXECUTE,
+            Securable::Type | Securable::Language => Privileges::USAGE,
             Securable::Schema => Privileges::USAGE.and(Privileges::CREATE),
             Securable::Database => {
                 Privileges::CREATE.and(Privileges::TEMPORARY).and(Privileges::CONNECT)
@@ -175,6 +182,7 @@ impl Securable {
         match self {
             Securable::Routine => Privileges::EXECUTE,
             Securable::Database => Privileges::TEMPORARY.and(Privileges::CONNECT),
+            Securable::Type | Securable::Language => Privileges::USAGE,
             _ => Privileges::NONE,
         }
     }
@@ -189,6 +197,8 @@ impl Securable {
             Securable::Schema => "schema",
             Securable::Database => "database",
             Securable::LargeObject => "large object",
+            Securable::Type => "type",
+            Securable::Language => "language",
         }
     }
 }
@@ -341,6 +351,21 @@ impl Rights {
         *all = merged;
     }
 
+    fn intersect(&mut self, other: &Rights, kind: Securable) {
+        if self == other {
+            return;
+        }
+        let (mut grants, others) = (self.present(kind), other.present(kind));
+        grants.retain_mut(|grant| {
+            let same = others.iter().filter(|other| other.grantee == grant.grantee);
+            let held = same.fold(Privileges::NONE, |held, other| held.and(other.privileges));
+            (grant.privileges, grant.options) =
+                (grant.privileges.among(held), grant.options.among(held));
+            !grant.privileges.is_empty()
+        });
+        self.grants = Some(grants);
+    }
+
     /// Removes all grants to or by `role`.
     pub fn forget(&mut self, role: u32) {
         if let Some(grants) = &mut self.grants {
@@ -368,6 +393,19 @@ impl TableRights {
     /// Returns a function's owner and ACL.
     pub fn of_routine(&self, oid: u32) -> Rights {
         self.parts.get(&oid).cloned().unwrap_or_default()
+    }
+
+    /// Keeps only the privileges that `other`, a later version, also grants to the same role.
+    pub fn intersect(&mut self, other: &TableRights, kind: Securable) {
+        let of_parts = if kind == Securable::Routine { kind } else { Securable::Column };
+        // A missing entry stands for the defaults, which `other` may have restricted.
+        for number in other.parts.keys() {
+            self.parts.entry(*number).or_default();
+        }
+        for (number, part) in &mut self.parts {
+            part.intersect(&other.of_routine(*number), of_parts);
+        }
+        self.own.intersect(&other.own, kind);
     }
 
     /// Returns whether any entry mentions `role`.

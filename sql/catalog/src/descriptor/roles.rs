@@ -30,9 +30,17 @@ pub const READ_ALL_STATS: u32 = 3_375;
 /// The role that may cancel and terminate all sessions but those of superusers.
 pub const SIGNAL_BACKEND: u32 = 4_200;
 
+/// The role that may read all tables, views and sequences, and use all schemas.
+pub const READ_ALL_DATA: u32 = 6_181;
+
+/// The role that may insert, update and delete in all tables, and use all schemas.
+pub const WRITE_ALL_DATA: u32 = 6_182;
+
 /// The roles that exist without being stored, apart from the bootstrap role.
-pub const PREDEFINED: [(u32, &str); 4] = [
+pub const PREDEFINED: [(u32, &str); 6] = [
     (DATABASE_OWNER, "pg_database_owner"),
+    (READ_ALL_DATA, "pg_read_all_data"),
+    (WRITE_ALL_DATA, "pg_write_all_data"),
     (MONITOR, "pg_monitor"),
     (READ_ALL_STATS, "pg_read_all_stats"),
     (SIGNAL_BACKEND, "pg_signal_backend"),
@@ -42,6 +50,9 @@ pub const PREDEFINED: [(u32, &str); 4] = [
 pub fn predefined_name(oid: u32) -> Option<&'static str> {
     PREDEFINED.iter().find(|(known, _)| *known == oid).map(|(_, name)| *name)
 }
+
+/// The OIDs and names of the languages.
+pub const LANGUAGES: [(u32, &str); 3] = [(12, "internal"), (14, "sql"), (13_541, "plpgsql")];
 
 /// The bootstrap role's name, as seen by other roles.
 pub const BOOTSTRAP_NAME: &str = "root";
@@ -128,7 +139,9 @@ pub struct Roles {
     pub database: Rights,
     /// Default privileges for new objects.
     pub defaults: Vec<DefaultRights>,
-    /// The database that the previous three fields describe (A4).
+    /// Languages with a non-default ACL, by name.
+    pub languages: BTreeMap<String, Rights>,
+    /// The database that the previous four fields describe (A4).
     pub here: DatabaseId,
     /// Explicit entries for other databases.
     pub elsewhere: BTreeMap<DatabaseId, DatabaseRights>,
@@ -147,6 +160,8 @@ pub struct DatabaseRights {
     pub database: Rights,
     /// Default privileges for new objects.
     pub defaults: Vec<DefaultRights>,
+    /// Language ACLs.
+    pub languages: BTreeMap<String, Rights>,
 }
 
 impl Roles {
@@ -157,13 +172,16 @@ impl Roles {
             return roles;
         }
         let there = roles.elsewhere.remove(&database.id);
-        let DatabaseRights { schemas, database: own, defaults } = there.unwrap_or_else(|| {
-            DatabaseRights { database: self.of(database), ..Default::default() }
-        });
+        let DatabaseRights { schemas, database: own, defaults, languages } =
+            there.unwrap_or_else(|| DatabaseRights {
+                database: self.of(database),
+                ..Default::default()
+            });
         let left = DatabaseRights {
             schemas: std::mem::replace(&mut roles.schemas, schemas),
             database: std::mem::replace(&mut roles.database, own),
             defaults: std::mem::replace(&mut roles.defaults, defaults),
+            languages: std::mem::replace(&mut roles.languages, languages),
         };
         roles.elsewhere.insert(std::mem::replace(&mut roles.here, database.id), left);
         roles
@@ -230,6 +248,11 @@ impl Roles {
         if rights != schema_beginning(name) {
             self.schemas.push((name.to_owned(), rights));
         }
+    }
+
+    /// Returns a language's owner and ACL.
+    pub fn language(&self, name: &str) -> Rights {
+        self.languages.get(name).cloned().unwrap_or_default()
     }
 
     /// Returns the ACL for an object that `role` creates in `schema`, or `None` if no default
@@ -366,7 +389,22 @@ impl Authority {
         let grants = rights.present(kind).into_iter();
         let own =
             grants.filter(|grant| grant.grantee == EVERYBODY || self.has.contains(&grant.grantee));
-        own.fold(Privileges::NONE, |all, grant| all.and(grant.privileges))
+        own.fold(self.on_all(kind), |all, grant| all.and(grant.privileges))
+    }
+
+    /// Returns the privileges that [`READ_ALL_DATA`] and [`WRITE_ALL_DATA`] give this role.
+    fn on_all(&self, kind: Securable) -> Privileges {
+        let (read, write) = match kind {
+            Securable::Table => (
+                Privileges::SELECT,
+                Privileges::INSERT.and(Privileges::UPDATE).and(Privileges::DELETE),
+            ),
+            Securable::Sequence => (Privileges::SELECT, Privileges::UPDATE),
+            Securable::Schema => (Privileges::USAGE, Privileges::USAGE),
+            _ => return Privileges::NONE,
+        };
+        let given = |role, given| if self.has.contains(&role) { given } else { Privileges::NONE };
+        given(READ_ALL_DATA, read).and(given(WRITE_ALL_DATA, write))
     }
 
     /// Returns the best grantor for `wanted` and the privileges it can grant.

@@ -12,6 +12,8 @@ use sql_parse::{
 use sql_statement::context::authority::{CurrentRole, denied, denied_for};
 use sql_statement::context::{FIRST_USER_ID, large_objects, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
+use txn::version::Gate;
 
 use super::role;
 use crate::changer::{Done, Run, SchemaChanger};
@@ -42,13 +44,7 @@ impl Run for DefaultPrivileges {
             "TABLES" => Securable::Table,
             "SEQUENCES" => Securable::Sequence,
             "FUNCTIONS" => Securable::Routine,
-            "TYPES" => {
-                let giving = giving(changer, &self.roles, self.revokes, self.option, false).await?;
-                return Ok((
-                    Self::NAME.into(),
-                    vec![public_usage("type", &self.privileges, &giving)?],
-                ));
-            }
+            "TYPES" => Securable::Type,
             "SCHEMAS" => {
                 let text = format!("default privileges on {}", self.on);
                 return Err(SqlError::unsupported(text));
@@ -57,6 +53,9 @@ impl Run for DefaultPrivileges {
         };
         let wanted = wanted(&self.privileges, kind)?;
         let giving = giving(changer, &self.roles, self.revokes, self.option, false).await?;
+        if let Some(skipped) = skip_before_upgrade(changer, kind, &giving)? {
+            return Ok((Self::NAME.into(), vec![skipped]));
+        }
         let mut makers = Vec::new();
         for maker in &self.makers {
             let role = changer.role_of(maker).await?;
@@ -348,17 +347,13 @@ async fn give(
         }
         GrantTarget::Types(names) => {
             for name in names {
-                if changer.find_type(name).await?.is_none() {
-                    return Err(undefined_object(format!("type \"{}\" does not exist", name.name)));
-                }
+                notices.extend(give_on_type(changer, name, specs, &giving).await?);
             }
-            notices.push(public_usage("type", specs, &giving)?);
         }
         GrantTarget::Languages(names) => {
-            if let Some(name) = names.iter().find(|name| *name != "sql" && *name != "plpgsql") {
-                return Err(undefined_object(format!("language \"{name}\" does not exist")));
+            for name in names {
+                notices.extend(give_on_language(changer, name, specs, &giving).await?);
             }
-            notices.push(public_usage("language", specs, &giving)?);
         }
         GrantTarget::LargeObjects(oids) => {
             notices = give_on_large_objects(changer, oids, specs, &giving).await?
@@ -378,17 +373,85 @@ async fn give(
     Ok(((if revokes { "REVOKE" } else { "GRANT" }).into(), notices))
 }
 
-/// Checks a change of privileges on a kind of object that PUBLIC may always use. Only revoking
-/// from PUBLIC could change who has access, so only that is refused.
-fn public_usage(kind: &str, specs: &[PrivilegeSpec], giving: &GrantChange) -> SqlResult<Notice> {
-    if let Some(other) = specs.iter().find(|spec| spec.word != "USAGE" && spec.word != "ALL") {
-        let text = format!("invalid privilege type {} for {kind}", other.word);
-        return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, text));
-    }
+/// Nodes of cluster version 2 let all roles use all types and languages. Until the upgrade is
+/// finalized, this refuses a change that would end that, and returns a notice for any other.
+fn skip_before_upgrade(
+    changer: &SchemaChanger<'_>,
+    kind: Securable,
+    giving: &GrantChange,
+) -> SqlResult<Option<Notice>> {
+    let gate = changer.cx.session.engine.env.version.require(Gate::ObjectGrants);
+    let (Securable::Type | Securable::Language, Err(closed)) = (kind, gate) else {
+        return Ok(None);
+    };
     if giving.revokes && giving.roles.contains(&EVERYBODY) {
-        return Err(SqlError::unsupported(format!("revoking privileges on a {kind} from PUBLIC")));
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, closed.to_string()));
     }
-    Ok(notice(format!("no privileges changed: all roles may use every {kind}")))
+    let text = format!("no privileges changed: all roles may use every {}", kind.noun());
+    Ok(Some(notice(text).detail(closed.to_string())))
+}
+
+async fn give_on_type(
+    changer: &mut SchemaChanger<'_>,
+    name: &Name,
+    specs: &[PrivilegeSpec],
+    giving: &GrantChange,
+) -> SqlResult<Option<Notice>> {
+    let Some(found) = changer.find_type(name).await? else {
+        if SqlType::from_name(&name.name).is_some() || changer.cx.find_table(name).await?.is_some()
+        {
+            return Err(SqlError::unsupported("privileges on built-in types and on row types"));
+        }
+        return Err(undefined_object(format!("type \"{}\" does not exist", name.name)));
+    };
+    let (kind, role) = (Securable::Type, changer.cx.current_role.clone());
+    let wanted = (wanted(specs, kind)?, is_all(specs));
+    if let Some(skipped) = skip_before_upgrade(changer, kind, giving)? {
+        return Ok(Some(skipped));
+    }
+    // A role that can change nothing must not take the lock.
+    let mut rights = found.rights.own.clone();
+    let told = giving.apply_as(&role, &mut rights, kind, &found.name, wanted)?;
+    if rights == found.rights.own && role.bound.as_ref().is_some_and(|it| !it.owns(&rights)) {
+        return Ok(told);
+    }
+    let old = changer.cx.follow_change(found.id).await?;
+    let mut new: TableDescriptor = (*old).clone();
+    let told = giving.apply_as(&role, &mut new.rights.own, kind, &old.name, wanted)?;
+    if new.rights != old.rights {
+        changer.put_table(&old, new)?;
+    }
+    Ok(told)
+}
+
+async fn give_on_language(
+    changer: &mut SchemaChanger<'_>,
+    name: &str,
+    specs: &[PrivilegeSpec],
+    giving: &GrantChange,
+) -> SqlResult<Option<Notice>> {
+    let (kind, role) = (Securable::Language, changer.cx.current_role.clone());
+    match name {
+        "sql" | "plpgsql" => {}
+        "c" | "internal" => {
+            let text = format!("language \"{name}\" is not trusted");
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+        }
+        _ => return Err(undefined_object(format!("language \"{name}\" does not exist"))),
+    }
+    let wanted = (wanted(specs, kind)?, is_all(specs));
+    if let Some(skipped) = skip_before_upgrade(changer, kind, giving)? {
+        return Ok(Some(skipped));
+    }
+    let changed = changer.change_roles(|roles| {
+        let mut rights = roles.language(name);
+        let told = giving.apply_as(&role, &mut rights, kind, name, wanted)?;
+        if rights.grants.is_some() {
+            roles.languages.insert(name.to_owned(), rights);
+        }
+        Ok(told)
+    });
+    changed.await
 }
 
 async fn granted_relation(

@@ -29,13 +29,11 @@ use bytes::Bytes;
 use sql_catalog::descriptor::layout::{MARK, Transition};
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_exec::{OrSql, Row, row, store};
-use sql_plan::{Expr, Node, Plan, node};
-use sql_planner::bind::as_generated;
+use sql_plan::{Expr, Node, node};
 use sql_schema::jobs::{Job, NamedCheck, Progress, Task};
 use sql_schema::level::Level;
 use sql_schema::staging::change_log_of;
 use sql_statement::context::quoted;
-use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 use txn::db::{Txn, TxnOptions};
@@ -43,6 +41,7 @@ use txn::db::{Txn, TxnOptions};
 use super::transition;
 use crate::changer::{SchemaChanger, Table};
 use crate::columns::column;
+use crate::computed::{computed, rows_of, values};
 use crate::ingestion;
 use crate::rows::{self, contains_null, duplicated, violated};
 use crate::table::{foreign_key, index};
@@ -77,26 +76,11 @@ async fn next_rows(
     Ok((rows.into_iter().map(|row| (row.key, row.value)).collect(), progress))
 }
 
-/// Rows of a table as the input of a plan.
-fn values(table: &TableDescriptor, rows: &[Row]) -> Box<Node> {
-    let types: Vec<_> = table.columns.iter().map(|column| column.ty).collect();
-    let constants = |row: &Row| {
-        row.iter().zip(&types).map(|(value, ty)| Expr::Const(value.clone(), *ty)).collect()
-    };
-    Box::new(Node::Values(node::Values { rows: rows.iter().map(constants).collect(), types }))
-}
-
 pub(super) async fn table_of_job(
     changer: &mut SchemaChanger<'_>,
     job: &Job,
 ) -> SqlResult<Option<Table>> {
     changer.cx.open.catalog.table_by_id(&mut changer.cx.open.txn, job.place().id).await
-}
-
-async fn rows_of(changer: &mut SchemaChanger<'_>, root: Node) -> SqlResult<Vec<Row>> {
-    let mut rows = Collected::default();
-    changer.cx.run(&Plan::of(root), &[], &mut rows).await?;
-    Ok(rows.0)
 }
 
 /// Backfills the next batch for an index or transition, under row locks (U2).
@@ -221,29 +205,6 @@ async fn put_entries(
         }
     }
     entries.into_iter().try_for_each(|(key, (value, _))| txn.put(key, value)).or_sql()
-}
-
-/// Computes the hidden generated columns among `columns`, in order. Returns `None` if there are
-/// none.
-pub(super) async fn computed(
-    changer: &mut SchemaChanger<'_>,
-    table: &Table,
-    columns: &[ColumnId],
-    rows: &[Row],
-) -> SqlResult<Option<Vec<Row>>> {
-    let mut computed: Option<Vec<Row>> = None;
-    for at in columns.iter().filter_map(|id| table.position(*id)) {
-        let column = &table.columns[at];
-        let Some(text) = table.generation(column).filter(|_| column.hidden) else { continue };
-        let value =
-            rows::generated_value(changer, table, &text, &table.display_name(column), column.ty)
-                .await?;
-        let all = computed.get_or_insert_with(|| rows.to_vec());
-        let (input, exprs) = (values(table, all), vec![as_generated(table, at, value)]);
-        let found = rows_of(changer, Node::Project(node::Project { input, exprs })).await?;
-        all.iter_mut().zip(found.into_iter().flatten()).for_each(|(row, value)| row[at] = value);
-    }
-    Ok(computed)
 }
 
 /// Validates a constraint of a large table with one query.

@@ -18,6 +18,7 @@ use txn::Mutant;
 use txn::db::TxnOptions;
 
 use crate::changer::Table;
+use crate::computed::values;
 use crate::table::ttl;
 
 /// Examines the rows after `progress` and deletes the expired ones, as DELETE would. Each of the
@@ -44,8 +45,8 @@ pub async fn expire_batch(
     let rows: Vec<Row> =
         found.iter().map(|row| row::decode_row(&table, &row.value)).collect::<SqlResult<_>>()?;
     let is_expired = cx.bind_condition(&ttl::condition(&settings)?, &table).await?;
-    let mut expired = Collected::default();
-    cx.run(&Plan::of(filter(values(&table, rows), is_expired.clone())), &[], &mut expired).await?;
+    let (candidates, mut expired) = (*values(&table, &rows), Collected::default());
+    cx.run(&Plan::of(filter(candidates, is_expired.clone())), &[], &mut expired).await?;
     let deleted = delete(cx, &table, &expired.0, is_expired).await?;
     Ok(Progress { next: Some(next), rows: progress.rows + deleted, ..Progress::default() })
 }
@@ -70,13 +71,6 @@ async fn next_table(
     Ok(remaining.into_iter().min_by(|a, b| a.0.cmp(&b.0)).map(|(_, table)| table))
 }
 
-fn values(table: &Table, rows: Vec<Row>) -> Node {
-    let types: Vec<_> = table.columns.iter().map(|column| column.ty).collect();
-    let constants =
-        |row: Row| row.into_iter().zip(&types).map(|(value, ty)| Expr::Const(value, *ty)).collect();
-    Node::Values(node::Values { rows: rows.into_iter().map(constants).collect(), types })
-}
-
 fn filter(input: Node, predicate: Expr) -> Node {
     Node::Filter(node::Filter { input: Box::new(input), predicate })
 }
@@ -91,7 +85,7 @@ async fn delete(
 ) -> SqlResult<u64> {
     let Some(primary) = table.primary().filter(|_| !rows.is_empty()) else { return Ok(0) };
     let mut plan = cx.bind_text(&format!("DELETE FROM ONLY {}", quoted(table))).await?;
-    let Node::Delete(delete) = &mut plan.root else {
+    let Node::Delete(delete) = &plan.root else {
         return Err(SqlError::internal("unexpected plan for a TTL batch"));
     };
     let point = |row: &Row| {
@@ -115,6 +109,9 @@ async fn delete(
     if cx.session.engine.env.mutation(Mutant::ExpirationNotRechecked) {
         is_expired = Expr::Const(Datum::Bool(true), sql_values::types::SqlType::Bool);
     }
-    *delete.input = filter(Node::Scan(scan), is_expired);
+    let input = plan.absorb(Plan::of(filter(Node::Scan(scan), is_expired)));
+    if let Node::Delete(delete) = &mut plan.root {
+        *delete.input = input;
+    }
     cx.run(&plan, &[], &mut Collected::default()).await
 }

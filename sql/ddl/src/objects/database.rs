@@ -14,6 +14,7 @@ use sql_parse::{
 use sql_schema::databases::{self, MAX_DATABASES};
 use sql_schema::presence::{is_deserted, is_deserted_now};
 use sql_statement::context::authority::denied;
+use sql_statement::context::monitoring::prepare_eviction;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 
@@ -293,7 +294,11 @@ async fn wait_until_deserted(
 ) -> SqlResult<()> {
     let clock = &changer.cx.session.engine.env.clock;
     let give_up = clock.monotonic() + if force { FORCED_PATIENCE } else { PATIENCE };
-    while !is_deserted_now(&changer.cx.session.engine.db, database.id, force).await? {
+    loop {
+        let evicts = force && Box::pin(prepare_eviction(&mut changer.cx, database.id)).await?;
+        if is_deserted_now(&changer.cx.session.engine.db, database.id, evicts).await? {
+            break;
+        }
         if clock.monotonic() >= give_up {
             let text = format!("database \"{}\" is being accessed by other users", database.name);
             let detail = "There are other sessions using the database.";

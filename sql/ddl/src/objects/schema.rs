@@ -65,8 +65,14 @@ impl Run for CreateSchema {
             Ddl::CreateView(_) => 2,
             _ => 3,
         });
+        // As in PostgreSQL, the schema's owner creates the elements.
+        let creator = match owner.filter(|owner| *owner != changer.cx.current_role.role) {
+            Some(owner) => Some(changer.cx.definer(owner).await?),
+            None => None,
+        };
         for element in elements {
-            let element = within(element, &name)?;
+            let (element, changer) =
+                (within(element, &name)?, &mut changer.as_role(creator.as_ref()));
             notices.extend(in_schema(changer, &name, &element).await?.1);
         }
         Ok((Self::NAME.into(), notices))

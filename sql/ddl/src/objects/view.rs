@@ -13,7 +13,9 @@ use sql_parse::{
 use sql_plan::{Expr, Node, OutputColumn, node};
 use sql_planner::bind::Arguments;
 use sql_planner::bind::{Environment, QueryDescription, Writable};
-use sql_statement::context::{quoted, undefined};
+use sql_statement::context::exemption::{Exemption, exempt};
+use sql_statement::context::restricted::Restriction;
+use sql_statement::context::{quoted, undefined, usage};
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
@@ -61,7 +63,7 @@ pub(crate) async fn create_table_as(
             let mut cx = changer.cx.as_role(None);
             cx.arguments.clone_from(&variables);
             let plan = cx.plan(query, &create.query.text, parameters.0).await?;
-            cx.check_definition(&plan.required_privileges, false).await?;
+            cx.check_definition(plan.required_privileges(), false).await?;
             plan.columns.clone()
         }
         _ => describe(changer, &create.query).await?.columns,
@@ -254,6 +256,9 @@ async fn create_view(changer: &mut SchemaChanger<'_>, create: &CreateView) -> Sq
     let too_many = "CREATE VIEW specifies more column names than columns";
     let columns = named(&described.columns, &create.columns, too_many)?;
     check_columns(&columns)?;
+    for (_, ty) in &columns {
+        usage::check_type(&mut changer.cx, *ty).await?;
+    }
     let text = spelled_out(changer, &create.query.text).await?;
     let mut view = described.definition(&text);
     view.check = create.check.map(check_option);
@@ -336,7 +341,11 @@ async fn create_materialized_view(
     let table = create_plain_table(changer, &create.name, &columns, create.persistence).await?;
     let mut count = 0;
     if create.with_data {
-        count = fill(changer, &table, &create.query.text, (&[], &[])).await?;
+        // A query that REFRESH would refuse must fail now.
+        let restriction = Restriction::begin(&mut changer.cx, table.rights.own.owner).await?;
+        let owner = &mut changer.as_role(Some(restriction.role()));
+        count = fill(owner, &table, &create.query.text, (&[], &[])).await?;
+        restriction.finish(&mut changer.cx)?;
     }
     let text = spelled_out(changer, &create.query.text).await?;
     let mut view = definition::view(changer, &table, described.definition(&text)).await?;
@@ -404,13 +413,14 @@ async fn fill(
     sql_statement::context::fill::run(&mut changer.cx, table.id, &text, parameters).await
 }
 
-/// Gives a materialized view the rows of its query.
+/// Gives a materialized view the rows of its query, which runs as the view's owner.
 async fn make_rows(changer: &mut SchemaChanger<'_>, view: &Table) -> SqlResult<()> {
     let bind = |environment: &Environment<'_>| sql_planner::rows_of_view(view, environment);
-    let owner = changer.cx.definer(view.rights.own.owner).await?;
-    let mut rows = changer.cx.as_role(Some(&owner)).bind_with(&[], bind).await?;
-    let text = format!("insert into {} default values", quoted(view));
-    let mut plan = changer.cx.bind_text(&text).await?;
+    let restriction = Restriction::begin(&mut changer.cx, view.rights.own.owner).await?;
+    let mut owner = changer.cx.as_role(Some(restriction.role()));
+    let rows = owner.bind_with(&[], bind).await?;
+    let mut plan = owner.bind_text(&format!("insert into {} default values", quoted(view))).await?;
+    let rows = Box::new(plan.absorb(rows));
     let Node::Insert(node::Insert { input, .. }) = &mut plan.root else {
         return Err(SqlError::internal("expected an INSERT plan"));
     };
@@ -422,26 +432,9 @@ async fn make_rows(changer: &mut SchemaChanger<'_>, view: &Table) -> SqlResult<(
     for (slot, (at, column)) in visible.enumerate() {
         exprs[at] = Expr::Slot(slot, column.ty);
     }
-    let nothing = Node::Values(node::Values { rows: Vec::new(), types: Vec::new() });
-    let rows_of_query = Box::new(std::mem::replace(&mut rows.root, nothing));
-    **input = Node::Project(node::Project { input: rows_of_query, exprs });
-    plan.ctes = std::mem::take(&mut rows.ctes);
-    plan.tables.append(&mut rows.tables);
-    plan.looks_up = plan.looks_up.max(rows.looks_up);
-    // The query runs as the view's owner, and the settings that it changes are discarded.
-    plan.required_privileges = std::mem::take(&mut rows.required_privileges);
-    plan.row_security = std::mem::take(&mut rows.row_security);
-    let (settings, mut changer) =
-        (changer.cx.open.assignments.so_far(), changer.as_role(Some(&owner)));
-    let outer = std::mem::take(&mut changer.cx.open.constraints);
-    let done = changer.cx.run(&plan, &[], &mut Collected::default()).await;
-    let own = std::mem::replace(&mut changer.cx.open.constraints, outer);
-    done?;
-    if own.are_waiting() {
-        // It would fire at the commit, with the caller's privileges.
-        let text = "cannot fire deferred trigger within security-restricted operation";
-        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
-    }
-    changer.cx.open.assignments.replace(settings);
-    Ok(())
+    **input = Node::Project(node::Project { input: rows, exprs });
+    exempt(&mut owner, Exemption::Target(view.id))
+        .run(&plan, &[], &mut Collected::default())
+        .await?;
+    restriction.finish(&mut changer.cx)
 }

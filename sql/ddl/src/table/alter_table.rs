@@ -9,7 +9,9 @@ use sql_exec::row::encode_datum;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterAction, AlterTable, ColumnSpec, ConstraintSpec};
 use sql_plan::{Node, node};
+use sql_planner::bind::bind_default;
 use sql_schema::jobs::{NamedCheck, Task};
+use sql_statement::context::exemption::{Exemption, exempt};
 use sql_statement::context::{quote, quoted};
 use sql_statement::dry_run::Origin;
 use sql_statement::sinks::Collected;
@@ -650,13 +652,16 @@ async fn fill_column(
     let (target, column) = (quoted(table), quote(name));
     let text = format!("update only {target} set {column} = default");
     let mut plan = changer.cx.bind_text(&text).await?;
-    plan.required_privileges.clear();
-    if let Node::Update(node::Update { rules, .. }) = &mut plan.root {
+    if let Node::Update(node::Update { table, rules, .. }) = &mut plan.root {
+        // No other expression reads the new column yet.
+        rules.generated.retain(|(at, _)| table.columns[*at].name == name);
         rules.fires.clear();
         rules.shows = None;
         rules.checks.clear();
     }
-    changer.cx.run(&plan, &[], &mut Collected::default()).await?;
+    exempt(&mut changer.cx, Exemption::NamedTables)
+        .run(&plan, &[], &mut Collected::default())
+        .await?;
     Ok(())
 }
 
@@ -665,16 +670,12 @@ async fn constant_default(
     changer: &mut SchemaChanger<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<Option<Datum>> {
-    let plan =
-        changer.cx.bind_text(&format!("insert into {} default values", quoted(table))).await?;
-    let Node::Insert(node::Insert { input, .. }) = &plan.root else { return Ok(None) };
-    let Node::Values(node::Values { rows, types }) = &**input else { return Ok(None) };
-    let row = rows.first().and_then(|row| row.last());
-    let (Some(expr), Some(ty)) = (row, types.last()) else { return Ok(None) };
+    let Some(column) = table.columns.last() else { return Ok(None) };
+    let expr = changer.cx.bind_with(&[], |environment| bind_default(column, environment)).await?;
     if expr.is_volatile() {
         return Ok(None);
     }
-    let value = changer.cx.value_of(expr.clone(), *ty).await?;
+    let value = changer.cx.value_of(expr, column.ty).await?;
     // It becomes part of the descriptor, which every transaction reads.
     Ok(encode_datum(&value).is_ok_and(|bytes| bytes.len() <= MAX_MISSING).then_some(value))
 }

@@ -65,13 +65,20 @@ pub(super) async fn make_sequence(
     state: SequenceState,
 ) -> SqlResult<TableId> {
     let id = TableId(changer.allocate(1).await?);
+    // The sequence of a column belongs to the table's owner, whoever adds the column.
+    let (role, roles) = (changer.cx.current_role.role, changer.cx.roles().await?);
+    let owning = sequence.owner.and_then(|owner| changer.cx.open.catalog.known_by_id(owner.table));
+    let owner = owning.map_or(role, |table| table.rights.own.owner);
     let kind = DescriptorKind::Sequence(sequence);
     let mut table = TableDescriptor::new(id, schema, name, kind).with_columns(columns());
     table.persistence = match persistence {
         _ if system::is_temporary_schema(schema) => Persistence::Temporary(OnCommit::PreserveRows),
         persistence => persistence,
     };
-    changer.cx.open.catalog.create(&mut changer.cx.open.txn, table)?;
+    changer.cx.open.catalog.make_for(owner, roles.clone());
+    let created = changer.cx.open.catalog.create(&mut changer.cx.open.txn, table);
+    changer.cx.open.catalog.make_for(role, roles);
+    created?;
     sequence::put(&mut changer.cx.open.txn, changer.cx.session.engine.database.place(id), state)
         .or_sql()?;
     Ok(id)

@@ -153,6 +153,9 @@ impl<'a> Evaluator<'a> {
             }),
             // The enclosing call expands the array into arguments.
             Expr::Elements(array) => self.eval(array, row),
+            Expr::Guarded(..) => {
+                Err(SqlError::internal("an expression with unchecked privileges").into())
+            }
             Expr::Checked { input, rule, .. } => {
                 let value = self.eval(input, row)?;
                 if let Some(rule) = rule {

@@ -9,7 +9,7 @@ use txn::db::Txn;
 
 use super::support::*;
 use crate::sink::{Notice, ResultSink};
-use crate::{Execution, run};
+use crate::{Authorized, Execution, run};
 
 async fn filled(count: i32) -> Txn {
     let mut txn = begin();
@@ -206,15 +206,18 @@ async fn rows_leave_batch_by_batch_as_the_sink_takes_them() {
     let mut txn = filled(100).await;
     let session = Session::default();
     let mut sink = Sink::default();
-    let count = run(&plan(all()), &mut txn, &session.context(), &mut sink).await.unwrap();
+    let count =
+        run(Authorized(&plan(all())), &mut txn, &session.context(), &mut sink).await.unwrap();
     assert_eq!((count, sink.rows), (100, 100));
     assert_eq!(sink.pauses, [16, 48, 100]);
     let mut sink = Sink::default();
-    let count = run(&plan(point(7)), &mut txn, &session.context(), &mut sink).await.unwrap();
+    let count =
+        run(Authorized(&plan(point(7))), &mut txn, &session.context(), &mut sink).await.unwrap();
     assert_eq!((count, sink.pauses), (1, vec![1]));
     let mut sink = Sink::default();
     let node = insert(&[(1_000, None, None), (1_001, None, None)]);
-    let count = run(&plan(node), &mut txn, &session.context(), &mut sink).await.unwrap();
+    let count =
+        run(Authorized(&plan(node)), &mut txn, &session.context(), &mut sink).await.unwrap();
     assert_eq!((count, sink.rows), (2, 0));
     assert_eq!(contents(&mut txn).await.len(), 102);
 }

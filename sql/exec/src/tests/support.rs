@@ -149,21 +149,9 @@ pub(crate) fn database() -> Db {
 
 pub(crate) fn plan(root: Node) -> Plan {
     let writes = matches!(root, Node::Insert(_) | Node::Update(_) | Node::Delete(_));
-    let (columns, parameters, tables, ctes) = (vec![], vec![], vec![], vec![]);
-    Plan {
-        root,
-        columns,
-        parameters,
-        tables,
-        required_privileges: vec![],
-        row_security: vec![],
-        absent_names: vec![],
-        ctes,
-        writes,
-        looks_up: sql_catalog::CatalogPreload::Nothing,
-        in_batches: false,
-        statistics: Vec::new(),
-    }
+    let mut plan = Plan::new(root, Vec::new());
+    plan.writes = writes;
+    plan
 }
 
 /// `t (id int primary key, n int, name text)`, with a unique index on `n` and a plain one on `name`.

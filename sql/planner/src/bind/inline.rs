@@ -131,16 +131,10 @@ fn bind_inline_body(
     if !is_sql || !routine.settings.is_empty() || is_marked || binder.inlining.len() >= MAX_WITHIN {
         return None;
     }
-    // ADD COLUMN evaluates a default without the binder's privilege list, so the call stays.
-    let is_default =
-        binder.levels.last().is_some_and(|level| level.clause == super::level::Clause::Default);
-    if is_default && group.rights.of_routine(function.oid).grants.is_some() {
-        return None;
-    }
     let mut statements = statements_of(routine).ok()?;
     let (Some(only), true) = (statements.pop(), statements.is_empty()) else { return None };
     let Statement::Query(query) = only.statement else { return None };
-    if query.kind != QueryKind::Select {
+    if query.kind != QueryKind::Select || only.as_of.is_some() {
         return None;
     }
     let names = routine.inputs().map(|input| input.name.clone()).collect();
@@ -164,10 +158,15 @@ fn bind_inline_body(
     if function.volatility != Volatility::Volatile && is_volatile(&root) {
         return None;
     }
+    // Only a statement's plan records the policies and table versions that a read depends on.
+    if binder.is_standalone && !root.subplans().is_empty() {
+        return None;
+    }
     binder.repeat(nested.repeated).ok()?;
     binder.joins += nested.joins;
     binder.policies.applied.append(&mut nested.policies.applied);
     binder.look_up(nested.looks_up);
+    nested.required_privileges.iter_mut().for_each(|need| need.is_inlined = true);
     merge_privileges(
         &mut binder.required_privileges,
         std::mem::take(&mut nested.required_privileges),

@@ -59,6 +59,7 @@ mod select;
 mod set_returning;
 mod setop;
 mod special_forms;
+mod standalone;
 mod subquery;
 mod suggest;
 mod system_column;
@@ -77,7 +78,6 @@ mod write_rules;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_catalog::function::CastContext;
 use sql_catalog::{CatalogPreload, CatalogView};
 use sql_parse::source_map::SourceMap;
 use sql_parse::{Edits, Expression, MAX_NESTING, Name, Query, QueryKind, too_complex};
@@ -111,6 +111,10 @@ pub(crate) use literals::with_literals;
 pub use lock::first_lock;
 pub use policy::condition_as_view;
 pub(crate) use qualify::spelled_out;
+pub use standalone::{
+    bind_any, bind_arguments, bind_check, bind_default, bind_expression, bind_generated,
+    bind_partition_key, bind_value,
+};
 pub use target::Writable;
 pub(crate) use target::writable;
 pub use trigger::{bind_trigger_condition, columns_of_condition};
@@ -189,87 +193,6 @@ pub(crate) fn bind_rows(
     Ok((binder.finish(root, columns)?, named))
 }
 
-/// Binds a check over `table`'s columns or, without a table, a default of type `ty`.
-pub fn bind_expression(
-    expression: &Expression,
-    table: Option<&Arc<TableDescriptor>>,
-    ty: SqlType,
-    environment: &Environment<'_>,
-) -> SqlResult<Expr> {
-    let mut binder = Binder::new(environment, expression.source_map.clone());
-    binder.stored_expression(expression, table, ty)
-}
-
-/// Binds an expression of any type over a table's columns.
-pub fn bind_any(
-    expression: &Expression,
-    table: &Arc<TableDescriptor>,
-    environment: &Environment<'_>,
-) -> SqlResult<Expr> {
-    let mut binder = Binder::new(environment, expression.source_map.clone());
-    let mut scope = Scope::default();
-    scope.add(Item::of(table), table::columns(table));
-    Ok(binder.within(Level::new(scope, Clause::Index), |binder| binder.expr(&expression.ast))?.0)
-}
-
-/// Binds an expression of a partition key over a table's columns.
-pub fn bind_partition_key(
-    expression: &Expression,
-    table: &Arc<TableDescriptor>,
-    environment: &Environment<'_>,
-) -> SqlResult<Expr> {
-    let mut binder = Binder::new(environment, expression.source_map.clone());
-    let mut scope = Scope::default();
-    scope.add(Item::of(table), table::columns(table));
-    let level = Level::new(scope, Clause::PartitionKey);
-    Ok(binder.within(level, |binder| binder.expr(&expression.ast))?.0)
-}
-
-/// Binds an expression over a table's columns for assignment to `column`.
-pub fn bind_value(
-    expression: &Expression,
-    table: &Arc<TableDescriptor>,
-    column: &str,
-    ty: SqlType,
-    environment: &Environment<'_>,
-) -> SqlResult<Expr> {
-    let mut binder = Binder::new(environment, expression.source_map.clone());
-    binder.value_over(expression, table, column, ty)
-}
-
-/// Binds EXECUTE's arguments to a prepared statement's parameter types.
-pub fn bind_arguments(
-    arguments: &[Expression],
-    types: &[SqlType],
-    environment: &Environment<'_>,
-) -> SqlResult<Vec<Expr>> {
-    let mut exprs = Vec::new();
-    for (index, (argument, ty)) in arguments.iter().zip(types).enumerate() {
-        let mut binder = Binder::new(environment, argument.source_map.clone());
-        binder.levels.push(Level::new(Scope::default(), Clause::Execute));
-        let position = binder.pos(&argument.ast);
-        let expr = binder.expr(&argument.ast)?;
-        let from = expr.ty();
-        match binder.try_coerce(expr, *ty, CastContext::Assignment, position)? {
-            Some(expr) => exprs.push(expr),
-            None => {
-                return Err(SqlError::new(
-                    SqlState::DATATYPE_MISMATCH,
-                    format!(
-                        "parameter ${} of type {} cannot be coerced to the expected type {}",
-                        index + 1,
-                        from.name(),
-                        ty.name()
-                    ),
-                )
-                .hint("You will need to rewrite or cast the expression.")
-                .at_if(position));
-            }
-        }
-    }
-    Ok(exprs)
-}
-
 /// Builds a parameter reference. Types such as `regclass` arrive as text and are cast at run time,
 /// when the catalog is available.
 pub(crate) fn param(index: usize, ty: SqlType) -> Expr {
@@ -342,6 +265,8 @@ pub(crate) struct Binder<'a> {
     /// True if tables include their stored `xmin`.
     scans_xmin: bool,
     keeps_calls: bool,
+    /// True for an expression outside a statement (`standalone`).
+    is_standalone: bool,
 }
 
 impl<'a> Binder<'a> {
@@ -385,6 +310,7 @@ impl<'a> Binder<'a> {
             needs_xmin: false,
             scans_xmin: false,
             keeps_calls: environment.keeps_calls,
+            is_standalone: false,
         }
     }
 
@@ -445,20 +371,11 @@ impl<'a> Binder<'a> {
                 format!("could not determine data type of parameter ${}", index + 1),
             ));
         }
-        Ok(Plan {
-            root,
-            columns,
-            parameters: self.parameters,
-            tables: self.tables,
-            required_privileges: self.required_privileges,
-            row_security: self.policies.applied,
-            absent_names: Vec::new(),
-            ctes: self.ctes,
-            writes: self.writes,
-            looks_up: self.looks_up,
-            in_batches: false,
-            statistics: Vec::new(),
-        })
+        let mut plan = Plan::new(root, self.required_privileges);
+        (plan.columns, plan.parameters, plan.tables) = (columns, self.parameters, self.tables);
+        (plan.row_security, plan.ctes) = (self.policies.applied, self.ctes);
+        (plan.writes, plan.looks_up) = (self.writes, self.looks_up);
+        Ok(plan)
     }
 
     /// Where an expression begins.

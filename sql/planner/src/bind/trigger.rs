@@ -14,6 +14,7 @@ use sqlparser::ast;
 
 use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
+use super::standalone::guarded;
 use super::{Binder, Environment, table};
 
 /// The write events that a statement can cause on a table.
@@ -171,8 +172,7 @@ pub fn bind_trigger_condition(
     text: &str,
     environment: &Environment<'_>,
 ) -> SqlResult<Expr> {
-    let mut binder = Binder::new(environment, Arc::new(parse::source_map::SourceMap::none()));
-    let bound = trigger_condition(&mut binder, table, text);
+    let bound = guarded(None, environment, |binder| trigger_condition(binder, table, text));
     let expr = bound.map_err(|error| SqlError { position: None, ..error })?;
     match expr.ty() {
         SqlType::Bool => Ok(expr),

@@ -7,7 +7,6 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::descriptor::extension::Provider;
@@ -16,7 +15,6 @@ use sql_catalog::function::{Body, CastContext, Function, ParamType, UserFunction
 use sql_catalog::system;
 use sql_parse as parse;
 use sql_parse::procedural::VariableConflict;
-use sql_parse::source_map::SourceMap;
 use sql_parse::{Expression, Query, name};
 use sql_plan::{Expr, Node, Plan, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -27,6 +25,7 @@ use super::access::{field_at, row_fields};
 use super::domain::{cast_row, with_domain_checks};
 use super::level::{Clause, Level};
 use super::scope::Scope;
+use super::standalone::guarded;
 use super::{Binder, Environment};
 
 /// A function name as written in a call.
@@ -435,7 +434,7 @@ fn coerce_result(
 
 /// Binds the default of a polymorphic parameter.
 pub fn bind_free(expression: &Expression, environment: &Environment<'_>) -> SqlResult<Expr> {
-    free_expression(&mut Binder::new(environment, expression.source_map.clone()), expression)
+    guarded(Some(expression), environment, |binder| free_expression(binder, expression))
 }
 
 /// Binds a function's final statement, which produces its result.
@@ -461,9 +460,10 @@ fn convert_value(binder: &mut Binder<'_>, value: Expr, ty: SqlType) -> SqlResult
 
 /// Binds a conversion to `ty`, through text if necessary.
 pub fn bind_cast(value: Expr, ty: SqlType, environment: &Environment<'_>) -> SqlResult<Expr> {
-    let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
     let level = Level::new(Scope::default(), Clause::Default);
-    Ok(binder.within(level, |binder| convert_value(binder, value, ty))?.0)
+    guarded(None, environment, |binder| {
+        Ok(binder.within(level, |binder| convert_value(binder, value, ty))?.0)
+    })
 }
 
 /// Binds a single-column query and converts its result to `ty`.

@@ -52,7 +52,7 @@ pub fn estimates(
     catalog: &dyn CatalogView,
     functions: &'static Functions,
 ) -> Estimates {
-    let facts = Facts::new(functions, catalog, StatisticsSource::Catalog);
+    let facts = Facts::new(plan, functions, catalog, StatisticsSource::Catalog);
     let mut estimator = Estimator { facts: &facts, recorded: Some(Estimates::default()) };
     for cte in &plan.ctes {
         let rows = estimator.node(cte, SlotSet::ALL).cost.rows;

@@ -9,7 +9,7 @@ use sql_catalog::CatalogView;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::function::{Function, ParamType};
 pub(crate) use sql_plan::conjuncts;
-use sql_plan::{Expr, Node, node};
+use sql_plan::{Expr, Node, Plan, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 
@@ -29,6 +29,9 @@ pub(crate) struct Facts<'a> {
     pub(super) has_volatile_cte: bool,
     /// True if the statement writes.
     pub(super) writes: bool,
+    /// True if policies or a security barrier hide rows from the role. Estimates show in EXPLAIN,
+    /// so only comparisons, which are leakproof, may then use the values in the statistics.
+    pub(super) hides_rows: bool,
     /// The estimated row counts of the CTEs planned so far.
     pub(super) cte_rows: RefCell<Vec<f64>>,
     source: StatisticsSource,
@@ -67,8 +70,18 @@ impl Comparison {
 /// Comparison functions by OID. Cached globally, because the registry is the same process-wide.
 static COMPARISONS: OnceLock<BTreeMap<u32, Comparison>> = OnceLock::new();
 
+fn hides_rows(plan: &Plan, catalog: &dyn CatalogView) -> bool {
+    let is_barrier = |id: TableId| {
+        let table = catalog.table_by_id(id).ok().flatten();
+        table.is_some_and(|table| table.view().is_some_and(|view| view.is_barrier()))
+    };
+    plan.row_security.iter().any(|applied| applied.positions.is_some())
+        || plan.tables.len() > 1 && plan.tables.iter().any(|(id, _)| is_barrier(*id))
+}
+
 impl<'a> Facts<'a> {
     pub(super) fn new(
+        plan: &Plan,
         functions: &'static Functions,
         catalog: &'a dyn CatalogView,
         source: StatisticsSource,
@@ -78,6 +91,7 @@ impl<'a> Facts<'a> {
             catalog,
             has_volatile_cte: false,
             writes: false,
+            hides_rows: hides_rows(plan, catalog),
             cte_rows: RefCell::default(),
             source,
             tables: RefCell::default(),

@@ -91,7 +91,7 @@ fn spans_of(choice: &Choice, parts: &[Expr], facts: &Facts<'_>) -> Option<Vec<In
                 let slot = EXPRESSIONS + number;
                 for expr in &mut parts {
                     expr.change(0, &mut |part, depth| {
-                        let is_it = depth == 0 && *part == known;
+                        let is_it = depth == 0 && part.is_same_as(&known);
                         if is_it {
                             *part = Expr::Slot(slot, known.ty());
                         }

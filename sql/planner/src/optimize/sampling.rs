@@ -21,6 +21,9 @@ pub(super) fn of_list(
     columns: &[Column],
     facts: &Facts<'_>,
 ) -> Option<f64> {
+    if facts.hides_rows {
+        return None;
+    }
     let is_constant = |item: &Expr| matches!(item, Expr::Const(..));
     if facts.plain_slot(input).is_some() || input.size() > MAX_SIZE || !list.iter().all(is_constant)
     {

@@ -96,7 +96,7 @@ pub(super) fn of_bounds(column: &mut Column, bounds: &[KeyBound], facts: &Facts<
             KeyBound::NotNull => continue,
             KeyBound::Lower(value, inclusive) => below(value, !inclusive).zip(Some(present)),
             KeyBound::Upper(value, inclusive) => Some(0.0).zip(below(value, *inclusive)),
-            KeyBound::Prefix(Expr::Const(Datum::Text(text), _), pattern) => {
+            KeyBound::Prefix(Expr::Const(Datum::Text(text), _), pattern) if !facts.hides_rows => {
                 let prefix = pattern.prefix(text, column.ty);
                 let end = Datum::text(format!("{prefix}{}", char::MAX));
                 column.below(&Datum::text(prefix), false).zip(column.below(&end, true))

@@ -22,6 +22,11 @@ struct GatedVersion {
 /// Newest first.
 const GATED_VERSIONS: &[GatedVersion] = &[
     GatedVersion {
+        byte: 22,
+        gate: Gate::ObjectGrants,
+        is_needed: super::rights::has_object_grants,
+    },
+    GatedVersion {
         byte: 21,
         gate: Gate::PredicateBuckets,
         is_needed: |table| table.maintained().any(|index| index.predicate_buckets),

@@ -1,10 +1,12 @@
 //! How owners, privileges and roles are stored.
 
 use prost::Message;
+use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
 use sql_catalog::descriptor::rights::{Grant, Privileges, Rights, Securable, TableRights};
 use sql_catalog::descriptor::roles::{
-    DatabaseRights, DefaultRights, Membership, Role, RoleOptions, Roles, StoredSetting,
+    DatabaseRights, DefaultRights, Membership, READ_ALL_DATA, Role, RoleOptions, Roles,
+    StoredSetting, WRITE_ALL_DATA,
 };
 use sql_values::error::SqlResult;
 
@@ -46,7 +48,7 @@ struct OwnedPart {
     rights: Option<Owned>,
 }
 
-/// A schema's owner and ACL.
+/// The owner and ACL of a schema or a language.
 #[derive(Clone, PartialEq, Message)]
 struct OwnedSchema {
     #[prost(string, tag = "1")]
@@ -136,6 +138,9 @@ pub(super) struct StoredRoles {
     /// Behind the authentication gate.
     #[prost(message, optional, tag = "131")]
     logins: Option<StoredLogins>,
+    /// Behind the gate for object grants. Covers only the first database.
+    #[prost(message, repeated, tag = "200")]
+    languages: Vec<OwnedSchema>,
 }
 
 /// The default of a setting.
@@ -170,6 +175,8 @@ struct StoredDatabaseRights {
     database: Option<Owned>,
     #[prost(message, repeated, tag = "5")]
     defaults: Vec<Default>,
+    #[prost(message, repeated, tag = "200")]
+    languages: Vec<OwnedSchema>,
 }
 
 fn encode_grants(grants: &[Grant]) -> Vec<StoredGrant> {
@@ -228,6 +235,20 @@ pub(super) fn decode_table_rights(owned: Option<OwnedTable>) -> TableRights {
     TableRights { own: decode_rights(owned.own), parts: parts.collect() }
 }
 
+/// True if a descriptor has privileges on types or languages, or members of the roles for all data.
+pub(super) fn has_object_grants(table: &TableDescriptor) -> bool {
+    let Some(roles) = table.roles() else {
+        return table.is_type() && table.rights.own.grants.is_some();
+    };
+    let is_new = |role: u32| [READ_ALL_DATA, WRITE_ALL_DATA].contains(&role);
+    let elsewhere = || roles.elsewhere.values();
+    let mut defaults = roles.defaults.iter().chain(elsewhere().flat_map(|there| &there.defaults));
+    !roles.languages.is_empty()
+        || elsewhere().any(|there| !there.languages.is_empty())
+        || defaults.any(|known| known.kind == Securable::Type)
+        || roles.members.iter().any(|known| is_new(known.role) || is_new(known.member))
+}
+
 pub(super) fn encode_roles(roles: &Roles) -> StoredRoles {
     let role = |role: &Role| StoredRole {
         oid: role.oid,
@@ -250,6 +271,7 @@ pub(super) fn encode_roles(roles: &Roles) -> StoredRoles {
         name: name.clone(),
         rights: Some(encode_rights(rights)),
     };
+    let language = |(name, rights): (&String, &Rights)| schema(&(name.clone(), rights.clone()));
     let default = |known: &DefaultRights| Default {
         role: known.role,
         schema: known.schema.clone(),
@@ -261,6 +283,7 @@ pub(super) fn encode_roles(roles: &Roles) -> StoredRoles {
         schemas: there.schemas.iter().map(schema).collect(),
         database: Some(encode_rights(&there.database)),
         defaults: there.defaults.iter().map(default).collect(),
+        languages: there.languages.iter().map(language).collect(),
     };
     let roles = roles.seen_from(&Database::new(DatabaseId::FIRST, FIRST_NAME));
     StoredRoles {
@@ -272,6 +295,7 @@ pub(super) fn encode_roles(roles: &Roles) -> StoredRoles {
         elsewhere: roles.elsewhere.iter().map(elsewhere).collect(),
         settings: roles.settings.iter().cloned().map(encode_setting).collect(),
         logins: encode_logins(&roles.logins),
+        languages: roles.languages.iter().map(language).collect(),
     }
 }
 
@@ -308,6 +332,7 @@ pub(super) fn decode_roles(people: StoredRoles) -> SqlResult<Roles> {
         let rights = DatabaseRights {
             schemas: there.schemas.into_iter().map(schema).collect(),
             database: decode_rights(there.database),
+            languages: there.languages.into_iter().map(schema).collect(),
             defaults: there.defaults.into_iter().map(default).collect::<SqlResult<_>>()?,
         };
         Ok((DatabaseId(there.id), rights))
@@ -321,6 +346,7 @@ pub(super) fn decode_roles(people: StoredRoles) -> SqlResult<Roles> {
         members: people.members.into_iter().map(member).collect(),
         schemas: people.schemas.into_iter().map(schema).collect(),
         database: decode_rights(people.database),
+        languages: people.languages.into_iter().map(schema).collect(),
         defaults: people.defaults.into_iter().map(default).collect::<SqlResult<_>>()?,
     })
 }

@@ -1,36 +1,33 @@
-//! Role resolution and privilege checks.
+//! Role resolution, and the privilege checks of statements without a plan.
 //!
-//! - W1. A plan lists its required privileges ([`RequiredPrivilege`]). Each execution checks them
-//!   against current grants.
 //! - W2. The current role follows from the login role, SET SESSION AUTHORIZATION and SET ROLE. Each
 //!   statement checks the permission again, so a setting alone grants nothing.
 //! - W3. If only the bootstrap role is involved, nothing is read or checked.
-//! - W4. A historical read is checked against current roles and privileges. Only its former owner
-//!   may use an object that has since been dropped.
 
 use std::sync::Arc;
 
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Privileges, Rights, Securable};
 use sql_catalog::descriptor::roles::{
-    Authority, BOOTSTRAP_NAME, MONITOR, READ_ALL_STATS, ROLES, Roles, SIGNAL_BACKEND, name_of_role,
-    role_of_name,
+    Authority, BOOTSTRAP_NAME, MONITOR, READ_ALL_DATA, READ_ALL_STATS, ROLES, Roles,
+    SIGNAL_BACKEND, WRITE_ALL_DATA, name_of_role, role_of_name,
 };
 use sql_catalog::descriptor::{ColumnId, DescriptorKind, ObjectKind, TableDescriptor};
 use sql_catalog::system;
-use sql_plan::{Plan, RequiredPrivilege};
 use sql_schema::store::roles_now;
 use sql_system::settings::cluster::MAX_CONNECTIONS;
 use sql_system::settings::{ParsedSettings, is_for_superusers};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::version::Gate;
 
-use super::{FIRST_USER_ID, StatementContext, row_security};
+use super::StatementContext;
 use crate::engine::SqlEngine;
 
 /// The login identity.
 pub struct LoginIdentity {
     name: String,
     role: u32,
+    /// The session belongs to a job or a schedule.
+    pub(super) is_unattended: bool,
 }
 
 /// A role that may connect ([`login`]).
@@ -42,6 +39,7 @@ pub struct Login {
     /// The CONNECTION LIMIT of the role and of the database.
     role_limit: Option<u32>,
     database_limit: Option<u32>,
+    is_unattended: bool,
 }
 
 impl Login {
@@ -77,15 +75,23 @@ impl Login {
 
     /// Creates a login for background work on behalf of `role`.
     pub fn on_behalf_of(role: u32) -> Login {
-        Login { role, is_superuser: false, role_limit: None, database_limit: None }
+        Login {
+            role,
+            is_superuser: false,
+            role_limit: None,
+            database_limit: None,
+            is_unattended: true,
+        }
     }
 }
 
-/// The role that a SECURITY DEFINER function runs as.
+/// A role that overrides the session's, as in a SECURITY DEFINER function.
 pub struct Definer {
     /// The role's OID.
     pub role: u32,
     pub(crate) name: String,
+    /// See [`super::restricted`]. Nested overrides inherit it.
+    pub(super) is_restricted: bool,
 }
 
 /// A statement's login identity and optional definer.
@@ -109,12 +115,12 @@ pub struct CurrentRole {
 impl LoginIdentity {
     /// Creates the bootstrap role's identity under `name`.
     pub fn first(name: &str) -> Self {
-        LoginIdentity { name: name.to_owned(), role: BOOTSTRAP_ROLE }
+        LoginIdentity { name: name.to_owned(), role: BOOTSTRAP_ROLE, is_unattended: false }
     }
 
     /// Sets the login role.
     pub fn set_role(&mut self, login: Login) {
-        self.role = login.role;
+        (self.role, self.is_unattended) = (login.role, login.is_unattended);
     }
 
     /// Returns the login role's OID.
@@ -163,6 +169,7 @@ pub async fn login(
         is_superuser: authority.is_superuser,
         role_limit: roles.logins.of_role(role).connection_limit,
         database_limit: roles.logins.database_limits.get(&engine.database).copied(),
+        is_unattended: false,
     };
     Ok((login, engine))
 }
@@ -239,46 +246,6 @@ impl StatementContext<'_> {
         })
     }
 
-    /// True if the current role would bind a cached plan in the same way: it has the same policies,
-    /// and may use the schemas of all the objects that the plan names.
-    pub async fn resolves_alike(&mut self, plan: &Plan) -> SqlResult<bool> {
-        if (!plan.row_security.is_empty() || self.open.past().is_some())
-            && !Box::pin(row_security::is_current(self, plan)).await?
-        {
-            return Ok(false);
-        }
-        if self.session.identity.is_first(self.session.settings.present()) {
-            return Ok(true);
-        }
-        let Some(bound) = Box::pin(self.current_role()).await?.bound else { return Ok(true) };
-        for need in &plan.required_privileges {
-            let table = self.open.catalog.known_by_id(need.table).cloned();
-            if let (true, Some(table)) = (need.is_named, table)
-                && !Box::pin(self.has_on_schema(&table.schema, Privileges::USAGE, &bound)).await?
-            {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    /// Checks a new definition: USAGE on the schemas that it names and, if the DDL statement
-    /// evaluates it, EXECUTE on its functions.
-    pub async fn check_definition(
-        &mut self,
-        needs: &[RequiredPrivilege],
-        is_evaluated: bool,
-    ) -> SqlResult<()> {
-        let Some(bound) = self.current_role.bound.clone() else { return Ok(()) };
-        for mut need in needs.iter().cloned() {
-            if !is_evaluated {
-                need.rights.clear();
-            }
-            self.check_need(&need, &bound).await?;
-        }
-        Ok(())
-    }
-
     /// Returns the schemas in which DDL looks up a name. A schema without USAGE is skipped on the
     /// search path, and is an error in a qualified name.
     pub async fn schemas_for(&mut self, name: &sql_parse::Name) -> SqlResult<Vec<String>> {
@@ -301,11 +268,16 @@ impl StatementContext<'_> {
     pub fn role_named(&self, roles: &Roles, name: &str) -> SqlResult<u32> {
         let bootstrap = self.session.identity.connected.bootstrap_name();
         let role = role_of_name(Some(roles), bootstrap, name);
-        if matches!(role, Some(MONITOR | READ_ALL_STATS | SIGNAL_BACKEND)) {
-            let gate = self.session.engine.env.version.require(Gate::Reports);
-            gate.map_err(|error| {
-                SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, error.to_string())
-            })?;
+        let gate = match role {
+            Some(MONITOR | READ_ALL_STATS | SIGNAL_BACKEND) => Some(Gate::Reports),
+            Some(READ_ALL_DATA | WRITE_ALL_DATA) => Some(Gate::ObjectGrants),
+            _ => None,
+        };
+        if let Some(Err(error)) = gate.map(|gate| self.session.engine.env.version.require(gate)) {
+            return Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                error.to_string(),
+            ));
         }
         role.ok_or_else(|| {
             let text = format!("role \"{name}\" does not exist");
@@ -371,89 +343,8 @@ impl StatementContext<'_> {
         Ok(authority.filter(|authority| !authority.is_superuser).map(Arc::new))
     }
 
-    /// Checks a plan's required privileges (W1), failing with 42501. Returns the privileges for its
-    /// functions.
-    pub async fn check_needs(&mut self, plan: &Plan) -> SqlResult<Option<Arc<Authority>>> {
-        row_security::check_setting(self, plan)?;
-        let is_first = self.session.identity.is_first(self.session.settings.present());
-        if is_first && plan.required_privileges.iter().all(|need| need.view.is_none()) {
-            return Ok(None);
-        }
-        let bound = self.current_role().await?.bound;
-        for need in &plan.required_privileges {
-            let is_read = |view| {
-                plan.required_privileges.iter().any(|other| {
-                    other.table == view
-                        && other.rights.iter().any(|(one, _)| *one == Privileges::SELECT)
-                })
-            };
-            if !need.if_reads.is_none_or(is_read) {
-                continue;
-            }
-            let authority = match need.view {
-                None => bound.clone(),
-                Some(view) => {
-                    let view = self.open.catalog.table_by_id(&mut self.open.txn, view).await?;
-                    let owner = view.map_or(BOOTSTRAP_ROLE, |view| view.rights.own.owner);
-                    self.bounds_of(owner).await?
-                }
-            };
-            if let Some(authority) = authority {
-                self.check_need(need, &authority).await?;
-            }
-        }
-        Ok(bound)
-    }
-
-    async fn check_need(
-        &mut self,
-        need: &RequiredPrivilege,
-        authority: &Authority,
-    ) -> SqlResult<()> {
-        if need.table.0 < FIRST_USER_ID {
-            // System tables are public, except those that could hold passwords.
-            let table = system::table_by_id(need.table);
-            let is_secret = |table: &&Arc<TableDescriptor>| system::is_secret(table);
-            return match table.as_ref().filter(is_secret) {
-                Some(table) if !need.rights.is_empty() => Err(denied_for(table)),
-                _ => Ok(()),
-            };
-        }
-        let found = self.open.catalog.table_by_id(&mut self.open.txn, need.table).await?;
-        let Some(mut table) = found else { return Ok(()) };
-        if self.open.past().is_some() {
-            let current = self.open.catalog.committed_descriptor(need.table).await?;
-            let rights = need
-                .routine
-                .map_or_else(|| table.rights.own.clone(), |oid| table.rights.of_routine(oid));
-            table = match current
-                .filter(|now| need.routine.is_none_or(|oid| now.routine(oid).is_some()))
-            {
-                Some(current) => current,
-                None if authority.owns(&rights) => return Ok(()),
-                None => return Err(denied_for(&table)),
-            };
-        }
-        if need.is_named {
-            self.check_schema(&table.schema, Privileges::USAGE, authority).await?;
-        }
-        for (wanted, columns) in &need.rights {
-            let may = match need.routine {
-                Some(oid) => {
-                    let rights = table.rights.of_routine(oid);
-                    authority.privileges(&rights, Securable::Routine).has(*wanted)
-                }
-                None => authority.may_with_columns(&table, *wanted, columns),
-            };
-            if !may {
-                return Err(denied_for(&table));
-            }
-        }
-        Ok(())
-    }
-
     /// 42501 unless a role has a privilege on a schema.
-    async fn check_schema(
+    pub(super) async fn check_schema(
         &mut self,
         name: &str,
         wanted: Privileges,
@@ -465,7 +356,7 @@ impl StatementContext<'_> {
         }
     }
 
-    async fn has_on_schema(
+    pub(super) async fn has_on_schema(
         &mut self,
         name: &str,
         wanted: Privileges,
@@ -550,6 +441,7 @@ impl StatementContext<'_> {
         let table = self.roles().await?;
         let none = Roles::default();
         let roles = table.as_ref().and_then(|table| table.roles()).unwrap_or(&none);
-        Ok(Definer { role, name: self.name_of_role(roles, role) })
+        let is_restricted = self.session.identity.definer.is_some_and(|outer| outer.is_restricted);
+        Ok(Definer { role, name: self.name_of_role(roles, role), is_restricted })
     }
 }

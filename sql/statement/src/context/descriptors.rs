@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use sql_catalog::function::Body;
 use sql_catalog::{CatalogPreload, system};
-use sql_exec::{ExecContext, Execution};
+use sql_exec::{Authorized, ExecContext, Execution};
 use sql_plan::{Expr, Node, Plan};
 use sql_planner::bind::Environment;
 use sql_schema::store::{Missing, QualifiedName, concurrent_change};
@@ -154,7 +154,7 @@ async fn load_by_key(
     cx.open.catalog.browse_context(&mut cx.open.txn).await?;
     for _ in 0..MAX_DRY_RUNS {
         let mut missing = BTreeSet::new();
-        Box::pin(cx.execute_noting(params, plan, RunMode::Dry(&mut missing), false)).await?;
+        Box::pin(cx.execute_noting(params, plan, RunMode::Dry(&mut missing))).await?;
         // A search of the whole catalog may be only the fallback for a descriptor not yet loaded.
         if !cx.open.catalog.browse_keys(&mut cx.open.txn, &missing).await? {
             return Ok(!missing.contains(&Missing::Whole) && cx.open.txn.read_ts() == read_ts);
@@ -165,7 +165,7 @@ async fn load_by_key(
 
 /// Runs a plan and discards its rows. Returns false if it gave up before the end.
 pub(crate) async fn dry_run(
-    plan: &Plan,
+    plan: Authorized<'_>,
     txn: &mut Txn,
     context: &ExecContext<'_>,
 ) -> SqlResult<bool> {
@@ -177,8 +177,12 @@ pub(crate) async fn dry_run(
     }
 }
 
-async fn discard_rows(plan: &Plan, txn: &mut Txn, context: &ExecContext<'_>) -> SqlResult<bool> {
-    let mut execution = Execution::new(plan, context.eval.memory);
+async fn discard_rows(
+    plan: Authorized<'_>,
+    txn: &mut Txn,
+    context: &ExecContext<'_>,
+) -> SqlResult<bool> {
+    let mut execution = Execution::new(&plan, context.eval.memory);
     let mut count = 0;
     while count < MAX_DRY_RUN_ROWS {
         let mut rows = execution.next_chunk(plan, txn, context, MAX_DRY_RUN_ROWS).await?;

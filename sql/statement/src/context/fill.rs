@@ -1,11 +1,10 @@
 //! Runs the query of CREATE TABLE AS.
 
-use std::sync::Arc;
-
 use sql_catalog::descriptor::TableId;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
+use super::exemption::{Exemption, exempt};
 use super::{StatementContext, own_query};
 use crate::sinks::Collected;
 
@@ -18,12 +17,12 @@ pub async fn run(
     (types, values): (&[SqlType], &[Datum]),
 ) -> SqlResult<u64> {
     cx.load_named(text).await?;
-    let mut plan = cx.bind(&own_query(text)?, types).await?;
+    let plan = cx.bind(&own_query(text)?, types).await?;
     cx.load_names(&plan, false).await?;
-    plan.required_privileges.retain(|need| need.table != table);
     // The query reads at the transaction's isolation level, like any other.
     let relied = cx.open.txn.rely(false);
-    let filled = cx.run(&Arc::new(plan), values, &mut Collected::default()).await;
+    let filled =
+        exempt(cx, Exemption::Target(table)).run(&plan, values, &mut Collected::default()).await;
     cx.open.txn.rely(relied);
     filled
 }

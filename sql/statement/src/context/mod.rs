@@ -8,15 +8,19 @@ pub mod authority;
 pub mod conflict;
 mod constraints;
 mod descriptors;
+pub mod exemption;
 pub mod explain;
 pub mod fill;
+mod history;
 pub mod large_objects;
 pub mod loads;
-mod monitoring;
+pub mod monitoring;
 pub mod nested;
 mod plan_cache;
 mod plan_writes;
 mod redact;
+mod requirements;
+pub mod restricted;
 pub mod routines;
 mod row_security;
 pub mod schema_change;
@@ -27,6 +31,8 @@ pub mod statistics;
 mod table_locks;
 pub mod transaction;
 mod triggers;
+mod unattended;
+pub mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -44,8 +50,7 @@ use sql_exec::access::Access;
 use sql_exec::bulk::Load;
 use sql_exec::changes::ChangeLog;
 use sql_exec::sink::ResultSink;
-use sql_exec::{ExecContext, Execution, OrSql, Row};
-use sql_functions as func;
+use sql_exec::{Authorized, ExecContext, Execution, OrSql, Row};
 use sql_parse as parse;
 use sql_parse::{Name, Query, Statement};
 use sql_plan::{Expr, Node, Plan, node};
@@ -70,9 +75,11 @@ use crate::notify::{Listening, NotifyActions};
 use crate::sinks::{Collected, Named, append_current_names};
 use advisory::{SessionAdvisory, StatementAdvisory};
 use authority::{CurrentRole, SessionIdentity};
+use exemption::{Exemption, exempt};
+use history::readable_states;
 use plan_writes::{inserted, verb, writes_itself};
 use routines::{Depth, StatementRoutines};
-use sequences::{SessionSequences, StatementSequences, all_states};
+use sequences::{SessionSequences, StatementSequences};
 use transaction::{OpenTxn, Outer};
 
 /// Lower IDs belong to system objects.
@@ -210,8 +217,8 @@ pub struct StatementContext<'a> {
     pub arguments: Option<Arc<Arguments>>,
     /// The enclosing function calls.
     pub(crate) calls: Depth,
-    /// Set by `row_security::unrestricted`.
-    pub(crate) is_internal: bool,
+    /// Set by [`exempt`]. Derived contexts do not inherit it.
+    pub(crate) exemption: Exemption,
 }
 
 impl<'a> StatementContext<'a> {
@@ -229,7 +236,7 @@ impl<'a> StatementContext<'a> {
             current_role,
             arguments: None,
             calls: Depth::default(),
-            is_internal: false,
+            exemption: Exemption::None,
         }
     }
 
@@ -247,7 +254,7 @@ impl<'a> StatementContext<'a> {
             current_role: self.current_role.clone(),
             arguments: None,
             calls: self.calls,
-            is_internal: false,
+            exemption: Exemption::None,
         }
     }
 
@@ -413,17 +420,14 @@ impl<'a> StatementContext<'a> {
         }
     }
 
-    /// Binds a condition over the columns of a table, whose descriptor need not be written.
+    /// Binds a stored condition over the columns of a table, whose descriptor need not be written.
     pub async fn bind_condition(
         &mut self,
         text: &str,
         table: &Arc<TableDescriptor>,
     ) -> SqlResult<Expr> {
         let expression = parse::parse_expression(text)?;
-        let bind = |environment: &Environment<'_>| {
-            bind::bind_expression(&expression, Some(table), SqlType::Bool, environment)
-        };
-        self.bind_with(&[], bind).await
+        self.bind_with(&[], |environment| bind::bind_check(&expression, table, environment)).await
     }
 
     /// Runs a binding closure, loading the descriptors that it needs.
@@ -447,7 +451,7 @@ impl<'a> StatementContext<'a> {
             Box::pin(descriptors::load(self, plan, params)).await?;
         }
         self.check_leases().await?;
-        let mut done = match self.execute_noting(params, plan, mode, false).await {
+        let mut done = match self.execute_noting(params, plan, mode).await {
             Err(error) => Err(Box::pin(self.redact(error)).await),
             done => done,
         };
@@ -471,22 +475,20 @@ impl<'a> StatementContext<'a> {
         }
     }
 
-    /// Runs a plan and queues its constraint checks. Internal plans (`is_ours`) skip privilege
-    /// checks, since referencing a table does not require SELECT.
+    /// Checks a plan's privileges, runs it and queues its constraint checks.
     async fn execute_noting(
         &mut self,
         params: &[Datum],
         plan: &Plan,
         mut mode: RunMode<'_>,
-        is_ours: bool,
     ) -> SqlResult<RunResult> {
-        let bound = match &mode {
-            _ if is_ours => self.current_role().await?.bound,
-            // Privileges were checked when the execution began.
-            RunMode::Fetch(execution, _) if execution.is_begun() => {
-                self.current_role().await?.bound
-            }
-            _ => self.check_needs(plan).await?,
+        let resumed = match &mode {
+            RunMode::Fetch(execution, _) => execution.resumed(plan),
+            _ => None,
+        };
+        let (authorized, bound) = match resumed {
+            Some(authorized) => (authorized, self.current_role().await?.bound),
+            None => requirements::authorize(self, plan).await?,
         };
         self.check_writable(plan, verb(plan))?;
         self.open.show_unwritten(plan)?;
@@ -497,7 +499,7 @@ impl<'a> StatementContext<'a> {
         let count = |key, access| engine.monitor.count_access(pid, engine.database, key, access);
         if self.session.temporary.is_none()
             && let RunMode::Run(sink) = &mut mode
-            && let Some(read) = exec::PointRead::of(plan, params)
+            && let Some(read) = exec::PointRead::of(authorized, params)
         {
             let key = read.access_key();
             let row = read.row(&mut self.open.txn, self.session.interrupt).await?;
@@ -515,7 +517,7 @@ impl<'a> StatementContext<'a> {
         let modes = self.open.modes();
         let open = &mut *self.open;
         let states = match plan.tables.iter().any(|(id, _)| *id == system::SEQUENCES) {
-            true => Box::pin(all_states(engine, &open.catalog, &mut open.txn)).await?,
+            true => Box::pin(readable_states(engine, open, bound.as_deref())).await?,
             false => BTreeMap::new(),
         };
         let analyses = match plan.looks_up >= CatalogPreload::Objects {
@@ -634,7 +636,7 @@ impl<'a> StatementContext<'a> {
             may_repeat: open.alone && open.restarts == 0 && !is_copy,
         };
         let txn = &mut open.txn;
-        let done = run_as(mode, plan, txn, &context, &view).await;
+        let done = run_as(mode, authorized, txn, &context, &view).await;
         sequences.give_back().await;
         open.copy_clock = open.copy_clock.max(told.load(Ordering::Relaxed));
         if let Some(inner) = routines.end(&mut open.txn) {
@@ -643,6 +645,7 @@ impl<'a> StatementContext<'a> {
         let written = changes.take_counts(&count);
         if plan.writes && done.is_ok() {
             open.catalog.statistics.count(written);
+            open.constraints.triggers.queue_as = restricted::role_of(&self.session);
             open.constraints.take(changes);
         }
         done
@@ -734,20 +737,14 @@ impl<'a> StatementContext<'a> {
         }
     }
 
-    /// Runs an internal query and returns its rows.
+    /// Runs an internal query and returns its rows. It needs no privilege on the tables that it
+    /// names, so its text must have no subquery of a user. Its calls are checked as usual.
     pub async fn query(&mut self, text: &str) -> SqlResult<Vec<Row>> {
+        let mut cx = exempt(self, Exemption::NamedTables);
         // One-off queries are not cached.
-        let plan = self.own_plan(text).await?;
-        let mut rows = Collected::default();
-        self.run(&plan, &[], &mut rows).await?;
+        let (plan, mut rows) = (cx.bind(&own_query(text)?, &[]).await?, Collected::default());
+        cx.run(&plan, &[], &mut rows).await?;
         Ok(rows.0)
-    }
-
-    /// Plans an internal query without privilege requirements.
-    async fn own_plan(&mut self, text: &str) -> SqlResult<Arc<Plan>> {
-        let mut plan = row_security::unrestricted(self).bind(&own_query(text)?, &[]).await?;
-        plan.required_privileges.clear();
-        Ok(Arc::new(plan))
     }
 
     /// Binds an internal query only to report errors.
@@ -758,7 +755,7 @@ impl<'a> StatementContext<'a> {
     /// Binds an internal query.
     pub async fn bind_text(&mut self, text: &str) -> SqlResult<Plan> {
         // Positions in generated SQL mean nothing to the user.
-        let bound = row_security::unrestricted(self).bind(&own_query(text)?, &[]).await;
+        let bound = exempt(self, Exemption::NamedTables).bind(&own_query(text)?, &[]).await;
         bound.map_err(|error| SqlError { position: None, ..error })
     }
 
@@ -787,16 +784,9 @@ impl<'a> StatementContext<'a> {
         if arguments.is_empty() {
             return Ok(Vec::new());
         }
-        let absent = BTreeSet::new();
-        let view = self.view(&absent);
-        let environment = Environment {
-            catalog: &view,
-            functions: func::registry(),
-            parameters: &[],
-            arguments: None,
-            keeps_calls: false,
-        };
-        let exprs = bind::bind_arguments(arguments, types, &environment)?;
+        let bind =
+            |environment: &Environment<'_>| bind::bind_arguments(arguments, types, environment);
+        let exprs = self.bind_with(&[], bind).await?;
         self.row_of(exprs, types.to_vec()).await
     }
 
@@ -916,7 +906,7 @@ pub fn quote(name: &str) -> String {
 /// Runs a plan in one of the modes.
 async fn run_as(
     mode: RunMode<'_>,
-    plan: &Plan,
+    plan: Authorized<'_>,
     txn: &mut Txn,
     context: &ExecContext<'_>,
     view: &StatementCatalog<'_>,
@@ -929,7 +919,7 @@ async fn run_as(
             Ok(RunResult::Count(0))
         }
         RunMode::Run(sink) if plan.columns.iter().any(|column| column.ty.holds_names()) => {
-            let mut named = Named { sink, plan, context };
+            let mut named = Named { sink, plan: &plan, context };
             Ok(RunResult::Count(exec::run(plan, txn, context, &mut named).await?))
         }
         RunMode::Run(sink) => Ok(RunResult::Count(exec::run(plan, txn, context, sink).await?)),

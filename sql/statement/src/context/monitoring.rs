@@ -3,17 +3,18 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use sql_catalog::descriptor::roles::{Authority, ROLES, SIGNAL_BACKEND};
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::roles::{Authority, ROLES, Roles, SIGNAL_BACKEND};
 use sql_catalog::function::MonitorRequest;
 use sql_catalog::system;
 use sql_plan::Plan;
-use sql_schema::monitoring::{Command, Request, Signal, Snapshot, StatementFilter};
+use sql_schema::monitoring::{Command, Request, SessionInfo, Signal, Snapshot, StatementFilter};
 use sql_schema::store::TxnCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
-use super::SessionContext;
 use super::authority::denied;
+use super::{SessionContext, StatementContext};
 
 /// How often `pg_terminate_backend` checks whether the session has ended.
 const POLL_MILLIS: u64 = 50;
@@ -45,6 +46,54 @@ pub(super) async fn gather(session: &SessionContext<'_>, request: Request) -> Ar
         session.advisory.say(SqlError::new(SqlState::WARNING, text));
     }
     Arc::new(snapshot)
+}
+
+fn signal_request(target: &SessionInfo, terminates: bool) -> Request {
+    let command = Some(Command::Signal(Signal { connected: target.connected, terminates }));
+    Request { pid: Some(target.pid), command, ..Request::default() }
+}
+
+/// Fails with 42501 unless `own`, which is not a superuser, may signal the sessions of `role`.
+fn check_may_signal(
+    own: &Authority,
+    roles: Option<&Roles>,
+    role: u32,
+    terminates: bool,
+) -> SqlResult<()> {
+    let target = roles.and_then(|roles| roles.role(role));
+    let is_superuser = role != own.role && target.is_none_or(|target| target.options.superuser);
+    Err(denied(match (is_superuser, terminates) {
+        (true, true) => "must be a superuser to terminate superuser process",
+        (true, false) => "must be a superuser to cancel superuser query",
+        _ if own.has_role(role) || own.has_role(SIGNAL_BACKEND) => return Ok(()),
+        (false, true) => {
+            "must be a member of the role whose process is being terminated or member of pg_signal_backend"
+        }
+        (false, false) => {
+            "must be a member of the role whose query is being canceled or member of pg_signal_backend"
+        }
+    }))
+}
+
+/// Checks that the current role may terminate all sessions of a database, as DROP DATABASE with
+/// FORCE does. Returns whether the caller may evict the database from all nodes.
+pub async fn prepare_eviction(cx: &mut StatementContext<'_>, id: DatabaseId) -> SqlResult<bool> {
+    let Some(own) = cx.current_role.bound.clone() else { return Ok(true) };
+    let (table, monitor) = (cx.roles().await?, &cx.session.engine.monitor);
+    let found = monitor.gather(Request { sessions: true, ..Request::default() }).await;
+    let targets = || found.sessions.iter().filter(|target| target.database_id == id.0);
+    for target in targets() {
+        check_may_signal(&own, table.as_ref().and_then(|table| table.roles()), target.role, true)?;
+    }
+    if found.missing.is_empty() {
+        return Ok(true);
+    }
+    // A node that did not answer may have other roles' sessions. If it is dead, its presence
+    // record expires by itself.
+    for target in targets() {
+        monitor.gather(signal_request(target, true)).await;
+    }
+    Ok(false)
 }
 
 /// The context of a monitoring function.
@@ -101,27 +150,16 @@ impl MonitorCall<'_> {
     async fn signal(&self, pid: i32, terminates: bool) -> SqlResult<bool> {
         let found = self.find(pid).await;
         let Some(target) = found.sessions.first() else { return Ok(false) };
-        self.check_may_signal(target.role, terminates)?;
-        let command = Some(Command::Signal(Signal { connected: target.connected, terminates }));
-        let request = Request { pid: Some(pid), command, ..Request::default() };
-        Ok(gather(self.session, request).await.has_signalled)
-    }
-
-    fn check_may_signal(&self, role: u32, terminates: bool) -> SqlResult<()> {
-        let Some(bound) = self.bound.filter(|bound| !bound.has_role(role)) else { return Ok(()) };
         let roles = self.catalog.and_then(|catalog| catalog.known_by_id(ROLES));
-        let target = roles.and_then(|table| table.roles()?.role(role));
-        Err(denied(match (target.is_none_or(|target| target.options.superuser), terminates) {
-            (true, true) => "must be a superuser to terminate superuser process",
-            (true, false) => "must be a superuser to cancel superuser query",
-            _ if bound.has_role(SIGNAL_BACKEND) => return Ok(()),
-            (false, true) => {
-                "must be a member of the role whose process is being terminated or member of pg_signal_backend"
-            }
-            (false, false) => {
-                "must be a member of the role whose query is being canceled or member of pg_signal_backend"
-            }
-        }))
+        if let Some(bound) = self.bound {
+            check_may_signal(
+                bound,
+                roles.and_then(|table| table.roles()),
+                target.role,
+                terminates,
+            )?;
+        }
+        Ok(gather(self.session, signal_request(target, terminates)).await.has_signalled)
     }
 
     /// Waits for up to `millis` until a session is gone.

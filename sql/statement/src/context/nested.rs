@@ -18,7 +18,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
 
-use super::{StatementContext, explain, schema_change, set_config};
+use super::{StatementContext, explain, restricted, schema_change, set_config};
 use crate::engine::Shape;
 
 /// Rows that are fetched at a time.
@@ -85,6 +85,17 @@ fn check_volatile(cx: &StatementContext<'_>, command: &str) -> SqlResult<()> {
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text))
 }
 
+/// Refuses the clauses that no function may use, and what the restricted mode forbids.
+pub(super) fn check_allowed(cx: &StatementContext<'_>, statement: &Parsed) -> SqlResult<()> {
+    if statement.as_of.is_some() {
+        return Err(SqlError::unsupported("AS OF SYSTEM TIME in a function"));
+    }
+    if restricted::allows(statement) {
+        return Ok(());
+    }
+    restricted::forbid(&cx.session, &format!("execute {}", command_name(statement)))
+}
+
 /// Plans and runs a statement with the settings now in effect.
 pub(crate) async fn run(
     cx: &mut StatementContext<'_>,
@@ -93,6 +104,7 @@ pub(crate) async fn run(
     (types, params): (&[SqlType], &[Datum]),
     wanted: Wanted,
 ) -> SqlResult<Outcome> {
+    check_allowed(cx, statement)?;
     let query = match &statement.statement {
         Statement::Query(query) => query,
         Statement::Explain { .. } => {
@@ -103,9 +115,6 @@ pub(crate) async fn run(
         }
         _ => return Box::pin(run_utility(cx, statement)).await,
     };
-    if statement.as_of.is_some() {
-        return Err(SqlError::unsupported("AS OF SYSTEM TIME in a function"));
-    }
     let settings = set_config::current(cx).await?;
     let mut planner = set_config::using(cx, settings.as_deref());
     let plan = planner.plan_shaped(query, &statement.text, types, shape).await?.0;

@@ -412,6 +412,7 @@ impl StatementContext<'_> {
         call: &UserFunctionCall,
         wanted: Wanted,
     ) -> SqlResult<Vec<Datum>> {
+        nested::check_allowed(self, last)?;
         let settings = set_config::current(self).await?;
         let settings = settings.as_deref();
         let (plan, names) = set_config::using(self, settings).plan_of_result(last, call).await?;

@@ -1,21 +1,20 @@
 //! Decides which row security policies apply to a statement.
 //!
 //! The binder and the validation of cached plans share [`decide`], so a plan runs only for roles
-//! that would get the same policies. A historical read gets the current policies.
+//! that would get the same policies. A historical read gets the policies of its time and the
+//! current ones (H1 of `history`).
 
-use sql_catalog::descriptor::TableId;
+use std::sync::Arc;
+
 use sql_catalog::descriptor::policy::{AppliedPolicies, TableAccess, restricts};
 use sql_catalog::descriptor::roles::Authority;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_plan::Plan;
 use sql_schema::store::{TxnCatalog, concurrent_change};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use super::{FIRST_USER_ID, StatementContext};
-
-/// Borrows `cx` to plan an internal query, which sees all rows of the tables that its text names.
-pub(super) fn unrestricted<'w>(cx: &'w mut StatementContext<'_>) -> StatementContext<'w> {
-    StatementContext { is_internal: true, ..cx.with_settings(cx.session.settings) }
-}
+use super::exemption::Exemption;
+use super::{FIRST_USER_ID, StatementContext, history};
 
 /// Returns the policies of an access, or `None` if the table has no row security.
 pub(super) async fn decide(
@@ -30,20 +29,36 @@ pub(super) async fn decide(
         }
     };
     let table = cx.open.catalog.table_by_id(&mut cx.open.txn, access.table).await?;
-    let mut source = table.ok_or_else(concurrent_change)?;
-    let was_enabled = source.row_security.is_enabled;
-    if cx.open.past().is_some() && role.is_some() {
-        source = cx.open.catalog.committed_descriptor(access.table).await?.unwrap_or(source);
-    }
-    if !was_enabled && !source.row_security.is_enabled {
+    let table = table.ok_or_else(concurrent_change)?;
+    let role = role.filter(|_| cx.exemption != Exemption::NamedTables || !access.is_direct);
+    let (Some(now), Some(_)) = (&role, cx.open.past()) else {
+        return Ok(table.row_security.is_enabled.then(|| apply(access, table, role.as_deref())));
+    };
+    let current = cx.open.catalog.committed_descriptor(access.table).await?;
+    let current = current.unwrap_or_else(|| table.clone());
+    if !table.row_security.is_enabled && !current.row_security.is_enabled {
         return Ok(None);
     }
-    let is_exempt = cx.is_internal && access.is_direct;
-    let positions = role.filter(|role| !is_exempt && restricts(&source, role)).map(|role| {
+    let then = history::authority_then(cx.open, now).await?;
+    let (then, now) = (apply(access, table, Some(&then)), apply(access, current, Some(now)));
+    Ok(Some(match (&then.positions, &now.positions) {
+        (Some(_), Some(_)) => AppliedPolicies { earlier: Some(Box::new(then)), ..now },
+        (Some(_), None) => then,
+        (None, _) => now,
+    }))
+}
+
+/// Selects a table's policies for a role, which is `None` if it is exempt.
+fn apply(
+    access: TableAccess,
+    source: Arc<TableDescriptor>,
+    role: Option<&Authority>,
+) -> AppliedPolicies {
+    let positions = role.filter(|role| restricts(&source, role)).map(|role| {
         let all = source.row_security.policies.iter().enumerate();
-        all.filter(|(_, policy)| policy.applies_to(&role)).map(|(at, _)| at).collect()
+        all.filter(|(_, policy)| policy.applies_to(role)).map(|(at, _)| at).collect()
     });
-    Ok(Some(AppliedPolicies { access, source, positions }))
+    AppliedPolicies { access, source, positions, earlier: None }
 }
 
 /// True if a cached plan has exactly the policies that apply now.
@@ -57,7 +72,7 @@ pub(super) async fn is_current(cx: &mut StatementContext<'_>, plan: &Plan) -> Sq
         return Ok(true);
     }
     // Row security may have been enabled after the version of the table that the plan uses.
-    for need in &plan.required_privileges {
+    for need in plan.required_privileges() {
         let (table, view) = (need.table, need.view);
         let is_decided =
             plan.row_security.iter().any(|it| (it.access.table, it.access.view) == (table, view));

@@ -73,9 +73,6 @@ pub(super) async fn run(
     statement: &Parsed,
     parameters: (&[SqlType], &[Datum]),
 ) -> SqlResult<u64> {
-    if statement.as_of.is_some() {
-        return Err(SqlError::unsupported("AS OF SYSTEM TIME in a function"));
-    }
     let changed = cx.open.assignments.current()?;
     if let Statement::Ddl(change) = &statement.statement
         && (change.makes_temporary()

@@ -372,10 +372,14 @@ impl<'a> StatementSequences<'a> {
             }
         };
         let Some(id) = id else { return Ok(()) };
-        let table = match self.catalog.known_by_id(id) {
+        let mut table = match self.catalog.known_by_id(id) {
             Some(table) => table.clone(),
             None => Arc::new(self.read(txn, id).await?.0),
         };
+        // A sequence has no history, so its current privileges apply.
+        if self.catalog.may_be_outdated(txn, id) {
+            table = self.catalog.committed_descriptor(id).await?.unwrap_or(table);
+        }
         // The table's privileges cover its identity sequences.
         let owner = table.sequence().and_then(|sequence| sequence.owner);
         let is_part = matches!(request, SequenceRequest::Next(_))

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sql_catalog::descriptor::policy::restricts;
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_parse::Name;
@@ -15,7 +14,7 @@ use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
 
 use super::transaction::OpenTxn;
-use super::{StatementContext, undefined};
+use super::{StatementContext, history, undefined};
 
 /// The columns of system tables that show a table's summary.
 const SUMMARY_COLUMNS: [&str; 6] = [
@@ -146,12 +145,10 @@ pub(super) async fn load(
     memory: &Memory,
     role: &Option<Arc<Authority>>,
 ) -> SqlResult<BTreeMap<TableId, Record>> {
-    let historical_role = role.as_ref().filter(|_| open.past().is_some());
     let mut shown = Shown::default();
     plan.ctes.iter().chain([&plan.root]).for_each(|node| shown.add(node, params));
-    let OpenTxn { txn, catalog, .. } = open;
     let (mut tables, mut with_columns) = (Vec::new(), BTreeSet::new());
-    for table in catalog.known().filter(|table| has_rows(table)) {
+    for table in open.catalog.known().filter(|table| has_rows(table)) {
         if shown
             .distributions
             .iter()
@@ -163,17 +160,18 @@ pub(super) async fn load(
         }
         tables.push(table.place());
     }
-    if let Some(role) = historical_role {
-        // Row security may have been enabled since the snapshot.
-        for id in with_columns.clone() {
-            if catalog.committed_descriptor(id).await?.is_some_and(|now| restricts(&now, role)) {
-                tables.retain(|table| table.id != id);
+    if let Some(role) = role {
+        for id in &with_columns {
+            let Some(old) = open.catalog.known_by_id(*id).cloned() else { continue };
+            if !history::may_see_statistics(open, &old, role).await? {
+                tables.retain(|table| table.id != *id);
             }
         }
     }
     if tables.is_empty() {
         return Ok(BTreeMap::new());
     }
+    let OpenTxn { txn, catalog, .. } = open;
     catalog
         .statistics
         .read(txn, &tables, &with_columns, &mut memory.statement(usize::MAX).reserve())

@@ -23,17 +23,30 @@ use sql_values::memory::Reservation;
 use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, SqlType};
 
+use super::restricted::Restriction;
 use super::set_config::Clauses;
-use super::{StatementContext, search_trigger};
+use super::{StatementContext, search_trigger, unattended};
 
 /// `suppress_redundant_updates_trigger`.
 const SUPPRESS: u32 = 1_291;
 
+/// A queued trigger.
+#[derive(Clone)]
+pub(crate) struct Pending {
+    fired: Arc<QueuedTrigger>,
+    /// The role that queued it in the restricted mode (N3 of `restricted`).
+    role: Option<u32>,
+}
+
 /// Queued triggers and their transition tables.
 #[derive(Clone, Default)]
 pub(crate) struct PendingTriggers {
-    now: VecDeque<Arc<QueuedTrigger>>,
-    later: Vec<Arc<QueuedTrigger>>,
+    now: VecDeque<Pending>,
+    later: Vec<Pending>,
+    /// The role of the restricted statement whose triggers are queued next.
+    pub(super) queue_as: Option<u32>,
+    /// The roles for which the statement has run restricted referential actions.
+    pub(super) restricted_owners: BTreeSet<u32>,
     /// The tables of `later`, and of the deferred triggers of the calling statements.
     deferred_tables: BTreeSet<TableId>,
     shown: BTreeMap<(TableId, Event), Arc<TransitionTables>>,
@@ -51,9 +64,9 @@ impl PendingTriggers {
                 let is_same = |known: &QueuedTrigger| {
                     (known.trigger, known.event) == (fired.trigger, fired.event)
                 };
-                self.now.retain(|known| !is_same(known));
+                self.now.retain(|known| !is_same(&known.fired));
             }
-            self.now.push_back(Arc::new(fired));
+            self.now.push_back(Pending { fired: Arc::new(fired), role: self.queue_as });
         }
         for (of, rows) in calls.shown {
             let shown = Arc::make_mut(self.shown.entry(of).or_default());
@@ -69,13 +82,14 @@ impl PendingTriggers {
     }
 
     /// Pops the next trigger, or resets the statement's state if none remains.
-    pub(crate) fn next(&mut self) -> Option<Arc<QueuedTrigger>> {
+    pub(crate) fn next(&mut self) -> Option<Pending> {
         let next = self.now.pop_front();
         self.calls += 1;
         if next.is_none() {
             self.calls = 0;
             self.shown.clear();
             self.begun.clear();
+            self.restricted_owners.clear();
             if self.later.is_empty() {
                 self.held.clear();
             }
@@ -95,8 +109,8 @@ impl PendingTriggers {
         self.deferred_tables.clear();
     }
 
-    pub(crate) fn are_later(&self) -> bool {
-        !self.later.is_empty()
+    pub(crate) fn count_later(&self) -> usize {
+        self.later.len()
     }
 
     /// Returns whether `table` has deferred trigger events.
@@ -121,8 +135,9 @@ impl PendingTriggers {
 
 impl StatementContext<'_> {
     /// Fires or defers a queued trigger.
-    pub(crate) fn fire_noted(&mut self, fired: Arc<QueuedTrigger>) -> BoxFuture<'_, SqlResult<()>> {
+    pub(crate) fn fire_noted(&mut self, pending: Pending) -> BoxFuture<'_, SqlResult<()>> {
         Box::pin(GrowStack::new(async move {
+            let fired = pending.fired.clone();
             let table = self.open.catalog.table_by_id(&mut self.open.txn, fired.table).await?;
             let triggers = table.iter().flat_map(|table| &table.triggers);
             let found = triggers.clone().find(|trigger| trigger.oid == fired.trigger);
@@ -132,22 +147,26 @@ impl StatementContext<'_> {
                 && constraints.is_deferred(trigger.oid, deferral)
             {
                 constraints.triggers.deferred_tables.insert(fired.table);
-                constraints.triggers.later.push(fired);
+                constraints.triggers.later.push(pending);
                 return Ok(());
             }
             let shown = match trigger.has_tables() {
                 true => constraints.triggers.shown.get(&(table.id, fired.event)).cloned(),
                 false => None,
             };
-            self.call_trigger(&TriggerCall {
+            let firing = TriggerCall {
                 table,
                 trigger,
                 event: fired.event,
                 old: fired.old.as_deref(),
                 new: fired.new.as_deref(),
                 shown: shown.as_deref(),
-            })
-            .await
+            };
+            let Some(role) = pending.role else { return self.call_trigger(&firing).await };
+            let restriction = Restriction::begin(self, role).await?;
+            Box::pin(self.as_role(Some(restriction.role())).call_trigger(&firing)).await?;
+            restriction.end(self);
+            Ok(())
         }))
     }
 
@@ -163,6 +182,9 @@ impl StatementContext<'_> {
             if is_on && trigger.events.has(event) && trigger.timing == timing && !trigger.is_row {
                 if let Some(text) = &trigger.condition {
                     let table = Arc::new(table.clone());
+                    if self.session.identity.connected.is_unattended {
+                        Box::pin(unattended::check_condition(self, &table, trigger)).await?;
+                    }
                     let bind = |environment: &Environment<'_>| {
                         bind::bind_trigger_condition(&table, text, environment)
                     };
@@ -216,9 +238,21 @@ impl StatementContext<'_> {
         };
         let name = group.routine_name();
         let definer = self.enter_routine(group, routine).await?;
-        let mut cx = self.as_role(definer.as_ref());
-        let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
-        Box::pin(cx.run_for_trigger(routine, name, firing)).await
+        let mut restriction = None;
+        if self.session.identity.connected.is_unattended {
+            let (of, owner) =
+                ((firing.table, firing.trigger), group.rights.of_routine(routine.oid).owner);
+            restriction =
+                Box::pin(unattended::for_trigger(self, of, owner, definer.is_some())).await?;
+        }
+        let row = {
+            let role = restriction.as_ref().map(|restriction| restriction.role());
+            let mut cx = self.as_role(role.or(definer.as_ref()));
+            let _clauses = Clauses::apply(&mut cx, &routine.settings).await?;
+            Box::pin(cx.run_for_trigger(routine, name, firing)).await?
+        };
+        restriction.into_iter().for_each(|restriction| restriction.end(self));
+        Ok(row)
     }
 }
 

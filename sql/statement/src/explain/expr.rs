@@ -220,6 +220,7 @@ impl<'p> ExprPrinter<'p> {
                 };
                 format!("({}).{field}", self.expr(record, row))
             }
+            Expr::Guarded(input, _) => self.expr(input, row),
             Expr::Elements(array) => format!("VARIADIC {}", self.expr(array, row)),
             Expr::Subquery { kind, plan, .. } => {
                 let name = self.subplan(plan, row);

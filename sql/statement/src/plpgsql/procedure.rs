@@ -171,6 +171,7 @@ pub async fn start_call(
 
 /// Starts a DO block.
 pub async fn start_block(cx: &mut StatementContext<'_>, text: &str) -> SqlResult<Progress> {
+    Box::pin(crate::context::usage::check_language(cx, "plpgsql")).await?;
     let source = Source { block: Arc::new(validate(text, None)?), call: None };
     Box::pin(run(Interpreter::for_block(cx)?, source)).await
 }

@@ -200,6 +200,7 @@ impl SystemTables<'_> {
                         ("lanname", text(name)),
                         ("lanowner", Datum::Oid(oids::OWNER)),
                         ("lanpltrusted", Datum::Bool(is_trusted)),
+                        ("lanacl", rows.known.language(name)),
                     ]);
                 }
             }
@@ -395,7 +396,11 @@ fn types(
         let functions = io::of_type(ty);
         let def = ty.def();
         let collation = ty.collation_oid();
+        let made =
+            UserType::of(ty).and_then(|ty| ctx.catalog.table_by_id(TableId(ty.oid())).ok()?);
+        let acl = made.map_or(Datum::Null, |made| rows.known.grants(&made.rights.own));
         rows.add(&[
+            ("typacl", acl),
             ("oid", Datum::Oid(ty.oid())),
             ("typname", text(ty.typname())),
             ("typnamespace", Datum::Oid(schema)),

@@ -53,6 +53,11 @@ impl RoleView {
         self.roles.schema(name)
     }
 
+    /// Formats a language's ACL.
+    pub(super) fn language(&self, name: &str) -> Datum {
+        self.grants(&self.roles.language(name))
+    }
+
     /// Returns a database's owner and ACL.
     pub(super) fn database(&self, database: &Database) -> Rights {
         self.roles.of(database)
@@ -183,6 +188,7 @@ pub(super) fn rows(rows: &mut Builder<'_>) -> bool {
                         letter(match known.kind {
                             Securable::Sequence => 'S',
                             Securable::Routine => 'f',
+                            Securable::Type => 'T',
                             _ => 'r',
                         }),
                     ),

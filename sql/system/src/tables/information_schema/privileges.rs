@@ -118,9 +118,9 @@ pub(super) fn on_routines(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlR
     Ok(())
 }
 
-fn owner_of(ctx: &EvalContext<'_>, ty: UserType) -> SqlResult<u32> {
+fn rights_of(ctx: &EvalContext<'_>, ty: UserType) -> SqlResult<Rights> {
     let found = ctx.catalog.table_by_id(TableId(ty.oid()))?;
-    Ok(found.map_or(BOOTSTRAP_ROLE, |found| found.rights.own.owner))
+    Ok(found.map(|found| found.rights.own.clone()).unwrap_or_default())
 }
 
 /// USAGE, of collations, domains and sequences.
@@ -132,8 +132,8 @@ pub(super) fn to_use(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult
         add_usage(rows, &thing("COLLATION", &def.schema, &def.name), owner, &[EVERYBODY]);
     }
     for ty in all_types(ctx)?.into_iter().filter(|ty| matches!(ty, UserType::Domain(_))) {
-        let owner = owner_of(ctx, ty)?;
-        add_usage(rows, &thing("DOMAIN", ty.schema(), ty.name()), owner, &[EVERYBODY, owner]);
+        let thing = thing("DOMAIN", ty.schema(), ty.name());
+        add_all(rows, &thing, &rights_of(ctx, ty)?, Securable::Type);
     }
     for table in all_tables(ctx)?.iter().filter(|table| table.sequence().is_some()) {
         let (rights, thing) = (&table.rights.own, thing("SEQUENCE", &table.schema, &table.name));
@@ -146,14 +146,15 @@ pub(super) fn to_use(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult
 pub(super) fn on_types(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     let mut all = Vec::new();
     for table in relations(rows, ctx)? {
-        all.push((named!("udt", ctx, table.schema, table.name), table.rights.own.owner));
+        let rights = Rights { owner: table.rights.own.owner, grants: None };
+        all.push((named!("udt", ctx, table.schema, table.name), rights));
     }
     for ty in all_types(ctx)?.into_iter().filter(|ty| matches!(ty, UserType::Composite(_))) {
-        all.push((named!("udt", ctx, ty.schema(), ty.name()), owner_of(ctx, ty)?));
+        all.push((named!("udt", ctx, ty.schema(), ty.name()), rights_of(ctx, ty)?));
     }
-    for (mut thing, owner) in all {
+    for (mut thing, rights) in all {
         thing.push(("privilege_type", text("TYPE USAGE")));
-        add_usage(rows, &thing, owner, &[EVERYBODY, owner]);
+        add_all(rows, &thing, &rights, Securable::Type);
     }
     Ok(())
 }

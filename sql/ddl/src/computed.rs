@@ -1,0 +1,115 @@
+//! Evaluates stored expressions for rows that a schema change has in hand.
+//!
+//! As in PostgreSQL, an index expression runs as the table's owner, in the restricted mode, whoever
+//! builds the index. Other expressions run as the role that changes the table.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
+use sql_exec::Row;
+use sql_plan::{Expr, Node, Plan, node};
+use sql_planner::bind::{self, Environment, as_generated};
+use sql_statement::context::restricted::Restriction;
+use sql_statement::sinks::Collected;
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, SqlType};
+
+use crate::changer::{SchemaChanger, Table};
+
+/// Binds the expression of a generated column.
+pub(crate) async fn generated_value(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    text: &str,
+    column: &str,
+    ty: SqlType,
+) -> SqlResult<Expr> {
+    let expression = sql_parse::parse_expression(text)?;
+    let bind = |environment: &Environment<'_>| {
+        bind::bind_generated(&expression, table, column, ty, environment)
+    };
+    changer.cx.bind_with(&[], bind).await
+}
+
+/// Rows of a table as the input of a plan.
+pub(crate) fn values(table: &TableDescriptor, rows: &[Row]) -> Box<Node> {
+    let types: Vec<_> = table.columns.iter().map(|column| column.ty).collect();
+    let constants = |row: &Row| {
+        row.iter().zip(&types).map(|(value, ty)| Expr::Const(value.clone(), *ty)).collect()
+    };
+    Box::new(Node::Values(node::Values { rows: rows.iter().map(constants).collect(), types }))
+}
+
+pub(crate) async fn rows_of(changer: &mut SchemaChanger<'_>, root: Node) -> SqlResult<Vec<Row>> {
+    let mut rows = Collected::default();
+    changer.cx.run(&Plan::of(root), &[], &mut rows).await?;
+    Ok(rows.0)
+}
+
+/// Computes the hidden generated columns among `columns`, in order. Returns `None` if there are
+/// none.
+pub(crate) async fn computed(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    columns: &[ColumnId],
+    rows: &[Row],
+) -> SqlResult<Option<Vec<Row>>> {
+    let mut computed: Option<Vec<Row>> = None;
+    for at in columns.iter().filter_map(|id| table.position(*id)) {
+        let column = &table.columns[at];
+        let Some(text) = table.generation(column).filter(|_| column.hidden) else { continue };
+        let value =
+            generated_value(changer, table, &text, &table.display_name(column), column.ty).await?;
+        // Built-in immutable functions give the same result for every role.
+        let restriction = match value.is_guarded() && !holds_assigned_values(table, column) {
+            true => Some(Restriction::begin(&mut changer.cx, table.rights.own.owner).await?),
+            false => None,
+        };
+        let all = computed.get_or_insert_with(|| rows.to_vec());
+        let (input, exprs) = (values(table, all), vec![as_generated(table, at, value)]);
+        let role = restriction.as_ref().map(|restriction| restriction.role());
+        let root = Node::Project(node::Project { input, exprs });
+        let found = Box::pin(rows_of(&mut changer.as_role(role), root)).await?;
+        restriction.map_or(Ok(()), |restriction| restriction.finish(&mut changer.cx))?;
+        all.iter_mut().zip(found.into_iter().flatten()).for_each(|(row, value)| row[at] = value);
+    }
+    Ok(computed)
+}
+
+/// True for a shadow column that holds the result of a default or of a conversion.
+fn holds_assigned_values(table: &TableDescriptor, column: &ColumnDescriptor) -> bool {
+    table.layout.shadow_column(column.id).is_some_and(|shadow| {
+        let is_converted = |own: &ColumnDescriptor| !own.hidden && own.name == shadow.shown;
+        column.default.is_some() || table.columns.iter().any(is_converted)
+    })
+}
+
+/// The index expressions of a table rewrite that call user-defined functions. They cannot be part
+/// of the rewrite's plan, which runs as another role.
+pub(crate) struct IndexExpressions {
+    table: Table,
+    columns: Vec<ColumnId>,
+}
+
+impl IndexExpressions {
+    /// Takes them out of `values`, the expressions for the columns of `new`.
+    pub(crate) fn take(new: &TableDescriptor, values: &mut [Expr]) -> Self {
+        let mut columns = Vec::new();
+        for (column, value) in new.columns.iter().zip(values) {
+            if column.hidden && column.generated.is_some() && value.is_guarded() {
+                *value = Expr::Const(Datum::Null, column.ty);
+                columns.push(column.id);
+            }
+        }
+        IndexExpressions { table: Arc::new(new.clone()), columns }
+    }
+
+    /// Fills in their values.
+    pub(crate) async fn complete(
+        &self,
+        changer: &mut SchemaChanger<'_>,
+        rows: Vec<Row>,
+    ) -> SqlResult<Vec<Row>> {
+        Ok(Box::pin(computed(changer, &self.table, &self.columns, &rows)).await?.unwrap_or(rows))
+    }
+}

@@ -1,0 +1,134 @@
+//! Privileges of transactions that see old definitions.
+//!
+//! - H1. A historical read needs each privilege both at its time and now, and obeys the policies of
+//!   both times. A grant therefore reveals nothing that was removed before it.
+//! - H2. Only its owner may use an object that has since been dropped, or call a SECURITY DEFINER
+//!   function that has since been changed.
+//! - H3. A transaction that keeps a snapshot from before a table's last change of structure has the
+//!   privileges that both versions grant (`sql_schema::store`), and fails if the policies differ.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sql_catalog::descriptor::policy::restricts;
+use sql_catalog::descriptor::rights::{Privileges, Securable};
+use sql_catalog::descriptor::roles::{Authority, Roles};
+use sql_catalog::descriptor::sequence::SequenceState;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::system;
+use sql_plan::RequiredPrivilege;
+use sql_schema::store::concurrent_change;
+use sql_values::error::SqlResult;
+
+use super::authority::denied_for;
+use super::sequences::all_states;
+use super::transaction::OpenTxn;
+use crate::engine::SqlEngine;
+
+/// Applies `read` to the roles as of the transaction's time.
+async fn with_roles<T>(open: &mut OpenTxn, read: impl FnOnce(&Roles) -> T) -> SqlResult<T> {
+    let table = open.catalog.roles(&mut open.txn).await?;
+    Ok(read(table.as_ref().and_then(|table| table.roles()).unwrap_or(&Roles::default())))
+}
+
+/// Returns the attributes and memberships that a role had at the time of a historical read.
+pub(super) async fn authority_then(open: &mut OpenTxn, now: &Authority) -> SqlResult<Authority> {
+    match open.past() {
+        Some(_) => with_roles(open, |roles| roles.authority(now.role)).await,
+        None => Ok(now.clone()),
+    }
+}
+
+/// Checks a requirement against an `old` descriptor, and returns the one against which the caller
+/// must check it too. Returns `None` for the former owner of a dropped object (H2).
+pub(super) async fn check(
+    open: &mut OpenTxn,
+    need: &RequiredPrivilege,
+    old: &Arc<TableDescriptor>,
+    role: &Authority,
+    is_met: impl Fn(&TableDescriptor, &Authority) -> bool,
+) -> SqlResult<Option<Arc<TableDescriptor>>> {
+    let current = open.catalog.committed_descriptor(old.id).await?;
+    if open.past().is_none() {
+        let has_new_policies = current
+            .is_some_and(|now| restricts(&now, role) && now.row_security != old.row_security);
+        return if has_new_policies { Err(concurrent_change()) } else { Ok(Some(old.clone())) };
+    }
+    let was_allowed = with_roles(open, |roles| {
+        let then = roles.authority(role.role);
+        let may_name = !need.is_named
+            || system::is_temporary_schema(&old.schema)
+            || then
+                .privileges(&roles.schema(&old.schema), Securable::Schema)
+                .has(Privileges::USAGE);
+        may_name && is_met(old, &then)
+    });
+    if !was_allowed.await? {
+        return Err(denied_for(old)
+            .detail("A historical read needs the privilege both at its time and now."));
+    }
+    let rights =
+        need.routine.map_or_else(|| old.rights.own.clone(), |oid| old.rights.of_routine(oid));
+    match current.filter(|now| need.routine.is_none_or(|oid| still_exists(oid, old, now))) {
+        Some(current) => Ok(Some(current)),
+        None if role.owns(&rights) => Ok(None),
+        None => Err(denied_for(old)),
+    }
+}
+
+/// An old SECURITY DEFINER body could act in the present, for example by ending sessions, so a
+/// changed one counts as dropped (H2).
+fn still_exists(oid: u32, old: &TableDescriptor, current: &TableDescriptor) -> bool {
+    let (Some(then), Some(now)) = (old.routine(oid), current.routine(oid)) else { return false };
+    let owner = |group: &TableDescriptor| group.rights.of_routine(oid).owner;
+    let is_definers =
+        |options: &[String]| options.iter().any(|option| option == "SECURITY DEFINER");
+    !is_definers(&then.options)
+        || is_definers(&now.options)
+            && (&then.text, &then.settings, owner(old))
+                == (&now.text, &now.settings, owner(current))
+}
+
+/// True unless the role may see a column's statistics in the transaction's version of a table only
+/// by combining privileges of different times (H1).
+pub(super) async fn may_see_statistics(
+    open: &mut OpenTxn,
+    old: &TableDescriptor,
+    role: &Authority,
+) -> SqlResult<bool> {
+    if !open.catalog.may_be_outdated(&open.txn, old.id) {
+        return Ok(true);
+    }
+    let then = authority_then(open, role).await?;
+    let current = open.catalog.committed_descriptor(old.id).await?;
+    Ok(old.columns.iter().all(|column| {
+        let may_read = |table: &TableDescriptor, role: &Authority| {
+            !restricts(table, role)
+                && role.may_with_columns(table, Privileges::SELECT, &[column.id].into())
+        };
+        let may_now =
+            current.as_ref().map_or(role.owns(&old.rights.own), |now| may_read(now, role));
+        !may_read(old, role) || may_read(old, &then) && may_now
+    }))
+}
+
+/// Returns the states of sequences for `pg_sequences`. They are always the present ones, so the
+/// privileges in an old descriptor do not suffice.
+pub(super) async fn readable_states(
+    engine: &SqlEngine,
+    open: &mut OpenTxn,
+    role: Option<&Authority>,
+) -> SqlResult<BTreeMap<TableId, SequenceState>> {
+    let mut states = all_states(engine, &open.catalog, &mut open.txn).await?;
+    let Some(role) = role else { return Ok(states) };
+    let mut ids: Vec<TableId> = states.keys().copied().collect();
+    ids.retain(|id| open.catalog.may_be_outdated(&open.txn, *id));
+    for id in ids {
+        let current = open.catalog.committed_descriptor(id).await?;
+        let held = current.map(|now| role.privileges(&now.rights.own, Securable::Sequence));
+        if held.unwrap_or_default().among(Privileges::SELECT.and(Privileges::USAGE)).is_empty() {
+            states.remove(&id);
+        }
+    }
+    Ok(states)
+}

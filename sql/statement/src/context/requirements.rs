@@ -1,0 +1,156 @@
+//! Checks the privileges that a plan requires.
+//!
+//! - Q1. A plan lists its required privileges, and no code can remove one. The executor accepts
+//!   only a plan that [`authorize`] has checked against the current grants.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Privileges, Securable};
+use sql_catalog::descriptor::roles::{Authority, READ_ALL_DATA};
+use sql_catalog::system;
+use sql_exec::{Authorized, PrivilegeCheck};
+use sql_plan::{Plan, RequiredPrivilege};
+use sql_values::error::SqlResult;
+
+use super::authority::denied_for;
+use super::{FIRST_USER_ID, StatementContext, history, row_security, unattended};
+
+/// Checks a plan (Q1), failing with 42501. Also returns the current role's privileges, or `None`
+/// for a superuser.
+pub(super) async fn authorize<'p>(
+    cx: &mut StatementContext<'_>,
+    plan: &'p Plan,
+) -> SqlResult<(Authorized<'p>, Option<Arc<Authority>>)> {
+    row_security::check_setting(cx, plan)?;
+    if plan.writes && cx.session.identity.connected.is_unattended {
+        Box::pin(unattended::check_plan(cx, plan)).await?;
+    }
+    let bound = cx.current_role().await?.bound;
+    let mut check = PlanCheck { cx, plan, bound };
+    let authorized = Authorized::check(plan, &mut check).await?;
+    Ok((authorized, check.bound))
+}
+
+struct PlanCheck<'c, 'a> {
+    cx: &'c mut StatementContext<'a>,
+    plan: &'c Plan,
+    bound: Option<Arc<Authority>>,
+}
+
+impl PrivilegeCheck for PlanCheck<'_, '_> {
+    async fn check(&mut self, need: &RequiredPrivilege) -> SqlResult<()> {
+        let is_read = |view| {
+            self.plan.required_privileges().iter().any(|other| {
+                other.table == view
+                    && other.rights.iter().any(|(one, _)| *one == Privileges::SELECT)
+            })
+        };
+        if !need.if_reads.is_none_or(is_read) {
+            return Ok(());
+        }
+        let cx = &mut *self.cx;
+        let authority = match need.view {
+            None => self.bound.clone(),
+            Some(view) => {
+                let view = cx.open.catalog.table_by_id(&mut cx.open.txn, view).await?;
+                cx.bounds_of(view.map_or(BOOTSTRAP_ROLE, |view| view.rights.own.owner)).await?
+            }
+        };
+        let Some(authority) = authority else { return Ok(()) };
+        match (cx.exemption.covers(need), need.routine) {
+            (false, _) => check_need(cx, need, &authority).await,
+            (true, None) => Ok(()),
+            // The call comes from a stored definition, which needs no USAGE on schemas.
+            (true, Some(_)) => {
+                let call = RequiredPrivilege { is_named: false, ..need.clone() };
+                Box::pin(check_need(cx, &call, &authority)).await
+            }
+        }
+    }
+}
+
+/// Fails with 42501 unless a role meets one requirement.
+pub(super) async fn check_need(
+    cx: &mut StatementContext<'_>,
+    need: &RequiredPrivilege,
+    authority: &Authority,
+) -> SqlResult<()> {
+    if need.table.0 < FIRST_USER_ID {
+        // System tables are public, except those that could hold passwords.
+        let secret = system::table_by_id(need.table).filter(|table| system::is_secret(table));
+        let Some(table) = secret.filter(|_| !need.rights.is_empty()) else { return Ok(()) };
+        let may_read = authority.has_role(READ_ALL_DATA)
+            && Box::pin(history::authority_then(cx.open, authority)).await?.has_role(READ_ALL_DATA);
+        return if may_read { Ok(()) } else { Err(denied_for(&table)) };
+    }
+    let found = cx.open.catalog.table_by_id(&mut cx.open.txn, need.table).await?;
+    let Some(mut table) = found else { return Ok(()) };
+    if cx.open.catalog.may_be_outdated(&cx.open.txn, table.id) {
+        let is_met = |table: &TableDescriptor, role: &Authority| is_met(need, table, role);
+        match Box::pin(history::check(cx.open, need, &table, authority, is_met)).await? {
+            Some(current) => table = current,
+            None => return Ok(()),
+        }
+    }
+    if need.is_named {
+        cx.check_schema(&table.schema, Privileges::USAGE, authority).await?;
+    }
+    if is_met(need, &table, authority) { Ok(()) } else { Err(denied_for(&table)) }
+}
+
+fn is_met(need: &RequiredPrivilege, table: &TableDescriptor, role: &Authority) -> bool {
+    need.rights.iter().all(|(wanted, columns)| match need.routine {
+        Some(oid) => {
+            role.privileges(&table.rights.of_routine(oid), Securable::Routine).has(*wanted)
+        }
+        None => role.may_with_columns(table, *wanted, columns),
+    })
+}
+
+impl StatementContext<'_> {
+    /// Checks a plan's required privileges without running it, failing with 42501.
+    pub async fn check_needs(&mut self, plan: &Plan) -> SqlResult<()> {
+        authorize(self, plan).await.map(drop)
+    }
+
+    /// True if the current role would bind a cached plan in the same way: it has the same policies,
+    /// and may use the schemas of all the objects that the plan names.
+    pub async fn resolves_alike(&mut self, plan: &Plan) -> SqlResult<bool> {
+        if (!plan.row_security.is_empty() || self.open.past().is_some())
+            && !Box::pin(row_security::is_current(self, plan)).await?
+        {
+            return Ok(false);
+        }
+        if self.session.identity.is_first(self.session.settings.present()) {
+            return Ok(true);
+        }
+        let Some(bound) = Box::pin(self.current_role()).await?.bound else { return Ok(true) };
+        for need in plan.required_privileges() {
+            let table = self.open.catalog.known_by_id(need.table).cloned();
+            if let (true, Some(table)) = (need.is_named, table)
+                && !Box::pin(self.has_on_schema(&table.schema, Privileges::USAGE, &bound)).await?
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Checks a new definition: USAGE on the schemas that it names and, if the DDL statement
+    /// evaluates it, EXECUTE on its functions.
+    pub async fn check_definition(
+        &mut self,
+        needs: &[RequiredPrivilege],
+        is_evaluated: bool,
+    ) -> SqlResult<()> {
+        let Some(bound) = self.current_role.bound.clone() else { return Ok(()) };
+        for mut need in needs.iter().cloned() {
+            if !is_evaluated {
+                need.rights.clear();
+            }
+            check_need(self, &need, &bound).await?;
+        }
+        Ok(())
+    }
+}

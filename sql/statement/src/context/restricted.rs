@@ -1,0 +1,149 @@
+//! The restricted mode, in which code runs on behalf of a role in a session that is not that
+//! role's. It extends PostgreSQL's security-restricted operations.
+//!
+//! - N1. The code cannot change the role, create temporary objects, or run a statement that changes
+//!   the session, such as LISTEN (42501).
+//! - N2. Its settings, cursors, large object descriptors and session-level advisory locks end with
+//!   it. It cannot see the session's cursors and descriptors, or release its locks.
+//! - N3. The triggers that it queues fire as its role, also in this mode.
+
+use std::collections::BTreeMap;
+
+use sql_catalog::descriptor::TableDescriptor;
+use sql_parse::{Control, Parsed, Statement};
+use sql_system::settings::{Assignment, Assignments};
+use sql_values::error::SqlResult;
+
+use super::advisory::{SessionAdvisory, SessionCounts};
+use super::authority::{Definer, denied};
+use super::{SessionContext, StatementContext};
+use crate::call_state::CallState;
+use crate::cursors::Cursor;
+use crate::open_objects::OpenObjects;
+
+/// A running restricted operation. Dropping it restores the session (N2), also after an error or a
+/// cancellation.
+pub struct Restriction<'a> {
+    role: Definer,
+    assignments: Assignments,
+    settings: Vec<Assignment>,
+    call_state: CallState,
+    cursors: BTreeMap<String, Cursor>,
+    large_objects: OpenObjects,
+    advisory: &'a SessionAdvisory,
+    locks: SessionCounts,
+    constraint_modes: (Option<bool>, BTreeMap<u32, bool>),
+    deferred: usize,
+}
+
+impl<'a> Restriction<'a> {
+    /// Begins an operation on behalf of `role`.
+    pub async fn begin(cx: &mut StatementContext<'a>, role: u32) -> SqlResult<Box<Self>> {
+        let role = Definer { is_restricted: true, ..Box::pin(cx.definer(role)).await? };
+        let mut shared = cx.open.call_state.lock();
+        Ok(Box::new(Restriction {
+            role,
+            assignments: cx.open.assignments.clone(),
+            settings: cx.open.assignments.so_far(),
+            call_state: cx.open.call_state.clone(),
+            cursors: std::mem::take(&mut shared.cursors.open),
+            large_objects: std::mem::take(&mut shared.large_objects),
+            advisory: cx.session.advisory,
+            locks: cx.session.advisory.session_counts(),
+            constraint_modes: cx.open.constraints.modes(),
+            deferred: cx.open.constraints.count_deferred(),
+        }))
+    }
+
+    /// Returns the role for [`StatementContext::as_role`].
+    pub fn role(&self) -> &Definer {
+        &self.role
+    }
+
+    /// Ends a successful operation. As in PostgreSQL, it must have deferred nothing.
+    pub fn finish(self: Box<Self>, cx: &mut StatementContext<'_>) -> SqlResult<()> {
+        if cx.open.constraints.count_deferred() > self.deferred {
+            return Err(denied(
+                "cannot fire deferred trigger within security-restricted operation",
+            ));
+        }
+        self.end(cx);
+        Ok(())
+    }
+
+    /// Ends a successful operation whose deferred work may remain (N3). After a failure, the
+    /// rollback undoes SET CONSTRAINTS.
+    pub(super) fn end(mut self: Box<Self>, cx: &mut StatementContext<'_>) {
+        cx.open.constraints.restore_modes(std::mem::take(&mut self.constraint_modes));
+    }
+}
+
+impl Drop for Restriction<'_> {
+    fn drop(&mut self) {
+        self.assignments.replace(std::mem::take(&mut self.settings));
+        self.advisory.restore_session_counts(&self.locks);
+        let mut shared = self.call_state.lock();
+        shared.cursors.open = std::mem::take(&mut self.cursors);
+        shared.large_objects = std::mem::take(&mut self.large_objects);
+    }
+}
+
+/// Returns the current role if the session is in the restricted mode.
+pub(super) fn role_of(session: &SessionContext<'_>) -> Option<u32> {
+    session.identity.definer.filter(|definer| definer.is_restricted).map(|definer| definer.role)
+}
+
+/// Fails with 42501 in the restricted mode (N1).
+pub fn forbid(session: &SessionContext<'_>, action: &str) -> SqlResult<()> {
+    match role_of(session) {
+        Some(_) => Err(denied(format!("cannot {action} within security-restricted operation"))),
+        None => Ok(()),
+    }
+}
+
+/// True for the statements that the restricted mode allows. A new kind is refused until it is
+/// listed here.
+pub(super) fn allows(statement: &Parsed) -> bool {
+    matches!(
+        statement.statement,
+        Statement::Query(_)
+            | Statement::Explain { .. }
+            | Statement::Ddl(_)
+            | Statement::Control(
+                Control::Set(_)
+                    | Control::Reset(_)
+                    | Control::Show(_)
+                    | Control::Notify(_)
+                    | Control::SetConstraints(_)
+                    | Control::LockTable(_)
+                    | Control::Analyze(_)
+                    | Control::Reindex(_)
+                    | Control::Cluster(_)
+            )
+    )
+}
+
+/// True if `owner` can act as the current role anyway, so that its code gains nothing by running as
+/// that role.
+pub(super) async fn trusts(cx: &mut StatementContext<'_>, owner: u32) -> SqlResult<bool> {
+    let current = cx.current_role().await?.role;
+    Ok(owner == current || cx.bounds_of(owner).await?.is_none_or(|it| it.may_become(current)))
+}
+
+/// Begins the restricted mode for a referential action, if it needs one. Whoever writes to a table
+/// accepts the code of that table's owner, but not that of every role that references the table.
+pub(super) async fn for_action<'a>(
+    cx: &mut StatementContext<'a>,
+    referring: &TableDescriptor,
+    referred: &TableDescriptor,
+) -> SqlResult<Option<Box<Restriction<'a>>>> {
+    let owner = referring.rights.own.owner;
+    // An action may also follow from an earlier restricted one.
+    let is_accepted = owner == referred.rights.own.owner
+        && !cx.open.constraints.triggers.restricted_owners.contains(&owner);
+    if is_accepted || trusts(cx, owner).await? {
+        return Ok(None);
+    }
+    cx.open.constraints.triggers.restricted_owners.insert(owner);
+    Restriction::begin(cx, owner).await.map(Some)
+}

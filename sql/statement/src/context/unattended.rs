@@ -1,0 +1,116 @@
+//! Keeps jobs and schedules from lending their privileges to another role's triggers.
+//!
+//! The TRIGGER privilege lets a role attach code to a table that it does not own. A client chooses
+//! when to write to that table, but a job would run the code without anybody's action.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::rights::{EVERYBODY, Privileges};
+use sql_catalog::descriptor::trigger::{Enabled, Event, TriggerDescriptor};
+use sql_plan::{Expr, Node, Plan};
+use sql_planner::bind::bind_trigger_condition;
+use sql_values::error::{SqlError, SqlResult};
+
+use super::StatementContext;
+use super::authority::denied;
+use super::restricted::{Restriction, trusts};
+
+fn refusal(table: &TableDescriptor, trigger: &TriggerDescriptor) -> SqlError {
+    let (trigger, table) = (&trigger.name, &table.name);
+    denied(format!("a job cannot fire trigger \"{trigger}\" on table \"{table}\""))
+}
+
+/// True if the role is trusted, or owns the table that the job was told to write.
+async fn is_accepted(
+    cx: &mut StatementContext<'_>,
+    role: u32,
+    table: &TableDescriptor,
+) -> SqlResult<bool> {
+    Ok(trusts(cx, role).await?
+        || cx.bounds_of(role).await?.is_none_or(|role| role.owns(&table.rights.own)))
+}
+
+/// Begins the restricted mode if a trigger's function must run as its `owner`.
+pub(super) async fn for_trigger<'a>(
+    cx: &mut StatementContext<'a>,
+    (table, trigger): (&TableDescriptor, &TriggerDescriptor),
+    owner: u32,
+    is_security_definer: bool,
+) -> SqlResult<Option<Box<Restriction<'a>>>> {
+    if trusts(cx, owner).await? {
+        return Ok(None);
+    }
+    // Otherwise the switch would give the job privileges that it does not have.
+    let may_switch = cx.current_role().await?.bound.is_none_or(|job| job.may_become(owner));
+    if may_switch || is_security_definer {
+        return Restriction::begin(cx, owner).await.map(Some);
+    }
+    if is_accepted(cx, owner, table).await? {
+        return Ok(None);
+    }
+    Err(refusal(table, trigger)
+        .detail("Its function belongs to another role, which would gain the job's privileges.")
+        .hint("Give the function to the table's owner, or make it SECURITY DEFINER."))
+}
+
+/// Checks the WHEN conditions that a plan may evaluate.
+pub(super) async fn check_plan(cx: &mut StatementContext<'_>, plan: &Plan) -> SqlResult<()> {
+    let events: &[Event] = match &plan.root {
+        Node::Delete(_) if plan.ctes.is_empty() => &[Event::Delete],
+        // An upsert updates rows, and an update may move them between partitions.
+        _ => &[Event::Insert, Event::Update, Event::Delete],
+    };
+    let is_modification = |node: &Node| node.contains(&Node::is_modification);
+    if !plan.ctes.iter().chain([&plan.root]).any(is_modification) {
+        return Ok(());
+    }
+    for (id, _) in &plan.tables {
+        let Some(table) = cx.open.catalog.known_by_id(*id).cloned() else { continue };
+        for trigger in table.triggers.iter().filter(|it| it.enabled != Enabled::Disabled) {
+            if events.iter().any(|event| trigger.events.has(*event)) {
+                check_condition(cx, &table, trigger).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A WHEN condition is part of the job's statement, so it cannot run as another role. Fails with
+/// 42501 if it calls a user-defined or volatile function that another role may have chosen.
+pub(super) async fn check_condition(
+    cx: &mut StatementContext<'_>,
+    table: &Arc<TableDescriptor>,
+    trigger: &TriggerDescriptor,
+) -> SqlResult<()> {
+    let Some(text) = &trigger.condition else { return Ok(()) };
+    let condition = cx.bind_with(&[], |env| bind_trigger_condition(table, text, env)).await?;
+    let mut authors = Vec::new();
+    if let Expr::Guarded(_, needs) = &condition {
+        for (id, oid) in needs.iter().filter_map(|need| Some((need.table, need.routine?))) {
+            let group = cx.open.catalog.table_by_id(&mut cx.open.txn, id).await?;
+            authors.extend(group.map(|group| group.rights.of_routine(oid).owner));
+        }
+    }
+    if authors.is_empty() && !condition.is_volatile() && !condition.waits() {
+        return Ok(());
+    }
+    // A partition has copies of its ancestors' triggers.
+    let mut next = Some(table.clone());
+    while let Some(level) = next.take() {
+        let grants = level.rights.own.grants.iter().flatten();
+        let holders = grants.filter(|grant| grant.privileges.has(Privileges::TRIGGER));
+        authors.extend(holders.map(|grant| grant.grantee));
+        if let Some(parent) = level.family.parents.first().filter(|_| trigger.parent.is_some()) {
+            next = cx.open.catalog.table_by_id(&mut cx.open.txn, *parent).await?;
+        }
+    }
+    for author in authors {
+        if author == EVERYBODY || !is_accepted(cx, author, table).await? {
+            return Err(refusal(table, trigger)
+                .detail("Its WHEN condition calls a function that another role may have chosen.")
+                .hint("Move the condition into the trigger's function."));
+        }
+    }
+    Ok(())
+}
