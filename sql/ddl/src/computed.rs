@@ -84,8 +84,8 @@ fn holds_assigned_values(table: &TableDescriptor, column: &ColumnDescriptor) -> 
     })
 }
 
-/// The index expressions of a table rewrite that call user-defined functions. They cannot be part
-/// of the rewrite's plan, which runs as another role.
+/// The existing index expressions that a table rewrite recomputes, if they call user-defined
+/// functions. They cannot be part of the rewrite's plan, which may run as another role.
 pub(crate) struct IndexExpressions {
     table: Table,
     columns: Vec<ColumnId>,
@@ -93,10 +93,11 @@ pub(crate) struct IndexExpressions {
 
 impl IndexExpressions {
     /// Takes them out of `values`, the expressions for the columns of `new`.
-    pub(crate) fn take(new: &TableDescriptor, values: &mut [Expr]) -> Self {
+    pub(crate) fn take(old: &TableDescriptor, new: &TableDescriptor, values: &mut [Expr]) -> Self {
         let mut columns = Vec::new();
         for (column, value) in new.columns.iter().zip(values) {
-            if column.hidden && column.generated.is_some() && value.is_guarded() {
+            let is_indexed = column.hidden && column.generated.is_some();
+            if is_indexed && old.position(column.id).is_some() && value.is_guarded() {
                 *value = Expr::Const(Datum::Null, column.ty);
                 columns.push(column.id);
             }

@@ -146,7 +146,7 @@ pub(crate) async fn rewrite(
     let replaced = new.indexes.iter().map(|index| index.id).collect();
     let (staging, mut writer) = stage(changer, new, replaced).await?;
     let mut planned = values.clone();
-    let index_expressions = IndexExpressions::take(new, &mut planned);
+    let index_expressions = IndexExpressions::take(old, new, &mut planned);
     let plan = rows::plan_of_rewrite(old, planned);
     let (mut execution, mut count) = (Execution::new(&plan, &changer.cx.memory()), 0);
     while !execution.is_done() {

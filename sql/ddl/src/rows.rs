@@ -285,7 +285,7 @@ async fn move_rows(
     }
     // Buffered writes would hide the old rows.
     changer.cx.open.txn.write_through([]).await.or_sql()?;
-    let index_expressions = IndexExpressions::take(new, &mut values);
+    let index_expressions = IndexExpressions::take(old, new, &mut values);
     let plan = plan_of_rewrite(old, values);
     let mut execution = Execution::new(&plan, &changer.cx.memory());
     // A called function resets the statement's snapshot, so restore it for each batch.

@@ -15,6 +15,8 @@ pub struct RequiredPrivilege {
     pub routine: Option<u32>,
     /// The referencing view, whose owner needs the privileges. `None` means the current role.
     pub view: Option<TableId>,
+    /// The group and OID of the aggregate that calls the function. Its owner needs the privilege.
+    pub aggregate: Option<(TableId, u32)>,
     /// The statement's own text names the object, which requires USAGE on its schema.
     pub is_named: bool,
     /// The reference is in the body of an inlined function.
@@ -32,6 +34,7 @@ impl RequiredPrivilege {
             table,
             routine,
             view,
+            aggregate: None,
             is_named: false,
             is_inlined: false,
             if_reads: None,
@@ -43,6 +46,7 @@ impl RequiredPrivilege {
     pub fn is_like(&self, other: &RequiredPrivilege) -> bool {
         (self.table, self.routine, self.view) == (other.table, other.routine, other.view)
             && (self.if_reads, self.is_inlined) == (other.if_reads, other.is_inlined)
+            && self.aggregate == other.aggregate
     }
 
     /// Adds a required privilege on `columns`.

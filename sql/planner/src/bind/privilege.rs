@@ -82,6 +82,14 @@ impl Binder<'_> {
         self.need(need).add(Privileges::EXECUTE, []);
     }
 
+    /// Requires EXECUTE on a support function of the owner of `aggregate`.
+    pub(crate) fn require_support(&mut self, aggregate: (TableId, u32), group: u32, routine: u32) {
+        let mut need = RequiredPrivilege::new(TableId(group), Some(routine), None);
+        need.aggregate = Some(aggregate);
+        need.add(Privileges::EXECUTE, []);
+        sql_plan::merge_privileges(&mut self.required_privileges, vec![need]);
+    }
+
     /// True while an expression that is stored in a descriptor is being bound.
     pub(crate) fn is_in_stored_clause(&self) -> bool {
         let is_stored = |clause: Clause| {

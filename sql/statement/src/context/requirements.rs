@@ -11,6 +11,7 @@ use sql_catalog::descriptor::roles::{Authority, READ_ALL_DATA};
 use sql_catalog::system;
 use sql_exec::{Authorized, PrivilegeCheck};
 use sql_plan::{Plan, RequiredPrivilege};
+use sql_schema::store::concurrent_change;
 use sql_values::error::SqlResult;
 
 use super::authority::denied_for;
@@ -50,9 +51,14 @@ impl PrivilegeCheck for PlanCheck<'_, '_> {
             return Ok(());
         }
         let cx = &mut *self.cx;
-        let authority = match need.view {
-            None => self.bound.clone(),
-            Some(view) => {
+        let authority = match (need.view, need.aggregate) {
+            (None, None) => self.bound.clone(),
+            (None, Some((group, oid))) => {
+                let group = cx.open.catalog.table_by_id(&mut cx.open.txn, group).await?;
+                let group = group.ok_or_else(concurrent_change)?;
+                cx.bounds_of(group.rights.of_routine(oid).owner).await?
+            }
+            (Some(view), _) => {
                 let view = cx.open.catalog.table_by_id(&mut cx.open.txn, view).await?;
                 cx.bounds_of(view.map_or(BOOTSTRAP_ROLE, |view| view.rights.own.owner)).await?
             }
