@@ -104,12 +104,14 @@ async fn an_old_snapshot_does_not_combine_old_definitions_with_new_grants() {
     const BEGIN: &str = "begin isolation level repeatable read read only";
     for (change, query, expected) in [
         ("create or replace view v as select '' a; grant select on v to app", "table v", "42501"),
-        ("alter table t drop b; grant select on t to app", "table t", "42501"),
+        ("alter table t drop b cascade; grant select on t to app", "table t", "42501"),
         (
             "create or replace function f() returns text return ''; grant all on function f to app",
             "select f()",
             "42501",
         ),
+        ("drop function g", "select g()", "40001"),
+        ("create or replace function g() returns text return ''", "select g()", "40001"),
         ("revoke select on granted from app", "table granted", "42501"),
         ("alter table granted enable row level security", "table granted", "40001"),
     ] {
@@ -118,6 +120,7 @@ async fn an_old_snapshot_does_not_combine_old_definitions_with_new_grants() {
         let setup = "create user app; create table t as select 'a' a, 'secret' b;
             create view v as select b as a from t; create table granted as table t;
             create function f() returns text security definer return (select b from t);
+            create function g() returns text security definer return f();
             revoke all on function f from public; grant select on granted to app";
         ok(&mut root, setup).await;
         let mut exporter = connect(&engine, "app", "defaultdb").await;

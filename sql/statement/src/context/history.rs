@@ -4,8 +4,9 @@
 //!   both times. A grant therefore reveals nothing that was removed before it.
 //! - H2. Only its owner may use an object that has since been dropped, or call a SECURITY DEFINER
 //!   function that has since been changed.
-//! - H3. A transaction that keeps a snapshot from before a table's last change of structure has the
-//!   privileges that both versions grant (`sql_schema::store`), and fails if the policies differ.
+//! - H3. A transaction that keeps a snapshot from before an object's last change of structure has
+//!   the privileges that both versions grant (`sql_schema::store`). It fails with 40001 if the
+//!   policies differ, or if it calls a function that H2 counts as dropped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,9 +51,15 @@ pub(super) async fn check(
 ) -> SqlResult<Option<Arc<TableDescriptor>>> {
     let current = open.catalog.committed_descriptor(old.id).await?;
     if open.past().is_none() {
-        let has_new_policies = current
-            .is_some_and(|now| restricts(&now, role) && now.row_security != old.row_security);
-        return if has_new_policies { Err(concurrent_change()) } else { Ok(Some(old.clone())) };
+        let is_superseded = match (need.routine, &current) {
+            (Some(oid), Some(now)) => !still_exists(oid, old, now),
+            (Some(_), None) => true,
+            (None, Some(now)) => restricts(now, role) && now.row_security != old.row_security,
+            (None, None) => false,
+        };
+        // The caller reports a missing privilege.
+        let must_retry = is_superseded && is_met(old, role);
+        return if must_retry { Err(concurrent_change()) } else { Ok(Some(old.clone())) };
     }
     let was_allowed = with_roles(open, |roles| {
         let then = roles.authority(role.role);
