@@ -95,6 +95,11 @@ impl SchemaChanger<'_> {
         Ok(notices)
     }
 
+    /// Fails with 42501 unless the current role may drop an object.
+    pub(crate) async fn check_may_drop(&mut self, thing: &ObjectAddress) -> SqlResult<()> {
+        check_may_drop(self, thing).await
+    }
+
     /// Removes objects: foreign keys first, then other parts, then relations.
     pub(crate) async fn remove_all(&mut self, gone: &[ObjectAddress]) -> SqlResult<()> {
         let goes = |table: TableId| {

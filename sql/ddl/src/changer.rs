@@ -61,7 +61,21 @@ impl<'a> SchemaChanger<'a> {
         self.cx.current_role = self.cx.current_role().await?;
         let roles = self.cx.roles().await?;
         self.cx.open.catalog.make_for(self.cx.current_role.role, roles);
+        self.cx.open.catalog.name_role(self.cx.current_role.role);
         Ok(())
+    }
+
+    /// Keeps the roles that a statement has named from being dropped until the transaction ends.
+    pub(crate) async fn keep_named_roles(&mut self) -> SqlResult<()> {
+        let open = &mut *self.cx.open;
+        Box::pin(open.catalog.keep_named_roles(&mut open.txn)).await?;
+        self.stop_replicating_locks();
+        Ok(())
+    }
+
+    /// Returns to the transaction's own kind of row lock, after locks on roles.
+    pub(crate) fn stop_replicating_locks(&mut self) {
+        self.cx.open.note_whole(self.cx.open.alone);
     }
 
     /// Writes a table's next version in this transaction.

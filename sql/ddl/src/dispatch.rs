@@ -15,7 +15,6 @@ macro_rules! dispatch {
             if !matches!(change, Ddl::DoBlock(_)) {
                 Box::pin(loads::apply_all(&mut changer.cx)).await?;
             }
-            changer.cx.open.catalog.set_change_level(level::of(change));
             match change {
                 $(Ddl::$statement(statement) => {
                     // The statements of a DO block are checked one by one.
@@ -23,6 +22,7 @@ macro_rules! dispatch {
                         changer.cx.check_not_read_only(name_of(statement))?;
                         changer.enter().await?;
                     }
+                    set_level(&mut changer, change).await?;
                     // Box the future in a separate frame, or this one would reserve space for every
                     // statement type.
                     fn boxed<'w>(
@@ -32,7 +32,8 @@ macro_rules! dispatch {
                         Box::pin(statement.run(changer))
                     }
                     let done = boxed(statement, &mut changer).await;
-                    done.map_err(|error| unplaced(statement, error))
+                    let done = done.map_err(|error| unplaced(statement, error))?;
+                    changer.keep_named_roles().await.map(|()| done)
                 })*
             }
         }
@@ -49,6 +50,17 @@ sql_parse::changes!(dispatch);
 /// Returns whether the statement changes the set of schemas.
 pub fn changes_schemas(change: &Ddl) -> bool {
     matches!(change, Ddl::CreateSchema(_) | Ddl::DropSchema(_) | Ddl::AlterSchema(_))
+}
+
+fn set_level<'w>(
+    changer: &'w mut SchemaChanger<'_>,
+    change: &'w Ddl,
+) -> BoxFuture<'w, SqlResult<()>> {
+    Box::pin(async move {
+        let level = level::of(changer, change).await?;
+        changer.cx.open.catalog.set_change_level(level);
+        Ok(())
+    })
 }
 
 fn unplaced<R: Run>(_: &R, error: SqlError) -> SqlError {

@@ -4,15 +4,18 @@
 //! and what it waits for. Each waiter reads all records and looks for a cycle through its own. All
 //! members of a cycle choose the same victim, which acts when two checks in a row agree.
 //!
-//! A cycle can also pass through a row lock. The transaction that waits for the row finds the
-//! records that wait for it and reports them to the lock table's detector, which breaks the cycle.
+//! A cycle can also pass through a row lock or an advisory lock. The transaction that waits for that
+//! lock finds the records that wait for it and reports them to the lock table's detector, which
+//! breaks the cycle. Advisory locks have an owner of their own there, so a record names that too.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures::future::{Either, select};
 use sql_catalog::descriptor::TableId;
-use txn::db::{LockWaitObserver, TxnError, TxnMeta, TxnOptions};
+use txn::db::{LockWaitObserver, SessionLocks, TxnError, TxnMeta, TxnOptions};
 
 use crate::activity::{TableLock, TableLocks};
 use crate::codec::{self, invalid};
@@ -28,6 +31,8 @@ const NEXT_CHECK: Duration = Duration::from_secs(1);
 const CONFIRMATION: Duration = Duration::from_millis(200);
 /// How long a record counts if it is not renewed.
 const LIFETIME: Duration = Duration::from_secs(4);
+/// Interval between the reports of a session that waits for an advisory lock.
+const REPORT_INTERVAL: Duration = Duration::from_millis(300);
 /// The most records that one check reads.
 const MAX_WAITERS: usize = 10_000;
 
@@ -71,6 +76,9 @@ pub(crate) struct Waiter {
     /// Raw timestamp at which the record expires.
     #[prost(fixed64, tag = "7")]
     pub(crate) until: u64,
+    /// The owner of its session's advisory locks, if there are any.
+    #[prost(message, optional, tag = "210")]
+    pub(crate) session: Option<TxnMeta>,
 }
 
 impl Waiter {
@@ -115,6 +123,11 @@ fn reachable(
     found
 }
 
+/// Orders waiters by how cheap they are to abort, cheapest last.
+fn rank(waiter: &Waiter) -> impl Ord {
+    (waiter.can_restart, waiter.txn.min_ts, &waiter.txn.id)
+}
+
 /// The verdict on `own`, if it is part of a cycle and the cheapest member to interrupt.
 fn verdict(all: &[Waiter], own: &Waiter) -> Option<Verdict> {
     let ahead = reachable(all, own, Waiter::waits_for);
@@ -122,11 +135,17 @@ fn verdict(all: &[Waiter], own: &Waiter) -> Option<Verdict> {
     let cycle = || ahead.intersection(&behind).map(|at| &all[*at]);
     let requeues =
         |waiter: &Waiter| waiter.can_requeue && cycle().any(|other| other.is_queued_behind(waiter));
-    let victim = cycle().max_by_key(|waiter| {
-        (requeues(waiter), waiter.can_restart, waiter.txn.min_ts, &waiter.txn.id)
-    })?;
-    let verdict = if requeues(victim) { Verdict::Requeue } else { Verdict::Abort };
-    (victim.txn.id == own.txn.id).then_some(verdict)
+    let victim = cycle().max_by_key(|waiter| (requeues(waiter), rank(waiter)))?;
+    if victim.txn.id == own.txn.id {
+        return Some(if requeues(victim) { Verdict::Requeue } else { Verdict::Abort });
+    }
+    // Many statements may each form a cycle with one change. If they restarted one at a time, the
+    // first would be back before the last had left, so each breaks its own cycle at once.
+    let among_dearer = |from: &Waiter, to: &Waiter| from.waits_for(to) && rank(to) <= rank(own);
+    let gives_way = own.can_restart
+        && !requeues(victim)
+        && reachable(all, own, among_dearer).iter().any(|at| all[*at].txn.id == own.txn.id);
+    gives_way.then_some(Verdict::Abort)
 }
 
 fn with_timeout(leases: &Leases) -> TxnOptions {
@@ -166,9 +185,11 @@ impl Detector {
 
     /// Runs a check if one is due. A check that fails is repeated later.
     pub(crate) async fn poll(&mut self) -> Option<Verdict> {
-        let Waiter { txn, holdings, drains, .. } = &self.waiter;
-        let holds_nothing =
-            txn.anchor.is_empty() && drains.is_none() && *holdings == Holdings::default();
+        let Waiter { txn, holdings, drains, session, .. } = &self.waiter;
+        let holds_nothing = txn.anchor.is_empty()
+            && session.is_none()
+            && drains.is_none()
+            && *holdings == Holdings::default();
         if holds_nothing || self.leases.env().clock.monotonic() < self.next_check {
             return None;
         }
@@ -210,11 +231,18 @@ pub(crate) struct Holder {
     holdings: Mutex<Holdings>,
     /// The table that the transaction waits for, for `pg_locks`.
     awaited: Mutex<Option<(u32, TableLock)>>,
+    /// The owner of the session's advisory locks.
+    session: Mutex<Option<TxnMeta>>,
 }
 
 impl Holder {
     pub(crate) fn new(leases: Arc<Leases>) -> Arc<Self> {
-        Arc::new(Holder { leases, holdings: Mutex::default(), awaited: Mutex::default() })
+        let (holdings, awaited, session) = Default::default();
+        Arc::new(Holder { leases, holdings, awaited, session })
+    }
+
+    pub(crate) fn session(&self) -> MutexGuard<'_, Option<TxnMeta>> {
+        self.session.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn awaited(&self) -> MutexGuard<'_, Option<(u32, TableLock)>> {
@@ -249,9 +277,36 @@ impl LockWaitObserver for Holder {
             // If this fails, the next call tries again.
             let all = waiters(&leases).await.unwrap_or_default();
             for at in reachable(&all, &own, |from, to| to.waits_for(from)) {
-                leases.db().report_wait(&all[at].txn, &own.txn);
+                for waiter in all[at].session.iter().chain([&all[at].txn]) {
+                    leases.db().report_wait(waiter, &own.txn);
+                }
             }
         };
         self.leases.env().tasks.spawn("schema wait", Box::pin(report));
+    }
+}
+
+/// Makes a session's advisory locks part of the cycles that pass through its transaction.
+pub struct SessionWaits(pub(crate) Arc<Holder>);
+
+impl SessionWaits {
+    /// Records the owner of the session's advisory locks, or that it has none.
+    pub fn set_owner(&self, owner: Option<TxnMeta>) {
+        *self.0.session() = owner;
+    }
+
+    /// Runs a request for one of `locks`. While it waits, reports who waits for the transaction.
+    pub async fn during<T>(&self, locks: &SessionLocks, request: impl Future<Output = T>) -> T {
+        let (mut request, clock) = (pin!(request), &self.0.leases.env().clock);
+        loop {
+            if let Either::Left((result, _)) =
+                select(&mut request, clock.sleep(REPORT_INTERVAL)).await
+            {
+                return result;
+            }
+            if *self.0.holdings() != Holdings::default() {
+                self.0.is_waiting(&locks.owner());
+            }
+        }
     }
 }

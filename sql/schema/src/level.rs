@@ -14,17 +14,18 @@
 //! down to that field, are equal. An overflow carries into the next field, which can cause a retry
 //! but never hides a change.
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
 
 /// See the module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Level {
-    /// Everything that a query depends on: names, columns, indexes, the storage layout.
+    /// Everything that a query depends on: names, columns, existing indexes, the storage layout.
     Structure = 0,
-    /// Foreign keys and triggers.
+    /// Foreign keys, triggers and further indexes.
     Writes = 1,
-    /// Privileges and roles.
+    /// Privileges, roles, and what no running statement depends on: index names, storage parameters
+    /// and whether a constraint is validated.
     Privileges = 2,
 }
 
@@ -69,17 +70,47 @@ impl Level {
         if self == Level::Structure {
             return true;
         }
-        let mut expected =
-            TableDescriptor { version: new.version, rights: new.rights.clone(), ..old.clone() };
-        if let Some(roles) = new.roles() {
-            expected = expected.with_roles(roles.clone());
+        let mut expected = TableDescriptor {
+            version: new.version,
+            rights: new.rights.clone(),
+            options: new.options.clone(),
+            clustered_index: new.clustered_index,
+            ..old.clone()
+        };
+        let indexes = expected.indexes.iter_mut().zip(&new.indexes);
+        for (index, new) in indexes.chain(expected.building.iter_mut().zip(&new.building)) {
+            index.name.clone_from(&new.name);
+        }
+        for (check, new) in expected.checks.iter_mut().zip(&new.checks) {
+            check.validated = new.validated;
+        }
+        for (key, new) in expected.foreign_keys.iter_mut().zip(&new.foreign_keys) {
+            key.validated = new.validated;
         }
         if self == Level::Writes {
             expected.foreign_keys.clone_from(&new.foreign_keys);
+            expected.disabled_foreign_keys.clone_from(&new.disabled_foreign_keys);
             expected.references.clone_from(&new.references);
             expected.triggers.clone_from(&new.triggers);
+            expected.indexes.extend(new.indexes.iter().skip(old.indexes.len()).cloned());
+            expected.building.clone_from(&new.building);
+            expected.next_index = new.next_index;
+            expected.layout.change_logs.clone_from(&new.layout.change_logs);
+            // REFRESH treats a materialized view as a table while it fills it, and never commits so.
+            if matches!(
+                (&old.kind, &new.kind),
+                (DescriptorKind::MaterializedView(_), DescriptorKind::Table)
+            ) {
+                expected.kind = DescriptorKind::Table;
+            }
         }
         // Compares the stored form, because a NaN default is not equal to itself.
         crate::codec::encode_table(&expected) == crate::codec::encode_table(new)
     }
+}
+
+/// Whether a query may use either version of a table at any snapshot at which one of them is valid.
+pub(crate) fn reads_alike(one: &TableDescriptor, other: &TableDescriptor) -> bool {
+    // Without a change of the structure, indexes can only be added.
+    Level::Structure.agrees(one, other) && one.indexes.len() == other.indexes.len()
 }

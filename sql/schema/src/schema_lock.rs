@@ -1,7 +1,7 @@
 //! Schema locks: per-table locks with which schema changes drain leases (L3 and L4 of `lease`).
 //!
 //! A held schema lock is two rows. The schema lock row names its owner, a schema change, and the
-//! heartbeat row (`Heartbeat`) holds the owner's expiration. The change reads and deletes the
+//! heartbeat row (`Heartbeat`) holds the owner's expiration. The change deletes the
 //! schema lock row in its own transaction. Separate transactions renew the heartbeat, which is the
 //! change's commit deadline. A schema lock is first *held* (draining), then *shut* (drained):
 //!
@@ -27,8 +27,8 @@
 //!   abort, and the lock's owner reads above it. A fence is valid while its owner holds the schema
 //!   lock, and is deleted with the schema lock.
 //! - B8. A schema lock affects only the leases that its level does (`level`). Its owner can raise
-//!   it to `Structure`, which rewrites the row. The owner's transaction therefore does not lock the
-//!   row of a weaker schema lock; the commit deadline (B4) alone proves ownership.
+//!   it to `Structure`, which rewrites the row. The owner's transaction therefore neither locks
+//!   the row nor depends on it; the commit deadline (B4) alone proves ownership.
 
 #[cfg(test)]
 mod tests;
@@ -447,17 +447,24 @@ impl SchemaLockGuard {
     /// lease. Call [`open_with`] just before the commit: an earlier intent could block all readers
     /// of schema locks for the rest of the change.
     pub(crate) async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
-        let key = keys::schema_lock(self.table);
-        let bytes = match self.level {
-            Level::Structure => txn.get_for_update(key).await,
-            Level::Writes | Level::Privileges => txn.peek(key).await,
-        };
+        let bytes = txn.peek(keys::schema_lock(self.table)).await;
         let schema_lock: SchemaLock = codec::decode(&bytes.or_sql()?.ok_or_else(lost)?)?;
         if schema_lock.owner != self.owner {
             return Err(lost());
         }
         txn.commit_before(self.deadline.clone());
         Ok(())
+    }
+
+    /// Returns the deadline for the change's commit (B4).
+    pub(crate) fn deadline(&self) -> CommitDeadline {
+        self.deadline.clone()
+    }
+
+    /// Releases the schema lock of a change that was rolled back, and lets the rest of its
+    /// transaction commit at any time.
+    pub(crate) fn abandon(self) {
+        self.deadline.extend(Timestamp::MAX);
     }
 
     /// Writes the fence against unleased writers (B7) and waits for the local clock to pass it.

@@ -16,9 +16,11 @@ mod dependents;
 mod fork;
 mod locks;
 mod publish;
+mod release;
+mod role_scope;
+mod roles;
 
-use std::collections::BTreeSet;
-use std::collections::btree_map::{BTreeMap, Entry};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,9 +37,10 @@ use txn::{Mutant, Timestamp};
 
 use crate::comments::{self, Comment, Place};
 use crate::deadlock::Holder;
+pub use crate::deadlock::SessionWaits;
 use crate::lease::Leases;
 use crate::lease_state::Lease;
-use crate::level::Level;
+use crate::level::{Level, reads_alike};
 use crate::presence::Presence;
 use crate::schema_lock::{self, SchemaLockGuard};
 use crate::statistics::TxnStatistics;
@@ -46,6 +49,8 @@ use acquire::decoded;
 use browse::Loaded;
 use dependents::Searches;
 pub use publish::Staged;
+pub use release::LockMark;
+pub use roles::{MAX_ROLES, RoleChanges};
 
 /// The OID stored for a built-in schema that was dropped.
 pub(crate) const DROPPED: u32 = 0;
@@ -73,6 +78,8 @@ struct Used {
     lease: Option<Lease>,
     /// The lease at level `Writes`.
     write_lease: Option<Lease>,
+    /// When each of the two leases was taken.
+    leased_since: [LockMark; 2],
     /// No such lease was available; see `unleased_writes`.
     writes_unleased: bool,
     /// The version at the snapshot when the table was leased, if it existed there.
@@ -96,6 +103,7 @@ impl Used {
             table,
             lease: None,
             write_lease: None,
+            leased_since: Default::default(),
             writes_unleased: false,
             snapshot_version: None,
             absent_at: None,
@@ -113,6 +121,15 @@ impl Used {
     fn lacks_write_protection(&self) -> bool {
         self.lease.is_some() && self.write_lease.is_none() && !self.writes_unleased
     }
+}
+
+/// A schema lock under which the transaction changes a table.
+#[derive(Clone, Copy)]
+struct Entered {
+    /// The level at which it is shut.
+    level: Level,
+    /// When the transaction first used the table.
+    since: LockMark,
 }
 
 /// What the catalog needs to know about the running statement.
@@ -166,8 +183,13 @@ pub struct TxnCatalog {
     names: BTreeMap<QualifiedName, TableId>,
     /// Changed or created here: never leased.
     changing: BTreeSet<TableId>,
-    /// Tables whose schema locks are released at commit, with the level at which each is shut.
-    entered: BTreeMap<TableId, Level>,
+    /// Tables whose schema locks are released at commit.
+    entered: BTreeMap<TableId, Entered>,
+    /// The latest mark.
+    mark: LockMark,
+    role_changes: RoleChanges,
+    /// The schema lock of the roles, if the commit has taken it.
+    roles_lock: Option<SchemaLockGuard>,
     /// Tables whose fences are deleted at commit.
     fenced: BTreeSet<TableId>,
     created: BTreeSet<TableId>,
@@ -219,6 +241,9 @@ impl TxnCatalog {
             names: BTreeMap::new(),
             changing: BTreeSet::new(),
             entered: BTreeMap::new(),
+            mark: LockMark::default(),
+            role_changes: RoleChanges::default(),
+            roles_lock: None,
             fenced: BTreeSet::new(),
             created: BTreeSet::new(),
             locked: BTreeSet::new(),
@@ -277,9 +302,15 @@ impl TxnCatalog {
         (self.statement, self.change_level) = (statement, Level::Structure);
     }
 
-    /// Declares that the running statement changes descriptors only at this level.
-    pub fn set_change_level(&mut self, level: Level) {
-        self.change_level = level;
+    /// Declares that the running statement changes descriptors only at this level. Returns the
+    /// previous one.
+    pub fn set_change_level(&mut self, level: Level) -> Level {
+        std::mem::replace(&mut self.change_level, level)
+    }
+
+    /// Returns the level at which the running statement changes descriptors.
+    pub fn change_level(&self) -> Level {
+        self.change_level
     }
 
     /// Limits subsequent waits for schema changes.
@@ -488,86 +519,6 @@ impl TxnCatalog {
         self.statement.changes_schema && self.used.get(&id).is_some_and(|used| used.is_browsed)
     }
 
-    /// Acquires a table's schema lock before a change (C2). Fails if the descriptor changed since
-    /// it was loaded.
-    pub async fn begin_change(
-        &mut self,
-        txn: &mut Txn,
-        schema_locks: &mut SchemaLocks,
-        id: TableId,
-    ) -> SqlResult<Arc<TableDescriptor>> {
-        let level = if id == ROLES { Level::Privileges } else { self.change_level };
-        Box::pin(self.begin_change_at(txn, schema_locks, id, level)).await
-    }
-
-    /// Like `begin_change`, at the given level.
-    pub async fn begin_change_at(
-        &mut self,
-        txn: &mut Txn,
-        schema_locks: &mut SchemaLocks,
-        id: TableId,
-        level: Level,
-    ) -> SqlResult<Arc<TableDescriptor>> {
-        let gone = || SqlError::new(SqlState::UNDEFINED_TABLE, "the table does not exist any more");
-        if self.created.contains(&id) || self.entered.get(&id).is_some_and(|shut| *shut <= level) {
-            return self.table_by_id(txn, id).await?.ok_or_else(gone);
-        }
-        // A schema lock from an earlier attempt may have expired.
-        schema_locks.0.retain(|_, schema_lock| schema_lock.is_alive());
-        self.set_schema_locks(schema_locks);
-        let mut patience = self.patience(txn);
-        let before = self.used.get(&id).filter(|used| !used.is_browsed).map(|used| {
-            (used.table.clone(), if used.is_stale { Level::Structure } else { Level::Privileges })
-        });
-        let own = self.surrender_leases(id);
-        self.used.remove(&id);
-        patience.waiter.can_requeue = own.is_empty();
-        if own.is_empty() {
-            patience.waiter.holdings.leases.remove(&id.0);
-        }
-        let schema_lock = match schema_locks.0.entry(id) {
-            Entry::Occupied(schema_lock) => {
-                // The drain would otherwise wait for this transaction's own leases.
-                drop(own);
-                patience.waiter.holdings.leases.remove(&id.0);
-                let schema_lock = schema_lock.into_mut();
-                schema_lock.raise(level, patience).await?;
-                schema_lock
-            }
-            Entry::Vacant(place) => {
-                place.insert(SchemaLockGuard::close(&self.leases, id, level, patience, own).await?)
-            }
-        };
-        txn.observe_lock_waits(self.holder.clone());
-        txn.catch_up().await.or_sql()?;
-        schema_lock.enter(txn).await?;
-        self.entered.insert(id, schema_lock.level());
-        self.changing.insert(id);
-        self.set_schema_locks(schema_locks);
-        let table = self.table_by_id(txn, id).await?.ok_or_else(gone)?;
-        self.searches.note_change(&table);
-        self.unleased_writes.retain(|of, then| *of != id || !Level::Writes.agrees(then, &table));
-        if before.is_some_and(|(before, known)| !known.agrees(&before, &table)) {
-            return Err(concurrent_change());
-        }
-        Ok(table)
-    }
-
-    /// Gives up the transaction's leases on a table. If it may have written under them, the commit
-    /// checks the descriptor instead, and the leases are returned for the caller to drop.
-    fn surrender_leases(&mut self, id: TableId) -> Vec<Lease> {
-        self.holder.holdings().leases.remove(&id.0);
-        let Some(used) = self.used.get_mut(&id) else { return Vec::new() };
-        // The catalogs of calling statements have clones, for which the change must not wait.
-        let [lease, write_lease] =
-            [used.lease.take(), used.write_lease.take()].map(|lease| lease.map(Lease::into_sole));
-        // Objects that the transaction has created may name any role.
-        let needed = if id == ROLES { &lease } else { &write_lease };
-        let Some(needed) = needed.as_ref().filter(|_| used.is_in_use) else { return Vec::new() };
-        self.unleased_writes.entry(id).or_insert_with(|| needed.table.clone());
-        lease.into_iter().chain(write_lease).collect()
-    }
-
     /// Allocates IDs outside the transaction, so changes to different tables do not contend. Unused
     /// IDs are lost.
     pub async fn allocate(&self, count: u32) -> SqlResult<u32> {
@@ -589,15 +540,11 @@ impl TxnCatalog {
 
     /// Writes a new table, owned by the creating role.
     pub fn create(&mut self, txn: &mut Txn, mut table: TableDescriptor) -> SqlResult<()> {
-        if !table.is_routine_group() && table.id != ROLES {
+        if !table.is_routine_group() {
             table.rights.own = self.rights_of_new(&table.schema, table.securable());
             if !table.is_relation() {
                 table.rights.own.grants = None;
             }
-        }
-        if table.id == ROLES {
-            // Its absence was read outside the transaction, and another may create it too.
-            txn.rely_on(&keys::descriptor(self.database, ROLES));
         }
         self.created.insert(table.id);
         self.changing.insert(table.id);
@@ -611,8 +558,9 @@ impl TxnCatalog {
         old: &TableDescriptor,
         mut table: TableDescriptor,
     ) -> SqlResult<()> {
-        let level = self.entered.get(&old.id).copied().unwrap_or(Level::Structure);
-        if !level.permits(old, &table) {
+        let level = self.entered.get(&old.id).map_or(Level::Structure, |entered| entered.level);
+        // Other transactions still use the committed version.
+        if !level.permits(self.searches.committed(old.id).unwrap_or(old), &table) {
             return Err(SqlError::internal(format!("a change exceeds its level {level:?}")));
         }
         table.version = level.next_version(old.version);
@@ -625,12 +573,9 @@ impl TxnCatalog {
         old: Option<&TableDescriptor>,
         mut table: TableDescriptor,
     ) -> SqlResult<()> {
-        if table.id == ROLES {
-            // An intent would block every login and privilege check while the transaction is open.
-            txn.withhold_until_commit(&keys::descriptor(self.database, ROLES));
-        } else {
-            table.database = self.database;
-        }
+        table.database = self.database;
+        let named = old.map(roles::roles_in).unwrap_or_default();
+        roles::roles_in(&table).difference(&named).for_each(|role| self.name_role(*role));
         codec::check_writable(old, &table, txn.version())?;
         self.check_outlives_nothing(&table)?;
         self.has_written_names = true;
@@ -674,7 +619,7 @@ impl TxnCatalog {
 
     /// Removes a table from the catalog and schedules its rows for deletion after the commit.
     pub fn drop_table(&mut self, txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
-        if self.entered.get(&table.id).is_some_and(|level| *level != Level::Structure) {
+        if self.entered.get(&table.id).is_some_and(|entered| entered.level != Level::Structure) {
             return Err(SqlError::internal("a table is dropped without waiting for its readers"));
         }
         self.has_written_names = true;
@@ -755,7 +700,7 @@ impl TxnCatalog {
                         return Err(concurrent_change());
                     }
                     None => Some(read_ts),
-                    Some(seen) if Level::Structure.agrees(&seen, table) => None,
+                    Some(seen) if reads_alike(&seen, table) => None,
                     Some(_) => return Err(concurrent_change()),
                 };
             }
@@ -785,7 +730,8 @@ impl TxnCatalog {
                 return Err(SqlError::internal("a load was not applied before the commit"));
             }
         }
-        if self.is_changing() {
+        if self.is_changing() || !self.role_changes.named.is_empty() {
+            Box::pin(self.write_roles(txn)).await?;
             Box::pin(self.validate_searches(txn)).await?;
         }
         for (id, then) in std::mem::take(&mut self.unleased_writes) {

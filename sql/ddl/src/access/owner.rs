@@ -5,7 +5,9 @@ use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::system;
 use sql_parse::{DropOwned, ReassignOwned, RoleSpec};
+use sql_schema::level::Level;
 use sql_schema::links;
+use sql_schema::store::concurrent_change;
 use sql_statement::context::authority::denied;
 use sql_values::error::SqlResult;
 
@@ -39,6 +41,9 @@ impl Run for ReassignOwned {
             }
             for (table, part) in things_of(changer, role).await? {
                 let old = changer.cx.follow_change(table).await?;
+                if !owns(role, &old, part) {
+                    continue;
+                }
                 let mut new = (*old).clone();
                 match part {
                     None => give_table(&mut new.rights, to),
@@ -84,7 +89,8 @@ impl Run for DropOwned {
                     continue;
                 };
                 // An owned sequence is dropped with its column.
-                if table.sequence().is_some_and(|sequence| sequence.owner.is_some()) {
+                let is_part = table.sequence().is_some_and(|sequence| sequence.owner.is_some());
+                if is_part || !owns(role, &table, part) {
                     continue;
                 }
                 doomed.push(match part {
@@ -120,13 +126,18 @@ fn give_table(rights: &mut TableRights, to: u32) {
     rights.parts.values_mut().for_each(|part| part.give_to(to));
 }
 
+/// Returns whether a role owns an object, or a function of a group.
+fn owns(role: u32, table: &TableDescriptor, routine: Option<u32>) -> bool {
+    routine.map_or(table.rights.own.owner, |oid| table.rights.of_routine(oid).owner) == role
+}
+
 /// Returns a role's relations, types and functions by descriptor ID, plus the OID for
-/// functions.
+/// functions. Their owner may change until the caller has acquired them.
 async fn things_of(
     changer: &mut SchemaChanger<'_>,
     role: u32,
 ) -> SqlResult<Vec<(TableId, Option<u32>)>> {
-    changer.cx.open.catalog.load_whole(&mut changer.cx.open.txn).await?;
+    changer.cx.open.catalog.browse_present(&mut changer.cx.open.txn).await?;
     let known = changer.cx.open.catalog.known().filter(|table| table.id != ROLES);
     let mut found = Vec::new();
     for table in known {
@@ -143,13 +154,21 @@ async fn things_of(
 
 /// Revokes all of a role's grants, and removes it from policies.
 async fn forget_grants(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<()> {
-    changer.cx.open.catalog.load_whole(&mut changer.cx.open.txn).await?;
+    changer.cx.open.catalog.browse_present(&mut changer.cx.open.txn).await?;
     let named = changer.cx.open.catalog.known().filter(|table| {
         table.rights.names(role) || table.row_security.naming(role).next().is_some()
     });
-    let named: Vec<TableId> = named.map(|table| table.id).filter(|id| *id != ROLES).collect();
-    for id in named {
+    let has_policy = |table: &TableDescriptor| table.row_security.naming(role).next().is_some();
+    let named = named.filter(|table| table.id != ROLES);
+    for (id, had_policy) in named.map(|table| (table.id, has_policy(table))).collect::<Vec<_>>() {
+        // A role may drop its own grants on any table, which must not block the table's users.
+        let level = if had_policy { Level::Structure } else { Level::Privileges };
+        let outer = changer.cx.open.catalog.set_change_level(level);
         let old = changer.cx.follow_change(id).await?;
+        changer.cx.open.catalog.set_change_level(outer);
+        if has_policy(&old) && !had_policy {
+            return Err(concurrent_change());
+        }
         let mut new = (*old).clone();
         new.row_security.policies.retain_mut(|policy| {
             policy.roles.retain(|named| *named != role);
@@ -179,6 +198,10 @@ pub(crate) async fn give_to(
     table: TableId,
     to: &RoleSpec,
 ) -> SqlResult<()> {
+    if let Some(seen) = changer.cx.before_lock(table).await? {
+        changer.cx.check_owns(&seen)?;
+        new_owner(changer, &seen.schema, to).await?;
+    }
     let old = changer.cx.begin_change(table).await?;
     let role = new_owner(changer, &old.schema, to).await?;
     let mut all = vec![old];

@@ -1,10 +1,9 @@
 //! Role and ownership checks that statements share, and updates of the stored roles.
 
-use std::sync::Arc;
-
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::rights::{Privileges, Rights, Securable};
-use sql_catalog::descriptor::roles::{ROLES, RoleOptions, Roles};
+use sql_catalog::descriptor::roles::{RoleOptions, Roles};
+use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_parse::RoleSpec;
 use sql_statement::context::authority::denied;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -54,7 +53,61 @@ impl SchemaChanger<'_> {
         let table = self.cx.roles().await?;
         let none = Roles::default();
         let roles = table.as_ref().and_then(|table| table.roles()).unwrap_or(&none);
-        self.cx.role_named(roles, &name)
+        let role = self.cx.role_named(roles, &name)?;
+        self.cx.open.catalog.name_role(role);
+        Ok(role)
+    }
+
+    /// Returns the descriptor for a GRANT or REVOKE on an object or one of its functions. Locks it
+    /// only if the current role has a grant option, without which the statement changes nothing.
+    pub(crate) async fn begin_grant(
+        &mut self,
+        id: TableId,
+        routine: Option<u32>,
+    ) -> SqlResult<Table> {
+        let seen = self.cx.before_lock(id).await?;
+        if let (Some(seen), Some(bound)) = (seen, &self.cx.current_role.bound) {
+            let may = |rights: &Rights, kind: Securable| {
+                !bound.to_give(rights, kind, kind.all()).1.is_empty()
+            };
+            let mut columns = seen.rights.parts.values();
+            let has_option = match routine {
+                Some(oid) => may(&seen.rights.of_routine(oid), Securable::Routine),
+                None => {
+                    may(&seen.rights.own, seen.securable())
+                        || columns.any(|column| may(column, Securable::Column))
+                }
+            };
+            if !has_option {
+                return Ok(seen);
+            }
+        }
+        self.cx.follow_change(id).await
+    }
+
+    /// Writes the result of a statement that began with [`SchemaChanger::begin_grant`].
+    pub(crate) fn end_grant(&mut self, old: &Table, new: TableDescriptor) -> SqlResult<()> {
+        match new.rights != old.rights && self.cx.open.catalog.is_changed(old.id) {
+            true => self.put_table(old, new),
+            false => Ok(()),
+        }
+    }
+
+    /// Acquires the schema lock of the group of a function that the current role owns.
+    pub(crate) async fn begin_change_of_routine(
+        &mut self,
+        group: TableId,
+        oid: u32,
+    ) -> SqlResult<Table> {
+        let locked = self.cx.begin_checked_change(group, |cx, group| match group.routine(oid) {
+            Some(_) => {
+                let what = format!("function {}", group.routine_name());
+                cx.check_owner(&group.rights.of_routine(oid), &what)
+            }
+            // The caller reports that it has been dropped.
+            None => Ok(()),
+        });
+        locked.await
     }
 
     /// Fails with 42501 unless the current role may become `role`.
@@ -83,29 +136,18 @@ impl SchemaChanger<'_> {
         Ok(roles.map_or_else(|| Roles::default().schema(name), |roles| roles.schema(name)))
     }
 
-    /// Updates the roles descriptor, which also holds schema and database privileges.
+    /// Updates the roles descriptor, which also holds schema and database privileges. Locks only
+    /// what `change` has changed, so a privilege check in it precedes all locks.
     pub async fn change_roles<T>(
         &mut self,
         change: impl FnOnce(&mut Roles) -> SqlResult<T>,
     ) -> SqlResult<T> {
-        if self.cx.roles().await?.is_none() {
-            // Create the descriptor only if the change has an effect.
-            let here = Database::new(self.cx.session.engine.database, self.cx.session.database);
-            let nobody = Roles::default().seen_from(&here);
-            let mut roles = nobody.clone();
-            let done = change(&mut roles)?;
-            if roles != nobody {
-                let table = Roles::first().with_roles(roles);
-                self.cx.open.catalog.create(&mut self.cx.open.txn, table)?;
-            }
-            return Ok(done);
-        }
-        let old: Table = self.cx.follow_change(ROLES).await?;
-        let mut roles = old.roles().cloned().unwrap_or_default();
+        let table = self.cx.roles().await?;
+        let open = &mut *self.cx.open;
+        let mut roles = open.catalog.roles_of(table.as_deref());
         let done = change(&mut roles)?;
-        if Some(&roles) != old.roles() {
-            self.put_table(&old, (*Arc::clone(&old)).clone().with_roles(roles))?;
-        }
+        Box::pin(open.catalog.change_roles(&mut open.txn, self.cx.schema_locks, roles)).await?;
+        self.stop_replicating_locks();
         Ok(done)
     }
 

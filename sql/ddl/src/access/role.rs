@@ -6,8 +6,7 @@ use sql_catalog::descriptor::roles::{
     DATABASE_OWNER, Membership, ROLES, Role, RoleOptions, Roles, predefined_name,
 };
 use sql_parse::{AlterRole, AlterRoleAction, CreateRole, DropRole, RoleSpec};
-use sql_schema::level::Level;
-use sql_schema::store::descriptors_of;
+use sql_schema::store::MAX_ROLES;
 use sql_statement::context::authority::{denied, name_in_errors, noun};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -16,8 +15,6 @@ use crate::changer::{Done, Run, SchemaChanger};
 use crate::errors::notice;
 use crate::object_address::shown;
 
-/// Maximum number of roles. Every session subject to privilege checks loads them all.
-const MAX_ROLES: usize = 10_000;
 /// Maximum lines in an error detail.
 const MAX_LINES: usize = 100;
 
@@ -188,11 +185,8 @@ impl Run for DropRole {
             if known.is_some_and(|known| known.options.superuser) {
                 changer.cx.check_superuser("drop superusers")?;
             }
-            // Waits for schema changes that may be giving the role something.
-            let open = &mut *changer.cx.open;
-            open.catalog
-                .begin_change_at(&mut open.txn, changer.cx.schema_locks, ROLES, Level::Structure)
-                .await?;
+            let (open, schema_locks) = (&mut *changer.cx.open, &mut *changer.cx.schema_locks);
+            Box::pin(open.catalog.begin_drop_of_role(&mut open.txn, schema_locks, role)).await?;
             let uses = uses_of_role(changer, role).await?;
             if !uses.is_empty() {
                 let text =
@@ -283,9 +277,9 @@ async fn check_may_drop_roles(changer: &mut SchemaChanger<'_>) -> SqlResult<()> 
     }
 }
 
-/// Lists the dependencies that block DROP ROLE, in PostgreSQL's wording.
+/// Lists the dependencies that block DROP ROLE, in PostgreSQL's wording. All descriptors of the
+/// session's database must be loaded.
 async fn uses_of_role(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<Vec<String>> {
-    changer.cx.open.catalog.load_whole(&mut changer.cx.open.txn).await?;
     let path = changer.cx.session.settings.present().search_path.clone();
     let mut found: Vec<(u32, String)> = Vec::new();
     let mut use_of = |oid: u32, rights: &Rights, what: String| {
@@ -435,21 +429,26 @@ async fn uses_in_databases(changer: &mut SchemaChanger<'_>, role: u32) -> SqlRes
         return Ok(lines);
     };
     let is_named = |rights: &Rights| rights.owner == role || rights.names(role);
-    for database in changer.all_databases().await? {
-        let (rights, name) = (roles.of(&database), &database.name);
+    let mut databases = Vec::new();
+    let count_uses = |database, tables: Vec<TableDescriptor>| {
+        let policies = tables.iter().flat_map(|table| table.row_security.naming(role)).count();
+        let tables = tables.iter().filter(|table| table.id != ROLES);
+        let all = tables.flat_map(|table| table.rights.parts.values().chain([&table.rights.own]));
+        databases.push((database, policies + all.filter(|rights| is_named(rights)).count()));
+    };
+    changer.cx.open.catalog.search_databases(&mut changer.cx.open.txn, count_uses).await?;
+    for (database, mut count) in databases {
+        let is_own = database.id == changer.cx.session.engine.database;
+        let name = if is_own { changer.cx.session.database } else { &database.name };
+        let rights = roles.of(&database);
         if is_named(&rights) {
             let what = if rights.owner == role { "owner of" } else { "privileges for" };
             lines.push(format!("{what} database {name}"));
         }
-        if database.id == changer.cx.session.engine.database {
+        if is_own {
             continue;
         }
-        let tables = descriptors_of(&mut changer.cx.open.txn, database.id).await?;
-        let mut count = super::large_object::uses_of_role(changer, database.id, role).await?.len();
-        count += tables.iter().flat_map(|table| table.row_security.naming(role)).count();
-        let tables = tables.iter().filter(|table| table.id != ROLES);
-        let all = tables.flat_map(|table| table.rights.parts.values().chain([&table.rights.own]));
-        count += all.filter(|rights| is_named(rights)).count();
+        count += super::large_object::uses_of_role(changer, database.id, role).await?.len();
         if let Some(there) = roles.elsewhere.get(&database.id) {
             count += there.schemas.iter().filter(|(_, rights)| is_named(rights)).count();
             let defaults = there.defaults.iter().filter(|known| {

@@ -30,6 +30,7 @@ use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescripto
 use sql_exec::bulk::{self, BulkWriter, Pages};
 use sql_exec::{OrSql, Row, row};
 use sql_schema::jobs::{Job, Status, Task};
+use sql_schema::level::Level;
 use sql_schema::staging::{Staging, change_log_of};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -42,7 +43,7 @@ use txn::{Mutant, Timestamp};
 
 use super::backfill;
 use crate::changer::{SchemaChanger, Table};
-use crate::{ingestion, rows};
+use crate::{ingestion, level, rows};
 
 /// Builds that a runner starts before it falls back to batches.
 const MAX_ATTEMPTS: u32 = 3;
@@ -301,9 +302,13 @@ impl Build {
 
     /// Runs the last round (I3) and completes the job, unless the build must be abandoned.
     async fn publish(&mut self, changer: &mut SchemaChanger<'_>, job: &mut Job) -> SqlResult<()> {
+        let adds_only_an_index = matches!(job.task, Some(Task::Index(_)))
+            && !self.staging.replaced.contains(&self.table.primary_id());
+        let level =
+            if adds_only_an_index { level::of_finished_build(changer) } else { Level::Structure };
         let open = &mut *changer.cx.open;
         let locks = &mut *changer.cx.schema_locks;
-        let old = open.catalog.keep_others_from(&mut open.txn, locks, self.table.id).await?;
+        let old = open.catalog.keep_others_from(&mut open.txn, locks, self.table.id, level).await?;
         let token = open.txn.get(self.log.clone()).await.or_sql()?;
         open.txn.rely_on(&self.log);
         self.is_intact = self.is_valid(job, &old) && token.as_ref() == Some(&self.token);

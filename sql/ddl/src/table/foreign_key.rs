@@ -12,6 +12,7 @@ use sql_catalog::descriptor::{
 use sql_catalog::function::CastContext;
 use sql_parse::{ConstraintSpec, DeferrableInitial, ForeignKeySpec, Name};
 use sql_schema::jobs::Task;
+use sql_schema::level::Level;
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -184,7 +185,11 @@ pub(super) async fn add_foreign_key(
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
     }
     let target = changer.cx.stored_table(&name).await?.id;
-    let target = changer.cx.follow_change(target).await?;
+    if let Some(seen) = changer.cx.before_lock(target).await? {
+        let (columns, _) = referred(&seen, &spec.target_columns)?;
+        changer.cx.check_may(&seen, Privileges::REFERENCES, &columns)?;
+    }
+    let target = begin_change_of_target(changer, target).await?;
     let old = changer.cx.begin_change(table).await?;
     check_persistence(&old, &target)?;
     let columns = columns_named(&old, &spec.columns)?;
@@ -250,14 +255,28 @@ pub(super) async fn add_foreign_key(
         check_foreign_key(changer, &table, &key).await?;
     }
     // The referenced rows live in partitions, which also need the back-reference.
-    let is_partitioned = changer.cx.follow_change(target_id).await?.is_partitioned();
-    if !is_partitioned {
+    if !begin_change_of_target(changer, target_id).await?.is_partitioned() {
         return Ok(());
     }
     // REFERENCES on a partitioned table covers its partitions.
     let mut changer = changer.as_role(None);
     changer.cx.current_role.bound = None;
-    Box::pin(changer.fit_write_rules_below(target_id)).await
+    let outer = changer.cx.open.catalog.set_change_level(Level::Writes);
+    let fitted = Box::pin(changer.fit_write_rules_below(target_id)).await;
+    changer.cx.open.catalog.set_change_level(outer);
+    fitted
+}
+
+/// Acquires the schema lock of a table whose back-references change. Its readers do not depend on
+/// them, whatever else the statement changes.
+pub(super) async fn begin_change_of_target(
+    changer: &mut SchemaChanger<'_>,
+    target: TableId,
+) -> SqlResult<Table> {
+    let outer = changer.cx.open.catalog.set_change_level(Level::Writes);
+    let table = changer.cx.follow_change(target).await;
+    changer.cx.open.catalog.set_change_level(outer);
+    table
 }
 
 /// Adds the back-reference to the referenced table.
@@ -266,7 +285,7 @@ pub(crate) async fn enter_reference(
     table: TableId,
     key: &ForeignKeyDescriptor,
 ) -> SqlResult<()> {
-    let old = changer.cx.follow_change(key.target).await?;
+    let old = begin_change_of_target(changer, key.target).await?;
     let mut target = (*old).clone();
     target.references.push(ReferenceDescriptor {
         oid: key.oid,
@@ -439,6 +458,17 @@ pub(super) async fn validate_constraint(
     old: &Table,
     name: &str,
 ) -> SqlResult<()> {
+    // At this level writers continue, and already obey the constraint (`crate::level`).
+    if changer.cx.open.catalog.change_level() == Level::Privileges {
+        let relied = changer.cx.open.txn.rely(false);
+        let validated = validate(changer, old, name).await;
+        changer.cx.open.txn.rely(relied);
+        return validated;
+    }
+    validate(changer, old, name).await
+}
+
+async fn validate(changer: &mut SchemaChanger<'_>, old: &Table, name: &str) -> SqlResult<()> {
     let mut table = (**old).clone();
     if let Some(key) = table.foreign_keys.iter_mut().find(|key| key.name == name) {
         if key.validated {

@@ -32,15 +32,27 @@ impl SchemaChanger<'_> {
         self.cx.open.alone = false;
         let above = self.cx.begin_change(id).await?;
         for child in &above.family.children {
-            Box::pin(fit_checks(self, &above, child.table, notices)).await?;
-            if above.is_partitioned() {
-                Box::pin(fit_indexes(self, &above, child.table)).await?;
-                fit_foreign_keys(self, &above, child.table).await?;
-                trigger::fit_triggers(self, &above, child.table).await?;
-            }
-            Box::pin(self.fit_below(child.table, notices)).await?;
+            Box::pin(self.fit_child(id, child.table, notices)).await?;
         }
         Ok(())
+    }
+
+    /// Like [`SchemaChanger::fit_below`] for one child, whose siblings stay unlocked.
+    pub(super) async fn fit_child(
+        &mut self,
+        parent: TableId,
+        child: TableId,
+        notices: &mut Vec<Notice>,
+    ) -> SqlResult<()> {
+        self.cx.open.alone = false;
+        let above = self.cx.begin_change(parent).await?;
+        Box::pin(fit_checks(self, &above, child, notices)).await?;
+        if above.is_partitioned() {
+            Box::pin(fit_indexes(self, &above, child)).await?;
+            fit_foreign_keys(self, &above, child).await?;
+            trigger::fit_triggers(self, &above, child).await?;
+        }
+        Box::pin(self.fit_below(child, notices)).await
     }
 
     /// Gives partitions only the foreign keys and triggers of the table above. An index that was
@@ -235,7 +247,7 @@ async fn adopt_foreign_key(
     // Referenced tables record only the parent's key.
     let targets = changer.tables_below(whole.target).await?;
     for id in [whole.target].into_iter().chain(targets) {
-        let old = changer.cx.begin_change(id).await?;
+        let old = foreign_key::begin_change_of_target(changer, id).await?;
         let mut table = (*old).clone();
         table.references.retain(|reference| reference.oid != own);
         changer.put_table(&old, table)?;

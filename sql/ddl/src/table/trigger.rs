@@ -10,7 +10,7 @@ use sql_parse::{AlterTrigger, CreateTrigger, DropTrigger, RoutineKind, RoutineNa
 use sql_plan::Expr;
 use sql_planner::bind::{self, Environment};
 use sql_statement::context::authority::{denied, denied_for};
-use sql_statement::context::{FIRST_USER_ID, undefined};
+use sql_statement::context::{FIRST_USER_ID, StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
@@ -243,7 +243,12 @@ async fn triggered(
         return Ok(table);
     }
     match is_new {
-        true => changer.cx.follow_change(table.id).await,
+        true => {
+            let check = |cx: &StatementContext<'_>, table: &TableDescriptor| {
+                cx.check_may(table, Privileges::TRIGGER, &[])
+            };
+            changer.cx.begin_checked_change(table.id, check).await
+        }
         false => changer.cx.begin_change(table.id).await,
     }
 }
@@ -285,9 +290,6 @@ async fn trigger_function(
 
 async fn create_trigger(changer: &mut SchemaChanger<'_>, create: &CreateTrigger) -> SqlResult<()> {
     let table = triggered(changer, &create.table, true).await?;
-    if table.id.0 >= FIRST_USER_ID {
-        changer.cx.check_may(&table, Privileges::TRIGGER, &[])?;
-    }
     check_kind(&table, create)?;
     check_parts(&table, create)?;
     let about = match &create.about {

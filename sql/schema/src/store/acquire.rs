@@ -1,14 +1,17 @@
 //! How a transaction obtains the descriptor of a table that it reads or writes.
 //!
 //! - U1. A transaction holds a `Structure` lease on each table that it uses, and a `Writes` lease
-//!   on each table of a writing statement. Without a lease, it reads the descriptor.
+//!   on each table that it writes. Without a lease, it reads the descriptor.
 //! - U2. A lease that starts after the snapshot is used only if the table had the same structure at
 //!   the snapshot, or did not exist and has no rows there. Writes that obey newer rules than the
 //!   snapshot's commit after the lease's start.
 //! - U3. Each statement checks the privileges committed when it first uses the table. They come
 //!   from the node's cache or, during a change, from a read outside the transaction.
-//! - U4. Only a schema change holds a lease on the roles, so that DROP ROLE waits for it.
+//! - U4. A new index does not wait for readers. A transaction uses a version with a further index
+//!   only if it reads at or after the start of that version's lease, because the index is empty
+//!   before. A writer must maintain the index, so it advances or fails.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::ROLES;
@@ -16,13 +19,13 @@ use sql_catalog::descriptor::{Object, TableDescriptor, TableId};
 use sql_exec::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
-use txn::version::NodeVersion;
+use txn::version::{Gate, NodeVersion};
 
-use super::{TxnCatalog, Used, concurrent_change, find_name};
+use super::{LockMark, TxnCatalog, Used, concurrent_change, find_name};
 use crate::activity::ActivityEntry;
-use crate::deadlock::Waiter;
+use crate::deadlock::{SessionWaits, Waiter};
 use crate::lease_state::Lease;
-use crate::level::Level;
+use crate::level::{Level, reads_alike};
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
 use crate::schema_lock_state::closed_by;
 use crate::{codec, keys, staging};
@@ -32,7 +35,7 @@ const MAX_NAMESAKES: usize = 10;
 /// How often a transaction at READ COMMITTED asks for a lease.
 const LEASE_ATTEMPTS: u32 = 5;
 
-type Found = SqlResult<Option<Arc<TableDescriptor>>>;
+pub(super) type Found = SqlResult<Option<Arc<TableDescriptor>>>;
 
 /// Decodes the result of reading a descriptor's key.
 pub(super) fn decoded(read: Result<Option<bytes::Bytes>, TxnError>, node: &NodeVersion) -> Found {
@@ -142,7 +145,7 @@ impl TxnCatalog {
 
     /// The table with this id, leased or read.
     pub async fn table_by_id(&mut self, txn: &mut Txn, id: TableId) -> Found {
-        if id == ROLES && !self.is_exclusive(id) {
+        if id == ROLES && !self.is_past {
             return self.current_roles(txn).await;
         }
         if self.used.get(&id).is_none_or(|used| used.is_browsed) {
@@ -204,10 +207,11 @@ impl TxnCatalog {
         if !self.is_exclusive(id) && self.fetch_with_lease(txn, id).await? {
             return Ok(());
         }
-        match decoded(
-            txn.get(keys::descriptor(self.database, id)).await,
-            self.leases.db().version(),
-        )? {
+        let key = keys::descriptor(self.database, id);
+        // Under the schema lock, the commit deadline protects the descriptor.
+        let is_entered = self.entered.contains_key(&id);
+        let read = if is_entered { txn.peek(key).await } else { txn.get(key).await };
+        match decoded(read, self.leases.db().version())? {
             Some(table) => self.enter(Used { is_stale: true, ..Used::of(table) }),
             None => self.forget(id),
         }
@@ -237,7 +241,7 @@ impl TxnCatalog {
             let was_loading = earlier.is_none()
                 && staging::was_loading(self.leases.db(), &lease.table, txn.read_ts()).await?;
             let is_usable = match &earlier {
-                Some(table) => Level::Structure.agrees(table, &lease.table),
+                Some(table) => reads_alike(table, &lease.table),
                 // A cached plan may lead here although the name means another table in the
                 // snapshot.
                 None => {
@@ -264,6 +268,7 @@ impl TxnCatalog {
         let used = Used::of(lease.table.clone());
         self.enter(Used {
             lease: Some(lease),
+            leased_since: [self.mark, LockMark::default()],
             snapshot_version,
             absent_at,
             is_stale: true,
@@ -271,9 +276,14 @@ impl TxnCatalog {
         });
     }
 
-    fn note_held(&self, txn: &mut Txn, lease: &Lease) {
+    pub(super) fn note_held(&self, txn: &mut Txn, lease: &Lease) {
         self.holder.holdings().leases.insert(lease.table.id.0, lease.level.into());
         txn.observe_lock_waits(self.holder.clone());
+    }
+
+    /// Returns the link between the session's advisory locks and the deadlock detector.
+    pub fn session_waits(&self) -> SessionWaits {
+        SessionWaits(self.holder.clone())
     }
 
     /// Lets `pg_locks` list the transaction's table locks under a session.
@@ -288,10 +298,12 @@ impl TxnCatalog {
     pub(super) fn patience(&self, txn: &Txn) -> WaitOptions {
         let used = self.used.iter().filter(|(id, used)| **id != ROLES && !used.is_browsed);
         let holds = used.map(|(id, _)| id).chain(&self.changing).copied().collect();
+        let is_scoped = txn.version().is_active(Gate::ScopedLocks);
         let waiter = Waiter {
             txn: txn.meta().clone(),
             holdings: self.holder.holdings().clone(),
             can_restart: self.statement.is_first,
+            session: self.holder.session().clone().filter(|_| is_scoped),
             ..Waiter::default()
         };
         WaitOptions {
@@ -305,7 +317,7 @@ impl TxnCatalog {
 
     /// Takes a lease, and says whether it had to wait for a change. Without a lease the next change
     /// can abort the transaction, so READ COMMITTED tries harder (L8 of `sql_schema::lease`).
-    async fn wait_for_lease(
+    pub(super) async fn wait_for_lease(
         &self,
         txn: &mut Txn,
         id: TableId,
@@ -335,7 +347,7 @@ impl TxnCatalog {
         Ok((lease, has_waited))
     }
 
-    /// Keeps the foreign keys and triggers of a leased table unchanged until the commit (U1).
+    /// Keeps the indexes, foreign keys and triggers of a leased table unchanged until the commit (U1).
     async fn prepare_writes(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
         if !self.used.get(&id).is_some_and(Used::lacks_write_protection) {
             return Ok(());
@@ -357,6 +369,12 @@ impl TxnCatalog {
         if !Level::Structure.agrees(&used.table, &lease.table) {
             return Err(concurrent_change());
         }
+        if !reads_alike(&used.table, &lease.table) && txn.read_ts() < lease.start {
+            let has_moved = Box::pin(txn.try_catch_up()).await.or_sql()?;
+            if !has_moved || txn.read_ts() < lease.start {
+                return Err(concurrent_change());
+            }
+        }
         let epoch = |version| Level::Writes.epoch(version);
         if used.snapshot_version.map(epoch) != Some(epoch(lease.table.version)) {
             txn.commit_after(lease.start);
@@ -364,7 +382,7 @@ impl TxnCatalog {
         if used.table.version < lease.table.version {
             used.table = lease.table.clone();
         }
-        used.write_lease = Some(lease);
+        (used.write_lease, used.leased_since[1]) = (Some(lease), self.mark);
         Ok(())
     }
 
@@ -379,7 +397,7 @@ impl TxnCatalog {
         let Some(used) = self.used.get_mut(&id) else { return Ok(()) };
         used.is_stale = false;
         match current.filter(|current| current.version != used.table.version) {
-            Some(current) if is_leased && Level::Structure.agrees(&used.table, &current) => {
+            Some(current) if is_leased && reads_alike(&used.table, &current) => {
                 used.table = current;
             }
             Some(current) => Arc::make_mut(&mut used.table).rights.clone_from(&current.rights),
@@ -396,7 +414,7 @@ impl TxnCatalog {
         }
     }
 
-    async fn read_committed_descriptor(&self, id: TableId) -> Found {
+    pub(super) async fn read_committed_descriptor(&self, id: TableId) -> Found {
         let mut beside = self.leases.db().begin(TxnOptions::default());
         beside.set_lock_timeout(self.lock_timeout);
         let table = decoded(
@@ -409,56 +427,38 @@ impl TxnCatalog {
         Ok(table)
     }
 
-    /// Returns the roles descriptor, or `None` if only the bootstrap role exists.
-    pub async fn roles(&mut self, txn: &mut Txn) -> Found {
-        self.table_by_id(txn, ROLES).await
-    }
-
-    /// The committed roles (U3, U4).
-    async fn current_roles(&mut self, txn: &mut Txn) -> Found {
-        let used = self.used.get(&ROLES);
-        if let Some(used) = used.filter(|used| !used.is_stale && !used.is_browsed) {
-            return Ok(Some(used.table.clone()));
-        }
-        let mut lease = used.and_then(|used| used.lease.clone());
-        let is_in_use = lease.is_some();
-        let Some(mut table) = self.committed_descriptor(ROLES).await? else { return Ok(None) };
-        if self.statement.changes_schema && lease.is_none() {
-            lease = Box::pin(self.wait_for_lease(txn, ROLES, Level::Structure)).await?.0;
-            table = self.committed_descriptor(ROLES).await?.unwrap_or(table);
-            match &lease {
-                Some(lease) => self.note_held(txn, lease),
-                None => drop(self.unleased_writes.insert(ROLES, table.clone())),
-            }
-        }
-        self.enter(Used { lease, is_in_use, ..Used::of(table) });
-        Ok(self.known_by_id(ROLES).cloned())
-    }
-
     /// Makes the commit depend on the unleased table versions that a statement writes with, at
     /// every isolation level (C1 of `sql_schema::store`). Fails with 40001 if LOCK TABLE has fenced
-    /// one (B7 of `schema_lock`).
-    pub async fn rely_on(&mut self, txn: &mut Txn, tables: &[(TableId, u64)]) -> SqlResult<()> {
+    /// one of the `written` tables (B7 of `schema_lock`).
+    pub async fn rely_on(
+        &mut self,
+        txn: &mut Txn,
+        tables: &[(TableId, u64)],
+        written: &BTreeSet<TableId>,
+    ) -> SqlResult<()> {
         for &(id, version) in tables.iter().filter(|(id, _)| *id != ROLES) {
-            if self
-                .used
-                .get(&id)
-                .is_some_and(|used| used.is_browsed || used.lacks_write_protection())
-            {
-                let table = Box::pin(self.table_for_writes(txn, id)).await?;
-                let epoch = |version| Level::Writes.epoch(version);
-                if table.is_none_or(|table| epoch(table.version) != epoch(version)) {
+            let is_written = written.contains(&id);
+            let is_exposed =
+                |used: &Used| used.is_browsed || is_written && used.lacks_write_protection();
+            if self.used.get(&id).is_some_and(is_exposed) {
+                let (table, level) = match is_written {
+                    true => (Box::pin(self.table_for_writes(txn, id)).await?, Level::Writes),
+                    false => (Box::pin(self.table_by_id(txn, id)).await?, Level::Structure),
+                };
+                if table.is_none_or(|table| level.epoch(table.version) != level.epoch(version)) {
                     return Err(concurrent_change());
                 }
             }
             let Some(used) = self.used.get_mut(&id) else { continue };
             used.is_in_use = true;
-            if used.lease.is_some() || self.changing.contains(&id) {
+            if self.changing.contains(&id) {
                 continue;
             }
-            txn.rely_on(&keys::descriptor(self.database, id));
+            if used.lease.is_none() {
+                txn.rely_on(&keys::descriptor(self.database, id));
+            }
             // No other fence is valid while this session holds the schema lock.
-            if self.locked.contains(&id) {
+            if !is_written || used.write_lease.is_some() || self.locked.contains(&id) {
                 continue;
             }
             if !used.is_unfenced && Box::pin(schema_lock::is_fenced(txn, id)).await.or_sql()? {

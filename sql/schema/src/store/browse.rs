@@ -9,6 +9,7 @@ use std::sync::Arc;
 use sql_catalog::CatalogPreload;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::roles::ROLES;
 use sql_exec::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, Txn};
@@ -23,8 +24,6 @@ pub(super) enum Loaded {
     Partly,
     /// All descriptors, outside the read set.
     Browsed,
-    /// All descriptors, and the commit depends on them.
-    Read,
 }
 
 impl TxnCatalog {
@@ -59,18 +58,8 @@ impl TxnCatalog {
 
     /// Loads all descriptors, schemas and comments. The commit does not depend on them.
     pub async fn browse(&mut self, txn: &mut Txn) -> SqlResult<()> {
-        self.load_as(txn, Loaded::Browsed).await
-    }
-
-    /// Loads the same for a schema change that must find every object of a role. The
-    /// transaction then conflicts with any other change of a descriptor in the database.
-    pub async fn load_whole(&mut self, txn: &mut Txn) -> SqlResult<()> {
-        self.load_as(txn, Loaded::Read).await
-    }
-
-    async fn load_as(&mut self, txn: &mut Txn, how: Loaded) -> SqlResult<()> {
-        if self.loaded != how && self.loaded != Loaded::Read {
-            Box::pin(self.load_descriptors(txn, how)).await?;
+        if self.loaded == Loaded::Partly {
+            Box::pin(self.load_descriptors(txn)).await?;
         }
         if self.comments.is_none() {
             self.comments = Some(Box::pin(comments::read_all(txn, self.database)).await?);
@@ -78,21 +67,27 @@ impl TxnCatalog {
         Ok(())
     }
 
-    async fn load_descriptors(&mut self, txn: &mut Txn, how: Loaded) -> SqlResult<()> {
+    /// Moves to the present and browses, for a schema change that looks for a role's objects.
+    pub async fn browse_present(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        txn.catch_up().await.or_sql()?;
+        self.loaded = Loaded::Partly;
+        self.browse(txn).await
+    }
+
+    async fn load_descriptors(&mut self, txn: &mut Txn) -> SqlResult<()> {
         let tables = self.peek_descriptors(txn).await?;
-        if how == Loaded::Read {
-            txn.track_read(keys::descriptors(self.database));
-        }
         self.used.retain(|_, used| !used.is_browsed);
         self.names.retain(|_, id| self.used.contains_key(id));
-        for table in tables {
-            self.enter_read(table, how == Loaded::Browsed);
+        // The roles are stored among the first database's descriptors, without this transaction's
+        // changes.
+        let has_roles = self.database == DatabaseId::FIRST && !self.changing.contains(&ROLES);
+        for table in tables.into_iter().filter(|table| has_roles || table.id != ROLES) {
+            self.enter_read(table, true);
         }
-        if self.database != DatabaseId::FIRST {
-            // The roles are stored among the first database's descriptors.
+        if !has_roles {
             self.roles(txn).await?;
         }
-        self.loaded = how;
+        self.loaded = Loaded::Browsed;
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use sql_catalog::descriptor::extension::{Provider, holds_member, installed_by, t
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::system::is_temporary_schema;
 use sql_exec::OrSql;
+use sql_exec::row::FIRST_USER_TABLE;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::UserType;
 use txn::db::Txn;
@@ -57,6 +58,16 @@ impl Searches {
         self.changed.entry(table.id).or_insert_with(|| (table.clone(), self.seen.is_some()));
     }
 
+    /// The transaction has rolled back its changes of a descriptor and released the schema lock.
+    pub(super) fn forget_change(&mut self, id: TableId) {
+        self.changed.remove(&id);
+    }
+
+    /// Returns the committed version of a descriptor that the transaction changes.
+    pub(super) fn committed(&self, id: TableId) -> Option<&TableDescriptor> {
+        self.changed.get(&id).map(|(table, _)| &**table)
+    }
+
     /// Whether a committed descriptor invalidates the searches.
     fn conflict_with(&self, current: &TableDescriptor) -> bool {
         let seen = self.seen.as_ref().and_then(|seen| seen.get(&current.id));
@@ -94,7 +105,9 @@ impl TxnCatalog {
         txn.try_catch_up().await.or_sql()?;
         let all = self.peek_descriptors(txn).await?;
         let relied = txn.rely(true);
-        txn.track_read(keys::descriptors(self.database));
+        // The roles precede the first database's objects, and every database changes them.
+        let first = keys::descriptor(self.database, FIRST_USER_TABLE);
+        txn.track_read((first, keys::descriptors(self.database).1));
         txn.rely(relied);
         let others = all.iter().filter(|table| !self.changing.contains(&table.id));
         let taken_over = self.searches.changed.values().filter(|(_, is_later)| *is_later);

@@ -23,6 +23,9 @@ impl TxnCatalog {
             names: self.names.clone(),
             changing: self.changing.clone(),
             entered: self.entered.clone(),
+            mark: self.mark,
+            role_changes: self.role_changes.clone(),
+            roles_lock: None,
             fenced: self.fenced.clone(),
             created: self.created.clone(),
             locked: self.locked.clone(),
@@ -53,6 +56,8 @@ impl TxnCatalog {
             return self.replace_with(other);
         }
         swap(&mut self.statistics, &mut other.statistics);
+        self.mark = self.mark.max(other.mark);
+        self.role_changes.named.append(&mut other.role_changes.named);
         for (id, used) in std::mem::take(&mut other.used) {
             let protection =
                 |used: &Used| (used.leases().count(), !used.is_browsed, used.is_in_use);

@@ -1,16 +1,122 @@
-//! Catalog support for LOCK TABLE (`sql_statement::context::table_locks`).
+//! Takes a transaction's schema locks, for DDL and for LOCK TABLE
+//! (`sql_statement::context::table_locks`).
 
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
+use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{Object, TableDescriptor, TableId};
 use sql_exec::OrSql;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnOptions};
 
-use super::{SchemaLocks, TxnCatalog, find_name};
+use super::{Entered, LockMark, SchemaLocks, TxnCatalog, concurrent_change, find_name};
+use crate::lease_state::Lease;
+use crate::level::Level;
+use crate::schema_lock::SchemaLockGuard;
 use crate::{codec, keys};
 
 impl TxnCatalog {
+    /// Acquires a table's schema lock before a change (C2 of `sql_schema::store`). Fails if the
+    /// descriptor changed since it was loaded.
+    pub async fn begin_change(
+        &mut self,
+        txn: &mut Txn,
+        schema_locks: &mut SchemaLocks,
+        id: TableId,
+    ) -> SqlResult<Arc<TableDescriptor>> {
+        Box::pin(self.begin_change_at(txn, schema_locks, id, self.change_level)).await
+    }
+
+    /// Like `begin_change`, at the given level.
+    pub async fn begin_change_at(
+        &mut self,
+        txn: &mut Txn,
+        schema_locks: &mut SchemaLocks,
+        id: TableId,
+        level: Level,
+    ) -> SqlResult<Arc<TableDescriptor>> {
+        let gone = || SqlError::new(SqlState::UNDEFINED_TABLE, "the table does not exist any more");
+        if self.excludes(id, level) {
+            return self.table_by_id(txn, id).await?.ok_or_else(gone);
+        }
+        // A schema lock from an earlier attempt may have expired.
+        schema_locks.0.retain(|_, schema_lock| schema_lock.is_alive());
+        self.set_schema_locks(schema_locks);
+        let mut patience = self.patience(txn);
+        let before = self.used.get(&id).filter(|used| !used.is_browsed).map(|used| {
+            (used.table.clone(), if used.is_stale { Level::Structure } else { Level::Privileges })
+        });
+        let since = self.first_use(id);
+        let own = self.surrender_leases(id);
+        self.used.remove(&id);
+        patience.waiter.can_requeue = own.is_empty();
+        if own.is_empty() {
+            patience.waiter.holdings.leases.remove(&id.0);
+        }
+        let schema_lock = match schema_locks.0.entry(id) {
+            Entry::Occupied(schema_lock) => {
+                // The drain would otherwise wait for this transaction's own leases.
+                drop(own);
+                patience.waiter.holdings.leases.remove(&id.0);
+                let schema_lock = schema_lock.into_mut();
+                schema_lock.raise(level, patience).await?;
+                schema_lock
+            }
+            Entry::Vacant(place) => {
+                place.insert(SchemaLockGuard::close(&self.leases, id, level, patience, own).await?)
+            }
+        };
+        txn.observe_lock_waits(self.holder.clone());
+        txn.catch_up().await.or_sql()?;
+        schema_lock.enter(txn).await?;
+        self.entered.insert(id, Entered { level: schema_lock.level(), since });
+        self.changing.insert(id);
+        self.set_schema_locks(schema_locks);
+        let table = self.table_by_id(txn, id).await?.ok_or_else(gone)?;
+        self.searches.note_change(&table);
+        self.unleased_writes.retain(|of, then| *of != id || !Level::Writes.agrees(then, &table));
+        if before.is_some_and(|(before, known)| !known.agrees(&before, &table)) {
+            return Err(concurrent_change());
+        }
+        Ok(table)
+    }
+
+    /// Returns whether the transaction may change a table at this level without a further lock.
+    pub(super) fn excludes(&self, id: TableId, level: Level) -> bool {
+        self.created.contains(&id) || self.entered.get(&id).is_some_and(|it| it.level <= level)
+    }
+
+    /// Returns whether the session holds a table's schema lock, perhaps from an earlier attempt.
+    pub(super) fn holds_schema_lock(&self, id: TableId) -> bool {
+        self.entered.contains_key(&id) || self.locked.contains(&id)
+    }
+
+    /// Returns since when the transaction's work may depend on its lease or schema lock on a table.
+    fn first_use(&self, id: TableId) -> LockMark {
+        let leased = self.used.get(&id).filter(|used| used.lease.is_some());
+        match self.entered.get(&id) {
+            Some(entered) => entered.since,
+            None if self.unleased_writes.contains_key(&id) => LockMark::default(),
+            None => leased.map_or(self.mark, |used| used.leased_since[0]),
+        }
+    }
+
+    /// Gives up the transaction's leases on a table. If it may have written under them, the commit
+    /// checks the descriptor instead, and the leases are returned for the caller to drop.
+    fn surrender_leases(&mut self, id: TableId) -> Vec<Lease> {
+        self.holder.holdings().leases.remove(&id.0);
+        let Some(used) = self.used.get_mut(&id) else { return Vec::new() };
+        // The catalogs of calling statements have clones, for which the change must not wait.
+        let [lease, write_lease] =
+            [used.lease.take(), used.write_lease.take()].map(|lease| lease.map(Lease::into_sole));
+        // Objects that the transaction has created may name any role.
+        let needed = if id == ROLES { &lease } else { &write_lease };
+        let Some(needed) = needed.as_ref().filter(|_| used.is_in_use) else { return Vec::new() };
+        self.unleased_writes.entry(id).or_insert_with(|| needed.table.clone());
+        lease.into_iter().chain(write_lease).collect()
+    }
+
     /// Starts a separate transaction for catalog reads, unless this one has uncommitted changes.
     fn beside(&self) -> Option<Txn> {
         let mut txn =
@@ -50,16 +156,17 @@ impl TxnCatalog {
         }
     }
 
-    /// Locks a table exclusively until the transaction ends. Waits for leased users; unleased
-    /// writers can no longer commit ([`TxnCatalog::rely_on`]).
+    /// Locks a table at a level until the transaction ends. Waits for leased users; unleased writers
+    /// can no longer commit ([`TxnCatalog::rely_on`]).
     pub async fn keep_others_from(
         &mut self,
         txn: &mut Txn,
         schema_locks: &mut SchemaLocks,
         id: TableId,
+        level: Level,
     ) -> SqlResult<Arc<TableDescriptor>> {
-        let is_kept = self.has_exclusive_use(id);
-        let table = self.begin_change(txn, schema_locks, id).await?;
+        let is_kept = self.has_exclusive_use(id) || self.fenced.contains(&id);
+        let table = Box::pin(self.begin_change_at(txn, schema_locks, id, level)).await?;
         if !is_kept && let Some(schema_lock) = schema_locks.0.get_mut(&id) {
             self.fenced.insert(id);
             schema_lock.fence().await.or_sql()?;

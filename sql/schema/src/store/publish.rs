@@ -24,7 +24,7 @@ pub struct Staged {
 impl TxnCatalog {
     /// Returns whether other transactions are already unable to use the table.
     pub fn has_exclusive_use(&self, id: TableId) -> bool {
-        self.created.contains(&id) || self.entered.get(&id) == Some(&Level::Structure)
+        self.excludes(id, Level::Structure)
     }
 
     /// Prepares a change of the table's structure if that needs no wait for another transaction and

@@ -47,6 +47,9 @@ pub(super) async fn run(cx: &mut StatementContext<'_>, request: Request) -> SqlR
         }
         Request::Put(oid, offset, data) => {
             cx.check_not_read_only("lo_put()")?;
+            if let Some(seen) = before_lock(cx, oid).await? {
+                check_privileges(cx, &seen, Privileges::UPDATE).await?;
+            }
             let object = lock(cx, oid).await?;
             check_privileges(cx, &object, Privileges::UPDATE).await?;
             write(cx, object, checked(offset, "seek")?, bytes_of(&data)?).await?;
@@ -98,10 +101,26 @@ pub async fn lock(cx: &mut StatementContext<'_>, oid: u32) -> SqlResult<LargeObj
     found.ok_or_else(|| undefined(oid))
 }
 
+/// Returns the object on which to check privileges before it is locked. Returns `None` for a
+/// superuser, and for an object that is not in the snapshot.
+pub async fn before_lock(
+    cx: &mut StatementContext<'_>,
+    oid: u32,
+) -> SqlResult<Option<LargeObject>> {
+    if cx.current_role.bound.is_none() {
+        return Ok(None);
+    }
+    LargeObject::find(&mut cx.open.txn, cx.session.engine.database, oid, false).await
+}
+
 /// Like [`lock`], but fails with 42501 unless the current role owns the object.
 pub async fn lock_owned(cx: &mut StatementContext<'_>, oid: u32) -> SqlResult<LargeObject> {
+    let what = format!("large object {oid}");
+    if let Some(seen) = before_lock(cx, oid).await? {
+        cx.check_owner(&seen.header.rights, &what)?;
+    }
     let object = lock(cx, oid).await?;
-    cx.check_owner(&object.header.rights, &format!("large object {oid}"))?;
+    cx.check_owner(&object.header.rights, &what)?;
     Ok(object)
 }
 
@@ -132,6 +151,7 @@ async fn create(cx: &mut StatementContext<'_>, wanted: u32, data: &[u8]) -> SqlR
         }
     };
     let rights = Rights { owner: cx.current_role.role, grants: None };
+    cx.open.catalog.name_role(rights.owner);
     let header = Header { rights, ..Header::default() };
     write(cx, LargeObject { database, oid, header }, 0, data).await.map(|()| oid)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::rights::Privileges;
-use sql_plan::{Node, Plan, RequiredPrivilege};
+use sql_plan::{Node, Plan, RequiredPrivilege, node};
 use sql_values::stack::grow_stack;
 
 /// The tables whose identity columns the statement may assign.
@@ -13,6 +13,27 @@ pub(super) fn inserted(plan: &Plan) -> BTreeSet<TableId> {
         need.rights.iter().any(|(one, _)| [Privileges::INSERT, Privileges::UPDATE].contains(one))
     };
     plan.required_privileges.iter().filter(inserts).map(|need| need.table).collect()
+}
+
+/// Returns the tables whose rows the plan itself may write. Its functions and triggers have their
+/// own plans.
+pub(super) fn written_tables(plan: &Plan) -> BTreeSet<TableId> {
+    fn collect(node: &Node, found: &mut BTreeSet<TableId>) {
+        if let Node::Insert(node::Insert { table, leaves, .. })
+        | Node::Update(node::Update { table, leaves, .. })
+        | Node::Delete(node::Delete { table, leaves, .. })
+        | Node::Merge(node::Merge { table, leaves, .. }) = node
+        {
+            found.insert(table.id);
+            found.extend(leaves.iter().flat_map(|leaves| &leaves.all).map(|leaf| leaf.table.id));
+        }
+        grow_stack(|| node.inputs(&mut |input, _| collect(input, found)));
+    }
+    let mut found = BTreeSet::new();
+    if plan.writes {
+        plan.ctes.iter().chain([&plan.root]).for_each(|root| collect(root, &mut found));
+    }
+    found
 }
 
 /// Returns whether a plan writes, ignoring function calls.

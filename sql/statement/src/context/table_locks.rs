@@ -6,27 +6,33 @@
 //! | ACCESS SHARE | | uses the table, like a query |
 //! | ROW SHARE, ROW EXCLUSIVE | shared advisory lock | the same |
 //! | SHARE UPDATE EXCLUSIVE | that lock, plus a second, exclusive one | the same |
-//! | SHARE and stronger | the first lock, exclusively | takes the table's schema lock |
+//! | SHARE, SHARE ROW EXCLUSIVE | the first lock, exclusively | the schema lock, against writers |
+//! | EXCLUSIVE, ACCESS EXCLUSIVE | the same | the schema lock, against readers too |
 //!
-//! - K1. No mode is weaker than in PostgreSQL. SHARE and above all act as ACCESS EXCLUSIVE.
+//! - K1. No mode is weaker than in PostgreSQL. EXCLUSIVE must stop SELECT FOR UPDATE, which holds
+//!   the same lease as a plain read.
 //! - K2. A transaction waiting for a table's advisory lock holds no lease on it that could block
-//!   the owner. Mutual lock waits thus appear in the deadlock detector's graph.
-//! - K3. Schema lock and lease waits are not in that graph. A mixed cycle includes a transaction
-//!   that waits while holding a strong lock, or waits for a table lock while holding something
-//!   else. Such waits time out after [`PATIENCE`].
-//! - K4. Privileges are checked before any other transaction is blocked.
+//!   the owner. Mutual lock waits thus appear in the lock table's deadlock detector.
+//! - K3. Earlier releases do not report cycles through both an advisory lock and a schema lock.
+//!   Until `Gate::ScopedLocks` opens, the waits that could form one time out after [`PATIENCE`].
+//! - K4. Privileges are checked before any other transaction is blocked. Behind a view, those of
+//!   its owner apply.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::rights::{Privileges, Securable};
+use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
 use sql_catalog::function::{AdvisoryKey, AdvisoryRequest};
 use sql_catalog::system;
 use sql_exec::AdvisoryLocks;
 use sql_parse::{LockTable, Name, TableLockMode};
+use sql_schema::level::Level;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
+use txn::version::Gate;
 
 use super::advisory::StatementAdvisory;
 use super::authority::denied_for;
@@ -39,9 +45,14 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const MOMENT: Duration = Duration::from_secs(1);
 
 impl OpenTxn {
-    /// Returns `lock_timeout`, capped while a strong table lock is held (K3).
+    /// Returns `lock_timeout`, capped if the wait could form an undetected cycle (K3).
     pub fn patience(&self, lock_timeout: Option<Duration>) -> Option<Duration> {
-        lock_timeout.into_iter().chain(self.has_locked_table.then_some(PATIENCE)).min()
+        self.capped(lock_timeout, self.has_locked_table)
+    }
+
+    fn capped(&self, lock_timeout: Option<Duration>, may_block_others: bool) -> Option<Duration> {
+        let is_capped = may_block_others && !self.txn.version().is_active(Gate::ScopedLocks);
+        lock_timeout.into_iter().chain(is_capped.then_some(PATIENCE)).min()
     }
 }
 
@@ -53,6 +64,11 @@ fn privileges_for(mode: TableLockMode) -> Privileges {
         TableLockMode::RowExclusive => changes.and(Privileges::INSERT),
         _ => changes,
     }
+}
+
+fn check_may_lock(role: &Authority, table: &TableDescriptor, mode: TableLockMode) -> SqlResult<()> {
+    let has = role.privileges(&table.rights.own, Securable::Table);
+    if has.among(privileges_for(mode)).is_empty() { Err(denied_for(table)) } else { Ok(()) }
 }
 
 fn not_available(table: &TableDescriptor) -> SqlError {
@@ -74,15 +90,17 @@ impl StatementContext<'_> {
         let mut seen = BTreeSet::new();
         for (name, only) in &lock.tables {
             let Some(named) = self.find_lockable(name, lock.mode).await? else { continue };
-            let mut left = vec![named];
-            while let Some(id) = left.pop() {
+            // Each table comes with the role that needs a privilege on it. A superuser needs none,
+            // and nobody needs one on the children of a table.
+            let mut left = vec![(named, self.current_role.bound.clone())];
+            while let Some((id, role)) = left.pop() {
                 let OpenTxn { txn, catalog, .. } = &mut *self.open;
                 let Some(table) = catalog.read_current(txn, id).await? else { continue };
-                if id == named {
-                    self.check_may_lock(&table, lock.mode)?;
-                }
                 if !matches!(table.object_kind(), ObjectKind::Table | ObjectKind::View) {
                     continue;
+                }
+                if let Some(role) = role {
+                    check_may_lock(&role, &table, lock.mode)?;
                 }
                 if seen.insert(id) {
                     self.lock_table(&table, lock).await.map_err(|error| match error.state {
@@ -91,16 +109,21 @@ impl StatementContext<'_> {
                     })?;
                 }
                 // Use the descriptor read under the lock.
-                let table = self.open.catalog.known_by_id(id).ok_or_else(|| undefined(name))?;
+                let table = self.open.catalog.known_by_id(id).cloned();
+                let table = table.ok_or_else(|| undefined(name))?;
+                let reader = self.reader_behind(&table).await?;
                 let children = table
                     .family
                     .children
                     .iter()
-                    .map(|child| child.table)
+                    .map(|child| (child.table, None))
                     .filter(|_| !only || id != named);
-                let behind =
-                    table.view().into_iter().flat_map(|view| &view.names).map(|name| name.table);
-                left.extend(children.chain(behind).rev().filter(|id| !seen.contains(id)));
+                let behind = table
+                    .view()
+                    .into_iter()
+                    .flat_map(|view| &view.names)
+                    .map(|name| (name.table, reader.clone()));
+                left.extend(children.chain(behind).rev().filter(|(id, _)| !seen.contains(id)));
             }
         }
         Ok(())
@@ -141,15 +164,16 @@ impl StatementContext<'_> {
         Err(undefined(name))
     }
 
-    fn check_may_lock(&self, table: &TableDescriptor, mode: TableLockMode) -> SqlResult<()> {
-        let has = self
-            .current_role
-            .bound
-            .as_ref()
-            .map(|bound| bound.privileges(&table.rights.own, Securable::Table));
-        match has {
-            Some(has) if has.among(privileges_for(mode)).is_empty() => Err(denied_for(table)),
-            _ => Ok(()),
+    /// Returns the role whose privileges apply to the tables behind a view, unless it is a
+    /// superuser.
+    async fn reader_behind(
+        &mut self,
+        table: &TableDescriptor,
+    ) -> SqlResult<Option<Arc<Authority>>> {
+        match table.view() {
+            None => Ok(None),
+            Some(view) if view.is_invokers() => Ok(self.current_role.bound.clone()),
+            Some(_) => self.bounds_of(table.rights.own.owner).await,
         }
     }
 
@@ -162,8 +186,9 @@ impl StatementContext<'_> {
             db: &self.session.engine.db,
             session: self.session.advisory,
             connection: self.session.connection_id,
-            lock_timeout: patience.into_iter().chain(has_something.then_some(PATIENCE)).min(),
+            lock_timeout: open.capped(patience, has_something),
             depth: open.depth(),
+            waits: open.catalog.session_waits(),
         };
         let wanted = [
             (lock.mode > TableLockMode::AccessShare)
@@ -184,8 +209,14 @@ impl StatementContext<'_> {
         }
         open.catalog.set_lock_timeout(if lock.nowait { Some(MOMENT) } else { patience });
         if is_strong {
-            open.catalog.keep_others_from(&mut open.txn, self.schema_locks, id).await?;
+            // An earlier release looks for the fence only if it has no lease at all.
+            let admits_readers = lock.mode < TableLockMode::Exclusive
+                && open.txn.version().is_active(Gate::ScopedLocks);
+            let level = if admits_readers { Level::Writes } else { Level::Structure };
+            open.catalog.keep_others_from(&mut open.txn, self.schema_locks, id, level).await?;
             open.has_locked_table = true;
+        } else if lock.mode >= TableLockMode::RowExclusive {
+            open.catalog.table_for_writes(&mut open.txn, id).await?;
         } else {
             open.catalog.table_by_id(&mut open.txn, id).await?;
         }

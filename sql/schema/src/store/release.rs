@@ -1,0 +1,72 @@
+//! Gives up leases and schema locks before their transaction ends.
+//!
+//! Resolving a name takes a lease, before any privilege can be checked. A statement that then fails
+//! must not keep schema changes waiting, although a savepoint keeps its transaction open.
+//!
+//! - E1. Only what was first acquired after a mark is given up, together with all work since then.
+//!   No remaining write depends on it.
+
+use sql_catalog::descriptor::TableId;
+use txn::db::{Isolation, Txn};
+
+use super::{SchemaLocks, TxnCatalog};
+use crate::keys;
+use crate::level::Level;
+
+/// A point in a transaction. The default is its start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LockMark(u64);
+
+impl TxnCatalog {
+    /// Separates the leases and schema locks that the transaction has from later ones.
+    pub fn mark_locks(&mut self) -> LockMark {
+        self.mark = LockMark(self.mark.0 + 1);
+        self.mark
+    }
+
+    /// Exempts the present leases from release, because work that outlives a savepoint uses them.
+    pub fn keep_leases(&mut self) {
+        self.used.values_mut().for_each(|used| used.leased_since = Default::default());
+    }
+
+    /// Gives up the leases that were taken since `mark` (E1).
+    pub fn release_leases(&mut self, txn: &mut Txn, mark: LockMark) {
+        let taken = self.used.iter().filter(|(_, used)| used.lease.is_some());
+        let later = taken.filter(|(_, used)| used.leased_since.iter().any(|at| *at >= mark));
+        let later: Vec<TableId> = later.map(|(id, _)| *id).collect();
+        for id in later {
+            self.leases.relied_on_at(txn.read_ts());
+            let Some(used) = self.used.get_mut(&id) else { continue };
+            if used.leased_since[0] < mark {
+                (used.write_lease, used.leased_since[1]) = (None, LockMark::default());
+                self.holder.holdings().leases.insert(id.0, Level::Structure.into());
+                continue;
+            }
+            if txn.isolation() == Isolation::Serializable && txn.has_read() {
+                // The client may have seen rows. A change that replaces the table's indexes would
+                // not show in the spans that were read.
+                txn.rely_on(&keys::descriptor(self.database, id));
+            }
+            self.holder.holdings().leases.remove(&id.0);
+            self.forget(id);
+        }
+    }
+
+    /// Gives up the schema locks of the tables that were first used since `mark` (E1).
+    ///
+    /// The commit still depends on any rows that were read under those locks. This is therefore
+    /// meant for denied statements, which have rarely read any.
+    pub fn release_schema_locks(&mut self, schema_locks: &mut SchemaLocks, mark: LockMark) {
+        let later = self.entered.extract_if(.., |_, entered| entered.since >= mark);
+        for id in later.map(|(id, _)| id).collect::<Vec<_>>() {
+            self.changing.remove(&id);
+            self.fenced.remove(&id);
+            self.searches.forget_change(id);
+            self.forget(id);
+            if let Some(schema_lock) = schema_locks.0.remove(&id) {
+                schema_lock.abandon();
+            }
+        }
+        self.set_schema_locks(schema_locks);
+    }
+}

@@ -1,0 +1,328 @@
+//! Reads and changes the roles descriptor, which all databases share.
+//!
+//! A transaction keeps its changes in memory and locks only their scopes (`role_scope`). The commit
+//! merges them into the latest version.
+//!
+//! - R1. A transaction holds a replicated lock on each scope that it has changed. It fails with
+//!   40001 if another transaction changed the scope first.
+//! - R2. Each statement sees the committed roles, with the transaction's own changes merged in.
+//! - R3. A transaction that stores a reference to a role locks that role FOR KEY SHARE, and then
+//!   finds that it still exists. DROP ROLE locks it FOR UPDATE, and then finds no reference.
+//! - R4. The descriptor is written under its schema lock, which drains the nodes' caches. The commit
+//!   takes that lock after it has stored its other writes, so it waits for no client meanwhile.
+//! - R5. Earlier releases take no scope locks. Until `Gate::ScopedLocks` opens, a change therefore
+//!   also takes the schema lock at once, and all DDL leases the descriptor for DROP ROLE to wait
+//!   for. Scope locks are taken either way, so the gate may open during a transaction.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::rights::Rights;
+use sql_catalog::descriptor::roles::{ROLES, Roles};
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_exec::OrSql;
+use sql_exec::row::FIRST_USER_TABLE;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{LockStrength, RowLock, Txn, WaitPolicy};
+use txn::version::Gate;
+
+use super::acquire::Found;
+use super::role_scope::{self, Scope};
+use super::{SchemaLocks, TxnCatalog, Used, concurrent_change, descriptors_of};
+use crate::level::Level;
+use crate::schema_lock::{self, SchemaLockGuard};
+use crate::{MAX_TABLES, codec, databases, keys};
+
+/// Maximum number of roles. Every session subject to privilege checks loads them all.
+pub const MAX_ROLES: usize = 10_000;
+
+/// A transaction's uncommitted changes and references to roles. A rollback restores an earlier
+/// value.
+#[derive(Clone, Default)]
+pub struct RoleChanges {
+    edit: Option<Edit>,
+    /// The roles that the transaction refers to and has not locked yet.
+    pub(super) named: BTreeSet<u32>,
+    /// The roles that no other transaction can drop.
+    kept: BTreeSet<u32>,
+}
+
+/// The changes, as the difference between two versions of the descriptor.
+#[derive(Clone)]
+struct Edit {
+    /// A committed version, or `None` if there was none.
+    base: Option<Arc<TableDescriptor>>,
+    /// That version with the transaction's changes.
+    own: Arc<TableDescriptor>,
+}
+
+/// Returns the roles that own, or have privileges on, an object or one of its parts.
+pub(super) fn roles_in(table: &TableDescriptor) -> BTreeSet<u32> {
+    let of_rights = |rights: &Rights| {
+        let grants = rights.grants.iter().flatten();
+        Vec::from_iter(grants.flat_map(|it| [it.grantee, it.grantor]).chain([rights.owner]))
+    };
+    let all = table.rights.parts.values().chain([&table.rights.own]).flat_map(of_rights);
+    let policies = table.row_security.policies.iter();
+    all.chain(policies.flat_map(|policy| policy.roles.iter().copied())).collect()
+}
+
+/// Returns whether a membership in `scopes` is part of a cycle.
+fn has_cycle(roles: &Roles, scopes: &BTreeSet<Scope>) -> bool {
+    let mut own =
+        roles.members.iter().filter(|it| scopes.contains(&Scope::Membership(it.role, it.member)));
+    own.any(|known| roles.authority(known.role).is_member_of(known.member))
+}
+
+fn is_scoped(txn: &Txn) -> bool {
+    txn.version().is_active(Gate::ScopedLocks)
+}
+
+impl TxnCatalog {
+    /// Returns the roles descriptor, or `None` if only the bootstrap role exists.
+    pub async fn roles(&mut self, txn: &mut Txn) -> Found {
+        self.table_by_id(txn, ROLES).await
+    }
+
+    /// Returns the roles as the current statement sees them (R2).
+    pub(super) async fn current_roles(&mut self, txn: &mut Txn) -> Found {
+        let used = self.used.get(&ROLES);
+        if let Some(used) = used.filter(|used| !used.is_stale && !used.is_browsed) {
+            return Ok(Some(used.table.clone()));
+        }
+        let mut lease = used.and_then(|used| used.lease.clone());
+        let is_in_use = lease.is_some();
+        let mut committed = self.committed_descriptor(ROLES).await?;
+        let needs_lease = self.statement.changes_schema && lease.is_none() && !is_scoped(txn);
+        if needs_lease && !self.holds_schema_lock(ROLES) && committed.is_some() {
+            lease = Box::pin(self.wait_for_lease(txn, ROLES, Level::Structure)).await?.0;
+            committed = self.committed_descriptor(ROLES).await?.or(committed);
+            match (&lease, &committed) {
+                (Some(lease), _) => self.note_held(txn, lease),
+                (None, Some(table)) => drop(self.unleased_writes.insert(ROLES, table.clone())),
+                (None, None) => {}
+            }
+        }
+        if let Some(edit) = &self.role_changes.edit {
+            self.role_changes.edit = Some(self.rebased(edit, committed.clone())?);
+        }
+        let own = self.role_changes.edit.as_ref().map(|edit| edit.own.clone());
+        let Some(table) = own.or(committed) else { return Ok(None) };
+        // The lease may protect references from before a savepoint, so a rollback keeps it.
+        self.enter(Used { lease, is_in_use, ..Used::of(table) });
+        Ok(self.known_by_id(ROLES).cloned())
+    }
+
+    /// Returns the contents of a version, seen from the session's database.
+    pub fn roles_of(&self, table: Option<&TableDescriptor>) -> Roles {
+        let roles = table.and_then(TableDescriptor::roles).cloned().unwrap_or_default();
+        match &self.presence {
+            Some(presence) if roles.here != self.database => roles.seen_from(&presence.database),
+            _ => roles,
+        }
+    }
+
+    /// Moves changes onto a later committed version (R1).
+    fn rebased(&self, edit: &Edit, committed: Option<Arc<TableDescriptor>>) -> SqlResult<Edit> {
+        let version = |table: &Option<Arc<TableDescriptor>>| table.as_ref().map(|it| it.version);
+        if version(&edit.base) == version(&committed) {
+            return Ok(edit.clone());
+        }
+        let [base, own, theirs] = [edit.base.as_deref(), Some(&*edit.own), committed.as_deref()]
+            .map(|table| self.roles_of(table));
+        let scopes = role_scope::changed(&base, &own);
+        if !scopes.is_disjoint(&role_scope::changed(&base, &theirs)) {
+            return Err(concurrent_change());
+        }
+        let merged = role_scope::merge(&theirs, &own, &scopes);
+        // Changes that are valid one by one may not be valid together. A retry reports the cause.
+        if has_cycle(&merged, &scopes) || merged.roles.len() > MAX_ROLES {
+            return Err(concurrent_change());
+        }
+        Ok(Edit { own: successor(committed.as_deref(), merged), base: committed })
+    }
+
+    /// Replaces the roles that the current statement has read with `new`, and locks what differs.
+    pub async fn change_roles(
+        &mut self,
+        txn: &mut Txn,
+        schema_locks: &mut SchemaLocks,
+        new: Roles,
+    ) -> SqlResult<()> {
+        let seen = self.current_roles(txn).await?;
+        let scopes = role_scope::changed(&self.roles_of(seen.as_deref()), &new);
+        if scopes.is_empty() {
+            return Ok(());
+        }
+        let base = self.role_changes.edit.as_ref().map_or(seen, |edit| edit.base.clone());
+        // A schema lock from before the gate opened is reused, or the commit would wait for it.
+        if base.is_some() && (!is_scoped(txn) || self.holds_schema_lock(ROLES)) {
+            Box::pin(self.begin_change_at(txn, schema_locks, ROLES, Level::Privileges)).await?;
+        }
+        self.lock_scopes(txn, role_scope::locks(&scopes, &new)).await?;
+        let created = new.roles.iter().filter(|role| scopes.contains(&Scope::Role(role.oid)));
+        let created: Vec<u32> = created.map(|role| role.oid).collect();
+        let edit = Edit { own: successor(base.as_deref(), new), base };
+        // The result is discarded: the rest of the statement may depend on the version that it read.
+        self.rebased(&edit, self.committed_descriptor(ROLES).await?)?;
+        self.role_changes.kept.extend(created);
+        self.changing.insert(ROLES);
+        let lease = self.used.remove(&ROLES).and_then(|used| used.lease);
+        self.enter(Used { is_in_use: lease.is_some(), lease, ..Used::of(edit.own.clone()) });
+        self.role_changes.edit = Some(edit);
+        Ok(())
+    }
+
+    /// Takes replicated locks, and leaves the transaction set to replicate further ones.
+    async fn lock_scopes(&self, txn: &mut Txn, locks: Vec<(Scope, LockStrength)>) -> SqlResult<()> {
+        txn.replicate_locks(true);
+        // A schema change limits its waits for rows. These locks stand for the objects themselves.
+        txn.set_lock_timeout(self.lock_timeout);
+        for strength in [LockStrength::Update, LockStrength::NoKeyUpdate, LockStrength::KeyShare] {
+            let wanted = locks.iter().filter(|(_, wanted)| *wanted == strength);
+            let keys: Vec<_> = wanted.map(|(scope, _)| scope.key()).collect();
+            if !keys.is_empty() {
+                let lock = RowLock { strength, policy: WaitPolicy::Block };
+                Box::pin(txn.get_many_locked(&keys, lock)).await.or_sql()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Records that the transaction may store a reference to a role (R3).
+    pub fn name_role(&mut self, role: u32) {
+        // The bootstrap role, the predefined roles and PUBLIC cannot be dropped.
+        if TableId(role) >= FIRST_USER_TABLE && !self.role_changes.kept.contains(&role) {
+            self.role_changes.named.insert(role);
+        }
+    }
+
+    /// Keeps the named roles from being dropped (R3), or fails with 42704. A statement calls this
+    /// after its privilege checks.
+    pub async fn keep_named_roles(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        let RoleChanges { named, kept, .. } = &self.role_changes;
+        let named: Vec<u32> = named.difference(kept).copied().collect();
+        if !named.is_empty() {
+            let locks = named.iter().map(|role| (Scope::Role(*role), LockStrength::KeyShare));
+            self.lock_scopes(txn, locks.collect()).await?;
+            let committed = self.committed_descriptor(ROLES).await?;
+            let roles = committed.as_deref().and_then(TableDescriptor::roles);
+            if let Some(role) =
+                named.iter().find(|it| roles.and_then(|all| all.role(**it)).is_none())
+            {
+                let text = format!("role {role} was concurrently dropped");
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
+            }
+        }
+        self.role_changes.named.clear();
+        self.role_changes.kept.extend(named);
+        Ok(())
+    }
+
+    /// Waits for the transactions that refer to a role, and keeps others from doing so (R3). Then
+    /// moves to the present and loads all descriptors of the session's database.
+    pub async fn begin_drop_of_role(
+        &mut self,
+        txn: &mut Txn,
+        schema_locks: &mut SchemaLocks,
+        role: u32,
+    ) -> SqlResult<()> {
+        let is_scoped = is_scoped(txn);
+        if !is_scoped && self.committed_descriptor(ROLES).await?.is_some() {
+            Box::pin(self.begin_change_at(txn, schema_locks, ROLES, Level::Structure)).await?;
+        }
+        let entry = |table: Option<Arc<TableDescriptor>>| table?.roles()?.role(role).cloned();
+        let before = entry(self.current_roles(txn).await?);
+        self.lock_scopes(txn, vec![(Scope::Role(role), LockStrength::Update)]).await?;
+        self.role_changes.kept.insert(role);
+        self.used.entry(ROLES).and_modify(|used| used.is_stale = true);
+        // The caller's privilege checks depend on the role's attributes.
+        if entry(self.current_roles(txn).await?) != before {
+            return Err(concurrent_change());
+        }
+        self.browse_present(txn).await?;
+        if !is_scoped {
+            txn.track_read(keys::descriptors(self.database));
+        }
+        Ok(())
+    }
+
+    /// Returns all databases for DROP ROLE, each with its descriptors unless it is the session's.
+    pub async fn search_databases(
+        &self,
+        txn: &mut Txn,
+        mut visit: impl FnMut(Database, Vec<TableDescriptor>),
+    ) -> SqlResult<()> {
+        // With R3 in force on all nodes, the commit need not depend on what the search has read.
+        let is_scoped = is_scoped(txn);
+        let all = if is_scoped { databases::browse(txn).await } else { databases::all(txn).await };
+        for database in all? {
+            let tables = match database.id {
+                id if id == self.database => Vec::new(),
+                id if is_scoped => peek_descriptors_of(txn, id).await?,
+                id => descriptors_of(txn, id).await?,
+            };
+            visit(database, tables);
+        }
+        Ok(())
+    }
+
+    /// Returns the state that [`TxnCatalog::restore_role_changes`] goes back to.
+    pub fn role_changes(&self) -> RoleChanges {
+        self.role_changes.clone()
+    }
+
+    /// Undoes later changes of the roles. The caller rolls back the transaction's locks.
+    pub fn restore_role_changes(&mut self, earlier: RoleChanges) {
+        self.role_changes = earlier;
+        self.used.entry(ROLES).and_modify(|used| used.is_stale = true);
+    }
+
+    /// Before the commit: merges the changes into the latest version and writes it (R4).
+    pub(super) async fn write_roles(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        self.keep_named_roles(txn).await?;
+        let Some(edit) = self.role_changes.edit.take() else { return Ok(()) };
+        let level = match self.entered.get(&ROLES) {
+            Some(entered) => entered.level,
+            None => {
+                txn.write_through([]).await.or_sql()?;
+                let (patience, level) = (self.patience(txn), Level::Privileges);
+                let lock = SchemaLockGuard::close(&self.leases, ROLES, level, patience, Vec::new());
+                let lock = lock.await?;
+                // The transaction keeps its snapshot, so it cannot order itself by reading the lock.
+                txn.commit_after(self.leases.env().clock.now());
+                txn.commit_before(lock.deadline());
+                schema_lock::open_with(txn, ROLES)?;
+                self.roles_lock = Some(lock);
+                level
+            }
+        };
+        let committed = self.read_committed_descriptor(ROLES).await?;
+        let mut table = (*self.rebased(&edit, committed.clone())?.own).clone();
+        match &committed {
+            Some(old) => table.version = level.next_version(old.version),
+            // An earlier release creates the descriptor without its schema lock.
+            None => txn.rely_on(&keys::roles()),
+        }
+        codec::check_writable(committed.as_deref(), &table, txn.version())?;
+        txn.put(keys::roles(), codec::encode_table(&table)).or_sql()
+    }
+}
+
+/// Returns the version that follows `base`, with these contents.
+fn successor(base: Option<&TableDescriptor>, roles: Roles) -> Arc<TableDescriptor> {
+    let mut table = Roles::first().with_roles(roles);
+    if let Some(base) = base {
+        table.version = Level::Privileges.next_version(base.version);
+    }
+    Arc::new(table)
+}
+
+async fn peek_descriptors_of(
+    txn: &mut Txn,
+    database: DatabaseId,
+) -> SqlResult<Vec<TableDescriptor>> {
+    let rows = txn.peek_span(keys::descriptors(database), MAX_TABLES).await.or_sql()?;
+    rows.iter().map(|(_, value)| codec::read_table(value, txn.version())).collect()
+}

@@ -1,0 +1,62 @@
+//! Keeps a role without privileges from holding schema locks and leases.
+//!
+//! Even a request for a schema lock makes other sessions queue. A role must therefore pass a
+//! statement's check twice: on the committed descriptor before the request, and under the lock.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_parse::Query;
+use sql_plan::Plan;
+use sql_values::error::{SqlResult, SqlState};
+use sql_values::types::SqlType;
+
+use super::StatementContext;
+
+impl StatementContext<'_> {
+    /// Returns the descriptor on which to check privileges before a lock is requested. Returns
+    /// `None` for a superuser, and for an object that has been dropped.
+    pub async fn before_lock(&mut self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        let catalog = &mut self.open.catalog;
+        match &self.current_role.bound {
+            None => Ok(None),
+            Some(_) if catalog.is_changed(id) => catalog.table_by_id(&mut self.open.txn, id).await,
+            Some(_) => catalog.committed_descriptor(id).await,
+        }
+    }
+
+    /// Plans a query that does not run yet. If the role may not run it, keeps no lease for it.
+    pub async fn plan_ahead(
+        &mut self,
+        query: &Query,
+        text: &str,
+        parameters: &[SqlType],
+    ) -> SqlResult<Arc<Plan>> {
+        let mark = self.open.catalog.mark_locks();
+        let plan = self.plan(query, text, parameters).await?;
+        match self.check_needs(&plan).await {
+            // The role may get the privilege in time. Each execution acquires its tables again.
+            Err(error) if error.state == SqlState::INSUFFICIENT_PRIVILEGE => {
+                self.open.catalog.release_leases(&mut self.open.txn, mark);
+            }
+            Err(error) if error.asks_for_another_attempt() => return Err(error),
+            // The execution reports any other error.
+            _ => {}
+        }
+        Ok(plan)
+    }
+
+    /// Acquires a table's schema lock for a change that `check` permits.
+    pub async fn begin_checked_change(
+        &mut self,
+        id: TableId,
+        check: impl Fn(&Self, &TableDescriptor) -> SqlResult<()>,
+    ) -> SqlResult<Arc<TableDescriptor>> {
+        if let Some(table) = Box::pin(self.before_lock(id)).await? {
+            check(self, &table)?;
+        }
+        let table = self.follow_change(id).await?;
+        check(self, &table)?;
+        Ok(table)
+    }
+}

@@ -1,0 +1,12 @@
+create role reader;
+create table other (id int primary key, n int);
+create table t (id int primary key, n int, m int, k int);
+create index t_m on t (m);
+create table child (id int primary key, t int references t);
+create table unrelated (id int primary key, t int);
+create table loose (id int primary key, n int, m int, k int);
+create function pass() returns trigger language plpgsql as 'begin return new; end';
+create trigger known before insert on t for each row execute function pass();
+alter table t add constraint positive check (id > 0) not valid;
+insert into other values (1, 0);
+insert into t values (1, 1, 1, 1);
