@@ -12,17 +12,13 @@ macro_rules! dispatch {
     ($($statement:ident: $word:literal;)*) => {
         /// Runs a change of the schema.
         pub async fn run(mut changer: SchemaChanger<'_>, change: &Ddl) -> SqlResult<Done> {
+            // The statements of a DO block are checked one by one.
             if !matches!(change, Ddl::DoBlock(_)) {
-                Box::pin(loads::apply_all(&mut changer.cx)).await?;
+                let name = match change { $(Ddl::$statement(statement) => name_of(statement),)* };
+                Box::pin(begin(&mut changer, change, name)).await?;
             }
-            match change {
+            let done = match change {
                 $(Ddl::$statement(statement) => {
-                    // The statements of a DO block are checked one by one.
-                    if !matches!(change, Ddl::DoBlock(_)) {
-                        changer.cx.check_not_read_only(name_of(statement))?;
-                        changer.enter().await?;
-                    }
-                    set_level(&mut changer, change).await?;
                     // Box the future in a separate frame, or this one would reserve space for every
                     // statement type.
                     fn boxed<'w>(
@@ -32,10 +28,10 @@ macro_rules! dispatch {
                         Box::pin(statement.run(changer))
                     }
                     let done = boxed(statement, &mut changer).await;
-                    let done = done.map_err(|error| unplaced(statement, error))?;
-                    changer.keep_named_roles().await.map(|()| done)
+                    done.map_err(|error| unplaced(statement, error))
                 })*
-            }
+            }?;
+            changer.keep_named_roles().await.map(|()| done)
         }
 
         /// Returns the statement's name if it cannot run in a transaction block.
@@ -52,15 +48,14 @@ pub fn changes_schemas(change: &Ddl) -> bool {
     matches!(change, Ddl::CreateSchema(_) | Ddl::DropSchema(_) | Ddl::AlterSchema(_))
 }
 
-fn set_level<'w>(
-    changer: &'w mut SchemaChanger<'_>,
-    change: &'w Ddl,
-) -> BoxFuture<'w, SqlResult<()>> {
-    Box::pin(async move {
-        let level = level::of(changer, change).await?;
-        changer.cx.open.catalog.set_change_level(level);
-        Ok(())
-    })
+/// Does what precedes every schema change.
+async fn begin(changer: &mut SchemaChanger<'_>, change: &Ddl, name: &str) -> SqlResult<()> {
+    Box::pin(loads::apply_all(&mut changer.cx)).await?;
+    changer.cx.check_not_read_only(name)?;
+    changer.enter().await?;
+    let level = Box::pin(level::of(changer, change)).await?;
+    changer.cx.open.catalog.set_change_level(level);
+    Ok(())
 }
 
 fn unplaced<R: Run>(_: &R, error: SqlError) -> SqlError {

@@ -139,7 +139,7 @@ alter system set hba_rules = 'host all all all reject'
 pause job :job
 resume job :job
 cancel job :job
-create schedule s for 'select 1' recurring '@daily'
+create schedule s recurring '30 2 * * *' as select 1
 pause schedule nightly
 resume schedule nightly
 drop schedule nightly

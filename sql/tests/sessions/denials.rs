@@ -81,15 +81,15 @@ async fn a_denied_statement_neither_requests_nor_keeps_a_lock() {
     let cluster = LocalCluster::new();
     let (here, mut root) = (engine(&cluster), session(&engine(&cluster)));
     ok(&mut root, SETUP).await;
-    ok(&mut root, "create schedule nightly for 'select 1' recurring '@daily'").await;
+    ok(&mut root, "create schedule nightly recurring '30 2 * * *' as select 1").await;
     ok(&mut root, "create table large as select generate_series(1, 200) n").await;
     ok(&mut root, "create index on large (n)").await;
     let job = ok(&mut root, "show jobs").await[0].split(',').next().unwrap().to_owned();
     let (role, here) = login(&here, "guest", "defaultdb").await.unwrap();
     let mut guest = Session::new(here, "guest", "defaultdb", &[]).unwrap().of_role(role);
 
-    // Each case with and without the savepoint of an exception handler.
-    let mut texts = Vec::new();
+    // Each case after a savepoint, and all of them under exception handlers.
+    let (mut texts, mut handled) = (Vec::new(), String::new());
     for (text, state) in cases() {
         let text = text.replace(":job", &job);
         let parsed = sql_parse::parse(&text).unwrap().remove(0).statement;
@@ -99,14 +99,15 @@ async fn a_denied_statement_neither_requests_nor_keeps_a_lock() {
                 continue;
             }
             Statement::Ddl(_) | Statement::Query(_) if state == "42501" => {
-                let body = format!("execute $q${text}$q$; raise 'allowed'");
+                let body = format!("execute $q${text}$q$; raise 'allowed: %', $q${text}$q$");
                 let handler = "exception when insufficient_privilege then null";
-                texts.push((format!("begin; do $$ begin {body}; {handler}; end $$"), "00000"));
+                handled += &format!("begin {body}; {handler}; end;");
             }
             _ => {}
         }
         texts.push((format!("begin; savepoint s; {text}"), state));
     }
+    texts.push((format!("begin; do $$ begin {handled} end $$"), "00000"));
 
     let mut failures = Vec::new();
     ok(&mut root, USE_ALL).await;

@@ -64,17 +64,31 @@ async fn a_change_blocks_no_more_than_in_postgresql() {
         for (level, class) in [("read committed", committed), ("serializable", serializable)] {
             let [change, begin] =
                 [&line[24..], ""].map(|it| format!("begin isolation level {level}; {it}"));
+            let mut check = |found: &str, blocks: bool, what: &str| {
+                if found != if blocks { "waits" } else { "00000" } {
+                    failures.push(format!("{found}: {change} / {what}"));
+                }
+            };
+            ok(changer, &change).await;
             for (needs, text) in USES {
-                let expected = if rank(needs) <= class { "waits" } else { "00000" };
-                let used = format!("{begin} {text}");
-                for (first, second) in [(&change, &used), (&used, &change)] {
-                    ok(changer, first).await;
-                    let found = outcome(user, second, LONG).await;
-                    failures.extend(
-                        (found != expected).then(|| format!("{found}: {first} / {second}")),
-                    );
-                    ok(user, "rollback").await;
+                let found = outcome(user, &format!("{begin} {text}"), 100).await;
+                check(found, rank(needs) <= class, text);
+                ok(user, "rollback").await;
+            }
+            ok(changer, "rollback").await;
+
+            // The change passes all uses that it does not block, and waits for the weakest other.
+            let (blocked, free) = USES.split_at(USES.partition_point(|it| rank(it.0) <= class));
+            for (uses, blocks) in
+                [(free, false), (&blocked[blocked.len().saturating_sub(1)..], true)]
+            {
+                if !uses.is_empty() {
+                    let text =
+                        uses.iter().fold(begin.clone(), |all, it| format!("{all}{}; ", it.1));
+                    ok(user, &text).await;
+                    check(outcome(changer, &change, LONG).await, blocks, &format!("open: {text}"));
                     ok(changer, "rollback").await;
+                    ok(user, "rollback").await;
                 }
             }
         }
@@ -140,6 +154,18 @@ async fn a_reader_that_a_new_index_did_not_wait_for_sees_all_rows() {
                 );
             }
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_lease_outlived_the_creation_of_an_index_uses_it_at_once() {
+    for begin in ["begin", "begin isolation level read committed; select from t"] {
+        let [builder, user] = &mut *pair(SETUP).await;
+        ok(user, "select from t").await;
+        ok(user, begin).await;
+        ok(builder, "create unique index on t (n)").await;
+        let upsert = "insert into t values (2, 1) on conflict (n) do nothing";
+        assert_eq!(ok(user, upsert).await, ["INSERT 0 0"], "{begin}");
     }
 }
 

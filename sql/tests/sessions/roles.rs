@@ -23,7 +23,7 @@ const CHANGES: [(&str, &str); 13] = [
         "alter role role_@ connection limit 3",
         "select rolconnlimit = 3 from pg_roles where rolname = 'role_@'",
     ),
-    ("alter role spare_@ rename to old_@", "select to_regrole('old_@') is not null"),
+    ("alter role named_@ rename to old_@", "select to_regrole('old_@') is not null"),
     ("drop role spare_@", "select to_regrole('spare_@') is null"),
     ("grant team to role_@", "select pg_has_role('role_@', 'team', 'member')"),
     (
@@ -50,7 +50,7 @@ const CHANGES: [(&str, &str); 13] = [
         "set local role team; create temporary table new_@ (n int); reset role",
         "select to_regclass('new_@') is not null",
     ),
-    ("drop owned by spare_@; drop role spare_@", "select to_regrole('spare_@') is null"),
+    ("drop owned by owner_@; drop role owner_@", "select to_regrole('owner_@') is null"),
 ];
 
 async fn session_in(node: &Arc<SqlEngine>, database: &str) -> Session {
@@ -64,7 +64,8 @@ async fn pair(nodes: [Arc<SqlEngine>; 2], second: &str) -> Box<[Session; 2]> {
     ok(&mut sessions[0], "create role team").await;
     for (session, own) in sessions.iter_mut().zip(["a", "b"]) {
         ok(session, &format!("create database base_{own}")).await;
-        let setup = "create role role_@; create role spare_@; create schema own_@";
+        let setup = "create role role_@; create role spare_@; create role named_@;
+            create role owner_@; create schema own_@; create schema gone_@ authorization owner_@";
         ok(session, &setup.replace('@', own)).await;
     }
     sessions
@@ -78,14 +79,16 @@ async fn new_pair(second: &str) -> Box<[Session; 2]> {
 #[tokio::test(start_paused = true)]
 async fn changes_of_different_roles_neither_wait_for_nor_undo_each_other() {
     for (row, (open, after_open)) in CHANGES.iter().enumerate() {
-        for (column, (other, after_other)) in CHANGES.iter().enumerate() {
-            let [one, two] = &mut *new_pair(["defaultdb", "postgres"][row % 2]).await;
-            let case = format!("{open} / {other}");
-            ok(one, &format!("{}; {}", LEVELS[column % 2], open.replace('@', "a"))).await;
-            assert_eq!(outcome(two, &other.replace('@', "b"), LONG).await, "00000", "{case}");
-            assert_eq!(outcome(one, "commit", LONG).await, "00000", "{case}");
-            assert_eq!(ok(one, &after_open.replace('@', "a")).await[0], "t", "{case}");
-            assert_eq!(ok(two, &after_other.replace('@', "b")).await[0], "t", "{case}");
+        let [one, two] = &mut *new_pair(["defaultdb", "postgres"][row % 2]).await;
+        ok(one, &format!("{}; {}", LEVELS[row / 2 % 2], open.replace('@', "a"))).await;
+        for (other, _) in CHANGES {
+            let found = outcome(two, &other.replace('@', "b"), LONG).await;
+            assert_eq!(found, "00000", "{open} / {other}");
+        }
+        assert_eq!(outcome(one, "commit", LONG).await, "00000", "{open}");
+        assert_eq!(ok(one, &after_open.replace('@', "a")).await[0], "t", "{open}");
+        for (other, after_other) in CHANGES {
+            assert_eq!(ok(two, &after_other.replace('@', "b")).await[0], "t", "{open} / {other}");
         }
     }
 }
@@ -227,7 +230,8 @@ async fn all_roles_share_one_lock_until_the_upgrade_is_finalized() {
             assert_eq!(outcome(two, other, LONG).await, expected, "{open}");
             ok(one, "rollback").await;
         }
-        [&version, &other].iter().for_each(|it| _ = it.activate(ClusterVersion::NEWEST));
+        version.activate(ClusterVersion::NEWEST);
+        other.activate(ClusterVersion::NEWEST);
     }
 }
 

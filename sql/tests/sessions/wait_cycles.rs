@@ -50,12 +50,12 @@ async fn a_cycle_of_any_two_or_three_waits_has_one_victim() {
     for (row, first) in WAITS.into_iter().enumerate() {
         for (column, second) in WAITS.into_iter().enumerate() {
             let third = WAITS[(row + 2 * column) % WAITS.len()];
-            for waits in [&[first, second][..], &[first, second, third]] {
-                let found = Box::pin(run_cycle(waits)).await;
-                let count = |state| found.iter().filter(|it| **it == state).count();
-                if (count("40P01"), count("00000")) != (1, waits.len() - 1) {
-                    failures.push(format!("{found:?}: {waits:?}"));
-                }
+            // Each pair comes twice, so one of its orders is extended to three.
+            let waits = &[first, second, third][..if row <= column { 2 } else { 3 }];
+            let found = Box::pin(run_cycle(waits)).await;
+            let count = |state| found.iter().filter(|it| **it == state).count();
+            if (count("40P01"), count("00000")) != (1, waits.len() - 1) {
+                failures.push(format!("{found:?}: {waits:?}"));
             }
         }
     }

@@ -498,6 +498,10 @@ pub(super) async fn alter_below(
     action: &AlterAction,
     notices: &mut Vec<Notice>,
 ) -> SqlResult<()> {
+    if matches!(action, AlterAction::Attach { .. } | AlterAction::Detach(_)) {
+        // The other partitions do not change, and stay unlocked.
+        return Ok(());
+    }
     for child in &old.family.children {
         let Some(changed) = change_below(changer, old, child.table, action, notices).await? else {
             continue;

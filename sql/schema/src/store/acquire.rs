@@ -8,8 +8,8 @@
 //! - U3. Each statement checks the privileges committed when it first uses the table. They come
 //!   from the node's cache or, during a change, from a read outside the transaction.
 //! - U4. A new index does not wait for readers. A transaction uses a version with a further index
-//!   only if it reads at or after the start of that version's lease, because the index is empty
-//!   before. A writer must maintain the index, so it advances or fails.
+//!   only if its snapshot has that index, which is empty before. A writer must maintain the index,
+//!   so it advances or fails.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -394,12 +394,20 @@ impl TxnCatalog {
         if is_leased || self.has_old_snapshot(txn) && !self.is_exclusive(id) {
             current = self.committed_descriptor(id).await?;
         }
+        let mut is_usable = false;
+        if let (true, Some(used), Some(current)) = (is_leased, self.used.get(&id), &current) {
+            is_usable = reads_alike(&used.table, current);
+            if !is_usable && Level::Structure.agrees(&used.table, current) {
+                // The lease has outlived the creation of an index, which the snapshot may contain.
+                let read = Box::pin(txn.peek(keys::descriptor(self.database, id))).await;
+                is_usable =
+                    decoded(read, txn.version())?.is_some_and(|it| reads_alike(&it, current));
+            }
+        }
         let Some(used) = self.used.get_mut(&id) else { return Ok(()) };
         used.is_stale = false;
         match current.filter(|current| current.version != used.table.version) {
-            Some(current) if is_leased && reads_alike(&used.table, &current) => {
-                used.table = current;
-            }
+            Some(current) if is_usable => used.table = current,
             Some(current) => Arc::make_mut(&mut used.table).rights.clone_from(&current.rights),
             None => {}
         }
