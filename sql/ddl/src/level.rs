@@ -49,7 +49,7 @@ pub(crate) fn adds_foreign_key(action: &AlterAction) -> bool {
 
 fn is_passive(action: &AlterAction) -> bool {
     match action {
-        AlterAction::Nothing | AlterAction::Cluster(_) => true,
+        AlterAction::Nothing | AlterAction::TuneColumn { .. } | AlterAction::Cluster(_) => true,
         AlterAction::Options { said, .. } => {
             said.iter().all(|(name, _)| PASSIVE_OPTIONS.iter().any(|it| name.starts_with(it)))
         }

@@ -24,6 +24,8 @@ lock shared.mine, secret
 lock shared.peek
 lock shown in access share mode
 reindex table secret
+reindex index secret_n
+cluster secret using secret_n
 truncate secret
 truncate shared.mine, visible
 refresh materialized view kept
@@ -85,6 +87,7 @@ alter domain amount set not null
 alter domain amount rename to t
 alter collation plain owner to guest
 alter extension citext update
+alter statistics spread rename to t
 alter schema closed rename to t
 alter schema shared owner to guest
 alter function shared.one() immutable
@@ -108,6 +111,7 @@ grant select on secret to guest
 grant select (id) on secret to guest
 grant usage on sequence counter to guest
 grant select on all tables in schema public to guest
+grant usage on type mood to guest
 grant usage on schema closed to guest
 grant select on large object 50000 to guest
 grant staff to guest
@@ -128,6 +132,7 @@ drop extension citext
 drop function shared.one()
 drop trigger guard on secret
 drop policy everyone on secret
+drop statistics spread
 drop schema closed
 drop role spare
 drop database postgres

@@ -20,12 +20,13 @@ const USE_ALL: &str = "begin;
         lo_put(50000, 0, 'y') from shown, kept;
     grant select on secret, visible, shown, kept, counter to spare;
     grant execute on function shared.one() to spare;
-    grant usage on schema closed, shared to spare;
+    grant usage on schema closed, shared to spare; grant usage on type mood to spare;
+    alter statistics spread set statistics 5;
     alter role staff createdb; alter role boss createdb; alter role spare createdb";
 
 /// Needs the strongest lock on every object.
 const CHANGE_ALL: &str = "begin;
-    lock shared.mine, shared.my_whole;
+    lock shared.mine, shared.my_whole; drop statistics spread;
     drop table secret, visible, whole cascade; drop sequence counter; drop type mood, pair;
     drop domain amount; drop collation plain; drop extension citext;
     drop function shared.one(), pass(); select lo_unlink(50000); drop schema closed;
@@ -63,7 +64,7 @@ fn every_kind_of_schema_change_has_a_denied_case() {
     }
     let mut missing = BTreeSet::from(sql_parse::changes!(names));
     // These need no privilege and take no lock.
-    for name in ["DoBlock", "DropOperator", "AlterStatistics", "DropStatistics"] {
+    for name in ["DoBlock", "DropOperator"] {
         missing.remove(name);
     }
     for (text, _) in cases() {
@@ -86,7 +87,6 @@ async fn a_denied_statement_neither_requests_nor_keeps_a_lock() {
     ok(&mut root, "create index on large (n)").await;
     let job = ok(&mut root, "show jobs").await[0].split(',').next().unwrap().to_owned();
     let (role, here) = login(&here, "guest", "defaultdb").await.unwrap();
-    let mut guest = Session::new(here, "guest", "defaultdb", &[]).unwrap().of_role(role);
 
     // Each case after a savepoint, and all of them under exception handlers.
     let (mut texts, mut handled) = (Vec::new(), String::new());
@@ -110,21 +110,26 @@ async fn a_denied_statement_neither_requests_nor_keeps_a_lock() {
     texts.push((format!("begin; do $$ begin {handled} end $$"), "00000"));
 
     let mut failures = Vec::new();
+    let mut guests = Vec::new();
     ok(&mut root, USE_ALL).await;
     for (text, state) in &texts {
-        let found = outcome(&mut guest, text, 100).await;
-        failures.extend((found != *state).then(|| format!("beside a user: {found}: {text}")));
-        ok(&mut guest, "rollback").await;
-    }
-    ok(&mut root, "rollback").await;
-    for (text, _) in &texts {
-        outcome(&mut guest, text, 5_000).await;
-        let found = outcome(&mut root, CHANGE_ALL, 8_000).await;
-        failures.extend((found != "00000").then(|| format!("afterwards: {found}: {text}")));
-        ok(&mut guest, "rollback").await;
-        ok(&mut root, "rollback").await;
+        let guest = Session::new(here.clone(), "guest", "defaultdb", &[]).unwrap();
+        let mut guest = guest.of_role(role).with_number(guests.len() as u32 + 1);
+        let found = outcome(&mut guest, text, 500).await;
+        failures.extend((found != *state).then(|| format!("{found}: {text}")));
+        guests.push(guest);
     }
     assert!(failures.is_empty(), "{failures:#?}");
+    ok(&mut root, "rollback").await;
+
+    // All their transactions are still open.
+    if outcome(&mut root, CHANGE_ALL, 8_000).await != "00000" {
+        let holders = "select query from pg_locks join pg_stat_activity using (pid)";
+        panic!(
+            "locks are kept by {:#?}",
+            ok(&mut guests[0], &format!("rollback; {holders}")).await
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]

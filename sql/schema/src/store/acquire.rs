@@ -414,6 +414,18 @@ impl TxnCatalog {
         Ok(())
     }
 
+    /// Brings the leased descriptors up to date, and returns whether any has a new version.
+    pub async fn refresh_leased(&mut self, txn: &mut Txn) -> SqlResult<bool> {
+        let leased = self.used.iter().filter(|(id, used)| **id != ROLES && used.lease.is_some());
+        let versions: Vec<_> = leased.map(|(id, used)| (*id, used.table.version)).collect();
+        let mut has_changed = false;
+        for (id, version) in versions {
+            self.refresh_privileges(txn, id).await?;
+            has_changed |= self.known_by_id(id).is_some_and(|table| table.version != version);
+        }
+        Ok(has_changed)
+    }
+
     /// The latest committed version of a descriptor that this transaction has not changed.
     pub async fn committed_descriptor(&self, id: TableId) -> Found {
         match self.leases.by_id(self.place(id), Level::Privileges) {
