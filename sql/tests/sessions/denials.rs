@@ -21,7 +21,7 @@ const USE_ALL: &str = "begin;
     grant select on secret, visible, shown, kept, counter to spare;
     grant execute on function shared.one() to spare;
     grant usage on schema closed, shared to spare; grant usage on type mood to spare;
-    alter statistics spread set statistics 5;
+    create table twin (like secret including statistics);
     alter role staff createdb; alter role boss createdb; alter role spare createdb";
 
 /// Needs the strongest lock on every object.

@@ -9,6 +9,7 @@ use txn::testing::LocalCluster;
 use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 
 use super::denials::outcome;
+use super::schema::pause;
 use super::{engine, ok, session, state};
 
 const SETUP: &str = include_str!("../../testdata/locks/levels-setup.sql");
@@ -142,7 +143,7 @@ async fn a_reader_that_a_new_index_did_not_wait_for_sees_all_rows() {
                 ok(builder, find).await;
                 for _ in 0..2 {
                     assert_eq!(ok(reader, find).await[0], "1", "{case}");
-                    super::schema::pause(200).await;
+                    pause(200).await;
                 }
                 ok(reader, "insert into t values (301, 301); savepoint s").await;
                 assert_eq!(state(reader, "insert into t values (302, 7)").await, "23505", "{case}");
@@ -205,4 +206,55 @@ async fn a_new_index_waits_for_readers_until_the_upgrade_is_finalized() {
         }
         version.activate(ClusterVersion::NEWEST);
     }
+}
+
+/// Job queues such as pg-boss add a partition in this way, while their workers poll.
+#[tokio::test(start_paused = true)]
+async fn a_queue_gets_its_partition_beside_running_workers() {
+    let setup = "create table queue (name text primary key, is_paused bool default false);
+        create table job (name text, id serial, is_done bool default false, primary key (name, id))
+            partition by list (name);
+        create table common partition of job default;
+        alter table common add foreign key (name) references queue deferrable initially deferred;
+        insert into queue values ('old');
+        create function add_queue(name text) returns void language plpgsql as $$ begin
+            insert into queue values (name);
+            execute format('create table %I (like job including defaults)', name);
+            execute format('alter table %I add primary key (name, id)', name);
+            execute format('alter table %I add foreign key (name) references queue', name);
+            perform pg_sleep(0.2);
+            execute format('alter table job attach partition %I for values in (%L)', name, name);
+        end $$";
+    let work = [
+        "insert into common (name) select name from queue where name = 'old'",
+        "with next as (select id from common where name = 'old' and not is_done
+            and not exists (select from queue where is_paused) limit 1 for update skip locked)
+        update common c set is_done = true from next where c.name = 'old' and c.id = next.id",
+    ];
+    let cluster = LocalCluster::new();
+    let nodes = [engine(&cluster), engine(&cluster)];
+    let open = async |number: usize| {
+        let mut session = Box::new(session(&nodes[number % 2]));
+        ok(&mut session, "set default_transaction_isolation = 'read committed'").await;
+        session
+    };
+    let mut creator = open(0).await;
+    ok(&mut creator, setup).await;
+    let workers = (0..4).map(async |number| {
+        let mut worker = open(number).await;
+        for _ in 0..20 {
+            assert_eq!(outcome(&mut worker, work[number / 2], 1_000).await, "00000");
+            pause(110).await;
+        }
+    });
+    let create = async {
+        for name in ["first", "second"] {
+            pause(300).await;
+            let text =
+                format!("begin; select pg_advisory_xact_lock(1), add_queue('{name}'); commit");
+            assert_eq!(outcome(&mut creator, &text, 1_000).await, "00000");
+        }
+    };
+    tokio::join!(futures::future::join_all(workers), create);
+    assert_eq!(ok(&mut creator, "select count(*) from job").await[0], "40");
 }
