@@ -171,6 +171,22 @@ async fn a_node_whose_lease_outlived_the_creation_of_an_index_uses_it_at_once() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_writer_that_waits_for_a_new_index_lets_the_migration_go_on() {
+    for level in ["read committed", "serializable"] {
+        let [changer, writer] = &mut *pair(SETUP).await;
+        ok(changer, "begin; create index on t (n)").await;
+        ok(writer, &format!("begin isolation level {level}; select 1")).await;
+        let write = outcome(writer, "insert into t values (2)", 9_000);
+        let change = async {
+            pause(3_000).await;
+            outcome(changer, "alter table t add x int default 7; commit", LONG).await
+        };
+        assert_eq!(tokio::join!(write, change), ("00000", "00000"), "{level}");
+        assert_eq!(ok(writer, "commit; select x from t where id = 2").await[1], "7");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_validation_beside_writers_commits() {
     let [changer, writer] = &mut *pair(SETUP).await;
     let validate = "alter table t validate constraint positive";

@@ -353,7 +353,14 @@ impl TxnCatalog {
             return Ok(());
         }
         let mut lease = self.cached_lease(id, Level::Writes);
-        if lease.is_none() {
+        if lease.is_none() && self.used.get(&id).is_some_and(|used| !used.is_in_use) {
+            lease = Box::pin(self.queue_as_writer(txn, id)).await?;
+            if !self.used.get(&id).is_some_and(Used::lacks_write_protection) {
+                // The table has been dropped, or was read without a lease.
+                self.holder.holdings().leases.remove(&id.0);
+                return Ok(());
+            }
+        } else if lease.is_none() {
             lease = Box::pin(self.wait_for_lease(txn, id, Level::Writes)).await?.0;
             if self.may_begin_later(txn) {
                 Box::pin(txn.try_catch_up()).await.or_sql()?;
@@ -384,6 +391,20 @@ impl TxnCatalog {
         }
         (used.write_lease, used.leased_since[1]) = (Some(lease), self.mark);
         Ok(())
+    }
+
+    /// Waits for a `Writes` lease on a table that has only been looked up, and acquires it again.
+    ///
+    /// The transaction holds no lease on the table meanwhile. The change that it waits for may go on
+    /// to alter the structure, and would otherwise wait for it in turn.
+    async fn queue_as_writer(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<Option<Lease>> {
+        self.holder.holdings().leases.remove(&id.0);
+        self.forget(id);
+        let lease = self.wait_for_lease(txn, id, Level::Writes).await?.0;
+        lease.iter().for_each(|lease| self.note_held(txn, lease));
+        self.fetch(txn, id).await?;
+        self.refresh_privileges(txn, id).await?;
+        Ok(lease)
     }
 
     /// Brings the privileges of a table up to date, once per statement (U3).

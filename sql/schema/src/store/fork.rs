@@ -12,6 +12,9 @@ use crate::level::Level;
 impl TxnCatalog {
     /// Copies the state for nested statements.
     pub fn fork(&self) -> TxnCatalog {
+        let mut used = self.used.clone();
+        // The calling statement may be reading any of these tables.
+        used.values_mut().for_each(|used| used.is_in_use = true);
         TxnCatalog {
             leases: self.leases.clone(),
             statistics: self.statistics.clone(),
@@ -19,7 +22,7 @@ impl TxnCatalog {
             database: self.database,
             presence: self.presence.clone(),
             databases: None,
-            used: self.used.clone(),
+            used,
             names: self.names.clone(),
             changing: self.changing.clone(),
             entered: self.entered.clone(),
