@@ -393,6 +393,13 @@ impl TxnCatalog {
         Ok(())
     }
 
+    /// Records that a plan is about to access the rows of these tables.
+    pub fn note_access(&mut self, tables: &[(TableId, u64)]) {
+        for (id, _) in tables {
+            self.used.entry(*id).and_modify(|used| used.is_in_use = true);
+        }
+    }
+
     /// Waits for a `Writes` lease on a table that has only been looked up, and acquires it again.
     ///
     /// The transaction holds no lease on the table meanwhile. The change that it waits for may go on

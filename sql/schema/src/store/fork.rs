@@ -12,9 +12,6 @@ use crate::level::Level;
 impl TxnCatalog {
     /// Copies the state for nested statements.
     pub fn fork(&self) -> TxnCatalog {
-        let mut used = self.used.clone();
-        // The calling statement may be reading any of these tables.
-        used.values_mut().for_each(|used| used.is_in_use = true);
         TxnCatalog {
             leases: self.leases.clone(),
             statistics: self.statistics.clone(),
@@ -22,7 +19,7 @@ impl TxnCatalog {
             database: self.database,
             presence: self.presence.clone(),
             databases: None,
-            used,
+            used: self.used.clone(),
             names: self.names.clone(),
             changing: self.changing.clone(),
             entered: self.entered.clone(),
