@@ -87,6 +87,11 @@ impl StatementContext<'_> {
             return Ok(());
         }
         self.current_role = self.current_role().await?;
+        if self.current_role.bound.is_some() {
+            for (name, _) in &lock.tables {
+                Box::pin(self.check_lockable(name, lock.mode)).await?;
+            }
+        }
         let mut seen = BTreeSet::new();
         for (name, only) in &lock.tables {
             let Some(named) = self.find_lockable(name, lock.mode).await? else { continue };
@@ -124,6 +129,28 @@ impl StatementContext<'_> {
                     .flat_map(|view| &view.names)
                     .map(|name| (name.table, reader.clone()));
                 left.extend(children.chain(behind).rev().filter(|(id, _)| !seen.contains(id)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the privileges on a relation and on those behind it, before any is locked (K4).
+    async fn check_lockable(&mut self, name: &Name, mode: TableLockMode) -> SqlResult<()> {
+        let Some(named) = self.find_lockable(name, mode).await? else { return Ok(()) };
+        let (mut left, mut seen) =
+            (vec![(named, self.current_role.bound.clone())], BTreeSet::new());
+        while let Some((id, role)) = left.pop() {
+            let OpenTxn { txn, catalog, .. } = &mut *self.open;
+            let Some(table) = catalog.read_current(txn, id).await? else { continue };
+            if !matches!(table.object_kind(), ObjectKind::Table | ObjectKind::View) {
+                continue;
+            }
+            if let Some(role) = role {
+                check_may_lock(&role, &table, mode)?;
+            }
+            if let Some(view) = table.view().filter(|_| seen.insert(id)) {
+                let reader = self.reader_behind(&table).await?;
+                left.extend(view.names.iter().map(|name| (name.table, reader.clone())));
             }
         }
         Ok(())
