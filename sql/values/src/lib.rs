@@ -11,6 +11,7 @@ pub mod secret;
 pub mod stack;
 
 pub mod encoding;
+pub mod interner;
 pub mod interrupt;
 pub mod temp;
 pub mod trigram;

@@ -5,7 +5,8 @@
 //! - G2. Callers see a routine as a [`Function`], like a built-in one.
 
 use sql_values::error::SqlResult;
-use sql_values::types::{SqlType, kept};
+use sql_values::interner::intern;
+use sql_values::types::SqlType;
 
 use super::TableDescriptor;
 use crate::function::{
@@ -191,6 +192,8 @@ impl RoutineDescriptor {
 
     /// Returns the interned `Function` for this routine. `group` is its descriptor.
     pub fn function(&self, group: &TableDescriptor) -> SqlResult<&'static Function> {
+        /// The heap size of a parameter's name and types.
+        const PARAMETER_BYTES: usize = 160;
         // Interned values are never freed, so the key leaves out the body and the options.
         let signature = (self.oid, &self.parameters, self.result, &self.aggregate);
         let flags = (self.is_set, self.is_procedure, self.writes, self.strict, self.volatility);
@@ -227,7 +230,10 @@ impl RoutineDescriptor {
                 writes: self.writes,
             },
         };
-        let parts = kept(format!("parts of {content}"), parts)?;
+        // The content spells out row types, which the signature only refers to.
+        let texts = parts.written.defaults.iter().map(String::len).sum::<usize>();
+        let bytes = texts + parts.name.len() + PARAMETER_BYTES * (1 + self.parameters.len());
+        let parts = intern(&content, || Ok((parts, bytes)))?;
         let body = match &self.aggregate {
             None => Body::UserFunction(&parts.written),
             Some(aggregate) => {
@@ -235,7 +241,8 @@ impl RoutineDescriptor {
                     aggregate.clone();
                 let group = group.id.0;
                 let folded = UserAggregate { group, state, start, step, end, end_takes_all };
-                Body::UserAggregate(kept(format!("aggregate of {content}"), folded)?)
+                let bytes = folded.start.as_ref().map_or(0, String::len);
+                Body::UserAggregate(intern(&content, || Ok((folded, bytes)))?)
             }
         };
         let function = Function {
@@ -252,7 +259,7 @@ impl RoutineDescriptor {
             body,
             kernel: None,
         };
-        kept(content, function)
+        intern(&content, || Ok((function, 0)))
     }
 }
 

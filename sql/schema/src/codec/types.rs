@@ -2,6 +2,7 @@
 
 use prost::Message;
 use sql_values::error::SqlResult;
+use sql_values::interner::stored;
 use sql_values::types::{
     CollationDef, CompositeType, Derivation, DomainCheck, DomainType, EnumType, Field, Identity,
     Label, NamedCollation, RangeType, SqlType, UserType,
@@ -241,7 +242,7 @@ pub(super) fn encode_collation(collation: &NamedCollation) -> Collation {
 
 pub(super) fn decode_collation(collation: Collation) -> SqlResult<&'static NamedCollation> {
     let Collation { oid, schema, name, locale, is_icu, is_deterministic } = collation;
-    CollationDef { oid, schema, name, locale, is_icu, is_deterministic }.kept()
+    stored(|| CollationDef { oid, schema, name, locale, is_icu, is_deterministic }.kept())
 }
 
 /// Encodes the type's own collation, if any.
@@ -252,7 +253,8 @@ pub(super) fn collation_of(ty: SqlType) -> Option<Collation> {
 
 /// See [`collation_of`].
 pub(super) fn with_collation(ty: SqlType, collation: Option<Collation>) -> SqlResult<SqlType> {
-    ty.collated(collation.map(decode_collation).transpose()?.map(Derivation::Implicit))
+    let derivation = collation.map(decode_collation).transpose()?.map(Derivation::Implicit);
+    stored(|| ty.collated(derivation))
 }
 
 /// Decodes a type, using the accompanying definition if it is user-defined.
@@ -287,9 +289,11 @@ pub(super) fn decode_made(made: StoredUserType) -> SqlResult<UserType> {
         return Ok(match range.is_multirange {
             true => {
                 let ty = RangeType { identity: other, subtype, multirange: identity };
-                UserType::Multirange(ty.kept()?)
+                UserType::Multirange(stored(|| ty.kept())?)
             }
-            false => UserType::Range(RangeType { identity, subtype, multirange: other }.kept()?),
+            false => UserType::Range(stored(|| {
+                RangeType { identity, subtype, multirange: other }.kept()
+            })?),
         });
     }
     let Some(domain) = made.domain else {
@@ -299,7 +303,7 @@ pub(super) fn decode_made(made: StoredUserType) -> SqlResult<UserType> {
         };
         let fields = made.fields.into_iter().map(field).collect::<SqlResult<_>>()?;
         let ty = CompositeType { identity, fields, names: None };
-        return ty.kept().map(UserType::Composite);
+        return stored(|| ty.kept()).map(UserType::Composite);
     };
     let checks = domain.checks.into_iter().map(|check| DomainCheck {
         oid: check.oid,
@@ -314,7 +318,7 @@ pub(super) fn decode_made(made: StoredUserType) -> SqlResult<UserType> {
         default: domain.default.map(Into::into),
         checks: checks.collect(),
     };
-    ty.kept().map(UserType::Domain)
+    stored(|| ty.kept()).map(UserType::Domain)
 }
 
 pub(super) fn encode_enum(ty: &EnumType) -> Enumeration {
@@ -338,14 +342,14 @@ pub(super) fn decode_enum(ty: Enumeration) -> SqlResult<&'static EnumType> {
         place: label.place.into(),
         text: label.text.into(),
     });
-    EnumType {
+    let ty = EnumType {
         oid: ty.oid,
         array_oid: ty.array_oid,
         schema: ty.schema.into(),
         name: ty.name.into(),
         labels: labels.collect(),
-    }
-    .kept()
+    };
+    stored(|| ty.kept())
 }
 
 /// Encodes a type as its stable PostgreSQL OID and its modifier.

@@ -14,9 +14,10 @@ use std::hash::{Hash, Hasher};
 
 pub use icu::IcuOrder;
 
-use super::{Collation, SqlType, TypeId, kept};
+use super::{Collation, SqlType, TypeId};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::identifier::quoted_identifier;
+use crate::interner::{intern, string_bytes};
 
 /// The oid of the database's collation.
 pub const DEFAULT_COLLATION: u32 = 100;
@@ -98,10 +99,14 @@ impl CollationDef {
 
     /// Interns the collation for the life of the process. Fails with 22023 for an invalid locale.
     pub fn kept(self) -> SqlResult<&'static NamedCollation> {
-        let order =
-            self.is_icu.then(|| IcuOrder::new(&self.locale, self.is_deterministic)).transpose()?;
-        let folded = order.as_ref().map(|order| IcuOrder::folded(order.text())).transpose()?;
-        kept(format!("collation {self:?}"), NamedCollation { def: self, order, folded })
+        intern(&self, || {
+            let open = || IcuOrder::new(&self.locale, self.is_deterministic);
+            let order = self.is_icu.then(open).transpose()?;
+            let folded = order.as_ref().map(|order| IcuOrder::folded(order.text())).transpose()?;
+            let texts =
+                string_bytes(&self.schema) + string_bytes(&self.name) + 4 * self.locale.len();
+            Ok((NamedCollation { def: self.clone(), order, folded }, texts + size_of::<IcuOrder>()))
+        })
     }
 }
 
@@ -216,10 +221,11 @@ impl SqlType {
     pub fn collated(self, derivation: Option<Derivation>) -> SqlResult<SqlType> {
         let over = self.uncollated();
         let Some(derivation) = derivation.filter(|_| over.is_collatable()) else { return Ok(over) };
-        let element =
-            over.element().map(|element| element.collated(Some(derivation))).transpose()?;
-        let ty = CollatedType { over, derivation, element };
-        kept(format!("collated {ty:?}"), ty).map(SqlType::Collated)
+        let ty = intern((over.version(), derivation), || {
+            let element = over.element().map(|element| element.collated(Some(derivation)));
+            Ok((CollatedType { over, derivation, element: element.transpose()? }, 0))
+        });
+        ty.map(SqlType::Collated)
     }
 
     /// Removes the collation. A domain keeps its declared collation.

@@ -6,17 +6,28 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::sync::Arc;
 use std::sync::atomic::{self, AtomicU32};
+use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf, BufMut};
 
 use super::definition::{Codec, Form, TypeDef};
 use super::record::{self, DEPTH_MAX, Names, Record};
-use super::user::{Identity, kept};
+use super::user::Identity;
 use super::wire::{invalid, read_sized, too_short, write_sized};
-use super::{Datum, SqlType, TextFormat};
+use super::{Datum, SqlType};
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::interner::{intern, string_bytes};
+
+/// The first OID of an anonymous row type. Real objects never get OIDs in this range.
+const FIRST_ANONYMOUS_OID: u32 = 0xff00_0000;
+/// Maximum fields, labels and checks of a type, counting those of the types in it. Descriptors and
+/// many operations expand a type in full, and each level of nesting can multiply its size.
+const PARTS_MAX: usize = 1_000_000;
+/// An anonymous row type keeps the shapes of the anonymous rows in it up to this many parts.
+const ANONYMOUS_PARTS_MAX: usize = 4_096;
+/// It also keeps them only up to this depth.
+const ANONYMOUS_DEPTH_MAX: usize = 32;
 
 /// A composite type definition.
 #[derive(Clone, Debug)]
@@ -47,7 +58,9 @@ pub(super) static COMPOSITE: TypeDef = TypeDef {
 };
 
 const CODEC: Codec = Codec {
-    parse: |ty, text, format| parse(of(ty)?, text, format),
+    parse: |ty, text, format| {
+        of(ty)?.parse_with(text, &|ty, word| Datum::parse_text(ty, word, format))
+    },
     write: |value, ty, format, out| match (value, ty) {
         (Datum::Record(values), SqlType::Composite(ty)) => {
             let types = ty.fields.iter().map(|field| field.ty);
@@ -75,25 +88,93 @@ fn of(ty: SqlType) -> SqlResult<&'static CompositeType> {
     }
 }
 
+fn is_anonymous(ty: SqlType) -> bool {
+    matches!(ty, SqlType::Composite(ty) if ty.identity.oid >= FIRST_ANONYMOUS_OID)
+}
+
+/// True if the types have at most `parts` parts, with rows nested at most `depth` deep.
+fn fits(types: impl Iterator<Item = SqlType>, mut parts: usize, depth: usize) -> bool {
+    let mut pending: Vec<(SqlType, usize)> = types.map(|ty| (ty, depth)).collect();
+    while let Some((ty, depth)) = pending.pop() {
+        let count = match ty.uncollated() {
+            SqlType::Composite(_) if depth == 0 => return false,
+            SqlType::Composite(ty) => {
+                pending.extend(ty.fields.iter().map(|field| (field.ty, depth - 1)));
+                1
+            }
+            SqlType::Array(element) => {
+                pending.push((element.scalar(), depth));
+                0
+            }
+            SqlType::Domain(ty) => {
+                pending.push((ty.over, depth));
+                ty.checks.len()
+            }
+            SqlType::Range(ty) | SqlType::Multirange(ty) => {
+                pending.push((ty.subtype, depth));
+                1
+            }
+            SqlType::Enum(ty) => 1 + ty.labels.len(),
+            _ => 1,
+        };
+        let Some(left) = parts.checked_sub(count) else { return false };
+        parts = left;
+    }
+    true
+}
+
+/// Interns a list of fields and their names. Types that differ only in their identity, such as
+/// those of a database's copies, share both.
+fn shared_fields(fields: &[(&str, SqlType)]) -> SqlResult<&'static (Vec<Field>, &'static Names)> {
+    let key: Vec<_> = fields.iter().map(|(name, ty)| (name, ty.version())).collect();
+    intern(key, || {
+        if !fits(fields.iter().map(|(_, ty)| *ty), PARTS_MAX, usize::MAX) {
+            let text = format!("a row type may have at most {PARTS_MAX} nested fields and labels");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+        }
+        let words: Vec<&str> = fields.iter().map(|(name, _)| *name).collect();
+        let names: &'static Names = intern(&words, || {
+            let bytes = words.iter().map(|name| 32 + string_bytes(name)).sum();
+            Ok((words.iter().map(|name| Arc::from(*name)).collect(), bytes))
+        })?;
+        let list = names.iter().zip(fields);
+        let list = list.map(|(name, (_, ty))| Field { name: Cow::Borrowed(&**name), ty: *ty });
+        Ok(((list.collect(), names), size_of::<Field>() * fields.len()))
+    })
+}
+
 impl CompositeType {
     /// Interns the type for the life of the process.
     pub fn kept(self) -> SqlResult<&'static CompositeType> {
-        let names: Names = self.fields.iter().map(|field| Arc::from(&*field.name)).collect();
-        let ty = CompositeType { names: None, ..self };
-        kept(format!("composite {ty:?}"), CompositeType { names: Some(names), ..ty })
+        let fields: Vec<_> = self.fields.iter().map(|field| (&*field.name, field.ty)).collect();
+        let (fields, names) = shared_fields(&fields)?;
+        intern((&self.identity, std::ptr::from_ref(fields)), || {
+            let (fields, names) = (Cow::Borrowed(&fields[..]), Some(Arc::clone(names)));
+            let identity = self.identity.clone();
+            Ok((CompositeType { identity, fields, names }, self.identity.heap_bytes()))
+        })
     }
 
-    /// Returns an anonymous row type for these columns, identified by a synthetic oid.
+    /// Returns an anonymous row type for these columns, identified by a synthetic oid. If the
+    /// anonymous rows in it are large or deep, they become `record`. A loop that nests a row in
+    /// itself therefore needs only a few types.
     pub fn of_columns(columns: &[(String, SqlType)]) -> SqlResult<&'static CompositeType> {
-        /// Real objects never get oids in this range.
-        static NEXT: AtomicU32 = AtomicU32::new(0xff00_0000);
-        let oid =
-            *kept(format!("columns {columns:?}"), NEXT.fetch_add(1, atomic::Ordering::Relaxed))?;
-        let (schema, name) = (Cow::Borrowed("pg_catalog"), Cow::Borrowed("record"));
-        let field = |(name, ty): &(String, SqlType)| Field { name: name.clone().into(), ty: *ty };
-        let fields = columns.iter().map(field).collect();
-        let identity = Identity { oid, array_oid: 0, schema, name };
-        CompositeType { identity, fields, names: None }.kept()
+        static NEXT: AtomicU32 = AtomicU32::new(FIRST_ANONYMOUS_OID);
+        let nested = columns.iter().map(|(_, ty)| *ty).filter(|ty| is_anonymous(*ty));
+        let keeps_shapes = fits(nested, ANONYMOUS_PARTS_MAX, ANONYMOUS_DEPTH_MAX);
+        let field =
+            |ty: SqlType| if is_anonymous(ty) && !keeps_shapes { SqlType::Record } else { ty };
+        let fields: Vec<_> = columns.iter().map(|(name, ty)| (&**name, field(*ty))).collect();
+        let (fields, names) = shared_fields(&fields)?;
+        // The OID is taken only after the charge succeeds, so the counter stays in its range.
+        let slot = intern(std::ptr::from_ref(fields), || Ok((OnceLock::new(), 0)))?;
+        Ok(slot.get_or_init(|| {
+            let oid = NEXT.fetch_add(1, atomic::Ordering::Relaxed);
+            let (schema, name) = (Cow::Borrowed("pg_catalog"), Cow::Borrowed("record"));
+            let identity = Identity { oid, array_oid: 0, schema, name };
+            let (fields, names) = (Cow::Borrowed(&fields[..]), Some(Arc::clone(names)));
+            CompositeType { identity, fields, names }
+        }))
     }
 
     /// Builds a value. Missing trailing fields are NULL.
@@ -105,6 +186,11 @@ impl CompositeType {
             row = row.with_types(types);
         }
         Datum::Record(Arc::new(row))
+    }
+
+    /// Parses a record such as `(1,"a b",)`, and each field with `input`.
+    pub fn parse_with(&self, text: &str, input: FieldInput<'_>) -> SqlResult<Datum> {
+        parse(self, text, input)
     }
 
     /// Converts a stored value, or a value of another version of the type, to this version.
@@ -136,8 +222,11 @@ fn malformed(text: &str, detail: &str) -> SqlError {
     .detail(detail)
 }
 
-/// Parses a record such as `(1,"a b",)`. Whitespace is significant only inside the parentheses.
-fn parse(ty: &CompositeType, text: &str, format: &TextFormat) -> SqlResult<Datum> {
+/// Reads the text of a field of a type.
+type FieldInput<'f> = &'f dyn Fn(SqlType, &str) -> SqlResult<Datum>;
+
+/// Whitespace is significant only inside the parentheses.
+fn parse(ty: &CompositeType, text: &str, input: FieldInput<'_>) -> SqlResult<Datum> {
     let is_blank = |c: char| c.is_ascii_whitespace() || c == '\x0b';
     let Some(body) = text.trim_start_matches(is_blank).strip_prefix('(') else {
         return Err(malformed(text, "Missing left parenthesis."));
@@ -164,7 +253,7 @@ fn parse(ty: &CompositeType, text: &str, format: &TextFormat) -> SqlResult<Datum
                 c => word.push(c),
             }
         }
-        values.push(Datum::parse_text(field.ty, &word, format)?);
+        values.push(input(field.ty, &word)?);
     }
     if chars.next_if_eq(&')').is_none() {
         return Err(malformed(text, "Too many columns."));

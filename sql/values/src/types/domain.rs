@@ -7,8 +7,9 @@
 use std::borrow::Cow;
 
 use super::SqlType;
-use super::user::{Identity, kept};
+use super::user::Identity;
 use crate::error::SqlResult;
+use crate::interner::{intern, string_bytes};
 
 /// A domain definition.
 #[derive(Clone, Debug)]
@@ -26,7 +27,7 @@ pub struct DomainType {
 }
 
 /// A domain's check constraint.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DomainCheck {
     /// Its oid in `pg_constraint`.
     pub oid: u32,
@@ -41,6 +42,13 @@ pub struct DomainCheck {
 impl DomainType {
     /// Interns the type for the life of the process.
     pub fn kept(self) -> SqlResult<&'static DomainType> {
-        kept(format!("domain {self:?}"), self)
+        let DomainType { identity, over, not_null, default, checks } = &self;
+        intern((identity, over.version(), not_null, default, checks), || {
+            let of_check = |check: &DomainCheck| {
+                size_of::<DomainCheck>() + string_bytes(&check.name) + string_bytes(&check.expr)
+            };
+            let texts = identity.heap_bytes() + default.as_deref().map_or(0, string_bytes);
+            Ok((self.clone(), texts + checks.iter().map(of_check).sum::<usize>()))
+        })
     }
 }

@@ -15,16 +15,16 @@ use std::hash::{Hash, Hasher};
 use bytes::BufMut;
 
 use super::definition::{Codec, Form, TypeDef};
-use super::user::kept;
 use super::{Bound, Datum, Range, SqlType, TypeId, wire};
 use crate::error::{SqlError, SqlResult, SqlState};
+use crate::interner::{intern, string_bytes};
 
 /// The smallest sort key digit. No key ends in it, so there is always room before a key.
 const FIRST_DIGIT: u16 = 2;
 const DIGITS: u32 = 254;
 
 /// A label of an enum.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Label {
     /// Its oid in `pg_enum`.
     pub oid: u32,
@@ -108,7 +108,25 @@ impl Hash for EnumType {
 impl EnumType {
     /// Interns the type for the life of the process (E2). Fails with 54000 at the size limit.
     pub fn kept(self) -> SqlResult<&'static EnumType> {
-        kept(format!("enum {self:?}"), self)
+        let EnumType { oid, array_oid, schema, name, labels } = &self;
+        intern((oid, array_oid, schema, name, labels), || {
+            // A copy of a database changes only the OIDs, so its enums share the keys and texts.
+            let words: Vec<_> = labels.iter().map(|label| (&*label.place, &*label.text)).collect();
+            let shared: &'static Vec<(Vec<u8>, String)> = intern(&words, || {
+                let bytes = words.iter().map(|(place, text)| 64 + place.len() + string_bytes(text));
+                let owned = words.iter().map(|(place, text)| (place.to_vec(), (*text).to_owned()));
+                Ok((owned.collect(), bytes.sum()))
+            })?;
+            let labels = labels.iter().zip(shared).map(|(label, (place, text))| Label {
+                oid: label.oid,
+                place: Cow::Borrowed(place),
+                text: Cow::Borrowed(text),
+            });
+            let bytes =
+                string_bytes(schema) + string_bytes(name) + size_of::<Label>() * words.len();
+            let (schema, name) = (schema.clone(), name.clone());
+            Ok((EnumType { schema, name, labels: labels.collect(), ..self }, bytes))
+        })
     }
 
     /// The value of a label.

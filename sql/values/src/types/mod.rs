@@ -37,6 +37,7 @@ mod range_type;
 mod record;
 mod refcursor;
 pub mod regconfig;
+mod size;
 mod snapshot;
 mod string;
 mod style;
@@ -75,12 +76,15 @@ pub use numeric::Numeric;
 pub use range::{Bound, Range};
 pub use range_type::RangeType;
 pub use record::{Names, Record};
+pub use size::{datum_bytes, heap_bytes};
 pub use snapshot::snapshot_of;
 pub use string::{NAME_MAX, byte_in, cut_bytes, internal_char, shown_byte};
 pub use style::{DateOrder, DateStyle, IntervalStyle, TextStyle};
 pub use text::TextFormat;
-pub use user::{Identity, UserType, kept};
+pub use user::{Identity, UserType};
 pub use wire::checked_text;
+
+pub use crate::interner::kept;
 
 /// Generates the type enums from a list of variants, each with an optional modifier and a
 /// definition.

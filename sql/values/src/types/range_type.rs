@@ -7,8 +7,9 @@ use std::borrow::Cow;
 use super::SqlType;
 use super::definition::{Form, TypeDef};
 use super::range::{MULTIRANGE_CODEC, MULTIRANGE_FUNCTIONS, RANGE_CODEC, RANGE_FUNCTIONS};
-use super::user::{Identity, kept};
+use super::user::Identity;
 use crate::error::SqlResult;
+use crate::interner::intern;
 
 /// A user-defined range type's definition.
 #[derive(Clone, Debug)]
@@ -57,6 +58,9 @@ pub(super) static MULTIRANGE: TypeDef = TypeDef {
 impl RangeType {
     /// Interns the type for the life of the process.
     pub fn kept(self) -> SqlResult<&'static RangeType> {
-        kept(format!("range {self:?}"), self)
+        let RangeType { identity, subtype, multirange } = &self;
+        intern((identity, subtype.version(), multirange), || {
+            Ok((self.clone(), identity.heap_bytes() + multirange.heap_bytes()))
+        })
     }
 }

@@ -1,7 +1,5 @@
-//! User-defined types. A type refers to a definition that is interned for the life of the process.
-//! The total size of the definitions is limited.
+//! User-defined types. A type refers to a definition in the [interner](crate::interner).
 
-use std::any::Any;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -9,10 +7,8 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Mutex, PoisonError};
 
 use super::{CompositeType, DomainType, EnumType, Field, RangeType, SqlType};
-use crate::error::{SqlError, SqlResult, SqlState};
-
-/// Maximum total size of interned definitions.
-const KEPT_BYTES_MAX: usize = 64 << 20;
+use crate::error::SqlResult;
+use crate::interner::string_bytes;
 
 /// A user-defined type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -30,7 +26,7 @@ pub enum UserType {
 }
 
 /// The oids and name of a user-defined type.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Identity {
     /// The oid in `pg_type`.
     pub oid: u32,
@@ -40,6 +36,12 @@ pub struct Identity {
     pub schema: Cow<'static, str>,
     /// The type name.
     pub name: Cow<'static, str>,
+}
+
+impl Identity {
+    pub(super) fn heap_bytes(&self) -> usize {
+        string_bytes(&self.schema) + string_bytes(&self.name)
+    }
 }
 
 impl UserType {
@@ -185,8 +187,17 @@ macro_rules! by_oid {
 
 by_oid!(CompositeType, DomainType, RangeType);
 
-/// User-defined types that plans refer to by number, each with its lookup key.
-static NUMBERED: Mutex<Vec<(String, SqlType)>> = Mutex::new(Vec::new());
+/// A type together with the address of its definition, which tells its versions apart.
+pub(super) type Version = (SqlType, Option<usize>);
+
+/// User-defined types that plans refer to by number.
+struct Numbered {
+    types: Vec<SqlType>,
+    positions: BTreeMap<Version, usize>,
+}
+
+static NUMBERED: Mutex<Numbered> =
+    Mutex::new(Numbered { types: Vec::new(), positions: BTreeMap::new() });
 
 impl SqlType {
     /// Returns a number that identifies the type within this process, for passing it to functions.
@@ -195,13 +206,12 @@ impl SqlType {
         if UserType::of(self.element().unwrap_or(self)).is_none() {
             return i64::from(self.oid()) << 32 | i64::from(self.typmod() as u32);
         }
-        let content = format!("{self:?}");
         // Nothing panics under this lock. The list is bounded by the interned types.
-        let mut numbered = NUMBERED.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = numbered.iter().position(|(known, _)| *known == content);
-        let at = known.unwrap_or_else(|| {
-            numbered.push((content, self));
-            numbered.len() - 1
+        let Numbered { types, positions } =
+            &mut *NUMBERED.lock().unwrap_or_else(PoisonError::into_inner);
+        let at = *positions.entry(self.version()).or_insert_with(|| {
+            types.push(self);
+            types.len() - 1
         });
         -1 - at as i64
     }
@@ -213,52 +223,30 @@ impl SqlType {
             return Some(known.with_typmod(number as i32));
         }
         let numbered = NUMBERED.lock().unwrap_or_else(PoisonError::into_inner);
-        numbered.get(usize::try_from(-1 - number).ok()?).map(|(_, ty)| *ty)
+        numbered.types.get(usize::try_from(-1 - number).ok()?).copied()
     }
-}
-
-#[derive(Default)]
-struct Interner {
-    types: BTreeMap<String, &'static (dyn Any + Send + Sync)>,
-    bytes: usize,
-}
-
-static KEPT: Mutex<Interner> = Mutex::new(Interner { types: BTreeMap::new(), bytes: 0 });
-
-/// Interns a definition for the life of the process. `content` must uniquely identify it and its
-/// version. Fails with 54000 at the size limit.
-pub fn kept<T: Any + Send + Sync>(content: String, ty: T) -> SqlResult<&'static T> {
-    // Nothing panics under this lock.
-    let mut kept = KEPT.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(known) = kept.types.get(&content).and_then(|known| known.downcast_ref()) {
-        return Ok(known);
-    }
-    // The key describes the whole definition, so its length estimates the size.
-    let bytes = size_of::<T>() + 3 * content.len();
-    if kept.bytes + bytes > KEPT_BYTES_MAX {
-        let text = "too many type and function definitions on this node";
-        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
-            .hint("Restart the node to free obsolete definitions."));
-    }
-    kept.bytes += bytes;
-    let ty: &'static T = Box::leak(Box::new(ty));
-    kept.types.insert(content, ty);
-    Ok(ty)
 }
 
 impl SqlType {
+    /// Returns the address of the user-defined type's definition, or that of its element's.
+    fn definition(self) -> Option<usize> {
+        Some(match UserType::of(self).or_else(|| UserType::of(self.element()?))? {
+            UserType::Enum(ty) => std::ptr::from_ref(ty).addr(),
+            UserType::Composite(ty) => std::ptr::from_ref(ty).addr(),
+            UserType::Domain(ty) => std::ptr::from_ref(ty).addr(),
+            UserType::Range(ty) | UserType::Multirange(ty) => std::ptr::from_ref(ty).addr(),
+        })
+    }
+
+    /// Identifies the type and its definition within this process, in constant time. Definitions
+    /// are interned, so equal ones have the same address.
+    pub(super) fn version(self) -> Version {
+        (self, self.definition())
+    }
+
     /// True if both are the same user-defined type, or arrays of it, with different definitions.
     pub fn is_other_version_of(self, other: SqlType) -> bool {
-        let definition = |ty: SqlType| {
-            Some(match UserType::of(ty).or_else(|| UserType::of(ty.element()?))? {
-                UserType::Enum(ty) => std::ptr::from_ref(ty).addr(),
-                UserType::Composite(ty) => std::ptr::from_ref(ty).addr(),
-                UserType::Domain(ty) => std::ptr::from_ref(ty).addr(),
-                UserType::Range(ty) | UserType::Multirange(ty) => std::ptr::from_ref(ty).addr(),
-            })
-        };
-        // Definitions are interned, so equal ones have the same address.
-        self == other && definition(self) != definition(other)
+        self == other && self.definition() != other.definition()
     }
 
     /// True if the type is or contains the type or collation with this oid.

@@ -1,0 +1,195 @@
+//! Definitions of types, collations and function signatures, kept for the life of the process.
+//!
+//! Types are `Copy` and plans borrow them, so nothing records whether a definition is still in
+//! use, and safe code cannot free one. Three rules keep the memory small and fairly shared:
+//!
+//! - I1. Equal definitions are stored once. The table holds a fingerprint instead of a key, and a
+//!   definition refers to the ones that it contains by address.
+//! - I2. A new definition is charged to the role whose statement needs it ([`Payer`]). A role that
+//!   has used its share fails alone.
+//! - I3. Decoding a stored definition is never refused ([`stored`]), because its creator has paid
+//!   for it, possibly on another node.
+
+use std::any::{Any, TypeId};
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, Hash, RandomState};
+use std::pin::Pin;
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+
+use crate::error::{SqlError, SqlResult, SqlState};
+
+/// The share of one role.
+pub const ROLE_BYTES_MAX: usize = 64 << 20;
+/// The limit for all roles together, and separately for [`Payer::Node`].
+const TOTAL_BYTES_MAX: usize = 512 << 20;
+/// The table's overhead for one definition.
+const ENTRY_BYTES: usize = 80;
+
+/// The account that new definitions are charged to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Payer {
+    /// The bootstrap role and the node's background work.
+    Node,
+    /// Any other role, by OID.
+    Role(u32),
+    /// Stored definitions, which have no limit (I3).
+    Catalog,
+}
+
+thread_local! {
+    /// Set for the duration of a poll, so it follows a task from thread to thread.
+    static PAYER: Cell<Payer> = const { Cell::new(Payer::Node) };
+}
+
+impl Payer {
+    /// Runs `future` and charges its new definitions to this account.
+    pub fn charge<F: Future + ?Sized>(
+        self,
+        mut future: Pin<&mut F>,
+    ) -> impl Future<Output = F::Output> {
+        std::future::poll_fn(move |context| self.within(|| future.as_mut().poll(context)))
+    }
+
+    fn within<T>(self, run: impl FnOnce() -> T) -> T {
+        /// Restores the outer account, also after a panic.
+        struct Restore(Payer);
+
+        impl Drop for Restore {
+            fn drop(&mut self) {
+                PAYER.set(self.0);
+            }
+        }
+
+        let _outer = Restore(PAYER.replace(self));
+        run()
+    }
+
+    /// Returns the bytes that this account has used on this node.
+    pub fn used(self) -> usize {
+        table().accounts.of(self)
+    }
+}
+
+/// Runs `decode` without charging the current role (I3).
+pub fn stored<T>(decode: impl FnOnce() -> T) -> T {
+    Payer::Catalog.within(decode)
+}
+
+#[derive(Default)]
+struct Accounts {
+    used: BTreeMap<Payer, usize>,
+    of_all_roles: usize,
+}
+
+impl Accounts {
+    fn of(&self, payer: Payer) -> usize {
+        self.used.get(&payer).copied().unwrap_or(0)
+    }
+
+    fn charge(&mut self, payer: Payer, bytes: usize) -> SqlResult<()> {
+        let used = self.of(payer).saturating_add(bytes);
+        let (whose, limit) = match payer {
+            Payer::Role(_) if used > ROLE_BYTES_MAX => ("This role has", ROLE_BYTES_MAX),
+            Payer::Role(_) if self.of_all_roles + bytes > TOTAL_BYTES_MAX => {
+                ("The ordinary roles have", TOTAL_BYTES_MAX)
+            }
+            Payer::Node if used > TOTAL_BYTES_MAX => ("The bootstrap role has", TOTAL_BYTES_MAX),
+            _ => {
+                self.used.insert(payer, used);
+                self.of_all_roles += if matches!(payer, Payer::Role(_)) { bytes } else { 0 };
+                return Ok(());
+            }
+        };
+        let text = "too many type and function definitions on this node";
+        Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
+            .detail(format!("{whose} loaded {} MiB of definitions.", limit >> 20))
+            .hint("Restart the node to free obsolete definitions."))
+    }
+}
+
+#[derive(Default)]
+struct Table {
+    definitions: BTreeMap<Fingerprint, &'static (dyn Any + Send + Sync)>,
+    accounts: Accounts,
+}
+
+fn table() -> MutexGuard<'static, Table> {
+    static TABLE: LazyLock<Mutex<Table>> = LazyLock::new(Mutex::default);
+    // Nothing panics under this lock.
+    TABLE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A 128-bit hash under secret keys, so clients cannot construct a collision.
+type Fingerprint = [u64; 2];
+
+fn fingerprint(key: impl Hash) -> Fingerprint {
+    static HASHERS: LazyLock<[RandomState; 2]> = LazyLock::new(Default::default);
+    HASHERS.each_ref().map(|hasher| hasher.hash_one(&key))
+}
+
+/// Returns the definition that `key` identifies. If it is new, `make` returns it and its heap size.
+/// Fails with 54000 if the current account is full.
+pub fn intern<T: Any + Send + Sync>(
+    key: impl Hash,
+    make: impl FnOnce() -> SqlResult<(T, usize)>,
+) -> SqlResult<&'static T> {
+    let key = fingerprint((TypeId::of::<T>(), key));
+    let find = |table: &Table| {
+        let known: &'static (dyn Any + Send + Sync) = *table.definitions.get(&key)?;
+        known.downcast_ref::<T>()
+    };
+    if let Some(known) = find(&table()) {
+        return Ok(known);
+    }
+    // `make` may intern the parts of the definition, so it runs without the lock.
+    let (definition, heap_bytes) = make()?;
+    let mut table = table();
+    if let Some(known) = find(&table) {
+        return Ok(known);
+    }
+    table.accounts.charge(PAYER.get(), size_of::<T>() + heap_bytes + ENTRY_BYTES)?;
+    let definition: &'static T = Box::leak(Box::new(definition));
+    table.definitions.insert(key, definition);
+    Ok(definition)
+}
+
+/// Interns a definition that `content` describes in full, including its version.
+pub fn kept<T: Any + Send + Sync>(content: String, definition: T) -> SqlResult<&'static T> {
+    intern(&content, || Ok((definition, content.len())))
+}
+
+/// Estimates the heap size of a string, with the allocator's overhead.
+pub fn string_bytes(text: &str) -> usize {
+    text.len() + 16
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_role_that_has_used_its_share_fails_alone() {
+        let load = |payer: Payer, key: u32, bytes: usize| {
+            payer
+                .within(|| intern(("share", key), || Ok((key, bytes))))
+                .map_err(|error| error.state)
+        };
+        let (greedy, other) = (Payer::Role(1), Payer::Role(2));
+        assert_eq!(load(greedy, 1, ROLE_BYTES_MAX - 100), Ok(&1));
+        assert_eq!(load(greedy, 2, 0), Err(SqlState::PROGRAM_LIMIT_EXCEEDED));
+        assert_eq!(load(other, 2, 0), Ok(&2));
+        assert_eq!(load(greedy, 2, 0), Ok(&2), "a loaded definition costs nothing");
+        assert!(greedy.within(|| stored(|| intern("stored", || Ok((3, 1_000))))).is_ok());
+        assert_eq!(PAYER.get(), Payer::Node);
+    }
+
+    #[test]
+    fn all_roles_together_leave_room_for_the_bootstrap_role() {
+        let mut accounts = Accounts::default();
+        let fits = |role: &u32| accounts.charge(Payer::Role(*role), ROLE_BYTES_MAX).is_ok();
+        assert_eq!((0..100).filter(fits).count(), TOTAL_BYTES_MAX / ROLE_BYTES_MAX);
+        accounts.charge(Payer::Node, TOTAL_BYTES_MAX).unwrap();
+        accounts.charge(Payer::Node, 1).unwrap_err();
+    }
+}
