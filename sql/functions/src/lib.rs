@@ -21,7 +21,6 @@ mod arithmetic;
 mod trigonometry;
 
 mod aggregate;
-mod backtrack;
 mod binary;
 mod comparable;
 mod encoding;
@@ -34,11 +33,16 @@ mod numeric;
 mod ordered_set;
 mod overlap;
 mod random;
-mod search;
 mod size;
 mod statistics;
 mod unicode;
 mod variance;
+
+mod char_set;
+
+mod regular;
+
+mod case_mapping;
 
 mod as_of;
 mod naming;
@@ -119,7 +123,7 @@ mod text_search;
 mod json;
 mod registry;
 
-pub use cast::{cast, input, output, parsed_bytes};
+pub use cast::{cast, input, output, parsed_bytes, with_names};
 pub use information_schema::{Sizes, specific_name};
 pub use registry::registry;
 pub use routine::parameter_default;

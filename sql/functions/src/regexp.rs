@@ -1,4 +1,4 @@
-//! The `regexp_*` functions. The match operators are in `text`.
+//! The `regexp_*` functions. The match operators are in `pattern`.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -6,59 +6,53 @@ use std::sync::Arc;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
-use super::backtrack::Groups;
-use super::pattern::{RegexOptions, regex};
-use super::search::{Expression, Search, after};
+use super::case_mapping::split_rules;
+use super::regular::{Expression, Groups, Matches, Purpose, RegexOptions, is_match};
 use super::signature::*;
 use super::{EvalContext, Function, SetRows};
 
 /// Memory overhead of one array element.
 const PART_BYTES: usize = size_of::<Datum>() + 32;
 
-/// Iterates over matches, including an empty match directly after another match.
-struct Matches<'t> {
-    expression: &'t Expression,
-    text: &'t str,
-    search: Search<'t>,
-    /// Earliest start of the next match.
-    from: usize,
+/// A call's own arguments, and the options from its flags and its collation.
+struct Call<'c> {
+    args: &'c [Datum],
+    options: RegexOptions,
 }
 
-impl<'t> Matches<'t> {
-    fn new(expression: &'t Expression, text: &'t str, from: usize) -> Self {
-        Matches { expression, text, search: Search::new(expression, text), from }
+impl<'c> Call<'c> {
+    /// `flags` is the position of the optional flags.
+    fn new(args: &'c [Datum], flags: usize) -> SqlResult<Self> {
+        let (args, rules) = split_rules(args);
+        let letters = if flags < args.len() { text(args, flags)? } else { "" };
+        Ok(Call { args, options: RegexOptions::of(letters, rules)? })
     }
 
-    fn next(&mut self, ctx: &EvalContext<'_>) -> SqlResult<Option<Groups>> {
-        if self.from > self.text.len() {
-            return Ok(None);
+    /// Like [`Call::new`], for a function that rejects the `g` flag.
+    fn not_global(args: &'c [Datum], flags: usize, function: &str) -> SqlResult<Self> {
+        let call = Call::new(args, flags)?;
+        if call.options.global {
+            let text = format!("{function}() does not support the \"global\" option");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
         }
-        let Some(start) = self.search.next(ctx, self.from)? else { return Ok(None) };
-        let Some(found) = self.expression.groups(ctx, self.text, start)? else { return Ok(None) };
-        let Some(whole) = whole(&found) else { return Ok(None) };
-        self.from = after(self.text, whole);
-        ctx.spend(1)?;
-        Ok(Some(found))
+        Ok(call)
     }
-}
 
-/// Returns the range of the whole match.
-fn whole(found: &Groups) -> Option<Range<usize>> {
-    found.first().cloned().flatten()
-}
-
-/// Compiles the pattern of a function that rejects the `g` flag.
-fn expression(args: &[Datum], flags: Option<usize>, function: &str) -> SqlResult<Arc<Expression>> {
-    let letters = match flags {
-        Some(at) if at < args.len() => text(args, at)?,
-        _ => "",
-    };
-    let options = RegexOptions::of(letters)?;
-    if options.global {
-        let text = format!("{function}() does not support the \"global\" option");
-        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+    fn expression(&self, ctx: &EvalContext<'_>) -> SqlResult<Arc<Expression>> {
+        Expression::of(ctx, text(self.args, 1)?, self.options, Purpose::Find)
     }
-    regex(text(args, 1)?, options)
+
+    /// Returns the groups of match number `which`, counted from one, at or after an offset.
+    fn nth(&self, ctx: &EvalContext<'_>, from: usize, which: usize) -> SqlResult<Option<Groups>> {
+        let expression = self.expression(ctx)?;
+        let mut matches = Matches::new(ctx, &expression, text(self.args, 0)?, from)?;
+        for _ in 1..which {
+            if matches.next(ctx)?.is_none() {
+                return Ok(None);
+            }
+        }
+        matches.next(ctx)?.map(|whole| matches.groups(ctx, whole)).transpose()
+    }
 }
 
 /// Returns an integer argument that must be at least `least`, or 1 if it is absent.
@@ -95,26 +89,36 @@ fn groups(ctx: &EvalContext<'_>, text: &str, found: Groups) -> SqlResult<Datum> 
 }
 
 fn regexp_match(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let expression = expression(args, Some(2), "regexp_match")?;
-    let text = text(args, 0)?;
-    let found = Matches::new(&expression, text, 0).next(ctx)?;
-    found.map_or(Ok(Datum::Null), |found| groups(ctx, text, found))
+    let found = Call::not_global(args, 2, "regexp_match")?.nth(ctx, 0, 1)?;
+    found.map_or(Ok(Datum::Null), |found| groups(ctx, text(args, 0)?, found))
 }
 
 fn regexp_matches(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
-    let options = RegexOptions::of(if args.len() > 2 { text(args, 2)? } else { "" })?;
-    let expression = regex(text(args, 1)?, options)?;
-    let text = text(args, 0)?;
-    let mut matches = Matches::new(&expression, text, 0);
+    let (call, text) = (Call::new(args, 2)?, text(args, 0)?);
+    let expression = call.expression(ctx)?;
+    let mut matches = Matches::new(ctx, &expression, text, 0)?;
     let mut rows = Vec::new();
-    while let Some(found) = matches.next(ctx)? {
+    while let Some(whole) = matches.next(ctx)? {
         ctx.reserve_piece(PART_BYTES)?;
-        rows.push(Ok(vec![groups(ctx, text, found)?]));
-        if !options.global {
+        rows.push(Ok(vec![groups(ctx, text, matches.groups(ctx, whole)?)?]));
+        if !call.options.global {
             break;
         }
     }
     Ok(Box::new(rows.into_iter()))
+}
+
+/// `substring(text FROM pattern)`: the first group, or the whole match if there is none.
+pub(super) fn substring_regex(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let found = Call::new(args, 2)?.nth(ctx, 0, 1)?.unwrap_or_default();
+    part_of(ctx, args, found.get(usize::from(found.len() > 1)).cloned().flatten())
+}
+
+/// Returns a part of the first argument, or NULL.
+fn part_of(ctx: &EvalContext<'_>, args: &[Datum], part: Option<Range<usize>>) -> SqlResult<Datum> {
+    let Some(part) = part else { return Ok(Datum::Null) };
+    ctx.reserve(part.len())?;
+    Ok(Datum::text(&text(args, 0)?[part]))
 }
 
 fn regexp_split_to_array(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -130,9 +134,9 @@ fn regexp_split_to_table(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Set
 
 /// Returns the substrings between matches.
 fn split(ctx: &EvalContext<'_>, args: &[Datum], function: &str) -> SqlResult<Vec<Datum>> {
-    let expression = expression(args, Some(2), function)?;
+    let expression = Call::not_global(args, 2, function)?.expression(ctx)?;
     let text = text(args, 0)?;
-    let mut matches = Matches::new(&expression, text, 0);
+    let mut matches = Matches::new(ctx, &expression, text, 0)?;
     let mut parts = Vec::new();
     let mut keep = |part: &str| {
         ctx.reserve_piece(part.len() + PART_BYTES)?;
@@ -140,8 +144,7 @@ fn split(ctx: &EvalContext<'_>, args: &[Datum], function: &str) -> SqlResult<Vec
         Ok::<_, SqlError>(())
     };
     let mut from = 0;
-    while let Some(found) = matches.next(ctx)? {
-        let Some(whole) = whole(&found) else { break };
+    while let Some(whole) = matches.next(ctx)? {
         // Ignore empty matches at either end or directly after another match.
         if whole.start < text.len() && whole.end > from {
             keep(&text[from..whole.start])?;
@@ -153,14 +156,15 @@ fn split(ctx: &EvalContext<'_>, args: &[Datum], function: &str) -> SqlResult<Vec
 }
 
 fn regexp_like(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let expression = expression(args, Some(2), "regexp_like")?;
-    Search::new(&expression, text(args, 0)?).is_match(ctx).map(Datum::Bool)
+    let options = Call::not_global(args, 2, "regexp_like")?.options;
+    let expression = Expression::of(ctx, text(args, 1)?, options, Purpose::Test)?;
+    is_match(ctx, &expression, text(args, 0)?).map(Datum::Bool)
 }
 
 fn regexp_count(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let start = start(args, 2)?;
-    let expression = expression(args, Some(3), "regexp_count")?;
-    let mut matches = Matches::new(&expression, text(args, 0)?, start);
+    let call = Call::not_global(args, 3, "regexp_count")?;
+    let (start, expression) = (start(call.args, 2)?, call.expression(ctx)?);
+    let mut matches = Matches::new(ctx, &expression, text(args, 0)?, start)?;
     let mut count = 0;
     while matches.next(ctx)?.is_some() {
         count += 1;
@@ -168,32 +172,22 @@ fn regexp_count(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Int4(count))
 }
 
-/// Returns a capture group's byte range. The tuple holds the argument positions of the match
-/// number, the flags and the group number.
+/// Returns a capture group's byte range. `group` is the position of the group's number.
 fn group_of(
     ctx: &EvalContext<'_>,
-    args: &[Datum],
-    function: &str,
-    (which, flags, group): (usize, usize, usize),
-) -> SqlResult<Option<(usize, usize)>> {
-    let start = start(args, 2)?;
-    let which = number(args, which, "n", 1)?;
-    let group = if group < args.len() { number(args, group, "subexpr", 0)? } else { 0 };
-    let expression = expression(args, Some(flags), function)?;
-    let mut matches = Matches::new(&expression, text(args, 0)?, start);
-    for _ in 1..which {
-        if matches.next(ctx)?.is_none() {
-            return Ok(None);
-        }
-    }
-    let found = matches.next(ctx)?;
+    call: &Call<'_>,
+    group: usize,
+) -> SqlResult<Option<Range<usize>>> {
+    let (start, which) = (start(call.args, 2)?, number(call.args, 3, "n", 1)?);
+    let group = if group < call.args.len() { number(call.args, group, "subexpr", 0)? } else { 0 };
+    let found = call.nth(ctx, start, which)?.unwrap_or_default();
     // Without capture groups, group 1 is the whole match.
-    let group = |found: &Groups| if found.len() == 1 && group == 1 { 0 } else { group };
-    let part = found.and_then(|found| found.get(group(&found)).cloned().flatten());
-    Ok(part.map(|part| (part.start, part.end)))
+    Ok(found.get(if found.len() == 1 && group == 1 { 0 } else { group }).cloned().flatten())
 }
 
 fn regexp_instr(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let call = Call::not_global(args, 5, "regexp_instr")?;
+    let args = call.args;
     let at_end = match number(args, 4, "endoption", 0)? {
         _ if args.len() <= 4 => false,
         0 => false,
@@ -203,84 +197,76 @@ fn regexp_instr(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
         }
     };
-    let Some((from, to)) = group_of(ctx, args, "regexp_instr", (3, 5, 6))? else {
-        return Ok(Datum::Int4(0));
-    };
-    let before = &text(args, 0)?[..if at_end { to } else { from }];
+    let Some(part) = group_of(ctx, &call, 6)? else { return Ok(Datum::Int4(0)) };
+    let before = &text(args, 0)?[..if at_end { part.end } else { part.start }];
     Ok(Datum::Int4(before.chars().count() as i32 + 1))
 }
 
 fn regexp_substr(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let found = group_of(ctx, args, "regexp_substr", (3, 4, 5))?;
-    let Some((from, to)) = found else { return Ok(Datum::Null) };
-    ctx.reserve(to - from)?;
-    Ok(Datum::text(&text(args, 0)?[from..to]))
+    part_of(ctx, args, group_of(ctx, &Call::not_global(args, 4, "regexp_substr")?, 5)?)
 }
 
 fn regexp_replace(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let options = RegexOptions::of(if args.len() > 3 { text(args, 3)? } else { "" })?;
-    let which = if options.global { 0 } else { 1 };
-    replace(ctx, args, options, 0, which)
+    let call = Call::new(args, 3)?;
+    replace(ctx, &call, 0, if call.options.global { 0 } else { 1 })
 }
 
 /// `regexp_replace` with a start position and a match number (0 for all).
 fn regexp_replace_from(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let options = RegexOptions::of(if args.len() > 5 { text(args, 5)? } else { "" })?;
-    let start = start(args, 3)?;
-    replace(ctx, args, options, start, number(args, 4, "n", 0)?)
+    let call = Call::new(args, 5)?;
+    replace(ctx, &call, start(call.args, 3)?, number(call.args, 4, "n", 0)?)
 }
 
-fn replace(
-    ctx: &EvalContext<'_>,
-    args: &[Datum],
-    options: RegexOptions,
-    start: usize,
-    which: usize,
-) -> SqlResult<Datum> {
-    let expression = regex(text(args, 1)?, options)?;
-    let replacement = text(args, 2)?;
-    let source = text(args, 0)?;
-    let mut matches = Matches::new(&expression, source, start);
+fn replace(ctx: &EvalContext<'_>, call: &Call<'_>, start: usize, which: usize) -> SqlResult<Datum> {
+    let (source, replacement) = (text(call.args, 0)?, text(call.args, 2)?);
+    let expression = call.expression(ctx)?;
+    let mut matches = Matches::new(ctx, &expression, source, start)?;
+    let needs_groups = replacement.contains('\\');
     let mut out = String::new();
+    let mut append = |part: &str| ctx.reserve_piece(part.len()).map(|()| out.push_str(part));
     let (mut kept, mut number) = (0, 0);
-    while let Some(found) = matches.next(ctx)? {
-        let Some(whole) = whole(&found) else { break };
+    while let Some(whole) = matches.next(ctx)? {
         number += 1;
         if number < which {
             continue;
         }
-        let before = out.len();
-        out.push_str(&source[kept..whole.start]);
-        expand(replacement, source, &found, &mut out);
+        append(&source[kept..whole.start])?;
         kept = whole.end;
-        ctx.reserve_piece(out.len() - before)?;
+        if needs_groups {
+            ctx.spend(replacement.len() / 256)?;
+            expand(replacement, source, &matches.groups(ctx, whole)?, &mut append)?;
+        } else {
+            append(replacement)?;
+        }
         if number == which {
             break;
         }
     }
-    ctx.reserve_piece(source.len() - kept)?;
-    out.push_str(&source[kept..]);
+    append(&source[kept..])?;
     Ok(Datum::text(out))
 }
 
 /// Expands the replacement string: `\1` is a group and `\&` is the whole match.
-fn expand(replacement: &str, source: &str, found: &Groups, out: &mut String) {
-    let mut chars = replacement.chars();
-    while let Some(c) = chars.next() {
-        let next = if c == '\\' { chars.next() } else { None };
-        let group = match next {
-            Some('&') => 0,
-            Some(digit @ '1'..='9') => digit as usize - '0' as usize,
-            _ => {
-                out.push(c);
-                out.extend(next.filter(|next| *next != '\\'));
-                continue;
-            }
+fn expand(
+    mut replacement: &str,
+    source: &str,
+    found: &Groups,
+    append: &mut dyn FnMut(&str) -> SqlResult<()>,
+) -> SqlResult<()> {
+    while let Some((plain, rest)) = replacement.split_once('\\') {
+        append(plain)?;
+        let group = |number: u8| {
+            found.get(usize::from(number)).cloned().flatten().map_or("", |part| &source[part])
         };
-        if let Some(Some(part)) = found.get(group) {
-            out.push_str(&source[part.clone()]);
-        }
+        let (part, taken) = match rest.bytes().next() {
+            Some(b'&') => (group(0), 1),
+            Some(digit @ b'1'..=b'9') => (group(digit - b'0'), 1),
+            next => ("\\", usize::from(next == Some(b'\\'))),
+        };
+        append(part)?;
+        replacement = &rest[taken..];
     }
+    append(replacement)
 }
 
 /// Functions of regular expressions, by oid.

@@ -3,8 +3,8 @@
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
+use super::regexp::substring_regex;
 use super::signature::*;
-use super::text::substring_regex;
 use super::{EvalContext, Function};
 
 /// Translates a pattern. The part between two escaped double quotes becomes a group, and the part

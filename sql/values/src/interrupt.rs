@@ -12,7 +12,8 @@
 //! - F4. A client disconnect does not abandon a commit in progress. The session marks the commit
 //!   ([`Interrupt::commits`]), and its future is dropped only after the commit ends.
 //! - F5. Work counts depend only on the statement and its data, so simulations yield at the same
-//!   points in every run. Only the timeout depends on the clock.
+//!   points in every run. Only the timeout depends on the clock. Work that a cache may save is
+//!   counted apart ([`Interrupt::spend_on_cache`]).
 //!
 //! HAZARD: a loop that reports no work is bounded only by the size of its input, and so by the
 //! statement's memory limit. Superlinear loops must report work.
@@ -74,6 +75,8 @@ struct Inner {
     committing: AtomicBool,
     /// Work units since the last yield.
     work: AtomicU32,
+    /// Work units that filled caches, since the last hand-over.
+    cache_work: AtomicU32,
     /// Microseconds of the monotonic clock.
     deadline: AtomicU64,
     /// Work units before the last yield.
@@ -105,6 +108,7 @@ impl Interrupt {
             reason: AtomicU8::new(0),
             committing: AtomicBool::new(false),
             work: AtomicU32::new(0),
+            cache_work: AtomicU32::new(0),
             past: AtomicU64::new(0),
             deadline: AtomicU64::new(NEVER),
             bound,
@@ -169,6 +173,21 @@ impl Interrupt {
     #[inline]
     pub fn spend_bytes(&self, bytes: usize) -> SqlResult<()> {
         self.spend(u32::try_from(bytes / UNIT_BYTES).unwrap_or(u32::MAX / 2))
+    }
+
+    /// Like [`Interrupt::spend`], for work that fills a cache of the process. It can be cancelled
+    /// and handed over, but it does not move the points at which the statement yields (F5).
+    pub fn spend_on_cache(&self, units: u32) -> SqlResult<()> {
+        let inner = &*self.0;
+        let Some(world) = &inner.world else { return self.spend(units) };
+        self.check()?;
+        let before = inner.cache_work.load(Ordering::Relaxed);
+        let after = before.saturating_add(units);
+        inner.cache_work.store(if after < HAND_OVER { after } else { 0 }, Ordering::Relaxed);
+        if after >= HAND_OVER {
+            world.hand_over();
+        }
+        if before / LOOK == after / LOOK { Ok(()) } else { self.look(0) }
     }
 
     #[cold]

@@ -19,8 +19,7 @@ use sql_values::types::jsonpath::{Accessor, Expr, Method, Operator, Path};
 use super::access::type_name;
 use super::datetime::DateTimeItem;
 use super::*;
-use crate::pattern::{RegexOptions, regex};
-use crate::search::Search;
+use crate::regular::{self, Expression, Purpose, RegexOptions};
 
 /// A path result: a JSON value, or a datetime together with its JSON string form.
 #[derive(Clone, Copy)]
@@ -529,9 +528,9 @@ impl PathEvaluator<'_> {
             }
             Expr::LikeRegex(inner, pattern, flags) => {
                 let options = RegexOptions::of_xquery(flags);
-                let expression = regex(pattern, options)?;
+                let expression = Expression::of(self.ctx, pattern, options, Purpose::Test)?;
                 let tested = self.any(inner, scope, |item| match item.as_str() {
-                    Some(text) => Search::new(&expression, text).is_match(self.ctx).map(Some),
+                    Some(text) => regular::is_match(self.ctx, &expression, text).map(Some),
                     None => Ok(None),
                 });
                 self.known(tested)
