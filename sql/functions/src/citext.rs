@@ -8,6 +8,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 
 use super::CastContext::{Assignment, Implicit};
+use super::case_mapping::split_rules;
 use super::cast::{binary, by};
 use super::operators::infix;
 use super::signature::*;
@@ -43,8 +44,10 @@ fn call<const FUNCTION: u32>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult
 
 /// Puts `i` before the optional flags at position `at`, so that a later `c` overrides it.
 fn ignoring_case(args: &[Datum], at: usize) -> SqlResult<Vec<Datum>> {
+    let (args, rules) = split_rules(args);
     let flags = if args.len() > at { text(args, at)? } else { "" };
-    Ok(args.iter().take(at).cloned().chain([Datum::text(format!("i{flags}"))]).collect())
+    let added = [Datum::text(format!("i{flags}")), Datum::Int2(rules as i16)];
+    Ok(args.iter().take(at).cloned().chain(added).collect())
 }
 
 fn regexp<const FUNCTION: u32>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -88,26 +88,6 @@ fn best_of<const GREATEST: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlRe
     best.finish(ctx)
 }
 
-/// Collation-aware `lower` and `upper`. ICU collations use context- and language-sensitive case
-/// mapping; the empty collation maps ASCII only.
-fn cased<const UPPER: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (value, order) = (text(args, 0)?, text(args, 1)?);
-    ctx.reserve(value.len().saturating_mul(4))?;
-    if order.is_empty() {
-        return Ok(Datum::text(if UPPER {
-            value.to_ascii_uppercase()
-        } else {
-            value.to_ascii_lowercase()
-        }));
-    }
-    Ok(Datum::text(match (UPPER, IcuOrder::of_text(order)?.is_turkic) {
-        (true, true) => value.replace('i', "İ").to_uppercase(),
-        (false, true) => value.replace('I', "ı").replace('İ', "i").to_lowercase(),
-        (true, false) => value.to_uppercase(),
-        (false, false) => value.to_lowercase(),
-    }))
-}
-
 const KEYS: ParamType = ParamType::Exact(TypeId::Bytea.array());
 
 #[rustfmt::skip]
@@ -119,6 +99,4 @@ pub(super) const FUNCTIONS: &[Function] = &[
     aggregate(90024, "collated_min", &[ANY_ELEMENT, ANY], ANY_ELEMENT, best::<false>),
     scalar(90025, "collated_greatest", &[ANY, ANY_ELEMENT], ANY_ELEMENT, best_of::<true>).lenient(),
     scalar(90026, "collated_least", &[ANY, ANY_ELEMENT], ANY_ELEMENT, best_of::<false>).lenient(),
-    scalar(90027, "collated_upper", &[TEXT, TEXT], TEXT, cased::<true>),
-    scalar(90028, "collated_lower", &[TEXT, TEXT], TEXT, cased::<false>),
 ];

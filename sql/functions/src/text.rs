@@ -7,13 +7,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use md5::{Digest, Md5};
 use sql_catalog::function::VALUE_LEN_MAX;
+use sql_values::case::CaseRules;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::Datum;
+use sql_values::types::{Datum, SqlType, TypeId};
 
 use super::arithmetic::out_of_range;
-use super::pattern::{RegexOptions, bytes_like, like, like_escape, regex};
-use super::search::Search;
+use super::pattern::{bytes_like, ilike, like, like_escape, regex};
+use super::regexp::substring_regex;
 use super::signature::*;
 use super::{EvalContext, Function};
 
@@ -35,10 +36,13 @@ fn shown(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<String> {
     ctx.output(value.natural_type(), value)
 }
 
-/// Formats a value like a cast to `text`, which spells out booleans.
+/// Formats a value like a cast to `text`, which spells out booleans and the masks of addresses.
 fn as_text(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<String> {
     match value {
         Datum::Bool(value) => Ok(value.to_string()),
+        Datum::Packed(TypeId::Inet, _) => {
+            shown(ctx, &ctx.cast(value.clone(), SqlType::Inet, SqlType::Text, true)?)
+        }
         _ => shown(ctx, value),
     }
 }
@@ -75,7 +79,7 @@ fn joined(ctx: &EvalContext<'_>, values: &[Datum], separator: &str) -> SqlResult
     let mut out = String::new();
     for (at, value) in values.iter().filter(|value| !value.is_null()).enumerate() {
         let part = shown(ctx, value)?;
-        ctx.reserve(part.len() + separator.len())?;
+        ctx.reserve_piece(part.len() + separator.len())?;
         if at > 0 {
             out.push_str(separator);
         }
@@ -97,49 +101,6 @@ fn octets(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         Some(Datum::Bytea(bytes)) => bytes.len(),
         _ => text(args, 0)?.len(),
     } as i32))
-}
-
-/// Returns the case-mapped character, or `c` if it maps to several. PostgreSQL maps characters one
-/// to one.
-fn cased(c: char, mut changed: impl Iterator<Item = char>) -> char {
-    match (changed.next(), changed.next()) {
-        (Some(single), None) => single,
-        _ => c,
-    }
-}
-
-fn small(c: char) -> char {
-    cased(c, c.to_lowercase())
-}
-
-fn capital(c: char) -> char {
-    cased(c, c.to_uppercase())
-}
-
-fn lowered(text: &str) -> String {
-    if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(small).collect() }
-}
-
-fn lower(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    // Case mapping can increase the UTF-8 length.
-    ctx.reserve(text(args, 0)?.len().saturating_mul(2))?;
-    Ok(Datum::text(lowered(text(args, 0)?)))
-}
-
-fn upper(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    ctx.reserve(text(args, 0)?.len().saturating_mul(2))?;
-    Ok(Datum::text(text(args, 0)?.chars().map(capital).collect::<String>()))
-}
-
-fn initcap(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    ctx.reserve(text(args, 0)?.len().saturating_mul(2))?;
-    let mut in_word = false;
-    let changed = text(args, 0)?.chars().map(|c| {
-        let changed = if in_word { small(c) } else { capital(c) };
-        in_word = c.is_alphanumeric();
-        changed
-    });
-    Ok(Datum::text(changed.collect::<String>()))
 }
 
 /// Converts a 1-based start and a length to an offset and a count. Positions before 1 count towards
@@ -169,16 +130,6 @@ fn bytea_substring(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let from = from.min(bytes.len());
     let end = from.saturating_add(count).min(bytes.len());
     Ok(Datum::Bytea(bytes.slice(from..end)))
-}
-
-pub(super) fn substring_regex(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let source = text(args, 0)?;
-    ctx.reserve(source.len())?;
-    let expression = regex(text(args, 1)?, RegexOptions::default())?;
-    let Some(at) = Search::new(&expression, source).next(ctx, 0)? else { return Ok(Datum::Null) };
-    let groups = expression.groups(ctx, source, at)?.unwrap_or_default();
-    let part = groups.get(usize::from(groups.len() > 1)).cloned().flatten();
-    Ok(part.map_or(Datum::Null, |part| Datum::text(&source[part])))
 }
 
 /// Returns the start and end offsets that `overlay` replaces. The length defaults to that of the
@@ -224,8 +175,8 @@ fn bytea_position(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         return Ok(Datum::Int4(1));
     }
     for (at, window) in source.windows(wanted.len()).enumerate() {
-        if at % 4096 == 0 {
-            ctx.interrupt.check()?;
+        if at % 256 == 0 {
+            ctx.interrupt.spend_bytes(256 * wanted.len().max(16))?;
         }
         if window == &wanted[..] {
             return Ok(Datum::Int4(at as i32 + 1));
@@ -363,8 +314,8 @@ fn split_part(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     } else if field > 0 {
         source.split(separator).nth(nth)
     } else {
-        let all: Vec<&str> = source.split(separator).collect();
-        all.iter().rev().nth(nth).copied()
+        let from_start = source.split(separator).count().checked_sub(nth + 1);
+        from_start.and_then(|nth| source.split(separator).nth(nth))
     };
     Ok(Datum::text(part.unwrap_or("")))
 }
@@ -456,17 +407,12 @@ fn text_not_like(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     like(ctx, text(args, 0)?, text(args, 1)?).map(|matched| Datum::Bool(!matched))
 }
 
-fn like_any_case(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<bool> {
-    ctx.reserve(2 * text(args, 0)?.len())?;
-    like(ctx, &lowered(text(args, 0)?), &lowered(text(args, 1)?))
-}
-
 fn text_ilike(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    like_any_case(ctx, args).map(Datum::Bool)
+    ilike(ctx, args, CaseRules::Database).map(Datum::Bool)
 }
 
 fn text_not_ilike(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    like_any_case(ctx, args).map(|matched| Datum::Bool(!matched))
+    ilike(ctx, args, CaseRules::Database).map(|matched| Datum::Bool(!matched))
 }
 
 fn escape(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -490,20 +436,15 @@ fn bytea_escape(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Bytea(pattern.chars().map(|c| c as u8).collect()))
 }
 
-fn matches(ctx: &EvalContext<'_>, args: &[Datum], ignore_case: bool) -> SqlResult<bool> {
-    let expression = regex(text(args, 1)?, RegexOptions::with_case(ignore_case))?;
-    Search::new(&expression, text(args, 0)?).is_match(ctx)
-}
-
 fn regex_match<const IGNORE_CASE: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    matches(ctx, args, IGNORE_CASE).map(Datum::Bool)
+    regex::<IGNORE_CASE>(ctx, args, CaseRules::Database).map(Datum::Bool)
 }
 
 fn regex_differ<const IGNORE_CASE: bool>(
     ctx: &EvalContext<'_>,
     args: &[Datum],
 ) -> SqlResult<Datum> {
-    matches(ctx, args, IGNORE_CASE).map(|matched| Datum::Bool(!matched))
+    regex::<IGNORE_CASE>(ctx, args, CaseRules::Database).map(|matched| Datum::Bool(!matched))
 }
 
 fn encode(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -573,7 +514,7 @@ fn decode(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         _ => return Err(unknown_encoding(name)),
     };
     let format = sql_values::types::TextFormat::UTC;
-    Datum::parse_text(sql_values::types::SqlType::Bytea, &literal, &format)
+    Datum::parse_text(SqlType::Bytea, &literal, &format)
 }
 
 /// Functions of text, by oid.
@@ -599,9 +540,6 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(858, "namelike", &[NAME, TEXT], BOOL, text_like),
     scalar(859, "namenlike", &[NAME, TEXT], BOOL, text_not_like),
     scalar(868, "strpos", &[TEXT, TEXT], INT4, position),
-    scalar(870, "lower", &[TEXT], TEXT, lower),
-    scalar(871, "upper", &[TEXT], TEXT, upper),
-    scalar(872, "initcap", &[TEXT], TEXT, initcap),
     scalar(873, "lpad", &[TEXT, INT4, TEXT], TEXT, lpad),
     scalar(874, "rpad", &[TEXT, INT4, TEXT], TEXT, rpad),
     scalar(875, "ltrim", &[TEXT, TEXT], TEXT, ltrim),

@@ -144,7 +144,8 @@ pub(crate) fn of_condition(
             of_tsquery(space, TsQuery::of(bytes), is_exact((kind, ty), operator, value), 0)
         }
         (K::Trigrams, O::Equals, _) => Query::sample_of_all(terms_as(kind)?),
-        (K::Trigrams, O::Like | O::ILike, Datum::Text(pattern)) => like(pattern),
+        (K::Trigrams, O::Like, Datum::Text(pattern)) => like(pattern),
+        (K::Trigrams, O::ILike, Datum::Text(pattern)) => like(&without_context(pattern)),
         (K::Trigrams, O::Regex | O::IRegex, Datum::Text(regex)) => match like_patterns(regex) {
             Some(patterns) => Query::any(patterns.iter().map(|pattern| like(pattern)).collect()),
             None => Query::Unrestricted,
@@ -244,6 +245,16 @@ fn of_tsquery(space: &TermSpace, query: TsQuery<'_>, may_negate: bool, depth: us
             Query::Without(Box::new(of_tsquery(space, term, false, depth)))
         }
         Node::Not(_) | Node::Binary(..) => Query::Unrestricted,
+    }
+}
+
+/// Replaces the characters that ICU lowers differently from the index with wildcards.
+fn without_context(pattern: &str) -> String {
+    let varies = ['Σ', 'σ', 'ς', 'İ', '\u{307}'];
+    // The wildcard must not take the place of an escaped character.
+    match pattern.contains(varies) && pattern.contains('\\') {
+        true => "%".to_owned(),
+        false => pattern.replace(varies, "%"),
     }
 }
 

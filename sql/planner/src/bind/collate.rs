@@ -5,9 +5,10 @@
 //! compare sort keys, and so does equality if the collation is nondeterministic. Expressions
 //! without a collation are unchanged, except that comparisons of `citext` also use sort keys.
 
-use sql_catalog::function::{Body, Function};
+use sql_catalog::function::{Body, Function, ParamType};
 use sql_parse::name;
 use sql_plan::Expr;
+use sql_values::case::CaseRules;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::pattern::pattern_of;
 use sql_values::types::{DEFAULT_COLLATION, Datum, Derivation, IcuOrder, SqlType, TypeId};
@@ -241,6 +242,78 @@ pub(super) fn collated_operands(
     Ok((keys, None))
 }
 
+/// Returns the rules for letters and their case under the operands' collation. `name` has the
+/// collation "C".
+pub(super) fn case_rules(operands: &[LocatedExpr]) -> CaseRules {
+    let types = operands.iter().map(|(expr, _)| expr.ty());
+    let is_name = |ty: SqlType| ty.element().unwrap_or(ty).underlying() == SqlType::Name;
+    match types.clone().find_map(SqlType::collation).map(|collation| &collation.def) {
+        Some(def) if def.is_icu => CaseRules::of_icu_locale(&def.locale),
+        Some(def) if matches!(def.locale.as_str(), "C" | "POSIX") => CaseRules::Ascii,
+        None if types.clone().any(is_name) => CaseRules::Ascii,
+        _ => CaseRules::Database,
+    }
+}
+
+/// Returns the argument that passes the rules to a built-in function, if it needs one.
+pub(super) fn case_argument(
+    function: &Function,
+    derivation: Option<Derivation>,
+    rules: CaseRules,
+) -> SqlResult<Option<Expr>> {
+    let text = ParamType::Exact(SqlType::Text);
+    let what = match (function.name, function.args) {
+        _ if !matches!(function.body, Body::Scalar(_) | Body::Set(..)) => return Ok(None),
+        (name @ ("lower" | "upper" | "initcap"), [only]) if *only == text => {
+            format!("{name}() function")
+        }
+        // In PostgreSQL, the form with SIMILAR always uses the database collation.
+        ("substring", [_, pattern]) if *pattern == text => "regular expression".to_owned(),
+        (name, _) if name.starts_with("regexp_") => "regular expression".to_owned(),
+        _ => return Ok(None),
+    };
+    if derivation.is_some_and(|derivation| derivation.collation().is_none()) {
+        return Err(indeterminate(&what));
+    }
+    Ok((rules != CaseRules::Database)
+        .then_some(Expr::Const(Datum::Int2(rules as i16), SqlType::Int2)))
+}
+
+/// Returns the function that implements ILIKE or a regular expression operator under `rules`.
+pub(super) fn matching_function(
+    binder: &Binder<'_>,
+    function: &'static Function,
+    rules: CaseRules,
+    pattern: Option<&Expr>,
+) -> SqlResult<&'static Function> {
+    let name = function.name;
+    let operation = ["text", "name", "bpchar"].iter().find_map(|ty| name.strip_prefix(ty));
+    let Some(operation) = operation.filter(|_| matches!(function.body, Body::Scalar(_))) else {
+        return Ok(function);
+    };
+    // Without classes, escapes or options, an ASCII pattern means the same in every collation.
+    let is_plain = |pattern: &str| {
+        let mut pairs = pattern.as_bytes().windows(2);
+        pattern.is_ascii()
+            && !pairs.any(|pair| matches!(pair, b"[:" | [b'\\' | b'?', b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9']))
+    };
+    let is_regex = matches!(operation, "regexeq" | "regexne" | "icregexeq" | "icregexne");
+    let prefix = match rules {
+        _ if !is_regex && !matches!(operation, "iclike" | "icnlike") => return Ok(function),
+        _ if is_regex
+            && matches!(pattern, Some(Expr::Const(Datum::Text(text), _)) if is_plain(text)) =>
+        {
+            return Ok(function);
+        }
+        CaseRules::Database => return Ok(function),
+        CaseRules::Ascii => "ascii",
+        CaseRules::Turkic if !is_regex => "turkic",
+        CaseRules::Lithuanian if !is_regex => "lithuanian",
+        _ => "icu",
+    };
+    internal_function(binder, &format!("{prefix}_text{operation}"))
+}
+
 /// Substitutes a built-in function's collation-aware variant if its argument needs one.
 pub(super) fn in_collation(
     binder: &Binder<'_>,
@@ -257,17 +330,9 @@ pub(super) fn in_collation(
         ("min" | "max", Body::Aggregate(_), None) if !ty.ignores_case() => {
             return Err(indeterminate("string comparison"));
         }
-        ("lower" | "upper" | "initcap", Body::Scalar(_), None) => {
-            return Err(indeterminate(&format!("{name}() function")));
-        }
         ("min" | "max", Body::Aggregate(_), _) if ty.text_order().is_some() => {
             constant(pattern_of(ty))
         }
-        ("lower" | "upper", Body::Scalar(_), Some(collation)) => match &collation.order {
-            Some(order) => told(order.text()),
-            None if matches!(collation.def.locale.as_str(), "C" | "POSIX") => told(""),
-            None => return Ok((function, args)),
-        },
         _ => return Ok((function, args)),
     };
     args.push(more);

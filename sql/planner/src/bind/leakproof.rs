@@ -61,9 +61,10 @@ fn is_leakproof_call(
             matches!(arg.ty(), SqlType::Int2 | SqlType::Int4 | SqlType::Int8)
         }
         // A trailing escape character fails only for the texts that match up to it.
-        ("textlike" | "texticlike", [_, Expr::Const(Datum::Text(pattern), _)]) => {
-            !pattern.ends_with('\\')
-        }
+        (
+            "textlike" | "texticlike" | "ascii_texticlike" | "icu_texticlike",
+            [_, Expr::Const(Datum::Text(pattern), _)],
+        ) => !pattern.ends_with('\\'),
         (name, _) => {
             let implements = |operator: &&str| {
                 functions.operators(operator).iter().any(|known| known.function == function.oid)

@@ -102,6 +102,10 @@ impl KeyColumn {
             850 | 858 | 1631 => Pattern::Like,
             // nameregexeq, textregexeq, bpcharregexeq
             79 | 1254 | 1658 => Pattern::Regex,
+            // ascii_textregexeq, whose OID a user's function may have too
+            90_048 if matches!(function.body, sql_catalog::function::Body::Scalar(_)) => {
+                Pattern::Regex
+            }
             // starts_with
             3696 => Pattern::Literal,
             _ => return None,

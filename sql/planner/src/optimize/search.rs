@@ -81,10 +81,14 @@ impl IndexedColumn {
 /// Returns the operator of a call whose argument number `side` is the column.
 fn operator(kind: TermKind, function: &Function, side: usize) -> Option<SearchOperator> {
     use {SearchOperator as O, TermKind as K};
-    if function.oid >= FIRST_USER_OID {
+    // The trigrams of a pattern also cover its matches under these collations.
+    let collated = ["ascii_", "icu_"].iter().find_map(|rules| function.name.strip_prefix(rules));
+    let collated =
+        collated.filter(|_| matches!(function.body, sql_catalog::function::Body::Scalar(_)));
+    if function.oid >= FIRST_USER_OID && collated.is_none() {
         return None;
     }
-    Some(match (kind, function.name, side) {
+    Some(match (kind, collated.unwrap_or(function.name), side) {
         (K::Elements, "arraycontains", 0) | (K::Elements, "arraycontained", 1) => O::Contains,
         (K::Elements, "arraycontains" | "arraycontained", _) => O::ContainedBy,
         (K::Elements, "arrayoverlap", _) => O::Overlaps,

@@ -74,6 +74,9 @@ impl VectorKernel {
             ("textnlike" | "bpcharnlike", _) => return like(true, false),
             ("texticlike" | "bpchariclike", _) => return like(false, true),
             ("texticnlike" | "bpcharicnlike", _) => return like(true, true),
+            // The kernel declines all but ASCII, where these agree with the database collation.
+            ("ascii_texticlike" | "icu_texticlike", _) => return like(false, true),
+            ("ascii_texticnlike" | "icu_texticnlike", _) => return like(true, true),
             // Each label has one encoding, but the encodings are not in label order.
             ("enum_eq", _) => (Family::Physical, "eq"),
             ("enum_ne", _) => (Family::Physical, "ne"),

@@ -57,8 +57,6 @@ pub struct IcuOrder {
     rule: Rule,
     /// True if ties are broken bytewise, so that only identical strings are equal.
     pub is_deterministic: bool,
-    /// True if the language has dotless `ı` and dotted `İ`.
-    pub is_turkic: bool,
     text: Cow<'static, str>,
 }
 
@@ -125,7 +123,6 @@ impl IcuOrder {
         Ok(IcuOrder {
             rule: Rule::Icu(collator.map_err(|error| invalid(&error))?),
             is_deterministic,
-            is_turkic: matches!(parsed.id.language.as_str(), "tr" | "az"),
             text: Cow::Owned(if is_deterministic {
                 parsed.to_string()
             } else {
@@ -136,7 +133,7 @@ impl IcuOrder {
 
     const fn folded_bytes() -> IcuOrder {
         let text = Cow::Borrowed(FOLDED);
-        IcuOrder { rule: Rule::Folded(None), is_deterministic: false, is_turkic: false, text }
+        IcuOrder { rule: Rule::Folded(None), is_deterministic: false, text }
     }
 
     /// Returns the case-insensitive variant of the ICU collator with this text form.
