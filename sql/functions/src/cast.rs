@@ -1,18 +1,19 @@
 //! Cast functions, the `pg_cast` table and cast execution.
 
+use std::sync::Arc;
+
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::json::Json;
 use sql_values::types::{
-    Array, Datum, Interval, NAME_MAX, Numeric, SqlType, TypeId, byte_in, cut_bytes, datetime,
-    internal_char, shown_byte,
+    Array, Datum, Interval, NAME_MAX, Numeric, Record, SqlType, TypeId, byte_in, cut_bytes,
+    datetime, internal_char, shown_byte,
 };
 
 use super::arithmetic::{float_overflow, float_underflow, out_of_range};
 use super::signature::*;
 use super::{Body, Cast, CastContext, CastMethod, EvalContext, Function, ParamType};
 
-/// Upper bound on the text length of a fixed-size value, such as a `timestamptz` or an interval.
-const SHORT_TEXT: usize = 80;
+/// Bytes of text output per work unit.
+const FORMATTED_BYTES: usize = 512;
 
 /// Executes an `Expr::Cast` by function, binary coercion or text I/O, then applies the target's
 /// modifier. Arrays are cast element by element. NULL stays NULL.
@@ -86,58 +87,56 @@ fn relabel(value: Datum, to: SqlType) -> SqlResult<Datum> {
 
 /// Text of a value of a type. Like [`Datum::to_text`], but `reg` types show names.
 pub fn output(ctx: &EvalContext<'_>, ty: SqlType, value: &Datum) -> SqlResult<String> {
-    if let Datum::Oid(oid) = value
-        && let Some(name) = super::system::reg_name(ctx, ty, *oid)?
-    {
-        return Ok(name);
-    }
-    if let (Datum::Array(values), Some(element)) = (value, ty.element())
-        && element.is_named()
-    {
-        ctx.reserve_elements(values.len())?;
-        let name = |value: &Datum| match value {
-            Datum::Null => Ok(Datum::Null),
-            value => output(ctx, element, value).map(Datum::text),
-        };
-        let names = Datum::Array(values.map(name)?);
-        return output(ctx, TypeId::Text.array(), &names);
-    }
-    // Only these types can produce text long enough to need a reservation.
-    if matches!(
-        value,
-        Datum::Text(_) | Datum::Bytea(_) | Datum::Packed(..) | Datum::Array(_) | Datum::Record(_)
-    ) {
-        ctx.reserve(shown_bytes(value))?;
-    }
+    let named = with_names(ctx, ty, value)?;
+    let value = named.as_ref().unwrap_or(value);
+    let bytes = value.shown_bytes(ctx.style);
+    ctx.reserve(bytes)?;
+    // Formatting is much slower than the copy that a reservation accounts for.
+    ctx.spend(if matches!(value, Datum::Text(_)) { 0 } else { bytes / FORMATTED_BYTES })?;
     Ok(value.to_text(ty, &ctx.text_format()))
 }
 
-/// Returns an upper bound on a value's text length, including quotes and escapes.
-fn shown_bytes(value: &Datum) -> usize {
-    match value {
-        Datum::Text(text) => 2 * text.len() + 2,
-        Datum::Bytea(bytes) => 2 * bytes.len() + 3,
-        Datum::Packed(TypeId::Jsonb, bytes) => Json::of(bytes).shown_bytes(),
-        // Every other packed type prints at most a few characters per byte.
-        Datum::Packed(_, bytes) => 8 * bytes.len() + SHORT_TEXT,
-        // Four decimal digits per base-10000 digit, plus zeros up to the decimal point.
-        Datum::Numeric(number) => {
-            let places = number.digits.len().max(number.weight.unsigned_abs().into());
-            4 * places + usize::from(number.scale) + 8
+/// Returns a value with names in place of the OIDs of `reg` types, in arrays and rows at any depth.
+/// Returns `None` if it has none. The result is only fit for text output.
+pub fn with_names(ctx: &EvalContext<'_>, ty: SqlType, value: &Datum) -> SqlResult<Option<Datum>> {
+    let replaced = |items: &[Datum], type_of: &dyn Fn(usize) -> SqlType| {
+        ctx.spend(items.len() / 64)?;
+        let mut changed: Option<Vec<Datum>> = None;
+        for (at, item) in items.iter().enumerate() {
+            if let Some(named) = with_names(ctx, type_of(at), item)? {
+                if changed.is_none() {
+                    ctx.reserve_elements(items.len())?;
+                }
+                changed.get_or_insert_with(|| items.to_vec())[at] = named;
+            }
         }
-        Datum::Array(items) => shown_bytes_of_all(items),
-        Datum::Record(items) => shown_bytes_of_all(items),
-        _ => SHORT_TEXT,
-    }
-}
-
-/// Bounds the text length of an array or record. Each nesting level doubles the quotes.
-fn shown_bytes_of_all(items: &[Datum]) -> usize {
-    items.iter().map(|item| 2 * shown_bytes(item) + 1).sum::<usize>() + 2
+        Ok::<_, SqlError>(changed)
+    };
+    Ok(match value {
+        Datum::Oid(oid) => super::system::reg_name(ctx, ty.underlying(), *oid)?.map(Datum::text),
+        Datum::Array(items) => {
+            let element = ty.element().filter(|element| element.may_show_names());
+            let Some(element) = element else { return Ok(None) };
+            let Some(named) = replaced(items, &|_| element)? else { return Ok(None) };
+            Some(Datum::Array(Array::shaped(named, items.dimensions(1).into_owned())?))
+        }
+        Datum::Record(record) => {
+            let type_of = |at: usize| match ty.underlying() {
+                SqlType::Composite(ty) if at < ty.fields.len() => ty.fields[at].ty,
+                _ => record.output_type(at).unwrap_or_else(|| record[at].natural_type()),
+            };
+            replaced(record, &type_of)?.map(|named| {
+                let named = Record::named(named, record.names().cloned());
+                Datum::Record(Arc::new(named.with_declared(record.declared().into())))
+            })
+        }
+        _ => None,
+    })
 }
 
 /// A value of a type from text. Like [`Datum::parse_text`], but `reg` types take names.
 pub fn input(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResult<Datum> {
+    let ty = ty.underlying();
     if let Some(oid) = super::system::reg_oid(ctx, ty, text)? {
         return Ok(Datum::Oid(oid));
     }
@@ -145,12 +144,20 @@ pub fn input(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResult<Datum>
         return Err(super::system::reg_missing(ctx, ty, text));
     }
     ctx.reserve(parsed_bytes(ty, text))?;
-    if let Some(element) = ty.element().filter(|element| element.is_named()) {
-        let names = TypeId::Text.array();
-        let values = Datum::parse_text(names, text, &ctx.text_format())?;
-        return cast(ctx, values, names, element.array().unwrap_or(names), false);
+    match (ty, ty.element()) {
+        (SqlType::Composite(row), _) if ty.holds_names() => {
+            row.parse_with(text, &|ty, text| input(ctx, ty, text))
+        }
+        (_, Some(element)) if ty.holds_names() => {
+            let texts = Datum::parse_text(TypeId::Text.array(), text, &ctx.text_format())?;
+            let one = |item: &Datum| match item {
+                Datum::Text(text) => ctx.spend(1).and_then(|()| input(ctx, element, text)),
+                _ => Ok(Datum::Null),
+            };
+            array(&[texts], 0)?.map(one).map(Datum::Array)
+        }
+        _ => Datum::parse_text(ty, text, &ctx.text_format()),
     }
-    Datum::parse_text(ty, text, &ctx.text_format())
 }
 
 /// Returns an upper bound on the size of the value parsed from `text`.

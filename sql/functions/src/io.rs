@@ -3,20 +3,33 @@
 
 use std::sync::LazyLock;
 
+use bytes::Bytes;
 use sql_catalog::function::{EvalContext, Function, ParamType};
 use sql_values::error::{SqlError, SqlResult};
+use sql_values::memory::heap_bytes;
 use sql_values::types::{Datum, Form, Named, SqlType, TypeDef, TypeId};
 
 use super::signature::{BYTEA as BYTES, scalar};
 
-/// Returns a field as text if its value alone would print wrongly, like that of a `regclass`.
+/// Returns a field as text, or as an array of texts, if its value alone would print wrongly, like
+/// that of a `regclass`.
 pub(crate) fn field_as_text(
     ctx: &EvalContext<'_>,
     record: &sql_values::types::Record,
     at: usize,
 ) -> SqlResult<Option<Datum>> {
     let ty = record.output_type(at).filter(|_| !record[at].is_null());
-    ty.map(|ty| ctx.output(ty, &record[at]).map(Datum::text)).transpose()
+    let text = |ty: SqlType, value: &Datum| match value {
+        Datum::Null => Ok(Datum::Null),
+        value => ctx.output(ty, value).map(Datum::text),
+    };
+    let shown = ty.map(|ty| match (&record[at], ty.element()) {
+        (Datum::Array(items), Some(element)) => {
+            items.map(|item| text(element, item)).map(Datum::Array)
+        }
+        (value, _) => text(ty, value),
+    });
+    shown.transpose()
 }
 
 /// A type's functions in `pg_type`, by oid; zero is none.
@@ -172,9 +185,24 @@ pub(super) static SENDERS: LazyLock<Vec<Function>> = LazyLock::new(|| {
 
 fn send(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Some(value) = args.first() else { return Err(SqlError::internal("missing argument")) };
-    let bytes = value.to_binary(value.natural_type());
-    ctx.reserve(bytes.len())?;
-    Ok(Datum::Bytea(bytes))
+    binary_form(ctx, value).map(Datum::Bytea)
+}
+
+/// Returns a value's binary form, and charges it.
+pub(super) fn binary_form(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<Bytes> {
+    // The binary form of `jsonb` is its text, which can be far larger than the value.
+    fn texts(ctx: &EvalContext<'_>, value: &Datum) -> usize {
+        match value {
+            Datum::Packed(TypeId::Jsonb, _) => value.shown_bytes(ctx.style),
+            Datum::Array(items) => items.iter().map(|item| texts(ctx, item)).sum(),
+            Datum::Record(items) => items.iter().map(|item| texts(ctx, item)).sum(),
+            _ => 0,
+        }
+    }
+    let texts = texts(ctx, value);
+    ctx.reserve(heap_bytes(value).max(texts))?;
+    ctx.spend(texts / 512)?;
+    Ok(value.to_binary(value.natural_type()))
 }
 
 /// Sends a `"char"` as one byte, although it is stored as text.

@@ -26,21 +26,19 @@ pub(crate) fn append_current_names(
     result
 }
 
-/// Appends the catalog names of a row's OID values, for [`give`] to display.
+/// For each column that may show names, appends its value with names in place of OIDs, or NULL if
+/// it has none. [`give`] displays them.
 pub(crate) fn append_names(
     row: &mut Row,
     columns: &[OutputColumn],
     eval: &EvalContext<'_>,
 ) -> SqlResult<()> {
     for (index, column) in columns.iter().enumerate() {
-        if !column.ty.holds_names() {
+        if !column.ty.may_show_names() {
             continue;
         }
-        let name = match row.get(index) {
-            None | Some(Datum::Null) => Datum::Null,
-            Some(value) => Datum::text(func::output(eval, column.ty, value)?),
-        };
-        row.push(name);
+        let named = row.get(index).map(|value| func::with_names(eval, column.ty, value));
+        row.push(named.transpose()?.flatten().unwrap_or(Datum::Null));
     }
     Ok(())
 }
@@ -50,14 +48,15 @@ pub fn give(sink: &mut dyn ResultSink, columns: &[OutputColumn], row: &[Datum]) 
     let Some((values, [_, ..])) = row.split_at_checked(columns.len()) else {
         return sink.row(row);
     };
-    let named = columns.iter().enumerate().filter(|(_, column)| column.ty.holds_names());
+    let named = columns.iter().enumerate().filter(|(_, column)| column.ty.may_show_names());
     let names = &row[row.len() - named.clone().count()..];
-    if names.is_empty() {
+    if names.iter().all(Datum::is_null) {
         return sink.row(values);
     }
     let mut shown = values.to_vec();
     for ((index, _), name) in named.zip(names) {
         if !sink.is_binary(index)
+            && !name.is_null()
             && let Some(value) = shown.get_mut(index)
         {
             *value = name.clone();

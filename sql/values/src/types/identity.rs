@@ -232,9 +232,24 @@ impl SqlType {
             )
     }
 
-    /// True for the `reg` types and arrays of them.
+    /// True for the `reg` types, and for arrays and row types that contain them at any depth.
     pub fn holds_names(self) -> bool {
-        self.is_named() || self.element().is_some_and(SqlType::is_named)
+        match (self.element(), self.underlying()) {
+            (Some(element), _) => element.holds_names(),
+            (None, SqlType::Composite(ty)) => ty.fields.iter().any(|field| field.ty.holds_names()),
+            (None, _) => self.is_named(),
+        }
+    }
+
+    /// Like [`SqlType::holds_names`], but also true for `record`, whose values declare their types.
+    pub fn may_show_names(self) -> bool {
+        match (self.element(), self.underlying()) {
+            (Some(element), _) => element.may_show_names(),
+            (None, SqlType::Composite(ty)) => {
+                ty.fields.iter().any(|field| field.ty.may_show_names())
+            }
+            (None, ty) => ty == SqlType::Record || ty.is_named(),
+        }
     }
 
     /// True iff values are kept as [`super::Datum::Oid`].

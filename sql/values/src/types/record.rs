@@ -8,6 +8,7 @@ use bytes::{Buf, BufMut, BytesMut};
 use super::array::write_quoted;
 use super::definition::{Codec, Form, Named, TypeDef};
 use super::pattern::{of_fields, pattern_of};
+use super::size::{BYTES_CAP, datum_bytes};
 use super::wire::{invalid, read_sized, too_short, write_sized};
 use super::{Datum, SqlType, TextFormat, UserType};
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -22,6 +23,10 @@ pub struct Record {
     names: Option<Names>,
     declared: Box<[(usize, u32)]>,
     pattern: Option<Box<Datum>>,
+    /// Records share their parts, so a small one can stand for an exponentially large value. Its
+    /// size and depth are therefore computed once, from those of its fields.
+    bytes: usize,
+    depth: usize,
 }
 
 impl PartialEq for Record {
@@ -33,7 +38,18 @@ impl PartialEq for Record {
 impl Record {
     /// Creates a record with optional field names.
     pub fn named(values: Vec<Datum>, names: Option<Names>) -> Record {
-        Record { values: values.into(), names, declared: Box::default(), pattern: None }
+        let bytes = values.iter().fold(0, |sum, value| BYTES_CAP.min(sum + datum_bytes(value)));
+        let depth = 1 + values.iter().map(Datum::record_depth).max().unwrap_or(0);
+        let (values, declared) = (values.into(), Box::default());
+        Record { values, names, declared, pattern: None, bytes, depth }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn depth(&self) -> usize {
+        self.depth
     }
 
     /// Declares the built-in types that values do not show, such as `varchar` or that of a NULL.
@@ -94,6 +110,7 @@ impl Record {
 /// True for the types whose values look like plain OIDs or arrays, but print differently.
 pub(super) fn needs_type_for_output(ty: SqlType) -> bool {
     ty != SqlType::Oid && matches!(ty.form(), Form::Oid | Form::Multirange)
+        || ty.element().is_some_and(needs_type_for_output)
 }
 
 impl Deref for Record {
