@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::memory::datum_bytes;
+use sql_values::memory::{datum_bytes, heap_bytes};
 use sql_values::types::datetime::interval_out_of_range;
 use sql_values::types::pattern::comparable;
 use sql_values::types::{Datum, Interval, TypeId};
@@ -20,7 +20,12 @@ struct Percentile {
     count: usize,
     /// The values by position. With `expected`, the needed positions are entered in advance.
     values: BTreeMap<usize, Datum>,
+    /// With `expected`, the number of fractions that need the value at each position.
+    uses: BTreeMap<usize, usize>,
     held: usize,
+    /// An upper bound on the heap size of the result's elements. Many fractions can select the
+    /// same large value.
+    result_bytes: usize,
     /// True to interpolate between adjacent values.
     is_continuous: bool,
 }
@@ -61,6 +66,7 @@ impl Percentile {
         for share in shares {
             let place = self.position(share, count);
             self.values.extend([place.floor(), place.ceil()].map(|at| (at as usize, Datum::Null)));
+            *self.uses.entry(place as usize).or_default() += 1;
         }
     }
 }
@@ -94,6 +100,12 @@ impl Accumulator for Percentile {
         }
         if self.expected.is_none() || self.values.contains_key(&self.count) {
             self.held += datum_bytes(value);
+            if let Datum::Array(shares) = &self.wanted {
+                self.result_bytes = match self.uses.get(&self.count) {
+                    Some(uses) => self.result_bytes + uses * heap_bytes(value),
+                    None => self.result_bytes.max(shares.len() * heap_bytes(value)),
+                };
+            }
             self.values.insert(self.count, value.clone());
         }
         self.count += 1;
@@ -103,7 +115,7 @@ impl Accumulator for Percentile {
         self.expected = Some(count);
     }
     fn held(&self) -> usize {
-        self.held
+        self.held + self.result_bytes
     }
     fn finish(&mut self, _: &EvalContext<'_>) -> SqlResult<Datum> {
         if self.count == 0 {
@@ -118,7 +130,16 @@ impl Accumulator for Percentile {
 
 fn percentile(is_continuous: bool) -> Box<dyn Accumulator> {
     let (wanted, values) = (Datum::Null, BTreeMap::new());
-    Box::new(Percentile { wanted, expected: None, count: 0, values, held: 0, is_continuous })
+    Box::new(Percentile {
+        wanted,
+        expected: None,
+        count: 0,
+        values,
+        uses: BTreeMap::new(),
+        held: 0,
+        result_bytes: 0,
+        is_continuous,
+    })
 }
 
 fn percentile_disc() -> Box<dyn Accumulator> {

@@ -3,10 +3,10 @@
 
 use std::cmp::Ordering;
 
-use bytes::BytesMut;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
+use super::io::binary_form;
 use super::signature::*;
 use super::{EvalContext, Function, Operator, operators};
 
@@ -17,14 +17,9 @@ fn fields(args: &[Datum], at: usize) -> SqlResult<&[Datum]> {
     }
 }
 
-fn compare(args: &[Datum]) -> SqlResult<Ordering> {
+fn compare(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Ordering> {
     let (left, right) = (fields(args, 0)?, fields(args, 1)?);
     let mismatch = |text: String| SqlError::new(SqlState::DATATYPE_MISMATCH, text);
-    let bytes = |value: &Datum| {
-        let mut bytes = BytesMut::new();
-        value.write_binary(value.natural_type(), &mut bytes);
-        bytes
-    };
     for (at, (a, b)) in left.iter().zip(right).enumerate() {
         let order = match (a.is_null(), b.is_null()) {
             (true, true) => Ordering::Equal,
@@ -41,7 +36,7 @@ fn compare(args: &[Datum]) -> SqlResult<Ordering> {
                         at + 1
                     )));
                 }
-                bytes(a).cmp(&bytes(b))
+                binary_form(ctx, a)?.cmp(&binary_form(ctx, b)?)
             }
         };
         if order.is_ne() {
@@ -57,8 +52,8 @@ fn compare(args: &[Datum]) -> SqlResult<Ordering> {
 
 macro_rules! tests {
     ($($name:ident: $holds:ident;)*) => {
-        $(fn $name(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-            compare(args).map(|order| Datum::Bool(order.$holds()))
+        $(fn $name(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+            compare(ctx, args).map(|order| Datum::Bool(order.$holds()))
         })*
     };
 }
@@ -72,8 +67,8 @@ tests! {
     ge: is_ge;
 }
 
-fn order(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    compare(args).map(|order| Datum::Int4(order as i32))
+fn order(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    compare(ctx, args).map(|order| Datum::Int4(order as i32))
 }
 
 #[rustfmt::skip]

@@ -1,6 +1,5 @@
 //! Formats and parses human-readable sizes.
 
-use bytes::BytesMut;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Numeric};
 
@@ -39,14 +38,13 @@ fn pretty(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Estimates PostgreSQL's storage size: the type's fixed size, or a length header plus the binary
 /// form.
-fn column_size(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+fn column_size(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Some(value) = args.first() else { return Ok(Datum::Null) };
     let ty = value.natural_type();
     let size = match usize::try_from(ty.def().len) {
         Ok(size) => size,
         Err(_) => {
-            let mut bytes = BytesMut::new();
-            value.write_binary(ty, &mut bytes);
+            let bytes = super::io::binary_form(ctx, value)?;
             bytes.len() + if bytes.len() < 127 { 1 } else { 4 }
         }
     };

@@ -160,7 +160,9 @@ fn convert(ctx: &EvalContext<'_>, value: &Datum, to: TypeId) -> SqlResult<Datum>
             check_dimensions(to, items.len())?;
             let element = |item: &Datum| match item {
                 Datum::Numeric(number) => {
-                    ctx.spend(1).and_then(|()| finite(TypeId::Vector, number.to_f32()))
+                    // The conversion goes through text, which can be long.
+                    ctx.spend(1 + item.shown_bytes(ctx.style) / 512)?;
+                    finite(TypeId::Vector, number.to_f32())
                 }
                 _ => item.as_f64().map(|number| number as f32).ok_or_else(|| {
                     SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "array must not contain nulls")

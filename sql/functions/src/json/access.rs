@@ -3,7 +3,7 @@
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
-use sql_values::types::json::{Json, Node};
+use sql_values::types::json::{Json, Node, key_order};
 
 use super::text::{Part, Shape, parts, shape};
 use super::*;
@@ -359,12 +359,17 @@ fn exists_all(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 fn includes(ctx: &EvalContext<'_>, outer: Json<'_>, inner: Json<'_>) -> SqlResult<bool> {
     ctx.spend(1)?;
     match (outer.node(), inner.node()) {
-        (Node::Object(all), Node::Object(members)) => {
+        (Node::Object(mut all), Node::Object(members)) => {
             if members.len() > all.len() {
                 return Ok(false);
             }
+            ctx.spend(all.len() / 64)?;
             for (key, value) in members {
-                let Some(found) = outer.get(key) else { return Ok(false) };
+                // Both objects are sorted, so one pass finds all keys.
+                let next = all.find(|(name, _)| key_order(name, key).is_ge());
+                let Some((_, found)) = next.filter(|(name, _)| *name == key) else {
+                    return Ok(false);
+                };
                 if !grow_stack(|| includes(ctx, found, value))? {
                     return Ok(false);
                 }

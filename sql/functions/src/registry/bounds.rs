@@ -37,7 +37,7 @@ pub(crate) fn context<'a>(interrupt: &'a Interrupt, memory: &'a Pool) -> EvalCon
 }
 
 /// Returns one of three extreme values of a type.
-fn extreme(ty: SqlType, nth: usize) -> Datum {
+pub(super) fn extreme(ty: SqlType, nth: usize) -> Datum {
     let long = |piece: &str| Datum::text(piece.repeat(LONG / piece.len()));
     match ty {
         SqlType::Bool => Datum::Bool(nth == 0),
@@ -135,7 +135,7 @@ impl WindowRows for OneRow<'_> {
 }
 
 /// Calls a function and returns its results, or the SQLSTATE of its error.
-fn call(
+pub(super) fn call(
     function: &Function,
     ctx: &EvalContext<'_>,
     args: &[Datum],

@@ -52,6 +52,10 @@ impl Hit<'_> {
 }
 
 impl Searchable for &[Hit<'_>] {
+    fn cost(&self, _: Term<'_>) -> usize {
+        self.len()
+    }
+
     fn contains(&self, term: Term<'_>) -> bool {
         self.iter().any(|hit| hit.is_of(term))
     }
@@ -103,7 +107,7 @@ impl<'a> Headline<'a> {
                 let matching = terms.iter().copied().filter(|term| names(*term, lexeme.as_bytes()));
                 let numbered = matching.zip(self.tokens.len()..);
                 hits.extend(numbered.map(|(term, token)| Hit { token, position, term }));
-                self.ctx.reserve(2 * size_of_val(&hits[before..]))?;
+                self.ctx.reserve_piece(2 * size_of_val(&hits[before..]))?;
                 self.ctx.spend(1 + terms.len() / 64)?;
             }
             let token = Token { kind, text, is_match: false, is_copy: false, is_shown: false };
@@ -117,12 +121,12 @@ impl<'a> Headline<'a> {
     fn covers(&self, hits: &[Hit<'_>], query: TsQuery<'_>) -> SqlResult<Vec<(usize, usize)>> {
         let Options { max_words, max_fragments, .. } = *self.options;
         let longest = (10 * max_words).max(100).saturating_mul(max_fragments.max(1)) as usize;
-        let (mut covers, terms) = (Vec::new(), query.terms().count());
+        let mut covers = Vec::new();
         for (at, first) in hits.iter().enumerate() {
             let near = hits[at..].iter().take_while(|last| last.token - first.token < longest);
             for (count, last) in near.enumerate() {
-                self.ctx.spend(1 + count * terms / 64)?;
-                if satisfies(&&hits[at..=at + count], query) {
+                self.ctx.spend(1)?;
+                if satisfies(self.ctx, &&hits[at..=at + count], query)? {
                     covers.push((first.token, last.token));
                     break;
                 }

@@ -1,20 +1,33 @@
 //! Evaluates a `tsquery` against a document.
 
+use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use sql_values::types::tsquery::{Connective, Node, Term, TsQuery};
 use sql_values::types::tsvector::TsVector;
 
+use crate::EvalContext;
+
 /// A query up to this depth needs no additional stack.
 const SHALLOW: u16 = 32;
 
+/// Lexemes or positions that are examined in one work unit.
+const PER_UNIT: usize = 32;
+
 /// A document, or an excerpt from one.
 pub(super) trait Searchable {
+    /// Returns the number of entries that the lookup of a term examines.
+    fn cost(&self, term: Term<'_>) -> usize;
     fn contains(&self, term: Term<'_>) -> bool;
     /// Returns the positions of a term in any order, or `None` if they were stripped.
     fn positions(&self, term: Term<'_>) -> Option<Vec<u32>>;
 }
 
 impl Searchable for TsVector<'_> {
+    fn cost(&self, term: Term<'_>) -> usize {
+        // A prefix can stand for every lexeme.
+        self.find(term.word, term.is_prefix).map(|lexeme| 1 + lexeme.positions().len()).sum()
+    }
+
     fn contains(&self, term: Term<'_>) -> bool {
         self.find(term.word, term.is_prefix).any(|lexeme| {
             let mut positions = lexeme.positions();
@@ -62,6 +75,7 @@ impl Matches {
 fn ascending(mut positions: Vec<u32>) -> Vec<u32> {
     positions.sort_unstable();
     positions.dedup();
+    positions.shrink_to_fit();
     positions
 }
 
@@ -83,44 +97,76 @@ fn combine(connective: Connective, mut left: Matches, mut right: Matches) -> Mat
     Matches { ends: ascending(ends.collect()), is_negated, width }
 }
 
-/// Returns `None` if the result depends on stripped positions.
-fn locate(query: TsQuery<'_>, document: &dyn Searchable) -> Option<Matches> {
-    match query.node() {
-        Node::Empty => Some(Matches::default()),
-        Node::Term(term) => {
-            Some(Matches { ends: ascending(document.positions(term)?), ..Matches::default() })
-        }
-        Node::Not(operand) => locate(operand, document)
-            .map(|found| Matches { is_negated: !found.is_negated, ..found }),
-        Node::Binary(connective, left, right) => {
-            let decides = |side: &Option<Matches>| {
-                connective != Connective::Or && side.as_ref().is_some_and(Matches::is_empty)
-            };
-            let left = locate(left, document);
-            let right = if decides(&left) { None } else { locate(right, document) };
-            if decides(&left) || decides(&right) {
-                return Some(Matches::default());
-            }
-            Some(combine(connective, left?, right?))
-        }
-    }
+struct Evaluation<'e> {
+    ctx: &'e EvalContext<'e>,
+    document: &'e dyn Searchable,
+    /// Examined entries that have not been reported.
+    entries: usize,
 }
 
-fn evaluate(query: TsQuery<'_>, document: &dyn Searchable) -> bool {
-    match query.node() {
-        Node::Empty => false,
-        Node::Term(term) => document.contains(term),
-        Node::Not(operand) => !evaluate(operand, document),
-        Node::Binary(Connective::And, a, b) => evaluate(a, document) && evaluate(b, document),
-        Node::Binary(Connective::Or, a, b) => evaluate(a, document) || evaluate(b, document),
-        Node::Binary(..) => locate(query, document).is_some_and(|found| !found.is_empty()),
+impl Evaluation<'_> {
+    fn spend(&mut self, entries: usize) -> SqlResult<()> {
+        self.entries += 1 + entries;
+        let units = self.entries / PER_UNIT;
+        self.entries %= PER_UNIT;
+        self.ctx.spend(units)
+    }
+
+    /// Returns `None` if the result depends on stripped positions.
+    fn locate(&mut self, query: TsQuery<'_>) -> SqlResult<Option<Matches>> {
+        Ok(match query.node() {
+            Node::Empty => Some(Matches::default()),
+            Node::Term(term) => {
+                self.spend(self.document.cost(term))?;
+                let ends = self.document.positions(term).map(ascending);
+                ends.map(|ends| Matches { ends, ..Matches::default() })
+            }
+            Node::Not(operand) => self
+                .locate(operand)?
+                .map(|found| Matches { is_negated: !found.is_negated, ..found }),
+            Node::Binary(connective, left, right) => {
+                let decides = |side: &Option<Matches>| {
+                    connective != Connective::Or && side.as_ref().is_some_and(Matches::is_empty)
+                };
+                let count = |side: &Option<Matches>| side.as_ref().map_or(0, |it| it.ends.len());
+                let (left, scratch) = (self.locate(left)?, self.ctx.memory.scratch());
+                // Each level of the query keeps its left side while the right one is located.
+                self.ctx.reserve(count(&left) * size_of::<u32>())?;
+                let right = if decides(&left) { None } else { self.locate(right)? };
+                self.ctx.memory.set_scratch(scratch);
+                if decides(&left) || decides(&right) {
+                    return Ok(Some(Matches::default()));
+                }
+                self.spend(count(&left) + count(&right))?;
+                left.zip(right).map(|(left, right)| combine(connective, left, right))
+            }
+        })
+    }
+
+    fn holds(&mut self, query: TsQuery<'_>) -> SqlResult<bool> {
+        Ok(match query.node() {
+            Node::Empty => false,
+            Node::Term(term) => {
+                self.spend(self.document.cost(term))?;
+                self.document.contains(term)
+            }
+            Node::Not(operand) => !self.holds(operand)?,
+            Node::Binary(Connective::And, a, b) => self.holds(a)? && self.holds(b)?,
+            Node::Binary(Connective::Or, a, b) => self.holds(a)? || self.holds(b)?,
+            Node::Binary(..) => self.locate(query)?.is_some_and(|found| !found.is_empty()),
+        })
     }
 }
 
 /// Returns whether a document satisfies a query.
-pub(super) fn satisfies(document: &dyn Searchable, query: TsQuery<'_>) -> bool {
+pub(super) fn satisfies(
+    ctx: &EvalContext<'_>,
+    document: &dyn Searchable,
+    query: TsQuery<'_>,
+) -> SqlResult<bool> {
+    let mut evaluation = Evaluation { ctx, document, entries: 0 };
     match query.depth() {
-        ..=SHALLOW => evaluate(query, document),
-        _ => grow_stack(|| evaluate(query, document)),
+        ..=SHALLOW => evaluation.holds(query),
+        _ => grow_stack(|| evaluation.holds(query)),
     }
 }

@@ -150,7 +150,7 @@ fn query_tree(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 fn matches<const DOCUMENT: usize>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (document, query) = (packed(args, DOCUMENT)?, packed(args, 1 - DOCUMENT)?);
     ctx.spend(query.len() / 256)?;
-    Ok(Datum::Bool(satisfies(&TsVector::of(document), TsQuery::of(query))))
+    satisfies(ctx, &TsVector::of(document), TsQuery::of(query)).map(Datum::Bool)
 }
 
 fn text_matches(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -110,7 +110,7 @@ impl<'a> Ranking<'a> {
     fn frequency(&self, ctx: &EvalContext<'_>, terms: &[Term<'a>]) -> SqlResult<f32> {
         let mut rank = 0f32;
         for lexeme in terms.iter().flat_map(|term| self.document.find(term.word, term.is_prefix)) {
-            ctx.spend(lexeme.positions().len() / 64)?;
+            ctx.spend(1 + lexeme.positions().len() / 64)?;
             let (mut sum, mut heaviest, mut its_share) = (0f32, -1f32, 0f32);
             for (position, nth) in occurrences(lexeme).zip(1u32..) {
                 let weight = self.weight(position);
@@ -187,6 +187,10 @@ impl Excerpt<'_> {
 }
 
 impl Searchable for Excerpt<'_> {
+    fn cost(&self, _: Term<'_>) -> usize {
+        self.0.len()
+    }
+
     fn contains(&self, term: Term<'_>) -> bool {
         self.find(term).next().is_some()
     }
@@ -200,21 +204,20 @@ impl Searchable for Excerpt<'_> {
 /// harmonic mean of its weights, divided by one more than the number of other words in it.
 fn rank_covers(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let ranking = Ranking::of(args)?;
-    let (mut hits, mut terms) = (Vec::<(Position, &[u8])>::new(), 0);
+    let mut hits = Vec::<(Position, &[u8])>::new();
     for term in ranking.query.terms() {
         let before = hits.len();
         for lexeme in ranking.document.find(term.word, term.is_prefix) {
             let accepted = lexeme.positions().filter(|position| term.accepts(position.weight()));
             hits.extend(accepted.map(|position| (position, lexeme.word)));
         }
-        ctx.reserve(size_of_val(&hits[before..]))?;
-        terms += 1;
+        ctx.reserve_piece(size_of_val(&hits[before..]))?;
+        ctx.spend(1 + ranking.document.cost(term) / 64)?;
     }
     hits.sort_unstable_by_key(|(position, word)| (position.number(), position.weight(), *word));
     hits.dedup();
     let covers = |first: usize, last: usize| {
-        let work = ctx.spend((last - first + 1) * terms / 64);
-        work.map(|()| satisfies(&Excerpt(&hits[first..=last]), ranking.query))
+        ctx.spend(1).and_then(|()| satisfies(ctx, &Excerpt(&hits[first..=last]), ranking.query))
     };
     let (mut rank, mut count, mut nearness, mut previous) = (0.0, 0u32, 0.0, f64::MAX);
     let (mut from, mut last) = (0, 0);

@@ -1,0 +1,159 @@
+//! Calls every function in the registry with seeded combinations of awkward arguments, under a
+//! small memory limit and a timeout.
+//!
+//! The timeout counts work units, so it ends every loop that reports its work. What a function does
+//! not report shows in the kernel's counts for the test's thread: pages touched and ticks run. Other
+//! load on the machine changes neither.
+//!
+//! `STRESS_SEED`, `STRESS_ROUNDS`, `STRESS_BYTES` and `STRESS_ONLY` (part of a name) vary the run.
+
+#![cfg(target_os = "linux")]
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use sql_catalog::function::{Body, ParamType};
+use sql_values::interrupt::Interrupt;
+use sql_values::memory::{Pool, heap_bytes};
+use sql_values::stack::grow_stack;
+use sql_values::types::{Datum, SqlType};
+
+use super::awkward::Awkward;
+use super::bounds::{call, context};
+use super::*;
+
+const MEMORY_BYTES: usize = 8 << 20;
+/// The timeout, in work units.
+const WORK: u32 = 2_000;
+/// Growing buffers and copies touch more pages than a function holds at a time.
+const TOUCHED_BYTES_MAX: u64 = 8 * MEMORY_BYTES as u64;
+/// In hundredths of a second. One pass over the arguments takes less than a tenth of this.
+const TICKS_MAX: u64 = 100;
+
+/// Returns the bytes of fresh pages that this thread has touched, and the ticks that it has run.
+#[expect(clippy::disallowed_methods, reason = "measures the real thread")]
+fn thread_counts() -> (u64, u64) {
+    let stat = String::from_utf8(std::fs::read("/proc/thread-self/stat").unwrap()).unwrap();
+    let fields: Vec<&str> = stat.rsplit_once(") ").unwrap().1.split(' ').collect();
+    let count = |at: usize| fields[at].parse::<u64>().unwrap();
+    (count(7) * 4_096, count(11) + count(12))
+}
+
+fn setting(name: &str, default: usize) -> usize {
+    std::env::var(name).map_or(default, |value| value.parse().unwrap())
+}
+
+/// SplitMix64.
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, bound: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (mixed ^ mixed >> 31) as usize % bound
+    }
+}
+
+fn arguments(function: &Function, values: &mut Awkward, random: &mut Random) -> Vec<Datum> {
+    use ParamType as P;
+    let elements =
+        [SqlType::Int4, SqlType::Numeric(None), SqlType::Text, SqlType::Jsonb, SqlType::Record];
+    let has_range = function.args.iter().any(|param| {
+        matches!(
+            param,
+            P::AnyRange | P::AnyMultirange | P::AnyCompatibleRange | P::AnyCompatibleMultirange
+        )
+    });
+    let element = elements[random.below(if has_range { 2 } else { elements.len() })];
+    let repeated = function.args.last().filter(|_| function.variadic);
+    let params = function.args.iter().chain(repeated.into_iter().cycle().take(random.below(6)));
+    let value = |param: &ParamType| {
+        let ty = match param {
+            P::Exact(ty) => *ty,
+            P::AnyArray | P::AnyCompatibleArray => element.array().unwrap(),
+            P::AnyRange | P::AnyCompatibleRange => element.range().unwrap(),
+            P::AnyMultirange | P::AnyCompatibleMultirange => element.multirange().unwrap(),
+            _ => element,
+        };
+        let all = values.of(ty);
+        let is_null = !function.strict && random.below(8) == 0;
+        if is_null { Datum::Null } else { all[random.below(all.len())].clone() }
+    };
+    params.map(value).collect()
+}
+
+/// Returns what is wrong with a call, if anything.
+fn check(function: &Function, args: &[Datum]) -> Option<String> {
+    let (pool, interrupt) = (Pool::new(MEMORY_BYTES), Interrupt::bounded(WORK));
+    let before = thread_counts();
+    let made = catch_unwind(AssertUnwindSafe(|| call(function, &context(&interrupt, &pool), args)));
+    let after = thread_counts();
+    let (touched, ticks) = (after.0 - before.0, after.1 - before.1);
+    let Ok(made) = made else { return Some("panicked".to_owned()) };
+    // The evaluator charges numerics and the rows of a set. A result may share its arguments.
+    let is_charged_here = |value: &&Datum| {
+        !matches!(value, Datum::Numeric(_)) && !matches!(function.body, Body::Set(..))
+    };
+    let made: usize = made.iter().flatten().filter(is_charged_here).map(heap_bytes).sum();
+    let allowed = pool.scratch() + args.iter().map(heap_bytes).sum::<usize>() + (4 << 10);
+    match () {
+        () if touched > TOUCHED_BYTES_MAX => Some(format!("touched {} MiB", touched >> 20)),
+        () if ticks > TICKS_MAX => Some(format!("ran for {ticks} ticks")),
+        () if made > 2 * allowed => {
+            Some(format!("made {made} bytes and charged {}", pool.scratch()))
+        }
+        () => None,
+    }
+}
+
+fn excerpt(value: &Datum) -> String {
+    let text: String = match value {
+        Datum::Packed(..)
+            if heap_bytes(value) < 1 << 20
+                && value.shown_bytes(sql_values::types::TextStyle::DEFAULT) < 1 << 24 =>
+        {
+            value.to_text(value.natural_type(), &sql_values::types::TextFormat::UTC)
+        }
+        value => format!("{value:?}"),
+    };
+    format!("{} ({} bytes)", text.chars().take(70).collect::<String>(), heap_bytes(value))
+}
+
+#[test]
+fn no_function_exceeds_its_memory_or_outlasts_its_timeout() {
+    let (seed, rounds) = (setting("STRESS_SEED", 1), setting("STRESS_ROUNDS", 2));
+    let only = std::env::var("STRESS_ONLY").unwrap_or_default();
+    let mut values = Awkward::new(setting("STRESS_BYTES", 32 << 10));
+    let mut faults = Vec::new();
+    for function in registry().all_functions().into_iter().filter(|it| it.name.contains(&only)) {
+        // Each function has its own sequence, so adding one does not change the others' calls.
+        let mut random = Random((seed as u64) << 32 | u64::from(function.oid));
+        let fault = (0..rounds * function.args.len().max(1)).find_map(|_| {
+            let args = grow_stack(|| arguments(function, &mut values, &mut random));
+            let fault = grow_stack(|| check(function, &args))?;
+            let args: Vec<String> = args.iter().map(excerpt).collect();
+            Some(format!("{} ({}) {fault}: {}", function.name, function.oid, args.join(", ")))
+        });
+        // A later call may never end.
+        faults.extend(fault.inspect(|fault| eprintln!("{fault}")));
+    }
+    assert!(faults.is_empty(), "seed {seed}: {} functions failed", faults.len());
+}
+
+#[test]
+fn the_check_notices_what_a_function_does_not_report() {
+    use crate::signature::{TEXT, scalar};
+    let fault = |body| check(&scalar(1, "faulty", &[], TEXT, body), &[]).unwrap_or_default();
+    assert!(fault(|_, _| Ok(Datum::text("a".repeat(1 << 20)))).starts_with("made"));
+    let spins = fault(|_, _| {
+        let begun = thread_counts().1;
+        while thread_counts().1 <= begun + TICKS_MAX {}
+        Ok(Datum::Null)
+    });
+    assert!(spins.starts_with("ran"));
+    let allocates = fault(|_, _| {
+        std::hint::black_box((0..2_000).map(|_| vec![1_u8; 64 << 10]).collect::<Vec<_>>());
+        Ok(Datum::Null)
+    });
+    assert!(allocates.starts_with("touched"), "{allocates}");
+}
