@@ -7,6 +7,27 @@ use sql_values::types::{Datum, TextStyle};
 /// A notice or warning. It has the same fields as an error.
 pub type Notice = SqlError;
 
+/// Fails with 53200 if a value, added to `written` bytes, would make its encoded row exceed `limit`.
+pub fn check_row_size(
+    written: usize,
+    value: &Datum,
+    style: TextStyle,
+    limit: usize,
+) -> SqlResult<()> {
+    /// A shorter document cannot print large enough to be worth a pass over it.
+    const SHORT_JSON: usize = 1 << 10;
+    let bytes = match value {
+        Datum::Packed(_, bytes) if bytes.len() < SHORT_JSON => 0,
+        value => value.shown_bytes(style),
+    };
+    if written.saturating_add(bytes) <= limit {
+        return Ok(());
+    }
+    Err(SqlError::new(sql_values::error::SqlState::OUT_OF_MEMORY, "out of memory")
+        .detail(format!("A result row may need more than {limit} bytes."))
+        .hint("Select smaller values, or raise --sql-memory."))
+}
+
 /// Receives a statement's output in order.
 ///
 /// Output may be buffered. While [`ResultSink::can_discard`] is true, the session may call
@@ -37,6 +58,10 @@ pub trait ResultSink: Send {
     /// Sets the text output style. Called before each statement.
     fn text_style(&mut self, style: TextStyle) {
         let _ = style;
+    }
+    /// Sets the size limit for an encoded row. Called before each statement.
+    fn row_limit(&mut self, bytes: usize) {
+        let _ = bytes;
     }
     /// A setting that clients are told about has changed.
     fn parameter(&mut self, name: &str, value: &str) -> SqlResult<()>;

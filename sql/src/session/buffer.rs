@@ -4,6 +4,7 @@ use futures::future::BoxFuture;
 use sql_exec::sink::{Notice, ResultSink};
 use sql_plan::OutputColumn;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::Reservation;
 use sql_values::types::{Datum, TextStyle};
 
 use super::row_buffer::{KEPT_BYTES_MAX, RowBuffer};
@@ -12,6 +13,7 @@ use super::row_buffer::{KEPT_BYTES_MAX, RowBuffer};
 pub(super) struct Buffer<'a> {
     pub(super) sink: &'a mut dyn ResultSink,
     pub(super) rows: RowBuffer,
+    pub(super) held: Reservation,
     pub(super) tag: Option<String>,
 }
 
@@ -26,7 +28,7 @@ impl ResultSink for Buffer<'_> {
             let text = format!("A portal keeps at most {KEPT_BYTES_MAX} bytes of rows.");
             return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").detail(text));
         }
-        Ok(())
+        self.held.set(self.rows.bytes())
     }
     fn complete(&mut self, tag: &str) -> SqlResult<()> {
         self.tag = Some(tag.to_owned());
@@ -43,6 +45,9 @@ impl ResultSink for Buffer<'_> {
     }
     fn text_style(&mut self, style: TextStyle) {
         self.sink.text_style(style);
+    }
+    fn row_limit(&mut self, bytes: usize) {
+        self.sink.row_limit(bytes);
     }
     fn parameter(&mut self, name: &str, value: &str) -> SqlResult<()> {
         self.sink.parameter(name, value)

@@ -10,6 +10,7 @@ mod decode;
 mod diagnosis;
 mod line_ends;
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use sql_exec::Row;
@@ -255,7 +256,7 @@ impl Session {
 
     /// Processes a chunk of COPY data.
     pub async fn copy_data(&mut self, data: &[u8]) -> SqlResult<()> {
-        let result = self.take_data(data, false).await;
+        let result = self.payer().charge(pin!(self.take_data(data, false))).await;
         result.map_err(|error| self.failed(error))
     }
 
@@ -330,7 +331,8 @@ impl Session {
 
     /// Finishes the COPY and runs the query's remaining statements.
     pub async fn copy_done(&mut self, sink: &mut dyn ResultSink) -> SqlResult<Step> {
-        match self.finish_copy(sink).await {
+        let finished = self.payer().charge(pin!(self.finish_copy(sink))).await;
+        match finished {
             Ok(()) => Box::pin(self.run_queue(sink)).await,
             Err(error) => {
                 self.queue = Script::empty();

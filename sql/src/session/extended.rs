@@ -1,5 +1,6 @@
 //! The extended protocol: parse, bind, describe, execute, close, sync.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use sql_parse::{QueryKind, Statement};
@@ -22,7 +23,7 @@ impl Session {
     pub async fn parse(&mut self, name: &str, text: &str, oids: &[u32]) -> SqlResult<()> {
         self.in_text = false;
         self.follow_cluster_defaults();
-        let result = self.try_parse(name, text, oids).await;
+        let result = self.payer().charge(pin!(self.try_parse(name, text, oids))).await;
         result.map_err(|error| self.failed(error))
     }
 
@@ -43,13 +44,13 @@ impl Session {
         }
         let types = parameters::declared_types(self, statement.as_ref(), oids).await?;
         let prepared = self.prepare(statement, types).await?;
-        self.keep_statement(name, prepared)
+        self.keep_statement(name, prepared).map(drop)
     }
 
     /// Makes a portal of a statement and the values of its parameters.
     pub async fn bind(&mut self, portal: &str, statement: &str, values: &[Value]) -> SqlResult<()> {
         self.follow_cluster_defaults();
-        let result = self.try_bind(portal, statement, values).await;
+        let result = self.payer().charge(pin!(self.try_bind(portal, statement, values))).await;
         result.map_err(|error| self.failed(error))
     }
 
@@ -121,7 +122,7 @@ impl Session {
     ) -> SqlResult<Step> {
         self.in_text = false;
         self.report_cluster_defaults(sink)?;
-        let result = self.try_execute(name, max_rows, last, sink).await;
+        let result = self.payer().charge(pin!(self.try_execute(name, max_rows, last, sink))).await;
         result.map_err(|error| self.failed(error))
     }
 
@@ -150,7 +151,7 @@ impl Session {
             return self.timed(parsed, mode, sink).await;
         }
         self.check_not_failed(statement)?;
-        sink.text_style(self.settings.present().style);
+        self.configure(sink);
         self.note_statement(parsed);
         admission::begin_statement(self, statement);
         as_of::find_time(self, parsed).await?;
@@ -213,15 +214,18 @@ impl Session {
             let Some(parsed) = &prepared.parsed else { return Ok(Step::Done) };
             let params = portal.params.clone();
             let mode = Mode { types: &prepared.types, params: &params, last: false };
-            let mut buffer = Buffer { sink: &mut *sink, rows: RowBuffer::default(), tag: None };
+            let held = self.memory.reserve();
+            let mut buffer =
+                Buffer { sink: &mut *sink, rows: RowBuffer::default(), held, tag: None };
             self.timed(parsed, mode, &mut buffer).await?;
-            let Buffer { rows, tag, .. } = buffer;
+            let Buffer { rows, held, tag, .. } = buffer;
             // A procedure's COMMIT closes the portal.
             let reopened = || Box::new(Portal::new(prepared.clone(), Vec::new()));
             let portal = self.portals.entry(name.to_owned()).or_insert_with(reopened);
             portal.kept = rows;
             portal.end = Some(Ok(()));
             portal.tag = Some(tag.unwrap_or_default());
+            portal.rows_held = Some(held);
         }
         sink.columns(prepared.shown())?;
         let max = (max_rows > 0).then_some(max_rows as usize);
@@ -316,7 +320,7 @@ impl Session {
         }
         let finished = match self.state {
             State::Idle => Ok(()),
-            _ => self.finish_implicit(&mut Collected::default()).await,
+            _ => self.payer().charge(pin!(self.finish_implicit(&mut Collected::default()))).await,
         };
         self.settle_locks().await;
         finished.map_err(|error| self.failed(error))

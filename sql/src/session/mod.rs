@@ -51,6 +51,7 @@ use std::time::Duration;
 
 use sql_auth::audit::AuditLog;
 use sql_auth::redact;
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::function::Generator;
 use sql_ddl::SchemaChanger;
 use sql_parse::{Parsed, Script};
@@ -68,7 +69,9 @@ use sql_statement::context::transaction::State;
 use sql_statement::notify::Listening;
 use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::interner::Payer;
 use sql_values::interrupt::Interrupt;
+use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
 use txn::Mutant;
 
@@ -85,7 +88,7 @@ pub use job::resume_jobs;
 pub use portal::Description;
 pub use retry::MAX_SCOPE_ATTEMPTS;
 pub use root_password::set_initial_root_password;
-pub use sql_exec::sink::{Notice, ResultSink};
+pub use sql_exec::sink::{Notice, ResultSink, check_row_size};
 pub use sql_schema::activity::{
     Addresses, ClientCertificate, PID_BLOCK, PID_BLOCKS, Remote, TlsInfo,
 };
@@ -175,6 +178,8 @@ pub struct Session {
     in_text: bool,
     /// Stops the present statement.
     interrupt: Interrupt,
+    /// The memory of the state that outlives a statement (M8 of `sql_values::memory`).
+    memory: Pool,
     /// When the present statement began.
     statement_time: i64,
     /// The present statement changes the schema.
@@ -204,7 +209,8 @@ impl Session {
         database: &str,
         startup: &[(String, String)],
     ) -> SqlResult<Session> {
-        let settings = Settings::new(user, startup)?;
+        let memory = engine.memory.session();
+        let settings = Settings::new(user, startup)?.charged_to(&memory);
         let statement_time = engine.now();
         let scheduler = SessionScheduler::new(&engine.admission);
         let interrupt = Interrupt::new(scheduler.clone());
@@ -214,8 +220,9 @@ impl Session {
                 user,
                 (engine.database, database),
             )),
-            advisory: SessionAdvisory::new(engine.database),
-            listening: Listening::new(engine.database),
+            advisory: SessionAdvisory::new(engine.database, &memory),
+            listening: Listening::new(engine.database, &memory),
+            memory,
             engine,
             interrupt,
             connected: LoginIdentity::first(user),
@@ -296,6 +303,7 @@ impl Session {
     fn note_statement(&mut self, parsed: &Parsed) {
         self.statement_time = self.engine.now();
         self.settling = false;
+        self.advisory.release_notices();
         let present = self.settings.present();
         let query_id =
             self.recorder.begin(parsed, present.tracks_statements, present.log_min_duration);
@@ -317,6 +325,7 @@ impl Session {
     /// Records that the session is waiting for its client.
     pub fn note_rest(&mut self) {
         self.scheduler.end();
+        self.advisory.release_notices();
         let Some(activity_entry) = &self.activity_entry else { return };
         let doing = match self.status() {
             TxnStatus::Idle => ActivityState::Nothing,
@@ -456,6 +465,18 @@ impl Session {
         }
     }
 
+    /// Returns the account for the type definitions that the session loads. Every entry point that
+    /// can bind or run a statement must charge it.
+    fn payer(&self) -> Payer {
+        payer_of(self.connected.role())
+    }
+
+    /// Gives the sink the settings for a statement's output.
+    fn configure(&self, sink: &mut dyn ResultSink) {
+        sink.text_style(self.settings.present().style);
+        sink.row_limit(self.engine.memory.row_limit());
+    }
+
     /// Starts `statement_timeout`. The caller bounds waits; CPU-bound code polls the deadline.
     fn start_timer(&self) -> Option<Duration> {
         let limit = self.settings.present().statement_timeout;
@@ -470,12 +491,16 @@ impl Session {
         mode: Mode<'_>,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Step> {
+        let payer = self.payer();
         let Some(limit) = self.start_timer() else {
-            return pin_in_place(|| self.run_statement(parsed, mode, sink)).await;
+            let mut run = pin_in_place(|| self.run_statement(parsed, mode, sink));
+            return payer.charge(run.as_mut()).await;
         };
         let clock = self.engine.env.clock.clone();
-        let run = pin_in_place(|| self.run_statement(parsed, mode, sink));
-        match clock.timeout(limit, run).await {
+        let mut run = pin_in_place(|| self.run_statement(parsed, mode, sink));
+        let result = clock.timeout(limit, payer.charge(run.as_mut())).await;
+        drop(run);
+        match result {
             Some(Ok(Step::Done)) => {
                 self.interrupt.set_timeout(None);
                 Ok(Step::Done)
@@ -738,7 +763,7 @@ impl Session {
         self.scheduler.end();
         self.end_transaction(false);
         self.advisory.close();
-        self.listening = Listening::new(self.engine.database);
+        self.listening = Listening::new(self.engine.database, &self.memory);
         self.temporary = None;
         self.activity_entry = None;
         self.portals.clear();
@@ -746,6 +771,10 @@ impl Session {
         self.queue = Script::empty();
         self.copy = None;
     }
+}
+
+fn payer_of(role: u32) -> Payer {
+    if role == BOOTSTRAP_ROLE { Payer::Node } else { Payer::Role(role) }
 }
 
 fn unknown_outcome() -> SqlError {

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_exec::{Execution, Row};
 use sql_parse::{
-    CreateTableAs, Ddl, DeclareCursor, Expression, Parsed, Query, QueryKind, Statement,
+    CreateTableAs, Ddl, DeclareCursor, Expression, Parsed, Query, QueryKind, Script, Statement,
 };
 use sql_plan::{Node, OutputColumn, Plan, node};
 use sql_statement::context::StatementContext;
@@ -20,7 +20,7 @@ use sql_statement::sinks::give;
 use sql_system::settings::ParsedSettings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
-use sql_values::memory::Reservation;
+use sql_values::memory::{Reservation, row_bytes};
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
 
 use super::reply::{unknown_cursor, unknown_statement};
@@ -32,6 +32,8 @@ use super::{ResultSink, Session, as_of, control};
 const MAX_STATEMENTS: usize = 10_000;
 /// Maximum portals per session.
 const MAX_PORTALS: usize = 1_000;
+/// The fixed size of a prepared statement or portal.
+const ENTRY_BYTES: usize = 1 << 10;
 /// Default batch size in rows.
 const BATCH_ROWS: usize = 1_024;
 
@@ -60,6 +62,8 @@ pub(super) struct Prepared {
     /// When it was made, in microseconds since 2000.
     pub(super) since: i64,
     plan: Mutex<Option<OwnPlan>>,
+    /// Its memory, if the session keeps it.
+    held: Option<Reservation>,
 }
 
 /// A weak reference to a plan in the node's bounded cache ([`sql_statement::engine`]).
@@ -87,7 +91,15 @@ impl Prepared {
             written: None,
             since: 0,
             plan,
+            held: None,
         }
+    }
+
+    /// Estimates its size, with that of its syntax tree.
+    fn bytes(&self) -> usize {
+        let columns = self.shown().iter().map(|column| size_of_val(column) + column.name.len());
+        let texts = Script::tree_bytes(self.text()) + self.written.as_ref().map_or(0, String::len);
+        ENTRY_BYTES + texts + size_of_val(&self.types[..]) + columns.sum::<usize>()
     }
 
     /// Returns the cached plan if the settings match. The caller must check its table versions.
@@ -138,6 +150,10 @@ pub(super) struct Portal {
     pub(super) params: Vec<Datum>,
     /// Memory reserved for large parameters.
     pub(super) _reserved: Option<Reservation>,
+    /// The memory of a named portal, apart from its rows.
+    own_held: Option<Reservation>,
+    /// The memory of `kept`, and what `run` holds without having charged the node.
+    pub(super) rows_held: Option<Reservation>,
     pub(super) run: Option<(Arc<Plan>, Execution)>,
     /// The plan and row count, if the portal ran to completion in one call.
     pub(super) ran: Option<(Arc<Plan>, u64)>,
@@ -171,6 +187,8 @@ impl Portal {
             prepared,
             params,
             _reserved: None,
+            own_held: None,
+            rows_held: None,
             run: None,
             ran: None,
             end: None,
@@ -344,13 +362,23 @@ impl Session {
         }
     }
 
-    pub(super) fn keep_statement(&mut self, name: &str, prepared: Prepared) -> SqlResult<()> {
+    pub(super) fn keep_statement(
+        &mut self,
+        name: &str,
+        mut prepared: Prepared,
+    ) -> SqlResult<Arc<Prepared>> {
         if self.statements.len() >= MAX_STATEMENTS && !self.statements.contains_key(name) {
             let text = "too many prepared statements";
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
-        self.statements.insert(name.to_owned(), Arc::new(prepared));
-        Ok(())
+        // A session has only one unnamed statement, and a large tree has its own reservation.
+        if !name.is_empty() {
+            let bytes = name.len() + prepared.bytes();
+            prepared.held.insert(self.memory.reserve()).grow(bytes)?;
+        }
+        let prepared = Arc::new(prepared);
+        self.statements.insert(name.to_owned(), prepared.clone());
+        Ok(prepared)
     }
 
     pub(super) fn keep_portal(&mut self, name: &str, mut portal: Portal) -> SqlResult<()> {
@@ -359,6 +387,14 @@ impl Session {
         }
         if let State::Open(open) = &self.state {
             portal.depth = open.depth();
+        }
+        if !name.is_empty() {
+            // A cursor or a portal of the unnamed statement may be its statement's only owner.
+            let statement =
+                if portal.prepared.held.is_some() { 0 } else { portal.prepared.bytes() };
+            let bytes = ENTRY_BYTES + name.len() + statement + row_bytes(&portal.params);
+            portal.own_held.insert(self.memory.reserve()).grow(bytes)?;
+            portal._reserved = None;
         }
         self.portals.insert(name.to_owned(), Box::new(portal));
         Ok(())
@@ -523,6 +559,7 @@ impl Session {
                 Some(Err(error)) => return Err(error.clone()),
             }
         }
+        self.charge_rows(portal, 0)?;
         Ok(given)
     }
 
@@ -530,6 +567,7 @@ impl Session {
     pub(super) async fn read_on(&mut self, portal: &mut Portal, count: usize) -> SqlResult<()> {
         let others: usize = self.portals.values().map(|portal| portal.kept.bytes()).sum();
         let rows = self.next_rows(portal, count).await?;
+        self.charge_rows(portal, rows.iter().map(|row| row_bytes(row)).sum())?;
         // A short batch may only mean that the rows are large.
         if rows.is_empty() || portal.run.as_ref().is_none_or(|(_, run)| run.is_done()) {
             portal.end = Some(Ok(()));
@@ -545,6 +583,13 @@ impl Session {
                 ));
         }
         Ok(())
+    }
+
+    /// Charges what a portal keeps until its next fetch, with rows of `added` bytes.
+    fn charge_rows(&self, portal: &mut Portal, added: usize) -> SqlResult<()> {
+        let running = portal.run.as_ref().map_or(0, |(_, run)| run.memory().uncharged());
+        let held = portal.rows_held.get_or_insert_with(|| self.memory.reserve());
+        held.set(portal.kept.bytes() + added + running)
     }
 
     async fn next_rows(&mut self, portal: &mut Portal, max: usize) -> SqlResult<Vec<Row>> {

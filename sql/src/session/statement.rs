@@ -78,7 +78,7 @@ impl Session {
         if !matches!(parsed.statement, Statement::Control(_)) {
             self.find_schema_of_user().await?;
         }
-        sink.text_style(self.settings.present().style);
+        self.configure(sink);
         self.note_statement(parsed);
         audit::begin_statement(self, parsed);
         admission::begin_statement(self, &parsed.statement);

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_exec::Row;
-use sql_parse::FetchDirection;
+use sql_parse::{FetchDirection, Script};
 use sql_plan::{Node, Plan};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::memory::Reservation;
+use sql_values::memory::{Memory, Pool, Reservation};
 use sql_values::types::Datum;
 
 /// Open cursors per transaction.
@@ -22,7 +22,7 @@ pub struct CursorRows {
     /// Each row's columns, then its primary key if the query is a simple scan, then object names.
     pub rows: Vec<Row>,
     pub scrolls: bool,
-    pub(crate) _held: Reservation,
+    pub(crate) held: Reservation,
 }
 
 #[derive(Clone)]
@@ -92,11 +92,18 @@ pub struct Cursors {
     /// The cursors as of the end of the client's last statement.
     pub published: BTreeMap<String, Cursor>,
     opened: u64,
+    /// One pool for all cursors, so that small ones add up.
+    memory: Option<Pool>,
 }
 
 impl Cursors {
     /// Opens a cursor and returns its name, which is generated if none is given.
-    pub(crate) fn add(&mut self, name: Option<String>, result: CursorRows) -> SqlResult<String> {
+    pub(crate) fn add(
+        &mut self,
+        name: Option<String>,
+        mut result: CursorRows,
+        memory: &Memory,
+    ) -> SqlResult<String> {
         self.opened += 1;
         let name = name.unwrap_or_else(|| format!("<unnamed portal {}>", self.opened));
         if self.open.contains_key(&name) {
@@ -107,6 +114,10 @@ impl Cursors {
             let text = format!("functions may keep at most {MAX_CURSORS} cursors open");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
+        // The session keeps copies of the name and the text, and the cursor keeps its plan.
+        let bytes = result.held.bytes() + 3 * name.len() + Script::tree_bytes(&result.text);
+        result.held = self.memory.get_or_insert_with(|| memory.statement(usize::MAX)).reserve();
+        result.held.grow(bytes)?;
         let cursor = Cursor { result: Arc::new(result), position: 0, number: self.opened };
         self.open.insert(name.clone(), cursor);
         Ok(name)

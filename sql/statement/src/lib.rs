@@ -11,6 +11,7 @@ pub mod boxed;
 mod cursors;
 pub mod dry_run;
 pub mod explain;
+mod notices;
 pub mod notify;
 pub mod object_store;
 mod open_objects;

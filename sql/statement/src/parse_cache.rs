@@ -8,7 +8,7 @@ use sql_values::error::SqlResult;
 /// The cache is emptied when its texts exceed this size. Syntax trees are much larger.
 const TEXT_BYTES_MAX: usize = 256 << 10;
 /// Longer texts are not cached.
-const ENTRY_BYTES_MAX: usize = TEXT_BYTES_MAX / 8;
+pub(crate) const ENTRY_BYTES_MAX: usize = TEXT_BYTES_MAX / 8;
 
 pub(crate) struct ParseCache<T>(Mutex<Entries<T>>);
 

@@ -20,16 +20,21 @@
 //!   that memory, so it never makes one spill or fail.
 //! - M7. Rows that cannot spill may use the node's whole budget. A value is copied twice on its way
 //!   to a batch, so it may use a third, or the statement's share if that is more.
+//! - M8. What outlives a statement is charged to its session's pool ([`Memory::session`]): prepared
+//!   statements, cursors, settings, channels and unsent notices. They share one [`FREE_BYTES`], so
+//!   many small ones add up, and together they may use half of the node's budget.
 //!
-//! Not counted: allocator overhead, cached plans (which have their own limit), connection buffers
-//! and transaction buffers.
+//! Not counted: allocator overhead, cached plans and regular expressions (which have their own
+//! limits), connection buffers and transaction buffers.
 
+use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::temp::{TempFile, TempSpace};
 use crate::types::Datum;
+pub use crate::types::{datum_bytes, heap_bytes};
 
 /// The default of `work_mem`.
 pub const DEFAULT_STATEMENT_BYTES: usize = 64 << 20;
@@ -43,6 +48,8 @@ pub const CACHE_PART: usize = 4;
 const VALUE_PART: usize = 3;
 /// A statement's share is `work_mem` plus the node's budget divided by this number.
 const STATEMENT_PART: usize = 4;
+/// A session may keep the node's budget divided by this number (M8).
+const SESSION_PART: usize = 2;
 /// The least memory for a statement's values and caches, however small `work_mem` is.
 const LEAST_STATEMENT_BYTES: usize = 16 << 20;
 /// When memory is short, each operator may keep the node's budget divided by this number.
@@ -122,6 +129,18 @@ impl Memory {
         Pool::make(work_mem, work_mem.saturating_add(share), Some(self.clone()))
     }
 
+    /// Creates a pool for the state that a session keeps between statements (M8).
+    pub fn session(&self) -> Pool {
+        let limit = (self.limit() / SESSION_PART).max(LEAST_STATEMENT_BYTES);
+        let statement = Statement::new(limit, limit, Some(self.clone()));
+        Pool(Arc::new(statement.of_session()))
+    }
+
+    /// Returns the size limit for one encoded result row.
+    pub fn row_limit(&self) -> usize {
+        self.limit().max(DEFAULT_STATEMENT_BYTES)
+    }
+
     fn take(&self, bytes: usize) -> SqlResult<()> {
         let used = self.0.used.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
         if used <= self.limit() {
@@ -160,17 +179,13 @@ struct Statement {
     value_limit: usize,
     limit: usize,
     node: Option<Memory>,
+    is_session: bool,
 }
 
-impl Pool {
-    /// Creates a pool without a node budget. Its operators never spill.
-    pub fn new(limit: usize) -> Self {
-        Self::make(limit, limit, None)
-    }
-
-    fn make(work_mem: usize, share: usize, node: Option<Memory>) -> Self {
+impl Statement {
+    fn new(work_mem: usize, share: usize, node: Option<Memory>) -> Self {
         let budget = node.as_ref().map_or(0, Memory::limit);
-        Pool(Arc::new(Statement {
+        Statement {
             held: AtomicUsize::new(0),
             scratch: AtomicUsize::new(0),
             granted: AtomicUsize::new(0),
@@ -180,7 +195,30 @@ impl Pool {
             value_limit: share.max(budget / VALUE_PART),
             limit: share.max(budget),
             node,
-        }))
+            is_session: false,
+        }
+    }
+
+    fn of_session(mut self) -> Self {
+        (self.limit, self.is_session) = (self.share, true);
+        self
+    }
+}
+
+impl Pool {
+    /// Creates a pool without a node budget. Its operators never spill.
+    pub fn new(limit: usize) -> Self {
+        Self::make(limit, limit, None)
+    }
+
+    fn make(work_mem: usize, share: usize, node: Option<Memory>) -> Self {
+        Pool(Arc::new(Statement::new(work_mem, share, node)))
+    }
+
+    /// Returns the bytes that the pool holds without having charged the node (M3).
+    pub fn uncharged(&self) -> usize {
+        let held = self.0.held.load(Ordering::Relaxed);
+        held.saturating_sub(self.0.granted.load(Ordering::Relaxed))
     }
 
     /// Creates an empty reservation.
@@ -255,6 +293,7 @@ impl Pool {
     fn fits(&self, bytes: usize) -> SqlResult<()> {
         let statement = &*self.0;
         if bytes > statement.limit {
+            let exceeded = if statement.is_session { session_exceeded } else { exceeded };
             return Err(exceeded(statement.limit));
         }
         let granted = statement.granted.load(Ordering::Relaxed);
@@ -269,10 +308,14 @@ impl Pool {
         }
     }
 
-    /// Returns unused grants to the node, except for one.
+    /// Returns unused grants to the node. A statement keeps one, because it will soon grow again.
     fn release_grants(&self) {
         let statement = &*self.0;
-        let needed = statement.held.load(Ordering::Relaxed) + self.scratch() + GRANT_BYTES;
+        let needed = match statement.held.load(Ordering::Relaxed) + self.scratch() {
+            used if !statement.is_session => used + GRANT_BYTES,
+            ..=FREE_BYTES => 0,
+            used => used,
+        };
         let spare = statement.granted.load(Ordering::Relaxed).saturating_sub(needed);
         if spare >= GRANT_BYTES
             && let Some(node) = &statement.node
@@ -291,6 +334,22 @@ fn exceeded(limit: usize) -> SqlError {
         .hint("Build smaller values, or raise --sql-memory.")
 }
 
+#[cold]
+fn session_exceeded(limit: usize) -> SqlError {
+    SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
+        .detail(format!(
+            "The session's prepared statements, cursors, settings and unsent notices need more \
+             than {limit} bytes."
+        ))
+        .hint("Close some of them, raise fewer notices, or raise --sql-memory.")
+}
+
+impl fmt::Debug for Pool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pool").field("held", &self.0.held).finish_non_exhaustive()
+    }
+}
+
 impl Drop for Statement {
     fn drop(&mut self) {
         if let Some(node) = &self.node {
@@ -300,12 +359,18 @@ impl Drop for Statement {
 }
 
 /// A part of a [`Pool`], given back when dropped.
+#[derive(Debug)]
 pub struct Reservation {
     pool: Pool,
     held: usize,
 }
 
 impl Reservation {
+    /// Returns the pool that the reservation is part of.
+    pub fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
     /// Reserves more bytes, or fails without reserving any.
     pub fn grow(&mut self, bytes: usize) -> SqlResult<()> {
         let statement = &*self.pool.0;
@@ -370,28 +435,6 @@ pub fn row_bytes(row: &[Datum]) -> usize {
     size_of::<Vec<Datum>>() + row.iter().map(datum_bytes).sum::<usize>()
 }
 
-/// Estimates a value's size in bytes.
-pub fn datum_bytes(datum: &Datum) -> usize {
-    size_of::<Datum>() + heap_bytes(datum)
-}
-
-/// Estimates a value's heap size, excluding the `Datum` itself.
-pub fn heap_bytes(datum: &Datum) -> usize {
-    match datum {
-        Datum::Text(text) => text.len() + 16,
-        Datum::Bytea(bytes) => bytes.len() + 32,
-        Datum::Packed(_, bytes) => bytes.len() + 16,
-        Datum::Numeric(numeric) => 2 * numeric.digits.len(),
-        Datum::Array(items) => items.iter().map(datum_bytes).sum(),
-        Datum::Record(items) => items.iter().map(datum_bytes).sum(),
-        Datum::Range(range) => {
-            let bounds = range.bounds.iter().flat_map(|(lower, upper)| [lower, upper]);
-            32 + bounds.filter_map(|bound| bound.value.as_ref()).map(datum_bytes).sum::<usize>()
-        }
-        _ => 0,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -415,6 +458,20 @@ mod tests {
         second.resize(1_000, 10).unwrap();
         first = pool.reserve();
         first.grow(990).unwrap();
+    }
+
+    #[test]
+    fn a_session_keeps_at_most_half_of_the_node_and_returns_all_of_it() {
+        let node = Memory::new(64 << 20);
+        let session = node.session();
+        let small = || {
+            let mut held = session.reserve();
+            held.grow(1 << 10).ok().map(|()| held)
+        };
+        let all: Vec<_> = std::iter::from_fn(small).collect();
+        assert_eq!((all.len(), node.used()), (32 << 10, 32 << 20));
+        drop(all);
+        assert_eq!(node.used(), 0);
     }
 
     #[test]

@@ -22,6 +22,11 @@ impl Evaluator<'_> {
     pub(super) fn array<'e>(&self, items: &'e [Expr], ty: SqlType, row: &[Datum]) -> Value<'e> {
         self.ctx.eval.interrupt.spend(items.len() as u32 / 64)?;
         let values = self.all(items, row)?;
+        // The items may be copies of one large value.
+        self.ctx
+            .eval
+            .memory
+            .check_value(values.iter().map(sql_values::memory::heap_bytes).sum())?;
         let is_nested = items.first().is_some_and(|item| {
             matches!(item.ty().underlying(), SqlType::Array(_)) && item.ty().base() == ty.base()
         });

@@ -88,6 +88,11 @@ impl Evaluator<'_> {
                 {
                     self.ctx.eval.reserve(heap_bytes(&value))?;
                 }
+                // Elements can share their memory, as after `array_fill`, but whatever compares or
+                // encodes the array visits each of them.
+                if let Datum::Array(_) = &value {
+                    self.ctx.eval.memory.check_value(heap_bytes(&value))?;
+                }
                 Ok(value)
             }
             _ => Err(SqlError::internal(format!("{} is not a scalar function", function.name))),

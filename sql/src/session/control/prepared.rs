@@ -81,6 +81,8 @@ impl Run for Discard {
                     notes.unlisten(memory, None)?;
                 }
                 discard_temporary(session).await?;
+                // The reset must commit, or the next rollback would bring the old values back.
+                session.ensure_open();
                 tell(sink, &session.settings.reset())?;
                 session.settings.set_role("session_authorization", None, false);
                 "DISCARD ALL"

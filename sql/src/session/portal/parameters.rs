@@ -80,9 +80,7 @@ pub(in crate::session) async fn refreshed(
     }
     let mut current = Prepared::new(prepared.parsed.clone(), types, columns);
     (current.written, current.since) = (prepared.written.clone(), prepared.since);
-    let current = Arc::new(current);
-    session.statements.insert(name.to_owned(), current.clone());
-    Ok(current)
+    session.keep_statement(name, current)
 }
 
 /// Finds a user-defined type in the catalog that the statement will see.

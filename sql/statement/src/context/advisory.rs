@@ -23,8 +23,11 @@ use sql_catalog::function::{AdvisoryKey, AdvisoryRequest};
 use sql_exec::{AdvisoryLocks, OrSql};
 use sql_schema::keys;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::Pool;
 use sql_values::types::Datum;
 use txn::db::{Db, LockStrength, Released, RowLock, SessionLocks, Txn, TxnError, WaitPolicy};
+
+use crate::notices::NoticeQueue;
 
 /// Maximum wait at statement end for releases to take effect.
 const RELEASE: Duration = Duration::from_secs(1);
@@ -46,7 +49,6 @@ struct Counts {
 /// A session's advisory locks.
 pub struct SessionAdvisory(Mutex<State>);
 
-#[derive(Default)]
 struct State {
     /// Advisory locks are per database.
     database: DatabaseId,
@@ -54,11 +56,11 @@ struct State {
     cluster: Option<Arc<SessionLocks>>,
     /// Held cluster locks, with their IDs and counts.
     held: BTreeMap<Name, (u32, Counts)>,
-    /// Previous counts, for retrying the current statement (A2).
-    undo: Vec<(Name, Counts)>,
+    /// The counts before the current statement, for retrying it (A2).
+    undo: BTreeMap<Name, Counts>,
     /// The statement changed a session-level lock, which rollback does not undo.
     is_changed: bool,
-    notices: Vec<SqlError>,
+    notices: NoticeQueue,
     /// The statement was a deadlock victim. A retry would keep its locks and deadlock again.
     is_victim: bool,
 }
@@ -67,7 +69,7 @@ impl State {
     fn count(&mut self, name: Name, change: impl FnOnce(&mut Counts)) {
         if let Some((_, counts)) = self.held.get_mut(&name) {
             let before = *counts;
-            self.undo.push((name, before));
+            self.undo.entry(name).or_insert(before);
             change(counts);
             self.is_changed |= counts.session != before.session;
         }
@@ -90,9 +92,17 @@ impl State {
 }
 
 impl SessionAdvisory {
-    /// Creates an empty lock set.
-    pub fn new(database: DatabaseId) -> Self {
-        SessionAdvisory(Mutex::new(State { database, ..State::default() }))
+    /// Creates an empty lock set. Notices are charged to `memory`.
+    pub fn new(database: DatabaseId, memory: &Pool) -> Self {
+        SessionAdvisory(Mutex::new(State {
+            database,
+            cluster: None,
+            held: BTreeMap::new(),
+            undo: BTreeMap::new(),
+            is_changed: false,
+            notices: NoticeQueue::new(memory),
+            is_victim: false,
+        }))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -105,7 +115,7 @@ impl SessionAdvisory {
         let mut state = self.state();
         state.notices.clear();
         state.is_changed = false;
-        while let Some((name, counts)) = state.undo.pop() {
+        while let Some((name, counts)) = state.undo.pop_first() {
             if let Some((_, present)) = state.held.get_mut(&name) {
                 *present = counts;
             }
@@ -130,9 +140,19 @@ impl SessionAdvisory {
         let _ = clock.timeout(RELEASE, futures::future::join_all(released)).await;
     }
 
-    /// Queues a function's notice.
-    pub(crate) fn say(&self, notice: SqlError) {
-        self.state().notices.push(notice);
+    /// Queues a function's notice. Fails with 53200 if the session's memory is used up.
+    pub(crate) fn raise(&self, notice: SqlError) -> SqlResult<()> {
+        self.state().notices.push(notice)
+    }
+
+    /// Queues a warning about the cluster, unless notices have used up the session's memory.
+    pub(crate) fn say(&self, warning: SqlError) {
+        drop(self.raise(warning));
+    }
+
+    /// Releases the memory of the notices that were taken. Call between statements.
+    pub fn release_notices(&self) {
+        self.state().notices.release_taken();
     }
 
     /// Returns true if the session holds no advisory lock.
@@ -147,7 +167,7 @@ impl SessionAdvisory {
 
     /// Takes the queued notices.
     pub fn notices(&self) -> Vec<SqlError> {
-        std::mem::take(&mut self.state().notices)
+        self.state().notices.take()
     }
 
     /// Returns and clears whether the statement was a deadlock victim, which must not be retried.
@@ -196,7 +216,10 @@ impl SessionAdvisory {
 
     /// Releases all locks at session end.
     pub fn close(&self) {
-        *self.state() = State::default();
+        let mut state = self.state();
+        (state.cluster, state.held, state.undo) = (None, BTreeMap::new(), BTreeMap::new());
+        state.notices.clear();
+        state.notices.release_taken();
     }
 }
 
@@ -264,16 +287,16 @@ impl StatementAdvisory<'_> {
         Ok(true)
     }
 
-    fn unlock(&self, name: Name) -> bool {
+    fn unlock(&self, name: Name) -> SqlResult<bool> {
         let mut state = self.session.state();
         if state.held.get(&name).is_some_and(|(_, counts)| counts.session > 0) {
             state.count(name, |counts| counts.session -= 1);
-            return true;
+            return Ok(true);
         }
         let mode = if name.1 { "ShareLock" } else { "ExclusiveLock" };
         let text = format!("you don't own a lock of type {mode}");
-        state.notices.push(SqlError::new(SqlState::WARNING, text));
-        false
+        state.notices.push(SqlError::new(SqlState::WARNING, text))?;
+        Ok(false)
     }
 }
 
@@ -290,7 +313,7 @@ impl AdvisoryLocks for StatementAdvisory<'_> {
                     let is_had = self.lock(txn, (key, shared), of_transaction, wait).await?;
                     if wait { Datum::text("") } else { Datum::Bool(is_had) }
                 }
-                AdvisoryRequest::Unlock { key, shared } => Datum::Bool(self.unlock((key, shared))),
+                AdvisoryRequest::Unlock { key, shared } => Datum::Bool(self.unlock((key, shared))?),
                 AdvisoryRequest::ExportSnapshot => {
                     let (key, identifier) = crate::snapshot::export(txn, self.depth).await?;
                     self.lock(txn, (key, true), true, true).await?;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::{Pool, Reservation};
 use tokio::sync::Notify;
 use txn::db::Txn;
 use txn::{Clock, Timestamp};
@@ -16,6 +17,8 @@ use super::hub::Hub;
 
 /// Maximum channels per session.
 const CHANNELS_MAX: usize = 10_000;
+/// The memory of one subscription, in the session and in the node's log.
+const CHANNEL_BYTES: usize = 384;
 /// Maximum wait for a session's own notifications (N4 of `notify`).
 const OWN: Duration = Duration::from_secs(1);
 
@@ -33,7 +36,6 @@ impl Drop for Subscription {
 }
 
 /// A session's subscriptions.
-#[derive(Default)]
 pub struct Listening {
     database: DatabaseId,
     ear: Option<Subscription>,
@@ -42,6 +44,7 @@ pub struct Listening {
     planned: Option<BTreeSet<String>>,
     /// Commit timestamp of the session's last notification to itself.
     said: Option<Timestamp>,
+    held: Reservation,
 }
 
 /// Returns a channel's cluster-wide name. Names never contain a zero byte.
@@ -54,8 +57,9 @@ fn in_cluster(database: DatabaseId, channel: &str) -> String {
 
 impl Listening {
     /// Creates an empty subscription set. Channels are per database.
-    pub fn new(database: DatabaseId) -> Self {
-        Listening { database, ..Listening::default() }
+    pub fn new(database: DatabaseId, memory: &Pool) -> Self {
+        let (channels, held) = (BTreeSet::new(), memory.reserve());
+        Listening { database, ear: None, channels, planned: None, said: None, held }
     }
 
     /// Returns the subscribed channels.
@@ -78,6 +82,7 @@ impl Listening {
         }
         let named = |channel: &str| in_cluster(self.database, channel);
         let new: Vec<String> = planned.difference(&self.channels).map(|new| named(new)).collect();
+        self.held.set(CHANNEL_BYTES * (self.channels.len() + new.len()))?;
         self.planned = Some(planned);
         if !new.is_empty() {
             let ear = self.ear.get_or_insert_with(|| {
@@ -109,6 +114,7 @@ impl Listening {
             ear.hub.log(|log| gone.for_each(|channel| log.unlisten(ear.id, &channel)));
         }
         self.channels = stay;
+        self.held.shrink(self.held.bytes().saturating_sub(CHANNEL_BYTES * self.channels.len()));
         if self.channels.is_empty() {
             self.ear = None;
         }

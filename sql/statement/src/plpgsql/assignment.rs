@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use sql_parse::procedural::PathItem;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Array, CompositeType, Datum, SqlType, TypeId};
+use sql_values::types::{ARRAY_LEN_MAX, Array, CompositeType, Datum, SqlType, TypeId};
 
 use super::{Interpreter, Variable};
 
@@ -55,6 +55,7 @@ pub(super) fn replaced<'f>(
                     ty.underlying().element().ok_or_else(mismatch)?,
                 );
                 let value = replaced(call, element, rest, value).await?;
+                check_growth(call, &array, subscripts.iter().copied())?;
                 Datum::Array(array.with_element(&subscripts, value)?)
             }
             [PathItem::Slice(texts), ..] => {
@@ -62,6 +63,11 @@ pub(super) fn replaced<'f>(
                 for [lower, upper] in texts {
                     bounds.push((bound(call, lower).await?, bound(call, upper).await?));
                 }
+                check_growth(
+                    call,
+                    &array,
+                    bounds.iter().flat_map(|(from, to)| [*from, *to]).flatten(),
+                )?;
                 match value {
                     Datum::Array(source) => Datum::Array(array.with_slice(&bounds, &source)?),
                     _ => Datum::Array(array),
@@ -73,6 +79,21 @@ pub(super) fn replaced<'f>(
             _ => Ok(whole),
         }
     })
+}
+
+/// Fails with 53200 if an assignment at these subscripts would extend an array beyond the limit for
+/// one value. Only an array of one dimension can grow.
+fn check_growth(
+    call: &Interpreter<'_, '_>,
+    array: &Array,
+    subscripts: impl Iterator<Item = i32>,
+) -> SqlResult<()> {
+    let [only] = array.dimensions(1)[..] else { return Ok(()) };
+    let widen = |(lower, upper): (i32, i32), at| (lower.min(at), upper.max(at));
+    let (lower, upper) = subscripts.fold((only.lower, only.upper()), widen);
+    // The array itself refuses a length that no array can have.
+    let len = Some(upper.abs_diff(lower) as usize).filter(|len| *len < ARRAY_LEN_MAX);
+    call.held.pool().check_value(len.unwrap_or(0) * size_of::<Datum>())
 }
 
 async fn subscript(call: &mut Interpreter<'_, '_>, text: &str) -> SqlResult<i32> {

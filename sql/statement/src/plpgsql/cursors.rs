@@ -108,9 +108,9 @@ impl Interpreter<'_, '_> {
             let text = "cannot open a statement without result rows as cursor";
             SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, text)
         })?;
-        let (result, is_named) =
-            (CursorRows { text, plan, rows, scrolls, _held: held }, name.is_some());
-        let name = self.cx.open.call_state.lock().cursors.add(name, result)?;
+        let (result, is_named) = (CursorRows { text, plan, rows, scrolls, held }, name.is_some());
+        let memory = &self.cx.session.engine.memory;
+        let name = self.cx.open.call_state.lock().cursors.add(name, result, memory)?;
         if is_named {
             Ok(())
         } else {

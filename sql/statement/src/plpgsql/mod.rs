@@ -7,6 +7,8 @@
 //! - M3. Handlers cannot catch transaction retry errors.
 //! - M4. WHEN OTHERS does not catch unsupported-feature errors, or the function would report
 //!   success without having done what it does on PostgreSQL.
+//! - M5. A call charges what it keeps between its statements: the values that it has assigned, its
+//!   result rows, and the syntax trees of a long body.
 
 mod assignment;
 mod conditions;
@@ -27,11 +29,12 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::routine::{ParameterMode, RoutineDescriptor};
 use sql_catalog::function::{ParamType, UserFunctionCall};
-use sql_parse::Parsed;
 use sql_parse::procedural::{Action, Block, Rows, Step, VariableConflict};
+use sql_parse::{Parsed, Script};
 use sql_planner::bind::Arguments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
+use sql_values::memory::Reservation;
 use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, SqlType};
 
@@ -39,6 +42,7 @@ use crate::call_state::{Frame, Location};
 use crate::context::StatementContext;
 use crate::context::nested::Wanted;
 use crate::context::routines::is_row;
+use crate::parse_cache::ENTRY_BYTES_MAX;
 use procedure::{Checkpoint, Position};
 use values::Variable;
 
@@ -83,6 +87,10 @@ pub(crate) struct Interpreter<'m, 'w> {
     simple: simple::SimpleExpressions,
     /// Rows from RETURN NEXT and RETURN QUERY.
     rows: Vec<Datum>,
+    /// The memory of `rows` and of the body's syntax trees (M5).
+    held: Reservation,
+    /// The memory of the variables.
+    variables_held: Reservation,
     /// Result column types, or `None` for a scalar result.
     columns: Option<Vec<SqlType>>,
     result: SqlType,
@@ -135,6 +143,12 @@ fn name_of(action: &Action) -> &'static str {
     }
 }
 
+/// Returns the memory to charge for a body's syntax trees. Those of a short body are in the node's
+/// caches, which have their own limits.
+pub fn body_bytes(text: &str) -> usize {
+    if text.len() <= ENTRY_BYTES_MAX { 0 } else { Script::tree_bytes(text) }
+}
+
 /// Checks for cancellation, and yields to other tasks when the time slice is over.
 async fn pace(interrupt: &Interrupt) -> SqlResult<()> {
     interrupt.spend(1)?;
@@ -151,8 +165,9 @@ impl StatementContext<'_> {
         routine: &RoutineDescriptor,
         call: &UserFunctionCall,
     ) -> SqlResult<Vec<Datum>> {
-        let block = self.session.engine.parsed_bodies.get(&routine.text, Block::read)?;
         let mut interpreter = Interpreter::for_call(self, routine, call).await?;
+        interpreter.held.grow(body_bytes(&routine.text))?;
+        let block = interpreter.cx.session.engine.parsed_bodies.get(&routine.text, Block::read)?;
         let values = interpreter.run(&block, routine).await?;
         // Unwrap a record if the caller expects a single scalar column.
         let is_wanted_whole = matches!(call.result.as_slice(), [ty] if !is_row(*ty));
@@ -167,8 +182,8 @@ impl StatementContext<'_> {
 
     /// DO.
     pub async fn run_block(&mut self, text: &str) -> SqlResult<()> {
-        let block = validate(text, None)?;
-        Interpreter::for_block(self)?.body(&block).await.map(|_| ())
+        let (mut interpreter, block) = Interpreter::for_block(self, text)?;
+        interpreter.body(&block).await.map(|_| ())
     }
 }
 
@@ -219,12 +234,15 @@ impl<'m, 'w> Interpreter<'m, 'w> {
         Ok(interpreter)
     }
 
-    /// Begins a DO block.
-    fn for_block(cx: &'m mut StatementContext<'w>) -> SqlResult<Self> {
+    /// Parses and begins a DO block.
+    fn for_block(cx: &'m mut StatementContext<'w>, text: &str) -> SqlResult<(Self, Block)> {
+        let mut held = cx.memory().reserve();
+        held.grow(body_bytes(text))?;
+        let block = validate(text, None)?;
         let mut interpreter =
             Interpreter::of(cx, "inline_code_block".to_owned(), None, SqlType::Void);
         interpreter.declare(Variable::new(FOUND, SqlType::Bool, Datum::Bool(false)))?;
-        Ok(interpreter)
+        Ok((Interpreter { held, ..interpreter }, block))
     }
 
     /// Returns the statement or branch at which a call resumes, if it is resuming.
@@ -243,7 +261,10 @@ impl<'m, 'w> Interpreter<'m, 'w> {
     ) -> Self {
         let name = signature.split('(').next().unwrap_or_default().to_owned();
         let signature: Arc<str> = signature.into();
+        let memory = cx.memory();
         Interpreter {
+            held: memory.reserve(),
+            variables_held: memory.reserve(),
             frame: cx.open.call_state.push(Location::Procedural(signature.clone(), 0, "")),
             cx,
             signature,

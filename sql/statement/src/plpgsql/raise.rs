@@ -92,7 +92,7 @@ impl Interpreter<'_, '_> {
         let Some(level) = rank(level) else { return Err(error) };
         if Some(level) >= rank(&self.setting("client_min_messages").unwrap_or_default()) {
             error.object.get_or_insert_default().severity = Some(LEVELS[level]);
-            self.cx.session.advisory.say(self.frame.locate(error));
+            self.cx.session.advisory.raise(self.frame.locate(error))?;
         }
         Ok(())
     }
@@ -110,7 +110,9 @@ impl Interpreter<'_, '_> {
                 let arg = args.next().ok_or_else(|| {
                     SqlError::new(SqlState::SYNTAX_ERROR, "too few parameters specified for RAISE")
                 })?;
-                message += &self.shown(arg).await?;
+                let shown = self.shown(arg).await?;
+                self.held.pool().check_value(message.len() + shown.len())?;
+                message += &shown;
             }
         }
         if args.next().is_some() {
@@ -123,7 +125,7 @@ impl Interpreter<'_, '_> {
     /// Evaluates an expression to its text output.
     async fn shown(&mut self, text: &str) -> SqlResult<String> {
         let (value, ty) = self.value(text, None).await?;
-        let (value, ty) = match ty.holds_names() {
+        let (value, ty) = match ty.may_show_names() {
             true => (self.cx.cast(value, ty, SqlType::Text).await?, SqlType::Text),
             false => (value, ty),
         };
@@ -131,6 +133,7 @@ impl Interpreter<'_, '_> {
         let present = settings.as_deref().unwrap_or(self.cx.session.settings).present();
         let format = TextFormat::new(&present.time_zone, self.cx.session.statement_time)
             .with_style(present.style);
+        self.held.pool().check_value(value.shown_bytes(format.style))?;
         Ok(match value {
             Datum::Null => "<NULL>".to_owned(),
             value => value.to_text(ty, &format),

@@ -6,9 +6,10 @@ use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::function::UserFunctionCall;
 use sql_parse::procedural::{Block, Rows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::{datum_bytes, row_bytes};
 use sql_values::types::{Datum, Names, Record, SqlType};
 
-use super::{Flow, Interpreter};
+use super::{Flow, Interpreter, pace};
 use crate::context::routines::{has_types, is_row};
 use crate::engine::Shape;
 
@@ -118,6 +119,12 @@ impl Interpreter<'_, '_> {
             Some(value) => self.returned(value).await?,
             None => self.of_outputs(false),
         };
+        self.add_row(value)
+    }
+
+    fn add_row(&mut self, value: Datum) -> SqlResult<()> {
+        // The list has up to twice the capacity that it needs.
+        self.held.grow(size_of::<Datum>() + datum_bytes(&value))?;
         self.rows.push(value);
         Ok(())
     }
@@ -125,7 +132,7 @@ impl Interpreter<'_, '_> {
     /// RETURN QUERY.
     pub(super) async fn return_query(&mut self, rows: &Rows) -> SqlResult<()> {
         let outcome = self.rows_of(rows, Shape::Plain).await?.1;
-        let (columns, rows) = (outcome.columns, outcome.rows);
+        let (columns, rows, mut held) = (outcome.columns, outcome.rows, outcome.held);
         let from: Vec<SqlType> = columns.iter().map(|(_, ty)| *ty).collect();
         let wanted = self.columns.clone().unwrap_or_else(|| vec![self.result]);
         if from.len() != wanted.len() {
@@ -140,6 +147,8 @@ impl Interpreter<'_, '_> {
         let names: Names = columns.iter().map(|(name, _)| Arc::from(name.as_str())).collect();
         let count = rows.len() as u64;
         for mut row in rows {
+            pace(self.cx.session.interrupt).await?;
+            let bytes = row_bytes(&row);
             row.truncate(from.len());
             let value = match &self.columns {
                 None => {
@@ -148,7 +157,8 @@ impl Interpreter<'_, '_> {
                 }
                 Some(_) => self.row(row, &from, &wanted, Some(names.clone())).await?,
             };
-            self.rows.push(value);
+            held.shrink(bytes);
+            self.add_row(value)?;
         }
         self.note(count)
     }

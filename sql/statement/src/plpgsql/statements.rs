@@ -4,16 +4,19 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_parse::procedural::{Destination, Rows, call_arguments};
-use sql_parse::{Control, Parsed, QueryKind, Statement};
+use sql_parse::{Control, Parsed, QueryKind, Script, Statement};
 use sql_plan::Plan;
 use sql_planner::bind::Arguments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
-use super::{Interpreter, procedure};
+use super::{Interpreter, pace, procedure};
 use crate::call_state::Location;
 use crate::context::nested::{self, Outcome, Wanted};
 use crate::engine::Shape;
+
+/// Cost of parsing and binding a text, relative to scanning it.
+const PARSE_WORK: usize = 64;
 
 fn more_than_one_row() -> SqlError {
     let error = SqlError::new(SqlState("P0003"), "query returned more than one row");
@@ -197,7 +200,8 @@ impl Interpreter<'_, '_> {
             types.push(table.ty);
             params.push(table.value.clone());
         }
-        let statements = sql_parse::parse(&text)?;
+        self.cx.session.interrupt.spend_bytes(text.len().saturating_mul(PARSE_WORK))?;
+        let statements = Script::read(&text, &self.cx.memory())?;
         let frame = self.cx.open.call_state.push(Location::Statement(text.clone()));
         let mut cx = self.cx.as_role(None);
         let names = vec![String::new(); params.len()];
@@ -205,8 +209,10 @@ impl Interpreter<'_, '_> {
         let held = cx.memory().reserve();
         let mut last =
             Outcome { plan: None, columns: Vec::new(), rows: Vec::new(), count: 0, held };
-        for statement in &statements {
-            let done = nested::run(&mut cx, statement, shape.clone(), (&types, &params), wanted);
+        for statement in statements {
+            let statement = statement?;
+            pace(cx.session.interrupt).await?;
+            let done = nested::run(&mut cx, &statement, shape.clone(), (&types, &params), wanted);
             last = Box::pin(done).await.map_err(|error| frame.locate(error))?;
         }
         Ok((text, last))

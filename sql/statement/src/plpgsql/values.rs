@@ -5,6 +5,7 @@ use std::sync::Arc;
 use sql_exec::Row;
 use sql_parse::procedural::{BoundCursor, Declared, DeclaredKind, PathItem, target_path};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::heap_bytes;
 use sql_values::types::{CompositeType, Datum, Record, SqlType};
 
 use super::assignment::{field_of, replaced};
@@ -29,6 +30,8 @@ pub(super) struct Variable {
     label: String,
     /// For ALIAS FOR: the position of the variable that holds the value.
     pub(super) alias_of: Option<usize>,
+    /// The heap size of an assigned value. The caller has charged an argument.
+    bytes: usize,
 }
 
 impl Variable {
@@ -46,6 +49,7 @@ impl Variable {
             is_table,
             label: String::new(),
             alias_of: None,
+            bytes: 0,
         }
     }
 
@@ -67,6 +71,9 @@ pub(super) struct AssignTarget {
 /// Row types are interned for the life of the node, and the type inferred for an anonymous record
 /// depends on which fields are NULL. A wider record with NULLs therefore stays anonymous.
 const MAX_INFERRED_FIELDS: usize = 8;
+
+/// Maximum nesting of a variable's rows. Dropping or comparing a value recurses through them.
+const MAX_ROW_DEPTH: usize = 10_000;
 
 /// Infers the columns of an anonymous record from its values.
 fn columns_of(fields: &Record) -> Vec<(String, SqlType)> {
@@ -188,7 +195,23 @@ impl Interpreter<'_, '_> {
         if variable.not_null && variable.value.is_null() {
             return Err(null_refused(&variable.name));
         }
+        variable.bytes = self.charge(&variable.value, 0)?;
         self.declare(variable)
+    }
+
+    /// Charges a value that replaces one of `replaced` bytes, and returns its size (M5 of `plpgsql`).
+    fn charge(&mut self, value: &Datum, replaced: usize) -> SqlResult<usize> {
+        let bytes = heap_bytes(value);
+        if bytes == replaced {
+            return Ok(bytes);
+        }
+        if value.record_depth() > MAX_ROW_DEPTH {
+            let text = format!("a variable's rows may be nested {MAX_ROW_DEPTH} deep at most");
+            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, text));
+        }
+        let all: usize = self.variables.iter().map(|variable| variable.bytes).sum();
+        self.variables_held.set(all - replaced + bytes)?;
+        Ok(bytes)
     }
 
     /// Resolves a type name or table row type.
@@ -315,9 +338,12 @@ impl Interpreter<'_, '_> {
     ) -> SqlResult<()> {
         if !place.path.is_empty() {
             let variable = &self.variables[place.variable];
+            // Assigning to a part copies the whole.
+            self.cx.session.interrupt.spend_bytes(variable.bytes)?;
             let whole = (variable.value.clone(), variable.ty);
             value = replaced(self, whole, &place.path, value).await?;
         }
+        let bytes = self.charge(&value, self.variables[place.variable].bytes)?;
         let variable = &mut self.variables[place.variable];
         if variable.is_constant {
             return Err(constant_refused(&variable.name));
@@ -328,7 +354,7 @@ impl Interpreter<'_, '_> {
         if variable.is_record && place.path.is_empty() {
             variable.ty = ty;
         }
-        variable.value = value;
+        (variable.value, variable.bytes) = (value, bytes);
         Ok(())
     }
 

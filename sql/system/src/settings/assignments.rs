@@ -23,7 +23,8 @@ pub fn is_for_superusers(name: &str) -> bool {
 /// A validated change of one setting.
 #[derive(Clone)]
 pub struct Assignment {
-    change: SettingChange,
+    /// Shared, because each savepoint and each function with SET clauses copies the list.
+    change: Arc<SettingChange>,
     /// For a change of role: whether a schema has the new role's name.
     has_user_schema: Option<bool>,
     /// Increases with each assignment of the transaction.
@@ -33,12 +34,12 @@ pub struct Assignment {
 impl Assignment {
     /// Creates an assignment. For a role change, `has_user_schema` says if `$user` then exists.
     pub fn new(change: SettingChange, has_user_schema: Option<bool>) -> Self {
-        Assignment { change, has_user_schema, number: 0 }
+        Assignment { change: Arc::new(change), has_user_schema, number: 0 }
     }
 
     /// Applies the change and returns the parameter status to report to the client.
     pub fn apply(&self, settings: &mut Settings) -> SqlResult<Option<Change>> {
-        let SettingChange { name, value, local } = &self.change;
+        let SettingChange { name, value, local } = &*self.change;
         if !Settings::is_role(name) {
             return settings.set(name, value.as_deref(), *local);
         }
@@ -98,7 +99,7 @@ impl Assignments {
         }
         let current = Arc::make_mut(state.current()?);
         new.apply(current)?;
-        let SettingChange { name, local, .. } = &new.change;
+        let SettingChange { name, local, .. } = &*new.change;
         let shown = current.get(name).unwrap_or_default();
         // One call for each of many rows leaves only one entry.
         state.list.retain(|old| old.change.local != *local || old.change.name != *name);
@@ -172,8 +173,8 @@ impl Assignments {
 impl Settings {
     /// True if `session_replication_role` is `replica`.
     pub fn is_replica(&self) -> bool {
-        let mut maps = [&self.local, &self.session, &self.start].into_iter();
-        maps.find_map(|map| map.get(REPLICATION_ROLE)).is_some_and(|role| role == "replica")
+        let role = self.assigned(REPLICATION_ROLE).or_else(|| self.start.get(REPLICATION_ROLE));
+        role.is_some_and(|role| role == "replica")
     }
 
     /// Returns a copy in whose search path `$user` means `user`.

@@ -9,6 +9,7 @@ mod keepalive;
 mod list;
 mod stored;
 mod value;
+mod values;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,11 +21,12 @@ use sql_planner::DisabledOptimization;
 use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::{quoted_identifier, schemas_in_path};
-use sql_values::memory::DEFAULT_STATEMENT_BYTES;
+use sql_values::memory::{DEFAULT_STATEMENT_BYTES, Pool};
 use sql_values::types::TextStyle;
 
 use list::{KNOWN, Kind, SettingDef, Unit};
 use value::{AMOUNT_MAX, LEVELS};
+use values::{Value, Values};
 
 pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, is_for_superusers};
 pub use keepalive::Keepalive;
@@ -32,6 +34,8 @@ pub use value::{level_name, level_named};
 
 /// Maximum custom settings (`app.user`) per session.
 const MAX_CUSTOM: usize = 1_000;
+/// Longest name of a custom setting.
+const MAX_NAME: usize = 512;
 /// Longest value of a setting.
 const MAX_VALUE: usize = 64 << 10;
 
@@ -62,10 +66,12 @@ pub struct Settings {
     start: BTreeMap<String, String>,
     /// The source of each value in `start` that is a default of the role or the database.
     sources: BTreeMap<String, &'static str>,
-    session: BTreeMap<String, String>,
-    local: BTreeMap<String, String>,
+    session: Values,
+    local: Values,
     /// The session's values before the present transaction changed any.
-    before: Option<BTreeMap<String, String>>,
+    before: Option<Values>,
+    /// The pool that assigned values are charged to.
+    memory: Option<Pool>,
     /// The login user.
     user: String,
     /// Whether the `$user` schema exists, if known.
@@ -125,14 +131,18 @@ pub struct ParsedSettings {
 /// A savepoint's copy of the settings.
 #[derive(PartialEq, Eq)]
 pub struct Saved {
-    session: BTreeMap<String, String>,
-    local: BTreeMap<String, String>,
+    session: Values,
+    local: Values,
 }
 
 impl Saved {
     /// Bytes of its names and values.
     pub fn size(&self) -> usize {
-        self.session.iter().chain(&self.local).map(|(name, value)| name.len() + value.len()).sum()
+        self.session
+            .iter()
+            .chain(&self.local)
+            .map(|(name, value)| name.len() + value.text().len())
+            .sum()
     }
 }
 
@@ -190,6 +200,16 @@ impl Settings {
         Ok(settings)
     }
 
+    /// Charges the values that are assigned from now on to `memory`.
+    pub fn charged_to(self, memory: &Pool) -> Self {
+        Settings { memory: Some(memory.clone()), ..self }
+    }
+
+    /// Returns a value that was assigned since the session began.
+    fn assigned(&self, key: &str) -> Option<&String> {
+        self.local.get(key).or_else(|| self.session.get(key)).map(Value::text)
+    }
+
     /// Returns a copy with `schema` first in the search path.
     pub fn with_schema_first(&self, schema: &str) -> SqlResult<Self> {
         let mut settings = self.clone();
@@ -198,7 +218,7 @@ impl Settings {
             "" => quoted_identifier(schema),
             path => format!("{}, {path}", quoted_identifier(schema)),
         };
-        settings.local.insert("search_path".into(), path);
+        settings.local.insert("search_path".into(), Value::charged(path, self.memory.as_ref())?);
         settings.derive();
         Ok(settings)
     }
@@ -206,8 +226,7 @@ impl Settings {
     /// A setting's value.
     pub fn get(&self, name: &str) -> Option<String> {
         let key = canonical(name);
-        let maps = [&self.local, &self.session, &self.start, &*self.cluster];
-        let value = maps.into_iter().find_map(|map| map.get(&key)).cloned();
+        let value = self.assigned(&key).or_else(|| self.reset_value(&key)).cloned();
         value.or_else(|| find(&key).map(|known| known.default.to_owned()))
     }
 
@@ -240,7 +259,7 @@ impl Settings {
         local: bool,
     ) -> SqlResult<Option<Change>> {
         let key = canonical(name);
-        let kept = self.assignable(name, value)?;
+        let kept = Value::charged(self.assignable(name, value)?, self.memory.as_ref())?;
         let old = self.get(&key);
         self.before.get_or_insert_with(|| self.session.clone());
         if !self.start.contains_key(&key) && find(&key).is_none() {
@@ -400,8 +419,7 @@ impl Settings {
 
     /// Returns a value explicitly set since the session began.
     fn said(&self, key: &str) -> Option<Arc<str>> {
-        let value = self.local.get(key).or_else(|| self.session.get(key));
-        value.map(|value| value.as_str().into())
+        self.assigned(key).map(|value| value.as_str().into())
     }
 
     /// Returns the role that `$user` names.
@@ -427,14 +445,14 @@ impl Settings {
             }
         }
         if local && key == "session_authorization" {
-            self.local.insert("role".into(), "none".into());
+            self.local.insert("role".into(), Value::short("none"));
         }
         if let Some(role) = role {
             let values = if local { &mut self.local } else { &mut self.session };
-            values.insert(key.to_owned(), role.to_owned());
+            values.insert(key.to_owned(), Value::short(role));
         } else if local {
             let first = if key == "role" { "none" } else { &self.user };
-            self.local.insert(key.to_owned(), first.to_owned());
+            self.local.insert(key.to_owned(), Value::short(first));
         }
         self.derive();
     }
@@ -514,11 +532,7 @@ impl Settings {
         }
     }
 
-    fn replace(
-        &mut self,
-        session: BTreeMap<String, String>,
-        local: BTreeMap<String, String>,
-    ) -> Vec<Change> {
+    fn replace(&mut self, session: Values, local: Values) -> Vec<Change> {
         let old = self.clone();
         (self.session, self.local) = (session, local);
         self.derive();
@@ -640,6 +654,10 @@ fn unrecognized(name: &str) -> SqlError {
 fn check(key: &str, value: &str, present: Option<&str>) -> SqlResult<String> {
     if value.len() > MAX_VALUE {
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "a setting is too long"));
+    }
+    if key.len() > MAX_NAME {
+        let text = format!("the name of a setting may have at most {MAX_NAME} bytes");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
     }
     match find(key) {
         Some(known) => value::check(known, value, present.unwrap_or(known.default)),
