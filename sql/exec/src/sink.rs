@@ -7,7 +7,7 @@ use sql_values::types::{Datum, TextStyle};
 /// A notice or warning. It has the same fields as an error.
 pub type Notice = SqlError;
 
-/// Fails with 53200 if a value, added to `written` bytes, would make its encoded row exceed `limit`.
+/// Fails with 53200 if a value would make an encoded row of `written` bytes exceed `limit`.
 pub fn check_row_size(
     written: usize,
     value: &Datum,

@@ -190,6 +190,12 @@ fn send(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Returns a value's binary form, and charges it.
 pub(super) fn binary_form(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<Bytes> {
+    reserve_binary(ctx, value)?;
+    Ok(value.to_binary(value.natural_type()))
+}
+
+/// Reserves memory for a value's binary form.
+pub(super) fn reserve_binary(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<()> {
     // The binary form of `jsonb` is its text, which can be far larger than the value.
     fn texts(ctx: &EvalContext<'_>, value: &Datum) -> usize {
         match value {
@@ -201,8 +207,7 @@ pub(super) fn binary_form(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<Byt
     }
     let texts = texts(ctx, value);
     ctx.reserve(heap_bytes(value).max(texts))?;
-    ctx.spend(texts / 512)?;
-    Ok(value.to_binary(value.natural_type()))
+    ctx.spend(texts / 512)
 }
 
 /// Sends a `"char"` as one byte, although it is stored as text.

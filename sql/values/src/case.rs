@@ -17,7 +17,7 @@ pub fn fold_char(c: char) -> char {
     if c.is_ascii() { c.to_ascii_lowercase() } else { c.to_lowercase().next().unwrap_or(c) }
 }
 
-/// Upper-cases one character. One whose upper case has several characters, like `ß`, stays as it is.
+/// Upper-cases one character. One whose upper case has several, like `ß`, stays as it is.
 pub fn upper_char(c: char) -> char {
     let mut upper = c.to_uppercase();
     match (upper.next(), upper.next(), c) {

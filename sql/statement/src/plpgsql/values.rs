@@ -199,7 +199,7 @@ impl Interpreter<'_, '_> {
         self.declare(variable)
     }
 
-    /// Charges a value that replaces one of `replaced` bytes, and returns its size (M5 of `plpgsql`).
+    /// Charges a value in place of `replaced` bytes, and returns its size (M5 of `plpgsql`).
     fn charge(&mut self, value: &Datum, replaced: usize) -> SqlResult<usize> {
         let bytes = heap_bytes(value);
         if bytes == replaced {

@@ -5,6 +5,8 @@ use super::{Datum, TextStyle, TypeId};
 
 /// Upper bound on the text length of a fixed-size value, such as a `timestamptz` or an interval.
 const SHORT_TEXT: usize = 80;
+/// The text of a larger value is not estimated.
+const SCANNED_BYTES_MAX: usize = 1 << 32;
 /// Sizes are capped at this value, which exceeds every budget, so that their sums cannot overflow.
 pub(super) const BYTES_CAP: usize = 1 << 36;
 
@@ -45,8 +47,12 @@ impl Extent {
         let mut total = Extent { len: SHORT_TEXT, escaped: 0 };
         for item in items {
             let Extent { len, escaped } = Extent::of(item, style);
-            let is_quoted = !matches!(item, Datum::Null | Datum::Numeric(_)) && len > 24;
-            let quotes = if is_quoted || matches!(item, Datum::Text(_)) { 2 } else { 0 };
+            let quotes = match item {
+                Datum::Null | Datum::Bool(_) | Datum::Numeric(_) => 0,
+                Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) => 0,
+                Datum::Float4(_) | Datum::Float8(_) => 0,
+                _ => 2,
+            };
             total.len = BYTES_CAP.min(total.len + len + escaped + quotes + 3);
             total.escaped = BYTES_CAP.min(total.escaped + 2 * escaped + quotes);
         }
@@ -63,14 +69,14 @@ impl Extent {
             Datum::Bytea(bytes) if style.escape_bytea => (4 * bytes.len(), 2 * bytes.len()),
             Datum::Bytea(bytes) => (2 * bytes.len() + 2, 1),
             Datum::Packed(TypeId::Json, bytes) => (bytes.len(), escaped(bytes)),
-            Datum::Packed(TypeId::Jsonb, bytes) => (Json::of(bytes).shown_bytes(), bytes.len()),
+            Datum::Packed(TypeId::Jsonb, bytes) => (Json::of(bytes).shown_bytes(), 2 * bytes.len()),
             // A bit takes a character.
             Datum::Packed(TypeId::Bit | TypeId::Varbit, bytes) => (8 * bytes.len(), 0),
-            Datum::Packed(_, bytes) => (8 * bytes.len() + SHORT_TEXT, bytes.len()),
+            Datum::Packed(_, bytes) => (8 * bytes.len() + SHORT_TEXT, 2 * bytes.len()),
             // Four decimal digits per base-10000 digit, plus zeros up to the decimal point.
             Datum::Numeric(number) => {
                 let places = number.digits.len().max(number.weight.unsigned_abs().into());
-                (4 * places + usize::from(number.scale) + 8, 0)
+                (4 * places + usize::from(number.scale) + 12, 0)
             }
             Datum::Array(items) => return Extent::of_all(items.iter(), style),
             Datum::Record(items) => return Extent::of_all(items.iter(), style),
@@ -90,6 +96,8 @@ impl Datum {
     pub fn shown_bytes(&self, style: TextStyle) -> usize {
         match self {
             Datum::Text(text) => text.len(),
+            // No value may be this large, and reading all copies of a shared element takes long.
+            Datum::Array(_) | Datum::Record(_) if heap_bytes(self) > SCANNED_BYTES_MAX => BYTES_CAP,
             value => Extent::of(value, style).len,
         }
     }
