@@ -311,6 +311,7 @@ fn draw(
         FaultKind::DiskFull => Fault::DiskFull(node),
         FaultKind::DiskShort => Fault::DiskShort(node),
         FaultKind::DiskRot => Fault::DiskRot(node),
+        FaultKind::BadBlock => Fault::BadBlock(node),
         FaultKind::EngineStall => Fault::EngineStall(node),
         FaultKind::DiskStall => Fault::DiskStall(node),
         FaultKind::RestoreStore => Fault::RestoreStore(node),

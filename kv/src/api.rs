@@ -398,7 +398,7 @@ pub trait Ranges: Send + Sync {
         false
     }
 
-    /// Reports corruption and stops the store, so that other replicas take over.
+    /// Reports a failed read. The store repairs a damaged block, and stops on any other error.
     fn damaged(&self, error: &EngineError);
     /// Replicates a batch evaluated under `eval`. Its highest timestamp, `write_ts`, must be at
     /// least [`Eval::min_write_ts`] and below the lease's expiration, and its size at most
@@ -511,6 +511,18 @@ pub trait SplitKeyPolicy: Send + Sync {
     fn boundary(&self, key: &[u8]) -> Bytes;
 }
 
+/// Data that a request needed, and that the leaseholder has lost.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{node} has lost a block of range {range}, and no intact replica has taken over")]
+pub struct LostData {
+    /// The range.
+    pub range: RangeId,
+    /// The leaseholder.
+    pub node: NodeId,
+    /// The first lost key that the request reached.
+    pub key: Bytes,
+}
+
 /// Why the router could not bring back an answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
@@ -532,6 +544,9 @@ pub enum SendError {
     /// Certainly not executed: the read is at or below the GC threshold.
     #[error("the read timestamp is at or below the GC threshold")]
     TooOld,
+    /// Certainly not executed: no replica that could take the lease has the data.
+    #[error("{0}")]
+    Damaged(Box<LostData>),
     /// Certainly not executed: the local store has stopped and the node is exiting.
     #[error("this node has stopped: {0}")]
     Stopped(Failure),

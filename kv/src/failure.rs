@@ -82,7 +82,9 @@ impl From<&EngineError> for Failure {
     fn from(error: &EngineError) -> Self {
         let kind = match error {
             EngineError::Full(_) => FailureKind::DiskFull,
-            EngineError::Corrupt(_) => FailureKind::Damaged,
+            EngineError::Corrupt(_) | EngineError::Unreadable(_) | EngineError::Lost(_) => {
+                FailureKind::Damaged
+            }
             EngineError::Io(_) => FailureKind::Disk,
         };
         Failure::new(kind, error.to_string())

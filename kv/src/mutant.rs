@@ -103,6 +103,12 @@ mutants! {
     CollectVisible "collect-visible" Keys 30;
     /// One node's disk or memory corrupts written values (breaks V1 of `store::consistency`).
     ValuesFlipped "values-flipped" Keys 10;
+    /// Reads ignore the lost spans (breaks D1 of `store::damage`).
+    DamageServed "damage-served" Keys 10;
+    /// A restart forgets the lost spans (breaks D2 of `store::damage`).
+    DamageForgotten "damage-forgotten" Keys 30;
+    /// A refill discards the entries that follow its snapshot (breaks D4 of `store::damage`).
+    RefillResetsLog "refill-resets-log" Keys 10;
     /// A replica treats a lack of responses as proof of removal (breaks R1 of `store::removal`).
     RemovalWithoutProof "removal-without-proof" Keys 10;
     /// A log is reset before the snapshot is durable (breaks S4 of `store::snapshot`).

@@ -28,7 +28,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
 
-use crate::api::{Protocol, RangeService, ResolvedZoneConfig, Routing, SendError};
+use crate::api::{LostData, Protocol, RangeService, ResolvedZoneConfig, Routing, SendError};
 use crate::clock::Timestamp;
 use crate::env::{Env, RpcError};
 use crate::ids::{NodeId, RangeId};
@@ -54,6 +54,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 /// Redirects followed without a pause.
 const REDIRECTS_MAX: usize = 3;
+/// How long a damaged leaseholder has to find a successor, and in how many attempts at least.
+const DAMAGE_PATIENCE: (Duration, usize) = (Duration::from_secs(5), 10);
 /// Other nodes to ask when no known meta range replica responds.
 const OTHERS_MAX: usize = 5;
 /// Maximum cached descriptors. The cache is cleared at this limit.
@@ -562,6 +564,8 @@ impl<P: Protocol> Router<P> {
         // Nodes in a row that did not answer.
         let mut silent = 0;
         let mut pause = PAUSE_MIN;
+        // When a leaseholder first reported lost data, and how often one has.
+        let mut damaged = (Duration::MAX, 0);
         loop {
             self.ensure_running()?;
             // Relay only to a likely leaseholder, not to a guess.
@@ -588,6 +592,17 @@ impl<P: Protocol> Router<P> {
                 Attempt::Unknown | Attempt::NotSent => silent += 1,
                 Attempt::Refused(refusal) => {
                     silent = 0;
+                    if let Some(lost) = &refusal.lost {
+                        let now = self.0.env.clock.monotonic();
+                        damaged = (damaged.0.min(now), damaged.1 + 1);
+                        let has_waited =
+                            now - damaged.0 >= DAMAGE_PATIENCE.0 && damaged.1 >= DAMAGE_PATIENCE.1;
+                        if nodes.len() == 1 || has_waited {
+                            let lost =
+                                LostData { range: range.id(), node, key: lost.start.clone() };
+                            return Err(SendError::Damaged(Box::new(lost)));
+                        }
+                    }
                     may_have_moved |= refusal.reason == RangeErrorReason::WrongRange as i32;
                     next = self.redirect(range, refusal, repeatable, node)?;
                 }
@@ -641,7 +656,7 @@ impl<P: Protocol> Router<P> {
                 let leader = (refusal.leader_node != 0).then_some(NodeId(refusal.leader_node));
                 Ok(holder.or(leader.filter(|node| *node != from)))
             }
-            RangeErrorReason::Unavailable => Ok(None),
+            RangeErrorReason::Unavailable | RangeErrorReason::Damaged => Ok(None),
             RangeErrorReason::Unknown if repeatable => Ok(None),
             RangeErrorReason::Unknown if self.0.env.mutation(Mutant::UnknownSentElsewhere) => {
                 Ok(None)

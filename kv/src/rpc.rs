@@ -4,6 +4,7 @@
 //! bound on hostile input. [`RaftMessage`] carries the same content, and `crate::raft::wire`
 //! converts it.
 
+mod check;
 mod health;
 mod upgrade;
 
@@ -11,8 +12,11 @@ use ::raft::eraftpb::MessageType;
 use bytes::Bytes;
 use protobuf::ProtobufEnum;
 
+pub use self::check::{CheckRequest, CheckResult, CheckScope, CheckStatus, KeySpan};
 pub use self::health::{Obstacles, ProgressAnswer, ProgressRequest, ReplicaProgress};
 pub use self::upgrade::{NodeUpgrade, UpgradeStatus, VersionRequest};
+use crate::engine::EngineError;
+use crate::keys;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::Lease;
 use crate::range::members::ReplicaTarget;
@@ -97,6 +101,12 @@ pub struct RaftMessage {
     /// sender. Sent with votes, vote requests and the end of fortification.
     #[prost(fixed64, tag = "22")]
     pub promised: u64,
+    /// The sender has lost some of its data: see `store::damage`. Requires `Gate::DamageRepair`.
+    #[prost(bool, tag = "230")]
+    pub is_damaged: bool,
+    /// If not zero, the damaged sender asks for a snapshot at this index or a later one.
+    #[prost(uint64, tag = "231")]
+    pub refill_from: u64,
 }
 
 /// A fortification request or response: see `store::store_liveness`.
@@ -541,7 +551,7 @@ pub struct NodesRequest {
     #[prost(bool, tag = "3")]
     pub with_reports: bool,
     /// The operation, or `None` for a plain query.
-    #[prost(oneof = "NodeOperation", tags = "4, 5, 6, 7, 8, 9, 20, 21")]
+    #[prost(oneof = "NodeOperation", tags = "4, 5, 6, 7, 8, 9, 20, 21, 230")]
     pub operation: Option<NodeOperation>,
 }
 
@@ -572,6 +582,9 @@ pub enum NodeOperation {
     /// Activates the next cluster version.
     #[prost(message, tag = "21")]
     FinalizeUpgrade(()),
+    /// Verifies a node's files and compares its leased ranges. Requires `Gate::DamageRepair`.
+    #[prost(message, tag = "230")]
+    CheckStore(CheckRequest),
 }
 
 /// A node's status report.
@@ -671,6 +684,9 @@ pub struct NodesAnswer {
     /// The result of [`NodeOperation::UpgradeStatus`] or [`NodeOperation::FinalizeUpgrade`].
     #[prost(message, optional, tag = "20")]
     pub upgrade: Option<UpgradeStatus>,
+    /// The result of [`NodeOperation::CheckStore`].
+    #[prost(message, optional, boxed, tag = "230")]
+    pub check: Option<Box<CheckStatus>>,
 }
 
 /// The answer to an [`RpcRequest`].
@@ -796,6 +812,28 @@ pub struct RangeError {
     /// A human-readable description.
     #[prost(string, tag = "5")]
     pub message: String,
+    /// With [`RangeErrorReason::Damaged`], the first lost key that the request reached.
+    #[prost(message, optional, boxed, tag = "230")]
+    pub lost: Option<Box<KeySpan>>,
+}
+
+/// The refusal of a request that could not read the engine.
+impl From<&EngineError> for RangeError {
+    fn from(error: &EngineError) -> Self {
+        let lost = match error {
+            EngineError::Lost(key) => keys::decode_engine_key(key)
+                .map(|(start, _)| Box::new(KeySpan { end: keys::successor(&start), start })),
+            _ => None,
+        };
+        let reason =
+            lost.as_ref().map_or(RangeErrorReason::Unavailable, |_| RangeErrorReason::Damaged);
+        RangeError {
+            reason: reason as i32,
+            message: error.to_string(),
+            lost,
+            ..RangeError::default()
+        }
+    }
 }
 
 /// Refusal reasons, by the caller's next step.
@@ -814,4 +852,7 @@ pub enum RangeErrorReason {
     Invalid = 4,
     /// Certainly not executed: the read is at or below the GC threshold.
     BelowFloor = 5,
+    /// Certainly not executed: the replica has lost the data. Another may be about to take over.
+    /// Requires `Gate::DamageRepair`.
+    Damaged = 6,
 }

@@ -1,10 +1,9 @@
 //! A node's request handler and background maintenance.
 //!
 //! Batches go to the transaction server, and kv handles other requests. For its leased ranges, a
-//! node updates the directory and runs [`splits`], [`merges`] and [`consistency`] checks. The
-//! meta range's leaseholder also manages [`nodes`] and [`placement`], and finalizes an [`upgrade`].
+//! node updates the directory and runs [`splits`] and [`merges`]. The meta range's leaseholder
+//! also manages [`nodes`] and [`placement`], and finalizes an [`upgrade`].
 
-mod consistency;
 mod health;
 mod merges;
 mod nodes;

@@ -23,4 +23,6 @@ pub struct Overrides {
     pub snapshot_bytes_per_second: Option<u64>,
     /// The silence after which a node's replicas are rebuilt elsewhere.
     pub dead_after: Option<Duration>,
+    /// The period of the scrub. Zero disables it.
+    pub check_interval: Option<Duration>,
 }

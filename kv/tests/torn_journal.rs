@@ -4,6 +4,9 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 #![allow(clippy::disallowed_methods, reason = "the crash images are made by hand")]
 
+#[path = "damage/flips.rs"]
+mod flips;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -163,7 +163,6 @@ impl Node {
             garbage_age: Some(config.garbage.age),
             ..ResolvedZoneConfig::default()
         };
-        let check_interval = config.store.check_interval;
         let store = Store::open(env.clone(), config.store, engine, log)?;
         let handle = store.handle();
         let meta = meta_range(&handle, &config.members)?;
@@ -209,8 +208,6 @@ impl Node {
         env.tasks.spawn("split", Box::pin(splits));
         let merges = Service::clone(&service).merge_loop(env.clone(), merge_config);
         env.tasks.spawn("merge", Box::pin(merges));
-        let checks = Service::clone(&service).check_loop(env.clone(), check_interval);
-        env.tasks.spawn("check", Box::pin(checks));
         let removals = Service::clone(&service).removal_loop(env.clone());
         env.tasks.spawn("removals", Box::pin(removals));
         if let Some(policy) = config.placement {

@@ -22,6 +22,7 @@ pub(crate) fn apply_to_store(
     LOAD_SPLIT.show_default(settings, if is_auto { "auto" } else { "always" });
     RANGE_REQUESTS.show_default(settings, config.range_requests_max);
     SNAPSHOT_RATE.show_default(settings, config.snapshot_bytes_per_second);
+    SCRUB_PERIOD.show_default(settings, config.check_interval.as_millis());
     DEAD_AFTER.show_default(settings, dead_after.as_millis());
     REPLICAS.show_default(settings, zone.replicas);
     RANGE_SIZE.show_default(settings, zone.range_bytes_max);
@@ -34,6 +35,7 @@ pub(crate) fn apply_to_store(
             range_requests_max: RANGE_REQUESTS.number(values),
             snapshot_bytes_per_second: SNAPSHOT_RATE.number(values),
             dead_after: DEAD_AFTER.duration(values),
+            check_interval: SCRUB_PERIOD.duration(values),
         };
         let zone = ResolvedZoneConfig {
             replicas: REPLICAS.number(values).map_or(zone.replicas, |count| count as usize),

@@ -840,9 +840,9 @@ impl Routing<BatchProtocol> for LocalCluster {
                     RangeErrorReason::Unknown => SendError::Unknown,
                     RangeErrorReason::Invalid => SendError::Invalid(refused.message),
                     RangeErrorReason::BelowFloor => SendError::TooOld,
-                    RangeErrorReason::Unavailable | RangeErrorReason::NotLeaseHolder => {
-                        SendError::Unavailable
-                    }
+                    RangeErrorReason::Unavailable
+                    | RangeErrorReason::NotLeaseHolder
+                    | RangeErrorReason::Damaged => SendError::Unavailable,
                 }
             })
         }

@@ -45,6 +45,8 @@ pub enum FaultKind {
     DiskShort,
     /// See [`Fault::DiskRot`].
     DiskRot,
+    /// See [`Fault::BadBlock`].
+    BadBlock,
     /// See [`Fault::EngineStall`].
     EngineStall,
     /// See [`Fault::DiskStall`].
@@ -61,7 +63,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// Every kind.
-    pub const ALL: [FaultKind; 24] = [
+    pub const ALL: [FaultKind; 25] = [
         FaultKind::Crash,
         FaultKind::CrashAll,
         FaultKind::Isolate,
@@ -80,6 +82,7 @@ impl FaultKind {
         FaultKind::DiskFull,
         FaultKind::DiskShort,
         FaultKind::DiskRot,
+        FaultKind::BadBlock,
         FaultKind::EngineStall,
         FaultKind::DiskStall,
         FaultKind::RestoreStore,
@@ -114,6 +117,7 @@ impl FaultKind {
             FaultKind::DiskFull => "disk-full",
             FaultKind::DiskShort => "disk-short",
             FaultKind::DiskRot => "disk-rot",
+            FaultKind::BadBlock => "bad-block",
             FaultKind::EngineStall => "engine-stall",
             FaultKind::DiskStall => "disk-stall",
             FaultKind::RestoreStore => "restore-store",
@@ -204,8 +208,11 @@ pub enum Fault {
     DiskFull(NodeId),
     /// The disk is nearly full, so the node's ranges reject row writes. Healed by freeing space.
     DiskShort(NodeId),
-    /// Engine reads fail their checksums, and the node must stop. Healed by a repair and restart.
+    /// All engine reads fail, and the node must stop. Healed by a repair and restart.
     DiskRot(NodeId),
+    /// One block of the engine is lost, and the node must refill its replicas. Healed by a read of
+    /// the block, in case nothing else has met it.
+    BadBlock(NodeId),
     /// Engine writes block while log writes succeed. The node must stop after its stall timeout.
     /// Healed by unblocking the engine, and restarting the node if it stopped.
     EngineStall(NodeId),
@@ -245,6 +252,7 @@ impl Fault {
             Fault::DiskFull(_) => FaultKind::DiskFull,
             Fault::DiskShort(_) => FaultKind::DiskShort,
             Fault::DiskRot(_) => FaultKind::DiskRot,
+            Fault::BadBlock(_) => FaultKind::BadBlock,
             Fault::EngineStall(_) => FaultKind::EngineStall,
             Fault::DiskStall(_) => FaultKind::DiskStall,
             Fault::RestoreStore(_) => FaultKind::RestoreStore,
@@ -295,6 +303,7 @@ impl Fault {
         match self {
             Fault::ClockOffset { node, .. }
             | Fault::ClockRate { node, .. }
+            | Fault::BadBlock(node)
             | Fault::DiskShort(node) => std::slice::from_ref(node),
             other => other.away(),
         }
@@ -318,6 +327,7 @@ impl Fault {
                 | Fault::ClockRate { .. }
                 | Fault::CommitsAhead
                 | Fault::DiskShort(_)
+                | Fault::BadBlock(_)
                 | Fault::MoveLeases
                 | Fault::MoveReplicas
         )
@@ -360,6 +370,7 @@ impl Fault {
             | Fault::DiskFull(n)
             | Fault::DiskShort(n)
             | Fault::DiskRot(n)
+            | Fault::BadBlock(n)
             | Fault::EngineStall(n)
             | Fault::DiskStall(n)
             | Fault::RestoreStore(n)

@@ -23,6 +23,7 @@ paths! {
     SnapshotWritten "snapshot written to the engine",
     SnapshotInstalled "log reset after a snapshot",
     SnapshotResumed "snapshot finished after a restart",
+    Refilled "damaged replica refilled",
     LeaseTakenOver "expired lease taken over",
     LeaseRetaken "lease acquired again after a restart",
     TransferProposed "lease transfer proposed",

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use kv::clock::{Clock, Timestamp};
-use kv::engine::{DiskSpace, Engine, EngineBatch, EngineError, EngineSnapshot, EngineStats};
+use kv::engine::{
+    DiskSpace, Engine, EngineBatch, EngineError, EngineSnapshot, EngineStats, FileCheck,
+    FileChoice, RecordLoss, RepeatableRead,
+};
 use kv::env::{Env, Event, RpcError, TaskScope, Transport};
 use kv::ids::{NodeId, RangeId};
 use kv::log::{GroupState, LogBatch, LogError, RaftLog};
@@ -129,6 +132,12 @@ fn dispatch(model: &mut Model, node: NodeId, event: Event<'_>) -> Check {
         }
         Event::FellAsleep(range) => store_liveness::fell_asleep(model, node, range),
         Event::VersionActivated(version) => model.upgrades.activated(node, version.0),
+        // The repair would otherwise hide the difference.
+        Event::Differed(what) => Err(format!("V1 of store::consistency: {what}")),
+        Event::Refilled(_) => {
+            model.reach(node, Path::Refilled);
+            Ok(())
+        }
         Event::Status(status) => {
             let (range, index) = (status.range, status.index);
             if let Some(end) = status.lease_end {
@@ -280,6 +289,18 @@ impl Engine for Tapped<dyn Engine> {
 
     fn reclaim(&self, begins: bool) -> Result<bool, EngineError> {
         self.inner.reclaim(begins)
+    }
+
+    fn check_file(
+        &self,
+        choice: FileChoice,
+        record: &mut RecordLoss<'_>,
+    ) -> Result<Option<FileCheck>, EngineError> {
+        self.inner.check_file(choice, record)
+    }
+
+    fn read_through(&self, read: &mut RepeatableRead<'_>) -> Result<(), EngineError> {
+        self.inner.read_through(read)
     }
 }
 

@@ -18,9 +18,11 @@ const LOST: NodeId = ALL[4];
 /// One in this many polls changes a node's membership status.
 const LOOKS: u64 = 20;
 
-/// Returns all faults but `ClockBeyond`, which a node without ranges cannot detect.
+/// Returns all faults but `ClockBeyond`, which a node without ranges cannot detect, and `BadBlock`,
+/// which may hit a range's only replica.
 pub(super) fn faults() -> Vec<FaultKind> {
-    FaultKind::ALL.into_iter().filter(|kind| *kind != FaultKind::ClockBeyond).collect()
+    let is_possible = |kind: &_| !matches!(kind, FaultKind::ClockBeyond | FaultKind::BadBlock);
+    FaultKind::ALL.into_iter().filter(is_possible).collect()
 }
 
 impl Cluster {

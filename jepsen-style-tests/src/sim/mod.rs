@@ -26,6 +26,7 @@
 )]
 
 mod backup;
+mod bad_blocks;
 mod bulk_delete;
 mod bulk_load;
 mod changer;

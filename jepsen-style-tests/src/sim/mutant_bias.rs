@@ -62,6 +62,8 @@ pub(super) fn faults_of(mutant: Option<Mutant>) -> Option<Vec<FaultKind>> {
         Mutant::StagedTakenForFailed => vec![Isolate, BlackHole, SlowLinks],
         // A gateway that is cut off for longer than its leases on the schema last.
         Mutant::CommitPastSchemaLease => vec![Isolate, Partition],
+        Mutant::DamageServed | Mutant::RefillResetsLog => vec![BadBlock, SlowLinks],
+        Mutant::DamageForgotten => vec![BadBlock, Crash, CrashAll, Isolate],
         Mutant::ClockBoundIgnored => vec![ClockStep],
         Mutant::HorizonFromClocks => vec![CommitsAhead],
         Mutant::ToldTooSoon => vec![ClockOffset, CutOneWay, SlowLinks, Partition],

@@ -11,10 +11,10 @@ use tokio::time::Instant;
 use crate::nemesis::{Action, Fault, FaultPlan};
 use crate::observer::{Observer, Path};
 use crate::rng::SeedRng;
-use crate::sim::clock_faults;
 use crate::sim::cluster::Cluster;
 use crate::sim::restore::Restore;
 use crate::sim::settings::ALL;
+use crate::sim::{bad_blocks, clock_faults};
 
 /// Poll interval for store failures, as in a real process.
 const FAILURE_POLL: Duration = Duration::from_millis(100);
@@ -23,7 +23,7 @@ const FAILURE_POLL: Duration = Duration::from_millis(100);
 const SHORT_BYTES: u64 = 512 << 20;
 
 /// The steps at which a node is struck, if it reaches one soon after its fault is due.
-const TARGETS: [Path; 9] = [
+const TARGETS: [Path; 10] = [
     Path::VoteGranted,
     Path::TransferProposed,
     Path::Split,
@@ -33,6 +33,7 @@ const TARGETS: [Path; 9] = [
     Path::JointEntered,
     Path::JointLeft,
     Path::SnapshotWritten,
+    Path::Refilled,
 ];
 /// The longest time that a fault waits for such a step.
 const AIM_MAX: Duration = Duration::from_secs(1);
@@ -153,6 +154,7 @@ async fn inflict(cluster: &Cluster, fault: &Fault) {
             cluster.set_failing(*node, true);
             cluster.disk(*node).set_rotten(true);
         }
+        Fault::BadBlock(node) => bad_blocks::inflict(cluster, *node),
         Fault::EngineStall(node) => {
             cluster.set_failing(*node, true);
             cluster.disk(*node).set_stalled(Some(Stall::Engine));
@@ -209,6 +211,7 @@ async fn heal(cluster: &Cluster, fault: &Fault) {
             cluster.disk(*node).set_rotten(false);
             restart(cluster, *node).await;
         }
+        Fault::BadBlock(node) => bad_blocks::reveal(cluster, *node),
         Fault::EngineStall(node) | Fault::DiskStall(node) => {
             cluster.disk(*node).set_stalled(None);
             // The node may or may not have stopped during the fault.

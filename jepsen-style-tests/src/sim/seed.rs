@@ -36,8 +36,8 @@ use crate::sim::replicas::ReplicaCheck;
 use crate::sim::settings::{self, ALL, NODES};
 use crate::sim::wire_atomicity::Parcels;
 use crate::sim::{
-    backup, bulk_load, changer, drills, growth, ingestion, mutant_bias, nemesis, night, recovery,
-    schedules, schema, upgrade,
+    backup, bad_blocks, bulk_load, changer, drills, growth, ingestion, mutant_bias, nemesis, night,
+    recovery, schedules, schema, upgrade,
 };
 use crate::sql_client::SqlClient;
 use crate::worker::{DbClient, Loads, Pace, drain};
@@ -613,6 +613,15 @@ async fn compare_replicas(cluster: &Cluster) -> Vec<String> {
     let mut found = Vec::new();
     let deadline = Instant::now() + AGREE_MAX;
     loop {
+        if let Some(node) = ALL.into_iter().find(|node| bad_blocks::is_damaged(cluster, *node)) {
+            if Instant::now() > deadline {
+                found.push(format!("the damage on {node} is not repaired"));
+                return found;
+            }
+            bad_blocks::reveal(cluster, node);
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            continue;
+        }
         found.extend(check.compare(cluster));
         let missing = check.missing();
         if missing.is_empty() {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod admission;
+mod bad_blocks;
 mod bulk_load;
 mod clock_steps;
 mod cluster_settings;

@@ -117,6 +117,11 @@ impl EngineBatch {
         Ok(all)
     }
 
+    /// Returns true if applying the batch reads the engine's contents.
+    pub(crate) fn reads(&self) -> bool {
+        self.bulk.iter().any(|(_, op)| matches!(op, BulkOp::Clear { .. }))
+    }
+
     /// True iff there is nothing to apply.
     pub fn is_empty(&self) -> bool {
         self.ops.is_empty() && self.bulk.is_empty()

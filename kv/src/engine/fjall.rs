@@ -4,8 +4,8 @@
 //!   commands durable and replays any that the journal loses.
 //! - F2. `sync` is one fsync of the journal. It blocks its caller, but not `apply`
 //!   (`fjall_journal`).
-//! - F3. A torn journal tail is truncated on open (`fjall_repair`). Other corruption is reported,
-//!   and the node rebuilds the store from its peers.
+//! - F3. A torn journal tail is truncated on open (`fjall_repair`). Other damage to a journal or a
+//!   manifest (`fjall_manifest`) prevents opening. Tables are repaired in place (`fjall_table`).
 //! - F4. With one keyspace, batches become durable in order. The journal lock makes each memtable
 //!   end at a batch boundary, and flushes run one at a time and take all sealed memtables. Tables
 //!   therefore hold a prefix of the batches.
@@ -28,6 +28,8 @@
 //!   write, and the node stops.
 //! - Blocks are verified when read from a file, but not when read from the cache.
 
+mod check;
+
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write};
@@ -38,24 +40,26 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use fjall::config::{BlockSizePolicy, CompressionPolicy};
 use fjall::{
-    CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, Slice,
+    AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode,
+    Readable, Slice,
 };
 use futures::future::BoxFuture;
 use xxhash_rust::xxh3::xxh3_64;
 
+use self::check::Repairs;
 use super::fjall_compactor::{self, Compactor};
 use super::fjall_hot::{HotKeys, Part};
-use super::fjall_ingest;
 use super::fjall_journal::JournalSync;
 use super::fjall_pressure::{MEMTABLE_BYTES, Pressure};
 use super::fjall_reclaim::{self, SnapshotEpochs};
-use super::fjall_repair::repair;
+use super::fjall_repair::{LINK_KEY, repair, repair_tables};
 use super::fjall_rows::RowCache;
 use super::fjall_spans::SpanCache;
+use super::fjall_suspects::Suspects;
 use super::read_pool::{ReadPool, pooled, pooled_scan};
 use super::{
     DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, EngineStats,
-    FoundValue, Visit,
+    FileCheck, FileChoice, FoundValue, RecordLoss, Visit, fjall_ingest,
 };
 use crate::keys::Space;
 
@@ -82,7 +86,7 @@ pub struct FjallOptions {
     pub memtable_bytes: u64,
     /// Table files that fjall keeps open.
     pub open_files: usize,
-    /// Compaction threads, besides fjall's worker.
+    /// Compaction threads, besides the one that always runs.
     pub compaction_threads: usize,
     /// The smallest bulk load that bypasses the journal.
     pub ingest_bytes_min: usize,
@@ -121,11 +125,20 @@ pub struct FjallEngine {
     pressure: Pressure,
     journal: JournalSync,
     /// Held while applying a batch.
-    applying: Mutex<()>,
+    applying: Mutex<LastBatch>,
+    suspects: Arc<Suspects>,
+    repairs: Repairs,
     rows: Arc<RowCache>,
     spans: Arc<SpanCache>,
     shown: Mutex<VisibleState>,
     pool: Option<Arc<dyn ReadPool>>,
+}
+
+/// The newest batch in the journal.
+struct LastBatch {
+    /// Its sequence number, which the next batch repeats (R5 of `fjall_repair`).
+    sequence: Option<u64>,
+    is_empty: bool,
 }
 
 /// The state visible to readers.
@@ -145,26 +158,26 @@ impl FjallEngine {
 
     /// Opens or makes the store in the directory. Cuts a torn journal tail.
     pub fn open_with(path: impl AsRef<Path>, options: &FjallOptions) -> Result<Self, EngineError> {
-        repair(path.as_ref())?;
         let path = path.as_ref().to_owned();
-        let db = Database::builder(&path)
-            .cache_size(options.cache_bytes)
-            .max_journaling_size(options.journal_bytes)
-            .max_cached_files(Some(options.open_files))
-            // With more, the first worker spins on a core while the others compact.
-            .worker_threads(1)
-            .open()?;
+        let (sequence, db) = match open_database(&path, options) {
+            Err(EngineError::Corrupt(what)) => {
+                tracing::warn!(what, "the store does not open: verifying its table files");
+                repair_tables(&path)?;
+                open_database(&path, options)?
+            }
+            opened => opened?,
+        };
         let space = db.keyspace(KEYSPACE, || keyspace_options(options))?;
-        if space.approximate_len() == 0 {
-            space.insert(fjall_reclaim::LAST_KEY, "")?;
-        }
-        let (hot, ages) = (Arc::default(), Arc::default());
-        let compactor = Compactor::start(&db, &space, &ages, options.compaction_threads)?;
-        let (applying, shown) = (Mutex::default(), Mutex::default());
+        let (hot, ages, suspects) =
+            (Arc::default(), Arc::default(), Arc::new(Suspects::new(&space)));
+        let threads = options.compaction_threads;
+        let compactor = Compactor::start(&db, &space, &ages, &suspects, threads)?;
+        let (applying, shown) =
+            (Mutex::new(LastBatch { sequence, is_empty: false }), Mutex::default());
         let rows = Arc::new(RowCache::new(options.row_cache_bytes / 4 * 3));
         let pressure = Pressure::new(&db, options.memtable_bytes, options.journal_bytes)?;
         let journal = JournalSync::default();
-        Ok(Self {
+        let engine = Self {
             path,
             compactor,
             ingest_bytes_min: options.ingest_bytes_min,
@@ -175,11 +188,57 @@ impl FjallEngine {
             pressure,
             journal,
             applying,
+            suspects,
+            repairs: Repairs::default(),
             rows,
             spans: Arc::new(SpanCache::new(options.row_cache_bytes / 4)),
             shown,
             pool: options.read_pool.clone(),
-        })
+        };
+        if engine.space.approximate_len() == 0 {
+            let last = EngineOp::Put(Bytes::from_static(fjall_reclaim::LAST_KEY), Bytes::new());
+            engine.commit(engine.journal_batch(&[last]), &mut engine.applying())?;
+        }
+        engine.correct_metadata()?;
+        Ok(engine)
+    }
+
+    fn applying(&self) -> MutexGuard<'_, LastBatch> {
+        self.applying.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn journal_batch(&self, ops: &[EngineOp]) -> fjall::OwnedWriteBatch {
+        let mut writes = fjall::OwnedWriteBatch::with_capacity(self.db.clone(), ops.len() + 1);
+        for op in ops {
+            match op {
+                EngineOp::Put(key, value) => writes.insert(&self.space, &key[..], &value[..]),
+                EngineOp::Delete(key) => writes.remove(&self.space, &key[..]),
+            }
+        }
+        writes
+    }
+
+    /// Appends a batch to the journal, with the link to its predecessor.
+    fn commit(
+        &self,
+        mut writes: fjall::OwnedWriteBatch,
+        last: &mut LastBatch,
+    ) -> Result<(), EngineError> {
+        let link = last.sequence.map(u64::to_le_bytes);
+        writes.insert(&self.space, LINK_KEY, link.as_ref().map_or(&[][..], |link| &link[..]));
+        writes.commit().map_err(|error| self.explain(error))?;
+        // fjall does not return the number. It is the highest, since there is no other writer.
+        let tree = &self.space.tree;
+        let sequence = tree.get_highest_memtable_seqno().or_else(|| tree.get_highest_seqno());
+        *last = LastBatch { sequence, is_empty: false };
+        Ok(())
+    }
+
+    /// Appends a batch that has only the link, and returns its sequence number.
+    fn commit_empty(&self, last: &mut LastBatch) -> Result<Option<u64>, EngineError> {
+        self.commit(self.journal_batch(&[]), last)?;
+        last.is_empty = true;
+        Ok(last.sequence)
     }
 
     fn shown(&self) -> MutexGuard<'_, VisibleState> {
@@ -203,6 +262,7 @@ impl FjallEngine {
                 rows,
                 spans: self.spans.clone(),
                 pool: self.pool.clone(),
+                suspects: self.suspects.clone(),
                 _age,
             })
         };
@@ -215,7 +275,11 @@ impl FjallEngine {
         if !is_large || !batch.is_disjoint() {
             return Ok(false);
         }
-        let _applying = self.applying.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.applying();
+        if !last.is_empty {
+            // An ingestion is not in the journal, so no link would cover the batch before it.
+            self.commit_empty(&mut last)?;
+        }
         // Unlike an ingestion, this call fails if the database is poisoned.
         let ready = self.db.persist(PersistMode::Buffer);
         let ready = ready.and_then(|()| fjall_ingest::prepare(&self.db, &self.space));
@@ -235,11 +299,15 @@ impl FjallEngine {
     /// Starts a reclamation. Fills a journal that is large beside the tables, since fjall deletes
     /// only full journals.
     fn begin_reclaim(&self) -> Result<(), EngineError> {
-        let free = self.space().map_or(0, |space| space.free);
-        for batch in fjall_reclaim::journal_padding(&self.path, &self.space, free)? {
-            self.apply(batch)?;
-        }
+        self.fill_journal(fjall_reclaim::notable_journal_bytes(&self.space))?;
         self.space.rotate_memtable().map(drop).map_err(|error| self.explain(error))
+    }
+
+    /// Makes the next flush seal the journal, if it has more than `used_min` bytes.
+    fn fill_journal(&self, used_min: u64) -> Result<(), EngineError> {
+        let free = self.space().map_or(0, |space| space.free);
+        let mut padding = fjall_reclaim::journal_padding(&self.path, used_min, free)?;
+        padding.try_for_each(|batch| self.apply(batch))
     }
 
     /// Drops the cached snapshot, which would pin obsolete tables indefinitely on an idle store.
@@ -298,21 +366,18 @@ impl Engine for FjallEngine {
             return Ok(());
         }
         let ops = last_of_each_key(batch.into_ops(self)?);
-        self.hot.note(&ops);
-        let mut writes = fjall::OwnedWriteBatch::with_capacity(self.db.clone(), ops.len());
-        for op in &ops {
-            match op {
-                EngineOp::Put(key, value) => writes.insert(&self.space, &key[..], &value[..]),
-                EngineOp::Delete(key) => writes.remove(&self.space, &key[..]),
-            }
+        if ops.is_empty() {
+            return Ok(());
         }
+        self.hot.note(&ops);
+        let writes = self.journal_batch(&ops);
         self.pressure.throttle(&self.space, &ops);
-        let _applying = self.applying.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.applying();
         let before = self.present();
         let batches = before.batches + 1;
         self.rows.write(batches, &ops);
         self.spans.write(batches, &ops);
-        writes.commit().map_err(|error| self.explain(error))?;
+        self.commit(writes, &mut last)?;
         *self.shown() = VisibleState { batches, snapshot: None };
         self.pressure.seal_if_full(&self.db, &self.space).map_err(|error| self.explain(error))
     }
@@ -354,7 +419,11 @@ impl Engine for FjallEngine {
         let free = self.space().map_or(u64::MAX, |space| space.free);
         let is_busy = || self.compactor.is_busy();
         let done = fjall_reclaim::step(&self.db, &self.space, &self.ages, free, is_busy);
-        match done.map_err(|error| self.explain(error)) {
+        let explain = |error| match error {
+            fjall::Error::Poisoned => self.explain(error),
+            error => self.suspects.compaction_failed(error),
+        };
+        match done.map_err(explain) {
             // A compaction needs space before it frees any. The failure changed nothing.
             Err(EngineError::Full(why)) => {
                 tracing::warn!(why, "not enough disk space to compact deleted data");
@@ -363,6 +432,29 @@ impl Engine for FjallEngine {
             done => done,
         }
     }
+
+    fn check_file(
+        &self,
+        choice: FileChoice,
+        record: &mut RecordLoss<'_>,
+    ) -> Result<Option<FileCheck>, EngineError> {
+        self.check(choice, record)
+    }
+}
+
+/// Verifies and opens the files. Also returns the sequence number of the journal's last batch.
+fn open_database(
+    path: &Path,
+    options: &FjallOptions,
+) -> Result<(Option<u64>, Database), EngineError> {
+    let sequence = repair(path)?;
+    let builder = Database::builder(path)
+        .cache_size(options.cache_bytes)
+        .max_journaling_size(options.journal_bytes)
+        .max_cached_files(Some(options.open_files))
+        // With more, the first worker spins on a core while the others compact.
+        .worker_threads(1);
+    Ok((sequence, builder.open()?))
 }
 
 fn keyspace_options(options: &FjallOptions) -> KeyspaceCreateOptions {
@@ -370,7 +462,7 @@ fn keyspace_options(options: &FjallOptions) -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .data_block_size_policy(BlockSizePolicy::all(options.block_bytes))
         .data_block_compression_policy(CompressionPolicy::all(codec))
-        .compaction_strategy(fjall_compactor::strategy(false))
+        .compaction_strategy(fjall_compactor::idle_strategy())
 }
 
 /// Keeps only the last operation per key. Operations in a fjall batch share a sequence number and
@@ -398,6 +490,7 @@ struct FjallSnapshot {
     rows: Arc<RowCache>,
     spans: Arc<SpanCache>,
     pool: Option<Arc<dyn ReadPool>>,
+    suspects: Arc<Suspects>,
     /// Dropped after `view`.
     _age: Arc<()>,
 }
@@ -405,20 +498,29 @@ struct FjallSnapshot {
 type Entry = Result<(Bytes, Bytes), EngineError>;
 
 impl FjallSnapshot {
-    fn read(&self, key: &[u8]) -> fjall::Result<Option<Slice>> {
-        pooled(self.pool.as_deref(), || self.view.get(&self.space, key))
+    fn read(&self, key: &[u8]) -> Result<Option<Slice>, EngineError> {
+        let found = pooled(self.pool.as_deref(), || self.view.get(&self.space, key));
+        found.map_err(|error| self.suspects.read_failed(error, key, key))
     }
 
-    fn read_span(&self, span: Range<Bytes>, reverse: bool) -> impl Iterator<Item = fjall::Guard> {
-        let mut entries = self.view.range(&self.space, span);
+    fn read_span(
+        &self,
+        span: Range<Bytes>,
+        reverse: bool,
+    ) -> impl Iterator<Item = Result<(Slice, Slice), EngineError>> {
+        let mut entries = self.view.range::<&[u8], _>(&self.space, &span.start[..]..&span.end[..]);
         let next = move || if reverse { entries.next_back() } else { entries.next() };
-        pooled_scan(self.pool.as_deref(), next)
+        pooled_scan(self.pool.as_deref(), next).map(move |guard| {
+            guard
+                .into_inner()
+                .map_err(|error| self.suspects.read_failed(error, &span.start, &span.end))
+        })
     }
 
     /// Looks up the entry for a `Part::Key`.
     fn one(&self, key: Bytes) -> Option<Entry> {
         let found = self.read(&key);
-        found.map(|value| value.map(|value| (key, to_bytes(value)))).map_err(Into::into).transpose()
+        found.map(|value| value.map(|value| (key, to_bytes(value)))).transpose()
     }
 
     /// Visits a span without the span cache.
@@ -443,8 +545,8 @@ impl FjallSnapshot {
                     continue;
                 }
             };
-            for guard in self.read_span(span, reverse) {
-                let (key, value) = guard.into_inner()?;
+            for entry in self.read_span(span, reverse) {
+                let (key, value) = entry?;
                 if visit(&key, &value)?.is_break() {
                     return Ok(());
                 }
@@ -520,9 +622,8 @@ impl EngineSnapshot for FjallSnapshot {
     }
 }
 
-fn entry(guard: fjall::Guard) -> Entry {
-    let (key, value) = guard.into_inner()?;
-    Ok((to_bytes(key), to_bytes(value)))
+fn entry(found: Result<(Slice, Slice), EngineError>) -> Entry {
+    found.map(|(key, value)| (to_bytes(key), to_bytes(value)))
 }
 
 fn to_bytes(slice: Slice) -> Bytes {
@@ -548,8 +649,6 @@ impl From<fjall::Error> for EngineError {
 mod tests {
     use std::sync::mpsc;
     use std::time::Duration;
-
-    use fjall::AbstractTree;
 
     use super::*;
 

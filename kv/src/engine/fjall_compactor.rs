@@ -1,7 +1,8 @@
 //! The compaction threads.
 //!
-//! fjall's worker runs one compaction per flush. These threads run the others until every level is
-//! within its size, and delete the files that no snapshot reads any more.
+//! These threads compact until every level is within its size, and delete the files that no
+//! snapshot reads any more. fjall's worker only flushes, because a damaged block in one of its
+//! compactions would poison the database. Here it only delays compactions until it is repaired.
 //!
 //! Each ingested table overlaps most of level 1, because it also holds range metadata. During a
 //! bulk load, the threads therefore wait for three times as many tables before they merge them.
@@ -18,6 +19,7 @@ use fjall::{AbstractTree, Database, Keyspace};
 
 use super::EngineError;
 use super::fjall_reclaim::{SnapshotEpochs, delete_obsolete};
+use super::fjall_suspects::Suspects;
 
 /// The size of level 1. Each further level is ten times as large.
 const L1_BYTES: u64 = 64 << 20;
@@ -31,10 +33,18 @@ const BULK_PAUSE: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(500);
 
 /// The compaction strategy. Both variants have the same level sizes.
-pub(super) fn strategy(is_bulk: bool) -> Arc<Leveled> {
+fn strategy(is_bulk: bool) -> Arc<Leveled> {
     let tables = if is_bulk { 3 * L0_TABLES } else { L0_TABLES };
     let strategy = Leveled::default().with_l0_threshold(tables);
     Arc::new(strategy.with_table_target_size(L1_BYTES / u64::from(tables)))
+}
+
+/// Level 0 tables and table size of a strategy that never merges, for fjall's worker.
+pub(super) const IDLE: (u8, u64) = (u8::MAX, 1 << 50);
+
+/// The strategy with the limits of [`IDLE`].
+pub(super) fn idle_strategy() -> Arc<Leveled> {
+    Arc::new(Leveled::default().with_l0_threshold(IDLE.0).with_table_target_size(IDLE.1))
 }
 
 /// The running threads. Dropping this waits for their current compactions.
@@ -47,6 +57,7 @@ struct Shared {
     space: Keyspace,
     db: Database,
     epochs: Arc<SnapshotEpochs>,
+    suspects: Arc<Suspects>,
     last_ingestion: Mutex<Option<Instant>>,
     running: AtomicUsize,
     is_stopped: AtomicBool,
@@ -58,19 +69,21 @@ impl Compactor {
         db: &Database,
         space: &Keyspace,
         epochs: &Arc<SnapshotEpochs>,
+        suspects: &Arc<Suspects>,
         threads: usize,
     ) -> Result<Compactor, EngineError> {
         let shared = Arc::new(Shared {
             space: space.clone(),
             db: db.clone(),
             epochs: epochs.clone(),
+            suspects: suspects.clone(),
             last_ingestion: Mutex::default(),
             running: AtomicUsize::new(0),
             is_stopped: AtomicBool::new(false),
             failure: OnceLock::new(),
         });
         let mut compactor = Compactor { shared, threads: Vec::new() };
-        for _ in 0..threads.max(1) {
+        for _ in 0..=threads.max(1) {
             let shared = compactor.shared.clone();
             let builder = thread::Builder::new().name("compaction".into());
             compactor.threads.push(builder.spawn(move || shared.run())?);
@@ -120,14 +133,18 @@ impl Shared {
     fn run(&self) {
         thread::park_timeout(POLL);
         while !self.is_stopped.load(Ordering::SeqCst) {
+            if self.suspects.blocks_compaction() {
+                thread::park_timeout(POLL);
+                continue;
+            }
             self.running.fetch_add(1, Ordering::SeqCst);
-            let result = self.compact();
+            let result = self.compact().map_err(|error| self.suspects.compaction_failed(error));
             self.running.fetch_sub(1, Ordering::SeqCst);
             match result {
                 Ok(true) => {}
-                Ok(false) => thread::park_timeout(POLL),
+                Ok(false) | Err(EngineError::Unreadable(_)) => thread::park_timeout(POLL),
                 Err(error) => {
-                    self.failure.get_or_init(|| error.into());
+                    self.failure.get_or_init(|| error);
                     return;
                 }
             }

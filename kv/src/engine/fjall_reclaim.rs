@@ -74,17 +74,21 @@ impl SnapshotEpochs {
     }
 }
 
-/// Returns batches without effect that fill the journal, if it takes a notable part of the store.
+/// The journal size that is a notable part of the store.
+pub(super) fn notable_journal_bytes(space: &Keyspace) -> u64 {
+    JOURNAL_BYTES_MIN.max(space.disk_space() / 32)
+}
+
+/// Returns batches without effect that fill the journal, if it has more than `used_min` bytes.
 pub(super) fn journal_padding(
     dir: &Path,
-    space: &Keyspace,
+    used_min: u64,
     free_bytes: u64,
 ) -> Result<impl Iterator<Item = EngineBatch>, EngineError> {
     // The file is sparse, so its blocks show how much was written.
     let journal = journals(dir)?.pop().and_then(|(_, path)| path.metadata().ok());
     let used = journal.map_or(0, |journal| journal.blocks() * 512);
-    let is_due = used > JOURNAL_BYTES_MIN.max(space.disk_space() / 32)
-        && free_bytes > 8 * JOURNAL_FULL_BYTES;
+    let is_due = used > used_min && free_bytes > 8 * JOURNAL_FULL_BYTES;
     let missing = if is_due { JOURNAL_FULL_BYTES.saturating_sub(used) } else { 0 };
     // The journal would compress a value, but not a key.
     let mut batch = EngineBatch::default();

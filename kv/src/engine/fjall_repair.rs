@@ -1,4 +1,4 @@
-//! Truncates a torn journal tail so that fjall can open after a power loss.
+//! Verifies a store before fjall opens it, and truncates a journal tail that a power loss has torn.
 //!
 //! Journals are preallocated, so a power loss can leave an unsynced page zeroed while later pages
 //! are intact. fjall 3.1.13 ends recovery at a torn header, but fails to open on a torn value
@@ -14,6 +14,10 @@
 //! - R3. Nothing is modified while another process holds the store's lock.
 //! - R4. The remainder of the newest journal is made durable before use, even if the previous
 //!   process's syncs failed.
+//! - R5. fjall's checksum omits a batch's sequence number, and recovery skips or reorders a batch
+//!   whose number is wrong. Each batch therefore repeats its predecessor's number under
+//!   [`LINK_KEY`], and numbers must ascend. Batches of earlier releases have no link. A wrong number
+//!   in the last batch either drops it, like a torn tail, or repeats it, which changes nothing.
 //!
 //! Synced data lost by a faulty disk looks like a torn tail here. The store detects such loss at
 //! startup by comparing with the durable applied index in the Raft log.
@@ -42,10 +46,15 @@ use std::path::{Path, PathBuf};
 use bytes::Buf;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::EngineError;
+use super::{EngineError, fjall_manifest, fjall_table};
+use crate::keys::Space;
 use crate::torn::{cut, end_of_data, lock, make_certain};
 
 const TRAILER: &[u8] = b"FJL\x03";
+/// See R5. The value is empty in a store's first batch.
+pub(super) const LINK_KEY: &[u8] = &[Space::Store as u8, b'~', b'j'];
+/// No store reaches this sequence number, and fjall panics on one twice as high.
+const SEQUENCE_MAX: u64 = 1 << 62;
 
 /// The result of scanning a journal.
 #[derive(Debug, PartialEq, Eq)]
@@ -56,37 +65,85 @@ struct JournalScan {
     torn: bool,
 }
 
-/// Checks the journals in `dir`, if any, and truncates the newest if it is torn.
-pub(super) fn repair(dir: &Path) -> Result<(), EngineError> {
+/// A valid batch.
+struct Batch {
+    sequence: u64,
+    link: Option<u64>,
+}
+
+/// Follows the sequence numbers through a store's journals (R5).
+#[derive(Default)]
+struct Chain {
+    /// The sequence number of the last batch.
+    last: Option<u64>,
+    /// The number of the last journal.
+    journal: Option<u64>,
+}
+
+/// Checks the files in `dir`, if any, and truncates the newest journal if it is torn. Returns the
+/// sequence number of the last batch.
+pub(super) fn repair(dir: &Path) -> Result<Option<u64>, EngineError> {
     let mut journals = journals(dir)?;
     if journals.is_empty() {
-        return Ok(());
+        return Ok(None);
     }
     let _lock = lock(&dir.join("lock"))?;
-    let (newest, bytes) = loop {
-        let Some((_, path)) = journals.pop() else { return Ok(()) };
+    fjall_manifest::verify(dir)?;
+    let mut newest = None;
+    while newest.is_none()
+        && let Some((number, path)) = journals.pop()
+    {
         let bytes = fs::read(&path)?;
-        if end_of_data(&bytes) > 0 {
-            break (path, bytes);
-        }
-    };
-    for (_, path) in journals {
+        newest = (end_of_data(&bytes) > 0).then_some((number, path, bytes));
+    }
+    let mut chain = Chain::default();
+    for (number, path) in journals {
         let bytes = fs::read(&path)?;
-        let examined = examine(&bytes);
+        let examined = chain.examine(number, &path, &bytes)?;
         if examined.torn {
-            return Err(EngineError::Corrupt(format!(
-                "sealed journal {} is damaged at byte {} of {}",
-                path.display(),
-                examined.valid,
-                bytes.len()
-            )));
+            return Err(damaged(&path, examined.valid));
         }
     }
-    let examined = examine(&bytes);
-    if examined.torn {
-        cut(&newest, &bytes, examined.valid)?;
+    if let Some((number, path, bytes)) = newest {
+        let examined = chain.examine(number, &path, &bytes)?;
+        if examined.torn {
+            cut(&path, &bytes, examined.valid)?;
+        }
+        make_certain(&path, &bytes[..examined.valid])?;
     }
-    Ok(make_certain(&newest, &bytes[..examined.valid])?)
+    for keyspace in fjall_manifest::keyspaces(dir)? {
+        fjall_table::rewrite_damaged(&keyspace, false)?;
+    }
+    fjall_manifest::make_worker_idle(dir)?;
+    Ok(chain.last)
+}
+
+/// Rewrites the tables that keep fjall from opening the store.
+pub(super) fn repair_tables(dir: &Path) -> Result<(), EngineError> {
+    let _lock = lock(&dir.join("lock"))?;
+    let keyspaces = fjall_manifest::keyspaces(dir)?;
+    keyspaces.iter().try_for_each(|keyspace| fjall_table::rewrite_damaged(keyspace, true))
+}
+
+/// Checks the journals of an open store, which has written out its batches through `written`.
+pub(super) fn verify(dir: &Path, written: Option<u64>) -> Result<(), EngineError> {
+    let mut chain = Chain::default();
+    for (number, path) in journals(dir)? {
+        let bytes = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            bytes => bytes?,
+        };
+        let examined = chain.examine(number, &path, &bytes)?;
+        // Later batches may be half written.
+        if examined.torn && chain.last < written {
+            return Err(damaged(&path, examined.valid));
+        }
+    }
+    Ok(())
+}
+
+fn damaged(journal: &Path, offset: usize) -> EngineError {
+    EngineError::Corrupt(format!("journal {} is damaged at byte {offset}", journal.display()))
 }
 
 /// The journals of the store, oldest first.
@@ -106,32 +163,49 @@ pub(super) fn journals(dir: &Path) -> Result<Vec<(u64, PathBuf)>, EngineError> {
     Ok(found)
 }
 
-fn examine(bytes: &[u8]) -> JournalScan {
-    let mut rest = bytes;
-    while let Some(behind) = batch(rest) {
-        rest = behind;
+impl Chain {
+    /// Scans the next journal. Fails if a sequence number is wrong.
+    fn examine(
+        &mut self,
+        number: u64,
+        path: &Path,
+        bytes: &[u8],
+    ) -> Result<JournalScan, EngineError> {
+        // A crash may have undone the deletion of an old journal, but not of its successor.
+        let mut is_adjacent = self.journal.replace(number).is_some_and(|last| last + 1 == number);
+        let mut rest = bytes;
+        while let Some((Batch { sequence, link }, behind)) = batch(rest) {
+            let is_linked = !is_adjacent || link.zip(self.last).is_none_or(|(to, last)| to == last);
+            if !is_linked || self.last >= Some(sequence) || sequence > SEQUENCE_MAX {
+                return Err(damaged(path, bytes.len() - rest.len()));
+            }
+            (self.last, is_adjacent, rest) = (Some(sequence), true, behind);
+        }
+        Ok(JournalScan { valid: bytes.len() - rest.len(), torn: end_of_data(rest) > 0 })
     }
-    JournalScan { valid: bytes.len() - rest.len(), torn: end_of_data(rest) > 0 }
 }
 
-/// Skips one valid batch and returns the remaining bytes.
-fn batch(mut rest: &[u8]) -> Option<&[u8]> {
+/// Reads one valid batch and returns the remaining bytes.
+fn batch(mut rest: &[u8]) -> Option<(Batch, &[u8])> {
     if rest.try_get_u8().ok()? != 1 {
         return None;
     }
     let count = rest.try_get_u32_le().ok()?;
-    let _sequence = rest.try_get_u64_le().ok()?;
+    let mut batch = Batch { sequence: rest.try_get_u64_le().ok()?, link: None };
     let items = rest;
     for _ in 0..count {
-        rest = item(rest)?;
+        let (key, value) = item(&mut rest)?;
+        if key == LINK_KEY {
+            batch.link = value.try_into().ok().map(u64::from_le_bytes);
+        }
     }
     let checksum = xxh3_64(&items[..items.len() - rest.len()]);
     let ended = rest.try_get_u8().ok()? == 3 && rest.try_get_u64_le().ok()? == checksum;
-    rest.strip_prefix(TRAILER).filter(|_| ended)
+    rest.strip_prefix(TRAILER).filter(|_| ended).map(|rest| (batch, rest))
 }
 
-/// Skips one well-formed item and returns the remaining bytes.
-fn item(mut rest: &[u8]) -> Option<&[u8]> {
+/// Takes one well-formed item, and returns its key and stored value.
+fn item<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
     match rest.try_get_u8().ok()? {
         2 => {
             let _value_type = rest.try_get_u8().ok()?;
@@ -140,11 +214,11 @@ fn item(mut rest: &[u8]) -> Option<&[u8]> {
             let key = rest.try_get_u16_le().ok()?;
             let _value = rest.try_get_u32_le().ok()?;
             let stored = rest.try_get_u32_le().ok()?;
-            rest.get(usize::from(key) + stored as usize..)
+            Some((rest.split_off(..usize::from(key))?, rest.split_off(..stored as usize)?))
         }
         4 => {
             let _keyspace = rest.try_get_u64_le().ok()?;
-            Some(rest)
+            Some((&[], &[]))
         }
         _ => None,
     }
@@ -160,12 +234,11 @@ mod tests {
     #[test]
     fn the_newest_journal_with_a_batch_is_written_again() {
         let dir = tempfile::tempdir().unwrap();
-        let mut batch = vec![1];
-        batch.extend([0; 12]);
-        batch.push(3);
-        batch.extend(xxh3_64(&[]).to_le_bytes());
-        batch.extend(TRAILER);
-        let journals = [("1.jnl", &batch[..]), ("2.jnl", &batch), ("3.jnl", &[0; 100])];
+        let batch = |sequence: u64| {
+            let checksum = xxh3_64(&[]).to_le_bytes();
+            [&[1, 0, 0, 0, 0][..], &sequence.to_le_bytes(), &[3], &checksum, TRAILER].concat()
+        };
+        let journals = [("1.jnl", &batch(0)[..]), ("2.jnl", &batch(1)), ("3.jnl", &[0; 100])];
         for (name, bytes) in journals {
             fs::write(dir.path().join(name), bytes).unwrap();
             let file = fs::File::options().write(true).open(dir.path().join(name)).unwrap();

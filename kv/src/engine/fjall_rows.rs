@@ -97,6 +97,15 @@ impl RowCache {
         shard.rows.remove(&hash);
     }
 
+    /// Like [`RowCache::invalidate`], for all keys.
+    pub(super) fn invalidate_all(&self, batch: u64) {
+        for shard in &self.0 {
+            let mut shard = shard.lock().expect("no panic while rows are cached");
+            shard.written.fill(batch);
+            shard.rows.clear();
+        }
+    }
+
     /// Returns a buffer of the cached values as of `batch`, and each key's place in it.
     ///
     /// Each shard is locked once and read in short loops, so that the memory stalls overlap.

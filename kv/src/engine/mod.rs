@@ -6,6 +6,8 @@
 //! - I2. Batches become durable in order. A crash keeps all batches before the last completed
 //!   [`Engine::sync`] and a prefix of the rest.
 //! - I3. A snapshot is immutable and shows exactly the batches applied before it.
+//! - I4. A read of a damaged block fails. [`Engine::check_file`] discards such a block only after
+//!   the record of its span is durable, since reads of that span may then return any earlier state.
 //!
 //! Durability requires `sync`; the Raft log replays lost batches. All data is in one fjall
 //! keyspace, prefixed by a space byte (`docs/internals/storage-format.md`), because independently
@@ -18,11 +20,14 @@ mod fjall_compactor;
 mod fjall_hot;
 mod fjall_ingest;
 mod fjall_journal;
+mod fjall_manifest;
 mod fjall_pressure;
 mod fjall_reclaim;
 mod fjall_repair;
 mod fjall_rows;
 mod fjall_spans;
+mod fjall_suspects;
+mod fjall_table;
 mod read_pool;
 mod run;
 
@@ -42,7 +47,7 @@ pub use run::{Run, RunBuilder};
 /// to 16 bits. Callers must check it before replicating a batch.
 pub const MAX_KEY_LEN: usize = u16::MAX as usize;
 
-/// A fatal engine error. The node stops.
+/// An engine error. The node stops unless the error [is confined](EngineError::is_confined).
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum EngineError {
     /// There is no room left on the disk.
@@ -54,6 +59,20 @@ pub enum EngineError {
     /// Stored data is corrupt.
     #[error("storage engine is damaged: {0}")]
     Corrupt(String),
+    /// A read met a damaged block, or raced with its removal. It can be repeated after
+    /// [`Engine::check_file`].
+    #[error("storage engine is damaged: {0}")]
+    Unreadable(String),
+    /// A read reached this engine key, in a span whose entries the store has lost.
+    #[error("storage engine is damaged: the entries at \"{}\" are lost", .0.escape_ascii())]
+    Lost(Bytes),
+}
+
+impl EngineError {
+    /// Returns true if only the failed read is affected, so that the store can go on.
+    pub fn is_confined(&self) -> bool {
+        matches!(self, EngineError::Unreadable(_) | EngineError::Lost(_))
+    }
 }
 
 /// Describes a disk-full, quota or file size error. Uses the error kind, because libraries replace
@@ -98,6 +117,34 @@ pub struct EngineStats {
     /// Bytes in the block cache.
     pub cache_bytes: u64,
 }
+
+/// Selects the file for [`Engine::check_file`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileChoice {
+    /// A file in which a read or a compaction may have met damage.
+    Suspect,
+    /// The file with the highest number below this one. Later files have higher numbers.
+    Below(u64),
+}
+
+/// The result of checking one file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FileCheck {
+    /// The file's number.
+    pub number: u64,
+    /// Its size.
+    pub bytes: u64,
+    /// A description of its damage, if it had any.
+    pub damage: Option<String>,
+    /// Some of the damage could be neither corrected nor discarded.
+    pub is_unrepaired: bool,
+}
+
+/// Takes the spans that an engine is about to lose, and returns the batch that records them.
+pub type RecordLoss<'a> = dyn FnMut(&[Range<Bytes>]) -> Result<EngineBatch, EngineError> + 'a;
+
+/// A read that may be repeated on another snapshot.
+pub type RepeatableRead<'a> = dyn FnMut(&dyn EngineSnapshot) -> Result<(), EngineError> + 'a;
 
 /// Entries of a scan, in key order.
 pub type EngineIter<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), EngineError>> + Send + 'a>;
@@ -173,5 +220,19 @@ pub trait Engine: Send + Sync {
     /// done.
     fn reclaim(&self, _begins: bool) -> Result<bool, EngineError> {
         Ok(false)
+    }
+    /// Verifies one file and makes it readable again: corrects what can be reconstructed, and
+    /// discards other damaged blocks (I4). Returns `None` if there is no such file. Blocks.
+    fn check_file(
+        &self,
+        _choice: FileChoice,
+        _record: &mut RecordLoss<'_>,
+    ) -> Result<Option<FileCheck>, EngineError> {
+        Ok(None)
+    }
+    /// Runs `read` on the stored entries, including what remains in lost spans. For a caller that
+    /// deletes or replaces them and cannot give up, so a store repairs files until it succeeds.
+    fn read_through(&self, read: &mut RepeatableRead<'_>) -> Result<(), EngineError> {
+        read(&*self.snapshot())
     }
 }

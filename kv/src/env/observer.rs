@@ -59,6 +59,10 @@ pub enum Event<'a> {
     FellAsleep(RangeId),
     /// The node opened the gates of a new cluster version.
     VersionActivated(ClusterVersion),
+    /// A consistency check found the difference that the text describes.
+    Differed(&'a str),
+    /// A damaged replica installed a snapshot.
+    Refilled(RangeId),
     /// A periodic report on each replica.
     Status(ReplicaStatus),
     /// An event of the layer above, whose types this crate does not know.

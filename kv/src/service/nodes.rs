@@ -31,6 +31,7 @@ use crate::rpc::{
     MembershipChange, NodeOperation, NodeReport, NodesAnswer, NodesRequest, ProgressRequest,
     RangeError, RangeErrorReason, RequestBody, ResponseBody,
 };
+use crate::version::Gate;
 
 /// Interval between a node's status reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -124,6 +125,16 @@ impl<P: Protocol> Service<P> {
                     Some(Box::pin(health::check_stop(self.router.env(), &self.store)).await);
                 return Ok(NodesAnswer { obstacles, ..NodesAnswer::default() });
             }
+            Some(NodeOperation::CheckStore(ref check)) => {
+                if let Err(gate) = self.router.env().version.require(Gate::DamageRepair) {
+                    return Err(invalid(&gate.to_string()));
+                }
+                if NodeId(check.node_id) != self.store.node() {
+                    return self.forward(NodeId(check.node_id), request).await;
+                }
+                let check = Some(Box::new(self.store.request_check(check.start.clone())));
+                return Ok(NodesAnswer { check, ..NodesAnswer::default() });
+            }
             _ => {}
         }
         if self.store.held_range(META_RANGE).is_none() {
@@ -159,7 +170,12 @@ impl<P: Protocol> Service<P> {
                 let upgrade = Some(Box::pin(self.finalize_upgrade()).await?);
                 return Ok(NodesAnswer { upgrade, ..NodesAnswer::default() });
             }
-            Some(NodeOperation::Drain(_) | NodeOperation::CheckStop(_)) | None => 0,
+            Some(
+                NodeOperation::Drain(_)
+                | NodeOperation::CheckStop(_)
+                | NodeOperation::CheckStore(_),
+            )
+            | None => 0,
         };
         let suspects = if request.with_reports { self.suspects().await } else { Vec::new() };
         let nodes = self.store.nodes();

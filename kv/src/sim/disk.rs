@@ -114,6 +114,8 @@ pub struct DiskImage(BTreeMap<String, File>);
 pub struct SimDisk {
     state: Mutex<State>,
     rotten: AtomicBool,
+    /// The engine spans of damaged blocks.
+    bad_blocks: Mutex<Vec<Range<Bytes>>>,
     /// A stall has ended.
     unstalled: Notify,
 }
@@ -163,6 +165,20 @@ impl SimDisk {
     /// Sets whether engine reads fail their checksums.
     pub fn set_rotten(&self, rotten: bool) {
         self.rotten.store(rotten, Ordering::Relaxed);
+    }
+
+    /// Damages a block that holds this engine span. Reads of it fail until the engine discards it.
+    pub fn damage(&self, span: Range<Bytes>) {
+        self.bad_blocks().push(span);
+    }
+
+    /// Returns true while a damaged block awaits its discovery.
+    pub fn has_bad_blocks(&self) -> bool {
+        !self.bad_blocks().is_empty()
+    }
+
+    pub(crate) fn bad_blocks(&self) -> MutexGuard<'_, Vec<Range<Bytes>>> {
+        self.bad_blocks.lock().expect("no panic while blocks are held")
     }
 
     /// Starts or ends a stall.

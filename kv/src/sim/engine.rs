@@ -9,18 +9,23 @@
 //!   the chunks consistent.
 //! - S3. The journal is rewritten to the live entries at three times its last rewritten size, so
 //!   the contents bound its length.
+//! - S4. Discarding a damaged block ([`SimDisk::damage`]) deletes its entries, and leaves one that
+//!   stands for a deleted key that reappears.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
 
 use bytes::{Buf, BufMut, Bytes};
 use futures::future::BoxFuture;
 
 use crate::engine::{
-    DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot,
+    DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, FileCheck,
+    FileChoice, RecordLoss,
 };
+use crate::keys::{self, Space};
 use crate::sim::disk::{DiskError, ENGINE_FILE, SimDisk};
 use crate::sim::journal::Journal;
 
@@ -55,6 +60,8 @@ struct State {
     garbage: VecDeque<(u64, Bytes)>,
     /// Length of the journal after its last rewrite.
     checkpoint_len: usize,
+    /// A read has met a damaged block.
+    is_suspected: AtomicBool,
 }
 
 /// A key with its first bytes cached as an integer, which decides most comparisons.
@@ -158,6 +165,47 @@ impl Engine for SimEngine {
     fn sync(&self) -> BoxFuture<'_, Result<(), EngineError>> {
         Box::pin(async { Ok(self.journal.sync().await?) })
     }
+
+    /// The whole engine is file 0. The journal keeps the record ahead of the loss.
+    fn check_file(
+        &self,
+        choice: FileChoice,
+        record: &mut RecordLoss<'_>,
+    ) -> Result<Option<FileCheck>, EngineError> {
+        let state = || self.shared.read().expect("no panic while the engine is held");
+        let is_chosen = match choice {
+            FileChoice::Suspect => state().is_suspected.swap(false, Ordering::Relaxed),
+            FileChoice::Below(number) => number > 0,
+        };
+        let blocks = self.journal.disk().bad_blocks().clone();
+        if !is_chosen || blocks.is_empty() {
+            return Ok(is_chosen.then(FileCheck::default));
+        }
+        self.apply(record(&blocks)?)?;
+        self.journal.disk().bad_blocks().clear();
+        let mut batch = EngineBatch::default();
+        for block in &blocks {
+            let entries: Vec<_> = self.snapshot().scan(block.clone()).collect::<Result<_, _>>()?;
+            entries.iter().for_each(|(key, _)| batch.delete(key.clone()));
+            if let Some((key, value)) = entries.first()
+                && let Some(key) = neighbour(key).filter(|key| block.contains(key))
+            {
+                batch.put(key, value.clone());
+            }
+        }
+        self.apply(batch)?;
+        let damage = Some(format!("{} simulated blocks discarded", blocks.len()));
+        Ok(Some(FileCheck { damage, ..FileCheck::default() }))
+    }
+}
+
+/// Returns a well-formed engine key shortly after `key` (S4).
+fn neighbour(key: &Bytes) -> Option<Bytes> {
+    let Some(space) = Space::keyed_from((*key.first()?).into()) else {
+        return Some(keys::successor(key));
+    };
+    let (key, suffix) = keys::decode_engine_key(key)?;
+    Some(keys::engine_key(space, &keys::successor(&key), &suffix))
 }
 
 impl State {
@@ -269,11 +317,24 @@ impl SimSnapshot {
         }
     }
 
+    /// Fails if a damaged block has keys from `first` through `last`.
+    fn check_blocks(&self, first: &[u8], last: &[u8]) -> Result<(), EngineError> {
+        if !self.disk.bad_blocks().iter().any(|block| block.start <= last && first < block.end) {
+            return Ok(());
+        }
+        let state = self.shared.read().expect("no panic while the engine is held");
+        state.is_suspected.store(true, Ordering::Relaxed);
+        Err(EngineError::Unreadable("checksum mismatch".into()))
+    }
+
     fn visible<'v>(&self, versions: &'v [Version]) -> Option<&'v Bytes> {
         versions.iter().rev().find(|version| version.seq <= self.seq)?.value.as_ref()
     }
 
     fn walk(&self, range: Range<Bytes>, reverse: bool) -> EngineIter<'_> {
+        if let Err(error) = self.check_blocks(&range.start, &range.end) {
+            return Box::new(std::iter::once(Err(error)));
+        }
         Box::new(Walk { snapshot: self, left: range, reverse, chunk: VecDeque::new(), size: 4 })
     }
 }
@@ -281,6 +342,7 @@ impl SimSnapshot {
 impl EngineSnapshot for SimSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.check()?;
+        self.check_blocks(key, key)?;
         let state = self.shared.read().expect("no panic while the engine is held");
         let key = Key::new(Bytes::copy_from_slice(key));
         Ok(state.entries.get(&key).and_then(|versions| self.visible(versions)).cloned())
@@ -326,7 +388,7 @@ impl Walk<'_> {
             if self.reverse {
                 self.left.end = last.clone();
             } else {
-                self.left.start = crate::keys::successor(last);
+                self.left.start = keys::successor(last);
             }
         }
         self.size = (self.size * 2).min(LONGEST_CHUNK);

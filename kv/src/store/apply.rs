@@ -25,12 +25,12 @@ use crate::range::lease::Holder;
 use crate::range::state::RangeState;
 use crate::rpc::SnapshotHead;
 use crate::store::install_note::parts_span;
-use crate::store::merge_tombstone;
 use crate::store::proposal::{ProposalResult, Waiter};
 use crate::store::removal::PendingRemovals;
 use crate::store::shared::{Answer, Installed, SharedRef, Staged, StopOnPanic};
 use crate::store::snapshot::install::{self, Install};
 use crate::store::snapshot::{Stage, Staging, check};
+use crate::store::{damage, merge_tombstone};
 
 /// Tasks that go into the engine together.
 const TASKS_PER_BATCH_MAX: usize = 64;
@@ -81,8 +81,8 @@ pub(crate) struct Applier {
     pub(crate) stages: mpsc::Receiver<Stage>,
     /// The snapshot being received.
     pub(crate) staging: Option<Staging>,
-    /// The snapshot that is being installed.
-    pub(crate) installing: Option<(Install, Answer)>,
+    /// The snapshot that is being installed, and the store's count of losses when it began.
+    pub(crate) installing: Option<(Install, Answer, u64)>,
     /// Removed replicas whose data awaits deletion.
     pub(crate) remains: PendingRemovals,
     /// Subsumed ranges, whose remaining entries are skipped.
@@ -237,7 +237,8 @@ impl Applier {
             let live = self.states.iter().filter(|(range, _)| !old.contains(range));
             let states = live.map(|(_, state)| state).chain(self.remains.states());
             let other = self.staging.as_ref();
-            match Staging::begin(&stage.part, self.store, other, states, now) {
+            let lost = self.shared.damage.lost();
+            match Staging::begin(&stage.part, self.store, other, states, &lost, now) {
                 Ok(begun) => self.staging = Some(begun),
                 Err(why) => {
                     let _ = stage.answer.send(Err(why));
@@ -247,6 +248,7 @@ impl Applier {
         }
         match &mut self.staging {
             Some(staging) if staging.continues(&stage.part) => {
+                self.shared.damage.receiving.store(stage.part.range_id, Ordering::Relaxed);
                 if let Some(staged) = staging.take(&*self.engine, stage, now)? {
                     self.shared.unsynced(|unsynced| unsynced.staged.push(staged));
                     self.shared.sync_due.notify_one();
@@ -267,7 +269,7 @@ impl Applier {
         let old = self.superseded_by(&head.descriptor);
         let live = self.states.iter().filter(|(range, _)| !old.contains(range));
         let states = live.map(|(_, state)| state).chain(self.remains.states());
-        if let Err(why) = check(&head, replica, states) {
+        if let Err(why) = check(&head, replica, states, &self.shared.damage.lost()) {
             let _ = answer.send(Err(why));
             self.staging = None;
             install::wipe_all(&*self.engine, parts_span(range))?;
@@ -283,7 +285,8 @@ impl Applier {
         note.superseded = old.into_iter().filter_map(|old| self.make_way(old)).collect();
         tracing::info!(%range, index, "a snapshot is being installed");
         let ended = note.superseded.iter().map(|old| (old.id(), old.next_id())).collect();
-        self.installing = Some((Install::begin(&*self.engine, note)?, answer));
+        let losses = self.shared.damage.losses();
+        self.installing = Some((Install::begin(&*self.engine, note)?, answer, losses));
         subsumed::tell_ended(&self.shared, ended);
         Ok(())
     }
@@ -299,18 +302,23 @@ impl Applier {
         if !self.remains.is_empty() {
             return self.remains.chunk(&*self.engine);
         }
-        let Some((install, _)) = &mut self.installing else { return Ok(()) };
+        let Some((install, ..)) = &mut self.installing else { return Ok(()) };
         if install.chunk(&*self.engine)? {
             return Ok(());
         }
-        let Some((install, answer)) = self.installing.take() else { return Ok(()) };
+        let Some((install, answer, losses)) = self.installing.take() else { return Ok(()) };
         let range = install.note.descriptor.id();
-        let state = RangeState::load(&*self.engine.snapshot(), range)?;
+        let mut state = None;
+        self.engine
+            .read_through(&mut |view| RangeState::load(view, range).map(|found| state = found))?;
         let state = state.filter(|state| state.applied.index == install.note.index);
         let Some(state) = state else {
             return Err(EngineError::Corrupt(format!("snapshot index mismatch for {range}")));
         };
         let descriptor = state.descriptor.clone();
+        if damage::replaced(&*self.engine, &self.shared, &descriptor, losses)? {
+            self.env.observe(|| Event::Refilled(range));
+        }
         self.observer.on_event(&RangeEvent::Installed { descriptor: descriptor.clone() });
         let own = state.lease.as_ref().filter(|lease| lease.is_held_by(self.holder));
         if let Some(lease) = own.cloned() {

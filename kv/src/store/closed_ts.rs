@@ -83,6 +83,10 @@ impl StoreHandle {
         let Some(published) = published.filter(|_| self.shared.failure.get().is_none()) else {
             return Ok(None);
         };
+        // The leaseholder may have what this replica has lost.
+        if self.shared.is_damaged(&published.descriptor) {
+            return Ok(None);
+        }
         if ts > self.shared.closed_through(&published)
             && !self.env.mutation(Mutant::ReadAboveClosed)
         {
@@ -96,7 +100,7 @@ impl StoreHandle {
             return Ok(None);
         }
         let gc_threshold = RangeState::gc_threshold_in(&*view, range).map_err(|error| {
-            self.shared.fail((&error).into());
+            self.shared.read_failed(&error);
             self.refuse(range, Some(&published), RangeErrorReason::Unavailable)
         })?;
         if ts <= gc_threshold {

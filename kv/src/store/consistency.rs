@@ -8,10 +8,10 @@
 //!
 //! - V1. The check covers all range data ([`crate::range::snapshot`]) at one log index. Any
 //!   difference means corruption.
-//! - V2. A replica that differs from an agreeing majority stops and reports the keys, since the
-//!   disk, memory or software fault may have damaged more. Without a majority, the difference is
-//!   only logged.
-//! - V3. An unresponsive replica is left out of the comparison.
+//! - V2. A replica that differs from an agreeing majority gives up all its data and is refilled
+//!   ([`super::damage`]). Before `Gate::DamageRepair`, its store stops instead. Without a majority,
+//!   the difference is only reported.
+//! - V3. An unresponsive or damaged replica is left out of the comparison.
 //! - V4. Engine snapshots pin garbage, so they are few and short-lived.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +23,7 @@ use futures::future::join_all;
 
 use crate::api::ProposeError;
 use crate::engine::{EngineError, EngineSnapshot};
+use crate::env::Event;
 use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId};
 use crate::keys::{self, Space};
@@ -33,7 +34,9 @@ use crate::rpc::{
     DigestAnswer, DigestMismatch, DigestRequest, RangeError, RangeErrorReason, RequestBody,
     ResponseBody, RpcRequest,
 };
+use crate::store::damage;
 use crate::store::handle::StoreHandle;
+use crate::version::Gate;
 
 /// Entries whose digest is asked for at once: some milliseconds of computing.
 const BATCH_SIZE: usize = 4_096;
@@ -92,6 +95,15 @@ pub struct Difference {
     pub is_open: bool,
 }
 
+/// The result of a consistency check.
+#[derive(Debug, Default)]
+pub(crate) struct Comparison {
+    /// How the replicas that took part differ, if they do.
+    pub(crate) difference: Option<Difference>,
+    /// The range's keys, if all its replicas took part.
+    pub(crate) covered: Option<Range<Bytes>>,
+}
+
 impl Difference {
     /// Records each node's digest for a differing key.
     fn add(&mut self, key: &[u8], digests: &BTreeMap<NodeId, u32>, replicas: usize) {
@@ -120,27 +132,22 @@ fn shown(key: &[u8]) -> String {
 }
 
 impl StoreHandle {
-    /// Checks a locally leased range and stops divergent replicas. Returns `None` if all responding
-    /// replicas agree.
+    /// Compares the replicas of a locally leased range, and has divergent ones replaced.
     ///
     /// # Errors
     /// If the check could not start.
-    pub(crate) async fn check(&self, range: RangeId) -> Result<Option<Difference>, ProposeError> {
+    pub(crate) async fn check(&self, range: RangeId) -> Result<Comparison, ProposeError> {
         let index = self.propose_command(range, CommandKind::Checksum(Checksum {})).await?;
         let view = self.shared.views().find(range, index);
         // The local engine snapshot may already have been evicted.
-        let Some(view) = view else { return Ok(None) };
-        match self.compare(range, index, &*view).await {
-            Ok(difference) if difference == Difference::default() => Ok(None),
-            Ok(difference) => {
-                self.stop_wrong(range, index, &difference).await;
-                Ok(Some(difference))
-            }
-            Err(error) => {
-                self.shared.fail((&error).into());
-                Ok(None)
-            }
+        let Some(view) = view else { return Ok(Comparison::default()) };
+        let comparison = self.compare(range, index, &*view).await;
+        let comparison = comparison.inspect_err(|error| self.shared.read_failed(error));
+        let comparison = comparison.unwrap_or_default();
+        if let Some(difference) = &comparison.difference {
+            self.tell_wrong(range, index, difference).await;
         }
+        Ok(comparison)
     }
 
     async fn compare(
@@ -148,9 +155,9 @@ impl StoreHandle {
         range: RangeId,
         index: u64,
         view: &dyn EngineSnapshot,
-    ) -> Result<Difference, EngineError> {
+    ) -> Result<Comparison, EngineError> {
         let mut difference = Difference::default();
-        let Some(state) = RangeState::load(view, range)? else { return Ok(difference) };
+        let Some(state) = RangeState::load(view, range)? else { return Ok(Comparison::default()) };
         let own = self.env.node_id;
         let replicas = state.descriptor.replicas.len();
         let mut others: BTreeSet<NodeId> =
@@ -189,7 +196,11 @@ impl StoreHandle {
                 self.env.tasks.give_way().await;
             }
         }
-        Ok(difference)
+        let keys = state.descriptor.start..state.descriptor.end;
+        Ok(Comparison {
+            difference: Some(difference).filter(|found| *found != Difference::default()),
+            covered: (others.len() + 1 == replicas).then_some(keys),
+        })
     }
 
     async fn ask_digest(
@@ -205,13 +216,17 @@ impl StoreHandle {
         }
     }
 
-    /// Logs the difference and stops the replicas outside the majority (V2).
-    async fn stop_wrong(&self, range: RangeId, index: u64, difference: &Difference) {
-        let Difference { keys, wrong, is_open } = difference;
+    /// Reports the difference, and tells the replicas outside the majority (V2).
+    async fn tell_wrong(&self, range: RangeId, index: u64, difference: &Difference) {
+        let Difference { keys, wrong, .. } = difference;
         let nodes: Vec<String> = wrong.iter().map(NodeId::to_string).collect();
         let what =
             format!("{range} differs between its replicas at index {index}: {}", keys.join(", "));
-        tracing::error!(%range, wrong = nodes.join(" "), is_open, "{what}");
+        self.shared.damage.note(match nodes.is_empty() {
+            true => format!("{what}; no majority agrees"),
+            false => format!("{what}; outvoted: {}", nodes.join(", ")),
+        });
+        self.env.observe(|| Event::Differed(&what));
         let tell = |node: &NodeId| {
             let body = DigestMismatch { range_id: range.0, index, what: what.clone() };
             let body = Some(RequestBody::Differs(body));
@@ -220,7 +235,7 @@ impl StoreHandle {
         };
         join_all(wrong.iter().filter(|node| **node != self.env.node_id).map(tell)).await;
         if wrong.contains(&self.env.node_id) {
-            self.shared.fail(Failure::new(FailureKind::Damaged, what));
+            self.differs(&DigestMismatch { range_id: range.0, index, what });
         }
     }
 
@@ -245,16 +260,24 @@ impl StoreHandle {
         };
         let view = self.env.clock.timeout(PATIENCE, kept).await.flatten().ok_or_else(refuse)?;
         let found = digest(&*view, from..to, usize::MAX).map_err(|error| {
-            self.shared.fail((&error).into());
+            self.shared.read_failed(&error);
             refuse()
         })?;
         Ok(DigestAnswer { digest: found.digest, first: found.first.unwrap_or_default() })
     }
 
-    /// Stops the store on a divergence report, if it refers to a check that ran here.
+    /// Acts on a divergence report, if it refers to a check that ran here (V2).
     pub(crate) fn differs(&self, told: &DigestMismatch) {
-        if self.shared.views().find(RangeId(told.range_id), told.index).is_some() {
-            self.shared.fail(Failure::new(FailureKind::Damaged, told.what.clone()));
+        let range = RangeId(told.range_id);
+        let Some(view) = self.shared.views().find(range, told.index) else { return };
+        if !self.env.version.is_active(Gate::DamageRepair) {
+            return self.shared.fail(Failure::new(FailureKind::Damaged, told.what.clone()));
+        }
+        // The bounds at the check, since the range may have split. An error is already reported.
+        if let Ok(Some(state)) = RangeState::load(&*view, range) {
+            tracing::error!(what = told.what, "giving up a replica that differs from the others");
+            let _ = damage::give_up(&*self.engine, &self.shared, &state.descriptor);
+            self.shared.wake.notify_one();
         }
     }
 }

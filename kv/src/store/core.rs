@@ -24,7 +24,7 @@
 //!   acknowledged when applied.
 //!
 //! See also [`uninitialised`] replicas, [`snapshots`], membership ([`members`]) and quiescence
-//! ([`quiesce`]).
+//! ([`quiesce`]), and the [`refill`] of damaged replicas.
 //!
 //! HAZARD: raft-rs drops proposals during a leadership transfer and aborts it only after an
 //! election timeout. The core therefore starts none that could overlap the lease's expiration.
@@ -36,6 +36,7 @@ mod members;
 mod merges;
 mod quiesce;
 mod quiesced_ranges;
+mod refill;
 mod snapshots;
 mod uninitialised;
 
@@ -164,6 +165,8 @@ struct Replica {
     fortifications: fortification::FortificationState,
     /// Last tick with activity other than lease maintenance.
     busy_in: u64,
+    /// The replicas whose last message said that they are damaged.
+    damaged_peers: BTreeSet<ReplicaId>,
 }
 
 impl Replica {
@@ -201,6 +204,7 @@ impl Replica {
             probed: BTreeMap::new(),
             fortifications: fortification::FortificationState::default(),
             busy_in: 0,
+            damaged_peers: BTreeSet::new(),
         }
     }
 
@@ -335,6 +339,7 @@ pub(crate) struct Core {
     applying: Applying,
     /// Groups whose committed entries await apply budget.
     waiting: BTreeSet<RangeId>,
+    refills: refill::Refills,
     ticks: u64,
     /// [`StoreConfig::quiesce_after`] in ticks.
     quiesce_ticks: u64,
@@ -383,6 +388,7 @@ impl Core {
             turned: BTreeSet::new(),
             applying: Applying::default(),
             waiting: BTreeSet::new(),
+            refills: refill::Refills::default(),
             ticks: 0,
             quiesce_ticks,
         }
@@ -600,6 +606,7 @@ impl Core {
             self.close_quiet(now);
         }
         self.end_pauses();
+        self.maintain_refills();
         self.doubt_lost();
         if looks_at_logs {
             self.forget_silent();
@@ -659,6 +666,7 @@ impl Core {
     /// Processes notices from the apply and sync loops.
     pub(crate) fn notices(&mut self) -> Result<(), LogError> {
         let notices = self.shared.take_notices();
+        self.refills.lost = self.shared.damage.lost();
         let splits = notices.created.iter().map(|(right, (left, _))| (*right, *left));
         self.leaving.unsynced_splits.extend(splits);
         let late = std::mem::take(&mut self.late);
@@ -769,9 +777,11 @@ impl Core {
             // Acknowledge at commit, even before the local write is durable (I5).
             replica.group.newly_committed().for_each(Waiter::committed);
             let mut write = None;
+            let is_held = self.refills.holds(range);
             if replica.group.has_turn() {
                 self.turned.insert(range);
-                let mut turn = replica.group.turn(self.applying.room(replica.applying));
+                let room = if is_held { 0 } else { self.applying.room(replica.applying) };
+                let mut turn = replica.group.turn(room);
                 if self.env.mutation(Mutant::AnswerBeforeSync) {
                     turn.messages.append(&mut turn.after_sync);
                 }
@@ -787,6 +797,7 @@ impl Core {
                             snapshots.push((range, message));
                         } else if replica.address(self.own, &mut message) {
                             replica.send_fortifications(&mut message, promised_before);
+                            self.refills.mark(range, replica, &mut message);
                             let (node, to) = (NodeId(message.to_node), ReplicaId(message.to));
                             if !(message.is_append() && replica.group.is_spare(to)) {
                                 effects.awaited.insert(node);
@@ -813,7 +824,7 @@ impl Core {
                     &mut self.applying,
                 ));
             }
-            if replica.group.has_withheld() {
+            if replica.group.has_withheld() && !is_held {
                 let room = self.applying.room(replica.applying);
                 let mut superseded = Vec::new();
                 let entries = replica.group.take_withheld(room, &mut superseded)?;

@@ -1,42 +1,178 @@
 //! Fail-stop wrappers for the engine and log. Any I/O error stops the store, even if the caller
-//! ignores it. They also track running writes for [`crate::store::stall`].
+//! ignores it, so that other replicas take over. They also track running writes for
+//! [`crate::store::stall`].
 //!
-//! A replica that cannot read its data must lose the lease, so that a healthy one takes over.
+//! A damaged block of the engine is the exception: see [`crate::store::damage`].
 
 use std::ops::Range;
-use std::sync::{Arc, Weak};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use raft::eraftpb::Entry;
 
 use crate::engine::{
-    DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineSnapshot, EngineStats,
-    FoundValue, Visit,
+    DiskSpace, Engine, EngineBatch, EngineError, EngineSnapshot, EngineStats, FileCheck,
+    FileChoice, RepeatableRead,
 };
 use crate::ids::RangeId;
 use crate::log::{GroupState, LogBatch, LogError, RaftLog};
-use crate::store::shared::{DiskOperation, Shared, SharedRef};
+use crate::mutant::Mutant;
+use crate::store::damage;
+use crate::store::mirror::Mirror;
+use crate::store::readable::ReadableSnapshot;
+use crate::store::shared::{DiskOperation, SharedRef};
+use crate::version::{Gate, NodeVersion};
 
-/// An engine whose errors stop the store.
+/// Attempts at a read that keeps failing although no file has damage.
+const FRUITLESS_MAX: usize = 3;
+
+/// An engine whose errors stop the store, and whose damaged files are repaired.
 pub(crate) struct FailStopEngine {
-    pub(crate) engine: Arc<dyn Engine>,
-    pub(crate) shared: SharedRef,
+    engine: Arc<dyn Engine>,
+    shared: SharedRef,
+    version: NodeVersion,
+    mutant: Option<Mutant>,
+    mirror: Mutex<Mirror>,
+    /// Shared by writers until the mirror has their changes. Restoring from it is exclusive.
+    writing: RwLock<()>,
 }
 
-struct FailStopSnapshot {
-    snapshot: Arc<dyn EngineSnapshot>,
-    /// Weak to avoid a cycle: the store holds snapshots ([`crate::store::shared::Shared::views`]).
-    shared: Weak<Shared>,
-}
+impl FailStopEngine {
+    /// Loads the lost spans and the mirror.
+    pub(super) fn open(
+        engine: Arc<dyn Engine>,
+        shared: SharedRef,
+        version: NodeVersion,
+        mutant: Option<Mutant>,
+    ) -> Result<Self, EngineError> {
+        let view = engine.snapshot();
+        let mirror = Mirror::load(&*view)
+            .map_err(|error| if error.is_confined() { damage::metadata_lost() } else { error })?;
+        let lost = damage::load(&*view)?;
+        let engine = FailStopEngine {
+            engine,
+            shared,
+            version,
+            mutant,
+            mirror: Mutex::new(mirror),
+            writing: RwLock::default(),
+        };
+        if !lost.is_empty() && !engine.mutation(Mutant::DamageForgotten) {
+            engine.shared.damage.grow_to(lost);
+        }
+        Ok(engine)
+    }
 
-impl FailStopSnapshot {
-    fn watch<T>(&self, result: Result<T, EngineError>) -> Result<T, EngineError> {
-        result.inspect_err(|error| {
-            if let Some(shared) = self.shared.upgrade() {
-                shared.fail(error.into());
+    fn mutation(&self, mutant: Mutant) -> bool {
+        let is_selected = self.mutant == Some(mutant);
+        if is_selected {
+            crate::mutant::note_reached();
+        }
+        is_selected
+    }
+
+    fn mirror(&self) -> MutexGuard<'_, Mirror> {
+        self.mirror.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Checks and repairs one file. An error has stopped the store.
+    pub(super) fn check(&self, choice: FileChoice) -> Result<Option<FileCheck>, EngineError> {
+        let checked = self.check_and_record(choice).and_then(|checked| {
+            self.restore_metadata()?;
+            Ok(checked)
+        });
+        checked.inspect_err(|error| self.shared.fail(error.into()))
+    }
+
+    fn check_and_record(&self, choice: FileChoice) -> Result<Option<FileCheck>, EngineError> {
+        let (state, mut changing) = (&self.shared.damage, None);
+        let checked = self.engine.check_file(choice, &mut |blocks: &[Range<Bytes>]| {
+            if let Err(gate) = self.version.require(Gate::DamageRepair) {
+                return Err(EngineError::Corrupt(format!("a block fails its checksum; {gate}")));
             }
-        })
+            changing = Some(state.changing());
+            let (mut lost, mut batch) = (state.lost().entries.clone(), EngineBatch::default());
+            blocks.iter().for_each(|block| damage::add_block(&mut lost, block));
+            damage::save(&lost, &mut batch);
+            state.grow_to(lost);
+            Ok(batch)
+        })?;
+        if let Some(FileCheck { damage: Some(what), is_unrepaired, .. }) = &checked {
+            let rest = if *is_unrepaired { "; some damage remains" } else { "" };
+            state.note(format!("{what}{rest}"));
+            let is_repaired = !is_unrepaired && changing.is_none();
+            state.repaired.fetch_add(is_repaired.into(), Ordering::Relaxed);
+            self.shared.wake.notify_one();
+        }
+        Ok(checked)
+    }
+
+    /// Writes lost metadata again from the mirror.
+    fn restore_metadata(&self) -> Result<(), EngineError> {
+        let state = &self.shared.damage;
+        let mut fruitless = 0;
+        while damage::has_metadata(&state.lost().entries) {
+            let changing = state.changing();
+            let writing = self.writing.write().unwrap_or_else(PoisonError::into_inner);
+            let mut lost = state.lost().entries.clone();
+            let restored = self.mirror().restore(&*self.engine.snapshot(), &lost);
+            if let Err(error @ EngineError::Unreadable(_)) = restored {
+                drop((writing, changing));
+                self.repair_suspect(error, &mut fruitless, Self::check_and_record)?;
+                continue;
+            }
+            let mut batch = restored?;
+            damage::metadata().iter().for_each(|span| lost.remove(span));
+            damage::save(&lost, &mut batch);
+            self.engine.apply(batch)?;
+            state.shrink_to(lost);
+            state.repaired.fetch_add(1, Ordering::Relaxed);
+            self.shared.sync_due.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Checks suspect files until one is repaired. Fails with `error` once that has too often found
+    /// nothing.
+    fn repair_suspect(
+        &self,
+        error: EngineError,
+        fruitless: &mut usize,
+        check: fn(&Self, FileChoice) -> Result<Option<FileCheck>, EngineError>,
+    ) -> Result<(), EngineError> {
+        let found = self.shared.damage.found.load(Ordering::Relaxed);
+        while check(self, FileChoice::Suspect)?.is_some_and(|file| file.damage.is_none()) {}
+        // Another thread may have made the repair.
+        *fruitless += usize::from(self.shared.damage.found.load(Ordering::Relaxed) == found);
+        match error {
+            _ if *fruitless < FRUITLESS_MAX => Ok(()),
+            EngineError::Unreadable(what) => Err(EngineError::Corrupt(what)),
+            error => Err(error),
+        }
+    }
+
+    /// Repeats an operation that reads the engine until no damaged block is in its way.
+    fn insist(&self, mut run: impl FnMut() -> Result<(), EngineError>) -> Result<(), EngineError> {
+        let mut fruitless = 0;
+        loop {
+            match run() {
+                Err(error @ EngineError::Unreadable(_)) => {
+                    watch(&self.shared, self.repair_suspect(error, &mut fruitless, Self::check))?;
+                }
+                result => return watch(&self.shared, result),
+            }
+        }
+    }
+
+    fn write(&self, batch: EngineBatch) -> Result<(), EngineError> {
+        let _busy = self.shared.disk.begin(DiskOperation::Apply);
+        let _writing = self.writing.read().unwrap_or_else(PoisonError::into_inner);
+        let changes = Mirror::changes(&batch);
+        self.engine.apply(batch)?;
+        self.mirror().apply(changes);
+        Ok(())
     }
 }
 
@@ -47,7 +183,7 @@ pub(crate) struct FailStopLog {
 }
 
 fn watch<T>(shared: &SharedRef, result: Result<T, EngineError>) -> Result<T, EngineError> {
-    result.inspect_err(|error| shared.fail(error.into()))
+    result.inspect_err(|error| shared.read_failed(error))
 }
 
 fn watch_log<T>(shared: &SharedRef, result: Result<T, LogError>) -> Result<T, LogError> {
@@ -69,13 +205,31 @@ impl Engine for FailStopEngine {
     }
 
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError> {
-        let _busy = self.shared.disk.begin(DiskOperation::Apply);
-        watch(&self.shared, self.engine.apply(batch))
+        match batch.reads() {
+            true => self.insist(|| self.write(batch.clone())),
+            false => watch(&self.shared, self.write(batch)),
+        }
     }
 
     fn snapshot(&self) -> Arc<dyn EngineSnapshot> {
-        let snapshot = self.engine.snapshot();
-        Arc::new(FailStopSnapshot { snapshot, shared: Arc::downgrade(&self.shared) })
+        let is_blind = self.mutant == Some(Mutant::DamageServed)
+            && !self.shared.damage.lost().entries.is_empty()
+            && self.mutation(Mutant::DamageServed);
+        Arc::new(ReadableSnapshot::new(&self.shared, is_blind, || self.engine.snapshot()))
+    }
+
+    fn read_through(&self, read: &mut RepeatableRead<'_>) -> Result<(), EngineError> {
+        self.insist(|| {
+            loop {
+                // No block is discarded during the read, and no metadata awaits its restoration.
+                let changing = self.shared.damage.changing();
+                if !damage::has_metadata(&self.shared.damage.lost().entries) {
+                    return read(&*self.engine.snapshot());
+                }
+                drop(changing);
+                self.restore_metadata()?;
+            }
+        })
     }
 
     fn is_congested(&self) -> bool {
@@ -101,33 +255,6 @@ impl Engine for FailStopEngine {
             watch(&self.shared, sync.await)
         };
         watched.boxed()
-    }
-}
-
-impl EngineSnapshot for FailStopSnapshot {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.watch(self.snapshot.get(key))
-    }
-
-    fn get_each(&self, keys: &[&[u8]], found: &mut FoundValue<'_>) -> Result<(), EngineError> {
-        self.watch(self.snapshot.get_each(keys, found))
-    }
-
-    fn scan(&self, range: Range<Bytes>) -> EngineIter<'_> {
-        Box::new(self.snapshot.scan(range).map(|entry| self.watch(entry)))
-    }
-
-    fn scan_reverse(&self, range: Range<Bytes>) -> EngineIter<'_> {
-        Box::new(self.snapshot.scan_reverse(range).map(|entry| self.watch(entry)))
-    }
-
-    fn visit(
-        &self,
-        range: Range<Bytes>,
-        reverse: bool,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), EngineError> {
-        self.watch(self.snapshot.visit(range, reverse, visit))
     }
 }
 
@@ -188,11 +315,13 @@ mod tests {
     use crate::sim::disk::SimDisk;
     use crate::sim::engine::SimEngine;
     use crate::sim::log::SimLog;
+    use crate::store::shared::Shared;
 
     fn watched(disk: &Arc<SimDisk>) -> (SharedRef, FailStopEngine) {
         let shared = SharedRef::new(Shared::default());
         let engine = Arc::new(SimEngine::open(disk.clone()).unwrap());
-        let watched = FailStopEngine { engine, shared: shared.clone() };
+        let watched = FailStopEngine::open(engine, shared.clone(), NodeVersion::default(), None);
+        let watched = watched.unwrap();
         let mut batch = EngineBatch::default();
         batch.put(Bytes::from_static(b"k"), Bytes::from_static(b"v"));
         watched.apply(batch).unwrap();
@@ -207,7 +336,7 @@ mod tests {
     type Read = fn(&dyn EngineSnapshot, Range<Bytes>) -> bool;
 
     #[test]
-    fn a_read_that_fails_its_checksum_stops_the_store() {
+    fn a_read_of_a_corrupt_engine_stops_the_store() {
         let reads: [Read; 4] = [
             |snapshot, _| snapshot.get(b"k").is_err(),
             |snapshot, all| snapshot.scan(all).any(|entry| entry.is_err()),

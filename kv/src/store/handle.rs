@@ -495,6 +495,7 @@ impl StoreHandle {
             leader_node: leader.map_or(0, |node| node.0),
             descriptors: Vec::new(),
             message: format!("{range} at {}", self.env.node_id),
+            lost: None,
         }
     }
 
@@ -828,7 +829,7 @@ impl Ranges for StoreHandle {
     }
 
     fn damaged(&self, error: &EngineError) {
-        self.shared.fail(error.into());
+        self.shared.read_failed(error);
     }
 
     fn propose(

@@ -97,10 +97,13 @@ impl StoreHandle {
         let published = self.shared.published(range);
         let would = self.trouble().is_none() && self.trusts_clock();
         match published {
-            Some(published) if would => Ok(LeaseCandidate {
-                incarnation: self.holder.incarnation,
-                applied_index: published.applied_index,
-            }),
+            // A damaged replica takes none (D5 of `store::damage`).
+            Some(published) if would && !self.shared.is_damaged(&published.descriptor) => {
+                Ok(LeaseCandidate {
+                    incarnation: self.holder.incarnation,
+                    applied_index: published.applied_index,
+                })
+            }
             published => {
                 Err(self.refuse(range, published.as_deref(), RangeErrorReason::Unavailable))
             }
@@ -146,7 +149,8 @@ impl StoreHandle {
         if served.summary.0.len() > SUMMARY_BYTES_MAX {
             return Err(TransferError::Refused);
         }
-        if !served.is_whole && !self.shared.draining.load(Ordering::SeqCst) {
+        let must_go = self.is_draining() || self.shared.is_damaged(&published.descriptor);
+        if !served.is_whole && !must_go {
             return Err(TransferError::Busy);
         }
         let held = (!self.env.mutation(Mutant::HandOverWhileServing)).then_some(served.held);

@@ -32,12 +32,12 @@ pub(crate) fn note(old: &RangeDescriptor, batch: &mut EngineBatch) -> ReplicaId 
 
 /// Deletes the tombstone once the range's log is deleted.
 pub(crate) fn forget(engine: &dyn Engine, range: RangeId) -> Result<(), EngineError> {
-    if engine.snapshot().get(&key(range))?.is_none() {
-        return Ok(());
-    }
     let mut batch = EngineBatch::default();
-    batch.delete(key(range));
-    engine.apply(batch)
+    engine.read_through(&mut |view| {
+        view.get(&key(range))?.into_iter().for_each(|_| batch.delete(key(range)));
+        Ok(())
+    })?;
+    if batch.is_empty() { Ok(()) } else { engine.apply(batch) }
 }
 
 /// Loads all tombstones.

@@ -213,9 +213,10 @@ impl StoreHandle {
     pub(crate) async fn make_durable(&self, range: RangeId) -> Result<u64, RangeError> {
         let Some(shown) = self.shared.published(range) else { return Err(self.not_holder(range)) };
         self.shared.synced().await;
-        match self.shared.failure.get() {
-            None => Ok(shown.applied_index),
-            Some(_) => Err(self.refuse(range, Some(&shown), RangeErrorReason::Unavailable)),
+        // A merge would spread the damage to the neighbour.
+        match self.shared.failure.get().is_some() || self.shared.is_damaged(&shown.descriptor) {
+            false => Ok(shown.applied_index),
+            true => Err(self.refuse(range, Some(&shown), RangeErrorReason::Unavailable)),
         }
     }
 

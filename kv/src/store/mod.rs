@@ -20,7 +20,8 @@
 //! - Leases are transferred when draining ([`lease_transfer`]) or to follow the workload
 //!   ([`follow_workload`]).
 //! - Closed timestamps let any replica serve historical reads ([`closed_ts`]).
-//! - Consistency checks compare replicas periodically ([`consistency`]).
+//! - A [`scrub`] verifies files and compares replicas ([`consistency`]). A bad block costs only its
+//!   span ([`damage`]), and the [`repair`] loops deal with it.
 //! - Store liveness sustains leases and lets idle ranges quiesce ([`store_liveness`]).
 //! - A durable [`clock_bound`] protects against clocks that are behind after a restart.
 //! - Readers ask all nodes for the commit [`horizon`] to end their uncertainty.
@@ -40,8 +41,8 @@
 //! - I1. A command is applied and acknowledged only after commit. It is acknowledged before local
 //!   application only if that cannot fail (I5 of [`core`]).
 //! - I2. The observer receives an event before the resulting state is published and served.
-//! - I3. Any failed log or engine operation ([`fail_stop`]) or disk stall ([`stall`]) stops the
-//!   store's loops and all serving. [`StoreHandle::failure`] reports the cause.
+//! - I3. Apart from such a block, any failed log or engine operation ([`fail_stop`]) or disk stall
+//!   ([`stall`]) stops the store's loops and all serving. [`StoreHandle::failure`] reports the cause.
 
 mod append_batching;
 pub(crate) mod apply;
@@ -51,6 +52,7 @@ mod closed_record;
 mod closed_ts;
 mod consistency;
 pub(crate) mod core;
+mod damage;
 mod disk_reserve;
 pub(crate) mod driver;
 mod fail_stop;
@@ -62,16 +64,20 @@ mod lease_transfer;
 mod log_reset;
 mod merge_tombstone;
 mod merges;
+mod mirror;
 mod moves;
 mod open;
 pub(crate) mod proposal;
 mod purge;
+mod readable;
 mod reclaim;
 mod removal;
+mod repair;
 pub mod salvage;
 mod scanner;
 #[cfg(test)]
 mod scripts;
+mod scrub;
 mod shared;
 mod snapshot;
 mod stall;
@@ -99,6 +105,7 @@ pub use log_reset::LogReset;
 pub(crate) use merges::{MergeError, Pair};
 pub use open::{OpenError, Store};
 pub(crate) use scanner::RangeScanner;
+pub use scrub::uncovered;
 pub(crate) use shared::SharedRef;
 pub use stall::{ENDED_AFTER, SUSPECTED_AFTER};
 pub use tuner::Tuner;
@@ -148,7 +155,7 @@ pub struct StoreConfig {
     pub merge_interval: Duration,
     /// Maximum requests per second on two ranges for an automatic merge.
     pub merge_requests_max: u64,
-    /// How often the replicas of each range are compared. Zero: never.
+    /// How often all files are verified and the replicas of each range compared. Zero: never.
     pub check_interval: Duration,
     /// Interval at which leaseholders report descriptors to the directory.
     pub report_interval: Duration,

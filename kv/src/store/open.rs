@@ -29,6 +29,8 @@ use crate::store::install_note::InstallNote;
 use crate::store::purge::purge_loop;
 use crate::store::reclaim::reclaim_loop;
 use crate::store::removal::{PendingRemovals, is_removed};
+use crate::store::repair::{repair_loop, shed_loop};
+use crate::store::scrub::Scrubber;
 use crate::store::shared::{Installed, Shared};
 use crate::store::snapshot::install::{self, Install};
 use crate::store::snapshot::{Stage, send_loop};
@@ -36,7 +38,7 @@ use crate::store::stall::watch_loop;
 use crate::store::store_liveness::support_loop;
 use crate::store::sync::sync_loop;
 use crate::store::writer::writer;
-use crate::store::{StoreConfig, merge_tombstone};
+use crate::store::{StoreConfig, damage, merge_tombstone};
 use crate::version::ClusterVersion;
 
 /// Inputs waiting for the consensus loop; more proposals are refused and more messages dropped.
@@ -78,7 +80,7 @@ pub enum OpenError {
 pub struct Store {
     env: Env,
     config: StoreConfig,
-    engine: Arc<dyn Engine>,
+    engine: Arc<FailStopEngine>,
     log: Arc<dyn RaftLog>,
     states: BTreeMap<RangeId, RangeState>,
     remains: PendingRemovals,
@@ -89,6 +91,7 @@ pub struct Store {
     ident: StoreIdent,
     stages: mpsc::Receiver<Stage>,
     clock_bound: ClockBound,
+    scrubber: Scrubber,
 }
 
 impl Store {
@@ -115,7 +118,10 @@ impl Store {
         *shared.ident() = ident.clone();
         let lineage = Lineage::load(&*engine.snapshot())?;
         *shared.lineage() = lineage.start(holder.incarnation, env.clock.now_us() / 1_000);
-        let mut states = BTreeMap::new();
+        // From here on, any I/O error stops the store.
+        let engine = FailStopEngine::open(engine, shared.clone(), env.version.clone(), env.mutant)?;
+        let engine = Arc::new(engine);
+        let (mut states, mut stored) = (BTreeMap::new(), Vec::new());
         // First finish interrupted snapshot installations (S3 of `store::snapshot`).
         let mut installed = Vec::new();
         for note in InstallNote::load_all(&*engine.snapshot())? {
@@ -127,7 +133,8 @@ impl Store {
         // Resume cleanup of subsumed ranges (M6 of `range::merge`).
         let gone = merge_tombstone::load_all(&*engine.snapshot())?;
         let mut remains = PendingRemovals::default();
-        for state in RangeState::load_all(&*engine.snapshot())? {
+        engine.read_through(&mut |view| RangeState::load_all(view).map(|all| stored = all))?;
+        for state in stored {
             let range = state.descriptor.id();
             let known = log.state(range)?.unwrap_or_default();
             if is_removed(&state.descriptor, ident.store(), known.replica_floor) {
@@ -140,6 +147,9 @@ impl Store {
                     "{range} was durable through {durable} but holds only {}",
                     state.applied.index
                 )));
+            }
+            if damage::lacks_tombstones(&shared.damage.lost().entries, &state.descriptor) {
+                damage::give_up(&*engine, &shared, &state.descriptor)?;
             }
             shared.publish(&state, |_, _| {});
             states.insert(range, state);
@@ -156,8 +166,6 @@ impl Store {
             }
         }
         bootstrap::renew_ident(&*engine, &ident)?;
-        // From here on, any I/O error stops the store.
-        let engine: Arc<dyn Engine> = Arc::new(FailStopEngine { engine, shared: shared.clone() });
         let log: Arc<dyn RaftLog> = Arc::new(FailStopLog { log, shared: shared.clone() });
         let (own, told) = (ident.store(), shared.clone());
         let mut core = Core::new(env.clone(), config.clone(), log.clone(), told, holder, own);
@@ -190,6 +198,7 @@ impl Store {
         let senders = (sender, parts);
         let handle =
             StoreHandle::new(env.clone(), engine.clone(), shared, senders, holder, durations);
+        let scrubber = Scrubber::open(handle.clone(), engine.clone(), config.check_interval)?;
         Ok(Store {
             env,
             config,
@@ -204,12 +213,19 @@ impl Store {
             ident,
             stages,
             clock_bound,
+            scrubber,
         })
     }
 
     /// Returns a handle to the store.
     pub fn handle(&self) -> StoreHandle {
         self.handle.clone()
+    }
+
+    /// Returns the engine, whose files no loop repairs yet.
+    #[cfg(test)]
+    pub(super) fn engine(&self) -> Arc<FailStopEngine> {
+        self.engine.clone()
     }
 
     /// Returns the core and applier without starting their loops.
@@ -273,6 +289,8 @@ impl Store {
         let (env, engine) = (self.env.clone(), self.engine.clone());
         let send = send_loop(env, engine, shared.clone(), self.config.clone());
         self.env.tasks.spawn("snapshots", Box::pin(send));
+        self.env.tasks.spawn("shed", Box::pin(shed_loop(self.handle.clone())));
+        let repair = repair_loop(self.env.clone(), self.engine.clone(), shared.clone());
         let follow = follow_loop(self.env.clone(), self.handle, self.config.clone());
         self.env.tasks.spawn("follow", Box::pin(follow));
         let close = closed_ts_loop(self.env.clone(), shared.clone(), self.holder.incarnation);
@@ -299,6 +317,8 @@ impl Store {
         self.env.tasks.spawn_blocking_loop("reclaim", Box::pin(reclaim));
         self.env.tasks.spawn_blocking_loop("purge", Box::pin(purge));
         self.env.tasks.spawn_blocking_loop("room", Box::pin(room));
+        self.env.tasks.spawn_blocking_loop("repair", Box::pin(repair));
+        self.env.tasks.spawn_blocking_loop("scrub", Box::pin(self.scrubber.run()));
         // The watchdog needs its own thread, because stalled reads can block all others.
         self.env.tasks.spawn_blocking_loop("disk-watch", Box::pin(watch));
     }

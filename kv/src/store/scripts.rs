@@ -49,6 +49,7 @@ use crate::sim::testing::{Seeded, assert_finds, each_file};
 use crate::store::apply::{Applier, Work};
 use crate::store::closed_ts::ClosedTsSender;
 use crate::store::core::{Core, Effects, Input};
+use crate::store::fail_stop::FailStopEngine;
 use crate::store::handle::StoreHandle;
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::SnapshotRequest;
@@ -211,6 +212,8 @@ struct Node {
     core: Core,
     log: Arc<SimLog>,
     engine: Arc<SimEngine>,
+    /// The engine as the store sees it.
+    watched: Arc<FailStopEngine>,
     applier: Applier,
     handle: StoreHandle,
     inputs: mpsc::Receiver<Input>,
@@ -322,7 +325,7 @@ impl World {
         let engine = Arc::new(SimEngine::open(disk).unwrap());
         let store =
             Store::open(env, self.config.clone(), engine.clone(), log.clone()).expect("it opens");
-        let (handle, watcher) = (store.handle(), self.watcher(id));
+        let (handle, watched, watcher) = (store.handle(), store.engine(), self.watcher(id));
         // Tasks go to the applier by hand.
         let (_, tasks) = mpsc::channel(1);
         let (core, applier, inputs) = store.into_parts(watcher, tasks);
@@ -333,6 +336,7 @@ impl World {
                 core,
                 log,
                 engine,
+                watched,
                 applier,
                 handle,
                 inputs,
@@ -782,6 +786,10 @@ impl goldenscript::Runner for World {
             "failures" => return Ok(self.failures()),
             // Corrupt a value on one node.
             "flip" => self.flip(node(here)?, args.next_pos().unwrap_or_default())?,
+            // Discard the block of a key on one node.
+            "damage" => self.damage(node(here)?, args.next_pos().unwrap_or_default())?,
+            // Read a key from each node's store.
+            "get" => return Ok(self.get(args.next_pos().unwrap_or_default())),
             // Kill the process, keeping its disk contents.
             "kill" => self.kill(node(args.next_pos())?),
             // Power loss: the engine loses all unsynced data, or a seeded part. The log is fully
@@ -938,6 +946,8 @@ fn scripts_find_deliberate_bugs() {
     for (mutant, script) in [
         (Mutant::VotesUnsynced, "vote_survives_the_power"),
         (Mutant::ElectionsUnchecked, "snapshot_brings_back"),
+        (Mutant::DamageServed, "replicas_refilled"),
+        (Mutant::DamageForgotten, "replicas_refilled"),
         (Mutant::SplitWithoutLease, "split_serves_at_once"),
         (Mutant::LeaseLeftResting, "range_sleeps_and_is_changed"),
         (Mutant::ServedBeforeTold, "lease_begins_and_goes_on"),

@@ -5,9 +5,11 @@
 
 mod closed_ts;
 mod counters;
+mod damage;
 mod demand;
 mod disk;
 mod notices;
+mod scrub;
 mod store_liveness;
 mod table;
 mod views;
@@ -21,9 +23,12 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use self::counters::{KeySample, LogCounters};
+use self::damage::Damage;
+use self::scrub::Scrub;
 use self::store_liveness::StoreLiveness;
 use self::views::Views;
 use crate::api::RangeObserver;
+use crate::engine::EngineError;
 use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId, ReplicaId};
 use crate::lineage::Lineage;
@@ -38,6 +43,7 @@ use crate::sync::Mutex;
 use crate::tuning::Overrides;
 
 pub(crate) use closed_ts::{Changes, ClosedTsReceiver, IdleRanges, LogPosition};
+pub(crate) use damage::{LossCount, LostSpans, SpanSet};
 pub(crate) use demand::{Demand, TopRequester};
 pub(crate) use disk::{Disk, DiskOperation};
 pub(crate) use notices::{Answer, Installed, Notices, SnapshotRequest, Staged, Unsynced};
@@ -113,6 +119,8 @@ pub(crate) struct Shared {
     /// Set at startup. Weak because the observer may reference the store.
     pub(crate) observed_by: OnceLock<Weak<dyn RangeObserver>>,
     pub(crate) disk: Disk,
+    pub(crate) damage: Damage,
+    pub(crate) scrub: Scrub,
     pub(crate) log_counters: LogCounters,
     pub(crate) key_sample: KeySample,
     pub(super) lineage: Mutex<Lineage>,
@@ -410,6 +418,20 @@ impl Shared {
 
     pub(crate) fn take_doubted(&self) -> BTreeSet<RangeId> {
         std::mem::take(&mut *self.doubted.lock().expect("no panic while doubts are held"))
+    }
+
+    /// Handles an engine error: starts a repair if the error is confined, or else stops the store.
+    pub(crate) fn read_failed(&self, error: &EngineError) {
+        match error {
+            EngineError::Unreadable(_) => self.damage.suspected.notify_one(),
+            EngineError::Lost(_) => {}
+            fatal => self.fail(fatal.into()),
+        }
+    }
+
+    /// Returns true if the local replica has lost some of its data.
+    pub(crate) fn is_damaged(&self, range: &RangeDescriptor) -> bool {
+        self.damage.lost().affects(range)
     }
 
     /// Stops the store. The first failure is the cause; later ones are its consequences.

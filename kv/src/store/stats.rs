@@ -11,6 +11,7 @@ use crate::ids::{NodeId, RangeId, ReplicaId};
 use crate::range::bootstrap::META_RANGE;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::nodes::{DiskStatus, MembershipStatus};
+use crate::store::damage::damaged_ranges;
 use crate::store::handle::StoreHandle;
 use crate::store::shared::Published;
 
@@ -44,6 +45,12 @@ pub struct Totals {
     pub is_full: bool,
     /// The node is shedding its leases.
     pub is_draining: bool,
+    /// Damaged files and differences between replicas that this node has found.
+    pub damage_found: u64,
+    /// Files repaired in place, and replicas refilled.
+    pub damage_repaired: u64,
+    /// Time since the last complete check, or since the first began.
+    pub check_age: Duration,
 }
 
 /// A range's replication state as one node sees it.
@@ -80,7 +87,7 @@ pub struct RangeStats {
 /// Returns the store's totals.
 pub fn totals(store: &StoreHandle) -> Totals {
     let (shared, log) = (&store.shared, &store.shared.log_counters);
-    let table = shared.table();
+    let (table, checked_ms) = (shared.table(), shared.scrub.completed_ms.load(Ordering::Relaxed));
     Totals {
         replicas: table.len() as u64,
         leases: table.leases_of(store.holder),
@@ -94,7 +101,17 @@ pub fn totals(store: &StoreHandle) -> Totals {
         is_stalled: shared.disk.is_suspected(),
         is_full: shared.room() != DiskStatus::Enough,
         is_draining: store.is_draining(),
+        damage_found: shared.damage.found.load(Ordering::Relaxed),
+        damage_repaired: shared.damage.repaired.load(Ordering::Relaxed),
+        check_age: Duration::from_millis(
+            (store.clock().now_us() / 1_000).saturating_sub(checked_ms),
+        ),
     }
+}
+
+/// Counts the local replicas that have lost data and await a refill.
+pub fn damaged_replicas(store: &StoreHandle) -> u64 {
+    damaged_ranges(&store.shared).len() as u64
 }
 
 /// Returns the state of the engine and its disk. Blocks if the disk does.

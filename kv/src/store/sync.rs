@@ -23,7 +23,9 @@ pub(crate) async fn sync_loop(
         // Sync early on request.
         env.clock.timeout(interval, shared.sync_due.notified()).await;
         let advanced = clock_bound.advance(&*engine, &shared);
-        if let Err(error) = advanced.and_then(|()| closed.advance(&env, &*engine, &shared)) {
+        let advanced = advanced.and_then(|()| closed.advance(&env, &*engine, &shared));
+        // After a confined error, the next round loads the record again.
+        if let Some(error) = advanced.err().filter(|error| !error.is_confined()) {
             shared.fail((&error).into());
             return;
         }

@@ -19,5 +19,6 @@ impl Tuner {
     pub fn apply(&self, overrides: Overrides, default_zone: ResolvedZoneConfig) {
         *self.0.overrides.lock().expect("no panic while overrides are held") = overrides;
         self.0.set_default_zone_config(default_zone);
+        self.0.scrub.due.notify_one();
     }
 }

@@ -46,6 +46,12 @@ pub fn from_txn(error: TxnError) -> SqlError {
         TxnError::Unavailable | TxnError::RangeUnavailable(_) => {
             SqlError::new(SqlState::SYSTEM_ERROR, error.to_string())
         }
+        TxnError::Damaged(lost) => {
+            SqlError::new(SqlState::DATA_CORRUPTED, "could not read damaged data")
+                .detail(lost.to_string())
+                .about(ErrorObject { conflict_key: Some(lost.key.to_vec()), ..Default::default() })
+                .hint("Start the nodes that have other replicas, or restore the table from a backup.")
+        }
         TxnError::ReadOnly => SqlError::new(
             SqlState::READ_ONLY_SQL_TRANSACTION,
             "cannot write or lock rows in a transaction that reads the past",

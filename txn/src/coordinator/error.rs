@@ -1,7 +1,7 @@
 //! Transaction errors, classified by how the caller should react.
 
 use bytes::Bytes;
-use kv::api::SendError;
+use kv::api::{LostData, SendError};
 use kv::failure::Failure;
 
 use crate::api::{BatchError, ErrorKind, MAX_KEY_BYTES, MAX_VALUE_BYTES};
@@ -43,6 +43,9 @@ pub enum TxnError {
     /// As [`TxnError::Unavailable`], naming the range and its unreachable nodes.
     #[error("the data could not be reached in time: {0}")]
     RangeUnavailable(String),
+    /// Nothing was committed: no replica can read the data. Report it.
+    #[error("{0}")]
+    Damaged(Box<LostData>),
     /// A historical transaction tried to write or lock. It may continue to read.
     #[error("a historical transaction is read-only")]
     ReadOnly,
@@ -111,6 +114,7 @@ impl TxnError {
             TxnError::Retry { .. } | TxnError::DeadlineExceeded => "40001",
             TxnError::Ambiguous => "40003",
             TxnError::Unavailable | TxnError::RangeUnavailable(_) => "58000",
+            TxnError::Damaged(_) => "XX001",
             TxnError::ReadOnly => "25006",
             TxnError::TooOld => "72000",
             TxnError::LockTimeout | TxnError::Locked => "55P03",
@@ -155,6 +159,7 @@ impl TxnError {
         match error {
             SendError::Moved | SendError::Unknown | SendError::Unavailable => TxnError::Unavailable,
             SendError::RangeUnavailable(cause) => TxnError::RangeUnavailable(cause),
+            SendError::Damaged(lost) => TxnError::Damaged(lost),
             SendError::Invalid(message) => TxnError::Invalid(message),
             SendError::TooOld => TxnError::TooOld,
             SendError::Stopped(failure) => TxnError::Stopped(failure),

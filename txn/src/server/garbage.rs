@@ -315,14 +315,14 @@ impl ServerState {
         Ok((ended, has_none))
     }
 
-    /// Stops the store if an engine read failed.
+    /// Tells the store if an engine read failed.
     pub(super) fn sound<T>(
         &self,
         read: Result<T, kv::engine::EngineError>,
     ) -> Result<T, RangeError> {
         read.map_err(|error| {
             self.ranges.damaged(&error);
-            super::refusal(kv::rpc::RangeErrorReason::Unavailable, &error.to_string())
+            RangeError::from(&error)
         })
     }
 }

@@ -522,7 +522,7 @@ impl ServerState {
                 }
                 Stop::Engine(error) => {
                     self.ranges.damaged(&error);
-                    return Err(refusal(RangeErrorReason::Unavailable, &error.to_string()));
+                    return Err(RangeError::from(&error));
                 }
                 Stop::UnreadLocks => Box::pin(self.read_locks(range)).await?,
                 Stop::Conflict(_) => unreachable!("waited for above"),

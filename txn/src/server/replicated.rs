@@ -31,10 +31,10 @@ use kv::ids::RangeId;
 use kv::keys::successor;
 use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
-use kv::rpc::{RangeError, RangeErrorReason};
+use kv::rpc::RangeError;
 
+use super::ServerState;
 use super::evaluation::{Effect, Evaluation, Stop, error};
-use super::{ServerState, refusal};
 use crate::api::{ErrorKind, LockNumbers};
 use crate::concurrency::LatchSpan;
 use crate::mvcc::lock;
@@ -141,7 +141,7 @@ impl ServerState {
                 for found in lock::scan(&eval.snapshot, &start, &end) {
                     let (key, locks) = found.map_err(|error| {
                         self.ranges.damaged(&error);
-                        refusal(RangeErrorReason::Unavailable, &error.to_string())
+                        RangeError::from(&error)
                     })?;
                     self.locks.restore(&key, &locks);
                 }

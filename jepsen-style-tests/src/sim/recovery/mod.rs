@@ -96,7 +96,9 @@ impl Scenario {
         let clients = [Client::Fast, Client::Fast, Client::Slow, Client::Eraser, Client::Splitter];
         let clients = clients.map(|client| spawn_local(self.clone().run_client(client)));
         let limits = Limits { last_phase: Duration::ZERO, ..Limits::new(FAULTS) };
-        let plan = FaultPlan::generate(&self.rng, &NODES, &limits);
+        let mut plan = FaultPlan::generate(&self.rng, &NODES, &limits);
+        // A recovery from one store needs all of its data.
+        plan.steps.retain(|step| step.action.fault().kind() != crate::nemesis::FaultKind::BadBlock);
         let faults =
             spawn_local(nemesis::run(self.cluster.clone(), plan, Instant::now(), |_, _| {}));
         let mut rounds = Vec::new();

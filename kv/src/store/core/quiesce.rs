@@ -12,6 +12,7 @@
 //! | Fortified but behind | None: the leader stays awake |
 //! | Fortified by a live leader that stepped down | The former leader requests its vote |
 //! | Joining, a learner, or receiving a snapshot | None: the leader stays awake until done |
+//! | Damaged | Its request for a refill; the leader then stays awake until it is done |
 //! | Unaware of its removal | None: a periodic check finds it (`core::members`) |
 
 use super::fortification::TickInputs;
@@ -38,6 +39,7 @@ impl Replica {
             !outlook.had.has(member.node(), outlook.now)
                 || !outlook.had.is_news(member.node(), fortified, outlook.now)
                     && self.group.knows_all(member.id())
+                    && !self.damaged_peers.contains(&member.id())
         };
         outlook.is_well
             && outlook.tick - self.busy_in >= outlook.calm_ticks

@@ -9,6 +9,7 @@ use raft::eraftpb::HardState;
 use super::Core;
 use crate::ids::{RangeId, ReplicaId};
 use crate::log::{GroupWrite, LogError};
+use crate::mutant::Mutant;
 use crate::rpc::RaftMessage;
 use crate::store::apply::Work;
 use crate::store::shared::{Installed, Published, SnapshotRequest, Staged};
@@ -27,17 +28,26 @@ impl Core {
     /// Schedules a snapshot that Raft requested for a follower.
     pub(super) fn order_snapshot(&mut self, range: RangeId, message: &RaftMessage) {
         let (from, to) = (ReplicaId(message.from), ReplicaId(message.to));
-        let address = self.replicas.get(&range).and_then(|replica| replica.peers.address(to));
-        match address.filter(|_| self.sending.is_none()) {
-            Some(address) => {
-                self.sending = Some((range, to));
-                self.gate.set(false);
-                let order = SnapshotRequest { range, from, to, address, index: message.index };
-                self.shared.order_snapshot(order);
-            }
-            // Two groups have asked in one turn.
-            None => self.refused.push((range, to)),
+        if !self.start_snapshot(range, (from, to), message.index) {
+            self.refused.push((range, to));
         }
+    }
+
+    /// Schedules a snapshot at `index` or later. Returns false if another is being sent, or if it
+    /// would fail at a lost span.
+    pub(super) fn start_snapshot(
+        &mut self,
+        range: RangeId,
+        (from, to): (ReplicaId, ReplicaId),
+        index: u64,
+    ) -> bool {
+        let replica = self.replicas.get(&range).filter(|replica| !self.refills.is_damaged(replica));
+        let address = replica.and_then(|replica| replica.peers.address(to));
+        let Some(address) = address.filter(|_| self.sending.is_none()) else { return false };
+        self.sending = Some((range, to));
+        self.gate.set(false);
+        self.shared.order_snapshot(SnapshotRequest { range, from, to, address, index });
+        true
     }
 
     /// Records the outcome of an outgoing snapshot.
@@ -119,7 +129,13 @@ impl Core {
         if replica.state.as_ref().is_some_and(holds) {
             return Some("the replica has a lease");
         }
-        if replica.is_installing || !replica.group.lacks(staged.note.index, staged.note.term) {
+        // A refill skips no split, whose right side might have a log here that waits for it
+        // (U6 of `core::uninitialised`).
+        let generation = replica.state.as_ref().map(|state| state.descriptor.generation);
+        let refills = self.refills.is_damaged(replica)
+            && generation == Some(staged.note.descriptor.generation);
+        let is_needed = refills || replica.group.lacks(staged.note.index, staged.note.term);
+        if replica.is_installing || !is_needed {
             return Some("the replica does not need the snapshot");
         }
         None
@@ -145,11 +161,21 @@ impl Core {
         let Some(reset) = self.resets.get_mut(&range).filter(|reset| !reset.is_written) else {
             return Ok(None);
         };
+        // Entries that are being written may be acknowledged, but cannot be read yet.
+        if self.replicas.get(&range).is_some_and(|replica| replica.group.is_writing()) {
+            return Ok(None);
+        }
         reset.is_written = true;
         let state = &reset.installed.state;
         let (index, term) = (state.applied_index, state.applied_term);
+        // Later entries may be acknowledged (D4 of `store::damage`).
+        let has_entry = match self.log.term(range, index) {
+            Err(LogError::NoEntry { .. }) => false,
+            found => found? == term,
+        };
+        let is_kept = has_entry && !self.env.mutation(Mutant::RefillResetsLog);
         let mut write = GroupWrite {
-            reset: Some((index, term)),
+            reset: (!is_kept).then_some((index, term)),
             durable_applied: Some(index),
             ..GroupWrite::default()
         };

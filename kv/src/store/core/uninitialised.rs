@@ -78,6 +78,7 @@ impl Core {
         if !self.heeds(range, &heard) {
             return Ok(());
         }
+        self.hear_damage(range, &message);
         let Some(replica) = self.replicas.get_mut(&range) else { return Ok(()) };
         if let Some(failure) = replica.group.contradiction(&message) {
             self.shared.fail(failure);

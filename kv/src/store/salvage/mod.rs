@@ -10,6 +10,7 @@
 //!   elect a leader that commits it.
 //! - S4. A piece is *complete* if the survivors include a quorum of its range. It then holds every
 //!   command that was ever committed.
+//! - S5. A piece comes from a replica that has lost none of its keys.
 
 mod new_store;
 mod replay;
@@ -98,6 +99,9 @@ impl Survey {
         for Candidate { state, .. } in &candidates {
             bounds.extend([state.descriptor.start.clone(), state.descriptor.end.clone()]);
         }
+        let lost = stores.iter().flat_map(|store| store.lost.keys.spans());
+        let lost = lost.flat_map(|span| [span.start.clone(), span.end.clone()]);
+        bounds.extend(lost.filter(|key| key[..] > [SYSTEM_PREFIX][..]));
         candidates.sort_by_key(|one| one.state.descriptor.start.clone());
         let mut candidates = candidates.into_iter().peekable();
         let mut survey = Survey { replayed_entries, ..Survey::default() };
@@ -107,7 +111,10 @@ impl Survey {
             while let Some(one) = candidates.next_if(|one| one.state.descriptor.start == *start) {
                 covering.push(one);
             }
-            match choose(start.clone()..end.clone(), &covering, mutation) {
+            let is_readable =
+                |one: &&Candidate<'_>| one.store.lost.keys.overlapping(start, end).is_empty();
+            let readable: Vec<_> = covering.iter().filter(is_readable).collect();
+            match choose(start.clone()..end.clone(), &readable, mutation) {
                 Some(piece) => survey.pieces.push(piece),
                 None => survey.missing.push(start.clone()..end.clone()),
             }
@@ -126,7 +133,7 @@ impl Survey {
 /// timestamps hold for it too.
 fn choose(
     span: Range<Bytes>,
-    covering: &[Candidate<'_>],
+    covering: &[&Candidate<'_>],
     mutation: &impl Fn(Mutant) -> bool,
 ) -> Option<Piece> {
     let is_complete = |one: &Candidate<'_>| one.store.complete.contains(&one.state.descriptor.id());

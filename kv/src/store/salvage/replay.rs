@@ -72,26 +72,31 @@ pub(super) fn replay_all(
         for store in stores.iter() {
             logs.extend(RangeLog::load(store, range)?);
         }
-        let holders = stores.iter_mut().filter(|store| store.replicas.contains_key(&range));
-        let newest = holders.max_by_key(|store| store.replicas[&range].applied.index);
-        let Some(store) = newest else { continue };
-        let state = &store.replicas[&range];
-        let applied = (state.applied.term, state.applied.index);
-        let leader = logs.iter().filter(|log| log.last > applied).max_by_key(|log| log.last);
-        let is_complete = can_elect(store, state, leader, &logs)?;
-        let source = match is_complete {
-            true => leader.map(|log| (log, log.last.1)),
-            false => {
-                let usable = logs.iter().filter(|log| log.continues(state));
-                usable.map(|log| (log, log.committed())).max_by_key(|(_, last)| *last)
+        let is_damaged = |store: &Survivor| store.lost.affects(&store.replicas[&range].descriptor);
+        let mut holders: Vec<_> =
+            stores.iter_mut().filter(|store| store.replicas.contains_key(&range)).collect();
+        holders.sort_by_key(|store| store.replicas[&range].applied.index);
+        // The older replicas must supply what the newest has lost (S5 of `store::salvage`).
+        let needed = holders.iter().rposition(|store| !is_damaged(store)).unwrap_or(0);
+        for store in holders.into_iter().skip(needed) {
+            let state = &store.replicas[&range];
+            let applied = (state.applied.term, state.applied.index);
+            let leader = logs.iter().filter(|log| log.last > applied).max_by_key(|log| log.last);
+            let is_complete = can_elect(store, state, leader, &logs)?;
+            let source = match is_complete {
+                true => leader.map(|log| (log, log.last.1)),
+                false => {
+                    let usable = logs.iter().filter(|log| log.continues(state));
+                    usable.map(|log| (log, log.committed())).max_by_key(|(_, last)| *last)
+                }
+            };
+            if let Some((source, last)) = source.filter(|_| !mutation(Mutant::SalvageSkipsLog)) {
+                pending.extend(apply(store, range, &*source.log, last)?);
+                replayed += last.saturating_sub(applied.1);
             }
-        };
-        if let Some((source, last)) = source.filter(|_| !mutation(Mutant::SalvageSkipsLog)) {
-            pending.extend(apply(store, range, &*source.log, last)?);
-            replayed += last.saturating_sub(applied.1);
-        }
-        if is_complete || mutation(Mutant::SalvageTrustsMinority) {
-            store.complete.insert(range);
+            if is_complete || mutation(Mutant::SalvageTrustsMinority) {
+                store.complete.insert(range);
+            }
         }
     }
     exclude_frozen(stores);

@@ -4,18 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::clock::Timestamp;
-use crate::engine::{Engine, EngineError, EngineSnapshot};
+use crate::engine::{Engine, EngineBatch, EngineError, EngineSnapshot, FileChoice};
 use crate::ids::{NodeId, RangeId};
 use crate::lineage::Lineage;
 use crate::log::{LogError, RaftLog};
 use crate::range::bootstrap::{StoreIdent, read_ident};
+use crate::range::descriptor::RangeDescriptor;
 use crate::range::size::SizeScan;
+use crate::range::snapshot::keyed_spans;
 use crate::range::state::RangeState;
-use crate::store::clock_bound;
 use crate::store::closed_record::ClosedRecord;
 use crate::store::log_reset::LogReset;
 use crate::store::open::OpenError;
 use crate::store::removal::is_removed;
+use crate::store::shared::{LostSpans, SpanSet};
+use crate::store::{clock_bound, damage};
 
 /// A working copy of a stopped store.
 pub struct Survivor {
@@ -31,16 +34,20 @@ pub struct Survivor {
     pub(super) replicas: BTreeMap<RangeId, RangeState>,
     /// The replicas that hold every committed command.
     pub(super) complete: BTreeSet<RangeId>,
+    /// The spans that it cannot supply.
+    pub(super) lost: LostSpans,
     recorded: ClosedRecord,
     lineage: Lineage,
 }
 
 impl Survivor {
-    /// Completes interrupted snapshot installations and checks the log. A damaged log is ignored.
+    /// Completes interrupted snapshot installations and checks the files. A damaged log is ignored,
+    /// and so are the spans of damaged blocks.
     pub fn open(
         engine: Arc<dyn Engine>,
         log: Result<Arc<dyn RaftLog>, LogError>,
     ) -> Result<Survivor, OpenError> {
+        let mut lost = find_lost(&*engine)?;
         let ident = read_ident(&*engine)?.ok_or(OpenError::Empty)?;
         let check = LogReset::load(&*engine)?;
         let log = match log.and_then(|log| check.verify(&*log).map(|()| log)) {
@@ -61,6 +68,10 @@ impl Survivor {
                         && has_recorded_size(&view, &state)?
                 }
             };
+            if damage::lacks_tombstones(&lost, &state.descriptor) {
+                let RangeDescriptor { start, end, .. } = &state.descriptor;
+                keyed_spans(start, end).for_each(|span| lost.insert(span));
+            }
             if is_whole {
                 replicas.insert(range, state);
             }
@@ -72,6 +83,7 @@ impl Survivor {
             clock_bound: clock_bound::read(&*view)?,
             replicas,
             complete: BTreeSet::new(),
+            lost: LostSpans::new(lost),
             recorded: ClosedRecord::load(&*view)?,
             lineage: Lineage::load(&*view)?,
             engine,
@@ -83,6 +95,11 @@ impl Survivor {
         NodeId(self.ident.node_id)
     }
 
+    /// The number of replicas that have lost some of their data.
+    pub fn damaged_count(&self) -> usize {
+        self.replicas.values().filter(|state| self.lost.affects(&state.descriptor)).count()
+    }
+
     /// The number of usable replicas.
     pub fn replica_count(&self) -> usize {
         self.replicas.len()
@@ -91,6 +108,23 @@ impl Survivor {
     pub(super) fn closed(&self, state: &RangeState) -> Timestamp {
         self.recorded.get(state.descriptor.id()).max(Timestamp::from_raw(state.applied.closed_ts))
     }
+}
+
+/// Repairs all files, and returns the spans that the store has lost now or earlier.
+fn find_lost(engine: &dyn Engine) -> Result<SpanSet, EngineError> {
+    let (mut lost, mut below) = (SpanSet::default(), u64::MAX);
+    while let Some(file) = engine.check_file(FileChoice::Below(below), &mut |blocks| {
+        blocks.iter().for_each(|block| damage::add_block(&mut lost, block));
+        // A working copy is never opened again, so it needs no record.
+        Ok(EngineBatch::default())
+    })? {
+        below = file.number;
+    }
+    if damage::has_metadata(&lost) {
+        return Err(damage::metadata_lost());
+    }
+    damage::load(&*engine.snapshot())?.spans().iter().for_each(|span| lost.insert(span.clone()));
+    Ok(lost)
 }
 
 /// Detects a partly deleted replica without the log, which has the record of its removal.

@@ -36,16 +36,15 @@ pub(crate) fn wipe_all(engine: &dyn Engine, mut span: Range<Bytes>) -> Result<()
 
 /// Deletes one batch of entries and advances `span`. Returns true if more may remain.
 pub(crate) fn wipe(engine: &dyn Engine, span: &mut Range<Bytes>) -> Result<bool, EngineError> {
-    let view = engine.snapshot();
+    let mut found = Vec::new();
+    engine.read_through(&mut |view| {
+        let keys = view.scan(span.clone()).take(WIPED_MAX).map(|entry| Ok(entry?.0));
+        found = keys.collect::<Result<_, EngineError>>()?;
+        Ok(())
+    })?;
+    let (is_full, last) = (found.len() == WIPED_MAX, found.last().cloned());
     let mut batch = EngineBatch::default();
-    let mut last = None;
-    for entry in view.scan(span.clone()).take(WIPED_MAX) {
-        let (key, _) = entry?;
-        last = Some(key.clone());
-        batch.delete(key);
-    }
-    let is_full = batch.ops().len() == WIPED_MAX;
-    drop(view);
+    found.into_iter().for_each(|key| batch.delete(key));
     engine.apply(batch)?;
     if let Some(last) = last {
         span.start = keys::successor(&last);
@@ -112,11 +111,12 @@ impl Install {
 
     /// Reads staged parts into one batch, up to and including the first that is not full.
     fn next_parts(&mut self, engine: &dyn Engine) -> Result<EngineBatch, EngineError> {
-        let (range, view) = (self.note.descriptor.id(), engine.snapshot());
+        let range = self.note.descriptor.id();
         let (mut batch, mut bytes) = (EngineBatch::default(), 0);
         batch.mark_bulk_load();
         while self.next_part < self.note.parts && bytes < INGESTED_BYTES {
-            let part = view.get(&part_key(range, self.next_part))?;
+            let (key, mut part) = (part_key(range, self.next_part), None);
+            engine.read_through(&mut |view| view.get(&key).map(|found| part = found))?;
             let len = part.as_ref().map_or(0, Bytes::len);
             let entries = part.and_then(snapshot::entries).ok_or_else(|| {
                 EngineError::Corrupt(format!("part {} of {range} is gone", self.next_part))

@@ -20,7 +20,8 @@
 //! - S4. The log belongs to the old replica until the completion marker is durable. It is then
 //!   reset, and the marker deleted.
 //! - S5. A replica accepts a snapshot only if its last entry is beyond the commit index and absent
-//!   from the log. Resetting the log then loses no acknowledged data (Raft section 7).
+//!   from the log. Resetting the log then loses no acknowledged data (Raft section 7). A damaged
+//!   replica also accepts other snapshots, but then keeps its log (D4 of `store::damage`).
 //! - S6. A snapshot must not overlap another local replica, at staging or installation. Replicas
 //!   that it proves were merged away are removed (M7 and M8 of `range::merge`).
 //! - S7. A leaseholder is never replaced, and a replica is unpublished during installation. Earlier

@@ -20,7 +20,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Why a snapshot did not arrive.
 enum SnapshotSendError {
-    /// The local engine failed, which stops the store.
+    /// The local engine failed.
     Engine(EngineError),
     /// It is to be tried again later.
     Otherwise(String),
@@ -40,6 +40,10 @@ pub(crate) async fn send_loop(
             Ok(bytes) => {
                 tracing::info!(%range, replica = %to, bytes, "a snapshot was sent");
                 true
+            }
+            Err(SnapshotSendError::Engine(error)) if error.is_confined() => {
+                tracing::info!(%range, replica = %to, why = %error, "a snapshot was not sent");
+                false
             }
             Err(SnapshotSendError::Engine(error)) => return shared.fail(Failure::from(&error)),
             Err(SnapshotSendError::Otherwise(why)) => {

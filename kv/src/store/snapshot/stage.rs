@@ -8,7 +8,7 @@ use crate::range::snapshot;
 use crate::range::state::RangeState;
 use crate::rpc::{SnapshotHead, SnapshotPart};
 use crate::store::install_note::{InstallNote, part_key, parts_span};
-use crate::store::shared::{Answer, Staged};
+use crate::store::shared::{Answer, LostSpans, Staged};
 use crate::store::snapshot::install::wipe_all;
 
 /// Silence after which a stream can lose the staging slot. A new stream for the same range takes it
@@ -40,6 +40,7 @@ impl Staging {
         store: StoreId,
         other: Option<&Staging>,
         states: impl Iterator<Item = &'s RangeState>,
+        lost: &LostSpans,
         now: Duration,
     ) -> Result<Staging, String> {
         let range = RangeId(part.range_id);
@@ -57,7 +58,7 @@ impl Staging {
         {
             return Err("the snapshot is not for a replica of this store".into());
         }
-        check(&head, ReplicaId(part.replica_id), states)?;
+        check(&head, ReplicaId(part.replica_id), states, lost)?;
         Ok(Staging {
             snapshot: part.snapshot,
             range,
@@ -125,17 +126,20 @@ impl Staging {
     }
 }
 
-/// Rejects a snapshot that overlaps another replica (S6) or is not newer than its target.
+/// Rejects a snapshot that overlaps another replica (S6) or is not newer than its target. A
+/// damaged target also takes one at its own index.
 pub(crate) fn check<'s>(
     head: &SnapshotHead,
     replica: ReplicaId,
     mut states: impl Iterator<Item = &'s RangeState>,
+    lost: &LostSpans,
 ) -> Result<(), String> {
     let obstacle = states.find_map(|state| {
         let other = &state.descriptor;
         if other.id() == head.descriptor.id() {
             let is_other = other.node_of(replica).is_none();
-            return (is_other || state.applied.index >= head.index)
+            let first_useful = state.applied.index + u64::from(!lost.affects(other));
+            return (is_other || head.index < first_useful)
                 .then(|| format!("{} has applied {}", other.id(), state.applied.index));
         }
         other.overlaps(&head.descriptor).then(|| format!("snapshot overlaps {}", other.id()))

@@ -72,6 +72,9 @@ impl Plan<'_> {
         for (store, directory) in survivors.iter().zip(directories) {
             let (node, path) = (store.node(), directory.path.display());
             write!(f, "Store {path}: node {node}, {} replicas", store.replica_count())?;
+            if store.damaged_count() > 0 {
+                write!(f, ", {} of them damaged", store.damaged_count())?;
+            }
             if store.is_outdated {
                 write!(f, "; an outdated copy")?;
             }

@@ -17,6 +17,11 @@ fn errors_of_the_transaction_keep_their_codes() {
         TxnError::Unavailable,
         TxnError::TooOld,
         TxnError::DiskFull("full".into()),
+        TxnError::Damaged(Box::new(kv::api::LostData {
+            range: kv::ids::RangeId(2),
+            node: kv::ids::NodeId(1),
+            key: "key".into(),
+        })),
         TxnError::LockTimeout,
         TxnError::TooLarge,
         TxnError::RowTooLarge { bytes: 1 << 30 },

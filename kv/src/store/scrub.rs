@@ -1,0 +1,239 @@
+//! The scrub: verifies each file, and compares the replicas of each range that is leased here.
+//!
+//! A round visits the files from the newest to the oldest, and then the ranges by ID. Files that
+//! appear meanwhile were written from verified blocks or from memory. The steps are spread over
+//! half of the period, and the position is stored after each, so restarts do not starve the end of
+//! a round. A range whose lease moves may wait for the next round.
+//!
+//! `meridian node check` runs a separate round on each node, without pauses. It repeats the
+//! comparison for the keys that no node has covered ([`uncovered`]).
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message;
+
+use crate::engine::{Engine, EngineBatch, EngineError, FileChoice};
+use crate::ids::RangeId;
+use crate::keys;
+use crate::range::bootstrap::{KEYSPACE_END, META_PREFIX};
+use crate::range::descriptor::RangeDescriptor;
+use crate::rpc::{CheckResult, CheckScope, CheckStatus, KeySpan};
+use crate::store::damage::damaged_ranges;
+use crate::store::fail_stop::FailStopEngine;
+use crate::store::handle::StoreHandle;
+use crate::store::shared::{SpanSet, StopOnPanic};
+use crate::version::Gate;
+
+const KEY: &[u8] = b"scrub";
+const VERSION: u8 = 1;
+/// Maximum delay between looks at the schedule.
+const LOOK: Duration = Duration::from_secs(10);
+/// Shortest time between two steps, however many there are.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+
+/// The stored progress. Times are Unix milliseconds.
+#[derive(Clone, PartialEq, Message)]
+struct Position {
+    /// When the current or last round began.
+    #[prost(uint64, tag = "1")]
+    began_ms: u64,
+    /// When the last step ran.
+    #[prost(uint64, tag = "2")]
+    stepped_ms: u64,
+    /// When the last round ended, or else when the first began.
+    #[prost(uint64, tag = "3")]
+    completed_ms: u64,
+    /// The files from this number on are done.
+    #[prost(uint64, tag = "4")]
+    file: u64,
+    /// The ranges through this ID are done. `u64::MAX` between rounds.
+    #[prost(uint64, tag = "5")]
+    range: u64,
+}
+
+impl Position {
+    fn begin(now_ms: u64, completed_ms: u64) -> Position {
+        Position { began_ms: now_ms, stepped_ms: now_ms, completed_ms, file: u64::MAX, range: 0 }
+    }
+
+    fn is_over(&self) -> bool {
+        self.range == u64::MAX
+    }
+}
+
+/// The scrub of one store.
+pub(super) struct Scrubber {
+    store: StoreHandle,
+    engine: Arc<FailStopEngine>,
+    /// The period, unless a setting overrides it.
+    period: Duration,
+    position: Position,
+}
+
+impl Scrubber {
+    /// Loads the stored position.
+    pub(super) fn open(
+        store: StoreHandle,
+        engine: Arc<FailStopEngine>,
+        period: Duration,
+    ) -> Result<Scrubber, EngineError> {
+        let stored = engine.snapshot().get(&keys::store_key(KEY))?;
+        let decode = |value: Bytes| Position::decode(value.strip_prefix(&[VERSION])?).ok();
+        let now_ms = store.clock().now_us() / 1_000;
+        let position = stored.and_then(decode).unwrap_or_else(|| Position::begin(now_ms, now_ms));
+        store.shared.scrub.completed_ms.store(position.completed_ms, Ordering::Relaxed);
+        Ok(Scrubber { store, engine, period, position })
+    }
+
+    /// Runs until the store stops.
+    pub(super) async fn run(mut self) {
+        let (shared, clock) = (self.store.shared(), self.store.clock().clone());
+        let _stop = StopOnPanic { shared: shared.clone(), what: "scrub" };
+        let mut result = self.save();
+        while result.is_ok() && shared.failure.get().is_none() {
+            shared.views().forget_old(clock.monotonic());
+            let requested = {
+                let mut requested = shared.scrub.requested();
+                requested.is_running = requested.pending.is_some();
+                requested.pending.take()
+            };
+            if let Some(scope) = requested {
+                result = self.check_now(&scope).await;
+                continue;
+            }
+            let wait = self.wait();
+            if wait.is_zero() {
+                result = self.step().await;
+            }
+            clock.timeout(wait.clamp(PAUSE_MIN, LOOK), shared.scrub.due.notified()).await;
+        }
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.store.clock().now_us() / 1_000
+    }
+
+    /// The time until the next step.
+    fn wait(&self) -> Duration {
+        let period = self.store.shared.overrides().check_interval.unwrap_or(self.period);
+        if period.is_zero() {
+            return Duration::MAX;
+        }
+        let leases = self.store.shared.table().leases_of(self.store.holder);
+        let steps = u32::try_from(self.engine.stats().tables + leases + 1).unwrap_or(u32::MAX);
+        let (since_ms, pause) = match self.position.is_over() {
+            true => (self.position.began_ms, period),
+            false => (self.position.stepped_ms, period / 2 / steps),
+        };
+        // A time in the future means that the clock has gone back.
+        let elapsed = self.now_ms().checked_sub(since_ms).map_or(pause, Duration::from_millis);
+        pause.saturating_sub(elapsed)
+    }
+
+    /// Checks the next file or range. An error has stopped the store.
+    async fn step(&mut self) -> Result<(), EngineError> {
+        if self.position.is_over() {
+            self.position = Position::begin(self.now_ms(), self.position.completed_ms);
+        }
+        let file = self.engine.check(FileChoice::Below(self.position.file))?;
+        self.position.file = file.as_ref().map_or(0, |file| file.number);
+        if file.is_none() {
+            let held = self.store.held_ranges();
+            let next = held.iter().map(RangeDescriptor::id).find(|id| id.0 > self.position.range);
+            match next {
+                Some(range) => drop(self.compare(range).await),
+                None => self.complete(),
+            }
+            self.position.range = next.map_or(u64::MAX, |range| range.0);
+        }
+        self.position.stepped_ms = self.now_ms();
+        self.save()
+    }
+
+    fn complete(&mut self) {
+        self.position.completed_ms = self.now_ms();
+        self.store.shared.scrub.completed_ms.store(self.position.completed_ms, Ordering::Relaxed);
+        tracing::info!("the check of all files and leased ranges has ended");
+    }
+
+    fn save(&self) -> Result<(), EngineError> {
+        if !self.store.env.version.is_active(Gate::DamageRepair) {
+            return Ok(());
+        }
+        let mut batch = EngineBatch::default();
+        let value = [vec![VERSION], self.position.encode_to_vec()].concat();
+        batch.put(keys::store_key(KEY), value.into());
+        self.engine.apply(batch)
+    }
+
+    /// Compares a range's replicas. Returns its keys if all of them took part.
+    async fn compare(&self, range: RangeId) -> Option<Range<Bytes>> {
+        let comparison = self.store.check(range).await;
+        comparison
+            .inspect_err(|why| tracing::debug!(%range, %why, "comparison skipped"))
+            .ok()?
+            .covered
+    }
+
+    /// Runs a requested check, and publishes its result.
+    async fn check_now(&mut self, scope: &CheckScope) -> Result<(), EngineError> {
+        let shared = self.store.shared();
+        shared.damage.take_findings();
+        let (mut result, mut below) = (CheckResult::default(), u64::MAX);
+        while scope.only.is_empty()
+            && let Some(file) = self.engine.check(FileChoice::Below(below))?
+        {
+            (result.files, result.bytes) = (result.files + 1, result.bytes + file.bytes);
+            below = file.number;
+            self.store.env.tasks.give_way().await;
+        }
+        let only: SpanSet = scope.only.iter().map(Range::from).collect();
+        let mut compared = SpanSet::default();
+        for range in self.store.held_ranges() {
+            if (only.is_empty() || !only.overlapping(&range.start, &range.end).is_empty())
+                && let Some(keys) = self.compare(range.id()).await
+            {
+                result.ranges += 1;
+                compared.insert(keys);
+            }
+        }
+        result.compared = compared.spans().iter().map(KeySpan::from).collect();
+        result.damaged = damaged_ranges(&shared).iter().map(|range| range.0).collect();
+        result.findings = shared.damage.take_findings();
+        shared.scrub.requested().result = Some(result);
+        if scope.only.is_empty() {
+            self.complete();
+        }
+        self.save()
+    }
+}
+
+impl StoreHandle {
+    /// Starts a check, after any that is running, or else reports on the last one.
+    pub(crate) fn request_check(&self, start: Option<CheckScope>) -> CheckStatus {
+        let mut requested = self.shared.scrub.requested();
+        if let Some(mut scope) = start {
+            // Two operators get a check that covers both requests.
+            match requested.pending.take() {
+                Some(other) if other != scope => scope.only.clear(),
+                _ => {}
+            }
+            requested.pending = Some(scope);
+            self.shared.scrub.due.notify_one();
+        }
+        let is_running = requested.is_running || requested.pending.is_some();
+        CheckStatus { is_running, result: requested.result.clone().filter(|_| !is_running) }
+    }
+}
+
+/// Returns the keys that none of the results has compared.
+pub fn uncovered<'r>(results: impl Iterator<Item = &'r CheckResult>) -> Vec<KeySpan> {
+    let all = Bytes::from_static(&[META_PREFIX])..Bytes::from_static(KEYSPACE_END);
+    let mut left = SpanSet::from_iter([all]);
+    results.flat_map(|result| &result.compared).for_each(|span| left.remove(&span.into()));
+    left.spans().iter().map(KeySpan::from).collect()
+}

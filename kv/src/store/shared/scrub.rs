@@ -1,0 +1,35 @@
+//! The state that the scrub (`store::scrub`) shares with requests and metrics.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+
+use crate::rpc::{CheckResult, CheckScope};
+
+/// The scrub's shared state.
+#[derive(Default)]
+pub(crate) struct Scrub {
+    requested: Mutex<RequestedCheck>,
+    /// A check was requested, or the settings have changed.
+    pub(crate) due: Notify,
+    /// When the last round ended, or else when the first began, in Unix milliseconds.
+    pub(crate) completed_ms: AtomicU64,
+}
+
+/// A check that an operator has requested.
+#[derive(Default)]
+pub(crate) struct RequestedCheck {
+    /// The check that runs next.
+    pub(crate) pending: Option<CheckScope>,
+    pub(crate) is_running: bool,
+    /// The result of the last one.
+    pub(crate) result: Option<CheckResult>,
+}
+
+impl Scrub {
+    pub(crate) fn requested(&self) -> MutexGuard<'_, RequestedCheck> {
+        // Poisoning is harmless: each update is a single operation.
+        self.requested.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
