@@ -56,7 +56,8 @@ fn update(model: &mut Model, batch: &EngineBatch) {
 
 fn all(snapshot: &dyn EngineSnapshot) -> Model {
     let range = Bytes::new()..Bytes::from_static(&[0xff; 8]);
-    snapshot.scan(range).map(Result::unwrap).collect()
+    // The engine keeps the link between its journal's batches under a key of its own.
+    snapshot.scan(range).map(Result::unwrap).filter(|(key, _)| *key != b"\x01~j"[..]).collect()
 }
 
 fn expected(model: &Model, range: &Range<Bytes>) -> Entries {

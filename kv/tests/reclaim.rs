@@ -24,7 +24,8 @@ type Model = BTreeMap<Bytes, Bytes>;
 
 fn all(snapshot: &dyn EngineSnapshot) -> Model {
     let range = Bytes::new()..Bytes::from_static(&[0xff; 9]);
-    snapshot.scan(range).map(Result::unwrap).collect()
+    // The engine keeps the link between its journal's batches under a key of its own.
+    snapshot.scan(range).map(Result::unwrap).filter(|(key, _)| *key != b"\x01~j"[..]).collect()
 }
 
 /// Runs reclamation to completion.

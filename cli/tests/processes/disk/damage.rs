@@ -19,22 +19,28 @@ const PAD: &str = "md5(id::text) || md5((-id)::text) || md5((id * 7)::text) || m
 /// Two bits, which are beyond correction.
 const TWO_BITS: u8 = 0x21;
 
-/// Creates `accounts` in eight ranges and `other`, and forces both into a table file.
+/// Creates `accounts` in eight ranges and `other`.
 fn load(node: &Node) {
     node.sql(
         "CREATE TABLE accounts (id int PRIMARY KEY, n int, pad text);
-         CREATE TABLE other (id int PRIMARY KEY, pad text);
-         CREATE TABLE filler (id int PRIMARY KEY, pad text)",
+         CREATE TABLE other (id int PRIMARY KEY, pad text)",
     );
     node.sql("ALTER TABLE accounts SPLIT AT VALUES (750), (1500), (2250), (3000), (3750), (4500), (5250)");
     node.sql(&format!(
         "INSERT INTO accounts SELECT id, 0, {PAD} FROM generate_series(1, {ROWS}) id"
     ));
     node.sql(&format!("INSERT INTO other SELECT id, {PAD} FROM generate_series(1, 100) id"));
-    // More than a memtable.
-    for id in 0..70 {
-        node.sql(&format!("INSERT INTO filler SELECT {id}, repeat('meridian', 125000)"));
+}
+
+/// Damages the manifests. The check replaces them by a flush, which puts all rows in a table file.
+fn flush(stores: &[PathBuf], rpc: &str) {
+    eventually("a clean check", || check(rpc).status.success().then_some(()));
+    for store in stores {
+        flip(&store.join("data/keyspaces/1/current"), 10, 1).unwrap();
     }
+    let output = check(rpc);
+    assert_eq!(output.status.code(), Some(1));
+    assert_eq!(text(&output.stdout).matches("the manifest in").count(), stores.len());
 }
 
 /// The table files of a store and their sizes, the largest first.
@@ -46,18 +52,6 @@ fn tables(store: &Path) -> Vec<(u64, PathBuf)> {
     tables
 }
 
-/// The table file with the accounts, once it is complete.
-fn largest_table(store: &Path) -> (u64, PathBuf) {
-    let mut before = Vec::new();
-    eventually("a flush", || {
-        std::thread::sleep(Duration::from_millis(200));
-        let now = tables(store);
-        let largest = now.first().filter(|(len, _)| *len > 700_000 && now == before).cloned();
-        before = now;
-        largest
-    })
-}
-
 /// Returns `None` if a compaction has removed the file.
 fn flip(path: &Path, at: u64, mask: u8) -> Option<()> {
     let (file, mut byte) = (File::options().read(true).write(true).open(path).ok()?, [0]);
@@ -67,7 +61,7 @@ fn flip(path: &Path, at: u64, mask: u8) -> Option<()> {
 
 /// Destroys a block of the accounts, this many tenths into their file.
 fn lose_block(store: &Path, tenths: u64) {
-    let (len, path) = largest_table(store);
+    let (len, path) = tables(store).remove(0);
     flip(&path, len * tenths / 10, TWO_BITS).unwrap();
 }
 
@@ -120,8 +114,7 @@ fn flipped_bits_on_all_nodes_under_load_are_repaired() {
     load(cluster.node(0));
     let rpc = cluster.rpc_addresses()[0].clone();
     let is_clean = || check(&rpc).status.success().then_some(());
-    (0..3).for_each(|node| drop(largest_table(&cluster.store(node))));
-    eventually("a first check", is_clean);
+    flush(&[0, 1, 2].map(|node| cluster.store(node)), &rpc);
 
     let (runtime, stop) =
         (tokio::runtime::Runtime::new().unwrap(), Arc::new(AtomicBool::new(false)));
@@ -130,6 +123,8 @@ fn flipped_bits_on_all_nodes_under_load_are_repaired() {
         addresses.map(|(at, number)| runtime.spawn(client(at, number, stop.clone()))).collect();
     let mut random = (1u64..).map(|n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 24);
     let total = |name| (0..3).map(|node| metric(cluster.http_address(node), name)).sum::<u64>();
+    let counts = || ["meridian_damage_found_total", "meridian_damage_repaired_total"].map(total);
+    let before = counts();
     for number in 0..flips {
         let (wave, node) = (number / 3, number % 3);
         // One node of each wave gets a single bit, so that every range keeps an intact replica.
@@ -150,8 +145,7 @@ fn flipped_bits_on_all_nodes_under_load_are_repaired() {
     let commits: u64 = clients.into_iter().map(|client| runtime.block_on(client).unwrap()).sum();
 
     // A flip can miss: its file may be obsolete, or the byte may be filler.
-    let (found, repaired) =
-        (total("meridian_damage_found_total"), total("meridian_damage_repaired_total"));
+    let [found, repaired] = [0, 1].map(|at| counts()[at] - before[at]);
     let logs: String = (0..3).map(|node| cluster.node(node).log()).collect();
     let refills = logs.matches("a damaged replica was refilled").count();
     eprintln!(
@@ -187,8 +181,7 @@ fn a_single_node_names_the_damaged_table_and_serves_the_rest() {
     let (store, new) = (directory.path().join("alone"), directory.path().join("new"));
     let mut node = Node::start_alone(directory.path(), &addresses);
     load(&node);
-    largest_table(&store);
-    assert!(check(&addresses[1]).status.success());
+    flush(std::slice::from_ref(&store), &addresses[1]);
     assert_eq!(node.terminate(), Some(0));
     lose_block(&store, 3);
     for _ in 0..2 {
