@@ -948,6 +948,7 @@ fn scripts_find_deliberate_bugs() {
         (Mutant::ElectionsUnchecked, "snapshot_brings_back"),
         (Mutant::DamageServed, "replicas_refilled"),
         (Mutant::DamageForgotten, "replicas_refilled"),
+        (Mutant::RefillResetsLog, "replicas_refilled"),
         (Mutant::SplitWithoutLease, "split_serves_at_once"),
         (Mutant::LeaseLeftResting, "range_sleeps_and_is_changed"),
         (Mutant::ServedBeforeTold, "lease_begins_and_goes_on"),

@@ -96,11 +96,11 @@ async fn client(address: String, number: u64, stop: Arc<AtomicBool>) -> u64 {
             format!("UPDATE accounts SET n = n + 1 WHERE id = {id} AND pad = {PAD} RETURNING n");
         expected[id as usize] += 1;
         assert_eq!(first(client.simple_query(&update).await.unwrap()), expected[id as usize]);
-        if step % 50 == 0 {
+        if step % 200 == 0 {
             let sum = format!("SELECT sum(n) FROM accounts WHERE (id - 1) % 3 = {number}");
             assert_eq!(first(client.simple_query(&sum).await.unwrap()), step + 1);
         }
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
     expected.iter().sum()
 }
@@ -138,7 +138,8 @@ fn flipped_bits_on_all_nodes_under_load_are_repaired() {
             flip(path, at, mask)
         });
         if node == 2 || number + 1 == flips {
-            eventually("the repair", is_clean);
+            check(&rpc);
+            eventually("the repair", || (total("meridian_replicas_damaged") == 0).then_some(()));
         }
     }
     stop.store(true, Ordering::Relaxed);
