@@ -9,8 +9,7 @@ use node::real::rpc::Address;
 use node::real::setup::check::{CheckResult, CheckScope, check_store, uncovered};
 use node::real::setup::{Condition, node_infos};
 
-use super::node::size;
-use super::table::align;
+use super::table::{align, size};
 
 /// The first and the longest interval between progress checks. Each is audited.
 const POLL: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));

@@ -18,6 +18,7 @@ use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Database, Keyspace};
 
 use super::EngineError;
+use super::fjall_manifest::IDLE;
 use super::fjall_reclaim::{SnapshotEpochs, delete_obsolete};
 use super::fjall_suspects::Suspects;
 
@@ -38,9 +39,6 @@ fn strategy(is_bulk: bool) -> Arc<Leveled> {
     let strategy = Leveled::default().with_l0_threshold(tables);
     Arc::new(strategy.with_table_target_size(L1_BYTES / u64::from(tables)))
 }
-
-/// Level 0 tables and table size of a strategy that never merges, for fjall's worker.
-pub(super) const IDLE: (u8, u64) = (u8::MAX, 1 << 50);
 
 /// The strategy with the limits of [`IDLE`].
 pub(super) fn idle_strategy() -> Arc<Leveled> {

@@ -15,8 +15,9 @@ use lsm_tree::{AbstractTree, Config, Guard, SeqNo, SequenceNumberCounter};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::EngineError;
-use super::fjall_compactor::IDLE;
 
+/// Level 0 tables and table size of a strategy that never merges, for fjall's worker.
+pub(super) const IDLE: (u8, u64) = (u8::MAX, 1 << 50);
 const CURRENT: &str = "current";
 /// The keyspace in which fjall stores the options of the others.
 const OPTIONS_KEYSPACE: &str = "keyspaces/0";

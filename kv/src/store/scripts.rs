@@ -784,11 +784,7 @@ impl goldenscript::Runner for World {
             // The lease holder compares the replicas.
             "check" => self.check(node(here)?, range)?,
             "failures" => return Ok(self.failures()),
-            // Corrupt a value on one node.
-            "flip" => self.flip(node(here)?, args.next_pos().unwrap_or_default())?,
-            // Discard the block of a key on one node.
-            "damage" => self.damage(node(here)?, args.next_pos().unwrap_or_default())?,
-            // Read a key from each node's store.
+            "flip" | "damage" => self.corrupt(line, node(here)?, args.next_pos())?,
             "get" => return Ok(self.get(args.next_pos().unwrap_or_default())),
             // Kill the process, keeping its disk contents.
             "kill" => self.kill(node(args.next_pos())?),

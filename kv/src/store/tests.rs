@@ -532,7 +532,7 @@ fn proposer_runs_the_turn_inline_under_light_load() {
     disk.set_stalled(None);
     wake_loop();
     assert_eq!(committed(), 1, "the loop has done the rest");
-    // Under load, the loop runs all turns (D4).
+    // Under load, the loop runs all turns (D4 of `store::driver`).
     propose(4);
     assert!(!driver_lock.take_turn());
     wake_loop();

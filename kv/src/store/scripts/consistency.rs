@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Answer, World};
+use super::{Answer, Line, World};
 use crate::engine::{Engine, EngineBatch, FileChoice};
 use crate::ids::{NodeId, RangeId};
 use crate::keys::{Space, engine_key, engine_span};
@@ -29,8 +29,14 @@ impl World {
         failures.map(|(id, why)| format!("{id} has stopped: {why}\n")).collect()
     }
 
+    /// Runs `flip` or `damage`.
+    pub(super) fn corrupt(&mut self, line: &Line, on: NodeId, key: Option<&str>) -> Answer<()> {
+        let key = key.ok_or("which key?")?;
+        if line.name == "flip" { self.flip(on, key) } else { self.damage(on, key) }
+    }
+
     /// Damages the block of a key, and the ones that extend it, and lets the store discard it.
-    pub(super) fn damage(&mut self, on: NodeId, key: &str) -> Answer<()> {
+    fn damage(&mut self, on: NodeId, key: &str) -> Answer<()> {
         let end = format!("{key}~");
         self.disks[&on].damage(engine_span(Space::Data, key.as_bytes(), end.as_bytes()));
         self.node_mut(on)?.watched.check(FileChoice::Below(u64::MAX))?;
@@ -48,7 +54,7 @@ impl World {
     }
 
     /// Corrupts a value on one node.
-    pub(super) fn flip(&mut self, on: NodeId, key: &str) -> Answer<()> {
+    fn flip(&mut self, on: NodeId, key: &str) -> Answer<()> {
         let mut batch = EngineBatch::default();
         batch.put(engine_key(Space::Data, key.as_bytes(), b""), Bytes::from_static(b"w"));
         Ok(self.node_mut(on)?.engine.apply(batch)?)
