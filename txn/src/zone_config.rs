@@ -138,6 +138,13 @@ impl Txn {
         Ok(())
     }
 
+    /// Sets those of the cluster settings that are not set yet, effective at commit.
+    pub async fn add_settings(&mut self, mut values: Values) -> Result<(), TxnError> {
+        self.mark(|rules| rules).await?;
+        values.extend(read_settings(self).await?);
+        self.put(settings_key(), encode(&SettingsRow { values }))
+    }
+
     async fn mark(&mut self, count: impl FnOnce(u64) -> u64) -> Result<Mark, TxnError> {
         let key = Bytes::from_static(&MARK);
         let old = self.get_for_update(key.clone()).await?;
@@ -150,9 +157,19 @@ impl Txn {
     }
 }
 
-async fn read_settings(txn: &mut Txn) -> Result<Values, TxnError> {
-    let row = txn.get(Bytes::from_static(&SETTINGS)).await?;
-    Ok(row.as_ref().map(decode::<SettingsRow>).transpose()?.unwrap_or_default().values)
+/// Returns the key of the row that holds all cluster settings.
+pub fn settings_key() -> Bytes {
+    Bytes::from_static(&SETTINGS)
+}
+
+/// Decodes the row at [`settings_key`], which is absent until a setting is changed.
+pub fn decode_settings(row: Option<&Bytes>) -> Result<Values, TxnError> {
+    Ok(row.map(decode::<SettingsRow>).transpose()?.unwrap_or_default().values)
+}
+
+/// Reads the cluster settings that are set.
+pub async fn read_settings(txn: &mut Txn) -> Result<Values, TxnError> {
+    decode_settings(txn.get(settings_key()).await?.as_ref())
 }
 
 /// Reads the mark, and brings the node's settings up to it (G3).
@@ -193,7 +210,7 @@ pub async fn change_setting(
                 Some((name, None)) => drop(row.values.remove(&name)),
                 None => row.values.clear(),
             }
-            txn.put(Bytes::from_static(&SETTINGS), encode(&row))?;
+            txn.put(settings_key(), encode(&row))?;
             Ok::<_, TxnError>((mark, row.values))
         })
     });

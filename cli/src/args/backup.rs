@@ -49,6 +49,12 @@ pub(crate) enum Backup {
         /// Drop foreign keys to tables that are not restored.
         #[arg(long)]
         skip_missing_foreign_keys: bool,
+        /// Start the restored schedules and row-level TTL, which are otherwise paused.
+        #[arg(long)]
+        resume_schedules: bool,
+        /// Restore a cluster without its cluster settings.
+        #[arg(long)]
+        skip_cluster_settings: bool,
     },
     /// List the backups in a destination.
     List {

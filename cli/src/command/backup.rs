@@ -84,6 +84,8 @@ pub(crate) fn run(runtime: &Runtime, command: Backup) -> anyhow::Result<ExitCode
             new_table_name,
             into_db,
             skip_missing_foreign_keys,
+            resume_schedules,
+            skip_cluster_settings,
         } => {
             let id = backup_id.map_or("LATEST".to_owned(), |id| escape_literal(&id));
             statement.head = format!("RESTORE {} FROM {id} IN", statement.transfer(transfer)?);
@@ -91,6 +93,8 @@ pub(crate) fn run(runtime: &Runtime, command: Backup) -> anyhow::Result<ExitCode
             statement.option("new_table_name", new_table_name);
             statement.option("into_db", into_db);
             statement.flag("skip_missing_foreign_keys", skip_missing_foreign_keys);
+            statement.flag("resume_schedules", resume_schedules);
+            statement.flag("skip_cluster_settings", skip_cluster_settings);
             destination
         }
         Backup::List { destination } => {

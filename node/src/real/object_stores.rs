@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ClientOptions, Error, ObjectStoreExt, RetryConfig};
 use sql::object_store::{
-    Credentials, Location, ObjectStore, ObjectStores, Request, S3Location, StoreError,
+    Credentials, Download, Location, ObjectStore, ObjectStores, Request, S3Location, StoreError,
 };
 
 /// Allows a file of 16 MiB to cross a link of about 1 Mbit/s.
@@ -107,6 +107,8 @@ fn open_s3(location: &S3Location) -> Result<Store, StoreError> {
         .with_bucket_name(&location.bucket)
         .with_client_options(options)
         .with_disable_bulk_delete(true)
+        // A bucket with Object Lock refuses uploads without a checksum.
+        .with_checksum_algorithm(Checksum::SHA256)
         // The caller retries.
         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
     let root = Path::parse(&location.prefix).map_err(permanent)?;
@@ -162,11 +164,12 @@ impl ObjectStore for Store {
         })
     }
 
-    fn get<'a>(&'a self, path: &'a str) -> Request<'a, Option<Bytes>> {
+    fn get<'a>(&'a self, path: &'a str, max_bytes: u64) -> Request<'a, Download> {
         Box::pin(async move {
             let contents = match self.inner.get(&self.path(path)).await {
-                Ok(file) => file.bytes().await.map(Some),
-                Err(Error::NotFound { .. }) => Ok(None),
+                Ok(file) if file.meta.size > max_bytes => Ok(Download::TooLarge(file.meta.size)),
+                Ok(file) => file.bytes().await.map(Download::Contents),
+                Err(Error::NotFound { .. }) => Ok(Download::Missing),
                 Err(error) => Err(error),
             };
             contents.map_err(|error| self.error(error))

@@ -2,17 +2,19 @@
 //!
 //! A checkpoint lists only files that are durable. After the last checkpoint the list is final, so
 //! any runner, even a replaced one, may delete the other files and write the manifest.
+//!
+//! A job that starts a chain may first close the previous one, with an increment that ends at the
+//! same timestamp. It then repeats its steps for the full backup.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sql_exec::row::SYSTEM_PREFIX;
 use sql_exec::{OrSql, store};
-use sql_schema::image;
 use sql_values::error::{SqlResult, SqlState};
 use txn::db::Txn;
 use txn::feed::{FeedOptions, History};
+use txn::version::Gate;
 use txn::{Mutant, Timestamp, garbage};
 
 use crate::data_file::Writer;
@@ -22,7 +24,7 @@ use crate::repository::{JOB_RETRIES, Repository, STATEMENT_RETRIES, tuning};
 use crate::source::Source;
 use crate::state::{JobState, chain_key};
 use crate::task::{self, Task};
-use crate::{maintenance, spans};
+use crate::{maintenance, secrets, sequences, spans};
 
 /// Files that are compressed and uploaded while the next one is filled.
 const UPLOADS: usize = 3;
@@ -49,10 +51,8 @@ impl Output {
             self.end_file();
         }
         let public = match value {
-            Some(value) if key[0] == SYSTEM_PREFIX && !self.header.scope.is_cluster() => {
-                image::without_logins(key, value)?
-            }
-            _ => None,
+            Some(value) => secrets::removed(&self.header, key, value)?,
+            None => None,
         };
         self.writer.push(key, ts, public.as_deref().or(value));
         Ok(())
@@ -111,15 +111,12 @@ impl Output {
 pub(crate) async fn transfer(state: &mut JobState<'_>) -> SqlResult<()> {
     let result = Box::pin(export(state)).await;
     let is_too_old = result.as_ref().is_err_and(|error| error.state == SqlState::SNAPSHOT_TOO_OLD);
-    let header = state.header()?.clone();
-    if !is_too_old || header.ancestors.is_empty() {
+    if !is_too_old || state.header()?.ancestors.is_empty() {
         return result;
     }
     let mut txn = state.begin_checkpoint().await?;
     state.take_files(&mut txn).await?;
-    state.plan.header = Some(Header { ancestors: Vec::new(), start: 0, ..header });
-    state.put_plan(&mut txn)?;
-    state.job.progress.rows = 0;
+    state.start_full(&mut txn)?;
     state.commit_checkpoint(txn, 0, Some(Bytes::new())).await
 }
 
@@ -163,20 +160,37 @@ async fn export(state: &mut JobState<'_>) -> SqlResult<()> {
     Box::pin(output.checkpoint(state, None)).await
 }
 
-/// Writes the manifest, and makes the backup the base of the next incremental one.
-pub(crate) async fn complete(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<()> {
+/// Writes the manifest of the backup whose data files are complete.
+pub(crate) async fn write_manifest(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<()> {
     let (header, repository) = (state.header()?, state.repository(JOB_RETRIES)?);
-    let list = state.take_files(txn).await?;
+    let env = &state.engine.env;
+    let mut list = state.take_files(txn).await?;
     // Another runner that has ended the job has also deleted the list.
-    state.check_runner(sql_schema::jobs::read_in(txn, state.job.key()).await.or_sql()?.as_ref())?;
+    state.check_current(txn).await?;
+    if env.version.is_active(Gate::BackupSettings) {
+        let source = Source::cluster(state.engine, header.end()).await;
+        list.sequences = Box::pin(sequences::for_manifest(&source, &header.spans)).await?;
+    }
     repository.check_sizes(&header.id, &list.files).await?;
-    repository.delete_data(&header.id, &list.files).await?;
     if let Some(parent) = header.ancestors.last() {
         repository.manifest(parent).await?;
     }
-    let manifest = Manifest::encode(&state.engine.env, &state.access.cipher(), header, list);
+    let manifest = Manifest::encode(env, &state.access.cipher(), header, list.clone())?;
     repository.put(&manifest_path(&header.id), manifest).await?;
-    repository.delete(&pending_path(&header.id)).await?;
+    // The backup is complete, and readers ignore what a bucket refuses to delete.
+    let strays = repository.delete_data(&header.id, &list.files).await;
+    if let Err(error) = strays.and(repository.delete(&pending_path(&header.id)).await) {
+        if env.mutation(Mutant::BackupNeedsDeletion) {
+            return Err(error);
+        }
+        tracing::warn!(%error, "cannot clean up after a complete backup");
+    }
+    Ok(())
+}
+
+/// Expires old backups, and makes the finished one the base of the next incremental one.
+pub(crate) async fn complete(state: &JobState<'_>, txn: &mut Txn) -> SqlResult<()> {
+    let (header, repository) = (state.header()?, state.repository(JOB_RETRIES)?);
     if let Some(keep) = state.plan.keep {
         let (rule, mut problems) = ((keep, None), Vec::new());
         let scope = Some(&header.scope);

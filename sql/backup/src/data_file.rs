@@ -14,6 +14,8 @@ use crate::errors::damaged;
 const HEADER: &[u8] = b"MRDNDAT\x01";
 /// Exceeds a full file plus the largest row.
 const MAX_BYTES: usize = 64 << 20;
+/// Allows for entries that compression enlarges.
+pub(crate) const MAX_FILE_BYTES: u64 = MAX_BYTES as u64 + (1 << 20);
 
 #[derive(Default)]
 pub(crate) struct Writer {

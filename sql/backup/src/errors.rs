@@ -1,4 +1,4 @@
-//! Errors that several modules report.
+//! Errors and notices that several modules report.
 
 use sql_values::error::{SqlError, SqlState};
 
@@ -8,6 +8,23 @@ pub(crate) fn invalid(text: impl Into<String>) -> SqlError {
 
 pub(crate) fn refused(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text.into())
+}
+
+pub(crate) fn notice(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text.into())
+}
+
+pub(crate) fn warning(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::WARNING, text.into())
+}
+
+/// Joins the first items of a list, for a message of bounded length.
+pub(crate) fn listed(items: &[String]) -> String {
+    const SHOWN: usize = 20;
+    match items.split_at_checked(SHOWN) {
+        Some((shown, rest @ [_, ..])) => format!("{} and {} more", shown.join(", "), rest.len()),
+        _ => items.join(", "),
+    }
 }
 
 /// Names a file that cannot be used.

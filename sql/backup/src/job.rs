@@ -23,8 +23,8 @@ pub async fn can_run_here(engine: &SqlEngine, key: JobKey) -> bool {
         return true;
     }
     let Ok(repository) = state.repository(STATEMENT_RETRIES) else { return false };
-    matches!(repository.get(&pending_path(&header.id)).await, Ok(Some(_)))
-        || matches!(repository.get(&manifest_path(&header.id)).await, Ok(Some(_)))
+    matches!(repository.exists(&pending_path(&header.id)).await, Ok(true))
+        || matches!(repository.exists(&manifest_path(&header.id)).await, Ok(true))
 }
 
 /// Makes the loss of a job's snapshot permanent, so that its runner does not retry.
@@ -45,13 +45,23 @@ pub async fn transfer(engine: &SqlEngine, job: Job) -> SqlResult<()> {
     if plan.copy.is_some() { result.map_err(final_if_too_old) } else { result }
 }
 
-/// Completes or reverts a job in the context's transaction, and sets its final status.
+/// Completes or reverts a job in the context's transaction, and sets its final status. A backup
+/// that has only closed the previous chain keeps running.
 pub async fn finish(cx: &mut StatementContext<'_>, job: &mut Job) -> SqlResult<()> {
-    let state = JobState::load(cx.session.engine, job.clone()).await?;
+    let mut state = JobState::load(cx.session.engine, job.clone()).await?;
     cx.open.txn.rely(true);
     let reverts = job.status() == Status::Reverting;
     match (&state.plan.restore, reverts) {
-        (None, false) => Box::pin(backup::complete(&state, &mut cx.open.txn)).await?,
+        (None, false) => {
+            let txn = &mut cx.open.txn;
+            Box::pin(backup::write_manifest(&state, txn)).await.map_err(final_if_too_old)?;
+            if state.plan.successor.is_some() {
+                state.start_full(txn)?;
+                job.progress = state.job.progress;
+                return Ok(());
+            }
+            Box::pin(backup::complete(&state, txn)).await?;
+        }
         (None, true) => Box::pin(backup::revert(&state, &mut cx.open.txn)).await?,
         (Some(plan), true) => Box::pin(restore::revert(&state, plan)).await?,
         (Some(plan), false) => {

@@ -20,7 +20,10 @@ mod manifest;
 
 mod repository;
 
+mod secrets;
 mod source;
+
+mod sequences;
 
 mod rewrite;
 
@@ -32,6 +35,7 @@ mod large_objects;
 
 mod rekey;
 mod roles;
+mod schedules;
 
 mod placement;
 

@@ -6,9 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::Timestamp;
 
 use crate::data_file::Reader;
-use crate::manifest::{Header, Manifest, Scope, id_prefix, manifest_path, pending_path};
+use crate::errors::{notice, warning};
+use crate::manifest::{Header, Manifest, Scope, id_prefix, manifest_path, pending_path, utc};
 use crate::repository::Repository;
 use crate::state;
 
@@ -24,12 +26,35 @@ pub(crate) async fn list(
     for id in repository.backups().await? {
         match repository.manifest(&id).await {
             Err(error) if error.state == SqlState::DATA_CORRUPTED => {
-                warnings.push(SqlError::new(SqlState::WARNING, error.message));
+                warnings.push(warning(error.message));
             }
             manifest => manifests.push(manifest?),
         }
     }
     Ok(manifests)
+}
+
+/// Describes the times between two chains that cannot be restored. Takes the backups oldest first.
+/// Targets that have only full backups are omitted, because nobody expects more of them.
+pub(crate) fn gaps(manifests: &[Manifest]) -> Vec<SqlError> {
+    let headers = || manifests.iter().map(|manifest| &manifest.header);
+    let increments = headers().filter(|header| !header.ancestors.is_empty());
+    let continuous: BTreeSet<_> = increments.map(|header| header.scope.describe()).collect();
+    let (mut reached, mut gaps) = (BTreeMap::new(), Vec::new());
+    for header in headers() {
+        let targets = header.scope.describe();
+        if let Some(from) = reached.insert(targets.clone(), header.end())
+            && header.ancestors.is_empty()
+            && from < header.end()
+            && continuous.contains(&targets)
+        {
+            let (from, to) = (utc(from), utc(header.end()));
+            gaps.push(notice(format!(
+                "no backup of {targets} covers the time from {from} to {to}"
+            )));
+        }
+    }
+    gaps
 }
 
 /// Reads every file of one backup's chain, or of all backups. Without the passphrase, an encrypted
@@ -51,7 +76,7 @@ pub(crate) async fn verify(
         for manifest in chain {
             let id = manifest.header.id.clone();
             let files = match &cipher {
-                Some(cipher) => manifest.open(cipher)?,
+                Some(cipher) => manifest.open(cipher)?.files,
                 None => manifest.files().to_vec(),
             };
             for file in files {
@@ -95,21 +120,40 @@ pub(crate) async fn expire(
         }
     }
     manifests.retain(|manifest| !spared.contains(manifest.header.chain()));
-    // Increments go first, so that an interruption leaves only usable backups.
-    for Manifest { header: Header { id, .. }, .. } in manifests.iter().rev() {
+    if let Err(error) = remove_markers(repository, now, &in_use).await {
+        warnings.push(warning(error.message));
+    }
+    // The oldest chain goes first, because a bucket may still lock newer files. Within a chain the
+    // increments go first, so that an interruption leaves only usable backups.
+    let mut doomed: Vec<&Header> =
+        manifests.iter().rev().map(|manifest| &manifest.header).collect();
+    doomed.sort_by(|a, b| a.chain().cmp(b.chain()));
+    for Header { id, .. } in doomed {
         repository.put(&pending_path(id), Bytes::new()).await?;
         repository.delete(&manifest_path(id)).await?;
         repository.delete_data(id, &[]).await?;
-        repository.delete(&pending_path(id)).await?;
+        // Such a bucket also locks the new marker. A later expiry removes it.
+        if let Err(error) = repository.delete(&pending_path(id)).await {
+            warnings.push(warning(error.message));
+        }
     }
+    Ok(manifests)
+}
+
+/// Deletes old markers, and the data of those whose backups were never finished.
+async fn remove_markers(
+    repository: &Repository,
+    now: Timestamp,
+    in_use: &[Header],
+) -> SqlResult<()> {
     let oldest = id_prefix(now.saturating_sub(ABANDONED_AFTER));
     for id in repository.ids_in("pending").await? {
         if id < oldest && in_use.iter().all(|used| used.id != id) {
-            if repository.get(&manifest_path(&id)).await?.is_none() {
+            if !repository.exists(&manifest_path(&id)).await? {
                 repository.delete_data(&id, &[]).await?;
             }
             repository.delete(&pending_path(&id)).await?;
         }
     }
-    Ok(manifests)
+    Ok(())
 }

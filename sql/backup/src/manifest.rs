@@ -13,6 +13,10 @@ use crate::spans::Span;
 
 const MAGIC: &[u8] = b"MRDNBAK";
 const VERSION: u8 = 1;
+/// Enough for the file list of a full backup of about 10 TB.
+pub(crate) const MAX_MANIFEST_BYTES: u64 = 256 << 20;
+/// The most increments in a chain, without the one that closes it. A restore merges all at once.
+pub(crate) const MAX_INCREMENTS: usize = 200;
 /// The form of a backup's ID. A zero stands for any hexadecimal digit.
 const ID_PATTERN: &str = "00000000-000000.000-000000000000";
 
@@ -80,6 +84,18 @@ pub(crate) struct File {
 pub(crate) struct FileList {
     #[prost(message, repeated, tag = "1")]
     pub(crate) files: Vec<File>,
+    /// In a manifest, the positions that sequences reached after the backup's end (`sequences`).
+    #[prost(message, repeated, tag = "240")]
+    pub(crate) sequences: Vec<Record>,
+}
+
+/// A key with its value.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Record {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(crate) key: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(crate) value: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -135,6 +151,15 @@ impl Scope {
         self.databases.is_empty()
     }
 
+    /// Returns whether a backup of this scope holds all the objects that `other` names.
+    pub(crate) fn includes(&self, other: &Scope) -> bool {
+        let has_databases =
+            !other.is_cluster() && other.databases.iter().all(|name| self.databases.contains(name));
+        let has_tables =
+            !other.tables.is_empty() && other.tables.iter().all(|name| self.tables.contains(name));
+        self.is_cluster() || has_databases && (self.tables.is_empty() || has_tables)
+    }
+
     pub(crate) fn describe(&self) -> String {
         let databases: Vec<_> = self.databases.iter().map(|name| quoted_identifier(name)).collect();
         let Some(database) = databases.first() else { return "CLUSTER".to_owned() };
@@ -166,14 +191,25 @@ impl File {
 }
 
 impl Manifest {
-    pub(crate) fn encode(env: &Env, cipher: &Cipher, header: &Header, list: FileList) -> Bytes {
+    /// Fails if a restore would refuse the manifest for its size.
+    pub(crate) fn encode(
+        env: &Env,
+        cipher: &Cipher,
+        header: &Header,
+        list: FileList,
+    ) -> SqlResult<Bytes> {
         let header = header.encode_to_vec();
         let sealed = cipher.seal(env, &header, list.encode_to_vec());
         let public = |file: File| File { first_key: Vec::new(), last_key: Vec::new(), ..file };
         let stored = Stored { header, files: list.files.into_iter().map(public).collect(), sealed };
         let mut bytes = [MAGIC, &[VERSION], &stored.encode_to_vec()].concat();
         bytes.extend(checksum(&bytes));
-        bytes.into()
+        if bytes.len() as u64 > MAX_MANIFEST_BYTES {
+            let text = format!("the backup's manifest would exceed {MAX_MANIFEST_BYTES} bytes");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
+                .hint("Back up databases or tables separately."));
+        }
+        Ok(bytes.into())
     }
 
     pub(crate) fn decode(id: &str, bytes: &[u8]) -> SqlResult<Manifest> {
@@ -190,7 +226,9 @@ impl Manifest {
             Ok(Manifest { header: Header::decode(&stored.header[..])?, stored })
         });
         let is_valid = |Manifest { header, .. }: &Manifest| {
-            header.id == id && header.ancestors.iter().all(|id| is_id(id))
+            header.id == id
+                && header.ancestors.len() <= MAX_INCREMENTS + 1
+                && header.ancestors.iter().all(|id| is_id(id))
         };
         manifest.ok().filter(is_valid).ok_or_else(|| damaged(&path, "does not describe its backup"))
     }
@@ -201,13 +239,13 @@ impl Manifest {
     }
 
     /// Returns the files with their keys, and authenticates an encrypted backup's header.
-    pub(crate) fn open(&self, cipher: &Cipher) -> SqlResult<Vec<File>> {
+    pub(crate) fn open(&self, cipher: &Cipher) -> SqlResult<FileList> {
         let Some(list) = cipher.open(&self.stored.header, self.stored.sealed.clone()) else {
             let text = format!("wrong passphrase for backup {}", self.header.id);
             return Err(SqlError::new(SqlState::INVALID_PASSWORD, text));
         };
         let list = FileList::decode(&list[..]);
-        Ok(list.map_err(|_| damaged(&manifest_path(&self.header.id), "cannot be decoded"))?.files)
+        list.map_err(|_| damaged(&manifest_path(&self.header.id), "cannot be decoded"))
     }
 
     /// Checks a statement's passphrase, or its absence.

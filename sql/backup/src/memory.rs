@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sql_statement::object_store::{
-    Location, ObjectStore, ObjectStores, Request, StoreError, Tuning,
+    Download, Location, ObjectStore, ObjectStores, Request, StoreError, Tuning,
 };
 use txn::Env;
 
@@ -21,6 +21,8 @@ pub struct MemoryState {
     pub failure_percent: u64,
     /// The longest time that a request takes.
     pub latency_ms: u64,
+    /// The store refuses to delete or overwrite a file.
+    pub is_write_once: bool,
 }
 
 /// A simulated store. Clones share its state.
@@ -39,6 +41,15 @@ impl MemoryStore {
     }
 }
 
+impl MemoryState {
+    fn check_writable(&self, path: &str) -> Result<(), StoreError> {
+        match self.is_write_once && self.files.contains_key(path) {
+            true => Err(StoreError { message: "the file is locked".into(), is_transient: false }),
+            false => Ok(()),
+        }
+    }
+}
+
 #[derive(Clone)]
 struct Client {
     store: MemoryStore,
@@ -50,7 +61,7 @@ impl Client {
     fn request<'a, T: 'a>(
         &'a self,
         path: &'a str,
-        apply: impl FnOnce(&mut BTreeMap<String, Bytes>, String) -> T + Send + 'a,
+        apply: impl FnOnce(&mut MemoryState, String) -> Result<T, StoreError> + Send + 'a,
     ) -> Request<'a, T> {
         let latency = self.env.rng.below(self.store.state().latency_ms + 1);
         Box::pin(async move {
@@ -58,9 +69,9 @@ impl Client {
             let mut state = self.store.state();
             let fails = self.env.rng.below(100) < state.failure_percent;
             let applies = !fails || self.env.rng.below(2) == 0;
-            let result = applies.then(|| apply(&mut state.files, format!("{}/{path}", self.root)));
+            let result = applies.then(|| apply(&mut state, format!("{}/{path}", self.root)));
             let error = || StoreError { message: "simulated failure".into(), is_transient: true };
-            result.filter(|_| !fails).ok_or_else(error)
+            result.filter(|_| !fails).ok_or_else(error)?
         })
     }
 }
@@ -78,27 +89,43 @@ impl ObjectStores for Client {
 
 impl ObjectStore for Client {
     fn put<'a>(&'a self, path: &'a str, contents: Bytes) -> Request<'a, ()> {
-        self.request(path, move |files, path| drop(files.insert(path, contents)))
+        self.request(path, move |state, path| {
+            state.check_writable(&path)?;
+            state.files.insert(path, contents);
+            Ok(())
+        })
     }
 
-    fn get<'a>(&'a self, path: &'a str) -> Request<'a, Option<Bytes>> {
-        self.request(path, |files, path| files.get(&path).cloned())
+    fn get<'a>(&'a self, path: &'a str, max_bytes: u64) -> Request<'a, Download> {
+        self.request(path, move |state, path| {
+            Ok(match state.files.get(&path) {
+                Some(file) if file.len() as u64 > max_bytes => {
+                    Download::TooLarge(file.len() as u64)
+                }
+                Some(file) => Download::Contents(file.clone()),
+                None => Download::Missing,
+            })
+        })
     }
 
     fn list<'a>(&'a self, directory: &'a str) -> Request<'a, Vec<(String, Option<u64>)>> {
-        self.request(directory, |files, directory| {
-            let entries = files.iter().filter_map(|(path, contents)| {
+        self.request(directory, |state, directory| {
+            let entries = state.files.iter().filter_map(|(path, contents)| {
                 let name = path.strip_prefix(&directory)?.strip_prefix('/')?;
                 Some(match name.split_once('/') {
                     Some((subdirectory, _)) => (subdirectory.to_owned(), None),
                     None => (name.to_owned(), Some(contents.len() as u64)),
                 })
             });
-            entries.collect::<BTreeMap<_, _>>().into_iter().collect()
+            Ok(entries.collect::<BTreeMap<_, _>>().into_iter().collect())
         })
     }
 
     fn delete<'a>(&'a self, path: &'a str) -> Request<'a, ()> {
-        self.request(path, |files, path| drop(files.remove(&path)))
+        self.request(path, |state, path| {
+            state.check_writable(&path)?;
+            state.files.remove(&path);
+            Ok(())
+        })
     }
 }

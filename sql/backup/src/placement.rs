@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::database::{Database, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::definition::FIRST_USER_OID;
 use sql_catalog::descriptor::family::Strategy;
 use sql_catalog::descriptor::roles::Roles;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
+use sql_catalog::descriptor::sequence::SequenceState;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::system::{LARGE_OBJECT_COMMENT, PUBLIC, ZONE_LABEL, part_oids};
 use sql_exec::{OrSql, row};
@@ -22,13 +23,16 @@ use sql_schema::zone::PARAMETERS;
 use sql_schema::{databases, schedules};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{SqlType, UserType};
+use txn::cluster_settings::Values;
 use txn::db::Txn;
-use txn::zone_config::ZoneConfig;
+use txn::zone_config::{self, ZoneConfig};
 
 use crate::errors::refused;
 use crate::rewrite::{Rewriter, allocated_id, ids_in};
 use crate::roles::RoleMerge;
+use crate::schedules::{PlacedSchedules, ScheduleMerge};
 use crate::selection::{self, Descriptors};
+use crate::sequences;
 use crate::source::Source;
 use crate::state::{DatabasePlan, RestorePlan};
 
@@ -38,6 +42,11 @@ pub(crate) struct Placement {
     /// The cluster's roles afterwards.
     pub(crate) roles: Roles,
     pub(crate) rewriter: Rewriter,
+    pub(crate) schedules: PlacedSchedules,
+    /// The source's cluster settings that the cluster has not set itself.
+    pub(crate) settings: Values,
+    /// The existing sequences that restored tables use, with the positions of their namesakes.
+    shared_sequences: Vec<(QualifiedTableId, SequenceState)>,
 }
 
 struct PlacedDatabase {
@@ -53,7 +62,11 @@ struct PlacedDatabase {
 /// Reads the part of the source's catalog that a plan needs.
 pub(crate) async fn read_image(source: &Source<'_>, plan: &RestorePlan) -> SqlResult<Image> {
     let mut spans = Vec::new();
+    if plan.is_cluster && !plan.skips_settings {
+        spans.push(row::prefix_span(&zone_config::settings_key()));
+    }
     for database in &plan.databases {
+        spans.push(image::schedule_span(Some(DatabaseId(database.source))));
         spans.extend(image::database_spans(DatabaseId(database.source), None));
     }
     source.image(spans).await
@@ -69,7 +82,10 @@ impl Placement {
     ) -> SqlResult<Placement> {
         let ids = plan.old_ids.iter().copied().zip(plan.first_id..).collect();
         let mut rewriter = Rewriter { ids, ..Rewriter::default() };
-        let mut roles = RoleMerge::new(plan, image.roles()?, roles, &mut rewriter);
+        let (old_roles, mut shared_sequences) = (image.roles()?, Vec::new());
+        let mut schedules =
+            ScheduleMerge::new(txn, image, plan, [old_roles.clone(), roles.clone()]);
+        let mut roles = RoleMerge::new(plan, old_roles, roles, &mut rewriter);
         let (sources, shared) = (image.databases()?, image.contents(SHARED)?.comments);
         let (mut databases, is_whole) = (Vec::new(), plan.tables.is_empty());
         for target in &plan.databases {
@@ -80,6 +96,7 @@ impl Placement {
                 None => (new_database(plan, target, from), Contents::default()),
             };
             let mut source = image.contents(from.id)?;
+            schedules.add_statements(txn, target, &mut rewriter).await?;
             if is_whole && !existing.descriptors.is_empty() {
                 if plan.is_cluster
                     && source.descriptors.is_empty()
@@ -101,8 +118,11 @@ impl Placement {
                 let all = source.descriptors.keys().copied().collect();
                 selection::isolate(&mut source.descriptors, &all);
             } else {
-                select_tables(&mut source, &existing, plan, &mut rewriter)?;
+                for (old, new) in select_tables(&mut source, &existing, plan, &mut rewriter)? {
+                    shared_sequences.extend(image.sequence(old)?.map(|(_, state)| (new, state)));
+                }
             }
+            schedules.add_ttl(target, &source.descriptors, &rewriter)?;
             let contents = renumbered(&source, database.id, is_whole, &mut rewriter)?;
             contents.check_names(&existing).map_err(|error| {
                 error.hint("Drop it, or restore under another name or into another database.")
@@ -123,7 +143,13 @@ impl Placement {
         if plan.first_id != 0 && lacks_id {
             return Err(refused("an object that the restore needs was dropped while it ran"));
         }
-        Ok(Placement { databases, roles, rewriter })
+        let (schedules, settings) = (schedules.finish(), new_settings(txn, image).await?);
+        Ok(Placement { databases, roles, rewriter, schedules, settings, shared_sequences })
+    }
+
+    /// Returns the restored objects as they were.
+    pub(crate) fn originals(&self) -> impl Iterator<Item = &TableDescriptor> {
+        self.databases.iter().flat_map(|placed| placed.originals.values())
     }
 
     /// Returns each table that has rows, as it was and as it will be.
@@ -159,8 +185,25 @@ impl Placement {
                 }
             }
         }
-        Ok(())
+        for (id, position) in &self.shared_sequences {
+            sequences::catch_up(txn, *id, *position).await?;
+        }
+        if !self.settings.is_empty() {
+            txn.add_settings(self.settings.clone()).await.or_sql()?;
+        }
+        self.schedules.publish(txn, now).await
     }
+}
+
+/// Returns the image's cluster settings, without those that the cluster has set itself.
+async fn new_settings(txn: &mut Txn, image: &Image) -> SqlResult<Values> {
+    let row = image.0.get(&zone_config::settings_key());
+    let mut settings = zone_config::decode_settings(row).or_sql()?;
+    if !settings.is_empty() {
+        let own = zone_config::read_settings(txn).await.or_sql()?;
+        settings.retain(|name, _| !own.contains_key(name));
+    }
+    Ok(settings)
 }
 
 /// Returns the target database if it exists. Fails if that has changed since the statement.
@@ -186,12 +229,13 @@ fn new_database(plan: &RestorePlan, target: &DatabasePlan, from: &Database) -> D
 }
 
 /// Reduces `source` to the plan's tables and those of their dependencies that the target lacks.
+/// Returns the other dependencies, each with the existing object that replaces it.
 fn select_tables(
     source: &mut Contents,
     existing: &Contents,
     plan: &RestorePlan,
     rewriter: &mut Rewriter,
-) -> SqlResult<()> {
+) -> SqlResult<Vec<(QualifiedTableId, QualifiedTableId)>> {
     let all = &mut source.descriptors;
     let chosen = selection::with_parts(all, &plan.tables);
     if !plan.skips_foreign_keys {
@@ -228,7 +272,7 @@ fn select_tables(
         kept.insert(old.id.0);
     }
     source.comments.retain(|(oid, _), _| !kept.contains(oid));
-    Ok(())
+    Ok(reused.iter().map(|(old, new)| (old.place(), new.place())).collect())
 }
 
 /// Makes the `restored` objects use existing ones, if those read the same rows in the same way.
@@ -309,7 +353,7 @@ fn renumbered(
     let mut owned: BTreeSet<u32> = schemas.values().copied().collect();
     schemas.values_mut().for_each(|oid| rewriter.id(oid));
     attachments.retain(|attachment| descriptors.contains_key(&attachment.owner));
-    attachments.iter_mut().for_each(|attachment| rewriter.id(&mut attachment.owner.0));
+    attachments.iter_mut().for_each(|attachment| attachment.renumber(|oid| rewriter.mapped(oid)));
     let mut new = Contents { schemas, lacks_public, attachments, ..Contents::default() };
     for mut table in descriptors.into_values() {
         owned.extend(ids_in(&table)?);

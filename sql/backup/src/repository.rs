@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sql_statement::engine::SqlEngine;
-use sql_statement::object_store::{Location, ObjectStore, Request, Tuning};
+use sql_statement::object_store::{Download, Location, ObjectStore, Request, StoreError, Tuning};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Env;
 
+use crate::data_file::MAX_FILE_BYTES;
 use crate::errors::{damaged, invalid, missing};
-use crate::location;
-use crate::manifest::{File, Manifest, checksum, is_id, manifest_path};
+use crate::manifest::{File, MAX_MANIFEST_BYTES, Manifest, checksum, is_id, manifest_path};
+use crate::{location, spans};
 
 /// How long a statement retries a request. A wrong endpoint should be reported soon.
 pub(crate) const STATEMENT_RETRIES: Duration = Duration::from_secs(3);
@@ -68,16 +69,39 @@ impl Repository {
         }
     }
 
+    /// Writes a file whose path determines its meaning, so an existing one need not be replaced.
     pub(crate) async fn put(&self, path: &str, contents: Bytes) -> SqlResult<()> {
-        self.retry(("write", path), || self.store.put(path, contents.clone())).await
+        self.retry(("write", path), || Box::pin(self.try_put(path, contents.clone()))).await
     }
 
-    pub(crate) async fn get(&self, path: &str) -> SqlResult<Option<Bytes>> {
-        self.retry(("read", path), || self.store.get(path)).await
+    async fn try_put(&self, path: &str, contents: Bytes) -> Result<(), StoreError> {
+        let error = match self.store.put(path, contents).await {
+            Err(error) if !self.is_directory => error,
+            // In a directory, a file can exist without being durable.
+            result => return result,
+        };
+        // A write-once bucket refuses to repeat a write that has taken effect.
+        match self.store.get(path, 0).await {
+            Ok(Download::Missing) => Err(error),
+            Ok(_) => Ok(()),
+            Err(other) => {
+                Err(StoreError { is_transient: error.is_transient || other.is_transient, ..error })
+            }
+        }
     }
 
+    async fn get(&self, path: &str, max_bytes: u64) -> SqlResult<Download> {
+        self.retry(("read", path), || self.store.get(path, max_bytes)).await
+    }
+
+    pub(crate) async fn exists(&self, path: &str) -> SqlResult<bool> {
+        Ok(self.get(path, 0).await? != Download::Missing)
+    }
+
+    /// Gives up soon even in a job, because some servers refuse a deletion with a generic error.
     pub(crate) async fn delete(&self, path: &str) -> SqlResult<()> {
-        self.retry(("delete", path), || self.store.delete(path)).await
+        let impatient = Repository { retry_for: STATEMENT_RETRIES, ..self.clone() };
+        impatient.retry(("delete", path), || self.store.delete(path)).await
     }
 
     /// Lists the backup IDs in a directory, and ignores all other names.
@@ -125,7 +149,11 @@ impl Repository {
 
     pub(crate) async fn manifest(&self, id: &str) -> SqlResult<Manifest> {
         let path = manifest_path(id);
-        Manifest::decode(id, &self.get(&path).await?.ok_or_else(|| missing(&path))?)
+        match self.get(&path, MAX_MANIFEST_BYTES).await? {
+            Download::Contents(bytes) => Manifest::decode(id, &bytes),
+            Download::TooLarge(size) => Err(too_large(&path, size, MAX_MANIFEST_BYTES)),
+            Download::Missing => Err(missing(&path)),
+        }
     }
 
     /// Returns a backup's ancestors and itself, and checks that they leave no gap.
@@ -137,7 +165,10 @@ impl Repository {
         chain.push(last);
         let mut reached = 0;
         for Manifest { header, .. } in &chain {
-            if header.start != reached || header.spans != chain[0].header.spans {
+            // The increment that closes a chain may add spans.
+            let has_spans =
+                chain[0].header.spans.iter().all(|span| spans::cover(&header.spans, &span.range()));
+            if header.start != reached || !has_spans {
                 return Err(damaged(&manifest_path(&header.id), "does not continue its chain"));
             }
             reached = header.end;
@@ -161,7 +192,14 @@ impl Repository {
 
     pub(crate) async fn read(&self, id: &str, file: &File) -> SqlResult<Bytes> {
         let path = file.path(id);
-        let bytes = self.get(&path).await?.ok_or_else(|| missing(&path))?;
+        let bytes = match self.get(&path, file.bytes.min(MAX_FILE_BYTES)).await? {
+            Download::Contents(bytes) => bytes,
+            Download::TooLarge(size) => {
+                check_size(id, file, Some(size))?;
+                return Err(too_large(&path, size, MAX_FILE_BYTES));
+            }
+            Download::Missing => return Err(missing(&path)),
+        };
         check_size(id, file, Some(bytes.len() as u64))?;
         if file.checksum != checksum(&bytes) {
             return Err(damaged(&path, "is altered: wrong checksum"));
@@ -179,6 +217,10 @@ impl Repository {
         }
         Ok(())
     }
+}
+
+fn too_large(path: &str, size: u64, limit: u64) -> SqlError {
+    damaged(path, &format!("is altered: {size} bytes exceed the limit of {limit}"))
 }
 
 fn check_size(id: &str, file: &File, found: Option<u64>) -> SqlResult<()> {

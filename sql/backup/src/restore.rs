@@ -6,29 +6,35 @@ use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::roles::Roles;
 use sql_ddl::SchemaChanger;
 use sql_exec::{OrSql, large_object, row, store};
-use sql_schema::jobs;
 use sql_schema::store::roles_now;
+use sql_schema::{image, jobs};
 use sql_statement::context::StatementContext;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::TxnOptions;
 use txn::ingest::{Existing, IngestError, IngestOptions, Ingester};
 
-use crate::errors::refused;
-use crate::large_objects;
+use crate::errors::{listed, notice, refused};
 use crate::placement::{Placement, read_image};
 use crate::rekey::Rekeyer;
 use crate::repository::{JOB_RETRIES, tuning};
 use crate::source::Source;
-use crate::spans;
 use crate::state::{JobState, RestorePlan};
+use crate::{large_objects, sequences, spans};
 
-/// Checks that the plan can be published, and allocates its IDs. Returns the roles that it adds.
+/// What a restore will do, for its client.
+pub(crate) struct Outlook {
+    /// The number of tables, partitions and materialized views.
+    pub(crate) tables: usize,
+    pub(crate) notices: Vec<SqlError>,
+}
+
+/// Checks that the plan can be published, and allocates its IDs.
 pub(crate) async fn prepare(
     cx: &mut StatementContext<'_>,
     source: &Source<'_>,
     plan: &mut RestorePlan,
-) -> SqlResult<Vec<String>> {
+) -> SqlResult<Outlook> {
     let (image, db) = (read_image(source, plan).await?, &cx.session.engine.db);
     let roles = roles_now(db).await?.unwrap_or_default();
     let (mut txn, existing_roles) = (db.begin(TxnOptions::default()), roles.roles.len());
@@ -39,10 +45,31 @@ pub(crate) async fn prepare(
             return Err(refused(format!("the backup has no rows of table \"{}\"", table.name)));
         }
     }
+    for sequence in placement.originals().filter(|object| object.sequence().is_some()) {
+        let [_, state] = image::sequence_keys(sequence.place());
+        if !source.covers(&row::prefix_span(&state)) {
+            return Err(refused(format!(
+                "the backup has no position of sequence \"{}\"",
+                sequence.name
+            )));
+        }
+    }
+    let mut outlook = Outlook { tables: placement.tables().len(), notices: Vec::new() };
+    for role in placement.roles.roles.iter().skip(existing_roles).filter(|_| !plan.is_cluster) {
+        outlook
+            .notices
+            .push(notice(format!("creating the missing role \"{}\" with NOLOGIN", role.name)));
+    }
+    if !placement.settings.is_empty() {
+        let names = listed(&Vec::from_iter(placement.settings.into_keys()));
+        let hint = "Check with SHOW CLUSTER SETTINGS that they suit this cluster.";
+        outlook.notices.push(notice(format!("restoring cluster settings: {names}")).hint(hint));
+    }
+    outlook.notices.extend(placement.schedules.notices);
     plan.old_ids = placement.rewriter.seen.into_iter().collect();
     // One more ID marks the end of the tables' keys.
     plan.first_id = cx.open.catalog.allocate(plan.old_ids.len() as u32 + 1).await?;
-    Ok(placement.roles.roles.into_iter().skip(existing_roles).map(|role| role.name).collect())
+    Ok(outlook)
 }
 
 async fn source<'e>(state: &JobState<'e>, plan: &RestorePlan) -> SqlResult<Source<'e>> {
@@ -123,7 +150,11 @@ pub(crate) async fn complete(
     plan: &RestorePlan,
     cx: &mut StatementContext<'_>,
 ) -> SqlResult<()> {
-    let image = read_image(&source(state, plan).await?, plan).await?;
+    let source = source(state, plan).await?;
+    let mut image = read_image(&source, plan).await?;
+    let databases: Vec<_> =
+        plan.databases.iter().map(|database| DatabaseId(database.source)).collect();
+    Box::pin(sequences::advance(&source, &mut image, &databases)).await?;
     cx.open.txn.catch_up().await.or_sql()?;
     let before: Roles = cx.roles().await?.and_then(|all| all.roles().cloned()).unwrap_or_default();
     let placement =

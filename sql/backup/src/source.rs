@@ -14,7 +14,7 @@ use txn::{Mutant, Timestamp};
 
 use crate::data_file::Reader;
 use crate::encryption::Cipher;
-use crate::manifest::{File, Header};
+use crate::manifest::{File, FileList, Header, Record};
 use crate::repository::{Repository, tuning};
 use crate::spans::{self, Span};
 use crate::task::{self, Task};
@@ -24,7 +24,7 @@ const PAGE_BYTES: usize = 4 << 20;
 
 /// The state of a cluster at one timestamp.
 pub(crate) struct Source<'e> {
-    engine: &'e SqlEngine,
+    pub(crate) engine: &'e SqlEngine,
     pub(crate) at: Timestamp,
     /// `None` for this cluster.
     chain: Option<Chain>,
@@ -33,7 +33,25 @@ pub(crate) struct Source<'e> {
 struct Chain {
     repository: Repository,
     cipher: Cipher,
-    backups: Vec<(Header, Vec<File>)>,
+    backups: Vec<(Header, FileList)>,
+}
+
+impl Chain {
+    /// Returns a cursor before the files of one backup that have keys in `spans`.
+    fn layer(&self, (header, list): &(Header, FileList), spans: &[Span]) -> Layer {
+        let files = list.files.iter();
+        let files = files.filter(|file| spans::overlap(spans, &file.first_key, &file.last_key));
+        Layer {
+            repository: self.repository.clone(),
+            cipher: self.cipher,
+            id: header.id.clone(),
+            files: files.cloned().collect(),
+            // A long chain must not hold several files for each of its increments.
+            read_ahead: if header.ancestors.is_empty() { 2 } else { 0 },
+            downloads: VecDeque::new(),
+            reader: Reader::default(),
+        }
+    }
 }
 
 impl<'e> Source<'e> {
@@ -59,8 +77,35 @@ impl<'e> Source<'e> {
 
     /// Returns whether the source has all the keys of a span.
     pub(crate) fn covers(&self, range: &Range<Bytes>) -> bool {
-        let mut backups = self.chain.iter().flat_map(|chain| chain.backups.first());
+        let mut backups = self.chain.iter().flat_map(|chain| chain.backups.last());
         backups.all(|(header, _)| spans::cover(&header.spans, range))
+    }
+
+    pub(crate) fn is_cluster(&self) -> bool {
+        self.chain.is_none()
+    }
+
+    /// Visits the values in `spans` that a chain knows from after the source's time, each key's in
+    /// the order of their writes. These are the rest of the last increment, and then the positions
+    /// of sequences in its manifest.
+    pub(crate) async fn visit_later(
+        &self,
+        spans: &[Span],
+        mut visit: impl FnMut(&[u8], &[u8]) -> SqlResult<()>,
+    ) -> SqlResult<()> {
+        let Some(chain) = &self.chain else { return Ok(()) };
+        let Some(last @ (header, list)) = chain.backups.last() else { return Ok(()) };
+        let mut layer = chain.layer(last, spans);
+        while header.end() > self.at && (layer.reader.advance()? || layer.next_file().await?) {
+            let version = &layer.reader;
+            if version.ts > self.at.raw()
+                && spans::overlap(spans, &version.key, &version.key)
+                && let Some(value) = version.value()
+            {
+                visit(&version.key, value)?;
+            }
+        }
+        list.sequences.iter().try_for_each(|Record { key, value }| visit(key, value))
     }
 
     /// Reads the shared part of the catalog, and `more` of it.
@@ -75,7 +120,7 @@ impl<'e> Source<'e> {
 
     pub(crate) async fn scan(&self, spans: Vec<Span>) -> SqlResult<Scan> {
         let page_rows = tuning(self.engine).page_rows;
-        let Some(Chain { repository, cipher, backups }) = &self.chain else {
+        let Some(chain) = &self.chain else {
             let unread = spans.into_iter().map(|span| span.start..span.end).collect();
             let db = self.engine.db.clone();
             return Ok(Scan::Cluster(Box::new(ClusterScan { db, at: self.at, unread, page_rows })));
@@ -83,25 +128,25 @@ impl<'e> Source<'e> {
         let ignores_time = self.engine.env.mutation(Mutant::RestoreIgnoresTime);
         let at = if ignores_time { u64::MAX } else { self.at.raw() };
         let mut merge = Merge { spans, at, page_rows, ..Merge::default() };
-        for (header, files) in backups {
-            let mut files = VecDeque::from(files.clone());
-            files.retain(|file| spans::overlap(&merge.spans, &file.first_key, &file.last_key));
-            let mut layer = Layer {
-                repository: repository.clone(),
-                cipher: *cipher,
-                id: header.id.clone(),
-                files,
-                // A long chain must not hold several files for each of its increments.
-                read_ahead: if header.ancestors.is_empty() { 2 } else { 0 },
-                downloads: VecDeque::new(),
-                reader: Reader::default(),
-            };
+        for backup in &chain.backups {
+            let mut layer = chain.layer(backup, &merge.spans);
             if layer.next_file().await? {
                 merge.heads.insert((layer.reader.key.clone(), merge.layers.len()));
                 merge.layers.push(layer);
             }
         }
         Ok(Scan::Backup(Box::new(merge)))
+    }
+}
+
+/// Returns `as_of`, or else a timestamp that covers every commit acknowledged so far.
+pub(crate) async fn snapshot_time(
+    engine: &SqlEngine,
+    as_of: Option<Timestamp>,
+) -> SqlResult<Timestamp> {
+    match as_of {
+        Some(ts) => Ok(ts),
+        None => Box::pin(engine.db.begin(TxnOptions::default()).export_snapshot()).await.or_sql(),
     }
 }
 

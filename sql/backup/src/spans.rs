@@ -14,6 +14,12 @@ pub(crate) struct Span {
     pub(crate) end: Bytes,
 }
 
+impl Span {
+    pub(crate) fn range(&self) -> Range<Bytes> {
+        self.start.clone()..self.end.clone()
+    }
+}
+
 /// Sorts spans, and joins those that touch.
 pub(crate) fn merged(mut ranges: Vec<Range<Bytes>>) -> Vec<Span> {
     ranges.sort_by(|a, b| a.start.cmp(&b.start));
@@ -41,5 +47,13 @@ pub(crate) fn overlap(spans: &[Span], first: &[u8], last: &[u8]) -> bool {
 }
 
 pub(crate) fn cover(spans: &[Span], range: &Range<Bytes>) -> bool {
-    spans.iter().any(|span| span.start <= range.start && range.end <= span.end)
+    let at = spans.partition_point(|span| span.end <= range.start);
+    spans.get(at).is_some_and(|span| span.start <= range.start && range.end <= span.end)
+}
+
+/// Returns the parts of the spans that lie in `range`.
+pub(crate) fn within(spans: &[Span], range: &Range<Bytes>) -> Vec<Span> {
+    let inside =
+        resumed(spans, Some(&range.start)).into_iter().filter(|span| span.start < range.end);
+    inside.map(|span| Span { start: span.start, end: span.end.min(range.end.clone()) }).collect()
 }

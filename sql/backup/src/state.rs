@@ -42,6 +42,9 @@ pub(crate) struct Plan {
     /// The number of chains that the expiry after a backup spares.
     #[prost(uint64, optional, tag = "5")]
     pub(crate) keep: Option<u64>,
+    /// The full backup that the job takes after `header`, which closes the previous chain.
+    #[prost(message, optional, tag = "240")]
+    pub(crate) successor: Option<Header>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -68,6 +71,11 @@ pub(crate) struct RestorePlan {
     pub(crate) old_ids: Vec<u32>,
     #[prost(uint32, tag = "9")]
     pub(crate) first_id: u32,
+    /// Schedules that were active in the source are not paused.
+    #[prost(bool, tag = "240")]
+    pub(crate) resumes_schedules: bool,
+    #[prost(bool, tag = "241")]
+    pub(crate) skips_settings: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -105,11 +113,20 @@ pub(crate) struct Access {
     pub(crate) location: String,
     #[prost(bytes = "vec", tag = "2")]
     key: Vec<u8>,
+    /// The key of [`Plan::successor`].
+    #[prost(bytes = "vec", tag = "240")]
+    successor_key: Vec<u8>,
 }
 
 impl Access {
     pub(crate) fn new(location: &str, cipher: Cipher) -> Self {
-        Access { location: location.to_owned(), key: cipher.0.map(Vec::from).unwrap_or_default() }
+        let key = cipher.0.map(Vec::from).unwrap_or_default();
+        Access { location: location.to_owned(), key, successor_key: Vec::new() }
+    }
+
+    /// Returns the access of a job that first writes an increment with another key.
+    pub(crate) fn preceded_by(self, cipher: Cipher) -> Self {
+        Access { successor_key: self.key, ..Access::new(&self.location, cipher) }
     }
 
     pub(crate) fn cipher(&self) -> Cipher {
@@ -198,6 +215,32 @@ impl<'e> JobState<'e> {
         if owns { Ok(()) } else { Err(replaced()) }
     }
 
+    /// Fails unless `txn` sees this runner's progress and plan. They were read separately, and a step
+    /// with an unknown outcome may have moved on to the successor in between.
+    pub(crate) async fn check_current(&self, txn: &mut Txn) -> SqlResult<()> {
+        let stored = jobs::read_in(txn, self.job.key()).await.or_sql()?;
+        let plan = txn.get(key(PLAN, self.job.id)).await.or_sql()?;
+        let plan = plan.map(|bytes| codec::decode::<Plan>(&bytes)).transpose()?;
+        let is_current =
+            |job: &Job| job.progress == self.job.progress && plan.as_ref() == Some(&self.plan);
+        self.check_runner(stored.filter(is_current).as_ref())
+    }
+
+    /// Starts a full backup: the plan's successor, or else one in place of the current increment.
+    pub(crate) fn start_full(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        let full = match self.plan.successor.take() {
+            Some(successor) => {
+                self.access.key = std::mem::take(&mut self.access.successor_key);
+                successor
+            }
+            None => Header { ancestors: Vec::new(), start: 0, ..self.header()?.clone() },
+        };
+        self.plan.header = Some(full);
+        let progress = &mut self.job.progress;
+        (progress.rows, progress.is_through, progress.next) = (0, false, Some(Bytes::new()));
+        self.put_plan(txn)
+    }
+
     /// Begins a checkpoint. Fails if an earlier one with an unknown outcome has committed since.
     pub(crate) async fn begin_checkpoint(&self) -> SqlResult<Txn> {
         let mut txn = self.engine.db.begin(TxnOptions::default());
@@ -253,6 +296,7 @@ pub(crate) async fn backups_in_use(engine: &SqlEngine) -> SqlResult<Vec<Header>>
     let span = prefix_span(&keys::backup_state(PLAN, &[]));
     let mut txn = engine.db.begin(TxnOptions::default());
     let rows = txn.scan(span.start, span.end, u32::MAX as usize).await.or_sql()?;
-    let headers = rows.iter().map(|row| codec::decode::<Plan>(&row.value).map(|plan| plan.header));
-    headers.filter_map(Result::transpose).collect()
+    let plans: Vec<Plan> =
+        rows.iter().map(|row| codec::decode(&row.value)).collect::<SqlResult<_>>()?;
+    Ok(plans.into_iter().flat_map(|plan| [plan.header, plan.successor]).flatten().collect())
 }

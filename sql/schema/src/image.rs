@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::database::{Database, DatabaseId, QualifiedTableId};
 use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::roles::{ROLES, Roles};
+use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceState};
 use sql_catalog::descriptor::{Object, ObjectKind, TableDescriptor, TableId};
 use sql_catalog::system::{PUBLIC, is_temporary_schema};
 use sql_exec::OrSql;
@@ -20,8 +21,12 @@ use txn::rows::Row;
 
 use crate::comments::{self, Comment, Place, SHARED};
 use crate::keys::{self, PER_DATABASE, RestoredAs};
+use crate::schedules::Schedule;
 use crate::store::{DROPPED, names_of};
-use crate::{MAX_TABLES, codec, databases, links};
+use crate::{MAX_TABLES, codec, databases, links, salvage, statistics};
+
+/// Exceeds the number of values that one write of a sequence's state reserves without CACHE.
+const LARGEST_RESERVATION: u64 = 4_096;
 
 fn range((start, end): (Bytes, Bytes)) -> Range<Bytes> {
     start..end
@@ -56,6 +61,38 @@ pub fn database_spans(database: DatabaseId, only: Option<&[TableId]>) -> Vec<Ran
     spans.into_iter().map(range).collect()
 }
 
+/// The span of a database's sequence states.
+pub fn sequence_span(database: DatabaseId) -> Range<Bytes> {
+    range(keys::states(database))
+}
+
+/// The keys of a sequence's descriptor and of its state.
+pub fn sequence_keys(QualifiedTableId { database, id }: QualifiedTableId) -> [Bytes; 2] {
+    [keys::descriptor(database, id), keys::state(database, id)]
+}
+
+/// Returns the sequence whose state has this key.
+pub fn sequence_of(key: &[u8]) -> Option<QualifiedTableId> {
+    let id = keys::table_of(key)?;
+    let named = DatabaseId(u32::from_be_bytes(*key.get(2..)?.first_chunk()?));
+    let mut databases = [DatabaseId::FIRST, named].into_iter();
+    databases.find(|database| keys::state(*database, id) == key).map(|database| database.place(id))
+}
+
+/// The span of the schedules of one database, or of all.
+pub fn schedule_span(database: Option<DatabaseId>) -> Range<Bytes> {
+    database.map_or_else(|| range(keys::schedules()), |id| prefix_span(&keys::schedule(id.0, "")))
+}
+
+/// Returns whether `setval` or RESTART, rather than allocations, used up nine tenths of the values
+/// that were left. A restore to an earlier time must not inherit that mistake.
+fn jumps_to_end(sequence: &SequenceDescriptor, from: SequenceState, to: SequenceState) -> bool {
+    let [before, after] = [from, to].map(|state| salvage::remaining(sequence, state));
+    let reservation = sequence.cache.unsigned_abs().max(LARGEST_RESERVATION);
+    let allocated = to.stamp.saturating_sub(from.stamp).saturating_mul(reservation);
+    after < before / 10 && before - after > allocated
+}
+
 /// If the record holds the roles, returns it without password verifiers and access rules.
 pub fn without_logins(key: &[u8], value: &[u8]) -> SqlResult<Option<Bytes>> {
     if keys::descriptor(DatabaseId::FIRST, ROLES) != key {
@@ -67,7 +104,7 @@ pub fn without_logins(key: &[u8], value: &[u8]) -> SqlResult<Option<Bytes>> {
     Ok(Some(codec::encode_table(&table.with_roles(roles))))
 }
 
-/// A record that belongs to one descriptor and is copied unchanged, such as a sequence's state.
+/// A record that belongs to one descriptor, such as a sequence's state.
 #[derive(Clone)]
 pub struct Attachment {
     /// The descriptor.
@@ -75,6 +112,23 @@ pub struct Attachment {
     kind: u8,
     suffix: Bytes,
     value: Bytes,
+}
+
+impl Attachment {
+    /// Replaces the IDs of the owner and, in column statistics, of the columns' types.
+    pub fn renumber(&mut self, map: impl Fn(u32) -> u32) {
+        self.owner.0 = map(self.owner.0);
+        let place = DatabaseId::FIRST.place(self.owner);
+        if self.key(place.database) == keys::column_statistics(place)
+            && let Some(columns) = statistics::with_type_oids(&self.value, map)
+        {
+            self.value = columns;
+        }
+    }
+
+    fn key(&self, database: DatabaseId) -> Bytes {
+        keys::own(database, self.kind, &[&self.owner.0.to_be_bytes(), &self.suffix])
+    }
 }
 
 /// The permanent objects of one database.
@@ -109,6 +163,36 @@ impl Image {
         let stored = self.0.get(&keys::descriptor(DatabaseId::FIRST, ROLES));
         let table = stored.map(|bytes| codec::decode_table(bytes)).transpose()?;
         Ok(table.and_then(|table| table.roles().cloned()).unwrap_or_default())
+    }
+
+    /// Returns a sequence's definition and position, if the image has both.
+    pub fn sequence(
+        &self,
+        id: QualifiedTableId,
+    ) -> SqlResult<Option<(SequenceDescriptor, SequenceState)>> {
+        let [Some(table), Some(state)] = sequence_keys(id).map(|key| self.0.get(&key)) else {
+            return Ok(None);
+        };
+        let (table, state) = (codec::decode_table(table)?, codec::decode_state(state)?);
+        Ok(table.sequence().map(|sequence| (*sequence, state)))
+    }
+
+    /// Takes a `later` value of a key. If that is a further position of one of the image's
+    /// sequences, moves the sequence there and returns true.
+    pub fn advance_sequence(&mut self, key: &[u8], later: &[u8]) -> SqlResult<bool> {
+        let Some(id) = sequence_of(key) else { return Ok(false) };
+        let Some((sequence, state)) = self.sequence(id)? else { return Ok(false) };
+        let next = salvage::furthest(&sequence, state, &[codec::decode_state(later)?]);
+        let moves = next != state && !jumps_to_end(&sequence, state, next);
+        if moves {
+            self.0.insert(Bytes::copy_from_slice(key), codec::encode_state(next));
+        }
+        Ok(moves)
+    }
+
+    /// Returns a database's schedules, including those of row-level TTL.
+    pub fn schedules(&self, database: DatabaseId) -> SqlResult<Vec<Schedule>> {
+        self.0.range(schedule_span(Some(database))).map(|(_, value)| codec::decode(value)).collect()
     }
 
     /// Decodes a database's objects, except the temporary ones.
@@ -202,9 +286,8 @@ impl Contents {
             comments::put(txn, database, *place, Some(comment.clone()))?;
             txn.make_room().await.or_sql()?;
         }
-        for Attachment { owner, kind, suffix, value } in &self.attachments {
-            let key = keys::own(database, *kind, &[&owner.0.to_be_bytes(), suffix]);
-            txn.put(key, value.clone()).or_sql()?;
+        for attachment in &self.attachments {
+            txn.put(attachment.key(database), attachment.value.clone()).or_sql()?;
             txn.make_room().await.or_sql()?;
         }
         Ok(())

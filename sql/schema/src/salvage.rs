@@ -98,22 +98,35 @@ fn descriptor_of(key: &Bytes) -> Option<QualifiedTableId> {
     Some(QualifiedTableId { database, id })
 }
 
-/// Moves a sequence to its furthest known position, and then `gap` values on. The newest position
-/// would not do, because a lost transaction may have restarted the sequence.
+/// Returns the position that is furthest in the sequence's direction and within its bounds. The
+/// newest position would not do, because a later transaction may have restarted the sequence.
+pub fn furthest(
+    sequence: &SequenceDescriptor,
+    state: SequenceState,
+    later: &[SequenceState],
+) -> SequenceState {
+    let direction = i128::from(sequence.increment.signum());
+    let position =
+        |state: &SequenceState| (direction * i128::from(state.last_value), state.is_called);
+    let valid = later.iter().filter(|at| (sequence.min..=sequence.max).contains(&at.last_value));
+    valid.copied().chain([state]).max_by_key(position).unwrap_or(state)
+}
+
+/// Returns the number of values between a position and the sequence's bound.
+pub(crate) fn remaining(sequence: &SequenceDescriptor, state: SequenceState) -> u64 {
+    let bound = if sequence.increment > 0 { sequence.max } else { sequence.min };
+    bound.abs_diff(state.last_value) / sequence.increment.unsigned_abs()
+}
+
+/// Moves a sequence to its furthest known position, and then `gap` values on.
 fn advance(
     sequence: &SequenceDescriptor,
     recovered: SequenceState,
     later: &[SequenceState],
     gap: u64,
 ) -> SequenceState {
-    let direction = i128::from(sequence.increment.signum());
-    let position =
-        |state: &SequenceState| (direction * i128::from(state.last_value), state.is_called);
-    let valid = later.iter().filter(|at| (sequence.min..=sequence.max).contains(&at.last_value));
-    let state = valid.copied().chain([recovered]).max_by_key(position).unwrap_or(recovered);
-    let bound = if direction > 0 { sequence.max } else { sequence.min };
-    let remaining = bound.abs_diff(state.last_value) / sequence.increment.unsigned_abs();
-    match gap.min(remaining / GAP_DIVISOR) {
+    let state = furthest(sequence, recovered, later);
+    match gap.min(remaining(sequence, state) / GAP_DIVISOR) {
         0 => state,
         gap => sequence.take("", state, gap).map_or(state, |(_, next)| next),
     }

@@ -58,6 +58,17 @@ pub struct StoreError {
     pub is_transient: bool,
 }
 
+/// The outcome of reading a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Download {
+    /// The file does not exist.
+    Missing,
+    /// The size of a file that exceeds the reader's limit, and was therefore not read.
+    TooLarge(u64),
+    /// The whole file.
+    Contents(Bytes),
+}
+
 /// A request in progress.
 pub type Request<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
 
@@ -66,8 +77,8 @@ pub trait ObjectStore: Send + Sync {
     /// Writes a whole file, atomically and durably.
     fn put<'a>(&'a self, path: &'a str, contents: Bytes) -> Request<'a, ()>;
 
-    /// Reads a whole file, if it exists.
-    fn get<'a>(&'a self, path: &'a str) -> Request<'a, Option<Bytes>>;
+    /// Reads a whole file, unless it has more than `max_bytes`.
+    fn get<'a>(&'a self, path: &'a str, max_bytes: u64) -> Request<'a, Download>;
 
     /// Lists a directory's files with their sizes, and its subdirectories without one.
     fn list<'a>(&'a self, directory: &'a str) -> Request<'a, Vec<(String, Option<u64>)>>;

@@ -17,37 +17,37 @@ use super::{engine, ok, run, session, state};
 
 const LOAD: &str = include_str!("../../testdata/backup/load.sql");
 const READ: &str = include_str!("../../testdata/backup/read.sql");
-const TABLE: &str = "create table t (a int primary key, b text unique);
+pub(super) const TABLE: &str = "create table t (a int primary key, b text unique);
                      insert into t select g, 'visible ' || g from generate_series(1, 150) g";
 
-fn attach(engine: Arc<SqlEngine>, store: &MemoryStore) -> Arc<SqlEngine> {
+pub(super) fn attach(engine: Arc<SqlEngine>, store: &MemoryStore) -> Arc<SqlEngine> {
     engine.object_stores.get_or_init(|| store.client(&engine.env));
     engine
 }
 
-fn new_cluster(store: &MemoryStore) -> (Arc<SqlEngine>, Session) {
+pub(super) fn new_cluster(store: &MemoryStore) -> (Arc<SqlEngine>, Session) {
     let engine = attach(engine(&LocalCluster::new()), store);
     (engine.clone(), session(&engine))
 }
 
-async fn enter(engine: &Arc<SqlEngine>, database: &str) -> Session {
+pub(super) async fn enter(engine: &Arc<SqlEngine>, database: &str) -> Session {
     let engine = engine.of_database(database).await.expect(database);
     Session::new(engine, "postgres", database, &[]).expect("opens")
 }
 
-async fn first(session: &mut Session, text: &str) -> String {
+pub(super) async fn first(session: &mut Session, text: &str) -> String {
     ok(session, text).await.remove(0)
 }
 
 /// Returns a time that lies strictly between the statements before and after it.
-async fn mark_time(session: &mut Session) -> String {
+pub(super) async fn mark_time(session: &mut Session) -> String {
     pause(1_000).await;
     let time = first(session, "select now()").await;
     pause(1_000).await;
     format!("as of system time '{time}'")
 }
 
-async fn kinds(session: &mut Session, text: &str) -> Vec<String> {
+pub(super) async fn kinds(session: &mut Session, text: &str) -> Vec<String> {
     let lines = ok(session, text).await;
     lines.iter().filter_map(|line| Some(line.split(',').nth(1)?.to_owned())).collect()
 }

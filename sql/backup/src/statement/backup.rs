@@ -1,27 +1,24 @@
-//! BACKUP: chooses the spans, the timestamp and the backup to build on.
+//! BACKUP: chooses the spans and the timestamp, and creates the job.
+
+use std::ops::Range;
 
 use bytes::Bytes;
-use sql_exec::{OrSql, row};
-use sql_parse::{BackupAction, BackupTargets};
+use sql_exec::row;
+use sql_parse::BackupTargets;
 use sql_schema::{databases, image};
 use sql_statement::context::StatementContext;
-use sql_statement::engine::SqlEngine;
-use sql_values::error::{SqlResult, SqlState};
-use txn::Timestamp;
-use txn::db::TxnOptions;
+use sql_values::error::SqlResult;
+use txn::version::Gate;
+use txn::{Timestamp, zone_config};
 
-use super::{Execution, create_job, database_of, duration, keep, snapshot_time};
+use super::chain::{self, Predecessor};
+use super::{Execution, Work, create_job, database_of, duration, keep};
 use crate::encryption::{Cipher, Derivation};
-use crate::errors::invalid;
-use crate::manifest::{Header, Manifest, Scope, TableName, id_prefix, new_id, pending_path};
+use crate::manifest::{Header, Scope, TableName, new_id, pending_path};
 use crate::repository::tuning;
-use crate::selection;
-use crate::source::Source;
-use crate::spans::{self, Span};
-use crate::state::{Access, Plan, chain_key};
-
-/// The most incremental backups in a chain. A restore merges them all at once.
-const MAX_INCREMENTS: usize = 200;
+use crate::source::{Source, snapshot_time};
+use crate::state::{Access, Plan};
+use crate::{selection, spans};
 
 pub(super) async fn start(
     cx: &mut StatementContext<'_>,
@@ -33,32 +30,43 @@ pub(super) async fn start(
     let keep = keep(command)?;
     let protect_ms = duration(command, "protect_for")?.map(|time| time.as_millis() as u64);
     let source = Source::cluster(engine, snapshot_time(engine, as_of).await?).await;
-    let (scope, spans) = Box::pin(resolve(cx, &source, &command.targets)).await?;
+    let (scope, ranges) = Box::pin(resolve(cx, &source, &command.targets)).await?;
     let mut header = Header {
         id: new_id(env, source.at),
         end: source.at.raw(),
         scope,
-        spans,
+        spans: spans::merged(ranges.clone()),
         cluster_version: env.version.active().0,
         ..Header::default()
     };
-    let mut cipher = Cipher::default();
-    if let Some(parent) = find_parent(engine, execution, &header).await? {
-        cipher = parent.unlock(env, passphrase)?;
-        let Header { id, ancestors, end, encryption, .. } = parent.header;
-        header = Header { ancestors, start: end, encryption, ..header };
-        header.ancestors.push(id);
-    } else if let Some(passphrase) = passphrase {
+    let (mut cipher, mut closing) = (Cipher::default(), None);
+    match Box::pin(chain::find_predecessor(engine, execution, &header)).await? {
+        Predecessor::Extend(parent) => {
+            cipher = parent.unlock(env, passphrase)?;
+            header = chain::increment(parent.header, header);
+        }
+        Predecessor::Close(last) => {
+            closing = Box::pin(chain::close(engine, execution, last, &mut header, ranges)).await?;
+        }
+        Predecessor::None => {}
+    }
+    if let Some(passphrase) = passphrase.filter(|_| header.ancestors.is_empty()) {
         let derivation = Derivation::new(env, tuning(engine).key_iterations);
         cipher = header.encryption.insert(derivation).cipher(env, passphrase)?;
     }
     execution.repository.put(&pending_path(&header.id), Bytes::new()).await?;
     let subject = format!("{} INTO {}", header.scope.describe(), execution.repository.name);
-    let plan = Plan { header: Some(header.clone()), protect_ms, keep, ..Plan::default() };
-    let access = Access::new(&command.location.0, cipher);
+    let mut plan = Plan { header: Some(header.clone()), protect_ms, keep, ..Plan::default() };
+    let mut access = Access::new(&command.location.0, cipher);
+    if let Some((increment, cipher)) = &closing {
+        execution.repository.put(&pending_path(&increment.id), Bytes::new()).await?;
+        plan.successor = plan.header.replace(increment.clone());
+        access = access.preceded_by(*cipher);
+    }
     let is_detached = command.option("detached").is_some();
     let job = create_job(cx, ("BACKUP", subject), plan, access, is_detached).await?;
-    execution.job = Some((job, header, source.at));
+    let closing = closing.map(|(increment, _)| increment.id);
+    execution.job = Some((job, Work::Backup { planned: header, closing }));
     Ok(())
 }
 
@@ -68,16 +76,22 @@ async fn resolve(
     cx: &mut StatementContext<'_>,
     source: &Source<'_>,
     targets: &BackupTargets,
-) -> SqlResult<(Scope, Vec<Span>)> {
+) -> SqlResult<(Scope, Vec<Range<Bytes>>)> {
     let known = source.image(Vec::new()).await?.databases()?;
     let find = |name: &str| {
         let found = known.iter().find(|database| database.name == name);
         found.map(|database| database.id).ok_or_else(|| databases::unknown(name))
     };
     let (mut scope, mut ranges) = (Scope::default(), image::shared_spans());
+    // The previous release would copy a schedule's secrets, and would not restore these records.
+    let has_schedules = source.engine.env.version.is_active(Gate::BackupSettings);
     match targets {
         BackupTargets::All => {
             ranges.extend(image::cluster_spans());
+            if has_schedules {
+                ranges.push(image::schedule_span(None));
+                ranges.push(row::prefix_span(&zone_config::settings_key()));
+            }
             ranges.push(row::prefix_span(&[row::DATA_PREFIX]));
             ranges.push(row::prefix_span(&[row::DATABASES_PREFIX]));
         }
@@ -88,6 +102,9 @@ async fn resolve(
             for name in names {
                 ranges.extend(image::database_spans(find(name)?, None));
                 ranges.push(row::prefix_span(&row::database_prefix(find(name)?)));
+                if has_schedules {
+                    ranges.push(image::schedule_span(Some(find(name)?)));
+                }
             }
         }
         BackupTargets::Tables(names) => {
@@ -112,43 +129,5 @@ async fn resolve(
             ranges.extend(image::database_spans(database, Some(&Vec::from_iter(needed))));
         }
     }
-    Ok((scope, spans::merged(ranges)))
-}
-
-/// Returns the backup that `new` continues, or tells the client why it starts a chain.
-async fn find_parent(
-    engine: &SqlEngine,
-    execution: &mut Execution<'_>,
-    new: &Header,
-) -> SqlResult<Option<Manifest>> {
-    let oldest = duration(execution.command, "full_after")?;
-    let oldest = oldest.map(|age| id_prefix(new.end().saturating_sub(age))).unwrap_or_default();
-    if execution.command.action != BackupAction::Incremental {
-        return Ok(None);
-    }
-    let repository = &execution.repository;
-    let mut txn = engine.db.begin(TxnOptions::default());
-    let last = Box::pin(txn.get(chain_key(repository, &new.scope))).await.or_sql()?;
-    let reason = match last.map(|id| String::from_utf8_lossy(&id).into_owned()) {
-        None => "this cluster has no earlier backup of these objects there".to_owned(),
-        Some(id) => match repository.check_chain(&id).await {
-            Err(error) if error.state == SqlState::DATA_CORRUPTED => error.message,
-            Err(error) => return Err(error),
-            Ok(()) => {
-                let parent = repository.manifest(&id).await?;
-                let old = &parent.header;
-                if new.end <= old.end {
-                    return Err(invalid(format!("an increment must end later than backup {id}")));
-                } else if old.spans != new.spans {
-                    "the names now stand for other objects".to_owned()
-                } else if old.ancestors.len() >= MAX_INCREMENTS || old.chain() < oldest.as_str() {
-                    "the chain has reached its maximum age or length".to_owned()
-                } else {
-                    return Ok(Some(parent));
-                }
-            }
-        },
-    };
-    execution.notice(format!("taking a full backup: {reason}"));
-    Ok(None)
+    Ok((scope, ranges))
 }

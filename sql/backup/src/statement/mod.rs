@@ -1,25 +1,26 @@
 //! The statements. Those that copy data create a job, which runs once their transaction commits.
 
 mod backup;
+mod chain;
+mod choice;
 mod restore;
 
 use std::time::Duration;
 
+use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{DatabaseId, FIRST_NAME};
-use sql_exec::OrSql;
 use sql_parse::{BackupAction, BackupCommand, Name};
-use sql_schema::jobs::{Job, Task};
+use sql_schema::jobs::{self, Job, JobKey, Task};
 use sql_statement::context::StatementContext;
 use sql_statement::engine::SqlEngine;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType, TextFormat, cut_bytes};
 use txn::Timestamp;
-use txn::db::TxnOptions;
 use txn::version::Gate;
 
-use crate::errors::{invalid, refused};
+use crate::errors::{invalid, refused, warning};
 use crate::maintenance;
-use crate::manifest::{Header, Manifest};
+use crate::manifest::{Header, Manifest, manifest_path};
 use crate::repository::{Repository, STATEMENT_RETRIES};
 use crate::state::{Access, JobState, Plan};
 pub use restore::start_copy;
@@ -38,8 +39,13 @@ const BACKUP_COLUMNS: [(&str, SqlType); 8] = [
     ("bytes", SqlType::Int8),
     ("encrypted", SqlType::Bool),
 ];
-const RESTORE_COLUMNS: [(&str, SqlType); 2] =
-    [("backup_id", SqlType::Text), ("restored_to", SqlType::TimestampTz(None))];
+const RESTORE_COLUMNS: [(&str, SqlType); 5] = [
+    ("backup_id", SqlType::Text),
+    ("restored_to", SqlType::TimestampTz(None)),
+    ("targets", SqlType::Text),
+    ("tables", SqlType::Int8),
+    ("entries", SqlType::Int8),
+];
 
 /// Returns the names and types of a statement's result.
 pub fn columns(command: &BackupCommand) -> &'static [(&'static str, SqlType)] {
@@ -50,12 +56,27 @@ pub fn columns(command: &BackupCommand) -> &'static [(&'static str, SqlType)] {
     }
 }
 
+/// What a statement's job is to do.
+enum Work {
+    Backup {
+        planned: Header,
+        /// The ID of the increment that closes the previous chain.
+        closing: Option<String>,
+    },
+    Restore {
+        backup: String,
+        at: Timestamp,
+        targets: String,
+        tables: usize,
+    },
+}
+
 /// A running statement.
 pub struct Execution<'c> {
     command: &'c BackupCommand,
     repository: Repository,
-    /// The job, the backup that it writes or reads, and its timestamp.
-    job: Option<(u32, Header, Timestamp)>,
+    /// The job's ID and its work.
+    job: Option<(u32, Work)>,
     /// Messages for the client.
     pub notices: Vec<SqlError>,
 }
@@ -98,19 +119,36 @@ impl<'c> Execution<'c> {
             (_, Some((id, ..))) if command.option("detached").is_some() => {
                 return Ok(vec![vec![Datum::Int8((*id).into())]]);
             }
-            (BackupAction::Restore, Some((_, header, at))) => {
-                return Ok(vec![vec![Datum::text(header.id.as_str()), time(*at)]]);
+            (_, Some((id, Work::Restore { backup, at, targets, tables }))) => {
+                // The restore has succeeded, so a failure to read its count must not be an error.
+                let ended = jobs::read(&engine.db, JobKey { table: TableId(0), id: *id }).await;
+                let entries = ended.ok().flatten().map(|job| job.progress.rows.cast_signed());
+                return Ok(vec![vec![
+                    Datum::text(backup.as_str()),
+                    time(*at),
+                    Datum::text(targets.as_str()),
+                    Datum::Int8(*tables as i64),
+                    entries.map_or(Datum::Null, Datum::Int8),
+                ]]);
             }
-            (_, Some((_, planned, _))) => {
+            (_, Some((_, Work::Backup { planned, closing }))) => {
                 let manifest = repository.manifest(&planned.id).await?;
-                if manifest.header.ancestors != planned.ancestors {
+                let is_unclosed = match closing {
+                    Some(id) => !repository.exists(&manifest_path(id)).await?,
+                    None => false,
+                };
+                if is_unclosed || manifest.header.ancestors != planned.ancestors {
                     let text = "took a full backup: the history since the last one is gone";
                     let hint = "Back up more often than the GC age, or use protect_for.";
-                    notices.push(SqlError::new(SqlState::WARNING, text).hint(hint));
+                    notices.push(warning(text).hint(hint));
                 }
                 vec![manifest]
             }
-            (BackupAction::List, None) => maintenance::list(repository, notices).await?,
+            (BackupAction::List, None) => {
+                let manifests = maintenance::list(repository, notices).await?;
+                notices.extend(maintenance::gaps(&manifests));
+                manifests
+            }
             (BackupAction::Verify, None) => {
                 let passphrase = command.option("encryption_passphrase");
                 maintenance::verify(repository, command.backup.as_deref(), passphrase).await?
@@ -124,10 +162,6 @@ impl<'c> Execution<'c> {
             }
         };
         Ok(manifests.iter().map(describe).collect())
-    }
-
-    fn notice(&mut self, text: String) {
-        self.notices.push(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text));
     }
 }
 
@@ -172,14 +206,6 @@ fn keep(command: &BackupCommand) -> SqlResult<Option<u64>> {
     match command.option("keep").map(str::parse).transpose() {
         Ok(Some(0)) | Err(_) => Err(invalid("keep must be a positive integer")),
         Ok(keep) => Ok(keep),
-    }
-}
-
-/// Returns `as_of`, or else a timestamp that covers every commit acknowledged so far.
-async fn snapshot_time(engine: &SqlEngine, as_of: Option<Timestamp>) -> SqlResult<Timestamp> {
-    match as_of {
-        Some(ts) => Ok(ts),
-        None => Box::pin(engine.db.begin(TxnOptions::default()).export_snapshot()).await.or_sql(),
     }
 }
 

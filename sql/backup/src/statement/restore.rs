@@ -1,11 +1,9 @@
-//! RESTORE and CREATE DATABASE with a template: chooses the source, the objects and their names.
-
-use std::collections::BTreeSet;
+//! RESTORE and CREATE DATABASE with a template: chooses the objects and their names.
 
 use sql_catalog::descriptor::database::{Database, TEMPLATES};
 use sql_ddl::SchemaChanger;
 use sql_exec::row;
-use sql_parse::{BackupTargets, CreateDatabase, Name};
+use sql_parse::{BackupTargets, CreateDatabase};
 use sql_schema::databases::{self, MAX_DATABASES};
 use sql_schema::image;
 use sql_statement::context::StatementContext;
@@ -15,12 +13,13 @@ use txn::Timestamp;
 use txn::db::TxnOptions;
 use txn::version::FINALIZE_COMMAND;
 
-use super::{Execution, check_gate, create_job, database_of, snapshot_time};
+use super::choice::choose;
+use super::{Execution, Work, check_gate, create_job, database_of};
 use crate::errors::{invalid, refused};
-use crate::manifest::{Header, Manifest, Scope, TableName, utc};
-use crate::restore::prepare;
+use crate::manifest::{Scope, TableName};
+use crate::restore::{Outlook, prepare};
 use crate::selection::{self, MAX_NAME_BYTES};
-use crate::source::Source;
+use crate::source::{Source, snapshot_time};
 use crate::state::{Access, CopyOptions, DatabasePlan, Plan, RestorePlan};
 
 /// Checks CREATE DATABASE with a template, and creates the job that makes the copy.
@@ -31,7 +30,7 @@ pub async fn start_copy(
 ) -> SqlResult<Vec<SqlError>> {
     let engine = cx.session.engine;
     cx.current_role = cx.current_role().await?;
-    let (new, template, notices) =
+    let (new, template, mut notices) =
         Box::pin(sql_ddl::prepare_copy(SchemaChanger::new(cx), create, as_of.is_some())).await?;
     check_gate(engine)?;
     let source = Source::cluster(engine, snapshot_time(engine, as_of).await?).await;
@@ -47,9 +46,11 @@ pub async fn start_copy(
             ..DatabasePlan::default()
         }],
         copy: Some(CopyOptions { owner, allows_connections, is_template }),
+        // A copy of the present behaves as its template does. One of the past is a restore.
+        resumes_schedules: as_of.is_none(),
         ..RestorePlan::default()
     };
-    Box::pin(prepare(cx, &source, &mut plan)).await?;
+    notices.extend(Box::pin(prepare(cx, &source, &mut plan)).await?.notices);
     let plan = Plan { restore: Some(plan), ..Plan::default() };
     create_job(cx, ("CREATE DATABASE", subject), plan, Access::default(), false).await?;
     Ok(notices)
@@ -74,87 +75,17 @@ pub(super) async fn start(
     repository.check_chain(&header.id).await?;
     let source = Source::backup(engine, repository, cipher, &header.id, at).await?;
     let (mut plan, scope) = Box::pin(resolve(cx, execution, &source, &header.scope)).await?;
-    for role in Box::pin(prepare(cx, &source, &mut plan)).await? {
-        if !plan.is_cluster {
-            execution.notice(format!("creating the missing role \"{role}\" with NOLOGIN"));
-        }
-    }
+    let Outlook { tables, notices } = Box::pin(prepare(cx, &source, &mut plan)).await?;
+    execution.notices.extend(notices);
     let subject =
         format!("{} FROM {} IN {}", scope.describe(), header.id, execution.repository.name);
     let plan = Plan { header: Some(header.clone()), restore: Some(plan), ..Plan::default() };
     let access = Access::new(&command.location.0, cipher);
     let is_detached = command.option("detached").is_some();
     let job = create_job(cx, ("RESTORE", subject), plan, access, is_detached).await?;
-    execution.job = Some((job, header, at));
+    let targets = scope.describe();
+    execution.job = Some((job, Work::Restore { backup: header.id, at, targets, tables }));
     Ok(())
-}
-
-/// Returns whether a backup's scope can include the targets.
-fn may_hold(scope: &Scope, targets: &BackupTargets) -> bool {
-    let has_database = |name: &String| scope.is_cluster() || scope.databases.contains(name);
-    let has_table = |name: &Name| {
-        let is_named = |table: &TableName| {
-            table.name == name.name && name.schema.iter().all(|schema| *schema == table.schema)
-        };
-        name.database.iter().all(has_database)
-            && (scope.tables.is_empty() || scope.tables.iter().any(is_named))
-    };
-    match targets {
-        BackupTargets::All => true,
-        BackupTargets::Databases(names) => {
-            scope.tables.is_empty() && names.iter().all(has_database)
-        }
-        BackupTargets::Tables(names) => names.iter().all(has_table),
-    }
-}
-
-/// Returns the time to which a backup restores when asked for `as_of`, if it covers that time.
-fn covered_time(header: &Header, as_of: Option<Timestamp>) -> Option<Timestamp> {
-    let Some(ts) = as_of else { return Some(header.end()) };
-    if !header.ancestors.is_empty() && (header.start..=header.end).contains(&ts.raw()) {
-        return Some(ts);
-    }
-    // SHOW BACKUPS rounds to milliseconds.
-    (ts.wall_ms() == header.end().wall_ms()).then(|| header.end())
-}
-
-/// Chooses the newest backup that can hold the targets at the requested time. A table's name
-/// refers to another database than the `current` one only if the location has no other candidate.
-async fn choose(
-    execution: &Execution<'_>,
-    current: &str,
-    as_of: Option<Timestamp>,
-) -> SqlResult<(Manifest, Timestamp)> {
-    let Execution { command, repository, .. } = execution;
-    let mut ids = repository.named_or_all(command.backup.as_deref()).await?;
-    if let Some(id) = &command.backup {
-        ids = [repository.manifest(id).await?.header.ancestors, ids].concat();
-    }
-    let is_unqualified = matches!(&command.targets, BackupTargets::Tables(names)
-        if names.iter().any(|name| name.database.is_none()));
-    let (mut candidates, mut elsewhere) = (BTreeSet::new(), None);
-    for id in ids.iter().rev() {
-        let manifest = repository.manifest(id).await?;
-        let scope = &manifest.header.scope;
-        if !may_hold(scope, &command.targets) {
-            continue;
-        }
-        candidates.insert(scope.databases.clone());
-        let Some(at) = covered_time(&manifest.header, as_of) else { continue };
-        if !is_unqualified || scope.is_cluster() || scope.databases.iter().any(|db| db == current) {
-            return Ok((manifest, at));
-        }
-        elsewhere.get_or_insert((manifest, at));
-    }
-    if let Some(found) = elsewhere {
-        let ambiguous = "the location has backups of several databases: name the table's database";
-        return if candidates.len() == 1 { Ok(found) } else { Err(invalid(ambiguous)) };
-    }
-    Err(match as_of.filter(|_| !candidates.is_empty()) {
-        Some(ts) => invalid(format!("no backup in {} covers {}", repository.name, utc(ts)))
-            .hint("A chain covers the time from its full backup to its last incremental one."),
-        None => invalid(format!("no backup in {} holds these objects", repository.name)),
-    })
 }
 
 /// Finds the targets in the backup, and the databases that receive them.
@@ -189,6 +120,10 @@ async fn resolve(
             );
         }
     }
+    if scope.databases.is_empty() {
+        let text = format!("{} does not exist at the time of the backup", backed_up.describe());
+        return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, text));
+    }
     scope.databases.sort();
     scope.databases.dedup();
     for (option, applies, to) in [
@@ -207,6 +142,8 @@ async fn resolve(
         at: source.at.raw(),
         new_table_name: command.option("new_table_name").map(str::to_owned),
         skips_foreign_keys: command.option("skip_missing_foreign_keys").is_some(),
+        resumes_schedules: command.option("resume_schedules").is_some(),
+        skips_settings: command.option("skip_cluster_settings").is_some(),
         is_cluster: backed_up.is_cluster() && matches!(command.targets, BackupTargets::All),
         ..RestorePlan::default()
     };

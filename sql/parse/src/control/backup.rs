@@ -11,6 +11,10 @@ use crate::clause::AsOf;
 use crate::cursor::Cursor;
 use crate::statement::Name;
 
+/// The options that take no value.
+const FLAGS: [&str; 4] =
+    ["detached", "skip_missing_foreign_keys", "resume_schedules", "skip_cluster_settings"];
+
 /// What a [`BackupCommand`] does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupAction {
@@ -80,6 +84,8 @@ impl BackupAction {
                 "into_db",
                 "new_table_name",
                 "skip_missing_foreign_keys",
+                "resume_schedules",
+                "skip_cluster_settings",
             ],
             Self::List => &[],
             Self::Verify => &["encryption_passphrase"],
@@ -157,7 +163,7 @@ fn parse_options(
             error(format!("unrecognized option of {}", action.name()))
                 .hint(format!("The options are {}.", known.join(", ")))
         })?;
-        let value = if matches!(name, "detached" | "skip_missing_foreign_keys") {
+        let value = if FLAGS.contains(&name) {
             Some(String::new())
         } else {
             cursor.eat_token(&Token::Eq);

@@ -19,6 +19,7 @@ mod service;
 mod storage;
 mod transaction;
 
+pub(crate) use record::with_type_oids;
 pub use record::{Record, Summary};
 pub use sample::{DEFAULT_TARGET, Sampler, has_rows};
 pub use service::Statistics;

@@ -101,6 +101,13 @@ struct StoredColumn {
     histogram: Vec<Bytes>,
 }
 
+/// Replaces the type OIDs in encoded distributions. Returns `None` if they are unreadable.
+pub(crate) fn with_type_oids(columns: &[u8], map: impl Fn(u32) -> u32) -> Option<Bytes> {
+    let mut stored = codec::decode::<StoredColumns>(columns).ok()?;
+    stored.columns.iter_mut().for_each(|column| column.type_oid = map(column.type_oid));
+    Some(codec::encode(&stored))
+}
+
 impl Record {
     /// Encodes the result of an analysis.
     pub(super) fn analyzed(

@@ -1,0 +1,105 @@
+//! Keeps restored sequences ahead of the restored rows.
+//!
+//! A sequence advances in a transaction of its own, whose timestamp can be later than that of the
+//! row that uses the value. Its position at the restored time would therefore issue values again.
+//!
+//! - Q1. A value is allocated before its row is written. Once all rows at a timestamp have been
+//!   read, the sequence's history up to the present includes every value in them.
+//! - Q2. A restored sequence stands at the furthest position in that history.
+
+use std::collections::BTreeSet;
+
+use sql_catalog::descriptor::database::{DatabaseId, QualifiedTableId};
+use sql_catalog::descriptor::sequence::SequenceState;
+use sql_exec::OrSql;
+use sql_schema::image::{self, Image};
+use sql_schema::{salvage, sequence};
+use sql_values::error::SqlResult;
+use txn::Mutant;
+use txn::db::{Txn, TxnOptions};
+use txn::feed::{FeedOptions, History};
+
+use crate::manifest::Record;
+use crate::source::{Source, snapshot_time};
+use crate::spans::{self, Span};
+
+/// Returns the furthest positions of the cluster's sequences that have moved on since the source's
+/// time. `spans` hold their states. The caller must have read the rows (Q1).
+async fn later_positions(source: &Source<'_>, spans: Vec<Span>) -> SqlResult<Vec<Record>> {
+    let (db, present) = (&source.engine.db, snapshot_time(source.engine, None).await?);
+    let mut past = db.begin(TxnOptions::default());
+    past.look_back(source.at).or_sql()?;
+    let (mut image, mut seen, mut moved) = (Image::default(), BTreeSet::new(), BTreeSet::new());
+    for span in spans {
+        let feed = db.subscribe(span.range(), source.at, FeedOptions::default());
+        let mut history = History::new(feed, present);
+        while let Some(changes) = Box::pin(history.next_page()).await.or_sql()? {
+            for change in changes {
+                let (Some(id), Some(value)) = (image::sequence_of(&change.key), change.value)
+                else {
+                    continue;
+                };
+                if seen.insert(id) {
+                    let keys = image::sequence_keys(id);
+                    let found = Box::pin(past.get_many(&keys)).await.or_sql()?;
+                    let records = keys.into_iter().zip(found);
+                    image.0.extend(records.filter_map(|(key, value)| Some((key, value?))));
+                }
+                if image.advance_sequence(&change.key, &value)? {
+                    moved.insert(change.key);
+                }
+            }
+            source.engine.env.pace().await;
+        }
+    }
+    let records = image.0.into_iter().filter(|(key, _)| moved.contains(key));
+    Ok(records.map(|(key, value)| Record { key, value }).collect())
+}
+
+/// Returns the positions for the manifest of a backup of `spans`, whose rows have been read.
+pub(crate) async fn for_manifest(source: &Source<'_>, spans: &[Span]) -> SqlResult<Vec<Record>> {
+    if source.engine.env.mutation(Mutant::BackupCutsSequences) {
+        return Ok(Vec::new());
+    }
+    let databases = source.image(Vec::new()).await?.databases()?;
+    let states = databases.iter().map(|database| image::sequence_span(database.id));
+    later_positions(source, states.flat_map(|all| spans::within(spans, &all)).collect()).await
+}
+
+/// Moves the sequences of an image's databases to their furthest positions (Q2). For a copy, the
+/// caller must have read the rows.
+pub(crate) async fn advance(
+    source: &Source<'_>,
+    image: &mut Image,
+    databases: &[DatabaseId],
+) -> SqlResult<()> {
+    let states = databases.iter().copied().map(image::sequence_span);
+    let spans =
+        spans::merged(states.filter(|all| image.0.range(all.clone()).next().is_some()).collect());
+    if spans.is_empty() || source.engine.env.mutation(Mutant::RestoreCutsSequences) {
+        return Ok(());
+    }
+    if source.is_cluster() {
+        let positions = later_positions(source, spans).await?;
+        image.0.extend(positions.into_iter().map(|Record { key, value }| (key, value)));
+        return Ok(());
+    }
+    source.visit_later(&spans, |key, value| image.advance_sequence(key, value).map(drop)).await
+}
+
+/// Moves an existing sequence, which a restored table will use, up to the backup's position.
+pub(crate) async fn catch_up(
+    txn: &mut Txn,
+    id: QualifiedTableId,
+    position: SequenceState,
+) -> SqlResult<()> {
+    let Some(stored) = sequence::lock(txn, id).await.or_sql()?? else { return Ok(()) };
+    let Some(definition) = stored.table.sequence() else { return Ok(()) };
+    let state = stored.state.unwrap_or_else(|| definition.beginning());
+    let next = salvage::furthest(definition, state, &[position]);
+    if next == state {
+        return Ok(());
+    }
+    // As after `setval`, the new stamp voids the values that nodes have reserved ahead.
+    sequence::put(txn, id, SequenceState { stamp: state.stamp + 1, ..next }).or_sql()
+}

@@ -1,0 +1,135 @@
+//! Tests the start of a new chain of backups: under crashes, and across an upgrade.
+
+use std::sync::Arc;
+
+use sql::memory::{DEFAULT_NODE_BYTES, Memory};
+use sql::object_store::MemoryStore;
+use sql::session::{SqlEngine, resume_jobs};
+use txn::Env;
+use txn::db::{Config, Db};
+use txn::testing::{CrashableScope, LocalCluster};
+use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+
+use super::backups::{TABLE, attach, enter, first, kinds, mark_time, new_cluster};
+use super::jobs::{comes_to, youngest};
+use super::schema::pause;
+use super::{engine, ok, session, state};
+
+fn node(cluster: &Arc<LocalCluster>, env: Env, store: &MemoryStore) -> Arc<SqlEngine> {
+    let db = Db::new(env.clone(), cluster.clone(), Config::default());
+    attach(SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)), store)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_closes_one_chain_and_starts_the_next_wherever_its_node_crashes() {
+    let (cluster, store) = (LocalCluster::new(), MemoryStore::default());
+    let survivor = attach(engine(&cluster), &store);
+    resume_jobs(&survivor);
+    let mut root = session(&survivor);
+    ok(&mut root, &TABLE.replace("150", "30")).await;
+    let backup = "backup table t into latest in '/b' with encryption_passphrase = 'p'";
+    ok(&mut root, backup).await;
+    store.state().latency_ms = 200;
+    for round in 0.. {
+        ok(&mut root, &format!("update t set b = a || ' {round}'")).await;
+        let as_of = mark_time(&mut root).await;
+        ok(&mut root, "update t set b = b || '!'").await;
+        let life = Arc::new(CrashableScope::default());
+        let mortal = node(&cluster, Env { tasks: life.clone(), ..cluster.env.clone() }, &store);
+        ok(&mut session(&mortal), &format!("{backup}, full_after = '0', detached")).await;
+        pause(200 * round).await;
+        let has_ended = youngest(&mut root).await.1 == "succeeded";
+        life.crash();
+        comes_to(&mut root, "succeeded").await;
+        for (name, as_of, suffix) in [("between", &*as_of, ""), ("newest", "", "!")] {
+            let options = format!("new_table_name = {name}, encryption_passphrase = 'p'");
+            ok(&mut root, &format!("restore from '/b' {as_of} with {options}")).await;
+            let count = format!("select count(*) from {name} where b = a || ' {round}{suffix}'");
+            assert_eq!(first(&mut root, &format!("{count}; drop table {name}")).await, "30");
+        }
+        if has_ended {
+            assert!(round > 3, "too few crashes interrupted the job");
+            break;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn settings_schedules_and_closing_increments_wait_for_cluster_version_3() {
+    let (cluster, store) = (LocalCluster::new(), MemoryStore::default());
+    let version = NodeVersion::new(VersionRange::BUILD);
+    version.activate(ClusterVersion(2));
+    let mut root =
+        session(&node(&cluster, Env { version: version.clone(), ..cluster.env.clone() }, &store));
+    ok(&mut root, "alter system set work_mem = '9MB'").await;
+    ok(&mut root, "create schedule s recurring '@yearly' as select 'a scheduled text'").await;
+    ok(&mut root, TABLE).await;
+    for _ in 0..2 {
+        pause(10).await;
+        ok(&mut root, "backup into latest in '/b' with full_after = '0'").await;
+    }
+    assert_eq!(kinds(&mut root, "show backups in '/b'").await, ["full", "full"]);
+    let before = mark_time(&mut root).await;
+    version.activate(ClusterVersion::NEWEST);
+    assert_eq!(kinds(&mut root, "backup into latest in '/b'").await, ["full"]);
+    assert_eq!(
+        kinds(&mut root, "verify backup in '/b'").await,
+        ["full", "full", "incremental", "full"]
+    );
+    for (as_of, schedules, work_mem) in [(&*before, 0, "64MB"), ("", 1, "9MB")] {
+        let (_, mut other) = new_cluster(&store);
+        ok(&mut other, &format!("restore from '/b' {as_of}")).await;
+        assert_eq!(kinds(&mut other, "show schedules").await.len(), schedules);
+        // This node polls no settings, but a change reloads them.
+        ok(&mut other, "alter system reset lock_timeout").await;
+        assert_eq!(first(&mut other, "show work_mem").await, work_mem);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_database_brings_its_schedules_and_their_roles_but_no_secret() {
+    let store = MemoryStore::default();
+    let (engine, mut root) = new_cluster(&store);
+    let backup = "backup database defaultdb into latest in '/b' with encryption_passphrase = 'p'";
+    ok(&mut root, backup).await;
+    let schedules = "create role clerk login createdb; grant create on database defaultdb to clerk;
+        create schedule rotate recurring '* * * * * *' as alter role clerk password 'zzz';
+        set role clerk; create schedule chore recurring '@yearly' as select 1; reset role;
+        revoke create on database defaultdb from clerk";
+    ok(&mut root, schedules).await;
+    assert_eq!(kinds(&mut root, backup).await, ["incremental"]);
+    ok(&mut root, "create database copy template defaultdb").await;
+    assert_eq!(ok(&mut enter(&engine, "copy").await, "show schedules").await, ["SHOW"]);
+
+    let (engine, mut other) = new_cluster(&store);
+    resume_jobs(&engine);
+    ok(&mut other, "restore from '/b' with encryption_passphrase = 'p', resume_schedules").await;
+    let shown = ok(&mut other, "show schedules").await;
+    assert!(shown[0].starts_with("chore,clerk,@yearly,active"), "{shown:?}");
+    assert!(shown[1].starts_with("rotate,postgres,* * * * * *,paused"), "{shown:?}");
+    ok(&mut other, "resume schedule rotate").await;
+    pause(15_000).await;
+    assert!(first(&mut other, "show schedule rotate").await.contains("omitted the secrets"));
+    let role = "select rolcanlogin, rolcreatedb, rolpassword is null from pg_authid where rolname = 'clerk'";
+    assert_eq!(first(&mut other, role).await, "f,f,t");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_time_whose_rows_no_backup_holds_is_refused() {
+    let (_, mut root) = new_cluster(&MemoryStore::default());
+    let tables = "create table t (a int) partition by list (a); create table p as select 1 a;
+                  create table u (a int); create sequence s; select setval('s', 50)";
+    ok(&mut root, tables).await;
+    for (table, change) in [
+        ("t", "alter table t attach partition p for values in (1)"),
+        ("u", "alter table u alter a set default nextval('s')"),
+    ] {
+        let backup = format!("backup table {table} into latest in '/{table}'");
+        ok(&mut root, &backup).await;
+        ok(&mut root, change).await;
+        let as_of = mark_time(&mut root).await;
+        ok(&mut root, &backup).await;
+        let restore = format!("restore from '/{table}' {as_of} with into_db = other");
+        assert_eq!(state(&mut root, &restore).await, "55000", "{change}");
+    }
+}
