@@ -193,6 +193,7 @@ fn restores_equal_historical_reads_unless_a_mutant_drops_an_index() {
     };
     assert_eq!(complaints(None), "");
     assert!(complaints(Some(Mutant::RestoreSkipsIndexes)).contains("differ"));
+    assert!(complaints(Some(Mutant::RestoreCutsSequences)).contains("the sequences stand at"));
 }
 
 /// Mutants of different kinds that any seed finds. `sim --mutants` tests all in an optimised build.
