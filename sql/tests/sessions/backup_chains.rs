@@ -57,6 +57,8 @@ async fn a_job_closes_one_chain_and_starts_the_next_wherever_its_node_crashes() 
 #[tokio::test(start_paused = true)]
 async fn settings_schedules_and_closing_increments_wait_for_cluster_version_3() {
     let (cluster, store) = (LocalCluster::new(), MemoryStore::default());
+    // A new cluster's clock starts in the past of an older one's.
+    let mut others = vec![new_cluster(&store).1, new_cluster(&store).1];
     let version = NodeVersion::new(VersionRange::BUILD);
     version.activate(ClusterVersion(2));
     let mut root =
@@ -77,7 +79,7 @@ async fn settings_schedules_and_closing_increments_wait_for_cluster_version_3() 
         ["full", "full", "incremental", "full"]
     );
     for (as_of, schedules, work_mem) in [(&*before, 0, "64MB"), ("", 1, "9MB")] {
-        let (_, mut other) = new_cluster(&store);
+        let mut other = others.remove(0);
         ok(&mut other, &format!("restore from '/b' {as_of}")).await;
         assert_eq!(kinds(&mut other, "show schedules").await.len(), schedules);
         // This node polls no settings, but a change reloads them.
