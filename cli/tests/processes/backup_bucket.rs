@@ -1,5 +1,5 @@
-//! Backs up to a mock of a write-once bucket: it needs a checksum with every upload, as S3's Object
-//! Lock does, and refuses to delete or overwrite a file.
+//! Backs up to a mock of a write-once bucket: it needs a checksum with every upload, as Object Lock
+//! does, and refuses to delete or overwrite a file.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
