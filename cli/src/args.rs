@@ -1,6 +1,7 @@
 //! The command line.
 
 mod backup;
+pub(crate) mod help;
 mod observe;
 mod recover;
 mod security;
@@ -16,7 +17,9 @@ use tracing::level_filters::LevelFilter;
 pub(crate) use self::backup::{Backup, Transfer};
 pub(crate) use self::observe::{Bundle, LogArgs, LogFormat};
 pub(crate) use self::recover::Recover;
-pub(crate) use self::security::{Cert, CertCommand, IssueArgs, OperatorArgs, Secret, SecurityArgs};
+pub(crate) use self::security::{
+    Cert, CertCommand, CredentialCommand, IssueArgs, OperatorArgs, Secret, SecurityArgs,
+};
 
 /// A distributed SQL database that speaks PostgreSQL's protocol.
 #[derive(Debug, Parser)]
@@ -74,7 +77,7 @@ pub(crate) enum Command {
     StartSingleNode(StartSingleNode),
     /// Initialise a new cluster. Run this once, after starting its nodes with --join.
     Init(Init),
-    /// List, drain and decommission nodes, and finalize upgrades.
+    /// List, drain and decommission nodes, manage credentials, and finalize upgrades.
     Node(Node),
     /// Create and list certificates.
     Cert(Cert),
@@ -98,6 +101,20 @@ pub(crate) enum Command {
     /// Write man pages or shell completions.
     #[command(subcommand)]
     Generate(Generate),
+}
+
+impl Command {
+    /// Returns whether the command creates files in a store, and none for other users.
+    pub(crate) fn writes_stores(&self) -> bool {
+        match self {
+            Command::Debug(debug) => !matches!(debug.command, DebugCommand::Bundle(_)),
+            Command::Start(_)
+            | Command::StartSingleNode(_)
+            | Command::MigrateStore(_)
+            | Command::Recover(_) => true,
+            _ => false,
+        }
+    }
 }
 
 #[derive(Debug, ClapArgs)]
@@ -181,12 +198,8 @@ pub(crate) struct Node {
 pub(crate) enum NodeCommand {
     /// Show the status of all nodes.
     Status,
-    /// Print a new join token.
-    Token {
-        /// How long the token admits nodes.
-        #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_age)]
-        ttl: Duration,
-    },
+    #[command(flatten)]
+    Credential(CredentialCommand),
     /// Move all replicas off a node, then remove it from the cluster permanently.
     Decommission {
         #[command(flatten)]
@@ -253,6 +266,23 @@ pub(crate) enum Format {
     Json,
     Markdown,
     Tsv,
+}
+
+/// The choice that a new cluster makes for its transactions.
+#[derive(Clone, Copy, Debug, ClapArgs)]
+pub(crate) struct IsolationArgs {
+    /// A new cluster's default isolation level: serializable, repeatable-read or read-committed.
+    /// Applications written for PostgreSQL expect read-committed. [default: serializable]
+    #[arg(long, value_name = "LEVEL", value_parser = parse_isolation)]
+    pub default_isolation: Option<&'static str>,
+}
+
+/// Returns a level as SQL spells it.
+fn parse_isolation(text: &str) -> Result<&'static str, &'static str> {
+    let words = text.trim().to_ascii_lowercase().replace(['-', '_'], " ");
+    let levels = ["serializable", "repeatable read", "read committed"];
+    let level = levels.into_iter().find(|level| *level == words);
+    level.ok_or("expected serializable, repeatable-read or read-committed")
 }
 
 /// Range settings. Use the same values on all nodes.
@@ -379,6 +409,8 @@ pub(crate) struct Demo {
     #[arg(long)]
     pub workload: bool,
     #[command(flatten)]
+    pub isolation: IsolationArgs,
+    #[command(flatten)]
     pub range_options: RangeArgs,
     #[command(flatten)]
     pub statements: Statements,
@@ -412,6 +444,8 @@ pub(crate) struct Start {
     #[arg(long, value_name = "TIER=PLACE,...", default_value = "")]
     pub locality: Locality,
     #[command(flatten)]
+    pub isolation: IsolationArgs,
+    #[command(flatten)]
     pub sql_limits: SqlLimits,
     #[command(flatten)]
     pub engine: EngineArgs,
@@ -442,6 +476,8 @@ pub(crate) struct StartSingleNode {
     #[arg(long)]
     pub unsafe_no_fsync: bool,
     #[command(flatten)]
+    pub isolation: IsolationArgs,
+    #[command(flatten)]
     pub sql_limits: SqlLimits,
     #[command(flatten)]
     pub engine: EngineArgs,
@@ -459,6 +495,8 @@ pub(crate) struct Init {
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:26357")]
     pub rpc_addr: String,
     #[command(flatten)]
+    pub isolation: IsolationArgs,
+    #[command(flatten)]
     pub operator: OperatorArgs,
 }
 
@@ -468,6 +506,10 @@ pub(crate) struct Sql {
     /// supply what it omits. [default: root on 127.0.0.1:26257, database defaultdb]
     #[arg(long)]
     pub url: Option<String>,
+    /// Verify the server with this directory's ca.crt, and log in with its client.ROLE.crt and
+    /// client.ROLE.key if they exist. The certs directory of a store has root's.
+    #[arg(long, value_name = "DIR")]
+    pub certs_dir: Option<PathBuf>,
     /// Fail instead of prompting for a password.
     #[arg(short = 'w', long)]
     pub no_password: bool,

@@ -6,6 +6,10 @@
     reason = "a client: it has a socket, files and a clock of its own"
 )]
 
+// This comes first, so that its macros apply to all other modules.
+#[macro_use]
+mod terminal;
+
 mod args;
 mod client;
 mod command;
@@ -17,6 +21,7 @@ mod workload;
 
 use std::process::ExitCode;
 
+use nix::sys::stat::{Mode, umask};
 use node::real::binary::{Binary, ClusterVersion};
 
 use crate::args::Command;
@@ -26,6 +31,10 @@ static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
     let args = config::parse();
+    if args.command.writes_stores() {
+        // The storage libraries choose no modes, so only the mask can make their files private.
+        umask(Mode::S_IRWXG | Mode::S_IRWXO);
+    }
     let cap = args.max_cluster_version.map(ClusterVersion);
     Binary::new(env!("MERIDIAN_BUILD_COMMIT"), cap).install();
     let runtime = match tokio::runtime::Runtime::new() {

@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use futures::future::{self, BoxFuture};
 use kv::mutant::Mutant;
-use sql::auth::audit::AuditLog;
 use sql::error::{SqlError, SqlResult};
 use sql::interrupt::Interrupt;
 pub use sql::memory::{CACHE_PART, DEFAULT_NODE_BYTES, Memory};
@@ -30,7 +29,6 @@ pub const USER: &str = "root";
 /// Makes the sessions of a node's clients.
 pub struct Sessions {
     engine: Arc<SqlEngine>,
-    audit: AuditLog,
     /// Makes counting sessions and registering a new one a single step.
     admission: Mutex<()>,
 }
@@ -41,10 +39,15 @@ impl Sessions {
         node.charge_cache_to(&memory);
         crate::settings::apply_to_memory(node.db().settings(), memory.clone());
         let engine = SqlEngine::new(node.db().clone(), node.env().clone(), memory);
+        // Jobs and schedules need the audit log from their first run.
+        engine.audit.get_or_init(|| node.audit().clone());
+        engine.check_setting.get_or_init(|| crate::auth::check_setting);
+        sql::cluster_settings::JWT_CLAIM
+            .show_default(node.db().settings(), crate::auth::DEFAULT_CLAIM);
         sql::session::resume_jobs(&engine);
         engine.start_statistics();
         crate::events::start(node.env(), node.store().clone(), engine.events.clone());
-        Sessions { engine, audit: node.audit().clone(), admission: Mutex::default() }
+        Sessions { engine, admission: Mutex::default() }
     }
 
     /// Returns the state that the sessions share.
@@ -91,7 +94,6 @@ impl Sessions {
             }
         };
         let session = Session::new(engine.clone(), user, database, settings)?;
-        let session = session.with_audit(self.audit.clone());
         let session = match login {
             Some(login) => {
                 let _counting = self.admission.lock().unwrap_or_else(PoisonError::into_inner);

@@ -54,6 +54,7 @@ pub use sql_auth as auth;
 pub use sql_exec::bulk::entries as index_entries;
 pub use sql_exec::row;
 pub use sql_plan as plan;
+pub use sql_schema::credentials;
 pub use sql_schema::events;
 pub use sql_schema::monitoring;
 pub use sql_statement::admission::AdmissionStats;

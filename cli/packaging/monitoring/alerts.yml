@@ -144,6 +144,18 @@ groups:
           summary: "Many transactions fail with conflicts"
           description: "Find the contended rows."
 
+      - alert: MeridianSerializationFailures
+        expr: >-
+          time() - max by (job, role) (meridian_role_last_serialization_failure_timestamp_seconds)
+          < 600
+        labels: { severity: info }
+        annotations:
+          summary: "Transactions of the role {{ $labels.role }} fail with SQLSTATE 40001"
+          description: >-
+            If its application does not retry them, run `ALTER ROLE
+            "{{ $labels.role | reReplaceAll "\"" "\"\"" }}" SET default_transaction_isolation =
+            'read committed'` and reconnect.
+
       - alert: MeridianOverloaded
         expr: rate(meridian_admission_shed_total[2m]) > 0
         for: 5m

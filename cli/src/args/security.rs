@@ -7,6 +7,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use node::real::pki::Serial;
 
 use super::{parse_age, parse_node};
 
@@ -124,6 +125,42 @@ pub(crate) enum CertCommand {
     },
     /// Show each certificate's holder, expiry and hosts.
     List,
+    /// Print a certificate's serial number, for `meridian node revoke-certificate`.
+    Serial {
+        /// The certificate's file.
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
+}
+
+/// The subcommands of `meridian node` that issue and withdraw credentials.
+#[derive(Debug, Subcommand)]
+pub(crate) enum CredentialCommand {
+    /// Print a new join token.
+    Token {
+        /// How long the token admits nodes.
+        #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_age)]
+        ttl: Duration,
+        /// Admit only one node.
+        #[arg(long)]
+        single_use: bool,
+    },
+    /// List the join tokens that have not expired.
+    Tokens,
+    /// Revoke a join token. Nodes that have joined with it stay.
+    RevokeToken {
+        /// An ID from `meridian node tokens`, or the whole token.
+        #[arg(value_name = "ID")]
+        id: Secret,
+    },
+    /// Revoke a client's or a node's certificate permanently, and close its connections.
+    RevokeCertificate {
+        /// The serial number in hexadecimal, from `meridian cert serial` or the audit log.
+        #[arg(value_name = "SERIAL")]
+        serial: Serial,
+    },
+    /// List the serial numbers of the revoked certificates.
+    RevokedCertificates,
 }
 
 /// Options for a new node or client certificate.

@@ -101,6 +101,11 @@ async fn start(
             })?;
             client.password = Some(bytes);
         }
+        Message::AuthenticationCleartextPassword => {
+            let Some(Password { bytes, .. }) = password() else { return Ok(None) };
+            send_token(&mut client, &bytes).await?;
+            client.password = Some(bytes);
+        }
         _ => bail!("the server requires an unsupported authentication method"),
     }
     loop {
@@ -130,6 +135,21 @@ fn startup_message(config: &Config) -> anyhow::Result<BytesMut> {
     let mut out = BytesMut::new();
     frontend::startup_message(parameters, &mut out)?;
     Ok(out)
+}
+
+/// Sends a JSON Web Token. Any other password stays secret, because an impostor could ask for it.
+async fn send_token(client: &mut Client, token: &[u8]) -> anyhow::Result<()> {
+    ensure!(client.config.binding != Binding::Require, UNBOUND);
+    ensure!(client.encryption().is_some(), "the server asks for a password without TLS");
+    // A token starts with the base64 form of a JSON object.
+    let is_token =
+        matches!(token, [b'e', b'y' | b'w', ..]) && token.split(|byte| *byte == b'.').count() == 3;
+    ensure!(is_token, "the server asks for a JSON Web Token, and the password is not one");
+    let mut out = BytesMut::new();
+    frontend::password_message(token, &mut out)?;
+    client.send(&mut out).await?;
+    ensure!(matches!(reply(client).await?, Message::AuthenticationOk), "unexpected login message");
+    Ok(())
 }
 
 /// Proves the password, and requires the server to prove that it has the verifier.

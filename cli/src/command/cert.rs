@@ -6,10 +6,11 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use node::real::pki::{
-    CertificateInfo, CertsDir, Credential, Peer, format_time, read_certificates, unix_now,
+    CertificateInfo, CertsDir, Credential, Peer, Serial, format_time, read_certificates, unix_now,
 };
 
 use crate::args::{Cert, CertCommand, IssueArgs};
+use crate::terminal::stdout;
 
 /// Runs the subcommand.
 pub(crate) fn run(cert: Cert) -> anyhow::Result<ExitCode> {
@@ -33,6 +34,11 @@ pub(crate) fn run(cert: Cert) -> anyhow::Result<ExitCode> {
             create(&directory, &format!("client.{role}"), &Peer::Client(role), &[], issue)?;
         }
         CertCommand::List => list(&directory)?,
+        CertCommand::Serial { file } => {
+            let serial = Serial::of(Some(&read_certificates(&file)?));
+            let invalid = || format!("{} is not a valid X.509 certificate", file.display());
+            writeln!(stdout(), "{}", serial.with_context(invalid)?)?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -90,7 +96,7 @@ fn list(directory: &CertsDir) -> anyhow::Result<()> {
             if !info.hosts.is_empty() {
                 line += &format!(", hosts {}", info.hosts.join(" ").escape_debug());
             }
-            writeln!(std::io::stdout(), "{line}")?;
+            writeln!(stdout(), "{line}")?;
         }
     }
     Ok(())

@@ -4,6 +4,7 @@
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Write, stderr, stdout};
+use std::net::{SocketAddr, TcpListener};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
@@ -65,16 +66,29 @@ impl FirstLogin {
 
     /// A URL for root that verifies the server.
     pub(super) fn url(&self, port: u16) -> String {
-        let FirstLogin { security, host, .. } = self;
-        let ca = security.tls.options().directory.certificate(CertsDir::CA);
+        let ca = self.security.tls.options().directory.certificate(CertsDir::CA);
         let ca = std::path::absolute(&ca).unwrap_or(ca);
         let escape = |byte: &u8| match byte.is_ascii_alphanumeric() || b"/.-_".contains(byte) {
             true => char::from(*byte).to_string(),
             false => format!("%{byte:02X}"),
         };
         let ca: String = ca.as_os_str().as_bytes().iter().map(escape).collect();
+        format!("{}?sslmode=verify-full&sslrootcert={ca}", self.address(port))
+    }
+
+    /// A command that logs in as root without a password, if the node has root's certificate.
+    pub(super) fn shell_command(&self, port: u16) -> Option<String> {
+        let directory = &self.security.tls.options().directory;
+        let path = std::path::absolute(&directory.0).ok()?.display().to_string();
+        let (path, url) = (quoted(&path), quoted(&self.address(port)));
+        let has_key = directory.key(CertsDir::OPERATOR).exists();
+        has_key.then(|| format!("meridian sql --certs-dir {path} --url {url}"))
+    }
+
+    fn address(&self, port: u16) -> String {
+        let host = &self.host;
         let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-        format!("postgresql://{ROOT}@{host}:{port}/defaultdb?sslmode=verify-full&sslrootcert={ca}")
+        format!("postgresql://{ROOT}@{host}:{port}/defaultdb")
     }
 }
 
@@ -105,11 +119,37 @@ async fn set_root_password(
     Ok(generated.filter(|_| is_in_effect))
 }
 
+/// Quotes a word for `sh`, if necessary.
+fn quoted(word: &str) -> String {
+    match word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/.-_:@".contains(&byte)) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
+
+/// Returns the address flags for another node. If only this machine can reach the cluster, they
+/// name the next free ports. Otherwise the operator replaces HOST.
+fn next_addresses(process: &Process<Sessions>) -> String {
+    let own = process.rpc_address().to_string().replace("localhost:", "127.0.0.1:");
+    let local = own.parse().ok().filter(|own: &SocketAddr| own.ip().is_loopback());
+    let Some(rpc) = local else { return "--sql-addr HOST:26257 --rpc-addr HOST:26357".to_owned() };
+    let mut taken = Vec::new();
+    let [sql, rpc] = [process.sql_address().port(), rpc.port()].map(|port| {
+        let free = (port..=u16::MAX).find_map(|port| TcpListener::bind((rpc.ip(), port)).ok());
+        let address = free.as_ref().and_then(|listener| listener.local_addr().ok());
+        // Holding the first port keeps the second search from finding it again.
+        taken.push(free);
+        address.unwrap_or(SocketAddr::new(rpc.ip(), 0))
+    });
+    format!("--sql-addr {sql} --rpc-addr {rpc}")
+}
+
 /// Shows the first join token, if there is one.
 fn show_token(process: &Process<Sessions>, security: &Security, prints_secrets: bool) {
     let path = security.secrets.token_path();
     let Ok(token) = read_secret(&path) else { return };
-    let join = format!("meridian start --store DIR --join {}", process.rpc_address());
+    let (addresses, own) = (next_addresses(process), process.rpc_address());
+    let join = format!("meridian start --store DIR {addresses} --join {own}");
     show(
         &format!("A join token, valid for 24 hours, is in {}", path.display()),
         &format!("join token: {token}\nadd a node: {join} --token {token}"),

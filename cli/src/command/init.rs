@@ -2,9 +2,12 @@
 
 use std::process::ExitCode;
 
+use anyhow::Context;
+use node::real::pki::Connector;
+use node::real::setup::set_isolation;
 use tokio::runtime::Runtime;
 
-use super::credentials;
+use super::{credentials, isolation_line};
 use crate::args::Init;
 
 /// Initialises a cluster through one of its waiting nodes.
@@ -18,5 +21,15 @@ pub(crate) fn run(runtime: &Runtime, init: Init) -> anyhow::Result<ExitCode> {
     for (id, member) in &membership.members {
         eprintln!("  {id} at {}", member.address);
     }
+    if let Some(level) = init.isolation.default_isolation {
+        // Every member is asked, so that all of them apply the level before this command returns.
+        let members = tls.as_ref().map(Connector::for_members);
+        for address in membership.addresses().into_values() {
+            runtime.block_on(set_isolation(address, level, members.as_ref())).with_context(|| {
+                format!("check SHOW CLUSTER SETTING default_transaction_isolation, which should be '{level}'")
+            })?;
+        }
+    }
+    eprintln!("{}", isolation_line(init.isolation.default_isolation.unwrap_or("serializable")));
     Ok(ExitCode::SUCCESS)
 }

@@ -12,6 +12,7 @@ pub(crate) mod init;
 pub(crate) mod migrate_store;
 pub(crate) mod node;
 pub(crate) mod recover;
+mod revocation;
 pub(crate) mod sql;
 pub(crate) mod start;
 mod table;
@@ -27,6 +28,15 @@ async fn resolve(address: &str) -> anyhow::Result<SocketAddr> {
         .await
         .with_context(|| format!("cannot resolve the address {address}"))?;
     found.next().with_context(|| format!("no IP address found for {address}"))
+}
+
+/// Describes a new cluster's default isolation level, and what it asks of applications.
+fn isolation_line(level: &str) -> String {
+    let advice = match level {
+        "read committed" => "as in PostgreSQL",
+        _ => "applications must retry on SQLSTATE 40001; see --default-isolation",
+    };
+    format!("isolation: {level} ({advice})")
 }
 
 /// Completes on SIGTERM or Ctrl-C.

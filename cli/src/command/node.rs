@@ -7,13 +7,11 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use node::real::pki::Connector;
 use node::real::rpc::Address;
-use node::real::setup::{
-    Change, NodeInfo, change_node, check_removal, check_stop, create_token, node_infos,
-};
+use node::real::setup::{Change, NodeInfo, change_node, check_removal, check_stop, node_infos};
 use tokio::runtime::Runtime;
 
 use super::table::align;
-use super::{credentials, upgrade};
+use super::{credentials, revocation, upgrade};
 use crate::args::{Node, NodeCommand};
 
 /// Interval between progress checks.
@@ -30,12 +28,9 @@ pub(crate) fn run(runtime: &Runtime, node: Node) -> anyhow::Result<ExitCode> {
         match node.command {
             NodeCommand::Status => {
                 let table = table(&node_infos(address, tls).await?);
-                std::io::stdout().write_all(table.as_bytes())?;
+                crate::terminal::stdout().write_all(table.as_bytes())?;
             }
-            NodeCommand::Token { ttl } => {
-                let token = create_token(address, ttl, tls).await?;
-                writeln!(std::io::stdout(), "{token}")?;
-            }
+            NodeCommand::Credential(command) => revocation::run(command, address, tls).await?,
             NodeCommand::UpgradeStatus => upgrade::show(address, tls).await?,
             NodeCommand::FinalizeUpgrade => upgrade::finalize(address, tls).await?,
             NodeCommand::Decommission { number, wait } => {

@@ -10,12 +10,12 @@ use node::real::files::FileBudget;
 use node::real::http::{Health, Readiness};
 use node::real::process::{Locality, Process, ProcessOptions};
 use node::real::rpc::Address;
-use node::real::{object_stores, temp_files};
+use node::real::{isolation, object_stores, temp_files};
 use node::sessions::{CACHE_PART, Memory, Sessions};
 use tokio::runtime::Runtime;
 
 use super::first_login::FirstLogin;
-use super::{asked_to_end, credentials, resolve};
+use super::{asked_to_end, credentials, isolation_line, resolve};
 use crate::args::{SqlLimits, Start, StartSingleNode};
 
 /// Shutdown timeout, longer than the grace period for running statements. A thread blocked on the
@@ -47,8 +47,16 @@ pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
             Some(address) => Some(address.parse::<Address>().context("invalid --advertise-addr")?),
             None => None,
         };
+        let mut default_isolation = start.isolation.default_isolation;
+        if default_isolation.take_if(|_| !join.is_empty()).is_some() {
+            // One configuration file may serve both this command and init.
+            tracing::warn!(
+                "--default-isolation has no effect with --join: give it to meridian init"
+            );
+        }
         let options = ProcessOptions {
             audit_log: start.audit.path(&start.store, start.security.insecure),
+            default_isolation,
             security,
             store: start.store,
             sql_address: resolve(&start.sql_addr).await?,
@@ -80,6 +88,7 @@ pub(crate) fn run_alone(runtime: &Runtime, start: StartSingleNode) -> anyhow::Re
             sql_address: resolve(&start.sql_addr).await?,
             rpc_address: resolve(&start.rpc_addr).await?,
             advertised: None,
+            default_isolation: start.isolation.default_isolation,
             join: None,
             locality: Locality::default(),
             files: FileBudget::acquire(1)?,
@@ -162,6 +171,12 @@ async fn serve(
     }
     if let Some((cluster_id, _)) = tls.and_then(|tls| tls.member()) {
         report!(INFO, "  cluster: {cluster_id:016x}");
+    }
+    if let Some(command) = login.as_ref().and_then(|login| login.shell_command(sql.port())) {
+        report!(INFO, "  shell: {command}");
+    }
+    if let Some(level) = isolation::current(process.node().node()) {
+        report!(INFO, "  {}", isolation_line(&level));
     }
     let status = tokio::select! {
         biased;

@@ -13,9 +13,9 @@ use std::path::PathBuf;
 use anyhow::Context;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{Command, CommandFactory, Parser};
+use clap::{Command, CommandFactory, FromArgMatches};
 
-use crate::args::Args;
+use crate::args::{Args, help};
 use file::ConfigFile;
 use setting::{CONFIG_FLAG, Setting, configurable_flags};
 
@@ -32,7 +32,8 @@ fn try_parse(mut arguments: Vec<OsString>, env: Environment<'_>) -> Result<Args,
         .map_err(|error| clap::Error::raw(ErrorKind::InvalidValue, format!("{error:#}\n")))?;
     let end = arguments.iter().position(|argument| argument == "--").unwrap_or(arguments.len());
     arguments.splice(end..end, added.iter().flat_map(|flag| flag.arguments.clone()));
-    Args::try_parse_from(arguments).map_err(|error| {
+    let matches = help::arrange(Args::command()).try_get_matches_from(arguments);
+    matches.and_then(|matches| Args::from_arg_matches(&matches)).map_err(|error| {
         if error.kind() != ErrorKind::ArgumentConflict || added.is_empty() {
             return error;
         }
@@ -74,6 +75,10 @@ fn configured_arguments(
     let mut added = Vec::new();
     for (name, flag) in configurable_flags(command) {
         if matches.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine) {
+            continue;
+        }
+        // A node's directory must not change how the shell connects to other servers.
+        if path == ["sql"] && name == "certs-dir" {
             continue;
         }
         let setting = match variable(name, env) {

@@ -105,13 +105,13 @@ pub(crate) fn install(
     });
     let stderr: Box<dyn Layer<Registry> + Send + Sync> = match log.format {
         LogFormat::Text => tracing_subscriber::fmt::layer()
-            .with_writer(std::io::stderr)
+            .with_writer(crate::terminal::stderr)
             .with_ansi(false)
             // Its report of a failed write goes to stderr too, and panics if that disk is full.
             .log_internal_errors(false)
             .boxed(),
         LogFormat::Json => Box::new(OnEvent(|event: &Metadata<'_>, fields| {
-            write(&json_line(*event.level(), event.target(), fields));
+            write_json(&json_line(*event.level(), event.target(), fields));
         })),
     };
     let recent = OnEvent(move |event: &Metadata<'_>, fields| log.recent.push(event, fields));
@@ -133,14 +133,14 @@ pub(crate) fn install(
 /// Prints a line for the operator at any log level: as it is, or as an entry of a JSON log.
 pub(crate) fn report(level: Level, message: fmt::Arguments<'_>) {
     if LOG.get().is_none_or(|log| log.format == LogFormat::Text) {
-        return write(&format!("{message}\n"));
+        return eprintln!("{message}");
     }
     let mut fields = Fields::default();
     fields.0.insert("message".to_owned(), Value::from(message.to_string().trim()));
-    write(&json_line(level, "meridian", fields));
+    write_json(&json_line(level, "meridian", fields));
 }
 
-/// Unlike `eprint!`, does not panic when stderr is a file on a full disk.
-fn write(line: &str) {
+/// JSON has escapes of its own. A failure, as on a full disk, is ignored.
+fn write_json(line: &str) {
     let _ = std::io::stderr().write_all(line.as_bytes());
 }

@@ -39,7 +39,10 @@ pub(super) fn run(shell: &mut Shell<'_>) -> anyhow::Result<ExitCode> {
                 }
                 let status =
                     if shell.failover.awaits_rollback { b'E' } else { shell.client.status };
-                let prompt = ShellPrompt { database: shell.client.database.clone(), status };
+                let prompt = ShellPrompt {
+                    database: super::output::printable(&shell.client.database),
+                    status,
+                };
                 match editor.read_line(&prompt)? {
                     Signal::Success(text) => text,
                     Signal::CtrlD => return Ok(ExitCode::SUCCESS),

@@ -1,7 +1,7 @@
 //! Meta-commands: backslash commands that the shell itself handles.
 
 use std::fs::File;
-use std::io::{self, BufReader, Write};
+use std::io::{BufReader, Write};
 
 use anyhow::{Context, anyhow, bail, ensure};
 
@@ -123,7 +123,7 @@ fn with_arguments(
         ("r", []) => shell.buffer.clear(),
         ("gset", [] | [_]) => return buffer::store(shell, first.unwrap_or_default()),
         ("watch", _) => return buffer::watch(shell, words),
-        ("echo", _) => writeln!(io::stdout(), "{}", words.join(" "))?,
+        ("echo", _) => writeln!(crate::terminal::stdout(), "{}", words.join(" "))?,
         ("set", []) => pager::show(shell, &shell.variables.list())?,
         ("set", [name, value @ ..]) => shell.variables.set(name, Some(value.concat()))?,
         ("unset", [name]) => shell.variables.set(name, None)?,

@@ -10,6 +10,7 @@ use tempfile::SpooledTempFile;
 
 use super::output::{screen_size, width};
 use super::{Shell, files};
+use crate::terminal::{self, Escaped};
 
 /// Longer output goes to a temporary file, and never fits a screen.
 const MEMORY_BYTES: usize = 1 << 20;
@@ -27,20 +28,20 @@ pub(super) enum Mode {
 
 /// The output of one statement or command.
 pub(super) enum Output {
-    Stdout(io::Stdout),
-    File(File),
-    Spool(SpooledTempFile),
+    Stdout(Escaped<io::Stdout>),
+    File(Escaped<File>),
+    Spool(Escaped<SpooledTempFile>),
 }
 
 impl Output {
     pub(super) fn open(shell: &Shell<'_>) -> io::Result<Output> {
         let may_page = shell.is_interactive && shell.pager != Mode::Off;
         Ok(match &shell.redirect {
-            Some(stream) => Output::File(stream.file.try_clone()?),
+            Some(stream) => Output::File(Escaped::on_terminal(stream.file.try_clone()?)),
             None if may_page && io::stdout().is_terminal() => {
-                Output::Spool(SpooledTempFile::new(MEMORY_BYTES))
+                Output::Spool(Escaped::new(SpooledTempFile::new(MEMORY_BYTES), true))
             }
-            None => Output::Stdout(io::stdout()),
+            None => Output::Stdout(terminal::stdout()),
         })
     }
 
@@ -51,7 +52,8 @@ impl Output {
 
     /// Shows spooled output.
     pub(super) fn close(self, shell: &mut Shell<'_>) -> io::Result<()> {
-        let Output::Spool(mut spool) = self else { return io::stdout().flush() };
+        let Output::Spool(spool) = self else { return io::stdout().flush() };
+        let mut spool = spool.into_inner();
         if !spool.is_rolled() {
             let mut bytes = Vec::new();
             spool.rewind()?;
@@ -102,7 +104,7 @@ fn fits(text: &str) -> bool {
 pub(super) fn show(shell: &mut Shell<'_>, text: &str) -> io::Result<()> {
     let mut out = match Output::open(shell)? {
         spool @ Output::Spool(_) if text.lines().count() >= screen_size().1 => spool,
-        _ => Output::Stdout(io::stdout()),
+        _ => Output::Stdout(terminal::stdout()),
     };
     out.write_all(text.as_bytes())?;
     out.close(shell)

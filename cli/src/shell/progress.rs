@@ -1,7 +1,7 @@
 //! The status line of a long statement: its duration, and the progress of its COPY or job.
 
 use std::cell::{Cell, RefCell};
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
@@ -115,7 +115,7 @@ impl Progress {
         let message = format!("[{:.1} s] {detail}", self.begun.elapsed().as_secs_f64());
         self.line.borrow_mut().get_or_insert_with(create).set_message(message);
         // At the right margin, the echo of Ctrl-C would wrap, and the line could not be erased.
-        eprint!("\r");
+        let _ = std::io::stderr().write_all(b"\r");
     }
 }
 

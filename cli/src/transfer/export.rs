@@ -29,12 +29,17 @@ pub(crate) fn run(runtime: &Runtime, options: &Export) -> anyhow::Result<ExitCod
 async fn export(options: &Export) -> anyhow::Result<u64> {
     let client = &mut connection::connect(&options.server).await?;
     if options.path.as_os_str() == "-" {
-        return write(client, options, &mut io::stdout()).await;
+        return write(client, options, &mut crate::terminal::stdout()).await;
     }
     let existing = options.path.metadata().ok();
     if existing.as_ref().is_some_and(|found| !found.is_file()) {
         // A pipe or device cannot be replaced.
-        return write(client, options, &mut File::create(&options.path)?).await;
+        return write(
+            client,
+            options,
+            &mut crate::terminal::Escaped::on_terminal(File::create(&options.path)?),
+        )
+        .await;
     }
     let path = options.path.canonicalize().unwrap_or_else(|_| options.path.clone());
     let directory =

@@ -6,6 +6,7 @@ export const DISK_WARNING = 0.85;
 const BACKUP_WARNING = 25 * 3600;
 const EXPIRY_WARNING = 30 * 86_400;
 const RENEWAL_WARNING = 600;
+const CONFLICT_NOTICE = 600;
 
 /** @typedef {[tone: Tone, value: string, detail: string]} Result */
 
@@ -135,7 +136,8 @@ function certificates(overview) {
  * @param {Overview} overview
  * @returns {Result}
  */
-function backup({ backups, now }) {
+function backup(overview) {
+  const { backups, now } = overview;
   if (!backups) return ['neutral', 'Unknown', 'The job records have not been read'];
   if (backups.failed) return ['warning', 'Last backup failed', 'Its job has the error'];
   if (!backups.databases.length) return ['neutral', 'Nothing to back up', 'No database has tables'];
@@ -143,8 +145,29 @@ function backup({ backups, now }) {
   const due = backups.databases
     .filter((_, index) => ages[index] > BACKUP_WARNING)
     .map(({ name }) => name);
+  // A cluster that started today has not missed a daily backup.
+  const isNew =
+    backups.databases.every(({ last }) => last === null) &&
+    reports(overview).every(({ started }) => now - started < BACKUP_WARNING);
+  if (isNew) return ['neutral', 'No backup yet', `No backup of ${list(due)} exists`];
   if (due.length) return ['warning', 'Not backed up', `No backup of ${list(due)} in 25 hours`];
   return ['good', `${duration(Math.max(...ages))} ago`, 'Every database has a recent backup'];
+}
+
+/**
+ * Names the role that last received 40001. That is no fault if its application retries.
+ * @param {Overview} overview
+ * @returns {[title: string, page: string, Result][]}
+ */
+function isolation(overview) {
+  const recent = reports(overview)
+    .flatMap(({ conflicts }) => conflicts ?? [])
+    .filter(({ last }) => overview.now - last < CONFLICT_NOTICE)
+    .sort((a, b) => b.last - a.last);
+  if (!recent.length) return [];
+  const roles = [...new Set(recent.map(({ role }) => role))];
+  const detail = `If the application does not retry, run: ${recent[0].remedy}`;
+  return [['Serialization failures', 'statements', ['neutral', `40001 for ${list(roles)}`, detail]]];
 }
 
 /**
@@ -160,6 +183,7 @@ export function checks(overview) {
     ['Disk space', 'nodes', capacity(overview)],
     ['Certificates', 'nodes', certificates(overview)],
     ['Backups', 'jobs', backup(overview)],
+    ...isolation(overview),
   ];
   return all.map(([title, page, [tone, value, detail]]) => ({ title, page, tone, value, detail }));
 }

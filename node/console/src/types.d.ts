@@ -55,6 +55,8 @@ interface Summary {
   clockOffset: number;
   maxOffset: number;
   certificates: { name: string; expires: number; renewed: boolean }[];
+  /** The roles whose clients have received 40001. An earlier build omits it. */
+  conflicts?: { role: string; last: number; remedy: string }[];
   latest: Point | null;
 }
 

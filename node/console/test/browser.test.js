@@ -146,7 +146,7 @@ test('the console of a three-node cluster', { timeout: 600_000 }, async (t) => {
 
   await t.test('names a database without a backup', async () => {
     await startWorkload(cluster);
-    await see('.check.warning', 'No backup of defaultdb');
+    await see('.check.neutral', 'No backup of defaultdb');
     await cluster.sql(0, `BACKUP INTO '${cluster.directory}/backup'`);
   });
 

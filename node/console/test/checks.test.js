@@ -84,3 +84,21 @@ test('every database needs a recent backup', () => {
     assert.deepEqual(verdict(overview), ['warning', '1 warning']);
   }
 });
+
+test('a new cluster has not missed a backup', () => {
+  const overview = cluster({});
+  overview.backups = { databases: [{ name: 'shop', last: null }], failed: false };
+  assert.equal(findings(overview), 'Backups warning');
+  for (const node of overview.nodes) node.summary = { ...HEALTHY, started: NOW - 60 };
+  assert.equal(findings(overview), 'Backups neutral');
+});
+
+test('a role with recent serialization failures is named with its remedy', () => {
+  const conflicts = [
+    { role: 'old', last: NOW - DAY, remedy: 'ALTER ROLE old' },
+    { role: 'app', last: NOW - 5, remedy: 'ALTER ROLE app' },
+  ];
+  const check = checks(cluster({ conflicts })).at(-1);
+  assert.equal(check?.value, '40001 for app');
+  assert.match(check?.detail ?? '', /ALTER ROLE app$/);
+});

@@ -7,10 +7,13 @@
 //! - I3. Each SQL login reads the committed roles descriptor, so a change applies on all nodes at
 //!   once.
 
+mod jwks;
+mod jwt;
 mod throttle;
 
 use std::net::IpAddr;
 
+pub(crate) use jwt::{DEFAULT_CLAIM, MAX_TOKEN_BYTES, check_setting};
 use kv::env::Env;
 use sql::auth::rules::{self, ClientCert, Connection, Method};
 use sql::auth::verifier::{Verifier, random_bytes};
@@ -35,6 +38,8 @@ pub(crate) enum Requirement {
     /// Nothing: this method admits it.
     Satisfied(Method),
     Password(Credential),
+    /// A JSON Web Token, which the client sends as its password.
+    Jwt,
 }
 
 /// The stored password of a role, or a stand-in (I2).
@@ -77,6 +82,11 @@ impl Authenticator {
         let roles = self.roles().await?;
         Ok(match choose_method(&roles, connection, certified)? {
             Method::Scram => Requirement::Password(self.credential(&roles, connection.role)),
+            Method::Jwt => {
+                // A node that has just started may not have the keys yet. Without them, it refuses.
+                let _ = Box::pin(txn::zone_config::load_settings(&self.db)).await;
+                Requirement::Jwt
+            }
             method => Requirement::Satisfied(method),
         })
     }
@@ -93,8 +103,31 @@ impl Authenticator {
         credential: &Credential,
         matches: bool,
     ) -> Result<(), Refusal> {
+        self.conclude(connection, credential.obstacle.or((!matches).then_some("wrong password")))
+    }
+
+    /// Decides an attempt with a JSON Web Token.
+    pub(crate) fn judge_jwt(
+        &self,
+        connection: &Connection<'_>,
+        token: &str,
+    ) -> Result<(), Refusal> {
+        self.conclude(connection, self.verify_jwt(connection.role, token).err())
+    }
+
+    /// Checks a JSON Web Token against this node's copy of the settings, without throttling.
+    pub(crate) fn verify_jwt(&self, role: &str, token: &str) -> Result<(), &'static str> {
+        let now = self.env.clock.now_us() as f64 / 1e6;
+        jwt::verify(&self.db.settings().values(), token, role, now)
+    }
+
+    /// Throttles an attempt, and refuses it if there is a `reason` (I2).
+    fn conclude(
+        &self,
+        connection: &Connection<'_>,
+        reason: Option<&'static str>,
+    ) -> Result<(), Refusal> {
         let Connection { role, address, .. } = *connection;
-        let reason = credential.obstacle.or((!matches).then_some("wrong password"));
         let now = self.env.clock.monotonic();
         if let Err(wait) = self.throttle.attempt((address, role), reason.is_none(), now) {
             let error = refused(format!("too many failed login attempts for user \"{role}\""))
@@ -116,9 +149,12 @@ impl Authenticator {
     ) -> SqlResult<()> {
         let connection = Connection { role, database: FIRST_NAME, address, is_encrypted: true };
         let roles = self.roles().await?;
-        choose_method(&roles, &connection, None)?;
+        let method = choose_method(&roles, &connection, None)?;
         let is_operator = role == BOOTSTRAP_NAME
             || roles.named(role).is_some_and(|role| role.options.superuser && role.options.login);
+        if method == Method::Jwt && is_operator {
+            return self.judge_jwt(&connection, password).map_err(|refusal| refusal.error);
+        }
         // Other roles choose their verifiers, and so could choose how long the server hashes.
         let credential = match is_operator {
             true => self.credential(&roles, role),
@@ -128,17 +164,21 @@ impl Authenticator {
         self.judge(&connection, &credential, matches).map_err(|refusal| refusal.error)
     }
 
-    /// Applies the rules in `roles` to a console login, and returns the password that it needs.
-    /// `trust` does not waive the password.
+    /// Applies the rules in `roles` to a console login, and returns the password that it needs,
+    /// or `None` if it needs a JSON Web Token. `trust` does not waive the password.
     pub(crate) fn console_credential(
         &self,
         roles: &Roles,
         connection: &Connection<'_>,
-    ) -> SqlResult<Credential> {
-        choose_method(roles, connection, None)?;
+    ) -> SqlResult<Option<Credential>> {
+        let method = choose_method(roles, connection, None)?;
         Ok(match roles.named(connection.role) {
-            Some(role) if !role.options.login => mock(roles, connection.role, "NOLOGIN"),
-            _ => self.credential(roles, connection.role),
+            Some(role) if !role.options.login => Some(mock(roles, connection.role, "NOLOGIN")),
+            Some(_) if method == Method::Jwt => None,
+            None if method == Method::Jwt => {
+                Some(mock(roles, connection.role, "root or unknown role"))
+            }
+            _ => Some(self.credential(roles, connection.role)),
         })
     }
 
@@ -171,7 +211,7 @@ fn oid_of(roles: &Roles, name: &str) -> Option<u32> {
     role_of_name(Some(roles), BOOTSTRAP_NAME, name)
 }
 
-/// Returns `Trust` or `Cert` if the connection is admitted, or `Scram` if it needs a password.
+/// Returns `Trust` or `Cert` if the connection is admitted, and otherwise the proof that it needs.
 fn choose_method(
     roles: &Roles,
     connection: &Connection<'_>,
@@ -205,7 +245,7 @@ fn choose_method(
         }
         (Method::CertOrScram, _) if is_certified => Ok(Method::Cert),
         (Method::CertOrScram, _) => Ok(Method::Scram),
-        (method @ (Method::Trust | Method::Cert | Method::Scram), _) => Ok(method),
+        (method @ (Method::Trust | Method::Cert | Method::Scram | Method::Jwt), _) => Ok(method),
     }
 }
 

@@ -94,6 +94,12 @@ impl Guarded {
         Guarded { io, stopped, is_stopped: false, idle, _permit: permit }
     }
 
+    /// Waits for the client's first byte, without consuming it.
+    pub(super) async fn peek_byte(&mut self) -> io::Result<u8> {
+        let mut first = [0];
+        self.io.peek(&mut first).await.map(|_| first[0])
+    }
+
     /// Fails if stopped or idle, and registers the waker.
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         self.is_stopped = self.is_stopped

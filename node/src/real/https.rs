@@ -9,6 +9,7 @@ use axum::serve::Listener;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
@@ -16,6 +17,11 @@ use super::guard::{Guarded, GuardedListener};
 use super::pki::NodeTls;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Not a redirect, which a health check would take for success.
+const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n\
+    Connection: close\r\n\r\nThis port requires TLS. Use https:// instead of http://.\n";
+/// Bytes that are read of a plaintext request.
+const REQUEST_BYTES_MAX: u64 = 64 << 10;
 
 type Accepted = (TlsStream<Guarded>, SocketAddr);
 
@@ -46,7 +52,7 @@ impl Listener for HttpsListener {
                     Err(error) => tracing::debug!(%error, "HTTPS handshake failed"),
                 },
                 (io, client) = self.inner.accept() => {
-                    let handshake = TlsAcceptor::from(self.tls.http()).accept(io);
+                    let handshake = handshake(TlsAcceptor::from(self.tls.http()), io);
                     let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake);
                     self.handshakes.push(Box::pin(async move { Ok((handshake.await??, client)) }));
                 }
@@ -57,4 +63,17 @@ impl Listener for HttpsListener {
     fn local_addr(&self) -> io::Result<SocketAddr> {
         self.inner.local_addr()
     }
+}
+
+/// Runs the TLS handshake, or tells a plaintext client to use TLS.
+async fn handshake(acceptor: TlsAcceptor, mut io: Guarded) -> io::Result<TlsStream<Guarded>> {
+    // An HTTP method starts with a capital letter, and no TLS record does.
+    if !io.peek_byte().await?.is_ascii_uppercase() {
+        return acceptor.accept(io).await;
+    }
+    io.write_all(USE_HTTPS.as_bytes()).await?;
+    io.shutdown().await?;
+    // Closing with unread input would reset the connection before the client has read the answer.
+    tokio::io::copy(&mut io.take(REQUEST_BYTES_MAX), &mut tokio::io::sink()).await?;
+    Err(io::Error::other("the client sent plaintext"))
 }

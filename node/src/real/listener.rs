@@ -9,10 +9,12 @@ use kv::env::{Env, TaskScope};
 use sql::session::Addresses;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use txn::db::Db;
 
 use super::client_socket::ClientSocket;
 use super::files::FileBudget;
-use super::pki::NodeTls;
+use super::pki::{NodeTls, Serial};
+use super::revocation::Revocations;
 use super::sql_tls::{self, ClientStream};
 use crate::auth::Authenticator;
 use crate::node::Node;
@@ -55,7 +57,8 @@ impl<F: SessionFactory> SqlListener<F> {
         let server = Arc::new(server.with_cancels(node.cancels().clone()));
         let sockets = Arc::new(Semaphore::new(limits.sessions + files.sql_handshakes));
         let (work, crowded) = (env.tasks.clone(), Arc::default());
-        let acceptor = Acceptor { server: server.clone(), tasks, work, sockets, tls, crowded };
+        let db = node.db().clone();
+        let acceptor = Acceptor { server: server.clone(), tasks, work, sockets, tls, db, crowded };
         acceptor.tasks.clone().spawn("sql.listen", Box::pin(acceptor.accept(listener)));
         Ok(SqlListener { server, env, address })
     }
@@ -102,6 +105,7 @@ struct Acceptor<F> {
     work: Arc<dyn TaskScope>,
     sockets: Arc<Semaphore>,
     tls: Option<Arc<NodeTls>>,
+    db: Db,
     /// Signalled while all sockets are in use.
     crowded: Arc<Notify>,
 }
@@ -137,7 +141,7 @@ impl<F: SessionFactory> Acceptor<F> {
 
     fn greet(&self, io: TcpStream, permit: OwnedSemaphorePermit) {
         let (server, work) = (self.server.clone(), self.work.clone());
-        let (tls, crowded) = (self.tls.clone(), self.crowded.clone());
+        let (tls, db, crowded) = (self.tls.clone(), self.db.clone(), self.crowded.clone());
         let greet = async move {
             let evicted = async {
                 tokio::time::sleep(CROWDED_TIMEOUT).await;
@@ -145,10 +149,18 @@ impl<F: SessionFactory> Acceptor<F> {
             };
             let greeted = tokio::select! {
                 biased;
-                greeted = Box::pin(handshake(&server, io, tls.as_deref())) => greeted,
+                greeted = Box::pin(handshake(&server, io, tls.as_deref(), db)) => greeted,
                 () = evicted, if tls.is_some() => None,
             };
-            let Some(greeted) = greeted else { return };
+            let Some((greeted, certificate)) = greeted else { return };
+            let terminate = greeted.terminator();
+            let watch_certificate = async move {
+                if let Some((tls, serial)) = tls.zip(certificate) {
+                    tls.revoked().wait_for(&serial).await;
+                    terminate();
+                }
+                std::future::pending::<()>().await;
+            };
             let serve = async move {
                 let keepalive = greeted.session().keepalive();
                 let moved = greeted.map_io(|mut stream| {
@@ -156,7 +168,11 @@ impl<F: SessionFactory> Acceptor<F> {
                     Ok(stream)
                 });
                 match moved {
-                    Ok(greeted) => greeted.serve().await,
+                    Ok(greeted) => tokio::select! {
+                        biased;
+                        () = greeted.serve() => {}
+                        () = watch_certificate => {}
+                    },
                     Err(error) => tracing::warn!(%error, "connection lost"),
                 }
                 drop(permit);
@@ -167,12 +183,14 @@ impl<F: SessionFactory> Acceptor<F> {
     }
 }
 
-/// Negotiates TLS and logs the client in, within one startup timeout.
+/// Negotiates TLS and logs the client in, within one startup timeout. Also returns the serial
+/// number of the client's certificate.
 async fn handshake<F: SessionFactory>(
     server: &Server<F>,
     io: TcpStream,
     tls: Option<&NodeTls>,
-) -> Option<Established<ClientStream, F::Session>> {
+    db: Db,
+) -> Option<(Established<ClientStream, F::Session>, Option<Serial>)> {
     let ends = io.peer_addr().ok().zip(io.local_addr().ok());
     let addresses = ends.map(|(client, server)| Addresses { client, server });
     let (socket, begun) = (ClientSocket::new(io), Instant::now());
@@ -184,5 +202,12 @@ async fn handshake<F: SessionFactory>(
             negotiated.inspect_err(|error| tracing::debug!(%error, "TLS handshake failed")).ok()?
         }
     };
-    server.greet(stream, Arrival { addresses, elapsed: begun.elapsed(), ..arrival }).await
+    let certificate = sql_tls::certificate_of(&stream);
+    let mut is_revoked = false;
+    if let Some((tls, serial)) = tls.zip(certificate.as_ref()) {
+        let revocations = Revocations { db, list: tls.revoked().clone() };
+        is_revoked = revocations.current().await.has_certificate(serial);
+    }
+    let arrival = Arrival { addresses, elapsed: begun.elapsed(), is_revoked, ..arrival };
+    Some((server.greet(stream, arrival).await?, certificate))
 }

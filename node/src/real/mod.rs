@@ -7,6 +7,7 @@
 )]
 
 mod audit_file;
+mod audit_retention;
 pub mod binary;
 mod client_socket;
 mod console;
@@ -17,6 +18,7 @@ mod guard;
 pub mod http;
 mod https;
 pub mod inspect;
+pub mod isolation;
 pub mod listener;
 pub mod log;
 pub mod machine;
@@ -30,6 +32,7 @@ mod ports;
 pub mod process;
 pub mod recover;
 pub mod repair;
+mod revocation;
 mod rng;
 pub mod rpc;
 pub mod setup;

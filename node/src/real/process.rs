@@ -34,7 +34,7 @@ use super::setup::{
     Access, MAX_OFFSET, Member, Membership, Security, SetupError, StoreFile, StoreState, Waiting,
     check_mode, look_around, wait_for_membership,
 };
-use super::{audit_file, os_rng, ports};
+use super::{audit_file, isolation, os_rng, ports, revocation};
 use crate::node::{Node, NodeConfig};
 use crate::pg::SessionFactory;
 use crate::sessions::Sessions;
@@ -71,6 +71,8 @@ pub struct ProcessOptions {
     pub security: Option<Security>,
     /// The audit log's file, or `None` for no audit log.
     pub audit_log: Option<PathBuf>,
+    /// The cluster's default isolation level, unless a cluster setting names one.
+    pub default_isolation: Option<&'static str>,
 }
 
 /// Range maintenance settings. Keep them equal on all nodes: each range follows its leaseholder's.
@@ -176,6 +178,11 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
         let audit =
             options.audit_log.as_deref().map(audit_file::open).transpose()?.unwrap_or_default();
         let tls = options.security.as_ref().map(|security| security.tls.clone());
+        let revoked = revocation::file_in(&options.store);
+        if let Some(tls) = &tls {
+            tls.revoked().load(&revoked).map_err(SetupError::from)?;
+        }
+        let is_founding = *file.state() == StoreState::Waiting && options.join.is_none();
         let connector = tls.as_ref().map(NodeTls::connector);
         let mut rpc = bind(options.rpc_address).await?;
         // Reserve the port before joining, so the cluster does not admit a node that cannot start.
@@ -230,7 +237,22 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
         config.own.locality = options.locality.to_string();
         config.audit = audit;
         let place = (node_id, membership, told);
-        start(options.store, file, place, (rpc, sql, tls), config, options.files, sessions).await
+        let level = options.default_isolation;
+        let prepare = async |node: &Node| {
+            if let Some(Security { tls, secrets, .. }) = &options.security {
+                let list = tls.revoked().clone();
+                let follow = revocation::follow(node.clone(), list, revoked, secrets.token_id());
+                node.env().tasks.spawn("revocations", Box::pin(follow));
+            }
+            // This precedes the first session, which must not run at another level.
+            if (is_founding || level.is_some())
+                && let Err(why) = isolation::initialize(node, level).await
+            {
+                tracing::warn!("{why}");
+            }
+            sessions(node)
+        };
+        start(options.store, file, place, (rpc, sql, tls), config, options.files, prepare).await
     }
 
     /// Returns the session factory.
@@ -344,8 +366,8 @@ pub async fn start_cluster<F: SessionFactory + Borrow<Sessions>>(
         let (place, mut config) =
             ((id, membership.clone(), BTreeSet::new()), range_options.config());
         config.own.locality = format!("zone=z{}", id.0);
-        let process =
-            start(store, file, place, (rpc, sql, None), config, budget, &sessions).await?;
+        let prepare = async |node: &Node| sessions(node);
+        let process = start(store, file, place, (rpc, sql, None), config, budget, prepare).await?;
         processes.push(process);
     }
     Ok(processes)
@@ -394,7 +416,7 @@ async fn start<F: SessionFactory + Borrow<Sessions>>(
     (rpc, sql, tls): (TcpListener, TcpListener, Option<Arc<NodeTls>>),
     mut config: NodeConfig,
     files: FileBudget,
-    sessions: impl FnOnce(&Node) -> F,
+    sessions: impl AsyncFnOnce(&Node) -> F,
 ) -> Result<Process<F>, ProcessError> {
     let (listens, members) = (rpc.local_addr()?, membership.addresses());
     let address = members.get(&node_id).copied().unwrap_or(listens.into());
@@ -431,7 +453,7 @@ async fn start<F: SessionFactory + Borrow<Sessions>>(
     settings.subscribe(|values| {
         super::log::set_level(LOG_LEVEL.text(values).and_then(|level| level.parse().ok()));
     });
-    let factory = sessions(node.node());
+    let factory = Box::pin(sessions(node.node())).await;
     let engine = Borrow::<Sessions>::borrow(&factory).engine().clone();
     let monitor = Monitor::start(&node, engine, tls.clone());
     super::diagnostics::register(&monitor, cluster_id, address, sql.local_addr()?);

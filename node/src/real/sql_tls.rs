@@ -13,7 +13,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
 use super::client_socket::ClientSocket;
-use super::pki::{CertificateInfo, NodeTls, Peer};
+use super::pki::{CertificateInfo, NodeTls, Peer, Serial};
 use crate::pg::Arrival;
 use crate::pg::codec::backend::{self, Severity};
 use crate::pg::codec::startup::{GSSENC_REQUEST, SSL_REQUEST};
@@ -32,6 +32,18 @@ pub(super) fn socket_of(stream: &mut ClientStream) -> &mut ClientSocket {
         Either::Left(socket) => socket,
         Either::Right(tls) => tls.get_mut().0,
     }
+}
+
+/// Returns the serial number of the client's certificate.
+pub(super) fn certificate_of(stream: &ClientStream) -> Option<Serial> {
+    match stream {
+        Either::Left(_) => None,
+        Either::Right(tls) => serial_of(tls.get_ref().1),
+    }
+}
+
+fn serial_of(connection: &ServerConnection) -> Option<Serial> {
+    Serial::of(connection.peer_certificates())
 }
 
 /// Starts TLS if the client asks for it. The access rules decide later whether plaintext is
@@ -60,6 +72,7 @@ pub(super) async fn negotiate(
         tls: Some(Arc::new(describe(connection))),
         channel_binding: current.end_point,
         certified_role,
+        serial: serial_of(connection).map(|serial| serial.to_string()),
         ..Arrival::default()
     };
     Ok((Either::Right(stream), arrival))

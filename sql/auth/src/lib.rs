@@ -5,9 +5,9 @@
 
 pub mod verifier;
 
-pub mod audit;
 pub mod redact;
 pub mod rules;
 pub mod scram;
 
+pub mod audit;
 pub mod normalize;

@@ -89,6 +89,23 @@ pub fn with_keys_masked(text: &str) -> Cow<'_, str> {
     if text.split(|c| !is_word(c)).any(takes_key) { masked(text).into() } else { statement(text) }
 }
 
+/// Replaces each run of white space by one character if a statement exceeds `max_bytes`. Literals
+/// and comments stay, because the parser, not this scanner, decides where they end.
+pub fn compacted(text: &str, max_bytes: usize) -> Cow<'_, str> {
+    if text.len() <= max_bytes {
+        return text.into();
+    }
+    let (mut compacted, mut previous) = (String::new(), Kind::Space);
+    for (kind, token) in tokens(text) {
+        // The first character is kept as it is, because it may end a comment.
+        if kind != Kind::Space || previous != Kind::Space || !token.is_ascii() {
+            compacted.push_str(token);
+        }
+        previous = kind;
+    }
+    compacted.into()
+}
+
 fn masked(text: &str) -> String {
     let (mut masked, mut previous) = (String::new(), "");
     for (kind, token) in tokens(text) {

@@ -24,11 +24,19 @@ pub enum Method {
     Cert,
     /// Such a certificate if the client has one, otherwise the password.
     CertOrScram,
+    /// A JSON Web Token in place of the password.
+    Jwt,
 }
 
 impl Method {
-    const ALL: [Method; 5] =
-        [Method::Trust, Method::Reject, Method::Scram, Method::Cert, Method::CertOrScram];
+    const ALL: [Method; 6] = [
+        Method::Trust,
+        Method::Reject,
+        Method::Scram,
+        Method::Cert,
+        Method::CertOrScram,
+        Method::Jwt,
+    ];
 
     /// Returns the method's name in a rule.
     pub fn name(self) -> &'static str {
@@ -38,6 +46,7 @@ impl Method {
             Method::Scram => "scram-sha-256",
             Method::Cert => "cert",
             Method::CertOrScram => "cert-or-scram",
+            Method::Jwt => "jwt",
         }
     }
 }

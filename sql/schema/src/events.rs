@@ -1,20 +1,22 @@
 //! The cluster's event log: node changes, schema changes, settings and jobs.
 //!
-//! The log is a ring of [`CAPACITY`] rows. Recording never waits or fails: a node queues its events
-//! and stores them in the background. A crash loses the queued events, so this is no audit log.
+//! The log has [`CAPACITY`] slots, of which each user has a share. Recording never waits or fails:
+//! a node queues its events and stores them in the background. A crash loses the queued events, so
+//! this is no audit log.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use prost::Message;
+pub use sql_auth::audit::AuditLog;
 use sql_exec::OrSql;
 use sql_values::error::SqlResult;
 use txn::Env;
 use txn::db::{Db, TxnOptions};
 use txn::version::Gate;
 
-use crate::{codec, keys};
+use crate::{codec, keys, share};
 
 /// The number of events that the cluster keeps, and that a node queues.
 pub const CAPACITY: usize = 1_000;
@@ -67,18 +69,20 @@ struct State {
 
 /// Truncates a text to the length of a message.
 pub fn abbreviated(text: &str) -> String {
+    let text = &*sql_auth::redact::compacted(text, MESSAGE_BYTES);
     match text.len() > MESSAGE_BYTES {
         true => format!("{}...", &text[..text.floor_char_boundary(MESSAGE_BYTES - 3)]),
         false => text.to_owned(),
     }
 }
 
-/// Keeps the newest events of both lists. A repeated write can have stored an event twice.
+/// Combines two lists, newest first. A repeated write can have stored an event twice.
 fn merge(events: &mut Vec<Event>, more: impl IntoIterator<Item = Event>) {
     events.extend(more);
     events.sort_by(|a, b| b.cmp(a));
     events.dedup();
-    events.truncate(CAPACITY);
+    let mut kept = share::kept(events.iter().map(|event| &event.user), CAPACITY).into_iter();
+    events.retain(|_| kept.next() == Some(true));
 }
 
 impl EventLog {
@@ -113,10 +117,11 @@ impl EventLog {
             user: abbreviated(user),
             message: abbreviated(message),
         };
-        if state.queued.len() == CAPACITY {
-            state.queued.pop_front();
-        }
         state.queued.push_back(event);
+        if state.queued.len() > CAPACITY {
+            let mut kept = share::kept(state.queued.iter().rev().map(|one| &one.user), CAPACITY);
+            state.queued.retain(|_| kept.pop() == Some(true));
+        }
         if state.is_stored && !std::mem::replace(&mut state.is_flushing, true) {
             drop(state);
             self.env.tasks.spawn("events", Box::pin(self.clone().flush()));
@@ -159,16 +164,30 @@ impl EventLog {
         }
     }
 
+    /// Writes events into the slots that are empty or whose events they displace.
     async fn append(&self, batch: &[Event]) -> SqlResult<()> {
         let mut txn = self.db.begin(TxnOptions::default());
         let next = txn.get_for_update(keys::next_event()).await.or_sql()?;
-        let mut slot: u32 = next.map_or(Ok(0), |next| codec::decode(&next))?;
-        for event in batch {
+        let mut next: u32 = next.map_or(Ok(0), |next| codec::decode(&next))?;
+        let (start, end) = keys::events();
+        let rows = txn.scan(start, end, CAPACITY).await.or_sql()?.into_iter();
+        let stored: Vec<(_, Event)> =
+            rows.filter_map(|row| Some((row.key, codec::decode(&row.value).ok()?))).collect();
+        let mut kept = batch.to_vec();
+        merge(&mut kept, stored.iter().map(|(_, event)| event.clone()));
+        let mut unstored = BTreeSet::from_iter(kept);
+        let stays = |(key, event): (_, Event)| unstored.remove(&event).then_some(key);
+        let occupied: BTreeSet<_> = stored.into_iter().filter_map(stays).collect();
+        // Earlier binaries overwrite the slots in this order, from the stored position.
+        let (first, slots) = (next, CAPACITY as u32);
+        let free = (0..slots).map(|offset| (first + offset) % slots);
+        let free: Vec<u32> = free.filter(|slot| !occupied.contains(&keys::event(*slot))).collect();
+        for (slot, event) in free.into_iter().zip(unstored) {
             txn.make_room().await.or_sql()?;
-            txn.put(keys::event(slot), codec::encode(event)).or_sql()?;
-            slot = (slot + 1) % CAPACITY as u32;
+            txn.put(keys::event(slot), codec::encode(&event)).or_sql()?;
+            next = (slot + 1) % slots;
         }
-        txn.put(keys::next_event(), codec::encode(&slot)).or_sql()?;
+        txn.put(keys::next_event(), codec::encode(&next)).or_sql()?;
         txn.commit().await.map(drop).or_sql()
     }
 }

@@ -419,10 +419,11 @@ pub async fn forget_oldest(db: &Db) -> Result<(), TxnError> {
     ended.sort_by_key(|job| std::cmp::Reverse(job.modified));
     let mut txn = db.begin(TxnOptions::default());
     let mut targets = BTreeSet::new();
-    for (position, job) in ended.iter().enumerate() {
+    let kept = crate::share::kept(ended.iter().map(|job| job.role), MAX_ENDED);
+    for (job, is_kept) in ended.iter().zip(kept) {
         let is_last_backup = targets.len() < MAX_LAST_BACKUPS
             && job.completed_backup().is_some_and(|target| targets.insert(target));
-        if position >= MAX_ENDED && !is_last_backup {
+        if !is_kept && !is_last_backup {
             txn.delete(keys::ended_job(job.id))?;
         }
     }

@@ -13,6 +13,8 @@
 //! | `k` + job id | finished job |
 //! | `q` + database id + name | schedule |
 //! | `Q` | next ID of a scheduled run |
+//! | `Q` + role | none; a role that creates schedules locks this key |
+//! | `T` + kind + name | join tokens and revoked credentials (`credentials`) |
 //! | `b` + table id + index number | index build heartbeat of a node without job support |
 //! | `x` + key prefix | pending deletion of a dropped object's keys |
 //! | `L` + 1, 2 or 3 + owner | claim, heartbeat or pending flag of staged indexes (`staging`) |
@@ -349,6 +351,16 @@ pub fn schedules() -> (Bytes, Bytes) {
 /// Returns the key of the counter of scheduled runs.
 pub(crate) fn next_run_id() -> Bytes {
     key(b'Q', &[])
+}
+
+/// Returns the key that serializes the creation of a role's schedules.
+pub(crate) fn schedule_quota(role: u32) -> Bytes {
+    key(b'Q', &[&role.to_be_bytes()])
+}
+
+/// Returns the key of a record about credentials.
+pub(crate) fn credential(kind: u8, name: &str) -> Bytes {
+    key(b'T', &[&[kind], name.as_bytes()])
 }
 
 /// Returns a job runner's heartbeat key.

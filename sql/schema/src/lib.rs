@@ -37,11 +37,13 @@
 pub mod activity;
 pub mod codec;
 pub mod keys;
+mod share;
 #[cfg(test)]
 mod testing;
 pub mod zone;
 
 pub mod comments;
+pub mod credentials;
 pub mod databases;
 mod descriptor_cache;
 pub mod events;

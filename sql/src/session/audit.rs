@@ -2,23 +2,84 @@
 //!
 //! A statement that leaves its transaction open is recorded as `pending`. The transaction's later
 //! savepoint commands and its end are then recorded too, so a reader can tell what took effect.
+//!
+//! Every session records, whether it serves a client, a schedule or a job. A statement that may have
+//! changed something is recorded in full. Failures are abbreviated, and limited for each user.
 
-use sql_auth::audit::{AuditEvent, AuditLog};
+use std::sync::{Arc, OnceLock};
+
+use sql_auth::audit::{AuditEvent, AuditLog, Source};
 use sql_auth::redact;
 use sql_parse::{Control, Ddl, Parsed, Statement};
 use sql_statement::LoggedChange;
 use sql_statement::context::authority::SessionIdentity;
-use sql_values::error::{SqlError, SqlState};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::Clock;
 
-use super::Session;
+use super::{Session, SqlEngine};
+
+/// A session's handle to the log. Clones share the session's label.
+#[derive(Clone)]
+pub(super) struct SessionLog {
+    log: AuditLog,
+    clock: Clock,
+    /// The field `session` of a session without a connection.
+    internal: Arc<OnceLock<String>>,
+}
+
+impl SessionLog {
+    pub(super) fn new(engine: &SqlEngine) -> SessionLog {
+        let log = engine.audit.get().cloned().unwrap_or_default();
+        SessionLog { log, clock: engine.env.clock.clone(), internal: Arc::default() }
+    }
+
+    /// Starts an event with the session's connection ID, user, current role and database.
+    pub(super) fn event(&self, kind: &'static str, number: i32, names: [&str; 3]) -> AuditEvent {
+        let ([user, role, database], event) = (names, AuditEvent::new(kind));
+        let event = match number {
+            0 => event.with("session", self.internal.get_or_init(|| self.log.internal_session())),
+            number => event.with("session", number),
+        };
+        event.with("user", user).with("role", role).with("database", database)
+    }
+
+    /// Fails while a user's earlier changes fill the log's queue, which never drops a change.
+    pub(super) fn check_room(&self, user: &str) -> SqlResult<()> {
+        if !self.log.is_full_for(user) {
+            return Ok(());
+        }
+        let text = "the audit log has not written this user's earlier statements yet";
+        Err(SqlError::new(SqlState::INSUFFICIENT_RESOURCES, text).hint("Try again later."))
+    }
+
+    /// Records a statement that has changed nothing, unless its user has reached the limit.
+    pub(super) fn record_failure(&self, event: AuditEvent, text: &str, state: SqlState) {
+        if self.log.admits_failure(Source::User(event.user().to_owned()), self.clock.monotonic()) {
+            let event = event.with_failed_statement(text).with("outcome", "failure");
+            self.log.record(event.with("sqlstate", state.0));
+        }
+    }
+
+    fn record_statement(&self, event: &AuditEvent, text: &str, outcome: &[(&'static str, &str)]) {
+        self.log.report_omitted(self.clock.monotonic());
+        self.log.record_statement(event, text, outcome);
+    }
+}
+
+/// A statement that has not ended.
+struct Running {
+    event: AuditEvent,
+    text: String,
+    /// It commits apart from the session's transaction.
+    is_setting: bool,
+    /// Its transaction has committed, although the statement may still fail.
+    has_committed: bool,
+}
 
 /// A session's unfinished audit events.
-#[derive(Default)]
 pub(super) struct SessionAudit {
-    pub(super) log: AuditLog,
-    /// The running statement's event.
-    statement: Option<AuditEvent>,
-    is_setting: bool,
+    log: SessionLog,
+    statement: Option<Running>,
     /// The event for the end of a transaction that has pending statements.
     transaction: Option<AuditEvent>,
     /// A commit was sent and may have taken effect.
@@ -26,30 +87,30 @@ pub(super) struct SessionAudit {
 }
 
 /// Notes the start of a statement, if it is one that the log records.
-pub(super) fn begin_statement(session: &mut Session, parsed: &Parsed) {
+pub(super) fn begin_statement(session: &mut Session, parsed: &Parsed) -> SqlResult<()> {
     let kind = match &parsed.statement {
-        _ if !session.audit.log.is_enabled() => return,
-        Statement::Ddl(Ddl::DoBlock(_)) => return,
+        _ if !session.audit.log.log.is_enabled() => return Ok(()),
+        Statement::Ddl(Ddl::DoBlock(_)) => return Ok(()),
         Statement::Ddl(ddl) => kind_of(ddl),
         Statement::Control(Control::BackupCommand(_)) => "backup",
         Statement::Control(Control::SetClusterSetting(_)) => "setting",
         Statement::Control(
             Control::Savepoint(_) | Control::Release(_) | Control::RollbackTo(_),
         ) if session.audit.transaction.is_some() => "savepoint",
-        _ => return,
+        _ => return Ok(()),
     };
-    let event = event(session, kind).with("statement", redact::statement(&parsed.text));
-    session.audit.statement = Some(event);
-    session.audit.is_setting = kind == "setting";
+    let (event, text) = (event(session, kind), redact::statement(&parsed.text).into_owned());
+    session.audit.statement =
+        Some(Running { event, text, is_setting: kind == "setting", has_committed: false });
+    session.audit.log.check_room(session.connected.name())
 }
 
 /// Records the running statement's success.
 pub(super) fn end_statement(session: &mut Session, is_committed: bool) {
-    let Some(statement) = session.audit.statement.take() else { return };
-    // A cluster setting commits on its own.
-    let is_committed = is_committed || session.audit.is_setting;
+    let Some(running) = session.audit.statement.take() else { return };
+    let is_committed = is_committed || running.is_setting;
     let outcome = if is_committed { "success" } else { "pending" };
-    session.audit.log.record(statement.with("outcome", outcome));
+    session.audit.log.record_statement(&running.event, &running.text, &[("outcome", outcome)]);
     if !is_committed {
         session.audit.transaction = Some(event(session, "transaction"));
     }
@@ -57,10 +118,9 @@ pub(super) fn end_statement(session: &mut Session, is_committed: bool) {
 
 /// Records a statement that a function has run.
 pub(super) fn record_nested(session: &mut Session, change: &LoggedChange) {
-    if session.audit.log.is_enabled() {
-        let statement =
-            event_as(session, change.kind, &change.role).with("statement", &change.text);
-        session.audit.log.record(statement.with("outcome", "pending"));
+    if session.audit.log.log.is_enabled() {
+        let statement = event_as(session, change.kind, &change.role);
+        session.audit.log.record_statement(&statement, &change.text, &[("outcome", "pending")]);
         session.audit.transaction = Some(event(session, "transaction"));
     }
 }
@@ -89,20 +149,28 @@ fn event(session: &Session, kind: &'static str) -> AuditEvent {
 }
 
 fn event_as(session: &Session, kind: &'static str, role: &str) -> AuditEvent {
-    AuditEvent::new(kind)
-        .with("session", session.number)
-        .with("user", session.connected.name())
-        .with("role", role)
-        .with("database", &session.database)
+    let names = [session.connected.name(), role, session.database.as_str()];
+    session.audit.log.event(kind, session.number, names)
 }
 
 impl SessionAudit {
+    pub(super) fn new(log: SessionLog) -> SessionAudit {
+        SessionAudit { log, statement: None, transaction: None, may_have_committed: false }
+    }
+
     /// Records the running statement's failure. Omits the message, which may quote table data.
     pub(super) fn failed(&mut self, error: &SqlError) {
-        let Some(event) = self.statement.take() else { return };
-        let is_unknown = error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN;
-        let outcome = if is_unknown { "unknown" } else { "failure" };
-        self.log.record(event.with("outcome", outcome).with("sqlstate", error.state.0));
+        let Some(Running { event, text, has_committed, .. }) = self.statement.take() else {
+            return;
+        };
+        let outcome = match error.state {
+            SqlState::STATEMENT_COMPLETION_UNKNOWN => "unknown",
+            // A job that the statement has committed may have left changes behind.
+            _ if has_committed => "failure",
+            state => return self.log.record_failure(event, &text, state),
+        };
+        let outcome = [("outcome", outcome), ("sqlstate", error.state.0)];
+        self.log.record_statement(&event, &text, &outcome);
     }
 
     /// Records the end of a transaction, if it has pending statements.
@@ -112,8 +180,9 @@ impl SessionAudit {
             (false, true) => "unknown",
             (false, false) => "rollback",
         };
+        self.statement.iter_mut().for_each(|running| running.has_committed |= is_committed);
         if let Some(event) = self.transaction.take() {
-            self.log.record(event.with("outcome", outcome));
+            self.log.log.record_change(event.with("outcome", outcome));
         }
     }
 }
@@ -121,8 +190,8 @@ impl SessionAudit {
 /// A disconnect must not hide a statement that may have committed.
 impl Drop for SessionAudit {
     fn drop(&mut self) {
-        if let Some(event) = self.statement.take() {
-            self.log.record(event.with("outcome", "unknown"));
+        if let Some(Running { event, text, .. }) = self.statement.take() {
+            self.log.record_statement(&event, &text, &[("outcome", "unknown")]);
         }
         self.end_transaction(false);
     }

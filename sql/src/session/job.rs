@@ -10,6 +10,7 @@
 
 pub(super) mod scheduled;
 mod scheduler;
+mod slots;
 mod upgrade;
 
 use std::pin::pin;
@@ -39,14 +40,15 @@ const MAX_FAILURES: u32 = 1_000;
 const MAX_TRIES: u32 = 100;
 /// Interval between scans for orphaned jobs.
 const PATROL: Duration = Duration::from_secs(5);
-/// Maximum adopted jobs running on a node.
+/// Maximum adopted jobs running on a node, apart from the runs of schedules.
 const MAX_ADOPTED: usize = 4;
 
 /// Adopts orphaned jobs for the engine's lifetime, and starts the scheduler and the upgrade of old
 /// descriptors.
 pub fn resume_jobs(engine: &Arc<SqlEngine>) {
     upgrade::spawn(engine);
-    scheduler::spawn(engine);
+    let slots = slots::Slots::default();
+    scheduler::spawn(engine, slots.clone());
     let (known, env) = (Arc::downgrade(engine), engine.env.clone());
     let patrol = async move {
         // One reference for each job that is run.
@@ -58,7 +60,9 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
             let _ = jobs::inherit_builds(&engine.leases, engine.now()).await;
             let _ = sql_schema::staging::sweep(&engine.leases).await;
             let room = (MAX_ADOPTED + 1).saturating_sub(Arc::strong_count(&running));
-            let mut orphans = jobs::orphans(&engine.db).await.unwrap_or_default();
+            let orphans = jobs::orphans(&engine.db).await.unwrap_or_default();
+            let others = scheduler::adopt_runs(&engine, &slots, orphans);
+            let mut orphans = Box::pin(others).await.unwrap_or_default();
             if orphans.len() > room {
                 // Jobs that need another node's directory must not starve the rest.
                 let first = env.rng.below(orphans.len() as u64);

@@ -4,7 +4,6 @@
 use std::sync::OnceLock;
 
 use futures::future::BoxFuture;
-use sql_auth::audit::{AuditEvent, AuditLog};
 use sql_auth::redact;
 use sql_ddl::SchemaChanger;
 use sql_parse::{Control, Ddl, Discard, Parsed, Statement};
@@ -19,9 +18,8 @@ use sql_values::types::{Datum, SqlType};
 use super::control::maintenance;
 use super::{Session, audit, events};
 
-#[derive(Default)]
 pub(super) struct NestedDdl {
-    pub(super) audit_log: AuditLog,
+    audit_log: audit::SessionLog,
     new_temporary: OnceLock<TemporarySchema>,
 }
 
@@ -48,6 +46,7 @@ impl DdlRunner for NestedDdl {
             if let Some(what) = sql_ddl::runs_alone(change) {
                 return Err(needs_own_transaction(what));
             }
+            self.audit_log.check_room(cx.session.identity.connected.name())?;
             super::return_reserves(cx.session.engine).await;
             let done = sql_ddl::run_nested(cx, change, parameters).await;
             self.log(cx, change, &statement.text, done.as_ref().err())?;
@@ -63,6 +62,10 @@ impl DdlRunner for NestedDdl {
 }
 
 impl NestedDdl {
+    pub(super) fn new(audit_log: audit::SessionLog) -> NestedDdl {
+        NestedDdl { audit_log, new_temporary: OnceLock::new() }
+    }
+
     /// Records a failure at once. A success waits for the calling statement, which may undo it.
     fn log(
         &self,
@@ -75,13 +78,9 @@ impl NestedDdl {
         let text = redact::statement(text).to_string();
         let role = session.identity.name(session.settings.present()).to_owned();
         if let Some(error) = error {
-            let event = AuditEvent::new(kind)
-                .with("session", session.connection_id)
-                .with("user", session.identity.connected.name())
-                .with("role", role)
-                .with("database", session.database)
-                .with("statement", text);
-            self.audit_log.record(event.with("outcome", "failure").with("sqlstate", error.state.0));
+            let names = [session.identity.connected.name(), role.as_str(), session.database];
+            let event = self.audit_log.event(kind, session.connection_id, names);
+            self.audit_log.record_failure(event, &text, error.state);
             return Ok(());
         }
         let mut state = cx.open.call_state.lock();
@@ -128,14 +127,24 @@ pub(super) fn end_statement(session: &mut Session) {
     if !open.assignments.take_schema_change() {
         return;
     }
-    let changes = std::mem::take(&mut open.call_state.lock().schema_changes);
-    open.call_state.lock().schema_changes_held = None;
-    let depth = open.depth();
     adopt_temporary(session);
     if session.temporary.is_some() {
         session.settings.note_shadows();
     }
-    session.has_changed_schemas |= !changes.is_empty();
+    log_changes(session);
+}
+
+/// Logs the schema changes of functions. Every commit calls this too, because jobs and held cursors
+/// run functions outside a statement.
+pub(super) fn log_changes(session: &mut Session) {
+    let State::Open(open) = &session.state else { return };
+    let changes = std::mem::take(&mut open.call_state.lock().schema_changes);
+    if changes.is_empty() {
+        return;
+    }
+    open.call_state.lock().schema_changes_held = None;
+    let depth = open.depth();
+    session.has_changed_schemas = true;
     for change in changes {
         audit::record_nested(session, &change);
         events::note_nested(session, &change, depth);

@@ -21,7 +21,8 @@ impl Session {
         match &mut self.state {
             State::Open(open) if !open.notes.is_empty() => {
                 let (hub, listening) = (&self.engine.hub, &mut self.listening);
-                Box::pin(listening.prepare(hub, &mut open.txn, self.number, &open.notes)).await
+                let sender = (self.number, self.connected.role());
+                Box::pin(listening.prepare(hub, &mut open.txn, sender, &open.notes)).await
             }
             _ => Ok(()),
         }

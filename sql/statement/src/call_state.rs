@@ -24,7 +24,9 @@ pub struct Shared {
     pub(crate) user_schemas: BTreeMap<String, bool>,
     /// The DDL that the running statement's functions have run and not rolled back.
     pub schema_changes: Vec<LoggedChange>,
-    /// Their memory.
+    /// The schedules that the transaction has created, some of which it may have rolled back.
+    pub new_schedules: Vec<String>,
+    /// The memory of `schema_changes`.
     pub schema_changes_held: Option<Reservation>,
 }
 

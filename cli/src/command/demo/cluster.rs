@@ -11,7 +11,7 @@ use node::real::files::FileBudget;
 use node::real::http::{Health, Readiness};
 use node::real::process::{Process, ProcessOptions, RangeOptions, start_cluster};
 use node::real::setup::node_infos;
-use node::real::temp_files;
+use node::real::{isolation, temp_files};
 use node::sessions::{DEFAULT_NODE_BYTES, Memory, Sessions};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
@@ -83,6 +83,18 @@ impl<'a> Cluster<'a> {
             cluster.start_node(cluster.members.len() as u64 + 1)?;
         }
         Ok(cluster)
+    }
+
+    /// Makes `level` the default on every node, unless the cluster has one. Returns the default.
+    pub(super) fn choose_isolation(&self, level: Option<&str>) -> anyhow::Result<Option<String>> {
+        let nodes = || self.running().map(|process| process.node().node());
+        // Without a level, one node's settings are enough to name the default.
+        for node in nodes().take(if level.is_some() { NODES_MAX } else { 1 }) {
+            self.runtime
+                .block_on(isolation::initialize(node, level))
+                .map_err(anyhow::Error::msg)?;
+        }
+        Ok(nodes().next().and_then(isolation::current))
     }
 
     /// Returns the connection URLs of the running nodes.
@@ -160,6 +172,7 @@ impl<'a> Cluster<'a> {
             files: FileBudget::acquire(self.members.len() + 1)?,
             security: None,
             audit_log: None,
+            default_isolation: None,
         };
         let start = Box::pin(Process::start(options, |node| sessions(node, &store)));
         let started = self.runtime.block_on(async { timeout(START_TIMEOUT, start).await });

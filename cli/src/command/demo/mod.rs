@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use tokio::runtime::Runtime;
 
-use super::terminated;
+use super::{isolation_line, terminated};
 use crate::args::Demo;
 use crate::client::{Config, connect};
 use crate::shell::{self, DemoCluster};
@@ -51,11 +51,15 @@ fn open_shell(
     cluster: &mut Cluster<'_>,
 ) -> anyhow::Result<ExitCode> {
     let (urls, is_interactive) = (cluster.urls(), demo.statements.is_interactive());
+    let level = cluster.choose_isolation(demo.isolation.default_isolation)?;
     for url in &urls {
         eprintln!("{url}");
     }
     if let Some(address) = demo.http_addr.as_deref().or(is_interactive.then_some(CONSOLE_ADDRESS)) {
         eprintln!("Console: http://{}/", cluster.serve_console(address)?);
+    }
+    if let Some(level) = level {
+        eprintln!("{}", isolation_line(&level));
     }
     if is_interactive {
         eprintln!("{GUIDE}");

@@ -1,4 +1,4 @@
-//! The messages of SASL authentication.
+//! The messages of authentication: SASL, and the cleartext exchange that carries a token.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use sql::error::SqlResult;
@@ -19,6 +19,16 @@ pub fn challenge(out: &mut BytesMut, data: &str) {
 /// AuthenticationSASLFinal.
 pub fn outcome(out: &mut BytesMut, data: &str) {
     authentication(out, 12, data);
+}
+
+/// AuthenticationCleartextPassword.
+pub fn request_cleartext(out: &mut BytesMut) {
+    authentication(out, 3, "");
+}
+
+/// Decodes PasswordMessage. Unlike other decoders, it never quotes invalid bytes in an error.
+pub fn cleartext(body: &[u8]) -> String {
+    String::from_utf8_lossy(body.strip_suffix(&[0]).unwrap_or(body)).into_owned()
 }
 
 fn authentication(out: &mut BytesMut, code: u32, data: &str) {

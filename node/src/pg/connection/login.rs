@@ -1,14 +1,14 @@
 //! Authenticates a connection and records the attempt.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kv::clock::Clock;
-use sql::auth::audit::{AuditEvent, AuditLog};
+use sql::auth::audit::{AuditEvent, AuditLog, Source};
 use sql::auth::rules::{Connection, Method};
 use sql::auth::scram::{self, Exchange};
-use sql::error::SqlError;
+use sql::error::{SqlError, SqlState};
 use sql::session::{Addresses, TlsInfo};
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -18,10 +18,6 @@ use crate::pg::codec::sasl;
 use crate::pg::session::Startup;
 use crate::pg::wire::Wire;
 
-/// Failed logins that are recorded per window. Anyone can cause them, so without a limit a flood
-/// would quickly rotate other events out of the log.
-const FAILURES_RECORDED: u64 = 1_000;
-const FAILURE_WINDOW: Duration = Duration::from_secs(60);
 /// Bytes that are recorded of a name that an unauthenticated client chose.
 const NAME_BYTES: usize = 128;
 
@@ -36,6 +32,10 @@ pub struct Arrival {
     pub channel_binding: Option<Vec<u8>>,
     /// The role in the client's verified certificate.
     pub certified_role: Option<String>,
+    /// That certificate's serial number, in hexadecimal.
+    pub serial: Option<String>,
+    /// That certificate has been revoked.
+    pub is_revoked: bool,
     /// Bytes that the listener has already read. Empty if the connection is encrypted.
     pub received: BytesMut,
     /// The part of the startup timeout that is already spent.
@@ -67,10 +67,25 @@ pub(super) async fn authenticate<T: AsyncRead + AsyncWrite + Unpin + Send>(
         address: arrival.addresses.ok_or(End::Gone)?.client.ip(),
         is_encrypted: arrival.tls.is_some(),
     };
+    arrival.serial.iter().for_each(|serial| attempt.note("serial", serial));
+    if arrival.is_revoked {
+        attempt.note("reason", "revoked certificate");
+        let text = "the client certificate has been revoked";
+        return Err(End::Fatal(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, text)));
+    }
     let required = authenticator.requirement(&connection, arrival.certified_role.as_deref()).await;
     let required = required.inspect_err(|error| attempt.note("reason", &error.message));
     let credential = match required.map_err(End::Fatal)? {
         Requirement::Password(credential) => credential,
+        Requirement::Jwt => {
+            attempt.note("method", Method::Jwt.name());
+            sasl::request_cleartext(&mut wire.writer.out);
+            let token = sasl::cleartext(&response(wire).await?);
+            return authenticator.judge_jwt(&connection, &token).map_err(|refusal| {
+                attempt.note("reason", refusal.reason);
+                End::Fatal(refusal.error)
+            });
+        }
         Requirement::Satisfied(method) => {
             attempt.note("method", method.name());
             return Ok(());
@@ -94,7 +109,7 @@ pub(super) async fn authenticate<T: AsyncRead + AsyncWrite + Unpin + Send>(
     Ok(())
 }
 
-/// Sends the pending request and reads the client's SASL response.
+/// Sends the pending request and reads the client's SASL response or password.
 async fn response<T: AsyncRead + AsyncWrite + Unpin + Send>(
     wire: &mut Wire<T>,
 ) -> Result<Bytes, End> {
@@ -111,19 +126,11 @@ async fn response<T: AsyncRead + AsyncWrite + Unpin + Send>(
 #[derive(Default)]
 pub(crate) struct LoginAudit {
     log: AuditLog,
-    failures: Mutex<Failures>,
-}
-
-#[derive(Default)]
-struct Failures {
-    window_end: Duration,
-    recorded: u64,
-    omitted: u64,
 }
 
 impl LoginAudit {
     pub(crate) fn new(log: AuditLog) -> Self {
-        LoginAudit { log, failures: Mutex::default() }
+        LoginAudit { log }
     }
 
     /// Records a login with its session ID or error. Skips a connection that named no role.
@@ -154,20 +161,9 @@ impl LoginAudit {
         });
     }
 
-    /// Applies the limit on recorded failures, and reports those that the last window omitted.
+    /// Applies the limit on recorded failures, which anyone can cause.
     pub(crate) fn admits(&self, is_failure: bool, now: Duration) -> bool {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        if now >= failures.window_end {
-            if failures.omitted > 0 {
-                self.log.record(AuditEvent::new("omitted_logins").with("count", failures.omitted));
-            }
-            *failures = Failures { window_end: now + FAILURE_WINDOW, recorded: 0, omitted: 0 };
-        }
-        if is_failure && failures.recorded == FAILURES_RECORDED {
-            failures.omitted += 1;
-            return false;
-        }
-        failures.recorded += u64::from(is_failure);
-        true
+        self.log.report_omitted(now);
+        !is_failure || self.log.admits_failure(Source::Logins, now)
     }
 }

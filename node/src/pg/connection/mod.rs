@@ -223,6 +223,12 @@ where
         &self.session
     }
 
+    /// Returns a function that ends the session, as `pg_terminate_backend` does.
+    pub fn terminator(&self) -> impl FnOnce() + Send + use<T, S> {
+        let signals = self.registration.signals.clone();
+        move || sql::session::Remote::end(&CancelHandle { signals, addresses: None, tls: None })
+    }
+
     /// Replaces the stream with the result of `change`.
     pub fn map_io<U: AsyncRead + AsyncWrite + Unpin + Send>(
         self,

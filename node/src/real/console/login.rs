@@ -1,4 +1,4 @@
-//! Logs roles in with their SQL passwords, and checks each later request against the roles again.
+//! Logs roles in with their SQL passwords or JSON Web Tokens, and checks each later request again.
 //!
 //! While the roles cannot be read, both use the last copy that this node read, or else its
 //! local replica. That lets an operator in during an outage, and is acceptable only because the
@@ -117,10 +117,14 @@ impl Logins {
         let connection = connection(user, client);
         let credential = self.authenticator.console_credential(&roles, &connection);
         let credential = credential.map_err(|error| Refusal { error, reason: "access rules" })?;
+        let Some(credential) = credential else {
+            self.authenticator.judge_jwt(&connection, password)?;
+            return Ok(Grant { user: user.to_owned(), proof: password.to_owned() });
+        };
         let (verifier, password) = (credential.verifier.clone(), password.to_owned());
         let matches = tokio::task::spawn_blocking(move || verifier.matches(&password)).await;
         self.authenticator.judge(&connection, &credential, matches.unwrap_or(false))?;
-        Ok(Grant { user: user.to_owned(), verifier: credential.verifier.encode() })
+        Ok(Grant { user: user.to_owned(), proof: credential.verifier.encode() })
     }
 
     pub(super) fn log_out(&self, token: &str) {
@@ -133,7 +137,11 @@ impl Logins {
         let roles = self.recent_roles().await?;
         let current =
             self.authenticator.console_credential(&roles, &connection(&grant.user, client));
-        if !current.is_ok_and(|now| now.is_usable() && now.verifier.encode() == grant.verifier) {
+        let is_valid = current.is_ok_and(|required| match required {
+            Some(password) => password.is_usable() && password.verifier.encode() == grant.proof,
+            None => self.authenticator.verify_jwt(&grant.user, &grant.proof).is_ok(),
+        });
+        if !is_valid {
             self.log_out(token);
             return None;
         }

@@ -42,7 +42,7 @@ const RESPONSE_HEADERS: [(&str, &str); 5] = [
     ("referrer-policy", "no-referrer"),
     ("cache-control", "no-store"),
 ];
-const LOGIN_BYTES_MAX: usize = 8 << 10;
+const LOGIN_BYTES_MAX: usize = crate::auth::MAX_TOKEN_BYTES + (1 << 10);
 const USER_BYTES_MAX: usize = 128;
 const CONCURRENT_LOGINS: usize = 2;
 const CONCURRENT_READS: usize = 8;
@@ -188,7 +188,7 @@ async fn log_in(
     body: Body,
 ) -> Result<Response, Refused> {
     let body = to_bytes(body, LOGIN_BYTES_MAX).await;
-    let body = body.or(Err((StatusCode::PAYLOAD_TOO_LARGE, "a login may have at most 8 KiB")))?;
+    let body = body.or(Err((StatusCode::PAYLOAD_TOO_LARGE, "a login may have at most 9 KiB")))?;
     let form: Value = serde_json::from_slice(&body).unwrap_or_default();
     let user = form["user"].as_str().filter(|user| user.len() <= USER_BYTES_MAX);
     let (Some(user), Some(password)) = (user, form["password"].as_str()) else {

@@ -16,8 +16,8 @@ const SESSIONS_MAX: usize = 1_024;
 #[derive(Clone)]
 pub(super) struct Grant {
     pub(super) user: String,
-    /// The password verifier that the login matched.
-    pub(super) verifier: String,
+    /// The password verifier that the login matched, or the JSON Web Token that it presented.
+    pub(super) proof: String,
 }
 
 struct Entry {
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     fn grant(user: &str) -> Grant {
-        Grant { user: user.into(), verifier: String::new() }
+        Grant { user: user.into(), proof: String::new() }
     }
 
     #[test]

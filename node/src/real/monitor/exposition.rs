@@ -40,6 +40,11 @@ impl Exposition {
 
 impl Family<'_> {
     pub(super) fn value(&mut self, labels: &[(&str, &'static str)], value: f64) {
+        self.dynamic_value(labels, value);
+    }
+
+    /// Adds a series whose labels are not fixed. The caller bounds their number, and they are public.
+    pub(super) fn dynamic_value(&mut self, labels: &[(&str, &str)], value: f64) {
         let mut metric = labelled(labels);
         match self.0.get_field_type() {
             MetricType::COUNTER => metric.mut_counter().set_value(value),
@@ -73,7 +78,7 @@ impl Family<'_> {
     }
 }
 
-fn labelled(labels: &[(&str, &'static str)]) -> Metric {
+fn labelled(labels: &[(&str, &str)]) -> Metric {
     let mut metric = Metric::default();
     for (name, value) in labels {
         let mut pair = LabelPair::default();

@@ -83,6 +83,11 @@ fn add_sql(out: &mut Exposition, monitor: &Monitor) {
         .by("reason", &sql.retries);
     out.add("meridian_transaction_conflicts_total", "Conflicts that a client had to retry.")
         .by("reason", &sql.conflicts);
+    let mut roles = out.add("meridian_role_last_serialization_failure_timestamp_seconds", "When a role's client last received 40001. The empty role is always 0.");
+    roles.value(&[("role", "")], 0.0);
+    for conflicts in monitor.engine.monitor.role_conflicts() {
+        roles.dynamic_value(&[("role", conflicts.role.as_str())], conflicts.last as f64);
+    }
 }
 
 #[rustfmt::skip]

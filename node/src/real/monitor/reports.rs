@@ -102,6 +102,9 @@ async fn summary(monitor: &Monitor) -> Value {
         .certificates()
         .into_iter()
         .map(|one| json!({ "name": one.name, "expires": one.expires, "renewed": one.is_renewed }));
+    let conflicts = monitor.engine.monitor.role_conflicts().into_iter();
+    let conflicts =
+        conflicts.map(|one| json!({ "role": one.role, "last": one.last, "remedy": one.remedy() }));
     let latest = monitor.history().series(3 * SAMPLE_SECONDS).pop();
     let clock = &monitor.node.env().clock;
     json!({
@@ -119,6 +122,7 @@ async fn summary(monitor: &Monitor) -> Value {
         "clockOffset": clock.largest_offset().as_secs_f64(),
         "maxOffset": clock.max_offset().as_secs_f64(),
         "certificates": Value::from_iter(certificates),
+        "conflicts": Value::from_iter(conflicts),
         "latest": latest,
     })
 }

@@ -17,7 +17,7 @@ use x509_cert::name::Name;
 
 use super::certificate::{CertificateInfo, decode};
 use super::peer::Peer;
-use super::token::{Token, random_secret};
+use super::token::{Token, TokenId, random_secret};
 use super::{PkiError, unix_now};
 
 /// The lifetime of the CA that a cluster creates for itself.
@@ -26,6 +26,9 @@ pub const CA_LIFETIME: Duration = Duration::from_secs(3_650 * 86_400);
 const LIFETIME_MAX: Duration = Duration::from_secs(36_500 * 86_400);
 /// Certificates are backdated for clients whose clocks are behind.
 const BACKDATE: Duration = Duration::from_secs(3_600);
+
+/// The common name of [`Credential::placeholder`].
+pub(super) const PLACEHOLDER_NAME: &str = "Meridian node without a certificate";
 
 /// A certificate, followed by any intermediates, and its private key.
 #[derive(Debug, PartialEq, Eq)]
@@ -46,7 +49,7 @@ impl Credential {
 
     /// Creates a certificate that nobody trusts, for a node that has no other.
     pub(super) fn placeholder() -> Result<Credential, PkiError> {
-        Credential::self_signed(&params("Meridian node without a certificate", CA_LIFETIME)?)
+        Credential::self_signed(&params(PLACEHOLDER_NAME, CA_LIFETIME)?)
     }
 
     fn self_signed(params: &CertificateParams) -> Result<Credential, PkiError> {
@@ -146,9 +149,9 @@ impl Authority {
     }
 
     /// Issues a join token that every node with this CA's key accepts for `ttl`.
-    pub(super) fn token(&self, ttl: Duration) -> Result<Token, PkiError> {
-        let id = format!("{:x}-{}", unix_now() + checked(ttl)?.as_secs(), random_secret(4)?);
-        Ok(Token::derive(&self.key, &id).expect("the ID is well formed"))
+    pub(super) fn token(&self, ttl: Duration, is_single_use: bool) -> Result<Token, PkiError> {
+        let id = TokenId::new(unix_now() + checked(ttl)?.as_secs(), is_single_use)?;
+        Ok(Token::derive(&self.key, id.as_str()).expect("the ID is well formed"))
     }
 }
 

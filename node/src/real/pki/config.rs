@@ -18,11 +18,15 @@ use rustls::{
 };
 
 use super::PkiError;
-use super::authority::Credential;
-use super::certificate::format_time;
+use super::authority::{Credential, PLACEHOLDER_NAME};
+use super::certificate::{CertificateInfo, format_time};
 
 /// The ALPN protocol of the RPC port.
 pub(super) const RPC: &[u8] = b"h2";
+
+/// The verdict on a node that presents its placeholder, as every node does while it joins.
+pub(super) const NO_CERTIFICATE: CertificateError =
+    CertificateError::ApplicationVerificationFailure;
 
 /// The cryptography for all TLS configurations.
 #[expect(deprecated, reason = "ring has no post-quantum key exchange, but is light to build")]
@@ -93,6 +97,10 @@ impl ServerCertVerifier for Trust {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let name = CertificateInfo::parse(leaf).ok().and_then(|info| info.common_name);
+        if name.as_deref() == Some(PLACEHOLDER_NAME) {
+            return Err(NO_CERTIFICATE.into());
+        }
         let leaf = ParsedCertificate::try_from(leaf)?;
         self.verify_chain(&leaf, intermediates, now)?;
         if self.checks_host {

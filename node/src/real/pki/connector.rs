@@ -14,7 +14,7 @@ use super::authority::Credential;
 use super::config::{self, Trust};
 use super::files::CertsDir;
 use super::peer::Peer;
-use super::token::Token;
+use super::token::{Token, random_secret};
 
 /// The credentials for one connection.
 #[derive(Clone)]
@@ -22,19 +22,30 @@ pub(super) struct Dial {
     pub(super) config: Arc<ClientConfig>,
     /// The token from which `config` was derived, if any.
     pub(super) token: Option<Token>,
+    /// Identifies this process as the one user of a single-use token.
+    claim: Option<String>,
 }
 
 impl Dial {
+    pub(super) fn new(config: Arc<ClientConfig>) -> Dial {
+        Dial { config, token: None, claim: None }
+    }
+
     pub(super) fn with_token(token: &Token) -> Result<Dial, PkiError> {
         let own = Credential::of_token(token)?;
         let config = config::client(Some(&own), Trust::new(&own.chain)?)?;
-        Ok(Dial { config, token: Some(token.clone()) })
+        let is_single_use = token.issued_id().is_some_and(|id| id.is_single_use);
+        let claim = is_single_use.then(|| random_secret(16)).transpose()?;
+        Ok(Dial { config, token: Some(token.clone()), claim })
     }
 
     fn explain(&self, error: io::Error) -> io::Error {
         match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
             Some(rustls::Error::InvalidCertificate(_)) if self.token.is_some() => {
                 denied("the token is wrong, or belongs to another cluster".to_owned())
+            }
+            Some(rustls::Error::InvalidCertificate(why)) if *why == config::NO_CERTIFICATE => {
+                io::Error::other("the node has no certificate yet: it is joining or waits for init")
             }
             Some(why @ rustls::Error::InvalidCertificate(_)) => denied(config::explain(why)),
             _ => io::Error::other(format!(
@@ -59,7 +70,7 @@ impl Connector {
         Connector { current: Arc::new(current), login: None, any_host: None }
     }
 
-    fn fixed(dial: Dial) -> Connector {
+    pub(super) fn fixed(dial: Dial) -> Connector {
         Connector::new(move || Some(dial.clone()))
     }
 
@@ -70,8 +81,7 @@ impl Connector {
         // The server would only answer with a TLS alert, which does not name the file.
         let path = directory.certificate(CertsDir::OPERATOR);
         trust.check_client(&own).map_err(|why| PkiError::at(&path, why))?;
-        let dial =
-            |trust| config::client(Some(&own), trust).map(|config| Dial { config, token: None });
+        let dial = |trust| config::client(Some(&own), trust).map(Dial::new);
         let any_host = Some(dial(trust.for_any_host())?);
         Ok(Connector { any_host, ..Connector::fixed(dial(trust)?) })
     }
@@ -90,7 +100,7 @@ impl Connector {
     ) -> Result<Connector, PkiError> {
         let config = config::client(None, Trust::new(&directory.trusted()?)?)?;
         let login = Some(Arc::new((user, password)));
-        Ok(Connector { login, ..Connector::fixed(Dial { config, token: None }) })
+        Ok(Connector { login, ..Connector::fixed(Dial::new(config)) })
     }
 
     /// Authenticates both ends with a token.
@@ -101,6 +111,11 @@ impl Connector {
     /// The user name and password that each request must carry, if any.
     pub fn login(&self) -> Option<&(String, String)> {
         self.login.as_deref()
+    }
+
+    /// The claim that each request with a single-use token must carry.
+    pub fn claim(&self) -> Option<String> {
+        (self.current)()?.claim
     }
 
     /// Runs the handshake with the node at `host`. The caller bounds the time.
@@ -121,7 +136,7 @@ impl Connector {
         let handshake = Box::pin(TlsConnector::from(dial.config.clone()).connect(name, io));
         let stream = handshake.await.map_err(|error| dial.explain(error))?;
         if let Some(token) = &dial.token {
-            return Ok((stream, Peer::Token { expires: token.expires() }));
+            return Ok((stream, Peer::Token(token.issued_id())));
         }
         match Peer::of(stream.get_ref().1.peer_certificates()) {
             peer if peer.uri().is_some() => Ok((stream, peer)),

@@ -15,6 +15,7 @@ mod connector;
 mod files;
 mod node_tls;
 mod peer;
+mod revoked;
 mod token;
 
 use std::fmt::Display;
@@ -29,7 +30,8 @@ pub use connector::Connector;
 pub use files::{CertsDir, read_certificates, read_key, read_secret, write_secret};
 pub use node_tls::{Expiry, NodeTls, SqlTls, TlsOptions};
 pub use peer::{Peer, ROOT};
-pub use token::{Token, random_secret};
+pub use revoked::{RevocationList, Serial};
+pub use token::{Token, TokenId, random_secret};
 
 /// An unusable certificate, key or token. The message never contains a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

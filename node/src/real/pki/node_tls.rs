@@ -18,6 +18,7 @@ use super::config::{self, RPC, Trust};
 use super::connector::{Connector, Dial};
 use super::files::{self, CertsDir};
 use super::peer::{Peer, ROOT};
+use super::revoked::{RevocationList, Serial};
 use super::token::Token;
 use super::{PkiError, unix_now};
 
@@ -148,6 +149,7 @@ pub struct NodeTls {
     /// Serves health checks before the node has a certificate, and clients with unknown tokens.
     placeholder: Arc<ServerConfig>,
     token_dial: Option<Dial>,
+    revoked: RevocationList,
 }
 
 impl NodeTls {
@@ -161,6 +163,7 @@ impl NodeTls {
             updating: Mutex::new(()),
             placeholder: config::server(&Credential::placeholder()?, None, None)?,
             token_dial: options.token.as_ref().map(Dial::with_token).transpose()?,
+            revoked: RevocationList::default(),
             options,
         };
         tls.reload()?;
@@ -170,6 +173,15 @@ impl NodeTls {
     /// The settings with which this was opened.
     pub fn options(&self) -> &TlsOptions {
         &self.options
+    }
+
+    /// The revoked credentials that this node knows.
+    pub fn revoked(&self) -> &RevocationList {
+        &self.revoked
+    }
+
+    fn is_revoked(&self, chain: &[CertificateDer<'_>]) -> bool {
+        Serial::of(Some(chain)).is_some_and(|serial| self.revoked.has_certificate(&serial))
     }
 
     /// Whether the node has a certificate.
@@ -230,9 +242,18 @@ impl NodeTls {
     }
 
     /// Issues a join token, or returns `None` if the node does not have the CA's key.
-    pub fn create_token(&self, ttl: Duration) -> Result<Option<Token>, PkiError> {
+    pub fn create_token(
+        &self,
+        ttl: Duration,
+        is_single_use: bool,
+    ) -> Result<Option<Token>, PkiError> {
         let Some(active) = self.active() else { return Ok(None) };
-        active.material.authority.as_ref().map(|authority| authority.token(ttl)).transpose()
+        active
+            .material
+            .authority
+            .as_ref()
+            .map(|authority| authority.token(ttl, is_single_use))
+            .transpose()
     }
 
     /// The current settings of the SQL port, or `None` while the node has no certificate.
@@ -249,12 +270,17 @@ impl NodeTls {
     pub fn connector(self: &Arc<Self>) -> Connector {
         let tls = self.clone();
         Connector::new(move || {
-            let own = tls.active().map(|own| Dial { config: own.rpc_client.clone(), token: None });
+            let own = tls.active().map(|own| Dial::new(own.rpc_client.clone()));
             match tls.member() {
                 Some(_) => own.or_else(|| tls.token_dial.clone()),
                 None => tls.token_dial.clone().or(own),
             }
         })
+    }
+
+    /// Connects with the node's token, if it has one.
+    pub fn token_connector(&self) -> Option<Connector> {
+        self.token_dial.clone().map(Connector::fixed)
     }
 
     /// Runs the server's handshake on the RPC port. The caller bounds the time, and must check
@@ -292,7 +318,7 @@ impl NodeTls {
         };
         let shared = Credential::of_token(&token)?;
         let config = config::server(&shared, Some(&Trust::new(&shared.chain)?), Some(RPC))?;
-        Ok((config, Some(Peer::Token { expires: token.expires() })))
+        Ok((config, Some(Peer::Token(token.issued_id()))))
     }
 
     /// Reloads changed files and renews certificates until this future is dropped.
@@ -318,7 +344,8 @@ impl NodeTls {
         let (material, directory) = (&active.material, &self.options.directory);
         // Renewal comes first, so that a damaged file cannot prevent it.
         let fresh = active.created..active.created + self.options.lifetime.as_secs() / 2;
-        if material.supplied.is_none() && !fresh.contains(&unix_now()) {
+        let is_revoked = self.is_revoked(std::slice::from_ref(&active.sql.certificate));
+        if material.supplied.is_none() && (is_revoked || !fresh.contains(&unix_now())) {
             self.activate(material.clone())?;
             tracing::info!("renewed the node certificate");
         }
@@ -328,6 +355,10 @@ impl NodeTls {
             }
             tracing::info!(directory = %directory.0.display(), "reloaded the certificates");
             return self.renew_operator();
+        }
+        if is_revoked && material.supplied.is_some() {
+            let path = directory.certificate(CertsDir::NODE);
+            return Err(PkiError::at(&path, "replace this certificate, which has been revoked"));
         }
         material.check_expiry(directory).and(self.renew_operator())
     }
@@ -382,14 +413,16 @@ impl NodeTls {
         Ok(())
     }
 
-    /// Replaces the operator's certificate if it is missing, half expired or from another CA.
+    /// Replaces the operator's certificate if it is missing, half expired, revoked or from another
+    /// CA.
     fn renew_operator(&self) -> Result<(), PkiError> {
         let Some(active) = self.active().filter(|_| self.member().is_some()) else { return Ok(()) };
         let Some(authority) = &active.material.authority else { return Ok(()) };
         let directory = &self.options.directory;
         let expiry = directory.load(CertsDir::OPERATOR).and_then(|own| {
             Trust::new(std::slice::from_ref(&authority.certificate))?.check_client(&own)?;
-            Ok(CertificateInfo::parse(&own.chain[0])?.expires)
+            let expires = CertificateInfo::parse(&own.chain[0])?.expires;
+            Ok(if self.is_revoked(&own.chain) { 0 } else { expires })
         });
         if expiry.is_ok_and(|expiry| expiry > unix_now() + OPERATOR_LIFETIME.as_secs() / 2) {
             return Ok(());

@@ -6,6 +6,7 @@ use kv::ids::NodeId;
 use rustls::pki_types::CertificateDer;
 
 use super::certificate::CertificateInfo;
+use super::token::TokenId;
 
 /// The role whose client certificate identifies an operator.
 pub const ROOT: &str = "root";
@@ -27,11 +28,9 @@ pub enum Peer {
     UnboundNode,
     /// A node that has the CA's key but is not a member yet.
     Joining,
-    /// The holder of a join token, which may have expired.
-    Token {
-        /// The token's expiry, or `None` for the pre-shared secret.
-        expires: Option<u64>,
-    },
+    /// The holder of a join token, which may have expired or been revoked, or with `None` of the
+    /// pre-shared secret.
+    Token(Option<TokenId>),
     /// The holder of this role's client certificate.
     Client(String),
     /// A client without a usable identity.
@@ -76,7 +75,7 @@ impl Peer {
             }
             Peer::UnboundNode => Some(format!("{SCHEME}node")),
             Peer::Joining => Some(format!("{SCHEME}joining")),
-            Peer::Token { .. } | Peer::Client(_) | Peer::Anonymous => None,
+            Peer::Token(_) | Peer::Client(_) | Peer::Anonymous => None,
         }
     }
 
@@ -103,8 +102,8 @@ impl fmt::Display for Peer {
             }
             Peer::UnboundNode => f.write_str("any node"),
             Peer::Joining => f.write_str("a joining node"),
-            Peer::Token { expires: Some(_) } => f.write_str("a holder of a join token"),
-            Peer::Token { expires: None } => f.write_str("a holder of the pre-shared secret"),
+            Peer::Token(Some(_)) => f.write_str("a holder of a join token"),
+            Peer::Token(None) => f.write_str("a holder of the pre-shared secret"),
             Peer::Client(role) => write!(f, "role {role:?}"),
             Peer::Anonymous => f.write_str("an anonymous client"),
         }

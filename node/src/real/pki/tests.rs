@@ -80,10 +80,10 @@ async fn foreign_and_expired_certificates_are_refused() {
 #[tokio::test]
 async fn a_token_is_bound_to_its_ca_and_expiry() {
     let ((_a, _, server), (_b, _, other)) = (member(), member());
-    let token = server.create_token(YEAR).unwrap().unwrap();
-    let (text, expires) = (token.reveal(), token.expires());
+    let token = server.create_token(YEAR, false).unwrap().unwrap();
+    let (text, id) = (token.reveal(), token.issued_id());
     let holder = |text: &str| Connector::with_token(&text.parse().unwrap()).unwrap();
-    assert_eq!(handshake(&holder(&text), "", &server).await.unwrap(), Peer::Token { expires });
+    assert_eq!(handshake(&holder(&text), "", &server).await.unwrap(), Peer::Token(id));
     assert!(refusal(&holder(&text), "", &other).await.contains("token is wrong"));
     for wrong in [text.replace("mrd1-", "mrd1-1"), "x".repeat(32)] {
         assert!(refusal(&holder(&wrong), "", &server).await.contains("token is wrong"));
@@ -97,7 +97,7 @@ async fn a_token_is_bound_to_its_ca_and_expiry() {
 #[tokio::test]
 async fn naming_a_token_without_its_key_proves_nothing() {
     let (_directory, certs, server) = member();
-    let token = server.create_token(YEAR).unwrap().unwrap();
+    let token = server.create_token(YEAR, false).unwrap().unwrap();
     let trust = Trust::new(&Credential::of_token(&token).unwrap().chain).unwrap();
     let client = presenting(None, trust.clone(), Some(token.clone()));
     assert_eq!(handshake(&client, "", &server).await.unwrap(), Peer::Anonymous);
@@ -108,7 +108,7 @@ async fn naming_a_token_without_its_key_proves_nothing() {
 #[tokio::test]
 async fn rotating_the_ca_revokes_tokens_and_certificates() {
     let ((_a, certs, server), (_b, next, _)) = (member(), member());
-    let token = Connector::with_token(&server.create_token(YEAR).unwrap().unwrap()).unwrap();
+    let token = Connector::with_token(&server.create_token(YEAR, false).unwrap().unwrap()).unwrap();
     let ca = certs.certificate(CertsDir::CA);
     let new = fs::read(next.certificate(CertsDir::CA)).unwrap();
     fs::write(&ca, [fs::read(&ca).unwrap(), new.clone()].concat()).unwrap();

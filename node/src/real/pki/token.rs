@@ -7,6 +7,9 @@
 //! An issued token reads `mrd1-EXPIRY-NONCE-SECRET`, in hexadecimal. Its ID is `EXPIRY-NONCE`, and
 //! its secret is an HMAC of the ID under the CA's key. Any node with that key can therefore check
 //! a token without stored state or a quorum, and the holder cannot change the expiry.
+//!
+//! The nonce of a single-use token is longer. The ID thus tells every node that it must consult the
+//! cluster's record, in which the first process to use the token leaves a random claim.
 
 use std::fmt;
 use std::str::FromStr;
@@ -25,8 +28,44 @@ const DOMAIN: &str = ".token.meridian.invalid";
 /// Anyone who reaches the port can test guesses offline, so a secret must be long and random.
 const SHARED_CHARS_MIN: usize = 32;
 const SECRET_BYTES: usize = 20;
+const NONCE_BYTES: usize = 4;
+const SINGLE_USE_NONCE_BYTES: usize = 8;
 /// The PKCS #8 encoding of an Ed25519 key, up to its 32-byte seed (RFC 8410).
 const ED25519_HEADER: [u8; 16] = [48, 46, 2, 1, 0, 48, 5, 6, 3, 43, 101, 112, 4, 34, 4, 32];
+
+/// The public part of an issued token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenId {
+    text: String,
+    /// When the token expires.
+    pub expires: u64,
+    /// Whether the token admits only one node.
+    pub is_single_use: bool,
+}
+
+impl TokenId {
+    /// Draws a new ID.
+    pub(super) fn new(expires: u64, is_single_use: bool) -> Result<TokenId, PkiError> {
+        let nonce =
+            random_secret(if is_single_use { SINGLE_USE_NONCE_BYTES } else { NONCE_BYTES })?;
+        Ok(TokenId { text: format!("{expires:x}-{nonce}"), expires, is_single_use })
+    }
+
+    /// Returns `None` if the text is not the ID of an issued token.
+    pub fn parse(text: &str) -> Option<TokenId> {
+        let (expiry, nonce) = text.split_once('-')?;
+        let expires = u64::from_str_radix(expiry, 16).ok()?;
+        let is_single_use = nonce.len() == 2 * SINGLE_USE_NONCE_BYTES;
+        let is_valid = nonce.chars().all(|c| c.is_ascii_hexdigit())
+            && (is_single_use || nonce.len() == 2 * NONCE_BYTES);
+        is_valid.then(|| TokenId { text: text.to_owned(), expires, is_single_use })
+    }
+
+    /// The ID as commands show it.
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+}
 
 /// A credential for joining a cluster: an issued token or a pre-shared secret.
 #[derive(Clone)]
@@ -45,9 +84,8 @@ impl Token {
     }
 
     fn issued(id: &str, secret: String) -> Option<Token> {
-        let (expiry, nonce) = id.split_once('-')?;
-        let expires = Some(u64::from_str_radix(expiry, 16).ok()?);
-        let is_hex = nonce.chars().chain(secret.chars()).all(|c| c.is_ascii_hexdigit());
+        let expires = Some(TokenId::parse(id)?.expires);
+        let is_hex = secret.chars().all(|c| c.is_ascii_hexdigit());
         let is_whole = is_hex && secret.len() == 2 * SECRET_BYTES;
         is_whole.then(|| Token { id: id.to_owned(), secret, expires })
     }
@@ -55,6 +93,11 @@ impl Token {
     /// When the token expires. A pre-shared secret does not.
     pub fn expires(&self) -> Option<u64> {
         self.expires
+    }
+
+    /// The ID of an issued token. A pre-shared secret has none.
+    pub fn issued_id(&self) -> Option<TokenId> {
+        TokenId::parse(&self.id)
     }
 
     /// The secret text for `--token`. It must never reach a log.
@@ -128,6 +171,6 @@ pub fn random_secret(bytes: usize) -> Result<String, PkiError> {
     Ok(hex(&secret))
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

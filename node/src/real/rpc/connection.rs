@@ -21,7 +21,7 @@ use super::driver::Driver;
 use super::socket::{Admission, Socket};
 use super::stream::Stream;
 use crate::liveness::HANDSHAKE_MAX;
-use crate::real::pki::{NodeTls, Peer};
+use crate::real::pki::{NodeTls, Peer, Serial};
 
 /// The flow-control window. It allows 160 MiB/s at a round-trip time of 100 ms.
 const WINDOW_BYTES: u32 = 16 << 20;
@@ -34,6 +34,8 @@ pub(in crate::real) struct Caller {
     pub(in crate::real) address: SocketAddr,
     /// The identity that TLS established. `None` if this node is insecure.
     pub(in crate::real) peer: Option<Peer>,
+    /// The serial number of the certificate that proved it.
+    pub(in crate::real) serial: Option<Serial>,
 }
 
 /// A connection, closed on drop. It makes progress only while a task runs its [`Driver`].
@@ -65,13 +67,16 @@ impl Connection {
         tls: Option<&NodeTls>,
         route: impl Fn(Request<Incoming>) -> BoxFuture<Response<Body>, Infallible> + Send + 'static,
     ) -> io::Result<Caller> {
-        let mut caller = Caller { address: io.peer_addr()?, peer: None };
+        let mut caller = Caller { address: io.peer_addr()?, peer: None, serial: None };
         let io = Socket::new(io, self.admission.clone());
         let io: Box<dyn Stream> = match tls {
             None => Box::new(io),
             Some(tls) => {
                 let handshake = Box::pin(tls.accept(io));
                 let (io, peer) = tokio::time::timeout(HANDSHAKE_MAX, handshake).await??;
+                // A token's holder signs its own certificate.
+                caller.serial = Serial::of(io.get_ref().1.peer_certificates())
+                    .filter(|_| !matches!(peer, Peer::Token(_)));
                 caller.peer = Some(peer);
                 Box::new(io)
             }

@@ -12,24 +12,26 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::address::Address;
 use crate::liveness::HANDSHAKE_MAX;
-use crate::real::pki::{Connector, Peer};
+use crate::real::pki::{Connector, Peer, Serial};
 
 /// A TCP or TLS stream.
 pub(in crate::real) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Connects to a node, with a timeout on each step. With TLS, also returns the node's identity.
+/// Connects to a node, with a timeout on each step. With TLS, also returns the node's identity and
+/// its certificate's serial number.
 pub(in crate::real) async fn connect(
     address: Address,
     tls: Option<&Connector>,
-) -> io::Result<(Box<dyn Stream>, Option<Peer>)> {
+) -> io::Result<(Box<dyn Stream>, Option<(Peer, Option<Serial>)>)> {
     let io = address.connect().await?;
     let Some(tls) = tls else { return Ok((Box::new(io), None)) };
     let host = address.host();
     let handshake = Box::pin(tls.connect(&host, io));
     let (io, peer) = tokio::time::timeout(HANDSHAKE_MAX, handshake).await??;
-    Ok((Box::new(io), Some(peer)))
+    let serial = Serial::of(io.get_ref().1.peer_certificates());
+    Ok((Box::new(io), Some((peer, serial))))
 }
 
 /// Opens a channel for unary calls, each limited to `timeout`.

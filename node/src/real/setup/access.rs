@@ -5,21 +5,24 @@ use std::sync::Arc;
 use kv::ids::NodeId;
 use kv::range::nodes::MembershipStatus;
 use kv::report::Reports;
-use kv::store::StoreHandle;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Request, Status};
 
-use crate::audit::{AuditEvent, AuditLog};
-use crate::auth::Authenticator;
+use super::credentials::{check_token, use_token};
+use crate::audit::{AuditEvent, AuditLog, Source};
+use crate::auth::{Authenticator, MAX_TOKEN_BYTES};
 use crate::node::Node;
-use crate::real::pki::{Connector, Peer, ROOT, format_time, unix_now};
+use crate::real::pki::{Connector, NodeTls, Peer, ROOT};
+use crate::real::revocation::Revocations;
 use crate::real::rpc::Caller;
 
 /// The metadata keys of an operator's login.
 const USER: &str = "meridian-user-bin";
 const PASSWORD: &str = "meridian-password-bin";
-/// A longer user name or password is ignored.
-const LOGIN_BYTES_MAX: usize = 1_024;
+/// The metadata key of the claim to a single-use token.
+const CLAIM: &str = "meridian-claim-bin";
+/// A longer user name is ignored.
+const NAME_BYTES_MAX: usize = 1_024;
 
 /// What a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,8 +44,8 @@ pub(super) enum Right {
 impl Right {
     fn is_held_by(self, peer: &Peer) -> bool {
         match peer {
-            Peer::Token { expires: None } => true,
-            Peer::Token { .. } => matches!(self, Right::Probe | Right::Join | Right::Enroll),
+            Peer::Token(None) => true,
+            Peer::Token(Some(_)) => matches!(self, Right::Probe | Right::Join | Right::Enroll),
             Peer::Client(role) => role == ROOT && self != Right::Enroll,
             Peer::Joining | Peer::UnboundNode => {
                 matches!(self, Right::Probe | Right::Join | Right::Forward)
@@ -74,7 +77,9 @@ impl Action {
 #[derive(Clone, Default)]
 pub struct Access {
     audit: AuditLog,
-    member: Option<Arc<(Authenticator, StoreHandle)>>,
+    member: Option<Arc<(Authenticator, Node)>>,
+    /// Set on a member of a secure cluster.
+    pub(super) revocations: Option<Revocations>,
     /// A member's reports, for debug bundles.
     pub(super) reports: Option<Reports>,
 }
@@ -82,14 +87,28 @@ pub struct Access {
 impl Access {
     /// For a node that is not a member yet.
     pub fn waiting(audit: AuditLog) -> Access {
-        Access { audit, member: None, reports: None }
+        Access { audit, ..Access::default() }
     }
 
     /// For a running member.
     pub fn member(node: &Node) -> Access {
         let authenticator = Authenticator::new(node.db().clone(), node.env().clone());
-        let member = Some(Arc::new((authenticator, node.store().clone())));
-        Access { audit: node.audit().clone(), member, reports: Some(node.db().reports().clone()) }
+        let member = Some(Arc::new((authenticator, node.clone())));
+        let reports = Some(node.db().reports().clone());
+        Access { audit: node.audit().clone(), member, revocations: None, reports }
+    }
+
+    /// Makes a member refuse the credentials that its cluster has revoked.
+    pub(in crate::real) fn with_revocations(self, tls: Option<&NodeTls>) -> Access {
+        let both = self.node().zip(tls);
+        let revocations = both
+            .map(|(node, tls)| Revocations { db: node.db().clone(), list: tls.revoked().clone() });
+        Access { revocations, ..self }
+    }
+
+    /// The node, if it is a member.
+    pub(super) fn node(&self) -> Option<&Node> {
+        self.member.as_deref().map(|(_, node)| node)
     }
 
     /// Runs `serve` if the caller has the action's right. Audits denials, and all requests other
@@ -113,20 +132,33 @@ impl Access {
             (None, Some(peer)) => event.with("credential", peer),
             (None, None) => event,
         };
+        if let Some(Peer::Token(Some(id))) = &caller.peer {
+            event = event.with("token", id.as_str());
+        }
+        if let Some(serial) = &caller.serial {
+            event = event.with("serial", serial);
+        }
         if let Some(target) = &action.target {
             event = event.with("target", target);
         }
         let event = Some(event.with("client", caller.address));
         let mut entry = Entry { log: &self.audit, event };
-        let result = match self.authorize(&action, &caller, login).await {
+        let claim = text_in(request.metadata(), CLAIM, NAME_BYTES_MAX);
+        let result = match Box::pin(self.authorize(&action, &caller, login, claim)).await {
             Ok(()) => {
                 entry.event.take_if(|_| matches!(action.right, Right::Probe | Right::Inspect));
                 serve(request).await
             }
-            Err(denied) => Err(denied),
+            Err(denied) => {
+                // Anyone can cause denials. The node's clock starts at zero once it is a member.
+                let now = self.node().map(|node| node.env().clock.monotonic()).unwrap_or_default();
+                entry.event.take_if(|_| !self.audit.admits_failure(Source::AdminCalls, now));
+                Err(denied)
+            }
         };
         if let Some(event) = entry.event.take() {
-            self.audit.record(event.outcome(&result.as_ref().map_err(Status::message)));
+            let event = event.outcome(&result.as_ref().map_err(Status::message));
+            if result.is_ok() { self.audit.record_change(event) } else { self.audit.record(event) }
         }
         result
     }
@@ -136,8 +168,18 @@ impl Access {
         action: &Action,
         caller: &Caller,
         login: Option<(String, String)>,
+        claim: Option<String>,
     ) -> Result<(), Status> {
         let Some(mut peer) = caller.peer.clone() else { return Ok(()) };
+        if let Some(revocations) = &self.revocations {
+            // Probes are frequent, and nodes need them most when there is no quorum.
+            if action.right != Right::Probe && action.right.is_held_by(&peer) {
+                revocations.current().await;
+            }
+            if caller.serial.as_ref().is_some_and(|one| revocations.list.has_certificate(one)) {
+                return Err(Status::permission_denied("the certificate has been revoked"));
+            }
+        }
         if let Some((user, password)) = login {
             let Some((authenticator, _)) = self.member.as_deref() else {
                 return Err(Status::permission_denied("logins work only after meridian init"));
@@ -148,26 +190,28 @@ impl Access {
             })?;
             peer = Peer::Client(ROOT.to_owned());
         }
-        match peer {
-            Peer::Token { expires: Some(expires) } if expires < unix_now() => {
-                return Err(Status::permission_denied(format!(
-                    "the join token expired at {}: create another with \"meridian node token\"",
-                    format_time(expires)
-                )));
-            }
-            Peer::Node { node_id, .. } => self.check_not_removed(node_id)?,
+        match &peer {
+            Peer::Token(Some(id)) => check_token(self.revocations.as_ref(), id)?,
+            Peer::Node { node_id, .. } => self.check_not_removed(*node_id)?,
             _ => {}
         }
-        if action.right.is_held_by(&peer) {
-            return Ok(());
+        if !action.right.is_held_by(&peer) {
+            let command = action.command;
+            let why = format!("permission denied for \"{command}\" to {peer}");
+            return Err(Status::permission_denied(why));
         }
-        let command = action.command;
-        Err(Status::permission_denied(format!("permission denied for \"{command}\" to {peer}")))
+        match (&peer, &self.revocations) {
+            (Peer::Token(Some(id)), known) if id.is_single_use && action.right != Right::Probe => {
+                let waiting = || Status::unavailable("the node is not a member of a cluster yet");
+                use_token(known.as_ref().ok_or_else(waiting)?, id, claim).await
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn check_not_removed(&self, node: NodeId) -> Result<(), Status> {
-        let Some((_, store)) = self.member.as_deref() else { return Ok(()) };
-        match store.nodes().get(node).map(|known| known.membership_status()) {
+        let Some(member) = self.node() else { return Ok(()) };
+        match member.store().nodes().get(node).map(|known| known.membership_status()) {
             Some(MembershipStatus::Removed) => Err(Status::permission_denied(format!(
                 "{node} was decommissioned: start it with an empty store to join as a new node"
             ))),
@@ -190,25 +234,26 @@ impl Drop for Entry<'_> {
     }
 }
 
-/// Wraps a message with the connector's login, if it has one.
+/// Wraps a message with the connector's login or claim, if it has one.
 pub(super) fn with_login<T>(message: T, tls: Option<&Connector>) -> Request<T> {
     let mut request = Request::new(message);
-    if let Some((user, password)) = tls.and_then(Connector::login) {
-        for (key, text) in [(USER, user), (PASSWORD, password)] {
-            let mut value = MetadataValue::from_bytes(text.as_bytes());
-            value.set_sensitive(true);
-            request.metadata_mut().insert_bin(key, value);
-        }
+    let login = tls.and_then(Connector::login).cloned().into_iter();
+    let login = login.flat_map(|(user, password)| [(USER, user), (PASSWORD, password)]);
+    for (key, text) in login.chain(tls.and_then(Connector::claim).map(|claim| (CLAIM, claim))) {
+        let mut value = MetadataValue::from_bytes(text.as_bytes());
+        value.set_sensitive(true);
+        request.metadata_mut().insert_bin(key, value);
     }
     request
 }
 
+fn text_in(metadata: &MetadataMap, key: &'static str, max_bytes: usize) -> Option<String> {
+    let bytes = metadata.get_bin(key)?.to_bytes().ok()?;
+    String::from_utf8(bytes.to_vec()).ok().filter(|text| text.len() <= max_bytes)
+}
+
 fn login_in(metadata: &MetadataMap) -> Option<(String, String)> {
-    let text = |key: &'static str| {
-        let bytes = metadata.get_bin(key)?.to_bytes().ok()?;
-        String::from_utf8(bytes.to_vec()).ok().filter(|text| text.len() <= LOGIN_BYTES_MAX)
-    };
-    text(USER).zip(text(PASSWORD))
+    text_in(metadata, USER, NAME_BYTES_MAX).zip(text_in(metadata, PASSWORD, MAX_TOKEN_BYTES))
 }
 
 #[cfg(test)]
@@ -217,11 +262,13 @@ mod tests {
 
     use super::Right::*;
     use super::*;
+    use crate::real::pki::TokenId;
 
     #[test]
     fn each_credential_grants_only_its_rights() {
         let granted = |peer: Peer| {
-            let caller = Caller { address: ([127, 0, 0, 1], 1).into(), peer: Some(peer) };
+            let caller =
+                Caller { address: ([127, 0, 0, 1], 1).into(), peer: Some(peer), serial: None };
             let mut rights = vec![Probe, Join, Forward, Enroll, Inspect, Administer];
             rights.retain(|&right| {
                 let (access, mut request) = (Access::default(), Request::new(()));
@@ -233,8 +280,11 @@ mod tests {
         };
         assert_eq!(granted(Peer::Anonymous), []);
         assert_eq!(granted(Peer::Client("app".into())), []);
-        assert_eq!(granted(Peer::Token { expires: Some(1) }), []);
-        assert_eq!(granted(Peer::Token { expires: Some(u64::MAX) }), [Probe, Join, Enroll]);
+        let token = |id| Peer::Token(Some(TokenId::parse(id).unwrap()));
+        assert_eq!(granted(token("1-00000000")), []);
+        assert_eq!(granted(token("ffffffffff-00000000")), [Probe, Join, Enroll]);
+        // Only a member can tell whether a single-use token has been used.
+        assert_eq!(granted(token("ffffffffff-0000000000000000")), [Probe]);
         assert_eq!(granted(Peer::node(1, 1)), [Probe]);
         assert_eq!(granted(Peer::UnboundNode), [Probe, Join, Forward]);
         assert_eq!(granted(Peer::Client(ROOT.into())), [Probe, Join, Forward, Inspect, Administer]);

@@ -9,10 +9,11 @@ use kv::rpc::{MembershipChange, NodeOperation, NodesRequest};
 pub use kv::rpc::{Obstacles, UpgradeStatus};
 use tonic::Status;
 
-use super::client::{ask_token, diagnose, nodes};
-use super::proto::DiagnoseReply;
+use super::client::{ask_credentials, ask_isolation, ask_token, diagnose, nodes, too_old};
+pub use super::proto::credentials_request::Revoke;
+use super::proto::{CredentialsReply, CredentialsRequest, DiagnoseReply};
 use crate::real::RealTime;
-use crate::real::pki::Connector;
+use crate::real::pki::{Connector, Token};
 use crate::real::rpc::Address;
 
 /// A failed request, with a message for the operator.
@@ -74,9 +75,34 @@ pub async fn change_node(
 pub async fn create_token(
     address: Address,
     ttl: Duration,
+    single_use: bool,
     tls: Option<&Connector>,
 ) -> Result<String, AdminError> {
-    ask_token(address, ttl, tls).await.map_err(|why| said(address, &why))
+    let text = ask_token(address, ttl, single_use, tls).await.map_err(|why| said(address, &why))?;
+    let id = text.parse::<Token>().ok().and_then(|token| token.issued_id());
+    match single_use && !id.is_some_and(|id| id.is_single_use) {
+        true => Err(said(address, &too_old())),
+        false => Ok(text),
+    }
+}
+
+/// Revokes a credential if asked, and lists the tokens and the revoked certificates.
+pub async fn credentials(
+    address: Address,
+    revoke: Option<Revoke>,
+    tls: Option<&Connector>,
+) -> Result<CredentialsReply, AdminError> {
+    let request = CredentialsRequest { revoke };
+    ask_credentials(address, request, tls).await.map_err(|why| said(address, &why))
+}
+
+/// Gives a new cluster its default isolation level, and applies it on the node at `address`.
+pub async fn set_isolation(
+    address: Address,
+    level: &str,
+    tls: Option<&Connector>,
+) -> Result<(), AdminError> {
+    ask_isolation(address, level, tls).await.map_err(|why| said(address, &why))
 }
 
 /// Lists the nodes, and fetches the debug bundle files of `node`, through the node at `address`.

@@ -13,8 +13,8 @@ use super::Membership;
 use super::access::with_login;
 use super::proto::setup_client::SetupClient;
 use super::proto::{
-    DiagnoseReply, DiagnoseRequest, EnrollReply, EnrollRequest, InitRequest, ProbeReply,
-    ProbeRequest, TokenRequest,
+    CredentialsReply, CredentialsRequest, DiagnoseReply, DiagnoseRequest, EnrollReply,
+    EnrollRequest, InitRequest, IsolationRequest, ProbeReply, ProbeRequest, TokenRequest,
 };
 use crate::real::pki::Connector;
 use crate::real::rpc::{self, Address};
@@ -111,6 +111,7 @@ pub(super) async fn enroll(
     token: &Connector,
 ) -> Result<EnrollReply, Status> {
     let mut client = connect(address, QUESTION_TIMEOUT, Some(token)).await?;
+    let request = with_login(request, Some(token));
     explained(address, client.enroll(request).await, Some(token)).await
 }
 
@@ -118,11 +119,42 @@ pub(super) async fn enroll(
 pub(super) async fn ask_token(
     address: Address,
     ttl: Duration,
+    single_use: bool,
     tls: Option<&Connector>,
 ) -> Result<String, Status> {
     let mut client = connect(address, INIT_TIMEOUT, tls).await?;
-    let request = with_login(TokenRequest { ttl_seconds: ttl.as_secs() }, tls);
+    let request = with_login(TokenRequest { ttl_seconds: ttl.as_secs(), single_use }, tls);
     Ok(explained(address, client.create_token(request).await, tls).await?.token)
+}
+
+/// Asks a member for the tokens and revoked certificates, and possibly to revoke one.
+pub(super) async fn ask_credentials(
+    address: Address,
+    request: CredentialsRequest,
+    tls: Option<&Connector>,
+) -> Result<CredentialsReply, Status> {
+    let mut client = connect(address, INIT_TIMEOUT, tls).await?;
+    explained(address, newer(client.credentials(with_login(request, tls)).await), tls).await
+}
+
+/// Asks a member to give its cluster a default isolation level.
+pub(super) async fn ask_isolation(
+    address: Address,
+    level: &str,
+    tls: Option<&Connector>,
+) -> Result<(), Status> {
+    let mut client = connect(address, INIT_TIMEOUT, tls).await?;
+    let request = with_login(IsolationRequest { level: level.to_owned() }, tls);
+    explained(address, newer(client.set_isolation(request).await), tls).await.map(drop)
+}
+
+/// The answer to a request that an earlier binary does not know.
+pub(super) fn too_old() -> Status {
+    Status::failed_precondition("it runs an earlier release: upgrade the cluster first")
+}
+
+fn newer<T>(result: Result<T, Status>) -> Result<T, Status> {
+    result.map_err(|why| if why.code() == Code::Unimplemented { too_old() } else { why })
 }
 
 /// Asks a member for the list of nodes, and for the bundle files of one.

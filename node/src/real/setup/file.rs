@@ -1,8 +1,8 @@
 //! The store's identity file: `version (1) | CRC-32 of the rest (4) | StoreRecord`.
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use kv::env::Rng;
@@ -17,6 +17,8 @@ const NAME: &str = "meridian.store";
 const VERSION: u8 = 1;
 /// Marks a secure store. The layout is the same, but a release without TLS refuses to open it.
 const SECURE_VERSION: u8 = 2;
+/// The mode of a store's directory. It holds rows, password verifiers and keys.
+const PRIVATE: u32 = 0o700;
 
 /// A store's bootstrap state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,9 +41,10 @@ pub struct StoreFile {
 }
 
 impl StoreFile {
-    /// Reads the file of a directory. Creates both if they are not there.
+    /// Opens the store's `meridian.store` file. Creates it and its directory if necessary.
     pub fn open(directory: &Path, rng: &dyn Rng) -> Result<StoreFile, SetupError> {
         create_durably(directory).map_err(|error| failed("create", directory, &error))?;
+        warn_if_shared(directory);
         let bytes = match fs::read(directory.join(NAME)) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -136,13 +139,31 @@ fn failed(action: &str, directory: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), message)
 }
 
+fn warn_if_shared(directory: &Path) {
+    let mode = directory.metadata().map_or(PRIVATE, |found| found.mode() & 0o777);
+    if mode & !PRIVATE != 0 {
+        let path = directory.display();
+        tracing::warn!(
+            "other users of this machine can access the store (mode {mode:04o}): run chmod 700 {path}"
+        );
+    }
+}
+
 /// Creates a directory and its ancestors, and returns the directories that it synced. A new
 /// entry survives a power loss only if its parent is synced.
 pub(super) fn create_durably(directory: &Path) -> io::Result<Vec<PathBuf>> {
     if directory.join(NAME).exists() {
         return Ok(Vec::new());
     }
-    fs::create_dir_all(directory)?;
+    DirBuilder::new().recursive(true).mode(PRIVATE).create(directory)?;
+    // A directory with other contents may have other users, and a mount point another owner. Both
+    // keep their mode and get a warning.
+    let is_foreign = |entry: io::Result<fs::DirEntry>| {
+        !entry.is_ok_and(|entry| entry.file_name() == "lost+found")
+    };
+    if !fs::read_dir(directory)?.any(is_foreign) {
+        let _ = fs::set_permissions(directory, Permissions::from_mode(PRIVATE));
+    }
     // The operator, or an interrupted start, may have just created any of the ancestors.
     let directory = directory.canonicalize()?;
     let device = directory.metadata()?.dev();

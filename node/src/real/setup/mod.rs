@@ -29,6 +29,7 @@ mod access;
 mod admin;
 pub(super) mod bundle;
 mod client;
+mod credentials;
 mod file;
 mod founders;
 mod join;
@@ -55,6 +56,7 @@ pub use admin::{
     AdminError, Change, Condition, NodeInfo, Obstacles, UpgradeStatus, change_node, check_removal,
     check_stop, create_token, diagnostics, finalize_upgrade, node_infos, upgrade_status,
 };
+pub use admin::{Revoke, credentials, set_isolation};
 pub use client::{InitError, init};
 pub use file::{StoreFile, StoreState};
 pub use secrets::StoreSecrets;

@@ -6,7 +6,9 @@ use std::{fs, io};
 
 use kv::failure::{Failure, FailureKind};
 
-use crate::real::pki::{CertsDir, NodeTls, PkiError, random_secret, read_secret, write_secret};
+use crate::real::pki::{
+    CertsDir, NodeTls, PkiError, Token, TokenId, random_secret, read_secret, write_secret,
+};
 
 /// The lifetime of a cluster's first join token.
 const FIRST_TOKEN_TTL: Duration = Duration::from_secs(24 * 3_600);
@@ -33,6 +35,11 @@ impl StoreSecrets {
         self.0.0.join("join-token")
     }
 
+    /// The ID of the first join token, if this store has it.
+    pub(in crate::real) fn token_id(&self) -> Option<TokenId> {
+        read_secret(&self.token_path()).ok()?.parse::<Token>().ok()?.issued_id()
+    }
+
     /// The file with root's generated password. It appears once the password works.
     pub fn password_path(&self) -> PathBuf {
         self.0.0.join("root-password")
@@ -45,7 +52,7 @@ impl StoreSecrets {
     /// Generates a password and, unless the cluster has a pre-shared secret, a token.
     pub(super) fn generate(&self, tls: &NodeTls) -> Result<(), PkiError> {
         if tls.options().token.is_none()
-            && let Some(token) = tls.create_token(FIRST_TOKEN_TTL)?
+            && let Some(token) = tls.create_token(FIRST_TOKEN_TTL, false)?
         {
             write_secret(&self.token_path(), &token.reveal())?;
         }

@@ -106,11 +106,12 @@ impl Security {
     /// Returns `None` if this node is the first to convert its cluster.
     async fn fetch_ca(&self, peers: &Peers) -> Result<Option<EnrollReply>, SetupError> {
         let options = self.tls.options();
-        let token = match &options.token {
-            Some(token) if !self.convert || token.expires().is_some() => {
-                return peers.wait_for_ca(&Connector::with_token(token)?).await.map(Some);
+        let token = match options.token.as_ref().zip(self.tls.token_connector()) {
+            // The connector has the claim with which this process joined.
+            Some((token, connector)) if !self.convert || token.expires().is_some() => {
+                return peers.wait_for_ca(&connector).await.map(Some);
             }
-            Some(secret) => secret.clone(),
+            Some((secret, _)) => secret.clone(),
             // A peer that is already secure denies any secret, and an insecure one has no TLS.
             None if self.convert => random_secret(16)?.parse()?,
             None => {

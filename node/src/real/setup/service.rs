@@ -10,12 +10,17 @@ use tonic::{Request, Response, Status};
 
 use super::access::{Access, Action, Right};
 use super::bundle::collect;
+use super::credentials;
+use super::proto::credentials_request::Revoke;
 use super::proto::setup_server::Setup;
 use super::proto::{
-    DiagnoseReply, DiagnoseRequest, DiagnosticFile, EnrollReply, EnrollRequest, InitReply,
-    InitRequest, ProbeReply, ProbeRequest, TokenReply, TokenRequest,
+    CredentialsReply, CredentialsRequest, DiagnoseReply, DiagnoseRequest, DiagnosticFile,
+    EnrollReply, EnrollRequest, InitReply, InitRequest, IsolationReply, IsolationRequest,
+    ProbeReply, ProbeRequest, TokenReply, TokenRequest,
 };
+use crate::real::isolation;
 use crate::real::pki::NodeTls;
+use crate::real::revocation::Revocations;
 
 type Reply<T> = Result<Response<T>, Status>;
 
@@ -37,10 +42,16 @@ impl<H> SetupService<H> {
     /// The TLS state and cluster ID, if this node is a member of a secure cluster.
     fn secure_member(&self) -> Result<(&NodeTls, u64), Status> {
         let Some(tls) = self.tls.as_deref() else {
-            return Err(Status::failed_precondition("an insecure cluster has no tokens"));
+            return Err(Status::failed_precondition(
+                "an insecure cluster has no tokens or certificates",
+            ));
         };
-        let waiting = || Status::unavailable("the node is not a member of a cluster yet");
         Ok((tls, tls.member().ok_or_else(waiting)?.0))
+    }
+
+    fn revocations(&self) -> Result<&Revocations, Status> {
+        self.secure_member()?;
+        self.access.revocations.as_ref().ok_or_else(waiting)
     }
 }
 
@@ -80,7 +91,6 @@ impl<H: SetupHandler> Setup for SetupService<H> {
     async fn diagnose(&self, request: Request<DiagnoseRequest>) -> Reply<DiagnoseReply> {
         let node = request.get_ref().node_id.map(NodeId);
         let serve = |_| async move {
-            let waiting = || Status::unavailable("the node is not a member of a cluster yet");
             let reports = self.access.reports.as_ref().ok_or_else(waiting)?;
             let files = match node {
                 Some(node) => collect(reports, node).await,
@@ -96,14 +106,56 @@ impl<H: SetupHandler> Setup for SetupService<H> {
     }
 
     async fn create_token(&self, request: Request<TokenRequest>) -> Reply<TokenReply> {
-        let ttl = Duration::from_secs(request.get_ref().ttl_seconds);
+        let TokenRequest { ttl_seconds, single_use } = *request.get_ref();
+        let issued = self.secure_member().and_then(|(tls, _)| {
+            let token = tls.create_token(Duration::from_secs(ttl_seconds), single_use);
+            token.map_err(|why| Status::failed_precondition(why.to_string()))?.ok_or_else(no_ca_key)
+        });
+        // The token exists before the caller is authorized only so that the log can name its ID.
+        let id = issued.as_ref().ok().and_then(|token| token.issued_id());
+        let mut action = Action::new(Right::Administer, "create-token");
+        action.target = id.as_ref().map(|id| id.as_str().to_owned());
         let serve = |_| async move {
-            let token = self.secure_member()?.0.create_token(ttl);
-            let token = token.map_err(|why| Status::failed_precondition(why.to_string()))?;
-            Ok(Response::new(TokenReply { token: token.ok_or_else(no_ca_key)?.reveal() }))
+            let token = issued?.reveal();
+            if let Some(id) = &id {
+                credentials::add_token(self.revocations()?, id).await?;
+            }
+            Ok(Response::new(TokenReply { token }))
         };
-        self.access.guard(Action::new(Right::Administer, "create-token"), request, serve).await
+        self.access.guard(action, request, serve).await
     }
+
+    async fn credentials(&self, request: Request<CredentialsRequest>) -> Reply<CredentialsReply> {
+        let revoke = request.get_ref().revoke.clone();
+        let action = match &revoke {
+            None => Action::new(Right::Inspect, "credentials"),
+            Some(Revoke::ListedToken(id) | Revoke::HeldToken(id)) => {
+                Action::new(Right::Administer, "revoke-token").on(id)
+            }
+            Some(Revoke::Certificate(serial)) => {
+                Action::new(Right::Administer, "revoke-certificate").on(serial)
+            }
+        };
+        let serve = |_| async move {
+            Box::pin(credentials::serve(self.revocations()?, revoke)).await.map(Response::new)
+        };
+        self.access.guard(action, request, serve).await
+    }
+
+    async fn set_isolation(&self, request: Request<IsolationRequest>) -> Reply<IsolationReply> {
+        let level = request.get_ref().level.clone();
+        let action = Action::new(Right::Administer, "default-isolation").on(&level);
+        let serve = |_| async move {
+            let node = self.access.node().ok_or_else(waiting)?;
+            isolation::initialize(node, Some(&level)).await.map_err(Status::failed_precondition)?;
+            Ok(Response::new(IsolationReply {}))
+        };
+        self.access.guard(action, request, serve).await
+    }
+}
+
+fn waiting() -> Status {
+    Status::unavailable("the node is not a member of a cluster yet")
 }
 
 fn no_ca_key() -> Status {

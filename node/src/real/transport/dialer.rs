@@ -128,8 +128,13 @@ pub(super) async fn dial(
 ) -> Result<(Link, Opened), LinkError> {
     let tls = shared.tls.as_ref().map(NodeTls::connector);
     let (io, certified) = rpc::connect(address, tls.as_ref()).await?;
+    let (certified, serial) = certified.unzip();
+    let serial = serial.flatten();
     shared.check_certificate(certified.as_ref(), peer)?;
-    open_link(shared, peer, io, purpose, bytes_max).await
+    shared.check_not_revoked(serial.as_ref())?;
+    let (mut link, opened) = open_link(shared, peer, io, purpose, bytes_max).await?;
+    link.serial = serial;
+    Ok((link, opened))
 }
 
 /// Opens a gRPC stream, sends this node's handshake and returns the peer's, unchecked.
@@ -150,7 +155,8 @@ pub(super) async fn open_link(
         .max_decoding_message_size(CHUNK_BYTES_MAX);
     let response = futures::FutureExt::boxed(client.link(chunks));
     let response = shared.handshake(connection.during(response)).await??;
-    let mut link = Link { connection, reader: FrameReader::new(response.into_inner()), writer };
+    let mut link =
+        Link { connection, reader: FrameReader::new(response.into_inner()), writer, serial: None };
     let opened = shared.handshake(link.handshake()).await?;
     Ok((link, opened))
 }

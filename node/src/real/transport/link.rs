@@ -20,6 +20,7 @@ use super::proto::{Frame, Purpose};
 use super::wire::removed;
 use super::writer::FrameWriter;
 use crate::liveness::{KEEPALIVE, SILENCE_MAX};
+use crate::real::pki::Serial;
 use crate::real::rpc::Connection;
 use crate::scope::ScopeHandle;
 
@@ -31,6 +32,8 @@ pub(super) struct Link {
     pub(super) connection: Connection,
     pub(super) reader: FrameReader,
     pub(super) writer: Arc<FrameWriter>,
+    /// The serial number of the peer's certificate.
+    pub(super) serial: Option<Serial>,
 }
 
 impl Link {
@@ -55,7 +58,7 @@ impl Link {
         answers: bool,
         mut take: impl FnMut(Frame, bool),
     ) -> LinkError {
-        let Link { reader, writer, .. } = self;
+        let Link { reader, writer, serial, .. } = self;
         let heard = reader.last_heard();
         let read = async {
             loop {
@@ -72,7 +75,7 @@ impl Link {
             end.unwrap_err()
         };
         let read = pin!(read);
-        let look = pin!(keep_alive(shared, peer, purpose, writer, &heard));
+        let look = pin!(keep_alive(shared, peer, purpose, writer, &heard, serial.as_ref()));
         tokio::select! {
             biased;
             // First, so that a busy reader cannot use up the task's budget and delay keepalives.
@@ -88,14 +91,15 @@ impl Drop for Link {
     }
 }
 
-/// Sends keepalives until the peer goes silent or is removed. All links send theirs together,
-/// which wakes each node once.
+/// Sends keepalives until the peer goes silent, is removed or has its certificate revoked. All links
+/// send theirs together, which wakes each node once.
 async fn keep_alive(
     shared: &Shared,
     peer: NodeId,
     purpose: Purpose,
     writer: &FrameWriter,
     heard: &LastHeard,
+    serial: Option<&Serial>,
 ) -> LinkError {
     let (clock, mut silence) = (shared.clock(), Duration::ZERO);
     let is_relaxed = matches!(purpose, Purpose::Raft | Purpose::Bulk);
@@ -105,6 +109,9 @@ async fn keep_alive(
         if shared.is_revoked(peer) {
             clock.sleep(REMOVAL_GRACE).await;
             return LinkError::Refused(removed(peer));
+        }
+        if let Err(why) = shared.check_not_revoked(serial) {
+            return why;
         }
         let (start, left) = (Instant::now(), silence_max - silence);
         let wait = if left < KEEPALIVE { clock.sleep(left) } else { clock.pace(KEEPALIVE) };

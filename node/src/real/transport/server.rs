@@ -66,7 +66,7 @@ fn setup_service(shared: Arc<Shared>, access: Access) -> VersionedSetup {
         known: shared.known.clone(),
         ask: Arc::new(move |request| shared.call_self(request)),
     };
-    VersionedSetup::new(setup, access, tls)
+    VersionedSetup::new(setup, access.with_revocations(tls.as_deref()), tls)
 }
 
 /// The threads and the capacity for one class of requests.
@@ -97,7 +97,8 @@ impl Acceptor {
         let caller = connection.serve(io, tls, move |request| routes.route(request)).await?;
         match self.shared.handshake(connection.during(arrivals.recv())).await? {
             Some(Arrival::Link(reader, writer)) => {
-                self.open(Link { connection, reader, writer }, &caller).await
+                let serial = caller.serial.clone();
+                self.open(Link { connection, reader, writer, serial }, &caller).await
             }
             Some(Arrival::Setup) => self.serve_setup(connection, arrivals),
             None => Ok(()),
@@ -170,6 +171,7 @@ impl Acceptor {
         let claimed = NodeId(opening.header.map_or(0, |header| header.from));
         let admitted = shared
             .check_certificate(caller.peer.as_ref(), claimed)
+            .and_then(|()| shared.check_not_revoked(caller.serial.as_ref()))
             .and_then(|()| shared.identify(opening.header, opening.hello))
             .map_err(|why| (None, why))
             .and_then(|(peer, header, hello)| {

@@ -15,7 +15,7 @@ use super::proto::{Frame, Header, Hello, Opened};
 use super::{ClusterId, Shared};
 use crate::liveness::HANDSHAKE_MAX;
 use crate::real::PROTOCOL;
-use crate::real::pki::Peer;
+use crate::real::pki::{Peer, Serial};
 
 /// Size limit for a frame with several messages.
 const FRAME_BYTES_SOFT_MAX: usize = 1 << 20;
@@ -86,6 +86,16 @@ impl Shared {
         let cluster_id = u64::try_from(self.cluster_id.0).expect("stores have 64-bit cluster IDs");
         let certified = certified.unwrap_or(&Peer::Anonymous);
         certified.check_node(cluster_id, node).map_err(LinkError::Refused)
+    }
+
+    /// Fails if a peer's certificate has been revoked.
+    pub(super) fn check_not_revoked(&self, serial: Option<&Serial>) -> Result<(), LinkError> {
+        match self.tls.as_ref().zip(serial) {
+            Some((tls, serial)) if tls.revoked().has_certificate(serial) => {
+                Err(LinkError::Refused(format!("the certificate {serial} has been revoked")))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Validates the sender's identity and configuration, without checking its clock.

@@ -113,6 +113,9 @@ fn rule(line: usize, mut fields: impl Iterator<Item = Field>) -> Result<Rule, St
     if (method == Method::Cert || client_cert.is_some()) && tls != Some(true) {
         return Err("only a hostssl rule can require a certificate".into());
     }
+    if method == Method::Jwt && tls != Some(true) {
+        return Err("only a hostssl rule can use jwt, because the client sends the token".into());
+    }
     Ok(Rule { line, tls, databases, roles, network, method, client_cert })
 }
 

@@ -23,8 +23,15 @@ impl Run for SetHbaRules {
 
     async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
         changer.cx.check_superuser("change hba_rules")?;
-        if let Some(text) = &self.0 {
-            rules::parse(text)?;
+        if let Some(text) = &self.0
+            && rules::parse(text)?.iter().any(|rule| rule.method == rules::Method::Jwt)
+        {
+            // An earlier binary cannot parse the rule, and would refuse every login.
+            let version = &changer.cx.session.engine.env.version;
+            version.require(Gate::Revocation).map_err(|closed| {
+                let text = format!("the method jwt is not available: {closed}");
+                SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+            })?;
         }
         change_logins(changer, |logins| logins.rules.clone_from(&self.0)).await?;
         Ok((Self::NAME.into(), Vec::new()))

@@ -1,5 +1,7 @@
 //! CREATE, PAUSE, RESUME and DROP SCHEDULE, and the ownership of schedules.
 
+use std::collections::BTreeSet;
+
 use sql_auth::redact;
 use sql_exec::sink::Notice;
 use sql_parse::{
@@ -16,6 +18,10 @@ use crate::errors::{notice, undefined_object};
 /// The limits keep the schedulers' periodic scan small.
 const MAX_SCHEDULES: usize = 1_000;
 const MAX_STATEMENT_BYTES: usize = 8 << 10;
+/// Only superusers can create the last of the cluster's schedules.
+const RESERVED_SCHEDULES: usize = 100;
+/// The most schedules of a role that is not a superuser.
+const MAX_PER_ROLE: usize = 200;
 /// The settings that determine what a statement's text means.
 const SETTINGS: [&str; 4] = ["search_path", "TimeZone", "DateStyle", "IntervalStyle"];
 
@@ -40,10 +46,7 @@ impl Run for CreateSchedule {
         let next_run = Some(schedules::next_time(&self.cron, changer.cx.session.statement_time)?);
         let checked = check_statement(changer, &self.statement).await;
         checked.map_err(|error| SqlError { position: None, ..error })?;
-        if committed(changer, |known| known.ttl_table.is_none()).await?.len() >= MAX_SCHEDULES {
-            let text = format!("a cluster can have at most {MAX_SCHEDULES} schedules");
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
-        }
+        Box::pin(take_room(changer, &self.name)).await?;
         let setting = |name: &str| Some((name.to_owned(), changer.cx.session.settings.get(name)?));
         let schedule = Schedule {
             database,
@@ -59,6 +62,45 @@ impl Run for CreateSchedule {
         schedules::put(&mut changer.cx.open.txn, &schedule)?;
         Ok((Self::NAME.into(), Vec::new()))
     }
+}
+
+/// Counts a new schedule against the limits of the cluster and of the current role.
+async fn take_room(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<()> {
+    let (role, is_superuser) =
+        (changer.cx.current_role.role, changer.cx.current_role.bound.is_none());
+    if !is_superuser {
+        // Concurrent transactions would each see the whole share as free.
+        schedules::lock_quota(&mut changer.cx.open.txn, role).await?;
+    }
+    let mut all = committed(changer, |known| known.ttl_table.is_none()).await?;
+    let database = changer.cx.session.engine.database.0;
+    let created = changer.cx.open.call_state.lock().new_schedules.clone();
+    let here = all.iter().filter(|known| known.database == database);
+    let names: BTreeSet<String> = here.map(|known| known.name.clone()).collect();
+    let mut pending = vec![name.to_owned()];
+    for earlier in created {
+        if let Some(schedule) = schedules::get(&mut changer.cx.open.txn, database, &earlier).await?
+        {
+            // It may replace a committed schedule that the transaction has dropped.
+            if !names.contains(&earlier) {
+                all.push(schedule);
+            }
+            pending.push(earlier);
+        }
+    }
+    let text = if all.len() >= MAX_SCHEDULES {
+        format!("a cluster can have at most {MAX_SCHEDULES} schedules")
+    } else if !is_superuser && all.len() >= MAX_SCHEDULES - RESERVED_SCHEDULES {
+        format!(
+            "the last {RESERVED_SCHEDULES} of {MAX_SCHEDULES} schedules are reserved for superusers"
+        )
+    } else if !is_superuser && all.iter().filter(|one| one.owner == role).count() >= MAX_PER_ROLE {
+        format!("a role can have at most {MAX_PER_ROLE} schedules")
+    } else {
+        changer.cx.open.call_state.lock().new_schedules = pending;
+        return Ok(());
+    };
+    Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text))
 }
 
 /// Reports the errors that would fail every run.

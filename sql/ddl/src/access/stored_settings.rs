@@ -1,14 +1,16 @@
 //! ALTER ROLE and ALTER DATABASE with SET or RESET: the defaults of new sessions.
 
-use sql_catalog::descriptor::database::DatabaseId;
-use sql_catalog::descriptor::roles::{StoredSetting, predefined_name};
+use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::roles::{Roles, StoredSetting, predefined_name};
 use sql_parse::{
     AlterDatabaseSettings, AlterRoleSettings, Reset, RoleSpec, SetValue, SettingClause,
 };
+use sql_schema::databases;
 use sql_statement::context::authority::denied;
 use sql_statement::context::set_config::check_may_set;
 use sql_system::settings::is_for_superusers;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::TxnOptions;
 
 use crate::changer::{Done, Run, SchemaChanger};
 
@@ -16,6 +18,10 @@ use crate::changer::{Done, Run, SchemaChanger};
 const MAX_PER_SCOPE: usize = 200;
 /// The most bytes of all defaults together. Every new session reads them.
 const MAX_BYTES: usize = 1 << 20;
+/// The part of them that only superusers can fill.
+const RESERVED_BYTES: usize = MAX_BYTES / 4;
+/// The most bytes that other roles can store for one role and the databases that it owns.
+const SHARE_BYTES: usize = MAX_BYTES / 16;
 
 impl Run for AlterRoleSettings {
     const NAME: &str = "ALTER ROLE";
@@ -66,7 +72,11 @@ async fn alter(
     };
     check_may_set(&mut changer.cx, name).await?;
     let name = changer.cx.session.settings.storable(name, value.as_deref())?;
+    let is_superuser = changer.cx.current_role.bound.is_none();
+    let mut txn = changer.cx.session.engine.db.begin(TxnOptions::default());
+    let databases = if is_superuser { Vec::new() } else { databases::all(&mut txn).await? };
     let changed = changer.change_roles(|roles| {
+        let before = usage(roles, &databases, role, database);
         let all = &mut roles.settings;
         let in_scope = |known: &StoredSetting| (known.role, known.database) == (role, database);
         match (all.iter().position(|known| in_scope(known) && known.name == name), value) {
@@ -82,9 +92,36 @@ async fn alter(
                 "The limits are {MAX_PER_SCOPE} per role or database, and {MAX_BYTES} bytes in total."
             )));
         }
+        let share = usage(roles, &databases, role, database);
+        // A share that a superuser has overfilled can still shrink.
+        let is_over = share > SHARE_BYTES || bytes > MAX_BYTES - RESERVED_BYTES;
+        if !is_superuser && share > before && is_over {
+            let error = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many stored settings");
+            return Err(error.detail(format!(
+                "A role and its databases can store {SHARE_BYTES} bytes, and the last \
+                 {RESERVED_BYTES} of the cluster's {MAX_BYTES} are reserved for superusers."
+            )));
+        }
         Ok(())
     });
     changed.await
+}
+
+/// Returns the bytes in the share that a scope belongs to: its role's, or its database owner's.
+fn usage(
+    roles: &Roles,
+    databases: &[Database],
+    role: Option<u32>,
+    database: Option<DatabaseId>,
+) -> usize {
+    let owner = |role: Option<u32>, database: Option<DatabaseId>| {
+        role.or_else(|| {
+            Some(roles.of(databases.iter().find(|one| Some(one.id) == database)?).owner)
+        })
+    };
+    let holder = owner(role, database);
+    let own = roles.settings.iter().filter(|known| owner(known.role, known.database) == holder);
+    own.map(|known| known.name.len() + known.value.len()).sum()
 }
 
 /// RESET ALL, which keeps the settings that the current user may not change.

@@ -38,9 +38,11 @@ pub(crate) async fn create_job(
     task: Task,
     adds: bool,
 ) -> SqlResult<u32> {
+    let is_unique = table.indexes.iter().any(|index| index.name == name && index.unique);
     let [schema, of, name] =
         [table.schema.as_str(), table.name.as_str(), name].map(quoted_identifier);
     let description = match &task {
+        Task::Index(_) if is_unique => format!("CREATE UNIQUE INDEX {name} ON {schema}.{of}"),
         Task::Index(_) => format!("CREATE INDEX {name} ON {schema}.{of}"),
         Task::Transition(left) => cut_bytes(&left.text, MAX_DESCRIPTION).to_owned(),
         Task::Check(NamedCheck { not_null: Some(_), .. }) => {

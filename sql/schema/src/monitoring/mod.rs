@@ -3,6 +3,7 @@
 //! Each session's [`Recorder`] writes to the memory of its own node. A reader asks every node for
 //! a [`Snapshot`], so nothing is stored or sent while nobody looks. The caller checks privileges.
 
+mod conflicts;
 mod counters;
 mod locks;
 mod metrics;
@@ -12,6 +13,7 @@ mod recorder;
 mod snapshot;
 mod statements;
 
+pub use conflicts::RoleConflicts;
 pub use counters::{Counter, CounterKey, Counters};
 pub use locks::LockEntry;
 pub use metrics::{BUCKET_MICROS, Histogram, SqlMetrics};

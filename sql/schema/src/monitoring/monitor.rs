@@ -14,6 +14,7 @@ use txn::Env;
 use txn::db::Db;
 use txn::report::ReportError;
 
+use super::conflicts::{ConflictTable, RoleConflicts};
 use super::counters::{Counter, CounterMap, Counters};
 use super::lock;
 use super::locks::LockEntry;
@@ -60,6 +61,7 @@ pub struct Monitor {
     activities: Arc<Activities>,
     shards: [Mutex<Shard>; SHARDS],
     pub(super) statements: Mutex<StatementTable>,
+    conflicts: Mutex<ConflictTable>,
 }
 
 impl Monitor {
@@ -71,6 +73,7 @@ impl Monitor {
             activities,
             shards: Default::default(),
             statements: Mutex::default(),
+            conflicts: Mutex::default(),
         });
         let weak = Arc::downgrade(&monitor);
         db.reports().register(REPORT, move |request| Box::pin(serve(weak.clone(), request)));
@@ -91,6 +94,24 @@ impl Monitor {
         counters.add(Counter::Inserted, access.inserted);
         counters.add(Counter::Updated, access.updated);
         counters.add(Counter::Deleted, access.deleted);
+    }
+
+    /// Counts a serialization failure that reached a client and that READ COMMITTED would avoid.
+    pub(super) fn count_serialization_failure(&self, role: &str) {
+        let now = self.env.clock.now_us() / 1_000_000;
+        let Some(due) = lock(&self.conflicts).count(role, now) else { return };
+        tracing::warn!(
+            role,
+            failures = due.failures,
+            remedy = due.remedy().as_str(),
+            "a role's transactions fail with SQLSTATE 40001; if its application does not retry \
+             them, run the remedy and reconnect"
+        );
+    }
+
+    /// Lists the roles whose clients have received serialization failures from this node.
+    pub fn role_conflicts(&self) -> Vec<RoleConflicts> {
+        lock(&self.conflicts).0.values().cloned().collect()
     }
 
     /// Returns this node's metrics.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use sql_auth::{normalize, redact};
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
-use sql_parse::{Parsed, Statement};
+use sql_parse::{IsolationLevel, Parsed, Statement};
 use sql_plan::Plan;
 use sql_values::error::{RetryReason, SqlError, SqlState};
 
@@ -58,6 +58,8 @@ pub struct Recorder {
     transaction_started: Option<Duration>,
     failure: Option<Failure>,
     last_duration: Option<Duration>,
+    /// The session's default isolation level is READ COMMITTED.
+    is_read_committed: bool,
 }
 
 impl Recorder {
@@ -80,6 +82,7 @@ impl Recorder {
             transaction_started: None,
             failure: None,
             last_duration: None,
+            is_read_committed: false,
         }
     }
 
@@ -94,6 +97,12 @@ impl Recorder {
     /// Sets the login role, before the first statement.
     pub fn set_role(&mut self, role: u32) {
         self.identity.role = role;
+    }
+
+    /// Notes the session's default isolation level.
+    pub fn set_isolation(&mut self, default: IsolationLevel) {
+        self.is_read_committed =
+            !matches!(default, IsolationLevel::Serializable | IsolationLevel::RepeatableRead);
     }
 
     /// True between the start and the end of a statement.
@@ -299,6 +308,10 @@ impl Recorder {
         let Some(failure) = self.failure.take() else { return };
         self.monitor.shard(self.pid).metrics.errors[error_class(failure.state)].1 += 1;
         self.count_conflict(failure.reason, false);
+        // With that default, the application has asked for a stricter level and expects failures.
+        if failure.state == SqlState::SERIALIZATION_FAILURE && !self.is_read_committed {
+            self.monitor.count_serialization_failure(&self.identity.user);
+        }
     }
 
     fn count_conflict(&self, reason: Option<RetryReason>, is_retried: bool) {

@@ -13,6 +13,7 @@ use sql_plan::Plan;
 
 use super::lock;
 use super::plan_outline::outline;
+use crate::share;
 
 /// The most entries on a node. With [`MAX_QUERY_BYTES`] and plans, they fit into one report.
 const MAX_ENTRIES: usize = 4_000;
@@ -190,12 +191,14 @@ impl StatementTable {
         entry.clone()
     }
 
-    /// Removes the tenth with the least total time. Running statements go last.
+    /// Removes the tenth with the least total time, first from the roles that exceed their share.
+    /// Running statements go last.
     fn evict(&mut self) {
         let rank = |entry: &Arc<Entry>| (Arc::strong_count(entry) > 1, entry.total.load(Relaxed));
         let mut all: Vec<_> = self.entries.iter().map(|(key, entry)| (rank(entry), *key)).collect();
-        all.sort_unstable();
-        for (_, key) in all.into_iter().take(MAX_ENTRIES / 10) {
+        all.sort_unstable_by(|a, b| b.cmp(a));
+        let kept = share::kept(all.iter().map(|(_, key)| key.0), MAX_ENTRIES - MAX_ENTRIES / 10);
+        for ((_, key), _) in all.into_iter().zip(kept).filter(|(_, is_kept)| !is_kept) {
             if let Some(entry) = self.entries.remove(&key) {
                 entry.is_removed.store(true, Relaxed);
             }

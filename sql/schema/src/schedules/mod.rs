@@ -86,6 +86,11 @@ pub async fn all(txn: &mut Txn) -> SqlResult<Vec<Schedule>> {
     rows.iter().map(|row| codec::decode(&row.value)).collect()
 }
 
+/// Waits until no other open transaction has created a schedule for `role`.
+pub async fn lock_quota(txn: &mut Txn, role: u32) -> SqlResult<()> {
+    txn.get_for_update(keys::schedule_quota(role)).await.map(drop).or_sql()
+}
+
 /// Stores a schedule.
 pub fn put(txn: &mut Txn, schedule: &Schedule) -> SqlResult<()> {
     let key = keys::schedule(schedule.database, &schedule.name);

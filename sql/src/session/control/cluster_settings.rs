@@ -38,6 +38,9 @@ impl Run for SetClusterSetting {
         let change = self.name.as_ref().map(|name| cluster::validate(name, self.value.as_deref()));
         let change = change.transpose()?;
         let engine = session.engine.clone();
+        if let (Some((name, Some(value))), Some(check)) = (&change, engine.check_setting.get()) {
+            check(name, value)?;
+        }
         engine.env.version.require(Gate::ClusterSettings).map_err(|closed| {
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, closed.to_string())
         })?;

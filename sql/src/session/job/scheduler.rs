@@ -1,10 +1,11 @@
 //! Starts the runs of schedules that are due. Every node tries, and one succeeds (H1 of
 //! `sql_schema::schedules`). A node writes nothing until a run is due.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sql_catalog::descriptor::roles::{BOOTSTRAP_NAME, name_of_role};
+use sql_catalog::descriptor::roles::{BOOTSTRAP_NAME, Roles, name_of_role};
 use sql_exec::OrSql;
 use sql_schema::jobs::{self, JobKey};
 use sql_schema::schedules::{self, Schedule};
@@ -13,10 +14,9 @@ use sql_values::error::SqlResult;
 use txn::db::TxnOptions;
 
 use super::PATROL;
+use super::slots::{Share, Slot, Slots};
 use crate::session::SqlEngine;
 
-/// The most runs that a node's scheduler has in progress.
-const MAX_RUNS: usize = 8;
 /// The pause before a schedule that was due is examined again.
 const RECHECK: Duration = Duration::from_millis(500);
 /// Nodes wake up to this late, which spreads the runs and avoids most conflicts.
@@ -26,12 +26,22 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 /// The job history is pruned after every so many runs of the cluster.
 const PRUNE_EVERY: u32 = 32;
 
+/// The due TTL schedules that found no slot, by database and table. Remembering their shares saves
+/// reading their tables' owners at every check.
+type Deferred = BTreeMap<(u32, u32), Share>;
+
+/// The result of an attempt to start a run.
+enum Claim {
+    Started(JobKey, Slot),
+    NoRoom(Share),
+    NotDue,
+}
+
 /// Runs the scheduler for the engine's lifetime.
-pub(super) fn spawn(engine: &Arc<SqlEngine>) {
+pub(super) fn spawn(engine: &Arc<SqlEngine>, slots: Slots) {
     let (weak, env) = (Arc::downgrade(engine), engine.env.clone());
     let task = async move {
-        // One reference for each run in progress.
-        let running = Arc::new(());
+        let mut deferred = Deferred::new();
         let mut wait = Duration::MAX;
         loop {
             // A paced sleep shares the wakeup of other periodic work, but may be half as long again.
@@ -41,17 +51,21 @@ pub(super) fn spawn(engine: &Arc<SqlEngine>) {
                 env.clock.sleep(wait + Duration::from_millis(1 + env.rng.below(JITTER_MS))).await;
             }
             let Some(engine) = weak.upgrade() else { return };
-            wait = start_due(&engine, &running).await.unwrap_or(Duration::MAX);
+            wait = start_due(&engine, &slots, &mut deferred).await.unwrap_or(Duration::MAX);
         }
     };
     engine.env.tasks.spawn("scheduler", Box::pin(task));
 }
 
 /// Starts the due runs, oldest first. Returns the time until the next may be due.
-async fn start_due(engine: &Arc<SqlEngine>, running: &Arc<()>) -> SqlResult<Duration> {
+async fn start_due(
+    engine: &Arc<SqlEngine>,
+    slots: &Slots,
+    deferred: &mut Deferred,
+) -> SqlResult<Duration> {
     let mut all = schedules::all(&mut engine.db.begin(TxnOptions::default())).await?;
     all.sort_by_key(|schedule| schedule.next_run);
-    let mut wait = Duration::MAX;
+    let (earlier, mut known_roles, mut wait) = (std::mem::take(deferred), None, Duration::MAX);
     for schedule in all {
         let Some(due) = schedule.next_run else { continue };
         let now = engine.now();
@@ -59,17 +73,31 @@ async fn start_due(engine: &Arc<SqlEngine>, running: &Arc<()>) -> SqlResult<Dura
         if due > now {
             return Ok(wait.min(distance));
         }
-        if Arc::strong_count(running) > MAX_RUNS {
-            return Ok(RECHECK);
-        }
         // Back off from a schedule whose previous run is slow or paused.
         wait = wait.min(distance.max(RECHECK));
-        match claim(engine, &schedule).await {
-            Ok(Some(key)) => {
-                engine.env.tasks.spawn("job", Box::pin(run(engine.clone(), key, running.clone())));
+        let roles = match &known_roles {
+            Some(roles) => roles,
+            None => known_roles.insert(roles_now(&engine.db).await?.unwrap_or_default()),
+        };
+        let table = schedule.ttl_table.map(|table| (schedule.database, table));
+        let share = match table {
+            Some(table) => earlier.get(&table).copied(),
+            None => Some(Share::of(roles, schedule.owner, false)),
+        };
+        let claimed = match share.filter(|share| slots.take(*share).is_none()) {
+            Some(full) => Ok(Claim::NoRoom(full)),
+            None => claim(engine, slots, roles, &schedule).await,
+        };
+        match claimed {
+            Ok(Claim::Started(key, slot)) => {
+                engine.env.tasks.spawn("job", Box::pin(run(engine.clone(), key, slot)));
                 wait = RECHECK;
             }
-            Ok(None) => {}
+            Ok(Claim::NoRoom(share)) => {
+                deferred.extend(table.map(|table| (table, share)));
+                wait = RECHECK;
+            }
+            Ok(Claim::NotDue) => {}
             Err(error) => tracing::debug!(%error, schedule = schedule.name, "run not started"),
         }
     }
@@ -77,20 +105,54 @@ async fn start_due(engine: &Arc<SqlEngine>, running: &Arc<()>) -> SqlResult<Dura
 }
 
 /// Creates a schedule's run. If the outcome is unknown, the job is adopted like any orphan.
-async fn claim(engine: &SqlEngine, listed: &Schedule) -> SqlResult<Option<JobKey>> {
-    let roles = roles_now(&engine.db).await?;
-    let name = |role| name_of_role(roles.as_ref(), BOOTSTRAP_NAME, role).unwrap_or_default();
+async fn claim(
+    engine: &SqlEngine,
+    slots: &Slots,
+    roles: &Roles,
+    listed: &Schedule,
+) -> SqlResult<Claim> {
+    let name = |role| name_of_role(Some(roles), BOOTSTRAP_NAME, role).unwrap_or_default();
     let mut txn = engine.db.begin(TxnOptions::default());
     txn.set_lock_timeout(Some(LOCK_TIMEOUT));
-    let Some(schedule) = schedules::get(&mut txn, listed.database, &listed.name).await? else {
-        return Ok(None);
+    let Some(mut schedule) = schedules::get(&mut txn, listed.database, &listed.name).await? else {
+        return Ok(Claim::NotDue);
     };
+    schedules::resolve(&mut txn, &mut schedule).await?;
+    let share = Share::of(roles, schedule.owner, schedule.ttl_table.is_some());
+    let Some(slot) = slots.take(share) else { return Ok(Claim::NoRoom(share)) };
     let job = schedules::start_run(&mut txn, schedule, engine.now(), name).await?;
     txn.commit().await.or_sql()?;
-    Ok(job.map(|job| job.key()))
+    Ok(job.map_or(Claim::NotDue, |job| Claim::Started(job.key(), slot)))
 }
 
-async fn run(engine: Arc<SqlEngine>, key: JobKey, _slot: Arc<()>) {
+/// Adopts the orphans that are runs of schedules, as far as their shares have room. Returns the
+/// other orphans.
+pub(super) async fn adopt_runs(
+    engine: &Arc<SqlEngine>,
+    slots: &Slots,
+    orphans: Vec<JobKey>,
+) -> SqlResult<Vec<JobKey>> {
+    // Runs belong to no table.
+    let (candidates, mut others): (Vec<_>, Vec<_>) =
+        orphans.into_iter().partition(|key| key.table.0 == 0);
+    if candidates.is_empty() {
+        return Ok(others);
+    }
+    let roles = roles_now(&engine.db).await?.unwrap_or_default();
+    for key in candidates {
+        let Some(job) = jobs::read(&engine.db, key).await.or_sql()? else { continue };
+        let Some(jobs::Task::Scheduled(scheduled)) = job.task else {
+            others.push(key);
+            continue;
+        };
+        if let Some(slot) = slots.take(Share::of(&roles, job.role, scheduled.ttl_table.is_some())) {
+            engine.env.tasks.spawn("job", Box::pin(run(engine.clone(), key, slot)));
+        }
+    }
+    Ok(others)
+}
+
+async fn run(engine: Arc<SqlEngine>, key: JobKey, _slot: Slot) {
     super::run(&engine, key).await;
     if key.id.is_multiple_of(PRUNE_EVERY) {
         // Failure is harmless: a later run prunes again.

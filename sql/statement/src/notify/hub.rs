@@ -88,9 +88,9 @@ impl Hub {
     }
 
     /// Registers a listener and returns its ID and wakeup signal.
-    pub(super) fn enter(&self) -> (u64, Arc<Notify>) {
+    pub(super) fn enter(&self, role: u32) -> (u64, Arc<Notify>) {
         let wake = Arc::<Notify>::default();
-        (self.log(|log| log.enter(wake.clone())), wake)
+        (self.log(|log| log.enter(role, wake.clone())), wake)
     }
 
     /// Subscribes to channels. The listener receives every notification committed after this

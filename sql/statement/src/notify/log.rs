@@ -1,7 +1,8 @@
 //! A node's subscriptions and undelivered notifications. Each notification is stored once for all
-//! listeners.
+//! listeners. Each role has its own queue of references, so that one role's backlog does not
+//! disconnect another role's listeners.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use tokio::sync::Notify;
@@ -9,7 +10,8 @@ use txn::Timestamp;
 
 use super::Notification;
 
-/// Log size limit. Beyond it, the slowest listeners are evicted (N5 of `notify`).
+/// Log size limit. Beyond it, the slowest listeners of the role with the largest backlog are
+/// evicted (N5 of `notify`).
 const KEPT_BYTES: usize = 64 << 20;
 
 /// A notification, and when it was committed.
@@ -18,8 +20,27 @@ struct LogEntry {
     notification: Notification,
 }
 
+/// The size of an entry's place in one queue.
+const REFERENCE_BYTES: usize = size_of::<Arc<LogEntry>>();
+
+/// The notifications that a role's listeners may still need.
+#[derive(Default)]
+struct Queue {
+    entries: VecDeque<Arc<LogEntry>>,
+    /// Position of the first retained entry.
+    first: u64,
+    bytes: usize,
+}
+
+impl Queue {
+    fn end(&self) -> u64 {
+        self.first + self.entries.len() as u64
+    }
+}
+
 struct Listener {
-    /// The next log position to examine.
+    role: u32,
+    /// The next position to examine in the role's queue.
     next: u64,
     /// Signalled when a notification is available.
     wake: Arc<Notify>,
@@ -30,9 +51,7 @@ struct Listener {
 /// The log of received notifications.
 #[derive(Default)]
 pub(super) struct Log {
-    heard: VecDeque<LogEntry>,
-    /// Position of the first retained entry.
-    first: u64,
+    queues: BTreeMap<u32, Queue>,
     bytes: usize,
     listeners: BTreeMap<u64, Listener>,
     last_listener: u64,
@@ -44,9 +63,10 @@ pub(super) struct Log {
 
 impl Log {
     /// Registers a listener with no channels.
-    pub(super) fn enter(&mut self, wake: Arc<Notify>) -> u64 {
+    pub(super) fn enter(&mut self, role: u32, wake: Arc<Notify>) -> u64 {
         self.last_listener += 1;
-        let listener = Listener { next: self.end(), wake, awaits: None };
+        let listener =
+            Listener { role, next: self.queues.entry(role).or_default().end(), wake, awaits: None };
         self.listeners.insert(self.last_listener, listener);
         self.last_listener
     }
@@ -93,10 +113,6 @@ impl Log {
         }
     }
 
-    fn end(&self) -> u64 {
-        self.first + self.heard.len() as u64
-    }
-
     fn is_for(&self, id: u64, heard: &LogEntry) -> bool {
         let since = self.channels.get(&heard.notification.channel).and_then(|of| of.get(&id));
         since.is_some_and(|since| *since < heard.ts)
@@ -109,19 +125,7 @@ impl Log {
         resolved: Timestamp,
     ) {
         for (ts, notification) in notifications {
-            let heard = LogEntry { ts, notification };
-            let number = self.end();
-            let wanted = self.channels.get(&heard.notification.channel);
-            for (id, listener) in &mut self.listeners {
-                let since = wanted.and_then(|listeners| listeners.get(id));
-                if since.is_some_and(|since| *since < ts) {
-                    listener.wake.notify_one();
-                } else if listener.next == number {
-                    listener.next += 1;
-                }
-            }
-            self.bytes += heard.notification.bytes();
-            self.heard.push_back(heard);
+            self.append(&Arc::new(LogEntry { ts, notification }));
             self.forget();
         }
         self.resolved = self.resolved.max(resolved);
@@ -133,21 +137,57 @@ impl Log {
         }
     }
 
+    /// Adds an entry to the queue of each role that has a listener for it.
+    fn append(&mut self, entry: &Arc<LogEntry>) {
+        let Some(subscribed) = self.channels.get(&entry.notification.channel) else { return };
+        let wants = |id: &u64| subscribed.get(id).is_some_and(|since| *since < entry.ts);
+        let wanting = self.listeners.iter().filter(|(id, _)| wants(id));
+        let roles: BTreeSet<u32> = wanting.map(|(_, listener)| listener.role).collect();
+        for (id, listener) in &mut self.listeners {
+            if wants(id) {
+                listener.wake.notify_one();
+            } else if roles.contains(&listener.role)
+                && self.queues.get(&listener.role).is_some_and(|queue| listener.next == queue.end())
+            {
+                listener.next += 1;
+            }
+        }
+        let bytes = entry.notification.bytes();
+        self.bytes += roles.len() * REFERENCE_BYTES + if roles.is_empty() { 0 } else { bytes };
+        for role in roles {
+            let queue = self.queues.entry(role).or_default();
+            queue.entries.push_back(entry.clone());
+            queue.bytes += bytes;
+        }
+    }
+
     /// Discards delivered entries and evicts listeners that are too far behind.
     fn forget(&mut self) {
         loop {
-            let least = self.listeners.values().map(|listener| listener.next).min();
-            let least = least.unwrap_or(self.end());
-            while self.first < least
-                && let Some(heard) = self.heard.pop_front()
-            {
-                self.bytes -= heard.notification.bytes();
-                self.first += 1;
+            let mut slowest = BTreeMap::new();
+            for listener in self.listeners.values() {
+                let next = slowest.entry(listener.role).or_insert(listener.next);
+                *next = listener.next.min(*next);
             }
+            self.queues.retain(|role, queue| {
+                let needed = slowest.get(role).copied();
+                while needed.is_none_or(|needed| queue.first < needed)
+                    && let Some(entry) = queue.entries.pop_front()
+                {
+                    let bytes = entry.notification.bytes();
+                    (queue.first, queue.bytes) = (queue.first + 1, queue.bytes - bytes);
+                    self.bytes -= REFERENCE_BYTES + Arc::into_inner(entry).map_or(0, |_| bytes);
+                }
+                needed.is_some()
+            });
             if self.bytes <= KEPT_BYTES {
                 return;
             }
-            self.lose(|listener| listener.next == least);
+            let largest = self.queues.iter().max_by_key(|(_, queue)| queue.bytes);
+            let Some((role, first)) = largest.map(|(role, queue)| (*role, queue.first)) else {
+                return;
+            };
+            self.lose(|listener| (listener.role, listener.next) == (role, first));
         }
     }
 
@@ -171,16 +211,17 @@ impl Log {
 
     /// Returns a listener's next notification.
     pub(super) fn next(&mut self, id: u64) -> Option<Notification> {
-        let mut next = self.listeners.get(&id)?.next;
-        let mut found = None;
+        let Listener { role, mut next, .. } = *self.listeners.get(&id)?;
+        let queue = self.queues.get(&role)?;
+        let (first, mut found) = (queue.first, None);
         while found.is_none()
-            && let Some(heard) = self.heard.get((next - self.first) as usize)
+            && let Some(heard) = queue.entries.get((next - first) as usize)
         {
             found = self.is_for(id, heard).then(|| heard.notification.clone());
             next += 1;
         }
         let before = std::mem::replace(&mut self.listeners.get_mut(&id)?.next, next);
-        if before == self.first && next > before {
+        if before == first && next > before {
             self.forget();
         }
         found
@@ -222,7 +263,7 @@ mod tests {
     #[test]
     fn everybody_is_told_what_came_later_and_nothing_is_kept_behind_the_last() {
         let mut log = Log::default();
-        let [a, b] = [(); 2].map(|()| log.enter(Arc::default()));
+        let [a, b] = [(); 2].map(|()| log.enter(1, Arc::default()));
         log.listen(a, "x", at(5));
         log.listen(b, "x", at(7));
         log.listen(b, "y", at(1));
@@ -230,10 +271,10 @@ mod tests {
         let heard = heard.map(|(ms, channel)| said(ms, channel, format!("{channel}{ms}")));
         log.hear(heard.into_iter(), at(10));
         assert_eq!(told(&mut log, a), ["x6", "x9"]);
-        assert_eq!(log.heard.len(), 3, "from y8 on, for b");
+        assert_eq!(log.queues[&1].entries.len(), 2, "y8 and x9, for b");
         log.unlisten(b, "x");
         assert_eq!(told(&mut log, b), ["y8"]);
-        assert_eq!((log.heard.len(), log.bytes), (0, 0));
+        assert_eq!((log.queues[&1].entries.len(), log.bytes), (0, 0));
         assert!(log.has_heard(a, at(10)) && !log.has_heard(a, at(11)));
         log.leave(a);
         log.leave(b);
@@ -243,7 +284,7 @@ mod tests {
     #[test]
     fn who_is_too_far_behind_is_lost_and_nobody_else() {
         let mut log = Log::default();
-        let [slow, quick, other] = [(); 3].map(|()| log.enter(Arc::default()));
+        let [slow, quick, other] = [(); 3].map(|()| log.enter(1, Arc::default()));
         log.listen(slow, "x", at(1));
         log.listen(quick, "x", at(1));
         log.listen(other, "y", at(1));

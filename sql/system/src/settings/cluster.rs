@@ -39,6 +39,10 @@ node_settings! {
     QUEUE_TIMEOUT = "admission.queue_timeout", Kind::Amount(Unit::Time, 1),
         "The wait after which a query fails on an overloaded node, and starts on any other";
     GC_AGE = "gc.age", Kind::Amount(Unit::Seconds, 2), "How long old row versions are kept";
+    JWT_AUDIENCE = "jwt.audience", Kind::Text, "The audience that a JWT must name to log in";
+    JWT_CLAIM = "jwt.claim", Kind::Text, "The claim of a JWT that names its roles";
+    JWT_ISSUER = "jwt.issuer", Kind::Text, "The issuer whose JWTs can log in";
+    JWT_KEYS = "jwt.keys", Kind::Text, "The issuer's public keys, as a JSON Web Key Set";
     LOG_LEVEL = "log.level", Kind::OneOf(&["off", "error", "warn", "info", "debug", "trace"]),
         "The least severe messages that nodes log";
     MAX_CONNECTIONS = "max_connections", Kind::Integer(1, 1_000),
@@ -73,6 +77,11 @@ const COMMON_DEFAULTS: &[&str] = &[
 ];
 
 impl NodeSetting {
+    /// Returns the setting's name.
+    pub fn name(&self) -> &'static str {
+        self.def.name
+    }
+
     /// Returns the value, if it is set.
     pub fn text<'v>(&self, values: &'v Values) -> Option<&'v str> {
         values.get(self.def.name).map(String::as_str)

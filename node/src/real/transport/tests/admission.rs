@@ -58,7 +58,7 @@ async fn a_link_needs_the_certificate_of_the_node_that_it_claims() {
     let ca = tempdir().unwrap();
     let (n1, n2) = pair(&ca).await;
     let (certs, own) = (CertsDir(ca.path().to_owned()), certificate(&ca, 7, 2));
-    let token = own.create_token(Duration::from_secs(600)).unwrap().unwrap();
+    let token = own.create_token(Duration::from_secs(600), false).unwrap().unwrap();
     for (tls, identity) in [
         (certificate(&ca, 7, 3).connector(), "n3 of cluster 0000000000000007"),
         (certificate(&ca, 8, 2).connector(), "n2 of cluster 0000000000000008"),

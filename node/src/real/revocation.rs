@@ -1,0 +1,87 @@
+//! Keeps a secure node's list of revoked credentials equal to the cluster's.
+//!
+//! A node reads the cluster's list every second, and before it accepts a certificate or token. If
+//! it cannot, its last copy decides: root's certificate must work without a quorum, and nodes need
+//! their links and tokens to regain one.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use sql::credentials::{self, Change, TokenRecord};
+use sql::error::SqlResult;
+use txn::db::Db;
+use txn::version::Gate;
+
+use super::pki::{RevocationList, TokenId, unix_now};
+use crate::node::Node;
+
+const POLL: Duration = Duration::from_secs(1);
+/// How long a client waits for the cluster's list.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The file in a store that holds the node's copy.
+pub(super) fn file_in(store: &Path) -> PathBuf {
+    store.join("revoked")
+}
+
+/// Returns the record of a token that has been neither used nor revoked.
+pub(super) fn record_of(id: &TokenId) -> TokenRecord {
+    TokenRecord { id: id.as_str().to_owned(), expires: id.expires, ..TokenRecord::default() }
+}
+
+/// A node's copy of the list, with its source.
+#[derive(Clone)]
+pub(super) struct Revocations {
+    pub(super) db: Db,
+    pub(super) list: RevocationList,
+}
+
+impl Revocations {
+    /// Brings the copy up to date.
+    pub(super) async fn read(&self) -> SqlResult<()> {
+        let newer = credentials::revoked_since(&self.db, self.list.changes()).await?;
+        newer.into_iter().for_each(|revoked| self.list.adopt(revoked));
+        Ok(())
+    }
+
+    /// Returns the copy, after a brief attempt to bring it up to date.
+    pub(super) async fn current(&self) -> &RevocationList {
+        let _ = tokio::time::timeout(READ_TIMEOUT, self.read()).await;
+        &self.list
+    }
+}
+
+/// Follows the cluster's list and saves it in `file`, until the node stops. Also lists the token
+/// that this node issued before the cluster could store anything.
+pub(super) async fn follow(
+    node: Node,
+    list: RevocationList,
+    file: PathBuf,
+    mut first_token: Option<TokenId>,
+) {
+    let revocations = Revocations { db: node.db().clone(), list };
+    let (mut saved, mut is_failing) = (0, false);
+    loop {
+        if let Some(id) = first_token.take().filter(|id| id.expires > unix_now()) {
+            let add =
+                || credentials::apply(node.db(), Change::AddToken(record_of(&id)), unix_now());
+            let is_listed = node.env().version.is_active(Gate::Revocation) && add().await.is_ok();
+            first_token = (!is_listed).then_some(id);
+        }
+        if let Err(error) = revocations.read().await {
+            tracing::debug!(%error, "cannot read the revoked credentials");
+        }
+        let changes = revocations.list.changes();
+        if changes != saved {
+            let (list, file) = (revocations.list.clone(), file.clone());
+            match tokio::task::spawn_blocking(move || list.save(&file)).await {
+                Ok(Ok(())) => (saved, is_failing) = (changes, false),
+                Ok(Err(why)) if !std::mem::replace(&mut is_failing, true) => {
+                    tracing::warn!("cannot save the revoked credentials: {why}");
+                }
+                _ => {}
+            }
+        }
+        node.env().clock.pace(POLL).await;
+    }
+}
