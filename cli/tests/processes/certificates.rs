@@ -50,14 +50,6 @@ fn await_time_after(seconds: u64) {
     eventually("the expiry passes", || (unix_now() > seconds).then_some(()));
 }
 
-/// Waits for a line of the first node's audit log that contains all `parts`.
-fn await_audit(cluster: &SecureCluster, parts: &[&str]) {
-    eventually(&format!("{parts:?} is audited"), || {
-        let log = fs::read_to_string(cluster.store(0).join("audit.log")).ok()?;
-        log.lines().any(|line| parts.iter().all(|part| line.contains(part))).then_some(())
-    });
-}
-
 #[test]
 fn three_commands_make_a_cluster_that_outlives_its_first_node() {
     let directory = tempdir().unwrap();
@@ -73,9 +65,10 @@ fn three_commands_make_a_cluster_that_outlives_its_first_node() {
     succeeds(client(&url, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (42)"));
     assert_eq!(succeeds(client(&cluster.url(2), "TABLE t")), "42\n");
     assert!(https(&cluster, 2).unwrap().uris[0].ends_with("/node/3"));
-    assert_eq!(readiness(cluster.http_address(2)), None, "the HTTP port answered in plaintext");
+    let advice = "This port requires TLS. Use https:// instead of http://.\n".to_owned();
+    assert_eq!(readiness(cluster.http_address(2)), Some((400, advice)));
 
-    await_audit(&cluster, &["enroll", "n3", "success"]);
+    cluster.await_audit(0, &["enroll", "n3", "success"]);
     for index in 0..3 {
         let audit = fs::read_to_string(cluster.store(index).join("audit.log")).unwrap();
         let logs = cluster.node(index).log() + &audit;
@@ -149,7 +142,7 @@ fn wrong_and_expired_credentials_are_refused() {
     fs::copy(certificate, clients.join("client.root.crt")).unwrap();
     fs::copy(&key, clients.join("client.root.key")).unwrap();
     fails(status(&["--certs-dir", path(clients)]), "permission denied");
-    await_audit(&cluster, &["admin", "app", "failure"]);
+    cluster.await_audit(0, &["admin", "app", "failure"]);
 
     cluster.sql(0, "CREATE USER app PASSWORD 'pw'; CREATE USER ops SUPERUSER PASSWORD 'pw'");
     let login = |user, password| {
@@ -157,7 +150,7 @@ fn wrong_and_expired_credentials_are_refused() {
         command.arg("--certs-dir").arg(clients).env("PGPASSWORD", password).output().unwrap()
     };
     assert!(succeeds(login("ops", "pw")).starts_with("mrd1-"));
-    await_audit(&cluster, &["create-token", "ops", "success"]);
+    cluster.await_audit(0, &["create-token", "ops", "success"]);
     fails(login("ops", "wrong"), "password authentication failed");
     fails(login("app", "pw"), "superuser");
 
@@ -282,7 +275,7 @@ fn init_needs_only_the_dialled_host_in_a_certificate() {
     let init = |address: &str| run(&["init", "--certs-dir", path(&ca), "--rpc-addr", address]);
     fails(init(&rpc), "not valid for the host name 127.0.0.1");
     succeeds(init(&rpc.replace("127.0.0.1", "localhost")));
-    await_audit(&cluster, &["init", "root", "success"]);
+    cluster.await_audit(0, &["init", "root", "success"]);
 }
 
 #[test]

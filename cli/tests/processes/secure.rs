@@ -151,6 +151,15 @@ impl SecureCluster {
         sql_at(&self.url(index), statements)
     }
 
+    /// Waits until a node's audit log has a line with all `parts`, and returns the whole log.
+    pub(crate) fn await_audit(&self, index: usize, parts: &[&str]) -> String {
+        eventually(&format!("{parts:?} is audited"), || {
+            let log = std::fs::read_to_string(self.store(index).join("audit.log")).ok()?;
+            let has_line = log.lines().any(|line| parts.iter().all(|part| line.contains(part)));
+            (has_line && log.ends_with('\n')).then_some(log)
+        })
+    }
+
     /// Runs `meridian node` with the operator's certificate of that node.
     pub(crate) fn admin(&self, index: usize, arguments: &[&str]) -> Output {
         let mut command = meridian(&["node", "--rpc-addr", self.rpc_address(index)]);

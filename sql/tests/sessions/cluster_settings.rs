@@ -78,5 +78,6 @@ async fn the_event_log_has_only_committed_statements_and_is_bounded() {
 
     (0..1_200).for_each(|number| node.events.record("test", "", &number.to_string()));
     let events = stored().await;
-    assert_eq!((events.len(), &*events[0].message, &*events[999].message), (1_000, "1199", "200"));
+    assert_eq!((events.len(), &*events[0].message, &*events[997].message), (1_000, "1199", "202"));
+    assert_eq!(events[999].message, "CREATE TABLE kept ()", "another user's share stays");
 }

@@ -5,7 +5,7 @@ use sql_schema::jobs::{self, Job, Status, Task};
 use txn::db::TxnOptions;
 use txn::testing::LocalCluster;
 
-use super::engine;
+use super::{engine, ok, session};
 
 #[tokio::test(start_paused = true)]
 async fn the_last_backup_of_each_target_outlasts_newer_jobs() {
@@ -32,4 +32,12 @@ async fn the_last_backup_of_each_target_outlasts_newer_jobs() {
         Vec::from_iter(all.iter().filter(|info| info.backs_up(name)).map(|info| info.job.id))
     });
     assert_eq!((all.len(), covering), (1_002, [vec![1], vec![2, 1], vec![2, 1]]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_job_of_a_unique_index_says_so() {
+    let mut root = session(&engine(&LocalCluster::new()));
+    ok(&mut root, "create table t (a int); insert into t select generate_series(1, 10)").await;
+    ok(&mut root, "create unique index concurrently u on t (a)").await;
+    assert!(ok(&mut root, "show jobs").await[0].contains("CREATE UNIQUE INDEX u ON public.t"));
 }

@@ -28,6 +28,7 @@ mod schedules;
 mod schema;
 mod scripts;
 mod sequences;
+mod shares;
 mod snapshots;
 mod space;
 mod statistics;
