@@ -4,7 +4,7 @@
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Write, stderr, stdout};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
@@ -128,19 +128,18 @@ fn quoted(word: &str) -> String {
 }
 
 /// Returns the address flags for another node. If only this machine can reach the cluster, they
-/// name the next free ports. Otherwise the operator replaces HOST.
+/// name the ports after this node's. Otherwise the operator replaces HOST.
 fn next_addresses(process: &Process<Sessions>) -> String {
     let own = process.rpc_address().to_string().replace("localhost:", "127.0.0.1:");
     let local = own.parse().ok().filter(|own: &SocketAddr| own.ip().is_loopback());
     let Some(rpc) = local else { return "--sql-addr HOST:26257 --rpc-addr HOST:26357".to_owned() };
-    let mut taken = Vec::new();
-    let [sql, rpc] = [process.sql_address().port(), rpc.port()].map(|port| {
-        let free = (port..=u16::MAX).find_map(|port| TcpListener::bind((rpc.ip(), port)).ok());
-        let address = free.as_ref().and_then(|listener| listener.local_addr().ok());
-        // Holding the first port keeps the second search from finding it again.
-        taken.push(free);
-        address.unwrap_or(SocketAddr::new(rpc.ip(), 0))
-    });
+    let (ip, own) = (rpc.ip(), [process.sql_address().port(), rpc.port()]);
+    let after = |port: u16, taken: &[u16]| {
+        let next = (port..=u16::MAX).find(|next| !own.contains(next) && !taken.contains(next));
+        SocketAddr::new(ip, next.unwrap_or(0))
+    };
+    let sql = after(own[0], &[]);
+    let rpc = after(own[1], &[sql.port()]);
     format!("--sql-addr {sql} --rpc-addr {rpc}")
 }
 

@@ -1,4 +1,4 @@
-//! The commands that a new cluster prints work as they stand, and the help is readable.
+//! The commands that a new cluster prints, and the help.
 
 use std::process::Command;
 
@@ -13,7 +13,7 @@ fn printed(output: &str, label: &str, store: &str) -> Option<Command> {
 }
 
 #[test]
-fn the_printed_shell_command_logs_in_and_the_join_command_has_free_ports() {
+fn the_printed_shell_command_logs_in_and_the_join_command_has_other_ports() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = SecureCluster::start(directory.path(), 1);
     let mut shell = eventually("shell", || printed(&cluster.node(0).log(), "shell", ""));

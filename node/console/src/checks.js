@@ -167,7 +167,9 @@ function isolation(overview) {
   if (!recent.length) return [];
   const roles = [...new Set(recent.map(({ role }) => role))];
   const detail = `If the application does not retry, run: ${recent[0].remedy}`;
-  return [['Serialization failures', 'statements', ['neutral', `40001 for ${list(roles)}`, detail]]];
+  return [
+    ['Serialization failures', 'statements', ['neutral', `40001 for ${list(roles)}`, detail]],
+  ];
 }
 
 /**

@@ -183,14 +183,16 @@ impl<F: SessionFactory> Acceptor<F> {
     }
 }
 
-/// Negotiates TLS and logs the client in, within one startup timeout. Also returns the serial
-/// number of the client's certificate.
+/// A session, and the serial number of its client's certificate.
+type Greeted<S> = (Established<ClientStream, S>, Option<Serial>);
+
+/// Negotiates TLS and logs the client in, within one startup timeout.
 async fn handshake<F: SessionFactory>(
     server: &Server<F>,
     io: TcpStream,
     tls: Option<&NodeTls>,
     db: Db,
-) -> Option<(Established<ClientStream, F::Session>, Option<Serial>)> {
+) -> Option<Greeted<F::Session>> {
     let ends = io.peer_addr().ok().zip(io.local_addr().ok());
     let addresses = ends.map(|(client, server)| Addresses { client, server });
     let (socket, begun) = (ClientSocket::new(io), Instant::now());

@@ -40,7 +40,12 @@ pub fn may_contain_password(text: &str) -> bool {
         }
         previous = token;
     }
-    text.contains(verifier::PREFIX) || may_contain_backup_secret(text)
+    text.contains(verifier::PREFIX) || may_contain_backup_secret(text) || has_private_jwk(text)
+}
+
+/// Finds a private or symmetric JSON Web Key, which an operator may give to `jwt.keys` by mistake.
+fn has_private_jwk(text: &str) -> bool {
+    text.contains("\"kty\"") && (text.contains("\"d\"") || text.contains("\"k\""))
 }
 
 /// Finds the names of secrets anywhere, and misspelled secrets in a statement about backups.
@@ -230,6 +235,7 @@ mod tests {
             "BAKUP INTO '/b' WITH encryption_passphrase = 'zz'",
             "CREATE SCHEDULE s RECURRING '@daily' AS BACKUP INTO '/b' WITH pasphrase = 'zz'",
             "ALTR ROLE a PASSWORD 'zz'",
+            r#"SET CLUSTER SETTING jwt.keys = '{"keys": [{"kty": "oct", "k": "zz"}]}'"#,
             "DO $$BEGIN EXECUTE format('ALTER ROLE a PASSWORD %L', 'zz'); END$$",
             "SELECT 1 FROM pg_shadow WHERE passwd = 'SCRAM-SHA-256$4096:zz'",
         ] {

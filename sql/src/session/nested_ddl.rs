@@ -124,12 +124,11 @@ pub(super) fn adopt_temporary(session: &mut Session) {
 /// Applies the schema changes of a finished statement's functions to the session.
 pub(super) fn end_statement(session: &mut Session) {
     let State::Open(open) = &session.state else { return };
-    if !open.assignments.take_schema_change() {
-        return;
-    }
-    adopt_temporary(session);
-    if session.temporary.is_some() {
-        session.settings.note_shadows();
+    if open.assignments.take_schema_change() {
+        adopt_temporary(session);
+        if session.temporary.is_some() {
+            session.settings.note_shadows();
+        }
     }
     log_changes(session);
 }

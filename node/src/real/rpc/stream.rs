@@ -19,19 +19,24 @@ pub(in crate::real) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Connects to a node, with a timeout on each step. With TLS, also returns the node's identity and
-/// its certificate's serial number.
+/// What a node's certificate says.
+pub(in crate::real) struct Certified {
+    pub(in crate::real) peer: Peer,
+    pub(in crate::real) serial: Option<Serial>,
+}
+
+/// Connects to a node, with a timeout on each step. With TLS, also returns the node's identity.
 pub(in crate::real) async fn connect(
     address: Address,
     tls: Option<&Connector>,
-) -> io::Result<(Box<dyn Stream>, Option<(Peer, Option<Serial>)>)> {
+) -> io::Result<(Box<dyn Stream>, Option<Certified>)> {
     let io = address.connect().await?;
     let Some(tls) = tls else { return Ok((Box::new(io), None)) };
     let host = address.host();
     let handshake = Box::pin(tls.connect(&host, io));
     let (io, peer) = tokio::time::timeout(HANDSHAKE_MAX, handshake).await??;
     let serial = Serial::of(io.get_ref().1.peer_certificates());
-    Ok((Box::new(io), Some((peer, serial))))
+    Ok((Box::new(io), Some(Certified { peer, serial })))
 }
 
 /// Opens a channel for unary calls, each limited to `timeout`.

@@ -128,9 +128,8 @@ pub(super) async fn dial(
 ) -> Result<(Link, Opened), LinkError> {
     let tls = shared.tls.as_ref().map(NodeTls::connector);
     let (io, certified) = rpc::connect(address, tls.as_ref()).await?;
-    let (certified, serial) = certified.unzip();
-    let serial = serial.flatten();
-    shared.check_certificate(certified.as_ref(), peer)?;
+    shared.check_certificate(certified.as_ref().map(|certified| &certified.peer), peer)?;
+    let serial = certified.and_then(|certified| certified.serial);
     shared.check_not_revoked(serial.as_ref())?;
     let (mut link, opened) = open_link(shared, peer, io, purpose, bytes_max).await?;
     link.serial = serial;
