@@ -248,7 +248,7 @@ impl<F: SessionFactory + Borrow<Sessions>> Process<F> {
             if (is_founding || level.is_some())
                 && let Err(why) = isolation::initialize(node, level).await
             {
-                tracing::warn!("{why}");
+                tracing::warn!(%why, "the default isolation level is unchanged");
             }
             sessions(node)
         };

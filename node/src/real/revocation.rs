@@ -77,7 +77,7 @@ pub(super) async fn follow(
             match tokio::task::spawn_blocking(move || list.save(&file)).await {
                 Ok(Ok(())) => (saved, is_failing) = (changes, false),
                 Ok(Err(why)) if !std::mem::replace(&mut is_failing, true) => {
-                    tracing::warn!("cannot save the revoked credentials: {why}");
+                    tracing::warn!(%why, "cannot save the revoked credentials");
                 }
                 _ => {}
             }

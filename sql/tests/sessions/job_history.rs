@@ -37,7 +37,7 @@ async fn the_last_backup_of_each_target_outlasts_newer_jobs() {
 #[tokio::test(start_paused = true)]
 async fn the_job_of_a_unique_index_says_so() {
     let mut root = session(&engine(&LocalCluster::new()));
-    ok(&mut root, "create table t (a int); insert into t select generate_series(1, 10)").await;
+    ok(&mut root, "create table t (a int); insert into t select generate_series(1, 2000)").await;
     ok(&mut root, "create unique index concurrently u on t (a)").await;
     assert!(ok(&mut root, "show jobs").await[0].contains("CREATE UNIQUE INDEX u ON public.t"));
 }

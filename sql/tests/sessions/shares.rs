@@ -31,22 +31,22 @@ async fn slow_schedules_delay_neither_other_roles_nor_superusers() {
     resume_jobs(&engine);
     let mut root = session(&engine);
     ok(&mut root, "create table t (who text); grant insert on t to public").await;
-    let slow = "'* * * * *' as select pg_sleep(3600)";
-    let quick = "'* * * * *' as insert into t values (current_user)";
+    let slow = "'*/5 * * * * *' as select pg_sleep(3600)";
+    let quick = "'*/5 * * * * *' as insert into t values (current_user)";
     ok(&mut user(&engine, "ann", 1).await, &schedules("ann", 20, slow)).await;
-    wait(70).await;
+    wait(14).await;
     ok(&mut user(&engine, "bob", 2).await, &schedules("bob", 1, quick)).await;
-    wait(70).await;
+    wait(14).await;
     assert_eq!(ok(&mut root, "select distinct who from t").await, ["bob", "SELECT 1"]);
 
     for (name, number) in [("c", 3), ("d", 4), ("e", 5), ("f", 6)] {
         ok(&mut user(&engine, name, number).await, &schedules(name, 5, slow)).await;
     }
-    wait(130).await;
+    wait(14).await;
     let jobs = ok(&mut root, "show jobs").await;
     assert_eq!(jobs.iter().filter(|job| job.contains("pg_sleep")).count(), 16);
     ok(&mut root, &schedules("root", 1, quick)).await;
-    wait(70).await;
+    wait(14).await;
     assert_eq!(ok(&mut root, "select count(distinct who) from t").await[0], "2");
 }
 

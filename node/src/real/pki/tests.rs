@@ -40,7 +40,8 @@ async fn refusal(client: &Connector, host: &str, server: &NodeTls) -> String {
 
 /// A client that presents `own` without checking it first.
 fn presenting(own: Option<&Credential>, trust: Trust, token: Option<Token>) -> Connector {
-    let dial = Dial { config: config::client(own, trust).unwrap(), token };
+    let mut dial = Dial::new(config::client(own, trust).unwrap());
+    dial.token = token;
     Connector::new(move || Some(dial.clone()))
 }
 

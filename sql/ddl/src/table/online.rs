@@ -38,7 +38,7 @@ pub(crate) async fn create_job(
     task: Task,
     adds: bool,
 ) -> SqlResult<u32> {
-    let is_unique = table.indexes.iter().any(|index| index.name == name && index.unique);
+    let is_unique = table.building.iter().any(|index| index.name == name && index.unique);
     let [schema, of, name] =
         [table.schema.as_str(), table.name.as_str(), name].map(quoted_identifier);
     let description = match &task {
