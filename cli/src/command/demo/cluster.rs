@@ -85,16 +85,20 @@ impl<'a> Cluster<'a> {
         Ok(cluster)
     }
 
-    /// Makes `level` the default on every node, unless the cluster has one. Returns the default.
-    pub(super) fn choose_isolation(&self, level: Option<&str>) -> anyhow::Result<Option<String>> {
-        let nodes = || self.running().map(|process| process.node().node());
-        // Without a level, one node's settings are enough to name the default.
-        for node in nodes().take(if level.is_some() { NODES_MAX } else { 1 }) {
-            self.runtime
-                .block_on(isolation::initialize(node, level))
-                .map_err(anyhow::Error::msg)?;
+    /// Makes `level` the default on every node, unless the cluster has one.
+    pub(super) fn choose_isolation(&self, level: &str) -> anyhow::Result<()> {
+        for process in self.running() {
+            let chosen = isolation::initialize(process.node().node(), Some(level));
+            self.runtime.block_on(chosen).map_err(anyhow::Error::msg)?;
         }
-        Ok(nodes().next().and_then(isolation::current))
+        Ok(())
+    }
+
+    /// Returns the cluster's default isolation level.
+    pub(super) fn isolation(&self) -> Option<String> {
+        let node = self.running().next()?.node().node();
+        self.runtime.block_on(isolation::initialize(node, None)).ok()?;
+        isolation::current(node)
     }
 
     /// Returns the connection URLs of the running nodes.

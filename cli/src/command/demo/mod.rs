@@ -51,14 +51,17 @@ fn open_shell(
     cluster: &mut Cluster<'_>,
 ) -> anyhow::Result<ExitCode> {
     let (urls, is_interactive) = (cluster.urls(), demo.statements.is_interactive());
-    let level = cluster.choose_isolation(demo.isolation.default_isolation)?;
+    if let Some(level) = demo.isolation.default_isolation {
+        cluster.choose_isolation(level)?;
+    }
     for url in &urls {
         eprintln!("{url}");
     }
     if let Some(address) = demo.http_addr.as_deref().or(is_interactive.then_some(CONSOLE_ADDRESS)) {
         eprintln!("Console: http://{}/", cluster.serve_console(address)?);
     }
-    if let Some(level) = level {
+    // This waits for the first election, whose log messages must not precede the URLs.
+    if let Some(level) = cluster.isolation() {
         eprintln!("{}", isolation_line(&level));
     }
     if is_interactive {
