@@ -48,6 +48,9 @@ pub struct SourceMap {
     set_columns: BTreeMap<Location, Vec<ast::Ident>>,
     /// Assignment targets such as `a[1]`, by the column name.
     parts: BTreeMap<Location, Tree<ast::Expr>>,
+    /// A user wrote the text, so its function names resolve by the search path. In bound SQL and in
+    /// internal queries, a bare name means the built-in function.
+    pub is_written: bool,
 }
 
 /// The OVERRIDING clause, for identity columns.
@@ -84,12 +87,18 @@ impl SourceMap {
                 lines.push(count);
             }
         }
-        SourceMap { marks: Arc::new(LineIndex { before, lines, bytes }), ..SourceMap::default() }
+        let marks = Arc::new(LineIndex { before, lines, bytes });
+        SourceMap { marks, is_written: true, ..SourceMap::default() }
     }
 
     /// Returns a map without positions.
     pub fn none() -> Self {
         SourceMap::default()
+    }
+
+    /// Returns a map without positions for text that a user wrote, or else for bound SQL.
+    pub(crate) fn unplaced(is_written: bool) -> Self {
+        SourceMap { is_written, ..SourceMap::default() }
     }
 
     /// Returns the position of the text's first character.

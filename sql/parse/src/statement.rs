@@ -130,6 +130,14 @@ pub struct Query {
     pub literals: Option<Arc<Literals>>,
 }
 
+impl Query {
+    /// Marks the query as bound SQL or as Meridian's own, in which no user's function can take the
+    /// place of a built-in one.
+    pub fn mark_bound(&mut self) {
+        Arc::make_mut(&mut self.source_map).is_written = false;
+    }
+}
+
 /// A statement's syntax tree. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct SharedTree(pub(crate) Arc<Tree<ast::Statement>>);

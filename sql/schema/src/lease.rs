@@ -52,6 +52,7 @@ use tokio::sync::Notify;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
 use txn::{Env, Timestamp};
 
+use crate::absent_overloads::AbsentOverloads;
 use crate::codec::{self, invalid};
 use crate::descriptor_cache::DescriptorCache;
 use crate::ids::Ids;
@@ -144,6 +145,7 @@ pub struct Leases {
     /// Cache of decoded descriptors.
     pub(crate) decoded: DescriptorCache,
     statistics: Arc<Statistics>,
+    pub(crate) absent_overloads: AbsentOverloads,
 }
 
 impl Leases {
@@ -153,7 +155,19 @@ impl Leases {
         let (state, decoded) = (Mutex::default(), DescriptorCache::default());
         let statistics = Arc::new(Statistics::new(db.clone(), env.clone()));
         let (ids, settled) = (Ids::default(), Notify::new());
-        Arc::new(Leases { db, env, holder, ids, sweep, state, settled, decoded, statistics })
+        let absent_overloads = AbsentOverloads::default();
+        Arc::new(Leases {
+            db,
+            env,
+            holder,
+            ids,
+            sweep,
+            state,
+            settled,
+            decoded,
+            statistics,
+            absent_overloads,
+        })
     }
 
     pub(crate) fn db(&self) -> &Db {

@@ -25,6 +25,7 @@ use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{SqlType, TextStyle, UserType};
 
+use crate::absent_overloads::overloads_built_in;
 use crate::comments::Comment;
 use crate::store::{Missing, QualifiedName, TxnCatalog};
 
@@ -94,6 +95,8 @@ pub struct StatementCatalog<'a> {
     is_shadowable: AtomicBool,
     /// A lookup passed over an unusable schema, or an object of another kind.
     has_passed_over: AtomicBool,
+    /// The names under which a user could overload a built-in function that the statement calls.
+    absent_overloads: Mutex<BTreeSet<QualifiedName>>,
     statistics: Mutex<UsedStatistics>,
     policies: Option<&'a PolicyDecisions>,
 }
@@ -117,6 +120,7 @@ impl<'a> StatementCatalog<'a> {
             missing,
             is_shadowable,
             has_passed_over: AtomicBool::new(false),
+            absent_overloads: Mutex::default(),
             statistics: Mutex::default(),
             policies: None,
         }
@@ -135,14 +139,39 @@ impl<'a> StatementCatalog<'a> {
     /// Returns the names under which a new object could change a lookup's result, which descriptor
     /// versions would not reveal. Returns `None` if the results depend on more than that.
     pub fn absent_names(&self) -> Option<Vec<QualifiedName>> {
+        let mut all = self.absent_overloads.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if !self.is_shadowable.load(Ordering::Relaxed) {
-            return Some(Vec::new());
+            return Some(all.into_iter().collect());
         }
         let names = self.absent.iter().filter_map(|absent| match absent {
             Missing::Name(name) => Some(name.clone()),
             _ => None,
         });
-        (!self.has_passed_over.load(Ordering::Relaxed)).then(|| names.collect())
+        all.extend(names);
+        (!self.has_passed_over.load(Ordering::Relaxed)).then(|| all.into_iter().collect())
+    }
+
+    /// Looks up the user-defined overloads of a built-in function along the search path. Unlike
+    /// other lookups that miss, this one does not make the plan depend on every absent name.
+    fn overloads_on_path(&self, name: &str) -> Vec<Arc<TableDescriptor>> {
+        let mut found = Vec::new();
+        for schema in self.identity.search_path.iter().filter(|it| holds_visible_functions(it)) {
+            let is_known = self.by_name().contains_key(&(schema.as_str(), name));
+            let may_exist = is_known || !self.catalog.lacks_overloads(schema, name);
+            match may_exist.then(|| self.in_schema(schema, name)).flatten() {
+                Some(group) if self.may_use_schema(schema) => found.push(group),
+                Some(_) => {
+                    self.is_shadowable.store(true, Ordering::Relaxed);
+                    self.has_passed_over.store(true, Ordering::Relaxed);
+                }
+                None => {
+                    let absent = self.absent_overloads.lock();
+                    let name = (schema.clone(), name.to_owned());
+                    absent.unwrap_or_else(PoisonError::into_inner).insert(name);
+                }
+            }
+        }
+        found
     }
 
     /// Looks up a name in one schema, ignoring an object of another kind.
@@ -325,7 +354,7 @@ impl StatementCatalog<'_> {
     fn with_view_columns(&self, view: &TableDescriptor, shown: String) -> String {
         let query = shown.trim_end_matches(';');
         let names = view.columns.iter().filter(|column| !column.hidden).map(|column| &column.name);
-        let described = sql_parse::parse_query(query)
+        let described = sql_parse::parse_written_query(query)
             .and_then(|query| sql_planner::describe(&query, &self.for_printing()));
         match described {
             Ok(described)
@@ -342,6 +371,11 @@ impl StatementCatalog<'_> {
             _ => shown,
         }
     }
+}
+
+/// As in PostgreSQL, a temporary function is found only by its qualified name.
+fn holds_visible_functions(schema: &str) -> bool {
+    !system::is_temporary_schema(schema) && !system::is_virtual_schema(schema)
 }
 
 impl CatalogView for StatementCatalog<'_> {
@@ -408,7 +442,16 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn has_routines(&self, schema: Option<&str>, name: &str) -> bool {
-        self.find(schema, &group_name(name), TableDescriptor::is_routine_group).is_some()
+        let name = group_name(name);
+        match schema {
+            None if overloads_built_in(&name) => !self.overloads_on_path(&name).is_empty(),
+            _ => self.find(schema, &name, TableDescriptor::is_routine_group).is_some(),
+        }
+    }
+
+    fn schemas_before_built_ins(&self) -> Vec<&str> {
+        let path = self.identity.search_path.iter().map(String::as_str);
+        path.take_while(|it| *it != "pg_catalog").filter(|it| holds_visible_functions(it)).collect()
     }
 
     fn routines(&self, schema: Option<&str>, name: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
@@ -416,11 +459,11 @@ impl CatalogView for StatementCatalog<'_> {
         if let Some(schema) = schema {
             return Ok(self.in_schema(schema, &name).into_iter().collect());
         }
-        let path = self.usable_path(&name);
+        if overloads_built_in(&name) {
+            return Ok(self.overloads_on_path(&name));
+        }
         let mut found = Vec::new();
-        // As in PostgreSQL, a temporary function is found only by its qualified name.
-        let path = path.filter(|schema| !system::is_temporary_schema(schema));
-        for schema in path.filter(|schema| !system::is_virtual_schema(schema)) {
+        for schema in self.usable_path(&name).filter(|schema| holds_visible_functions(schema)) {
             match self.in_schema(schema, &name) {
                 Some(group) => found.push(group),
                 // A function created here later could change the resolution.
@@ -522,6 +565,11 @@ impl CatalogView for StatementCatalog<'_> {
         self.catalog.comment((oid, column)).map(|comment| comment.text.clone())
     }
 
+    fn comment_in(&self, class: u32, oid: u32, column: u16) -> Option<String> {
+        let comment = self.catalog.comment((oid, column)).filter(|comment| comment.class == class);
+        comment.map(|comment| comment.text.clone())
+    }
+
     fn comments(&self) -> Vec<(u32, u32, u16, String)> {
         let all = self.catalog.known_comments();
         let row = |((oid, column), comment): ((u32, u16), &Comment)| {
@@ -591,7 +639,7 @@ impl CatalogView for StatementCatalog<'_> {
     fn display_query(&self, view: &TableDescriptor, pretty: bool) -> SqlResult<Option<String>> {
         let Some(definition) = view.view() else { return Ok(None) };
         let binds = |text: &str| {
-            sql_parse::parse_query(text.trim_end_matches(';'))
+            sql_parse::parse_written_query(text.trim_end_matches(';'))
                 .is_ok_and(|query| sql_planner::describe(&query, &self.for_printing()).is_ok())
         };
         let printed = sql_planner::deparse_view(view, pretty, &self.for_printing());

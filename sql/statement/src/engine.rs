@@ -87,6 +87,8 @@ pub struct SqlEngine {
 pub(crate) struct PlanKey {
     pub(crate) database: DatabaseId,
     pub(crate) text: String,
+    /// The text is bound SQL, whose function names do not resolve by the search path.
+    pub(crate) is_bound: bool,
     pub(crate) search_path: Arc<[String]>,
     /// The change counter of the session's temporary schema.
     pub(crate) shadows: u64,

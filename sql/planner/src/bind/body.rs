@@ -59,8 +59,12 @@ impl Rename<'_> {
 
 /// Parses one statement. Returns `None` for a utility statement.
 fn query_in(text: &str) -> SqlResult<Option<Box<Query>>> {
-    Ok(match sql_parse::parse(text)?.pop().map(|parsed| parsed.statement) {
-        Some(Statement::Query(query)) => Some(query),
+    // `statements_of` has checked a new body's syntax, and the caller decides if it is bound.
+    Ok(match sql_parse::parse_stored(text)?.pop().map(|parsed| parsed.statement) {
+        Some(Statement::Query(mut query)) => {
+            Arc::make_mut(&mut query.source_map).is_written = true;
+            Some(query)
+        }
         _ => None,
     })
 }
@@ -84,7 +88,7 @@ fn bind_statement(
     environment: &Environment<'_>,
 ) -> SqlResult<BoundDefinition> {
     let Some(query) = query_in(text)? else {
-        let text = sql_parse::with_resolutions(text, &BTreeMap::new())?;
+        let text = sql_parse::with_resolutions(text, &BTreeMap::new(), &[])?;
         return Ok(BoundDefinition { text, ..BoundDefinition::default() });
     };
     let mut binder = recording(environment, &query.source_map, reading);

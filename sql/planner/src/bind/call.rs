@@ -21,22 +21,29 @@ use super::collate::{
     agreed, bind_collation_for, collated_min_max, derivation_of, in_collation, with_collation,
 };
 use super::comparable::{normalize_operands, normalize_values};
+use super::definition::SPECIAL_FORMS;
 use super::domain::with_domain_checks;
 use super::fold::fold_constant;
 use super::function_columns::{described, reads_rows, set_types};
 use super::group::bind_grouping_call;
 use super::inline::inline_scalar;
-use super::level::{AGGREGATES, SETS};
+use super::level::{AGGREGATES, GROUPINGS, SETS, WINDOWS};
 use super::ordered_set::{bind_ordered_set, set_in_aggregate};
+use super::overloads::{
+    Signature, expects_aggregate, has_rivals, overloads, resolves_to_aggregate, rival_takes,
+};
 use super::scope::WholeRows;
 use super::set_returning::{forbid_set_calls, register_set_call};
 use super::subquery::{array_subquery, scalar_subquery};
 use super::udf::{
     Callee, record_user_call, refresh_row_type, user_function_columns, user_functions,
 };
-use super::user_aggregate::{bind_user_aggregate, names_aggregate};
+use super::user_aggregate::bind_user_aggregate;
 use super::window::bind_window_call;
 use super::{Binder, LocatedExpr};
+
+/// The conditional expressions that look like calls.
+const CONDITIONALS: [&str; 4] = ["coalesce", "greatest", "least", "nullif"];
 
 impl Binder<'_> {
     /// Binds a call or function-like expression.
@@ -66,22 +73,50 @@ impl Binder<'_> {
         if let Some(over) = &call.over {
             return bind_window_call(self, &callee, call, list, over, position);
         }
-        let aggregate = names_aggregate(self, &callee)?;
-        if matches!(list.args.as_slice(), [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)])
-            && !aggregate
-        {
-            let text = format!("{name}(*) specified, but {name} is not an aggregate function");
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position));
+        // A qualified or quoted name is no keyword, so it can mean a user's function.
+        let is_keyword = matches!(call.name.0.as_slice(),
+            [ast::ObjectNamePart::Identifier(word)] if word.quote_style.is_none());
+        let is_syntax = SPECIAL_FORMS.contains(&name.as_str())
+            && !callee.is_elsewhere()
+            && (is_keyword || !has_rivals(self, &callee));
+        let has_star =
+            matches!(list.args.as_slice(), [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
+        let is_expected = !is_syntax && expects_aggregate(self, &callee, &list.args)?;
+        if has_star && !is_expected && !has_rivals(self, &callee) && !callee.is_elsewhere() {
+            return Err(star_without_aggregate(&name, position));
         }
-        let is_within = aggregate && self.enter_aggregate()?;
+        let reads = self.levels.last().map_or(0, |level| level.reads.len());
+        let mut is_within = is_expected && self.enter_aggregate()?;
         let given = match name.as_str() {
-            "coalesce" if !callee.is_elsewhere() => {
+            "coalesce" if is_syntax => {
                 forbid_set_calls(self, "COALESCE", |b| b.arguments(&name, &list.args, position))?
                     .into()
             }
             _ => self.arguments_of(&callee, &list.args, position)?,
         };
+        let aggregate =
+            !is_syntax && resolves_to_aggregate(self, &callee, &given)?.unwrap_or(is_expected);
+        let given = match (is_expected, aggregate) {
+            (true, false) => {
+                // The arguments are plain columns and constants, which GROUP BY must now check.
+                set_in_aggregate(self, is_within);
+                self.rebind(|binder| binder.arguments_of(&callee, &list.args, position))?
+            }
+            (false, true) => {
+                is_within = self.enter_late_aggregate(&given, reads, position)?;
+                given
+            }
+            _ => given,
+        };
+        if has_star && !aggregate {
+            return Err(star_without_aggregate(&name, position));
+        }
         if aggregate {
+            if list.args.is_empty() && self.accepts_no_arguments(&callee)? {
+                let text =
+                    format!("{name}(*) must be used to call a parameterless aggregate function");
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position));
+            }
             let noted = self.aggregate(&callee, call, list, given, position)?;
             set_in_aggregate(self, is_within);
             // A nested aggregate is allowed if it belongs to an outer query.
@@ -97,18 +132,13 @@ impl Binder<'_> {
             )
             .at_if(position));
         }
-        if callee.is_elsewhere() || !given.names.is_empty() {
+        let is_users = SPECIAL_FORMS.contains(&name.as_str()) && !is_syntax;
+        if is_users || callee.is_elsewhere() || !given.names.is_empty() {
             return self.ordinary(&callee, given, position);
         }
         let args = given.args;
         match name.as_str() {
-            "coalesce" => {
-                let (args, places): (Vec<_>, Vec<_>) = args.into_iter().unzip();
-                let (args, ty) = self.unify(args, &places, "COALESCE")?;
-                Ok(Expr::Coalesce(args, ty))
-            }
-            "nullif" => self.nullif(args, position),
-            "greatest" | "least" => self.extreme(&name, args, position),
+            name if CONDITIONALS.contains(&name) => self.conditional(name, args, position),
             "pg_collation_for" if args.len() == 1 => bind_collation_for(self, &args[0].0),
             "pg_typeof" if args.len() == 1 => {
                 let oid = args.first().map_or(SqlType::Unknown, |(expr, _)| expr.ty()).oid();
@@ -142,6 +172,35 @@ impl Binder<'_> {
         }
     }
 
+    /// Enters an aggregate whose arguments were bound as those of a function. `reads` counts the
+    /// level's ungrouped columns before them. Returns true if already inside an aggregate.
+    fn enter_late_aggregate(
+        &mut self,
+        given: &CallArguments,
+        reads: usize,
+        position: Option<u32>,
+    ) -> SqlResult<bool> {
+        let (state, calls) = match given.args.iter().flat_map(|(arg, _)| arg.slots()).max() {
+            Some(SETS..WINDOWS) => (SqlState::FEATURE_NOT_SUPPORTED, "set-returning"),
+            Some(WINDOWS..GROUPINGS) => (SqlState::GROUPING_ERROR, "window"),
+            _ => {
+                if let Some(level) = self.levels.last_mut() {
+                    level.reads.truncate(reads);
+                }
+                return self.enter_aggregate();
+            }
+        };
+        let text = format!("aggregate function calls cannot contain {calls} function calls");
+        Err(SqlError::new(state, text).at_if(position))
+    }
+
+    /// Returns whether a function of this name has no parameters.
+    fn accepts_no_arguments(&mut self, callee: &Callee) -> SqlResult<bool> {
+        // Earlier releases stored `count()`.
+        let all = overloads(self, callee, Signature::positional(&[]))?;
+        Ok(!self.is_in_bound_sql() && all.iter().any(|function| function.args.is_empty()))
+    }
+
     /// Binds a built-in function's arguments, in parameter order.
     pub(crate) fn arguments(
         &mut self,
@@ -149,7 +208,7 @@ impl Binder<'_> {
         written: &[FunctionArg],
         position: Option<u32>,
     ) -> SqlResult<Vec<LocatedExpr>> {
-        let callee = Callee { schema: None, name: name.to_owned() };
+        let callee = Callee::built_in(name);
         let given = self.arguments_of(&callee, written, position)?;
         match given.names.is_empty() {
             true => Ok(given.args),
@@ -233,13 +292,20 @@ impl Binder<'_> {
         let has_order = super::extension::has_built_in_arguments(self, callee)
             && (self.functions.argument_names(name).is_some() && !named.is_empty()
                 || self.functions.defaults(name).is_some());
-        if has_order {
-            let args = in_order(name, args, named, self.functions);
-            return Ok(args.map_err(|error| error.at_if(position))?.into());
-        }
+        let arranged =
+            has_order.then(|| in_order(name, args.clone(), named.clone(), self.functions));
         let (names, more): (Vec<_>, Vec<_>) = named.into_iter().unzip();
         args.extend(more);
-        Ok(CallArguments { args, names })
+        let given = CallArguments { args, names };
+        let Some(arranged) = arranged.map(|args| args.map(CallArguments::from)) else {
+            return Ok(given);
+        };
+        let call = Signature { types: &given.types(), names: &given.names, is_variadic: false };
+        let types = arranged.as_ref().ok().map(CallArguments::types);
+        match rival_takes(self, callee, call, types.as_deref())? {
+            true => Ok(given),
+            false => arranged.map_err(|error| error.at_if(position)),
+        }
     }
 
     /// FILTER.
@@ -292,7 +358,7 @@ impl Binder<'_> {
     /// Returns whether a user-defined function `name` takes this row type. `row.name` then means
     /// `name(row)` if no such column exists.
     pub(crate) fn is_computed(&mut self, rows: u32, name: &str) -> SqlResult<bool> {
-        let callee = Callee { schema: None, name: name.to_owned() };
+        let callee = Callee::bare(name);
         let takes_row = |function: &&Function| match function.args {
             [ParamType::Exact(SqlType::Composite(ty))] => ty.identity.oid == rows,
             _ => false,
@@ -307,7 +373,7 @@ impl Binder<'_> {
         name: &str,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
-        let callee = Callee { schema: None, name: name.to_owned() };
+        let callee = Callee::bare(name);
         let given = CallArguments { args: vec![(row, position)], names: Vec::new() };
         self.ordinary(&callee, given, position)
     }
@@ -325,6 +391,15 @@ impl Binder<'_> {
         }
         let name = callee.name.as_str();
         let known = self.functions.functions(name);
+        // As in PostgreSQL, a function for exactly this type comes before a cast.
+        if SqlType::from_name(name).is_some()
+            && has_rivals(self, callee)
+            && user_functions(self, callee)?
+                .iter()
+                .any(|own| own.args == [ParamType::Exact(arg.ty().base())])
+        {
+            return Ok(None);
+        }
         if callee.schema.is_none()
             && let Some(ty) = SqlType::from_name(name)
             && (known.is_empty()
@@ -375,6 +450,24 @@ impl Binder<'_> {
         match ty {
             Some(ty) => self.explicit_cast(now, ty, position, position),
             None => Ok(now),
+        }
+    }
+
+    /// Binds one of [`CONDITIONALS`].
+    fn conditional(
+        &mut self,
+        name: &str,
+        args: Vec<LocatedExpr>,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        match name {
+            "nullif" => self.nullif(args, position),
+            "coalesce" => {
+                let (args, places): (Vec<_>, Vec<_>) = args.into_iter().unzip();
+                let (args, ty) = self.unify(args, &places, "COALESCE")?;
+                Ok(Expr::Coalesce(args, ty))
+            }
+            _ => self.extreme(name, args, position),
         }
     }
 
@@ -581,18 +674,33 @@ impl Binder<'_> {
         Ok(slot)
     }
 
-    /// Binds a function in FROM. A scalar function is treated as a one-row set.
+    /// Binds a function in FROM. A scalar function is treated as a one-row set. Sets `row` to the
+    /// function's result type.
     pub(crate) fn table_function(
         &mut self,
         callee: &Callee,
         given: CallArguments,
         written: Option<Vec<(String, SqlType)>>,
-        aliases: usize,
+        row: &mut SqlType,
         position: Option<u32>,
     ) -> SqlResult<TableFunction> {
-        let (function, mut args, ty) = self.any_function(callee, given, position)?;
-        self.check_function_row(ty, aliases)?;
         let name = callee.name.as_str();
+        if CONDITIONALS.contains(&name)
+            && !(self.is_call || callee.schema.is_some() || given.args.is_empty())
+            && !self.catalog.has_routines(None, name)
+        {
+            let value = self.conditional(name, given.args, position)?;
+            let columns = vec![(name.to_owned(), value.ty())];
+            return Ok((None, vec![value], columns));
+        }
+        let shown = self.is_call.then(|| given.shown(name));
+        let (function, mut args, ty) = self.any_function(callee, given, position)?;
+        if let Some(shown) = shown.filter(|_| !matches!(function.body, Body::UserFunction(_))) {
+            let text = format!("{shown} is not a procedure");
+            let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, text);
+            return Err(error.hint("To call a function, use SELECT.").at_if(position));
+        }
+        *row = refresh_row_type(self, ty)?;
         let returns_anything = ty == SqlType::Record && function.columns.is_empty();
         if written.is_some() && !returns_anything {
             let text = match ty {
@@ -606,8 +714,7 @@ impl Binder<'_> {
         if let Body::UserFunction(of_user) = function.body {
             let is_call = std::mem::take(&mut self.is_call);
             record_user_call(self, function, of_user, is_call, position)?;
-            let ty = refresh_row_type(self, ty)?;
-            let columns = user_function_columns(function, of_user, ty, written);
+            let columns = user_function_columns(function, of_user, *row, written);
             return Ok((Some(function), args, columns.map_err(|error| error.at_if(position))?));
         }
         if let (SqlType::Composite(composite), Body::Set(..) | Body::Scalar(_)) =
@@ -690,7 +797,11 @@ fn is_plain_cast(binder: &Binder<'_>, name: &str, from: SqlType, to: SqlType) ->
     needs_no_function
         && name != "char"
         && binder.functions.functions(name).iter().all(|it| it.args != [ParamType::Exact(from)])
-        && !binder.catalog.has_routines(None, name)
+}
+
+fn star_without_aggregate(name: &str, position: Option<u32>) -> SqlError {
+    let text = format!("{name}(*) specified, but {name} is not an aggregate function");
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position)
 }
 
 /// True iff a word is the name of one of Unicode's normal forms.
@@ -727,11 +838,12 @@ pub(crate) fn function_name(name: &ast::ObjectName, database: &str) -> SqlResult
         return Err(name::cross_database(&[other, schema, function]));
     }
     let name = parts.pop().unwrap_or_default();
+    let is_built_in = parts.last().is_some_and(|schema| system::is_virtual_schema(schema));
     let schema = parts.pop().and_then(|schema| match system::is_virtual_schema(&schema) {
         true => super::extension::built_in_qualifier(&name),
         false => Some(schema),
     });
-    Ok(Callee { schema, name })
+    Ok(Callee { schema, name, is_built_in })
 }
 
 /// Fails with 42804 if the function's row type differs from the column definition list.

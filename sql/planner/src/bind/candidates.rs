@@ -128,7 +128,7 @@ fn candidate(
 }
 
 /// Returns a function's descriptor ID, or `None` if it is built in.
-fn origin(function: &Function) -> Option<u32> {
+pub(crate) fn origin(function: &Function) -> Option<u32> {
     match function.body {
         Body::UserFunction(written) => Some(written.group),
         Body::UserAggregate(folded) => Some(folded.group),

@@ -20,10 +20,12 @@ use super::udf::{Callee, user_functions};
 use super::{Binder, LocatedExpr};
 
 const RESET_STATEMENTS: &str = "pg_stat_statements_reset";
-/// The administration functions that release 9695701 did not have.
-const ADMINISTRATION: [&str; 7] = [
+/// The administration functions that an earlier release did not have.
+const ADMINISTRATION: [&str; 9] = [
     "pg_current_wal_lsn",
     "pg_export_snapshot",
+    "pg_get_wal_replay_pause_state",
+    "pg_is_wal_replay_paused",
     "pg_reload_conf",
     "pg_stat_clear_snapshot",
     "pg_stat_force_next_flush",
@@ -193,7 +195,11 @@ pub(super) fn overloads(
         function.args.iter().copied().eq(types.iter().map(|ty| ParamType::Exact(ty.base())))
     };
     let is_decided = types.iter().any(|ty| is_recent(*ty)) && all.iter().any(is_exact);
-    if provider.is_none() && !is_decided && binder.catalog.has_routines(schema, &callee.name) {
+    if provider.is_none()
+        && !is_decided
+        && !callee.is_built_in
+        && binder.catalog.has_routines(schema, &callee.name)
+    {
         let mut own = user_functions(binder, callee)?;
         // A wrapper around the function in `pg_catalog` must not call itself.
         own.retain(|own| {

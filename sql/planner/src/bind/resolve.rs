@@ -13,8 +13,9 @@ use super::collate::{agreed, check_searchable, collated_operands};
 use super::comparable::{normalize_operands, normalize_search_arguments};
 use super::fold::fold_constant;
 use super::function_columns::described;
+use super::overloads::{Signature, overloads};
 use super::scope::WholeRows;
-use super::udf::{Callee, bind_argument_default, user_functions};
+use super::udf::{Callee, bind_argument_default};
 use super::{Binder, LocatedExpr, extension};
 
 /// How many arguments a call may have.
@@ -353,8 +354,7 @@ impl Binder<'_> {
         self.function_of(all, name, args.into(), is_variadic, position)
     }
 
-    /// Like `function`, but also considers user-defined functions if the name is qualified or no
-    /// single built-in one matches.
+    /// Like `function`, but also considers user-defined functions.
     pub(crate) fn any_function(
         &mut self,
         callee: &Callee,
@@ -367,22 +367,9 @@ impl Binder<'_> {
             args.retain(|(arg, _)| !matches!(arg, Expr::Param(_, SqlType::Void)));
         }
         let given = CallArguments { args, ..given };
-        let mut all = match callee.is_elsewhere() {
-            true => Vec::new(),
-            false => self.functions.functions(&callee.name).to_vec(),
-        };
         let types = given.types();
-        let has_match = |binder: &Self, all: &[&'static Function]| {
-            let fitting = candidates(all, types.len(), &given.names, is_variadic).into_iter();
-            let params: Vec<_> = fitting.map(|candidate| candidate.params).collect();
-            matches!(binder.choose(&types, &params), Choice::One(_))
-        };
-        if let Some(overloads) = extension::overloads(self, callee, &types)? {
-            let older = extension::older_overloads(callee, &overloads, &types);
-            all = if has_match(self, &older) { older } else { overloads };
-        } else if callee.schema.is_some() || !has_match(self, &all) {
-            all.extend(user_functions(self, callee)?);
-        }
+        let all =
+            overloads(self, callee, Signature { types: &types, names: &given.names, is_variadic })?;
         let name = callee.to_string();
         let (function, args, ty) = self.function_of(&all, &name, given, is_variadic, position)?;
         self.record_call(position, &callee.name, function);

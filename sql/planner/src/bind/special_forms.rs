@@ -240,7 +240,9 @@ fn bind_quantified(
     if let ast::Expr::Subquery(query) = right {
         return quantified_subquery(binder, &name, input, query, all, position);
     }
-    let (array, place) = binder.located(right)?;
+    let (array, wanted) = (binder.located(right)?, input.0.ty().base().array());
+    let wanted = wanted.unwrap_or(sql_values::types::TypeId::Text.array());
+    let (array, place) = super::collate::as_collated_array(binder, right, array, wanted)?;
     let array = match (array.ty(), &array) {
         (SqlType::Unknown, _) => {
             // Infer an array of the left operand's type.

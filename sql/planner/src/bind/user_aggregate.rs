@@ -9,27 +9,8 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 
 use super::inline::inline_scalar;
-use super::udf::{Callee, record_user_call, user_functions};
+use super::udf::record_user_call;
 use super::{Binder, LocatedExpr};
-
-/// Returns whether `callee` names an aggregate.
-pub(super) fn names_aggregate(binder: &mut Binder<'_>, callee: &Callee) -> SqlResult<bool> {
-    let known = match callee.is_elsewhere() {
-        true => &[][..],
-        false => binder.functions.functions(&callee.name),
-    };
-    if !known.is_empty() {
-        return Ok(known.iter().any(|function| matches!(function.body, Body::Aggregate(_))));
-    }
-    let (schema, name) = (callee.schema.as_deref(), callee.name.as_str());
-    if let [member, ..] = binder.functions.extension_functions(name)
-        && !binder.catalog.has_routines(schema, name)
-    {
-        return Ok(matches!(member.body, Body::Aggregate(_)));
-    }
-    let written = user_functions(binder, callee)?;
-    Ok(written.iter().any(|function| matches!(function.body, Body::UserAggregate(_))))
-}
 
 /// Binds a user-defined aggregate for these arguments. Returns `None` for a built-in one.
 pub(super) fn bind_user_aggregate(

@@ -665,7 +665,7 @@ impl StatementContext<'_> {
             {
                 let names: Vec<_> = columns.all().map(|(name, _)| quote(name)).collect();
                 let text = format!(
-                    "select 1 from {table} where {} group by {} having count(*) > 1 limit 1",
+                    "select 1 from {table} where {} group by {} having pg_catalog.count(*) > 1 limit 1",
                     columns.among(),
                     names.join(", ")
                 );

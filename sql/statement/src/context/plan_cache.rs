@@ -26,6 +26,7 @@ pub(super) fn key(
     PlanKey {
         database: cx.session.engine.database,
         text: text.to_owned(),
+        is_bound: false,
         search_path: present.search_path.clone(),
         shadows: present.shadows,
         dates: present.style.order,

@@ -422,6 +422,10 @@ impl OpenTxn {
                 cause: Box::default(),
             });
         }
+        if let (Ok(_), Some(wait)) = (&result, self.catalog.overload_wait()) {
+            // The commit still counts as in flight, so a cancellation cannot report a failure.
+            wait.await;
+        }
         self.committing = false;
         if result != Err(TxnError::Ambiguous) {
             self.catalog.commit_settled(result.as_ref().ok().copied());

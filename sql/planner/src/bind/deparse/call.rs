@@ -16,7 +16,8 @@ use sqlparser::ast::{
 
 use super::{Enclosing, Fragment, Printer, Shape, unknown};
 use crate::bind::call::function_name;
-use crate::bind::candidates::CallArguments;
+use crate::bind::candidates::{CallArguments, origin};
+use crate::bind::overloads::{Signature, is_hidden};
 use crate::bind::udf::Callee;
 
 impl Printer<'_, '_> {
@@ -178,7 +179,7 @@ impl Printer<'_, '_> {
 
     /// A built-in function with arguments that are printed already.
     pub(super) fn invoked(&mut self, name: &str, args: Vec<Fragment>) -> SqlResult<Fragment> {
-        let callee = Callee { schema: None, name: name.to_owned() };
+        let callee = Callee::built_in(name);
         self.resolved(&callee, args, false, "")
     }
 
@@ -216,7 +217,18 @@ impl Printer<'_, '_> {
         }
         let (function, ty, mut args) = self.fitting(callee, args, is_variadic)?;
         args.truncate(count);
-        let name = self.function_name(callee, function)?;
+        let mut name = self.function_name(callee, function)?;
+        let types: Vec<SqlType> = args.iter().map(|arg| arg.stand.ty()).collect();
+        if name == quoted_identifier(function.name)
+            && !matches!(function.body, Body::OrderedSet(_))
+            && is_hidden(
+                self.binder,
+                function,
+                Signature { types: &types, names: &[], is_variadic },
+            )?
+        {
+            name = format!("{}.{name}", self.schema_of(function)?);
+        }
         let mut texts: Vec<String> = args.into_iter().map(|arg| arg.text).collect();
         if is_variadic && let Some(last) = texts.last_mut() {
             last.insert_str(0, "VARIADIC ");
@@ -258,6 +270,17 @@ impl Printer<'_, '_> {
             });
         }
         Ok((function, ty, pieces))
+    }
+
+    /// Returns the quoted name of a function's schema.
+    fn schema_of(&self, function: &Function) -> SqlResult<String> {
+        let catalog = self.binder.catalog;
+        let holder = match (origin(function), Extension::of_oid(function.oid)) {
+            (Some(group), _) => catalog.table_by_id(TableId(group))?,
+            (None, Some(extension)) => catalog.installed(extension)?,
+            (None, None) => None,
+        };
+        Ok(quoted_identifier(holder.as_ref().map_or("pg_catalog", |holder| &holder.schema)))
     }
 
     /// Returns a function's name, qualified if this session requires it.
@@ -348,7 +371,7 @@ impl Printer<'_, '_> {
                 let source = self.expr(source)?;
                 let mut name = Fragment::new(String::new(), SqlType::Text, Shape::Constant);
                 name.stand = Expr::Const(Datum::text(field.as_str()), SqlType::Text);
-                let callee = Callee { schema: None, name: "extract".to_owned() };
+                let callee = Callee::built_in("extract");
                 let (_, ty, args) = self.fitting(&callee, vec![name, source], false)?;
                 let source = args.last().ok_or_else(|| unknown(expr))?;
                 Ok(plain(format!("EXTRACT({field} FROM {})", source.text), ty))
@@ -417,7 +440,7 @@ impl Printer<'_, '_> {
 
     fn parts_of(&mut self, name: &str, args: &[&ast::Expr]) -> SqlResult<(SqlType, Vec<Fragment>)> {
         let args = args.iter().map(|arg| self.expr(arg)).collect::<SqlResult<Vec<_>>>()?;
-        let callee = Callee { schema: None, name: name.to_owned() };
+        let callee = Callee::built_in(name);
         let (_, ty, args) = self.fitting(&callee, args, false)?;
         Ok((ty, args))
     }

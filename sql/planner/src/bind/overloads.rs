@@ -1,0 +1,212 @@
+//! Collects the built-in and user-defined functions that compete for a call.
+//!
+//! In text that a user wrote, all functions of the name form one list in search path order, and
+//! [`super::resolve`] picks the best. Bound SQL refers to a user's function by ID, so a bare name
+//! there means the built-in function, as it does in Meridian's own queries.
+
+use sql_catalog::function::{Body, Function, ParamType};
+use sql_values::error::SqlResult;
+use sql_values::types::SqlType;
+use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
+
+use super::candidates::{CallArguments, candidates};
+use super::resolve::Choice;
+use super::udf::{Callee, user_functions};
+use super::{Binder, extension};
+
+/// The argument list of a call, as far as resolution needs it.
+#[derive(Clone, Copy)]
+pub(super) struct Signature<'s> {
+    pub(super) types: &'s [SqlType],
+    /// The names of the last arguments.
+    pub(super) names: &'s [String],
+    /// True if the last argument is marked VARIADIC.
+    pub(super) is_variadic: bool,
+}
+
+impl<'s> Signature<'s> {
+    pub(super) fn positional(types: &'s [SqlType]) -> Self {
+        Signature { types, names: &[], is_variadic: false }
+    }
+
+    fn is_exactly(&self, function: &Function) -> bool {
+        self.names.is_empty()
+            && !function.variadic
+            && function
+                .args
+                .iter()
+                .copied()
+                .eq(self.types.iter().map(|it| ParamType::Exact(it.base())))
+    }
+}
+
+/// Returns the function that a call resolves to among `all`, if there is exactly one.
+pub(super) fn best(
+    binder: &Binder<'_>,
+    all: &[&'static Function],
+    call: Signature<'_>,
+) -> Option<&'static Function> {
+    let fitting = candidates(all, call.types.len(), call.names, call.is_variadic);
+    let params: Vec<_> = fitting.iter().map(|candidate| candidate.params.clone()).collect();
+    match binder.choose(call.types, &params) {
+        Choice::One(index) => Some(fitting[index].function),
+        Choice::None | Choice::Many => None,
+    }
+}
+
+/// Returns whether users' functions compete with the built-in ones for a call.
+pub(super) fn has_rivals(binder: &mut Binder<'_>, callee: &Callee) -> bool {
+    !callee.is_built_in
+        && !binder.is_in_bound_sql()
+        && binder.catalog.has_routines(callee.schema.as_deref(), &callee.name)
+}
+
+/// Returns the candidates for a call. Of two with the same parameter types, the first wins.
+pub(super) fn overloads(
+    binder: &mut Binder<'_>,
+    callee: &Callee,
+    call: Signature<'_>,
+) -> SqlResult<Vec<&'static Function>> {
+    if let Some(all) = extension::overloads(binder, callee, call.types)? {
+        let older = extension::older_overloads(callee, &all, call.types);
+        return Ok(if best(binder, &older, call).is_some() { older } else { all });
+    }
+    let built_in = binder.functions.functions(&callee.name);
+    if built_in.is_empty() || callee.is_elsewhere() {
+        return user_functions(binder, callee);
+    }
+    if callee.is_built_in {
+        return Ok(built_in.to_vec());
+    }
+    if binder.is_in_bound_sql() {
+        // A definition from before bound SQL may still name a user's function.
+        if best(binder, built_in, call).is_some() {
+            return Ok(built_in.to_vec());
+        }
+        return Ok([built_in.to_vec(), user_functions(binder, callee)?].concat());
+    }
+    if callee.schema.is_some() {
+        // Earlier releases found built-in functions in `public`, so they remain the fallback.
+        let own = user_functions(binder, callee)?;
+        let is_own = best(binder, &own, call).is_some();
+        return Ok(if is_own { own } else { [built_in.to_vec(), own].concat() });
+    }
+    // Nothing can beat an exact match in the first schema, so the catalog need not be read.
+    if built_in.iter().any(|function| call.is_exactly(function))
+        && binder.catalog.schemas_before_built_ins().is_empty()
+    {
+        return Ok(built_in.to_vec());
+    }
+    on_search_path(binder, callee)
+}
+
+/// Returns the built-in and user-defined functions of a bare name, in search path order.
+fn on_search_path(binder: &mut Binder<'_>, callee: &Callee) -> SqlResult<Vec<&'static Function>> {
+    let (catalog, built_in) = (binder.catalog, binder.functions.functions(&callee.name));
+    let groups = catalog.routines(None, &callee.name)?;
+    if groups.is_empty() {
+        return Ok(built_in.to_vec());
+    }
+    let before = catalog.schemas_before_built_ins();
+    let earlier = groups.iter().filter(|group| before.contains(&group.schema.as_str()));
+    let at: usize = earlier.map(|group| group.routines().len()).sum();
+    let mut all = user_functions(binder, callee)?;
+    all.splice(at..at, built_in.iter().copied());
+    Ok(all)
+}
+
+/// Returns whether a printed call needs its schema, because the bare name would resolve to another
+/// function in this session.
+pub(super) fn is_hidden(
+    binder: &mut Binder<'_>,
+    function: &Function,
+    call: Signature<'_>,
+) -> SqlResult<bool> {
+    let name = function.name;
+    if binder.functions.functions(name).is_empty() || !binder.catalog.has_routines(None, name) {
+        return Ok(false);
+    }
+    let all = on_search_path(binder, &Callee::bare(name))?;
+    Ok(best(binder, &all, call).is_none_or(|found| found.oid != function.oid))
+}
+
+/// Returns whether a user's function takes a call as written, before the arguments are arranged for
+/// the built-in function. `arranged` holds the types that they would then have.
+pub(super) fn rival_takes(
+    binder: &mut Binder<'_>,
+    callee: &Callee,
+    call: Signature<'_>,
+    arranged: Option<&[SqlType]>,
+) -> SqlResult<bool> {
+    if !has_rivals(binder, callee) {
+        return Ok(false);
+    }
+    let own = user_functions(binder, callee)?;
+    let Some(rival) = best(binder, &own, call) else { return Ok(false) };
+    let built_in = binder.functions.functions(&callee.name);
+    let fits = arranged.and_then(|types| best(binder, built_in, Signature::positional(types)));
+    Ok(fits.is_none() || callee.schema.is_some() || call.is_exactly(rival))
+}
+
+fn is_aggregate(function: &Function) -> bool {
+    matches!(function.body, Body::Aggregate(_) | Body::UserAggregate(_))
+}
+
+/// Guesses whether a call is an aggregate before its arguments are bound. If the name has both
+/// kinds and the arguments could contain aggregates, it guesses a function, which allows them.
+pub(super) fn expects_aggregate(
+    binder: &mut Binder<'_>,
+    callee: &Callee,
+    args: &[FunctionArg],
+) -> SqlResult<bool> {
+    let (schema, name) = (callee.schema.as_deref(), callee.name.as_str());
+    let built_in = binder.functions.functions(name);
+    if !built_in.is_empty() && !callee.is_elsewhere() {
+        let is_plain = |arg: &FunctionArg| {
+            use ast::Expr::{CompoundIdentifier, Identifier, Value};
+            matches!(
+                arg,
+                FunctionArg::Unnamed(
+                    FunctionArgExpr::Wildcard
+                        | FunctionArgExpr::Expr(Identifier(_) | CompoundIdentifier(_) | Value(_))
+                )
+            )
+        };
+        return Ok(built_in.iter().any(|function| is_aggregate(function))
+            && (args.iter().all(is_plain)
+                || !has_rivals(binder, callee)
+                || user_functions(binder, callee)?.iter().all(|own| is_aggregate(own))));
+    }
+    if let [member, ..] = binder.functions.extension_functions(name)
+        && !binder.catalog.has_routines(schema, name)
+    {
+        return Ok(is_aggregate(member));
+    }
+    let own = user_functions(binder, callee)?;
+    Ok(!own.is_empty() && own.iter().all(|own| is_aggregate(own)))
+}
+
+/// Returns whether a call with bound arguments is an aggregate, or `None` if it does not resolve.
+pub(super) fn resolves_to_aggregate(
+    binder: &mut Binder<'_>,
+    callee: &Callee,
+    given: &CallArguments,
+) -> SqlResult<Option<bool>> {
+    let mut types = given.types();
+    let spread = match given.args.last() {
+        Some((sql_plan::Expr::Elements(array), _)) => Some(array.ty()),
+        _ => None,
+    };
+    if let (Some(last), Some(array)) = (types.last_mut(), spread) {
+        *last = array;
+    }
+    let call = Signature { types: &types, names: &given.names, is_variadic: spread.is_some() };
+    let all = overloads(binder, callee, call)?;
+    let count = all.iter().filter(|function| is_aggregate(function)).count();
+    Ok(match count {
+        _ if all.is_empty() => None,
+        0 => Some(false),
+        count if count == all.len() => Some(true),
+        _ => best(binder, &all, call).map(is_aggregate),
+    })
+}

@@ -1,0 +1,56 @@
+//! A node's memory of the schemas that have no function with the name of a built-in one.
+//!
+//! A call such as `lower(x)` must consider users' overloads, which rarely exist. A schema lease
+//! cannot cover a missing descriptor, and reading the name for each statement would send all
+//! queries through the catalog's range.
+//!
+//! - O1. A node trusts a read that found no such function for [`LIFETIME`] from the read's start.
+//! - O2. A transaction that writes such a function waits for [`LIFETIME`] after its commit before
+//!   it reports success. Every statement that starts later therefore sees the function.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_values::types::SqlType;
+
+/// How long a node trusts a read.
+pub(crate) const LIFETIME: Duration = Duration::from_millis(250);
+/// The number of names at which a node forgets them all.
+const MAX_NAMES: usize = 10_000;
+
+/// Returns whether a descriptor name is that of the user-defined overloads of a built-in function,
+/// or of a function-style cast.
+pub(crate) fn overloads_built_in(descriptor_name: &str) -> bool {
+    descriptor_name.strip_suffix('\0').is_some_and(|name| {
+        let registry = sql_functions::registry();
+        !registry.functions(name).is_empty()
+            || !registry.extension_functions(name).is_empty()
+            || SqlType::from_any_name(name).is_some()
+    })
+}
+
+/// A database, a schema and a descriptor name.
+type Key = (DatabaseId, String, String);
+
+/// The monotonic time at which each name was last found absent.
+#[derive(Default)]
+pub(crate) struct AbsentOverloads(Mutex<BTreeMap<Key, Duration>>);
+
+impl AbsentOverloads {
+    /// Records that a read which started at `started` found no descriptor.
+    pub(crate) fn insert(&self, key: Key, started: Duration) {
+        let mut names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if names.len() >= MAX_NAMES {
+            names.clear();
+        }
+        names.insert(key, started);
+    }
+
+    /// Returns whether the name may be taken as absent (O1).
+    pub(crate) fn contains(&self, key: &Key, now: Duration) -> bool {
+        let names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        names.get(key).is_some_and(|started| now < *started + LIFETIME)
+    }
+}
