@@ -1,10 +1,37 @@
-//! Validates the indexes that CLUSTER ON and REPLICA IDENTITY name.
+//! CLUSTER, CLUSTER ON and REPLICA IDENTITY, which mark one of a table's indexes.
 
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, TableDescriptor};
+use sql_parse::Cluster;
+use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
+use crate::changer::{Done, Run, SchemaChanger};
 use crate::columns::column_name;
+
+impl Run for Cluster {
+    const NAME: &str = "CLUSTER";
+
+    /// Only marks the index, because rows are always stored in the order of their primary key.
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let done = (Self::NAME.into(), Vec::new());
+        let Some(name) = &self.table else { return Ok(done) };
+        let table = changer.cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
+        changer.cx.check_owns(&table)?;
+        match &self.index {
+            Some(index) if table.is_partitioned() => named(&table, index).map(|_| ())?,
+            Some(index) if table.clustered_index != Some(clustered(&table, index)?) => {
+                changer.cx.check_not_read_only(Self::NAME)?;
+                let old = changer.cx.begin_change(table.id).await?;
+                let clustered_index = Some(clustered(&old, index)?);
+                changer.put_table(&old, TableDescriptor { clustered_index, ..(*old).clone() })?;
+            }
+            // Earlier releases did not record the index, so a table without one is no error.
+            _ => {}
+        }
+        Ok(done)
+    }
+}
 
 fn named<'t>(table: &'t TableDescriptor, name: &str) -> SqlResult<&'t IndexDescriptor> {
     table.maintained().find(|index| index.name == name).ok_or_else(|| {

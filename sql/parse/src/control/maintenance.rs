@@ -1,11 +1,11 @@
-//! Tables as a whole: VACUUM, ANALYZE, REINDEX, CLUSTER, CHECKPOINT, LOCK TABLE.
+//! Tables as a whole: VACUUM, ANALYZE, CHECKPOINT, LOCK TABLE.
 
 use sql_values::error::SqlResult;
 use sqlparser::tokenizer::Token;
 
-use super::settings::set_value;
 use crate::Name;
 use crate::cursor::Cursor;
+use crate::ddl::reindex::options;
 
 /// VACUUM, with or without ANALYZE; no tables means all.
 #[derive(Clone, Debug)]
@@ -18,7 +18,9 @@ pub struct Vacuum {
 
 impl Vacuum {
     pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
-        let options = options(cursor)?;
+        let known = "analyse analyze disable_page_skipping freeze full index_cleanup parallel \
+            process_toast skip_locked truncate verbose";
+        let options = options(cursor, "VACUUM", known)?;
         let mut analyze = options.iter().any(|name| name == "analyze" || name == "analyse");
         for word in ["full", "freeze", "verbose"] {
             cursor.eat(word);
@@ -37,54 +39,9 @@ pub struct Analyze {
 
 impl Analyze {
     pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
-        options(cursor)?;
+        options(cursor, "ANALYZE", "skip_locked verbose")?;
         cursor.eat("verbose");
         Ok(Some(Analyze { tables: maintained(cursor)? }))
-    }
-}
-
-/// REINDEX.
-#[derive(Clone, Debug)]
-pub struct Reindex {
-    /// The index or table. `None` for a whole schema or database.
-    pub name: Option<Name>,
-    /// True for REINDEX INDEX.
-    pub index: bool,
-}
-
-impl Reindex {
-    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
-        options(cursor)?;
-        let kinds = ["index", "table", "schema", "database", "system"];
-        let kind = kinds.into_iter().find(|kind| cursor.eat(kind)).ok_or_else(|| cursor.error())?;
-        cursor.eat("concurrently");
-        let name = if cursor.at_end() { None } else { Some(cursor.name()?) };
-        let is_one = matches!(kind, "index" | "table");
-        Ok(Some(Reindex { name: name.filter(|_| is_one), index: kind == "index" }))
-    }
-}
-
-/// CLUSTER.
-#[derive(Clone, Debug)]
-pub struct Cluster {
-    /// The table. Empty means all tables.
-    pub tables: Vec<Name>,
-}
-
-impl Cluster {
-    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
-        options(cursor)?;
-        cursor.eat("verbose");
-        if cursor.at_end() {
-            return Ok(Some(Cluster { tables: Vec::new() }));
-        }
-        let mut table = cursor.name()?;
-        if cursor.eat("using") {
-            cursor.ident()?;
-        } else if cursor.eat("on") {
-            table = cursor.name()?;
-        }
-        Ok(Some(Cluster { tables: vec![table] }))
     }
 }
 
@@ -153,23 +110,6 @@ impl LockTable {
         let nowait = cursor.eat("nowait");
         Ok(Some(LockTable { tables, mode, nowait }))
     }
-}
-
-/// Parses an optional `( option [value], … )` and returns the names of the enabled options.
-fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<String>> {
-    if !cursor.eat_token(&Token::LParen) {
-        return Ok(Vec::new());
-    }
-    let options = cursor.list(|cursor| {
-        let name = cursor.ident()?;
-        let on = match cursor.peek() {
-            Some(Token::Comma | Token::RParen) => true,
-            _ => !matches!(set_value(cursor)?.as_str(), "off" | "false" | "0"),
-        };
-        Ok((name, on))
-    })?;
-    cursor.expect_token(&Token::RParen)?;
-    Ok(options.into_iter().filter(|(_, on)| *on).map(|(name, _)| name).collect())
 }
 
 /// Parses a table list, ignoring any column lists.

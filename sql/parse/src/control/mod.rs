@@ -66,8 +66,6 @@ macro_rules! controls {
             Discard: "discard";
             Vacuum: "vacuum";
             Analyze: "analyze" | "analyse";
-            Reindex: "reindex";
-            Cluster: "cluster";
             Checkpoint: "checkpoint";
             LockTable: "lock";
             Listen: "listen";

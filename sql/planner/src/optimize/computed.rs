@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_plan::{Expr, Node, node};
+use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::{Facts, conjuncts};
@@ -18,6 +19,8 @@ enum Purpose {
     /// To output values. User-defined functions are still called, since they may have been replaced
     /// after the column was computed.
     Show,
+    /// To restore the calls of user-defined functions that [`Purpose::Search`] replaced.
+    Restore,
 }
 
 /// Returns the slots of a scan's hidden columns, with their expressions over its other slots.
@@ -46,7 +49,7 @@ fn computed(
         let bind = || bind::indexed(table, *id, &environment);
         let bound = facts.indexed.borrow_mut().entry((table.id, *id)).or_insert_with(bind).clone();
         let Some((mut expr, is_users)) = bound else { continue };
-        if is_users && purpose == Purpose::Show {
+        if purpose == if is_users { Purpose::Show } else { Purpose::Restore } {
             continue;
         }
         // Drop redundant collation labels, as `simplify` did for the query.
@@ -126,6 +129,29 @@ pub(crate) fn read_columns(node: Node, facts: &Facts<'_>) -> Node {
         _ => {}
     }
     node
+}
+
+/// Makes scan filters call user-defined functions again, unless the scan uses the index that stores
+/// their results. A function may have been replaced since those were computed.
+pub(crate) fn restore_calls(node: &mut Node, facts: &Facts<'_>) {
+    for (input, _) in node.inputs_mut() {
+        grow_stack(|| restore_calls(input, facts));
+    }
+    let Node::Scan(node::Scan { table, index, columns, filter: Some(filter), .. }) = node else {
+        return;
+    };
+    let is_unused = |slot: &usize| {
+        table.index_computing(columns[*slot]).is_some_and(|storing| storing.id != *index)
+    };
+    if !filter.slots().iter().any(is_unused) {
+        return;
+    }
+    let mut calls = computed(table, columns, Purpose::Restore, facts);
+    calls.retain(|(slot, _)| is_unused(slot));
+    filter.map_slots(&mut |slot, ty| match calls.iter().find(|(own, _)| *own == slot) {
+        Some((_, call)) => call.clone(),
+        None => Expr::Slot(slot, ty),
+    });
 }
 
 /// Returns the predicate columns of the partial indexes that a scan's conditions imply.

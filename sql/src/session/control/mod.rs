@@ -6,7 +6,7 @@ mod cluster;
 mod cluster_settings;
 mod hba_rules;
 mod jobs;
-pub(super) mod maintenance;
+mod maintenance;
 mod notification;
 pub mod overview;
 mod prepared;

@@ -1,0 +1,101 @@
+//! REINDEX and CLUSTER.
+
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sqlparser::tokenizer::Token;
+
+use crate::Name;
+use crate::cursor::Cursor;
+
+/// REINDEX.
+#[derive(Clone, Debug)]
+pub struct Reindex {
+    /// The indexes to rebuild.
+    pub target: ReindexTarget,
+    /// CONCURRENTLY.
+    pub concurrently: bool,
+}
+
+/// The indexes that REINDEX rebuilds.
+#[derive(Clone, Debug)]
+pub enum ReindexTarget {
+    /// One index.
+    Index(Name),
+    /// Those of a table or materialized view.
+    Table(Name),
+    /// Those of a schema.
+    Schema(String),
+    /// Those of the current database, which may be named.
+    Database(Option<String>),
+    /// Those of the system catalogs, which have none.
+    System(Option<String>),
+}
+
+impl Reindex {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
+        let options = options(cursor, "REINDEX", "concurrently tablespace verbose")?;
+        let kinds = ["index", "table", "schema", "database", "system"];
+        let kind = kinds.into_iter().find(|kind| cursor.eat(kind)).ok_or_else(|| cursor.error())?;
+        let concurrently =
+            cursor.eat("concurrently") || options.iter().any(|name| name == "concurrently");
+        let target = match kind {
+            "index" => ReindexTarget::Index(cursor.name()?),
+            "table" => ReindexTarget::Table(cursor.name()?),
+            "schema" => ReindexTarget::Schema(cursor.ident()?),
+            "database" => ReindexTarget::Database(cursor.ident().ok()),
+            _ => ReindexTarget::System(cursor.ident().ok()),
+        };
+        Ok(Some(Reindex { target, concurrently }))
+    }
+}
+
+/// CLUSTER.
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    /// The table. `None` means all tables.
+    pub table: Option<Name>,
+    /// The index, if one is named.
+    pub index: Option<String>,
+}
+
+impl Cluster {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
+        options(cursor, "CLUSTER", "verbose")?;
+        cursor.eat("verbose");
+        if cursor.at_end() {
+            return Ok(Some(Cluster { table: None, index: None }));
+        }
+        let first = cursor.name()?;
+        let (table, index) = match () {
+            () if cursor.eat("using") => (first, Some(cursor.ident()?)),
+            () if cursor.eat("on") => (cursor.name()?, Some(first.name)),
+            () => (first, None),
+        };
+        Ok(Some(Cluster { table: Some(table), index }))
+    }
+}
+
+/// Parses an optional `( option [value], … )` and returns the names of the enabled options.
+/// `known` lists the statement's options, separated by spaces.
+pub(crate) fn options(
+    cursor: &mut Cursor<'_>,
+    statement: &str,
+    known: &str,
+) -> SqlResult<Vec<String>> {
+    if !cursor.eat_token(&Token::LParen) {
+        return Ok(Vec::new());
+    }
+    let options = cursor.list(|cursor| {
+        let (position, name) = (cursor.position(), cursor.ident()?);
+        if !known.split(' ').any(|known| known == name) {
+            let text = format!("unrecognized {statement} option \"{name}\"");
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
+        }
+        let value = cursor.string().or_else(|| cursor.number()).or_else(|| cursor.ident().ok());
+        if name == "tablespace" {
+            crate::storage::check_tablespace(value.as_deref().unwrap_or_default())?;
+        }
+        Ok((name, !matches!(value.as_deref(), Some("off" | "false" | "0"))))
+    })?;
+    cursor.expect_token(&Token::RParen)?;
+    Ok(options.into_iter().filter(|(_, on)| *on).map(|(name, _)| name).collect())
+}
