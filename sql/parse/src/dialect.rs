@@ -114,7 +114,7 @@ impl Dialect for Postgres {
     }
 
     fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
-        if matches!(keyword, Keyword::CLUSTER | Keyword::SORT | Keyword::TOP | Keyword::VIEW) {
+        if matches!(keyword, Keyword::CLUSTER | Keyword::VIEW) {
             return !subquery::is_word(&parser.peek_token_ref().token, Keyword::BY);
         }
         // ON CONFLICT, FOR UPDATE and WINDOW may follow a query that has no FROM.
@@ -123,9 +123,8 @@ impl Dialect for Postgres {
     }
 
     fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
-        // Only other dialects begin a clause with these words.
-        matches!(keyword, Keyword::FORMAT | Keyword::GLOBAL | Keyword::OPEN | Keyword::SETTINGS)
-            || self.own.is_table_alias(keyword, parser)
+        // Only other dialects begin a clause with this word.
+        *keyword == Keyword::GLOBAL || self.own.is_table_alias(keyword, parser)
     }
 
     fn supports_named_fn_args_with_assignment_operator(&self) -> bool {

@@ -43,24 +43,33 @@ impl Visitor for Checker {
 
     fn pre_visit_statement(&mut self, statement: &Statement) -> Checked {
         match statement {
-            Statement::Insert(insert) => refuse(&[
-                (insert.or.is_some(), "or"),
-                (insert.ignore, "ignore"),
-                (insert.overwrite, "overwrite"),
-                (insert.partitioned.is_some(), "partition"),
-                (!insert.after_columns.is_empty(), "("),
-                (insert.output.is_some(), "output"),
-            ]),
+            Statement::Insert(insert) => {
+                let with = insert.source.iter().flat_map(|source| &source.with);
+                if with.flat_map(|with| &with.cte_tables).any(|cte| writes(&cte.query)) {
+                    let text = "WITH clause containing a data-modifying statement must be at the top level";
+                    return ControlFlow::Break(SqlError::new(
+                        SqlState::FEATURE_NOT_SUPPORTED,
+                        text,
+                    ));
+                }
+                unlabelled_stars(insert.returning.iter().flatten())?;
+                refuse(&[
+                    (insert.or.is_some(), "or"),
+                    (insert.partitioned.is_some(), "partition"),
+                    (!insert.after_columns.is_empty(), "("),
+                ])
+            }
             Statement::Update(update) => {
                 written_table(&update.table.relation)?;
-                refuse(&[(update.or.is_some(), "or"), (update.output.is_some(), "output")])
+                unlabelled_stars(update.returning.iter().flatten())?;
+                refuse(&[(update.or.is_some(), "or")])
             }
             Statement::Delete(delete) => {
                 let (ast::FromTable::WithFromKeyword(from) | ast::FromTable::WithoutKeyword(from)) =
                     &delete.from;
                 from.iter().try_for_each(|table| written_table(&table.relation))?;
                 refuse_any(delete.tables.first())?;
-                refuse(&[(delete.output.is_some(), "output")])
+                unlabelled_stars(delete.returning.iter().flatten())
             }
             Statement::Merge(merge) => written_table(&merge.table),
             Statement::CreateTable(create) => create_table(create),
@@ -71,7 +80,6 @@ impl Visitor for Checker {
                     matches!(part.column.options.sort, Some(ast::OrderBySort::Using(_)))
                 });
                 refuse(&[
-                    (create.r#async, "async"),
                     (has_operator, "using"),
                     (create.name.as_ref().is_some_and(|name| name.0.len() > 1), "."),
                 ])
@@ -100,10 +108,7 @@ impl Visitor for Checker {
                 fetch.quantity.is_none() && matches!(limit, Expr::Nested(_) | Expr::Subquery(_));
             refuse(&[(!is_moved, "fetch")])?;
         }
-        let writes = matches!(
-            *query.body,
-            SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_)
-        );
+        let writes = writes(query);
         refuse(&[
             (query.for_clause.is_some() || writes && !query.locks.is_empty(), "for"),
             (writes && query.order_by.is_some(), "order"),
@@ -113,12 +118,11 @@ impl Visitor for Checker {
     }
 
     fn pre_visit_select(&mut self, select: &ast::Select) -> Checked {
+        unlabelled_stars(&select.projection)?;
         let mut joins = select.from.iter().flat_map(|table| &table.joins);
         refuse(&[
             (joins.any(|join| join.global), "global"),
             (!select.cluster_by.is_empty(), "cluster"),
-            (!select.distribute_by.is_empty(), "distribute"),
-            (!select.sort_by.is_empty(), "sort"),
         ])
     }
 
@@ -138,15 +142,11 @@ impl Visitor for Checker {
                     return PASSED;
                 };
                 let unit = sample.quantity.as_ref().and_then(|quantity| quantity.unit.as_ref());
-                refuse(&[
-                    (unit == Some(&ast::TableSampleUnit::Rows), "rows"),
-                    (sample.bucket.is_some(), "bucket"),
-                ])?;
+                refuse(&[(unit == Some(&ast::TableSampleUnit::Rows), "rows")])?;
                 // sqlparser takes the query's OFFSET for a part of the sample.
                 let error = || SqlError::unsupported("OFFSET directly after TABLESAMPLE");
                 sample.offset.as_ref().map_or(PASSED, |_| ControlFlow::Break(error()))
             }
-            TableFactor::UNNEST { with_offset, .. } => refuse(&[(*with_offset, "with")]),
             TableFactor::Derived { alias, .. } | TableFactor::NestedJoin { alias, .. } => {
                 untyped(alias.as_ref())
             }
@@ -166,17 +166,25 @@ impl Visitor for Checker {
                 };
                 refuse(&[(access_chain.iter().any(has_stride), ":")])
             }
-            Expr::Cast { kind, format, .. } => refuse(&[
-                (matches!(kind, ast::CastKind::TryCast | ast::CastKind::SafeCast), "as"),
-                (format.is_some(), "format"),
-            ]),
             _ => PASSED,
         }
     }
 }
 
+fn writes(query: &ast::Query) -> bool {
+    matches!(
+        *query.body,
+        SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_)
+    )
+}
+
+/// Only a qualified star may have a label.
+fn unlabelled_stars<'a>(items: impl IntoIterator<Item = &'a ast::SelectItem>) -> Checked {
+    let is_labelled = |item: &ast::SelectItem| matches!(item, ast::SelectItem::Wildcard(star) if star.opt_alias.is_some());
+    refuse(&[(items.into_iter().any(is_labelled), "as")])
+}
+
 fn function(call: &ast::Function) -> Checked {
-    refuse(&[(call.null_treatment == Some(ast::NullTreatment::IgnoreNulls), "nulls")])?;
     let FunctionArguments::List(list) = &call.args else { return PASSED };
     let is_order =
         |clause: &FunctionArgumentClause| matches!(clause, FunctionArgumentClause::OrderBy(_));
@@ -233,22 +241,14 @@ fn create_table(create: &ast::CreateTable) -> Checked {
     refuse(&[
         (create.on_cluster.is_some(), "on"),
         (create.like.is_some(), "like"),
-        (create.clone.is_some(), "clone"),
-        (create.without_rowid, "rowid"),
-        (create.hive_distribution != ast::HiveDistributionStyle::NONE, "partitioned"),
         (hive.row_format.is_some(), "row"),
         (hive.storage.is_some(), "stored"),
         (hive.location.is_some(), "location"),
-        (hive.serde_properties.is_some(), "serdeproperties"),
         (create.order_by.is_some(), "order"),
         // The valid forms of these two do not reach sqlparser.
         (create.partition_by.is_some(), "partition"),
         (create.inherits.is_some(), "inherits"),
         (create.strict, "strict"),
-        (create.backup.is_some(), "backup"),
-        (create.diststyle.is_some(), "diststyle"),
-        (create.distkey.is_some(), "distkey"),
-        (create.sortkey.is_some(), "sortkey"),
     ])
 }
 
@@ -271,12 +271,6 @@ fn column(column: &ast::ColumnDef) -> Checked {
         column.options.iter().filter(|given| test(&given.option)).count()
     };
     refuse(&[
-        (
-            count(
-                |option| matches!(option, ColumnOption::Check(check) if check.enforced == Some(false)),
-            ) > 0,
-            "enforced",
-        ),
         // The last of several would replace the others.
         (count(|option| matches!(option, ColumnOption::Default(_))) > 1, "default"),
         (count(|option| matches!(option, ColumnOption::Collation(_))) > 1, "collate"),
@@ -316,7 +310,6 @@ fn constraint(constraint: &TableConstraint) -> Checked {
             ])
         }
         TableConstraint::ForeignKey(key) => refuse_any(key.index_name.as_ref()),
-        TableConstraint::Check(check) => refuse(&[(check.enforced == Some(false), "enforced")]),
         _ => PASSED,
     }
 }

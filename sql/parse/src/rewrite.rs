@@ -84,32 +84,6 @@ pub(super) fn fetched(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// Writes `SUBSTRING(a SIMILAR b ESCAPE c)` with commas.
-pub(super) fn similar(tokens: &mut [TokenWithSpan]) {
-    for at in 1..tokens.len() {
-        let is_clause = is_word(&tokens[at].token, Keyword::SIMILAR)
-            && !is_word(&tokens[at - 1].token, Keyword::NOT)
-            && tokens.get(at + 1).is_some_and(|next| !is_word(&next.token, Keyword::TO));
-        if !is_clause {
-            continue;
-        }
-        tokens[at].token = Token::Comma;
-        let mut depth = 0usize;
-        for later in &mut tokens[at + 1..] {
-            match &later.token {
-                Token::LParen => depth += 1,
-                Token::RParen if depth == 0 => break,
-                Token::RParen => depth -= 1,
-                token if depth == 0 && is_word(token, Keyword::ESCAPE) => {
-                    later.token = Token::Comma;
-                    break;
-                }
-                _ => {}
-            }
-        }
-    }
-}
-
 /// Rewrites `COLLATION FOR (x)` as `pg_collation_for(x)`.
 pub(super) fn collation_for(tokens: &mut Vec<TokenWithSpan>) {
     let is_it = |three: &[TokenWithSpan]| {

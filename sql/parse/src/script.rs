@@ -109,7 +109,7 @@ impl Script {
         Ok(script)
     }
 
-    fn parse(
+    pub(crate) fn parse(
         pool: &Pool,
         read: &Text<'_>,
         (mut tokens, end): StatementTokens,

@@ -18,6 +18,7 @@ use super::dialect::Postgres;
 use super::escapes;
 use super::extract;
 use super::frame;
+use super::keywords;
 use super::lexical::{Pieces, StatementTokens};
 use super::only;
 use super::parts::{self, is};
@@ -44,6 +45,10 @@ pub(crate) struct Text<'a> {
     pub(crate) source_map: SourceMap,
     /// Each statement's tokens. The last statement has no semicolon.
     pub(crate) pieces: Vec<StatementTokens>,
+    /// See [`Source::is_stored`].
+    is_stored: bool,
+    /// Leaves sqlparser the keywords of all dialects, as earlier releases did.
+    has_all_keywords: bool,
 }
 
 impl<'a> Text<'a> {
@@ -88,12 +93,31 @@ impl<'a> Text<'a> {
             from = part.end;
         }
         let pieces = pieces.end();
-        Ok(Text { text, source_map, pieces })
+        Ok(Text { text, source_map, pieces, is_stored: false, has_all_keywords: false })
+    }
+
+    /// Parses the text of a definition. If that fails, tries the keywords of earlier releases, which
+    /// may have stored it.
+    pub(crate) fn with_stored<T>(
+        text: &'a str,
+        parse: impl Fn(Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        let attempt = |has_all_keywords| parse(Text::stored(text, has_all_keywords)?);
+        attempt(false).or_else(|error| attempt(true).map_err(|_| error))
+    }
+
+    /// Tokenizes the text of a definition.
+    pub(crate) fn stored(text: &'a str, has_all_keywords: bool) -> SqlResult<Self> {
+        let read = Text::read(text, 0, &mut Pool::new(usize::MAX).reserve())?;
+        Ok(Text { is_stored: true, has_all_keywords, ..read })
     }
 
     /// Checks the limits for one statement's tokens and applies all rewrites.
     pub(crate) fn source(&self, tokens: &mut Vec<TokenWithSpan>) -> SqlResult<Source<'a>> {
         let mut source_map = self.source_map.clone();
+        if !self.has_all_keywords {
+            keywords::hide(tokens);
+        }
         bounds::check(tokens, &source_map)?;
         // A scheduled statement is kept as text, and rewritten when that is parsed.
         if is(tokens.first(), Keyword::CREATE)
@@ -124,7 +148,6 @@ impl<'a> Text<'a> {
         rewrite::collation_for(tokens);
         rewrite::empty_lists(tokens);
         parts::cast_stars(tokens);
-        rewrite::similar(tokens);
         rows_from::columns(tokens, |call, table| {
             let source = Source {
                 text: self.text,
@@ -161,7 +184,7 @@ impl<'a> Text<'a> {
             Ok(())
         })?;
         source_map.note_operators(tokens);
-        Ok(Source { text: self.text, source_map: Arc::new(source_map), is_stored: false })
+        Ok(Source { text: self.text, source_map: Arc::new(source_map), is_stored: self.is_stored })
     }
 }
 
@@ -178,14 +201,15 @@ impl<'a> Source<'a> {
     pub(crate) fn parse_all<T>(
         text: &'a str,
         what: &str,
-        run: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>,
+        run: impl Fn(&mut Parser<'_>) -> Result<T, ParserError>,
     ) -> SqlResult<Tree<T>> {
-        let mut read = Text::read(text, 0, &mut Pool::new(usize::MAX).reserve())?;
-        let (Some((mut tokens, None)), None) = (read.pieces.pop(), read.pieces.pop()) else {
-            let text = format!("{what} must not contain a semicolon");
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
-        };
-        read.source(&mut tokens)?.parse(tokens, None, run)
+        Text::with_stored(text, |mut read| {
+            let (Some((mut tokens, None)), None) = (read.pieces.pop(), read.pieces.pop()) else {
+                let text = format!("{what} must not contain a semicolon");
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+            };
+            read.source(&mut tokens)?.parse(tokens, None, &run)
+        })
     }
 
     /// The text from one token to another.
@@ -229,7 +253,6 @@ impl<'a> Source<'a> {
         })?;
         if !self.is_stored {
             other_dialects::check(&tree)?;
-            storage::check_parameters(&tree)?;
             tablespace.as_deref().map(storage::check_tablespace).transpose()?;
         }
         Ok(tree)

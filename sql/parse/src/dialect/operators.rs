@@ -111,11 +111,8 @@ pub(crate) fn precedence(parser: &Parser<'_>, kind: Kind) -> u8 {
                 Keyword::OR => OR,
                 Keyword::AND => AND,
                 Keyword::IS | Keyword::NOTNULL => IS,
-                Keyword::BETWEEN
-                | Keyword::IN
-                | Keyword::LIKE
-                | Keyword::ILIKE
-                | Keyword::SIMILAR => LIKE,
+                Keyword::BETWEEN | Keyword::IN | Keyword::LIKE | Keyword::ILIKE => LIKE,
+                Keyword::SIMILAR if next(1, Keyword::TO) => LIKE,
                 Keyword::NOT => {
                     let words = [
                         Keyword::BETWEEN,
@@ -256,6 +253,10 @@ pub(crate) fn prefix(
             }
             return Some(position(dialect, parser));
         }
+        token if is_word(token, Keyword::SUBSTRING) => {
+            return (parser.peek_nth_token_ref(1).token == Token::LParen)
+                .then(|| substring(parser));
+        }
         Token::Minus => (UnaryOperator::Minus, SIGN),
         Token::Plus => (UnaryOperator::Plus, SIGN),
         Token::CustomBinaryOperator(name) => match name.as_str() {
@@ -383,6 +384,34 @@ fn position(dialect: &Postgres, parser: &mut Parser<'_>) -> Result<Expr, ParserE
     let r#in = Box::new(operand(dialect, parser, NONE, Kind::Plain)?);
     parser.expect_token(&Token::RParen)?;
     Ok(Expr::Position { expr, r#in })
+}
+
+/// `SUBSTRING(text …)` with FROM and FOR in any order, with SIMILAR and ESCAPE, or with commas.
+fn substring(parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
+    parser.advance_token();
+    parser.advance_token();
+    let expr = Box::new(parser.parse_expr()?);
+    let (mut substring_from, mut substring_for) = (None, None);
+    let is_similar = parser.parse_keyword(Keyword::SIMILAR);
+    let special = is_similar || parser.consume_token(&Token::Comma);
+    if special {
+        substring_from = Some(Box::new(parser.parse_expr()?));
+        if is_similar {
+            parser.expect_keyword_is(Keyword::ESCAPE)?;
+        }
+        if is_similar || parser.consume_token(&Token::Comma) {
+            substring_for = Some(Box::new(parser.parse_expr()?));
+        }
+    }
+    for _ in 0..if special { 0 } else { 2 } {
+        if substring_from.is_none() && parser.parse_keyword(Keyword::FROM) {
+            substring_from = Some(Box::new(parser.parse_expr()?));
+        } else if substring_for.is_none() && parser.parse_keyword(Keyword::FOR) {
+            substring_for = Some(Box::new(parser.parse_expr()?));
+        }
+    }
+    parser.expect_token(&Token::RParen)?;
+    Ok(Expr::Substring { expr, substring_from, substring_for, special, shorthand: false })
 }
 
 /// Parses a keyword operator with special syntax, such as IS, IN or BETWEEN.
