@@ -18,6 +18,7 @@ use sql_catalog::descriptor::policy::{Policy, RowSecurity};
 use sql_catalog::descriptor::rights::{Grant, Rights, TableRights};
 use sql_catalog::descriptor::routine::{AggregateDescriptor, Parameter, RoutineDescriptor};
 use sql_catalog::descriptor::sequence::SequenceDescriptor;
+use sql_catalog::descriptor::statistics_object::StatisticsObject;
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
 use sql_catalog::descriptor::view::{ViewDescriptor, ViewName};
 use sql_catalog::descriptor::{
@@ -185,6 +186,16 @@ impl Rewriter {
                 owner,
             }) => self.each(owner.as_mut().map(|owner| &mut owner.table.0)),
             DescriptorKind::View(view) | DescriptorKind::MaterializedView(view) => self.view(view),
+            DescriptorKind::Statistics(StatisticsObject {
+                table: TableId(table),
+                columns: _,
+                expressions,
+                kinds: _,
+                target: _,
+            }) => {
+                self.id(table);
+                self.sql(expressions);
+            }
             DescriptorKind::Type(ty) => *ty = self.user_type(*ty)?,
             DescriptorKind::Routines(all) => {
                 all.iter_mut().try_for_each(|routine| self.routine(routine))?;

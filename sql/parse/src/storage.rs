@@ -66,20 +66,3 @@ pub(crate) fn check_tablespace(name: &str) -> SqlResult<()> {
     }
     Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("tablespace \"{name}\" does not exist")))
 }
-
-/// Refuses `WITH (oids)`. The other storage parameters do not change what a table contains.
-pub(crate) fn check_parameters(statement: &Statement) -> SqlResult<()> {
-    let Statement::CreateTable(create) = statement else { return Ok(()) };
-    let CreateTableOptions::With(options) = &create.table_options else { return Ok(()) };
-    let asks_for_oids = |option: &SqlOption| match option {
-        SqlOption::KeyValue { key, value } if fold(key) == "oids" => {
-            !matches!(value.to_string().to_lowercase().trim_matches('\''), "false" | "off" | "0")
-        }
-        _ => false,
-    };
-    if options.iter().any(asks_for_oids) {
-        let text = "tables declared WITH OIDS are not supported";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
-    }
-    Ok(())
-}

@@ -8,6 +8,7 @@ mod logins;
 mod policy;
 mod rights;
 mod routine;
+mod statistics_object;
 mod trigger;
 mod types;
 mod view;
@@ -143,6 +144,9 @@ struct Table {
     /// Since version 18.
     #[prost(message, optional, tag = "140")]
     row_security: Option<policy::StoredRowSecurity>,
+    /// Since version 22: it is a statistics object.
+    #[prost(message, optional, tag = "260")]
+    statistics: Option<statistics_object::StoredStatistics>,
 }
 
 /// A stored foreign key.
@@ -347,6 +351,7 @@ const TYPE: u32 = 3;
 const ROUTINES: u32 = 6;
 const COLLATION: u32 = 7;
 const EXTENSION: u32 = 8;
+const STATISTICS: u32 = 9;
 
 /// The counter of ids.
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -479,6 +484,7 @@ pub(crate) fn encode_table(table: &TableDescriptor) -> Bytes {
         building: table.building.iter().map(encode_index).collect(),
         is_bound: !table.is_unbound,
         row_security: policy::encode(&table.row_security),
+        statistics: table.statistics_object().map(|(_, it)| statistics_object::encode(it)),
         options: encode_options(&table.options),
         clustered_index: table.clustered_index,
         replica_identity: table.replica_identity.map(u32::from),
@@ -516,6 +522,7 @@ pub(crate) fn encode_object(object: Object) -> Bytes {
         ObjectKind::Routines => ROUTINES,
         ObjectKind::Collation => COLLATION,
         ObjectKind::Extension => EXTENSION,
+        ObjectKind::Statistics => STATISTICS,
     };
     encode(&NameRecord { oid: object.oid, table: object.table.0, kind })
 }
@@ -534,6 +541,7 @@ pub(crate) fn decode_object(bytes: &[u8]) -> SqlResult<Object> {
         ROUTINES => ObjectKind::Routines,
         COLLATION => ObjectKind::Collation,
         EXTENSION => ObjectKind::Extension,
+        STATISTICS => ObjectKind::Statistics,
         _ => return Err(corrupted("an unknown object kind")),
     };
     Ok(Object { kind, oid, table: TableId(table) })
@@ -714,6 +722,8 @@ pub fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
         } else if let Some(name) = table.extension {
             let extension = Extension::named(&name);
             DescriptorKind::Extension(extension.ok_or_else(|| corrupted("an unknown extension"))?)
+        } else if let Some(object) = table.statistics {
+            DescriptorKind::Statistics(statistics_object::decode(object))
         } else if let Some(sequence) = table.sequence {
             DescriptorKind::Sequence(decode_sequence(sequence)?)
         } else if let Some(ty) = made {

@@ -35,6 +35,7 @@ fn links_of(table: &TableDescriptor) -> BTreeSet<Bytes> {
         types.map(|object| object.descriptor).chain(relations.into_iter().map(TableId))
     });
     let viewed = names.map(|name| name.table).chain(mentioned);
+    let viewed = viewed.chain(table.statistics_object().map(|(_, object)| object.table));
     let viewed = viewed.map(|id| keys::viewed(table.database, id, table.id));
     // A view's column types follow from its query.
     let own = table.columns.iter().filter(|_| table.view().is_none()).map(|column| column.ty);
@@ -88,7 +89,7 @@ pub async fn users(
 }
 
 /// Returns a relation's dependents: views that read it, functions and tables that use its row type,
-/// and tables whose definitions name it.
+/// tables whose definitions name it, and its statistics objects.
 pub async fn views(txn: &mut Txn, table: QualifiedTableId) -> SqlResult<Vec<TableId>> {
     let links = scan(txn, keys::all_viewed(table.database, table.id)).await?;
     Ok(links.iter().filter_map(|link| keys::viewed_in(link)).collect())

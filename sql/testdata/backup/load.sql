@@ -75,3 +75,5 @@ CREATE EXTENSION vector;
 CREATE TABLE extended (name citext PRIMARY KEY, labels app.hstore DEFAULT 'a=>1', place vector(2),
     words tsvector GENERATED ALWAYS AS (to_tsvector('english', name)) STORED);
 INSERT INTO extended (name, place) VALUES ('Walruses', '[1,2]');
+CREATE STATISTICS app.related (mcv) ON customer, app.twice(customer) FROM purchase;
+COMMENT ON STATISTICS app.related IS 'a statistics object';

@@ -32,3 +32,4 @@ SELECT oid, pg_get_userbyid(lomowner), lomacl, md5(lo_get(oid)), obj_description
 SELECT (SELECT span FROM searched WHERE tags @> '{3}'), (SELECT span FROM searched WHERE kinds @> '{searched}'),
     (SELECT tags FROM searched WHERE span @> 20);
 SELECT *, app.akeys(labels), place <-> '[1,0]'::vector FROM extended WHERE name = 'WALRUSES';
+SELECT pg_get_statisticsobjdef(oid), obj_description(oid, 'pg_statistic_ext') FROM pg_statistic_ext;

@@ -1,40 +1,213 @@
-//! CREATE, ALTER and DROP STATISTICS. They only tune PostgreSQL's planner, so Meridian skips them
-//! with a notice and lets the migration continue.
+//! CREATE, ALTER and DROP STATISTICS.
 
-use sql_parse::{AlterStatistics, CreateStatistics, DropStatistics};
+use sql_catalog::descriptor::statistics_object::{KINDS, StatisticsObject, descriptor_name};
+use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
+use sql_parse::{AlterStatistics, AlterStatisticsAction, CreateStatistics, DropStatistics, Name};
+use sql_planner::bind::Usage;
 use sql_statement::context::undefined;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::version::Gate;
 
-use crate::changer::{Done, Run, SchemaChanger};
-use crate::errors::notice;
+use crate::access::owner;
+use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::definition;
+use crate::errors::{not_supported_for, notice, undefined_object};
+use crate::object_address::ObjectAddress;
+use crate::table::statistics_object;
 
-fn skipped(command: &'static str) -> Done {
-    let text = format!("{command} has no effect: Meridian keeps no extended statistics");
-    (command.into(), vec![notice(text)])
+const MAX_PARTS: usize = 8;
+const MAX_TARGET: i32 = 10_000;
+
+/// Skips a statement until all nodes can read statistics objects, as the previous release does.
+fn skipped(changer: &SchemaChanger<'_>, command: &'static str) -> Option<Done> {
+    let text = format!("{command} has no effect until the cluster's upgrade is finalized");
+    let is_active = changer.cx.open.txn.version().is_active(Gate::StatisticsObjects);
+    (!is_active).then(|| (command.into(), vec![notice(text)]))
+}
+
+/// Looks a statistics object up. Fails with 42704 if it is missing.
+pub(super) async fn find(changer: &mut SchemaChanger<'_>, name: &Name) -> SqlResult<Table> {
+    name.within(changer.cx.session.database)?;
+    for schema in changer.cx.schemas_for(name).await? {
+        let open = &mut *changer.cx.open;
+        let found =
+            open.catalog.table(&mut open.txn, &schema, &descriptor_name(&name.name)).await?;
+        if let Some(found) = found {
+            return Ok(found);
+        }
+    }
+    let schema = name.schema.as_ref().map(|schema| format!("{schema}.")).unwrap_or_default();
+    Err(undefined_object(format!("statistics object \"{schema}{}\" does not exist", name.name)))
+}
+
+/// Like [`find`]. With `if_exists`, a missing object gives a notice instead.
+async fn find_or_skip(
+    changer: &mut SchemaChanger<'_>,
+    name: &Name,
+    if_exists: bool,
+    notices: &mut Vec<SqlError>,
+) -> SqlResult<Option<Table>> {
+    match find(changer, name).await {
+        Err(error) if if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
+            notices.push(notice(format!("{}, skipping", error.message)));
+            Ok(None)
+        }
+        found => found.map(Some),
+    }
+}
+
+/// Validates and binds a new definition.
+async fn define(
+    changer: &mut SchemaChanger<'_>,
+    create: &CreateStatistics,
+    table: &Table,
+) -> SqlResult<StatisticsObject> {
+    let refuse = |state, text: &str| Err(SqlError::new(state, text));
+    let count = create.columns.len() + create.expressions.len();
+    if count > MAX_PARTS {
+        let text = format!("cannot have more than {MAX_PARTS} columns in statistics");
+        return refuse(SqlState::TOO_MANY_COLUMNS, &text);
+    }
+    let visible = table.columns.iter().filter(|column| !column.hidden);
+    let mut columns: Vec<String> = visible.map(|column| column.name.clone()).collect();
+    if let Some(name) = create.columns.iter().find(|name| !columns.contains(name)) {
+        return refuse(SqlState::UNDEFINED_COLUMN, &format!("column \"{name}\" does not exist"));
+    }
+    columns.retain(|name| create.columns.contains(name));
+    let mut expressions = Vec::new();
+    for text in &create.expressions {
+        let bound = definition::expression(changer, text, Usage::Index(table)).await?;
+        if expressions.contains(&bound) {
+            return refuse(
+                SqlState::DUPLICATE_COLUMN,
+                "duplicate expression in statistics definition",
+            );
+        }
+        expressions.push(bound);
+    }
+    if count == 1 && !expressions.is_empty() && !create.kinds.is_empty() {
+        let text = "when building statistics on a single expression, statistics kinds may not be specified";
+        return refuse(SqlState::FEATURE_NOT_SUPPORTED, text);
+    }
+    if let Some(kind) = create.kinds.iter().find(|kind| KINDS.iter().all(|it| it.0 != *kind)) {
+        return refuse(SqlState::SYNTAX_ERROR, &format!("unrecognized statistics kind \"{kind}\""));
+    }
+    if count == 1 && expressions.is_empty() {
+        let text = "extended statistics require at least 2 columns";
+        return refuse(SqlState::INVALID_OBJECT_DEFINITION, text);
+    }
+    if columns.len() < create.columns.len() {
+        return refuse(
+            SqlState::DUPLICATE_COLUMN,
+            "duplicate column name in statistics definition",
+        );
+    }
+    let is_wanted =
+        |kind: &str| create.kinds.is_empty() || create.kinds.iter().any(|it| it == kind);
+    let kinds = KINDS.iter().filter(|(kind, _)| count > 1 && is_wanted(kind));
+    let kinds = kinds.map(|(_, letter)| letter).collect();
+    Ok(StatisticsObject { table: table.id, columns, expressions, kinds, target: -1 })
 }
 
 impl Run for CreateStatistics {
     const NAME: &str = "CREATE STATISTICS";
 
     async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        let table = changer.cx.find_table(&self.0).await?.ok_or_else(|| undefined(&self.0))?;
+        let table = changer.cx.find_table(&self.table).await?;
+        let table = table.ok_or_else(|| undefined(&self.table))?;
         changer.cx.check_owns(&table)?;
-        Ok(skipped(Self::NAME))
+        if let Some(done) = skipped(changer, Self::NAME) {
+            return Ok(done);
+        }
+        if !table.is_stored() {
+            let text = format!("cannot define statistics for relation \"{}\"", table.name);
+            return Err(not_supported_for(&table, text));
+        }
+        let schema = match &self.name {
+            // The object must vanish with a temporary table, even if the node dies.
+            Some(name) if !table.is_temporary() => changer.target_schema(name).await?,
+            _ => {
+                changer.cx.check_may_create(&table.schema).await?;
+                table.schema.clone()
+            }
+        };
+        let name = self.name.as_ref().map(|name| name.name.as_str());
+        if let Some(name) = name
+            && changer.is_named(&schema, &descriptor_name(name)).await?
+        {
+            let text = format!("statistics object \"{name}\" already exists");
+            return match self.if_not_exists {
+                true => Ok((Self::NAME.into(), vec![notice(format!("{text}, skipping"))])),
+                false => Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text)),
+            };
+        }
+        let object = Box::pin(define(changer, self, &table)).await?;
+        statistics_object::create(changer, &table, (&schema, name), object).await?;
+        Ok((Self::NAME.into(), Vec::new()))
     }
 }
 
 impl Run for AlterStatistics {
     const NAME: &str = "ALTER STATISTICS";
 
-    async fn run(&self, _: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        Ok(skipped(Self::NAME))
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        if let Some(done) = skipped(changer, Self::NAME) {
+            return Ok(done);
+        }
+        let mut notices = Vec::new();
+        let found = find_or_skip(changer, &self.name, self.if_exists, &mut notices).await?;
+        let Some(found) = found else { return Ok((Self::NAME.into(), notices)) };
+        let old = changer.cx.begin_change(found.id).await?;
+        let mut new = (*old).clone();
+        match &self.action {
+            AlterStatisticsAction::Owner(role) => owner::give_to(changer, old.id, role).await?,
+            AlterStatisticsAction::Rename(name) => {
+                changer.cx.check_may_create(&old.schema).await?;
+                check_free(changer, &old.schema, name).await?;
+                changer.put_table(&old, TableDescriptor { name: descriptor_name(name), ..new })?;
+            }
+            AlterStatisticsAction::SetSchema(schema) => {
+                if *schema != old.schema {
+                    check_free(changer, schema, &self.name.name).await?;
+                }
+                changer.set_schema(&old, schema).await?;
+            }
+            AlterStatisticsAction::SetTarget(target) => {
+                if *target > MAX_TARGET {
+                    let text = format!("lowering statistics target to {MAX_TARGET}");
+                    notices.push(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+                }
+                if let DescriptorKind::Statistics(object) = &mut new.kind {
+                    object.target = MAX_TARGET.min(*target);
+                }
+                changer.put_table(&old, new)?;
+            }
+        }
+        Ok((Self::NAME.into(), notices))
     }
+}
+
+async fn check_free(changer: &mut SchemaChanger<'_>, schema: &str, name: &str) -> SqlResult<()> {
+    if !changer.is_named(schema, &descriptor_name(name)).await? {
+        return Ok(());
+    }
+    let text = format!("statistics object \"{name}\" already exists in schema \"{schema}\"");
+    Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text))
 }
 
 impl Run for DropStatistics {
     const NAME: &str = "DROP STATISTICS";
 
-    async fn run(&self, _: &mut SchemaChanger<'_>) -> SqlResult<Done> {
-        Ok(skipped(Self::NAME))
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        if let Some(done) = skipped(changer, Self::NAME) {
+            return Ok(done);
+        }
+        let (mut doomed, mut notices) = (Vec::new(), Vec::new());
+        for name in &self.0.names {
+            let found = find_or_skip(changer, name, self.0.if_exists, &mut notices).await?;
+            doomed.extend(found.map(ObjectAddress::Relation));
+        }
+        notices.extend(changer.drop_all(doomed, self.0.cascade).await?);
+        Ok((Self::NAME.into(), notices))
     }
 }

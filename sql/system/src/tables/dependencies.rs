@@ -2,6 +2,7 @@
 
 use sql_catalog::descriptor::definition::{Site, map_oid_constants, references};
 use sql_catalog::descriptor::policy::PG_POLICY;
+use sql_catalog::descriptor::statistics_object::PG_STATISTIC_EXT;
 use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{check_oid, default_oid, row_type, rule_oid};
@@ -10,6 +11,7 @@ use sql_values::types::{Datum, SqlType, UserType};
 
 use super::extensions::{PG_EXTENSION, members};
 use super::relations::{named_indexes, shown_default};
+use super::statistics_objects::column_numbers;
 use super::{Builder, letter, oids};
 
 const PG_TRIGGER: u32 = 2_620;
@@ -86,6 +88,17 @@ pub(super) fn dependencies(
     ctx: &EvalContext<'_>,
 ) -> SqlResult<()> {
     structural_dependencies(rows, table);
+    if let Some((_, object)) = table.statistics_object()
+        && let Some(described) = ctx.catalog.table_by_id(object.table)?
+    {
+        let own = (PG_STATISTIC_EXT, table.id.0, 0);
+        let schema = rows.schemas.get(&table.schema).copied().unwrap_or_default();
+        depends(rows, own, (oids::PG_NAMESPACE, schema, 0), 'n');
+        let whole = object.columns.is_empty().then_some(0);
+        for column in column_numbers(object, &described).into_iter().chain(whole) {
+            depends(rows, own, (oids::PG_CLASS, described.id.0, i32::from(column)), 'a');
+        }
+    }
     for (site, text) in table.definitions() {
         let Some(own) = owner_of(table, site) else { continue };
         for object in references(text) {
@@ -141,6 +154,7 @@ fn owner_of(table: &TableDescriptor, site: Site) -> Option<ObjectAddress> {
         Site::Policy(at, _) => (PG_POLICY, table.row_security.policies[at].oid),
         Site::Trigger(at) => (PG_TRIGGER, table.triggers[at].oid),
         Site::PartitionKey(_) => (oids::PG_CLASS, table.id.0),
+        Site::Statistics(_) => (PG_STATISTIC_EXT, table.id.0),
         Site::View => (oids::PG_REWRITE, rule_oid(table)),
         Site::DomainDefault => (oids::PG_TYPE, table.id.0),
         Site::DomainCheck(at) => match table.user_type()? {
