@@ -52,6 +52,10 @@ pub trait CatalogView: Send + Sync {
     fn has_routines(&self, _schema: Option<&str>, _name: &str) -> bool {
         false
     }
+    /// Returns the schemas whose functions hide built-in ones with the same argument types.
+    fn schemas_before_built_ins(&self) -> Vec<&str> {
+        Vec::new()
+    }
     /// Looks up an installed extension in a schema or along the search path.
     fn extension(
         &self,
@@ -156,6 +160,10 @@ pub trait CatalogView: Send + Sync {
     fn comment(&self, oid: u32, column: u16) -> Option<String> {
         let _ = (oid, column);
         None
+    }
+    /// Like [`Self::comment`], but only if the object is in the catalog with the OID `class`.
+    fn comment_in(&self, _class: u32, oid: u32, column: u16) -> Option<String> {
+        self.comment(oid, column)
     }
     /// Returns all comments as (catalog OID, object OID, column, text).
     fn comments(&self) -> Vec<(u32, u32, u16, String)> {

@@ -3,6 +3,7 @@
 //! [`sql_catalog::descriptor::definition`] describes the stored form. Descriptors older than
 //! version 17 hold unbound text, which readers still accept; [`upgrade`] binds it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{ObjectRef, Site, map_references, type_reference};
@@ -10,9 +11,12 @@ use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::function::ParamType;
+use sql_catalog::system;
+use sql_parse::{AlterAction, ColumnSpec, ConstraintKind, ConstraintSpec};
 use sql_planner::bind::{self, BoundDefinition, ConstantMode, Usage};
+use sql_schema::links;
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::{SqlType, TextFormat, UserType};
+use sql_values::types::{CompositeType, Field, SqlType, TextFormat, UserType};
 
 use crate::changer::{SchemaChanger, Table};
 use crate::{rows, type_users, zone};
@@ -51,6 +55,24 @@ pub(crate) async fn expression(
 ) -> SqlResult<String> {
     let text = sql_parse::with_type_names(sql_parse::without_parentheses(text))?;
     Ok(bind_new(changer, &text, usage).await?.text)
+}
+
+/// Marks the expressions that a new table takes from `sources`, which are bound already.
+pub(crate) fn mark_copies(
+    sources: &[Table],
+    columns: &mut [ColumnSpec],
+    constraints: &mut [ConstraintSpec],
+) {
+    let stored: BTreeSet<&str> =
+        sources.iter().flat_map(|source| source.definitions()).map(|(_, text)| text).collect();
+    let checks = constraints.iter_mut().filter_map(|constraint| match &mut constraint.kind {
+        ConstraintKind::Check { expr, .. } => Some(expr),
+        _ => None,
+    });
+    let values = columns.iter_mut().flat_map(|it| it.default.iter_mut().chain(&mut it.computed));
+    for text in values.chain(checks).filter(|text| stored.contains(text.as_str())) {
+        *text = sql_parse::as_copied(text);
+    }
 }
 
 /// Returns the columns that a stored expression names, even those that evaluating it ignores.
@@ -154,6 +176,13 @@ fn bind_at(
         Site::Check(_) => Usage::Check(table),
         Site::Trigger(_) => Usage::Trigger(table),
         Site::PartitionKey(_) => Usage::Index(table),
+        Site::Statistics(_) => {
+            let described =
+                table.statistics_object().map(|(_, it)| env.catalog.table_by_id(it.table));
+            view =
+                described.transpose()?.flatten().ok_or_else(|| SqlError::internal("no table"))?;
+            Usage::Index(&view)
+        }
         Site::View => Usage::View(table),
         Site::DomainDefault => Usage::Default(over()),
         Site::DomainCheck(_) => Usage::Domain(over()),
@@ -306,15 +335,84 @@ pub(crate) async fn convert_to(
     word: &str,
 ) -> SqlResult<()> {
     upgrade_users(changer, word).await?;
+    let users = mentioning(changer, word).await?;
+    convert(changer, &users, new).await
+}
+
+async fn convert(changer: &mut SchemaChanger<'_>, users: &[Table], new: UserType) -> SqlResult<()> {
     // Bind all before storing any: a converted domain or view does not bind with the old type.
     let mut converted = Vec::new();
-    for table in mentioning(changer, word).await? {
-        converted.push(rebind(changer, &table, Some(new)).await?);
+    for table in users {
+        converted.push(rebind(changer, table, Some(new)).await?);
     }
     for new in converted.iter().filter(|new| new.differs) {
         store(changer, &new.table).await?;
     }
     Ok(())
+}
+
+/// Converts the definitions that use a table's row type, before `action` changes its columns.
+pub(crate) async fn convert_rows(
+    changer: &mut SchemaChanger<'_>,
+    table: &Table,
+    action: &AlterAction,
+) -> SqlResult<()> {
+    use AlterAction::{AddColumn, DropColumn, RenameColumn};
+    if !matches!(action, AddColumn { .. } | DropColumn { .. } | RenameColumn { .. }) {
+        return Ok(());
+    }
+    let SqlType::Composite(old) = system::type_of_rows(table)? else { return Ok(()) };
+    let mut fields = old.fields.to_vec();
+    let at = |name: &str| old.fields.iter().position(|field| field.name == name);
+    let (changed, name) = match action {
+        AddColumn { column, .. } if at(&column.name).is_none() => {
+            // Only the name and position of the new field matter.
+            fields.push(Field { name: "".into(), ty: SqlType::Text });
+            (Some(fields.len() - 1), column.name.as_str())
+        }
+        DropColumn { name, .. } => (at(name), ""),
+        RenameColumn { from, to } => (at(from), to.as_str()),
+        _ => return Ok(()),
+    };
+    let Some(changed) = changed else { return Ok(()) };
+    fields[changed].name = name.to_owned().into();
+    let mut users = users_of_rows(changer, table).await?;
+    // `bodies::follow_rename` rewrites the bodies of functions.
+    let is_rename = matches!(action, RenameColumn { .. });
+    users.retain(|user| !(user.is_unbound || is_rename && !user.routines().is_empty()));
+    if users.is_empty() {
+        return Ok(());
+    }
+    let new = CompositeType { fields: fields.into(), ..old.clone() }.kept()?;
+    convert(changer, &users, UserType::Composite(new)).await
+}
+
+/// Returns the other descriptors whose definitions may hold a value of a table's row type.
+async fn users_of_rows(changer: &mut SchemaChanger<'_>, table: &Table) -> SqlResult<Vec<Table>> {
+    let oid = system::row_type(table);
+    let (mut pending, mut users) = (vec![table.clone()], BTreeMap::new());
+    while let Some(source) = pending.pop() {
+        let mut found = Vec::new();
+        if source.routines().is_empty() {
+            let open = &mut *changer.cx.open;
+            for id in links::views(&mut open.txn, source.place()).await? {
+                found.extend(open.catalog.table_by_id(&mut open.txn, id).await?);
+            }
+        } else {
+            // Calls have no links.
+            found = mentioning(changer, &ObjectRef::to(source.id).qualifier()).await?;
+        }
+        for user in found.into_iter().filter(|user| user.id != table.id) {
+            let columns = user.columns.iter().map(|column| column.ty);
+            let mut types =
+                user.routines().iter().flat_map(RoutineDescriptor::types).chain(columns);
+            if types.any(|ty| ty.holds(oid)) && !users.contains_key(&user.id) {
+                pending.push(user.clone());
+            }
+            users.insert(user.id, user.clone());
+        }
+    }
+    Ok(users.into_values().collect())
 }
 
 /// Updates references to a renamed object, so that equal expressions keep equal texts. Views and

@@ -4,7 +4,9 @@
 //! evaluates a call with side effects, and every operator above it, must not work ahead: a LIMIT,
 //! an EXISTS or a cursor may never request the next row. Operators below keep their batches.
 
-use sql_plan::{Effects, Expr, Node, Plan};
+use sql_catalog::descriptor::trigger::Timing;
+use sql_catalog::function::{Body, Volatility};
+use sql_plan::{Effects, Expr, Node, Plan, node};
 
 /// The side effects that constrain the execution of one statement.
 #[derive(Clone, Copy)]
@@ -20,6 +22,7 @@ impl BatchPolicy {
         // A bulk insert into a serial column consumes every row, so it keeps its batches.
         let is_bulk_insert = effects == Effects::Sequence
             && plan.root.is_modification()
+            && !observes_session(&plan.root)
             && !nodes().any(|node| node.contains(&|node| matches!(node, Node::Limit(_))));
         if is_bulk_insert { BatchPolicy::BATCHES } else { BatchPolicy(effects) }
     }
@@ -42,8 +45,38 @@ impl BatchPolicy {
         input.effects()
     }
 
+    /// True if a write must finish each row before it reads the next from `input`.
+    pub(crate) fn writes_singly(self, write: &Node, input: &Node) -> bool {
+        match self.effects_of(input) {
+            Effects::None => false,
+            Effects::Sequence | Effects::Session => observes_session(write),
+            // A volatile function sees the rows that the statement wrote before the call.
+            Effects::Tables => true,
+        }
+    }
+
     /// True if no row may be read from `input` before it is requested.
     pub(crate) fn reads_singly(self, input: &Node) -> bool {
         self.effects_of(input) > Effects::None
     }
+}
+
+/// True if an INSERT or MERGE runs code for each row that can see what its input did to the
+/// session, such as `currval` in RETURNING or in a BEFORE trigger.
+fn observes_session(write: &Node) -> bool {
+    let (Node::Insert(node::Insert { table, leaves, .. })
+    | Node::Merge(node::Merge { table, leaves, .. })) = write
+    else {
+        return false;
+    };
+    let leaves = leaves.iter().flat_map(|leaves| &leaves.all).map(|leaf| &leaf.table);
+    let mut triggers = [table].into_iter().chain(leaves).flat_map(|table| &table.triggers);
+    let mut found = triggers.any(|trigger| trigger.is_row && trigger.timing != Timing::After);
+    let mut observes = |part: &Expr| {
+        matches!(part, Expr::Call { function, .. } if function.name == "current_setting"
+            || matches!(function.body, Body::UserFunction(_))
+                && function.volatility != Volatility::Immutable)
+    };
+    write.exprs(&mut |expr| found = found || expr.has_effects() || expr.any(&mut observes));
+    found
 }

@@ -70,6 +70,16 @@ fn key_of(table: &TableDescriptor, row: &[Datum], columns: &[ColumnId]) -> Box<[
     columns.iter().map(|id| value(id).unwrap_or(Datum::Null)).collect()
 }
 
+/// Returns whether a referenced key is identical after an update. `-0` equals `0`, but differs.
+fn is_unchanged(before: &[Datum], after: Option<&[Datum]>) -> bool {
+    let is_identical = |pair: (&Datum, &Datum)| match pair {
+        (Datum::Float4(old), Datum::Float4(new)) => old.to_bits() == new.to_bits(),
+        (Datum::Float8(old), Datum::Float8(new)) => old.to_bits() == new.to_bits(),
+        (old, new) => old == new,
+    };
+    after.is_some_and(|after| before.iter().zip(after).all(is_identical))
+}
+
 /// A row or statement trigger queued for the end of the statement.
 #[derive(Debug, PartialEq)]
 pub struct QueuedTrigger {
@@ -293,7 +303,7 @@ impl ChangeLog {
             let before = key_of(from, old, &reference.columns);
             let there = to.references.iter().find(|other| other.oid == reference.oid);
             let after = there.map(|there| key_of(to, new, &there.columns));
-            if before.iter().any(Datum::is_null) || after.as_ref() == Some(&before) {
+            if before.iter().any(Datum::is_null) || is_unchanged(&before, after.as_deref()) {
                 continue;
             }
             let concern = AffectedConstraint {
@@ -321,7 +331,7 @@ impl ChangeLog {
             let Some(before) = old.map(|row| key_of(row, &reference.columns)) else { break };
             let after = new.map(|row| key_of(row, &reference.columns));
             // A key that contains NULL cannot be referenced.
-            if before.iter().any(Datum::is_null) || after.as_ref() == Some(&before) {
+            if before.iter().any(Datum::is_null) || is_unchanged(&before, after.as_deref()) {
                 continue;
             }
             let concern = AffectedConstraint {

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::sync::LazyLock;
 
 use sql_catalog::function::Kernel::{Equal, Greater, GreaterEqual, Less, LessEqual, NotEqual};
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Comparison, Datum, Named, SqlType, TypeId, datetime};
 
 use super::signature::*;
@@ -24,6 +24,35 @@ impl Order for Plain {
             [a, b] => Ok(a.compare(b)),
             _ => Ok(Ordering::Equal),
         }
+    }
+}
+
+/// Compares rows, whose types the binder does not match. As in PostgreSQL, a mismatch is an error
+/// only if the earlier fields are equal.
+struct Fields;
+
+impl Order for Fields {
+    fn order(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Ordering> {
+        let [Datum::Record(left), Datum::Record(right)] = args else {
+            return Plain::order(ctx, args);
+        };
+        let mismatch = |text: String| Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
+        for (at, (a, b)) in left.iter().zip(right.iter()).enumerate() {
+            if std::mem::discriminant(a) != std::mem::discriminant(b)
+                && !(a.is_null() || b.is_null())
+                && let (one, other) = (a.natural_type(), b.natural_type())
+                && one.category() != other.category()
+            {
+                let (one, other, number) = (one.name(), other.name(), at + 1);
+                return mismatch(format!(
+                    "cannot compare dissimilar column types {one} and {other} at record column {number}"
+                ));
+            }
+            if a.compare(b).is_ne() {
+                break;
+            }
+        }
+        Plain::order(ctx, args)
     }
 }
 
@@ -358,12 +387,12 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2530, "timestamptz_gt_timestamp", &[TIMESTAMPTZ, TIMESTAMP], BOOL, gt::<Zoned>).stable(),
     scalar(2531, "timestamptz_ge_timestamp", &[TIMESTAMPTZ, TIMESTAMP], BOOL, ge::<Zoned>).stable(),
     scalar(2532, "timestamptz_ne_timestamp", &[TIMESTAMPTZ, TIMESTAMP], BOOL, ne::<Zoned>).stable(),
-    scalar(2981, "record_eq", &[RECORD, RECORD], BOOL, eq::<Plain>),
-    scalar(2982, "record_ne", &[RECORD, RECORD], BOOL, ne::<Plain>),
-    scalar(2983, "record_lt", &[RECORD, RECORD], BOOL, lt::<Plain>),
-    scalar(2984, "record_gt", &[RECORD, RECORD], BOOL, gt::<Plain>),
-    scalar(2985, "record_le", &[RECORD, RECORD], BOOL, le::<Plain>),
-    scalar(2986, "record_ge", &[RECORD, RECORD], BOOL, ge::<Plain>),
+    scalar(2981, "record_eq", &[RECORD, RECORD], BOOL, eq::<Fields>),
+    scalar(2982, "record_ne", &[RECORD, RECORD], BOOL, ne::<Fields>),
+    scalar(2983, "record_lt", &[RECORD, RECORD], BOOL, lt::<Fields>),
+    scalar(2984, "record_gt", &[RECORD, RECORD], BOOL, gt::<Fields>),
+    scalar(2985, "record_le", &[RECORD, RECORD], BOOL, le::<Fields>),
+    scalar(2986, "record_ge", &[RECORD, RECORD], BOOL, ge::<Fields>),
 ];
 
 /// Argument types of each type's comparison functions.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::policy::restricts;
 use sql_catalog::descriptor::roles::role_of_name;
 use sql_catalog::descriptor::trigger::Event;
@@ -12,7 +13,7 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::types::Datum;
 
 use super::signature::*;
-use super::system::{always_null, relation, table_of_text};
+use super::system::{relation, table_of_text};
 use super::{EvalContext, Function};
 
 fn tablespace_location(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
@@ -76,17 +77,35 @@ fn is_column_updatable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum
     })))
 }
 
+/// Answers whether a method has a property, as PostgreSQL's method of that name does.
+fn has_property(method: IndexMethod, property: &str) -> Option<bool> {
+    use IndexMethod::{Bloom, Brin, Btree, Gin, Gist, Hash, Hnsw, Ivfflat, Spgist};
+    Some(match property {
+        "can_order" | "can_unique" | "orderable" | "search_array" => method == Btree,
+        "can_multi_col" => matches!(method, Btree | Brin | Gin | Gist | Bloom),
+        "can_exclude" | "index_scan" => !matches!(method, Brin | Gin | Bloom),
+        "can_include" | "returnable" => matches!(method, Btree | Gist | Spgist),
+        "clusterable" => matches!(method, Btree | Gist),
+        "bitmap_scan" => !matches!(method, Hnsw | Ivfflat),
+        "backward_scan" => matches!(method, Btree | Hash),
+        "search_nulls" => matches!(method, Btree | Brin | Gist | Spgist),
+        _ => return None,
+    })
+}
+
 fn access_method_property(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let known = ["can_order", "can_unique", "can_multi_col", "can_exclude", "can_include"];
-    let is_known = known.contains(&text(args, 1)?.to_ascii_lowercase().as_str());
-    Ok(if is_known { Datum::Bool(true) } else { Datum::Null })
+    let (wanted, property) = (oid(args, 0)?, text(args, 1)?.to_ascii_lowercase());
+    let method = IndexMethod::ALL.into_iter().find(|method| method.oid() == wanted);
+    let method = method.filter(|_| property.starts_with("can_"));
+    Ok(method.and_then(|method| has_property(method, &property)).map_or(Datum::Null, Datum::Bool))
 }
 
 fn index_property(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let known = ["clusterable", "index_scan", "bitmap_scan", "backward_scan"];
-    let is_known = known.contains(&text(args, 1)?.to_ascii_lowercase().as_str());
-    let is_index = matches!(relation(ctx, oid(args, 0)?)?, Some((_, Some(_))));
-    Ok(if is_known && is_index { Datum::Bool(true) } else { Datum::Null })
+    let Some((table, Some(at))) = relation(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
+    let property = text(args, 1)?.to_ascii_lowercase();
+    let is_of_index = property == "clusterable" || property.ends_with("_scan");
+    let answer = has_property(table.indexes[at].method, &property).filter(|_| is_of_index);
+    Ok(answer.map_or(Datum::Null, Datum::Bool))
 }
 
 fn index_column_property(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -98,11 +117,18 @@ fn index_column_property(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Dat
     let nulls_first = nth.is_some_and(|nth| index.has_nulls_first(nth));
     let is_kept = nth.is_some_and(|nth| nth < index.declared().len() + index.include.len());
     Ok(match (property.as_str(), descending) {
+        ("asc" | "desc" | "nulls_first" | "nulls_last", Some(_))
+            if index.method != IndexMethod::Btree =>
+        {
+            Datum::Bool(false)
+        }
         ("asc", Some(down)) => Datum::Bool(!down),
         ("desc", Some(down)) => Datum::Bool(down),
         ("nulls_first", Some(_)) => Datum::Bool(nulls_first),
         ("nulls_last", Some(_)) => Datum::Bool(!nulls_first),
-        ("orderable" | "search_array" | "search_nulls", Some(_)) => Datum::Bool(true),
+        ("orderable" | "search_array" | "search_nulls" | "returnable", Some(_)) => {
+            Datum::Bool(has_property(index.method, &property) == Some(true))
+        }
         ("distance_orderable", Some(_)) => Datum::Bool(false),
         ("returnable", _) if is_kept => Datum::Bool(true),
         ("orderable" | "distance_orderable" | "search_array" | "search_nulls", None) if is_kept => {
@@ -114,8 +140,13 @@ fn index_column_property(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Dat
 
 fn replica_identity(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let table = ctx.catalog.table_by_id(TableId(oid(args, 0)?))?;
-    let primary = table.as_ref().and_then(|table| table.indexes.iter().find(|i| i.primary));
-    Ok(primary.map_or(Datum::Null, |index| Datum::Oid(index.oid)))
+    let Some(table) = table else { return Ok(Datum::Null) };
+    let found = table.indexes.iter().find(|index| match table.replica_identity {
+        None | Some('d') => index.primary,
+        Some('i') => table.replica_index == Some(index.oid),
+        Some(_) => false,
+    });
+    Ok(found.map_or(Datum::Null, |index| Datum::Oid(index.oid)))
 }
 
 fn row_security_active(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -139,10 +170,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2504, "pg_get_ruledef", &[OID, BOOL], TEXT, rule_definition).stable(),
     scalar(3298, "row_security_active", &[OID], BOOL, row_security_active).stable(),
     scalar(3299, "row_security_active", &[TEXT], BOOL, row_security_active).stable(),
-    scalar(3415, "pg_get_statisticsobjdef", &[OID], TEXT, always_null).stable(),
     scalar(3778, "pg_tablespace_location", &[OID], TEXT, tablespace_location).stable(),
     scalar(3842, "pg_relation_is_updatable", &[REGCLASS, BOOL], INT4, is_updatable).stable(),
     scalar(3843, "pg_column_is_updatable", &[REGCLASS, INT2, BOOL], BOOL, is_column_updatable).stable(),
     scalar(6120, "pg_get_replica_identity_index", &[REGCLASS], REGCLASS, replica_identity).stable(),
-    scalar(6173, "pg_get_statisticsobjdef_expressions", &[OID], TEXT_ARRAY, always_null).stable(),
 ];

@@ -10,9 +10,7 @@ use sql_values::types::{Datum, SqlType, UserType};
 use super::signature::{
     BOOL, INT4, OID, RECORD, TEXT, TEXT_ARRAY, boolean, function, oid, scalar, set, text,
 };
-use super::system::{
-    always_null, column_name, key_parts, qualified, relation, table_of_text, with_clause,
-};
+use super::system::{column_name, key_parts, qualified, relation, table_of_text, with_clause};
 use super::{EvalContext, Function, SetRows};
 
 fn set_config(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
@@ -203,5 +201,4 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2508, "pg_get_constraintdef", &[OID, BOOL], TEXT, get_constraintdef).stable(),
     set(2289, "pg_options_to_table", &[TEXT_ARRAY], RECORD, options_to_table, &["option_name", "option_value"]).columns(&[SqlType::Text, SqlType::Text]).stable(),
     scalar(3159, "pg_get_viewdef", &[OID, INT4], TEXT, get_viewdef).stable(),
-    scalar(6174, "pg_get_statisticsobjdef_columns", &[OID], TEXT, always_null).stable(),
 ];

@@ -34,7 +34,8 @@ pub(super) fn written_function(
 pub(super) fn routine_called(ctx: &EvalContext<'_>, group: &TableDescriptor) -> SqlResult<String> {
     let name = quoted_identifier(group.routine_name());
     let found = ctx.catalog.routines(None, group.routine_name())?;
-    Ok(match found.first().is_some_and(|first| first.id == group.id) {
+    let is_built_in = !ctx.functions.functions(group.routine_name()).is_empty();
+    Ok(match !is_built_in && found.first().is_some_and(|first| first.id == group.id) {
         true => name,
         false => format!("{}.{name}", quoted_identifier(&group.schema)),
     })
@@ -103,6 +104,10 @@ const XML_OID: u32 = 142;
 
 /// Resolves a type name to its oid, including table row types and arrays.
 pub(super) fn type_oid(ctx: &EvalContext<'_>, name: &str) -> SqlResult<Option<u32>> {
+    let bare = name.strip_prefix("pg_catalog.").unwrap_or(name).trim_matches('"');
+    if let Some(ty) = ParamType::named(bare) {
+        return Ok(Some(ty.oid()));
+    }
     match ctx.catalog.type_named(name) {
         Ok(ty) => return Ok(Some(ty.oid())),
         Err(error) if error.state == SqlState::UNDEFINED_OBJECT => {}

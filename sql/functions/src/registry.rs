@@ -29,6 +29,7 @@ static FAMILIES: &[&[Function]] = &[
     comparison::FUNCTIONS,
     datetime::FUNCTIONS,
     definition::FUNCTIONS,
+    crate::statistics_object::FUNCTIONS,
     describe::FUNCTIONS,
     encoding::FUNCTIONS,
     enumeration::FUNCTIONS,

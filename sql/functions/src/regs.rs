@@ -90,17 +90,17 @@ pub(super) fn oid_of(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResul
             let mut of_types =
                 of_types.filter(|io| io.name == name && takes(&mut io.args.iter().copied()));
             let built_in = known.next().map(|known| known.oid);
-            if let Some(oid) = built_in.or_else(|| of_types.next().map(|io| io.oid))
-                && schema.as_deref().is_none_or(|schema| schema == "pg_catalog")
-            {
-                return Ok(Some(oid));
-            }
-            let written = ctx.catalog.routines(schema.as_deref(), &name)?;
+            let built_in = built_in
+                .or_else(|| of_types.next().map(|io| io.oid))
+                .filter(|_| schema.as_deref().is_none_or(|schema| schema == "pg_catalog"));
+            let mut written = ctx.catalog.routines(schema.as_deref(), &name)?;
+            let earlier = ctx.catalog.schemas_before_built_ins();
+            written.retain(|group| built_in.is_none() || earlier.contains(&group.schema.as_str()));
             let mut all = written.iter().flat_map(|group| group.routines());
             let found = all.find(|own| takes(&mut own.inputs().map(|input| input.ty.oid())));
             let mut members = visible_members(ctx, schema.as_deref(), &name)?.iter();
             let member = members.find(|own| takes(&mut own.args.iter().map(|arg| arg.oid())));
-            Ok(found.map(|found| found.oid).or(member.map(|member| member.oid)))
+            Ok(found.map(|found| found.oid).or(built_in).or(member.map(|member| member.oid)))
         }
         SqlType::RegOper => {
             let Some(name) = operator_name(ctx, text)? else { return Ok(None) };

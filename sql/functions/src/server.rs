@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use sql_catalog::descriptor::TableId;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::keywords;
 use sql_values::types::{Datum, Network, SqlType};
 
@@ -23,6 +23,12 @@ fn host<const IS_CLIENT: bool>(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<
 
 fn port<const IS_CLIENT: bool>(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(end(ctx, IS_CLIENT).map_or(Datum::Null, |end| Datum::Int4(end.port().into())))
+}
+
+/// Fails as on a PostgreSQL server that is no standby.
+fn not_in_recovery(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is not in progress")
+        .hint("Recovery control functions can only be executed during recovery."))
 }
 
 /// Returns the node's start time, which is also when it loaded its configuration.
@@ -85,6 +91,7 @@ fn type_names(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(315, "pg_jit_available", &[], BOOL, always_false).volatile(),
     scalar(817, "current_query", &[], TEXT, query).volatile(),
+    scalar(1137, "pg_get_wal_replay_pause_state", &[], TEXT, not_in_recovery).volatile(),
     scalar(1349, "oidvectortypes", &[OIDVECTOR], TEXT, type_names).stable(),
     set(1686, "pg_get_keywords", &[], RECORD, words, &["word", "catcode", "barelabel", "catdesc", "baredesc"])
         .columns(&[SqlType::Text, SqlType::InternalChar, SqlType::Bool, SqlType::Text, SqlType::Text]).stable(),
@@ -97,6 +104,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2560, "pg_postmaster_start_time", &[], TIMESTAMPTZ, started).stable(),
     scalar(2621, "pg_reload_conf", &[], BOOL, reload_conf).volatile(),
     scalar(2999, "pg_relation_filenode", &[REGCLASS], OID, file_node).stable(),
+    scalar(3073, "pg_is_wal_replay_paused", &[], BOOL, not_in_recovery).volatile(),
     scalar(3163, "pg_trigger_depth", &[], INT4, trigger_depth).stable(),
     scalar(3800, "pg_current_logfile", &[], TEXT, always_null).volatile(),
     scalar(3820, "pg_last_wal_receive_lsn", &[], PG_LSN, always_null).volatile(),

@@ -6,6 +6,7 @@ use sql_catalog::descriptor::definition::is_call;
 use sql_catalog::descriptor::roles::name_of_role;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, Persistence, TableDescriptor, TableId};
+use sql_catalog::function::ParamType;
 use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
@@ -40,6 +41,15 @@ fn visible(ctx: &EvalContext<'_>, table: &TableDescriptor) -> SqlResult<bool> {
         false => ctx.catalog.table(None, &table.name)?,
     };
     Ok(found.is_some_and(|found| found.id == table.id))
+}
+
+fn index_is_visible(ctx: &EvalContext<'_>, index: &IndexDescriptor) -> SqlResult<bool> {
+    for schema in ctx.catalog.search_path() {
+        if let Some(owner) = ctx.catalog.owner_of_name(&schema, &index.name)? {
+            return Ok(owner.indexes.iter().any(|own| own.oid == index.oid));
+        }
+    }
+    Ok(false)
 }
 
 pub(super) fn qualified(
@@ -85,8 +95,12 @@ pub(super) fn reg_name(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResul
     }
 }
 
-/// Returns the name of a user-defined type, an extension's type, a row type, or an array of one.
+/// Returns the name of a polymorphic type, a user-defined type, an extension's type, a row type, or
+/// an array of one.
 fn row_type_name(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
+    if let Some(ty) = ParamType::with_oid(oid) {
+        return Ok(Some(ty.name()));
+    }
     if let (Some(extension), Some(ty)) = (Extension::of_oid(oid), SqlType::from_oid(oid)) {
         return ctx.catalog.member_called(Some(extension), &ty.name()).map(Some);
     }
@@ -195,26 +209,24 @@ pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResu
         }
         SqlType::RegProc => {
             let (schema, name) = split_name(ctx, bare)?;
-            match ctx.functions.functions(&name) {
-                [] => {
-                    let written = ctx.catalog.routines(schema.as_deref(), &name)?;
-                    let routines = written.iter().flat_map(|group| group.routines());
-                    let members = regs::visible_members(ctx, schema.as_deref(), &name)?.iter();
-                    let mut oids = routines.map(|own| own.oid).chain(members.map(|own| own.oid));
-                    match (oids.next(), oids.next()) {
-                        (Some(only), None) => Ok(Some(only)),
-                        (Some(_), Some(_)) => Err(SqlError::new(
-                            SqlState::AMBIGUOUS_FUNCTION,
-                            format!("more than one function named \"{bare}\""),
-                        )),
-                        (None, _) => Ok(io::named(&name)),
-                    }
-                }
-                [single] => Ok(Some(single.oid)),
-                _ => Err(SqlError::new(
+            let is_searched = schema.as_deref().is_none_or(|schema| schema == "pg_catalog");
+            let built_in = ctx.functions.functions(&name);
+            let written = ctx.catalog.routines(schema.as_deref(), &name)?;
+            let routines = written.iter().flat_map(|group| group.routines());
+            let members = match built_in {
+                [] => regs::visible_members(ctx, schema.as_deref(), &name)?,
+                // As in a call, any schema stands for that of an extension which is built in.
+                _ if is_searched || written.is_empty() => built_in,
+                _ => &[],
+            };
+            let mut oids = routines.map(|own| own.oid).chain(members.iter().map(|own| own.oid));
+            match (oids.next(), oids.next()) {
+                (Some(only), None) => Ok(Some(only)),
+                (Some(_), Some(_)) => Err(SqlError::new(
                     SqlState::AMBIGUOUS_FUNCTION,
                     format!("more than one function named \"{bare}\""),
                 )),
+                (None, _) => Ok(io::named(&name)),
             }
         }
         SqlType::RegNamespace => {
@@ -306,7 +318,8 @@ fn backend_pid(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
 
 fn table_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     match relation(ctx, oid(args, 0)?)? {
-        Some((table, _)) => visible(ctx, &table).map(Datum::Bool),
+        Some((table, None)) => visible(ctx, &table).map(Datum::Bool),
+        Some((table, Some(at))) => index_is_visible(ctx, &table.indexes[at]).map(Datum::Bool),
         None => Ok(Datum::Null),
     }
 }
@@ -326,23 +339,31 @@ fn type_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
     // A type is printed with its schema only if it is not visible.
     let name = row_type_name(ctx, oid)?;
-    Ok(name.map_or(Datum::Null, |name| Datum::Bool(!name.contains('.'))))
+    let is_bare = |name: String| !name.split('"').step_by(2).any(|bare| bare.contains('.'));
+    Ok(name.map_or(Datum::Null, |name| Datum::Bool(is_bare(name))))
 }
 
-/// A user-defined function is visible if it is the first with its signature on the search path.
+/// A function is visible if it is the first with its signature on the search path.
 fn function_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let oid = oid(args, 0)?;
-    let Some((group, _)) = written_function(ctx, oid)? else {
-        return Ok(ctx.functions.function(oid).map_or(Datum::Null, |_| Datum::Bool(true)));
-    };
     let takes = |routine: &RoutineDescriptor| -> Vec<u32> {
         routine.inputs().map(|input| input.ty.oid()).collect()
     };
-    let own = group.routine(oid).map(takes);
-    let searched = ctx.catalog.routines(None, group.routine_name())?;
+    let types = |function: &Function| Vec::from_iter(function.args.iter().map(|arg| arg.oid()));
+    let written = written_function(ctx, oid)?;
+    let (name, own) = match (&written, ctx.functions.function(oid)) {
+        (Some((group, _)), _) => (group.routine_name(), group.routine(oid).map(takes)),
+        (None, Some(function)) => (function.name, Some(types(function))),
+        (None, None) => return Ok(Datum::Null),
+    };
+    let mut built_in = ctx.functions.functions(name).iter();
+    let is_built_in = written.is_none() || built_in.any(|it| Some(types(it)) == own);
+    let earlier = ctx.catalog.schemas_before_built_ins();
+    let mut searched = ctx.catalog.routines(None, name)?;
+    searched.retain(|group| !is_built_in || earlier.contains(&group.schema.as_str()));
     let mut routines = searched.iter().flat_map(|group| group.routines());
     let first = routines.find(|routine| Some(takes(routine)) == own);
-    Ok(Datum::Bool(first.is_some_and(|first| first.oid == oid)))
+    Ok(Datum::Bool(first.map_or(written.is_none(), |first| first.oid == oid)))
 }
 
 fn operator_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -542,8 +563,9 @@ fn get_indexdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let show = |text: &str| ctx.catalog.shown_over(&table, text, pretty);
     if args.len() > 1 && int(args, 1)? != 0 {
         let nth = usize::try_from(int(args, 1)? - 1).ok();
-        let column = nth.and_then(|nth| index.declared().get(nth));
-        let part = column.map(|(id, _)| key_part(&table, *id, &show)).transpose()?;
+        let mut columns = index.declared().iter().map(|(id, _)| id).chain(&index.include);
+        let column = nth.and_then(|nth| columns.nth(nth));
+        let part = column.map(|id| key_part(&table, *id, &show)).transpose()?;
         return Ok(Datum::text(part.unwrap_or_default()));
     }
     shown_index_definition(ctx, &table, index, pretty).map(Datum::text)
@@ -608,15 +630,21 @@ fn obj_description(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         Some(Datum::Text(catalog)) if &**catalog == "pg_largeobject" => {
             at(system::LARGE_OBJECT_COMMENT)
         }
-        Some(_) => at(0),
+        Some(Datum::Text(catalog)) => system::table("pg_catalog", catalog)
+            .and_then(|catalog| ctx.catalog.comment_in(catalog.id.0, object, 0)),
+        Some(_) => None,
         None => at(0).or_else(|| at(system::KEY_COMMENT)),
     };
     Ok(comment.map_or(Datum::Null, Datum::text))
 }
 
 fn col_description(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let column = u16::try_from(int4(args, 1)?).unwrap_or(u16::MAX);
-    Ok(ctx.catalog.comment(oid(args, 0)?, column).map_or(Datum::Null, Datum::text))
+    const PG_CLASS: u32 = 1_259;
+    // The highest numbers hold other things than comments on columns.
+    let column = i16::try_from(int4(args, 1)?).ok().and_then(|column| u16::try_from(column).ok());
+    let object = oid(args, 0)?;
+    let comment = column.and_then(|column| ctx.catalog.comment_in(PG_CLASS, object, column));
+    Ok(comment.map_or(Datum::Null, Datum::text))
 }
 
 /// Functions about session and catalog, by oid.
@@ -651,7 +679,6 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2854, "pg_my_temp_schema", &[], OID, my_temp_schema).stable(),
     scalar(2855, "pg_is_other_temp_schema", &[OID], BOOL, is_other_temp_schema).stable(),
     scalar(3294, "current_setting", &[TEXT, BOOL], TEXT, current_setting).stable(),
-    scalar(3403, "pg_statistics_obj_is_visible", &[OID], BOOL, always_null).stable(),
     scalar(3432, "gen_random_uuid", &[], UUID, gen_random_uuid).volatile(),
     scalar(3493, "to_regtype", &[TEXT], REGTYPE, to_regtype).stable(),
     scalar(3494, "to_regproc", &[TEXT], REGPROC, to_regproc).stable(),

@@ -1,6 +1,7 @@
 //! Writes the binder's decisions into the text of a definition, which makes it bound SQL.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use sql_values::error::SqlResult;
@@ -8,6 +9,7 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::memory::Pool;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::keywords;
 use crate::name::fold_text;
 use crate::source::{Source, Text};
 use crate::source_map::SourceMap;
@@ -32,10 +34,74 @@ pub enum Resolution {
     Fields(Vec<String>),
 }
 
+/// The alias of a function in FROM, with one name for each of its columns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FunctionAlias {
+    /// The position of the written alias, or else of the function's name. For `unnest`, it may be
+    /// that of the first argument.
+    pub position: u32,
+    /// True if the text has an alias, which this one replaces.
+    pub is_written: bool,
+    /// The name of the FROM item.
+    pub name: String,
+    /// The names of its columns.
+    pub columns: Vec<String>,
+}
+
+impl FunctionAlias {
+    /// Returns the tokens that the alias replaces, given the token at its position.
+    fn place(&self, tokens: &[TokenWithSpan], at: usize) -> Range<usize> {
+        let is_open = |at: &usize| tokens.get(*at).is_some_and(|it| it.token == Token::LParen);
+        let after_list = |open: usize| {
+            let mut depth = 0usize;
+            let close = (open..tokens.len()).find(|at| {
+                match tokens[*at].token {
+                    Token::LParen => depth += 1,
+                    Token::RParen => depth = depth.saturating_sub(1),
+                    _ => {}
+                }
+                depth == 0
+            });
+            close.map_or(tokens.len(), |close| close + 1)
+        };
+        if self.is_written {
+            return at..if is_open(&(at + 1)) { after_list(at + 1) } else { at + 1 };
+        }
+        let is = |at: usize, word: &str| name_of(tokens.get(at)).is_some_and(|name| name == word);
+        let is_unnest = |open: &usize| is_open(open) && is(open - 1, "unnest");
+        let is_at_argument =
+            self.name == "unnest" && !is(at, "rows") && !is(at, "unnest") && !is(at + 2, "unnest");
+        let open = match is_at_argument {
+            true => (1..at).rfind(is_unnest),
+            false => (at..tokens.len()).find(is_open),
+        };
+        let end = after_list(open.unwrap_or(at));
+        let end = if is(end, "with") && is(end + 1, "ordinality") { end + 2 } else { end };
+        end..end
+    }
+}
+
+/// Precedes bound SQL where DDL expects an expression that a user wrote.
+const COPIED: &str = "/*bound*/";
+
+/// Marks a stored expression that DDL copies to another object. Binding it as a new definition
+/// then keeps its calls, whatever overloads have been created since.
+pub fn as_copied(text: &str) -> String {
+    format!("{COPIED}{}", crate::display::without_parentheses(text))
+}
+
+/// Parses an expression from a user's statement, without source positions.
+pub fn parse_written_expression(text: &str) -> SqlResult<Expression> {
+    let ast = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
+    Ok(Expression { ast, source_map: Arc::new(SourceMap::unplaced(!text.starts_with(COPIED))) })
+}
+
 /// Parses an expression and keeps the positions of its tokens.
 pub fn parse_placed_expression(text: &str) -> SqlResult<Expression> {
     let ast = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
-    Ok(Expression { ast, source_map: Arc::new(SourceMap::of(text, 0)) })
+    let mut source_map = SourceMap::of(text, 0);
+    source_map.is_written = !text.starts_with(COPIED);
+    Ok(Expression { ast, source_map: Arc::new(source_map) })
 }
 
 fn string_value(token: &Token) -> Option<&str> {
@@ -71,22 +137,53 @@ fn start_of_row(tokens: &[TokenWithSpan]) -> usize {
     start.unwrap_or(0)
 }
 
-/// Applies resolutions, which are keyed by character position. Also removes comments and gives
-/// every string the plain form.
-pub fn with_resolutions(text: &str, resolutions: &BTreeMap<u32, Resolution>) -> SqlResult<String> {
+/// Returns whether a statement or expression parses with the keywords of all dialects.
+fn parses_with_all_keywords(text: &str) -> bool {
+    let attempt = || -> SqlResult<bool> {
+        let mut read = Text::stored(text, true)?;
+        let mut tokens = read.pieces.pop().unwrap_or_default().0;
+        let source = read.source(&mut tokens)?;
+        Ok(source.parse(tokens.clone(), None, |parser| parser.parse_expr()).is_ok()
+            || source.statement(tokens, None).is_ok())
+    };
+    attempt().unwrap_or(false)
+}
+
+/// Applies resolutions, which are keyed by character position, and aliases. Also removes comments
+/// and gives every string the plain form.
+pub fn with_resolutions(
+    text: &str,
+    resolutions: &BTreeMap<u32, Resolution>,
+    aliases: &[FunctionAlias],
+) -> SqlResult<String> {
     let mut read = Text::read(text, 0, &mut Pool::new(usize::MAX).reserve())?;
     let Some((tokens, _)) = read.pieces.pop() else { return Ok(text.to_owned()) };
+    // Nodes of earlier releases read the definition during an upgrade.
+    let needs_quotes = (0..tokens.len()).any(|at| keywords::is_hidden(&tokens, at))
+        && !parses_with_all_keywords(text);
     let start = |at: usize| read.source_map.byte_at(text, tokens[at].span.start);
     let end = |at: usize| read.source_map.byte_at(text, tokens[at].span.end);
     let is = |at: usize, token: Token| tokens.get(at).is_some_and(|found| found.token == token);
     let literal = |value: &str| format!("'{}'", value.replace('\'', "''"));
+    // The text that follows a token, and the token at which copying resumes.
+    let mut appended = BTreeMap::new();
+    for alias in aliases {
+        let is_it = |it: &TokenWithSpan| read.source_map.of_span(it.span) == Some(alias.position);
+        let Some(at) = tokens.iter().position(is_it) else { continue };
+        let columns: Vec<_> = alias.columns.iter().map(|name| quoted_identifier(name)).collect();
+        let text = format!(" {} ({})", quoted_identifier(&alias.name), columns.join(", "));
+        let place = alias.place(&tokens, at);
+        appended.insert(place.start.saturating_sub(1), (text, place.end));
+    }
     let (mut result, mut copied, mut at) = (String::with_capacity(text.len()), 0, 0);
     // The offset in `result` of each token.
     let mut offsets = Vec::with_capacity(tokens.len());
     while at < tokens.len() {
         let from = start(at).max(copied);
         let gap = &text[copied..from];
-        result.push_str(if gap.trim().is_empty() { gap } else { " " });
+        if gap != COPIED || copied > 0 {
+            result.push_str(if gap.trim().is_empty() { gap } else { " " });
+        }
         offsets.resize(at + 1, result.len());
         let mut last = at;
         while is(last + 1, Token::Period) && name_of(tokens.get(last + 2)).is_some() {
@@ -124,11 +221,18 @@ pub fn with_resolutions(text: &str, resolutions: &BTreeMap<u32, Resolution>) -> 
             }
             _ => match string_value(&tokens[at].token) {
                 Some(value) => (literal(value), at),
+                None if needs_quotes && keywords::is_hidden(&tokens, at) => {
+                    (format!("\"{}\"", name_of(tokens.get(at)).unwrap_or_default()), at)
+                }
                 None => (text[from..end(at).max(from)].to_owned(), at),
             },
         };
         result.push_str(&new);
         (copied, at) = (end(last).max(from), last + 1);
+        if let Some((alias, next)) = appended.get(&last) {
+            result.push_str(alias);
+            (copied, at) = (end(next - 1).max(copied), *next);
+        }
     }
     Ok(result)
 }

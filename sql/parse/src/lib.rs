@@ -25,6 +25,7 @@ mod current_of;
 mod recursion;
 
 mod dialect;
+mod keywords;
 mod lexical;
 mod parts;
 
@@ -54,6 +55,7 @@ mod control;
 mod copy;
 mod explain;
 mod portal;
+mod show_tables;
 
 mod definition;
 
@@ -73,13 +75,16 @@ pub use clause::{AsOf, ConflictKey, CurrentOf, Cycle, FrameExclude, Recursion, S
 pub use control::*;
 use cursor::Cursor;
 pub use ddl::*;
-pub use definition::{Resolution, parse_placed_expression, with_resolutions};
+pub use definition::{
+    FunctionAlias, Resolution, as_copied, parse_placed_expression, parse_written_expression,
+    with_resolutions,
+};
 pub use display::{
     CurrentNames, Edits, display_query, edited, with_literals, with_type_names, without_parentheses,
 };
 pub use relation::{mentions_column, normalized_expression, with_column_renamed};
 pub use script::Script;
-use source::Source;
+use source::{Source, Text};
 pub use source_map::Overriding;
 pub use statement::*;
 
@@ -97,14 +102,32 @@ pub fn parse_expression(text: &str) -> SqlResult<Expression> {
 
 /// Parses a view's stored query. Error positions refer to that text, not to the client's.
 pub fn parse_query(text: &str) -> SqlResult<Query> {
-    let mut tokens = Vec::new();
-    let mut read = source::Text::read(text, 0, &mut Pool::new(usize::MAX).reserve())?;
-    if let Some((first, _)) = read.pieces.pop() {
-        tokens = first;
-    }
-    let mut source = read.source(&mut tokens)?;
-    source.is_stored = true;
-    query::parse(&source, tokens, None)
+    let mut query = parse_written_query(text)?;
+    query.mark_bound();
+    Ok(query)
+}
+
+/// Like [`parse_query`], for the query of a new definition.
+pub fn parse_written_query(text: &str) -> SqlResult<Query> {
+    Text::with_stored(text, |mut read| {
+        let mut tokens = read.pieces.pop().unwrap_or_default().0;
+        query::parse(&read.source(&mut tokens)?, tokens, None)
+    })
+}
+
+/// Parses the statements of a function's bound body.
+pub fn parse_stored(text: &str) -> SqlResult<Vec<Parsed>> {
+    Text::with_stored(text, |mut read| {
+        let mut statements = Vec::new();
+        for piece in std::mem::take(&mut read.pieces).into_iter().filter(|it| !it.0.is_empty()) {
+            let mut parsed = Script::parse(&Pool::new(usize::MAX), &read, piece)?;
+            if let Statement::Query(query) = &mut parsed.statement {
+                query.mark_bound();
+            }
+            statements.push(parsed);
+        }
+        Ok(statements)
+    })
 }
 
 /// Parses a built-in type name, such as `numeric(10,2)` or `int[]`.
@@ -147,7 +170,7 @@ fn statement(
             utility::parse(&mut cursor, &word)?.ok_or_else(|| cursor.error())
         }
         "create" | "alter" | "drop" | "truncate" | "refresh" | "comment" | "do" | "grant"
-        | "revoke" | "reassign" | "pause" | "resume" | "cancel" => {
+        | "revoke" | "reassign" | "pause" | "resume" | "cancel" | "reindex" | "cluster" => {
             cursor.index = 1;
             match ddl::parse(&mut cursor, &word)? {
                 Some(change) => Ok(Statement::Ddl(change)),
@@ -156,6 +179,12 @@ fn statement(
         }
         "security" if cursor.is_at(3, ZONE_PROVIDER) => {
             Ok(Statement::Ddl(Ddl::ConfigureZone(ConfigureZone::parse_label(&mut cursor)?)))
+        }
+        "show" if cursor.is_at(1, "tables") && (tokens.len() == 2 || cursor.is_at(2, "from")) => {
+            cursor.index = 2;
+            let mut query = parse_written_query(&show_tables::query(&mut cursor)?)?;
+            query.mark_bound();
+            Ok(Statement::Query(Box::new(query)))
         }
         "copy" => copy::parse(&mut cursor),
         "call" => {

@@ -27,6 +27,8 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, source_map: &mut SourceMap)
         Keyword::PREPARE,
         Keyword::DECLARE,
         Keyword::COPY,
+        Keyword::TABLE,
+        Keyword::VALUES,
     ];
     let first = tokens.iter().find(|token| token.token != Token::LParen);
     if !word(first).is_some_and(|first| reads.contains(&first)) {

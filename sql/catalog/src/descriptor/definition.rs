@@ -234,6 +234,8 @@ pub enum Site {
     Body(usize),
     /// A condition of a row security policy.
     Policy(usize, PolicyClause),
+    /// An expression of a statistics object.
+    Statistics(usize),
 }
 
 impl TableDescriptor {
@@ -272,6 +274,10 @@ impl TableDescriptor {
                 all.push((Site::Policy(at, clause), Some(&condition.query)));
             }
         }
+        if let Some((_, object)) = self.statistics_object() {
+            let texts = object.expressions.iter().enumerate();
+            all.extend(texts.map(|(at, text)| (Site::Statistics(at), Some(text.as_str()))));
+        }
         all.into_iter().filter_map(|(site, text)| Some((site, text?))).collect()
     }
 
@@ -294,6 +300,11 @@ impl TableDescriptor {
             Site::PartitionKey(at) => {
                 if let Some(by) = &mut self.family.partitioning {
                     by.key[at].of = KeySource::Expression(text);
+                }
+            }
+            Site::Statistics(at) => {
+                if let DescriptorKind::Statistics(object) = &mut self.kind {
+                    object.expressions[at] = text;
                 }
             }
             Site::View => {

@@ -24,6 +24,11 @@ impl ParamType {
         ALL.iter().find(|(_, known, _)| *known == name).map(|(ty, ..)| *ty)
     }
 
+    /// Looks up a polymorphic type by OID.
+    pub fn with_oid(oid: u32) -> Option<ParamType> {
+        ALL.iter().find(|(.., known)| *known == oid).map(|(ty, ..)| *ty)
+    }
+
     /// Returns the name used in error messages.
     pub fn name(self) -> String {
         match self {

@@ -1,6 +1,7 @@
 //! COMMENT ON.
 
 use sql_catalog::descriptor::policy::PG_POLICY;
+use sql_catalog::descriptor::statistics_object::PG_STATISTIC_EXT;
 use sql_catalog::descriptor::{Object, ObjectKind};
 use sql_catalog::system::{KEY_COMMENT, LARGE_OBJECT_COMMENT, LARGE_OBJECT_PAGES};
 use sql_parse::{Comment, CommentTarget, Name};
@@ -9,6 +10,7 @@ use sql_statement::context::undefined;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::UserType;
 
+use super::extension;
 use crate::changer::{Done, Run, SchemaChanger, Table};
 use crate::columns::column;
 use crate::errors::{no_constraint, no_schema, undefined_type};
@@ -19,6 +21,7 @@ const PG_TYPE: u32 = 1_247;
 const PG_PROC: u32 = 1_255;
 const PG_NAMESPACE: u32 = 2_615;
 const PG_TRIGGER: u32 = 2_620;
+const PG_EXTENSION: u32 = 3_079;
 
 impl Run for Comment {
     const NAME: &str = "COMMENT";
@@ -131,6 +134,11 @@ async fn commented(
             changer.cx.check_owns(&found)?;
             (PG_TYPE, (found.id.0, 0))
         }
+        CommentTarget::Statistics(name) => {
+            let found = super::statistics::find(changer, name).await?;
+            changer.cx.check_owns(&found)?;
+            (PG_STATISTIC_EXT, (found.id.0, 0))
+        }
         CommentTarget::Routine(kind, name) => match changer.find_routine(*kind, name).await? {
             Some((group, oid)) => {
                 let what = format!("function {}", group.routine_name());
@@ -152,7 +160,13 @@ async fn commented(
             changer.check_owns_database(&database).await?;
             (PG_DATABASE, (database.id.0, 0))
         }
-        CommentTarget::Extension => return Ok(None),
+        CommentTarget::Extension(name) if extension::is_built_in(name) => return Ok(None),
+        CommentTarget::Extension(name) => {
+            let found = extension::find(changer, name).await?;
+            let found = found.ok_or_else(|| extension::missing(name))?;
+            changer.cx.check_owns(&found)?;
+            (PG_EXTENSION, (found.id.0, 0))
+        }
     }))
 }
 

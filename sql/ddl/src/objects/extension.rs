@@ -12,12 +12,12 @@ use crate::changer::{Done, Run, SchemaChanger, Table};
 use crate::errors::{no_schema, notice, undefined_object};
 use crate::object_address::ObjectAddress;
 
-fn is_built_in(name: &str) -> bool {
+pub(super) fn is_built_in(name: &str) -> bool {
     EXTENSIONS.iter().any(|(_, known, _)| *known == name)
 }
 
 /// Finds an installed extension. The reads conflict with a concurrent installation in any schema.
-async fn find(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<Option<Table>> {
+pub(super) async fn find(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<Option<Table>> {
     let Some(extension) = Extension::named(name) else { return Ok(None) };
     let open = &mut *changer.cx.open;
     open.catalog.browse(&mut open.txn).await?;
@@ -32,7 +32,7 @@ async fn find(changer: &mut SchemaChanger<'_>, name: &str) -> SqlResult<Option<T
     Ok(None)
 }
 
-fn missing(name: &str) -> SqlError {
+pub(super) fn missing(name: &str) -> SqlError {
     undefined_object(format!("extension \"{name}\" does not exist"))
 }
 

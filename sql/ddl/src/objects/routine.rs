@@ -202,7 +202,7 @@ pub(super) async fn parameter(
     let default = match &spec.default {
         None => None,
         Some(text) => {
-            let expression = sql_parse::parse_expression(text)?;
+            let expression = sql_parse::parse_written_expression(text)?;
             let free = |environment: &Environment<'_>| bind::bind_free(&expression, environment);
             let known = match ty {
                 ParamType::Exact(ty) => ty,

@@ -272,7 +272,7 @@ async fn keep_casts(
         let explicit = explicit.as_deref().map(sql_parse::normalized_expression).transpose()?;
         let text = definition::expression(
             changer,
-            explicit.as_deref().unwrap_or(text),
+            &explicit.unwrap_or_else(|| sql_parse::as_copied(text)),
             Usage::Index(&new),
         )
         .await?;

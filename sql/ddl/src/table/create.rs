@@ -46,8 +46,9 @@ pub(crate) async fn create_table(
     let id = TableId(changer.allocate(1).await?);
     let mut table = TableDescriptor::new(id, &schema, name, DescriptorKind::Table);
     table.persistence = persistence;
-    table.options = create.options.iter().filter(|(name, _)| name != "oids").cloned().collect();
+    table.options = super::storage_parameters::of_new_table(create)?;
     let (likes, constraints, models) = like::with_likes(changer, create).await?;
+    let mut sources: Vec<_> = models.iter().map(|(source, _)| source.clone()).collect();
     let (mut partition, mut inherited) =
         (None, inherit::with_parents(changer, create, likes, constraints).await?);
     if let Some(of) = &create.partition_of {
@@ -62,8 +63,11 @@ pub(crate) async fn create_table(
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
         }
         partition = Some((parent.id, bound));
+        sources.push(parent);
     }
-    let Inherited { parents, mut columns, constraints, only, checks, notices } = inherited;
+    let Inherited { parents, mut columns, mut constraints, only, checks, notices } = inherited;
+    sources.extend(parents.iter().cloned());
+    definition::mark_copies(&sources, &mut columns, &mut constraints);
     ttl::add_column(&table.options, &mut columns, partition.is_some())?;
     for column in &columns {
         let column = &changer.typed(column).await?;

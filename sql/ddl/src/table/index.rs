@@ -17,7 +17,7 @@ use sql_values::types::SqlType;
 use txn::version::Gate;
 
 use super::key::{MAX_KEY, check_covers};
-use super::{column_type, constraint, index_method, online};
+use super::{column_type, constraint, index_method, online, storage_parameters};
 use crate::changer::{Done, Run, SchemaChanger, Table};
 use crate::columns::{column, of_column};
 use crate::errors::{about, not_supported_for, notice, taken, undefined_object};
@@ -41,6 +41,8 @@ impl Run for CreateIndex {
     const NAME: &str = "CREATE INDEX";
 
     async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let method = index_method::named(self.method.as_deref())?;
+        storage_parameters::check_index(method, &self.options)?;
         // Index expressions run as the table's owner, and the settings they change are discarded.
         let mut owner = None;
         if let Some(table) = changer.cx.find_table(&self.table).await? {
@@ -189,7 +191,7 @@ async fn key_of_parts(
             }
             None => {
                 let bind = |environment: &Environment<'_>| {
-                    let expression = sql_parse::parse_expression(&part.expr)?;
+                    let expression = sql_parse::parse_written_expression(&part.expr)?;
                     bind::bind_any(&expression, &old, environment)
                 };
                 let unknown =
@@ -204,7 +206,7 @@ async fn key_of_parts(
     let mut guard = None;
     if let Some(predicate) = &create.predicate {
         let bind = |environment: &Environment<'_>| {
-            let expression = sql_parse::parse_expression(predicate)?;
+            let expression = sql_parse::parse_written_expression(predicate)?;
             bind::bind_any(&expression, &old, environment)
         };
         let ty = changer.cx.bind_with(&[], bind).await?.ty();
@@ -258,12 +260,14 @@ pub(super) async fn set_index_options(
     if changes.iter().any(|(name, _)| name == "bucket_count" || name == "zone" && is_reset) {
         return Err(SqlError::unsupported("changing this index parameter"));
     }
+    if !is_reset {
+        storage_parameters::check_index(index.method, changes)?;
+    }
     let old = changer.cx.begin_change(table.id).await?;
     let mut table = (*old).clone();
     for own in table.indexes.iter_mut().chain(&mut table.building).filter(|own| own.id == index.id)
     {
         change_options(&mut own.options, changes, is_reset);
-        index_method::check_options(own)?;
     }
     changer.put_table(&old, table)?;
     zone::apply_index_options(changer, old.id).await

@@ -1,4 +1,4 @@
-//! Checks that an access method supports an index's clauses, options and operators.
+//! Checks that an access method supports an index's clauses and operators.
 
 use sql_catalog::descriptor::method::{ExclusionOperator, IndexMethod};
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
@@ -9,27 +9,6 @@ use sql_values::types::SqlType;
 
 use crate::changer::SchemaChanger;
 use crate::errors::undefined_object;
-
-/// The values of a storage parameter.
-enum Values {
-    Between(i64, i64),
-    Switch,
-}
-
-const OPTIONS: [(IndexMethod, &str, Values); 12] = [
-    (IndexMethod::Gin, "fastupdate", Values::Switch),
-    (IndexMethod::Gin, "gin_pending_list_limit", Values::Between(64, i32::MAX as i64)),
-    (IndexMethod::Gist, "buffering", Values::Switch),
-    (IndexMethod::Gist, "fillfactor", Values::Between(10, 100)),
-    (IndexMethod::Spgist, "fillfactor", Values::Between(10, 100)),
-    (IndexMethod::Brin, "autosummarize", Values::Switch),
-    (IndexMethod::Brin, "pages_per_range", Values::Between(1, 131_072)),
-    (IndexMethod::Hnsw, "m", Values::Between(2, 100)),
-    (IndexMethod::Hnsw, "ef_construction", Values::Between(4, 1_000)),
-    (IndexMethod::Ivfflat, "lists", Values::Between(1, 32_768)),
-    (IndexMethod::Bloom, "length", Values::Between(1, 4_096)),
-    (IndexMethod::Bloom, "col1", Values::Between(1, 4_095)),
-];
 
 fn invalid(text: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
@@ -79,7 +58,7 @@ pub(super) fn check(table: &TableDescriptor, index: &IndexDescriptor) -> SqlResu
     for at in 0..index.declared().len() {
         check_column(index, at, key_column(table, index, at)?.0)?;
     }
-    check_options(index)
+    Ok(())
 }
 
 /// Checks that the extensions of a new index's operator classes are installed.
@@ -136,36 +115,6 @@ pub(super) fn check_column(index: &IndexDescriptor, at: usize, ty: SqlType) -> S
     {
         let text = format!("operator {name} is not supported by access method \"{method}\"");
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).hint("Add USING gist."));
-    }
-    Ok(())
-}
-
-/// Checks the storage parameters. B-tree and hash indexes accept all.
-pub(super) fn check_options(index: &IndexDescriptor) -> SqlResult<()> {
-    if matches!(index.method, IndexMethod::Btree | IndexMethod::Hash) {
-        return Ok(());
-    }
-    for (name, value) in index.options.iter().filter(|(name, _)| name != "zone") {
-        // `col1` to `col32` have the same bounds.
-        let column = name.strip_prefix("col").and_then(|number| number.parse::<u8>().ok());
-        let listed = if matches!(column, Some(1..=32)) { "col1" } else { name.as_str() };
-        let known = OPTIONS.iter().find(|known| known.0 == index.method && known.1 == listed);
-        match known.ok_or_else(|| invalid(format!("unrecognized parameter \"{name}\"")))?.2 {
-            Values::Between(min, max) => {
-                if !value.parse().is_ok_and(|value| (min..=max).contains(&value)) {
-                    let text = format!("value {value} out of bounds for option \"{name}\"");
-                    let detail = format!("Valid values are between \"{min}\" and \"{max}\".");
-                    return Err(invalid(text).detail(detail));
-                }
-            }
-            Values::Switch => {
-                let mut words = "on off true false yes no t f y n 1 0".split(' ');
-                let is_auto = name == "buffering" && value == "auto";
-                if !is_auto && !words.any(|word| word.eq_ignore_ascii_case(value)) {
-                    return Err(invalid(format!("invalid value for option \"{name}\": {value}")));
-                }
-            }
-        }
     }
     Ok(())
 }

@@ -172,6 +172,9 @@ pub(super) async fn follow_models(
                 index_like(changer, id, source, index).await?;
             }
         }
+        if like.including.contains(&LikePart::Statistics) {
+            Box::pin(super::statistics_object::copy(changer, source, id)).await?;
+        }
         if like.including.contains(&LikePart::Comments) {
             comment_like(changer, id, source, like).await?;
         }
@@ -196,7 +199,11 @@ pub(super) async fn index_like(
         sql_functions::index_definition(&there, &nameless, None, &|text| Ok(text.to_owned()))?;
     let text = text.replacen("INDEX i ON", "INDEX ON", 1);
     match sql_parse::parse(&text)?.pop().map(|parsed| parsed.statement) {
-        Some(Statement::Ddl(Ddl::CreateIndex(create))) => {
+        Some(Statement::Ddl(Ddl::CreateIndex(mut create))) => {
+            let parts = create.parts.iter_mut().map(|part| &mut part.expr);
+            for text in parts.chain(&mut create.predicate) {
+                *text = sql_parse::as_copied(text);
+            }
             index::create_on(changer, id, &create, (index.exclusion.clone(), index.deferral)).await
         }
         _ => Err(SqlError::internal("expected CREATE INDEX")),

@@ -158,7 +158,7 @@ async fn key_part(
         }
         return Ok(KeyPart { of: KeySource::Column(found.id), ty: found.ty });
     }
-    let expression = sql_parse::parse_expression(&part.expr)?;
+    let expression = sql_parse::parse_written_expression(&part.expr)?;
     let bind =
         |environment: &Environment<'_>| bind::bind_partition_key(&expression, table, environment);
     let expr = changer.cx.bind_with(&[], bind).await?;
@@ -193,7 +193,7 @@ async fn bound_value(
         return Err(SqlError::internal("missing partition key"));
     };
     let part = &by.key[part];
-    let expression = sql_parse::parse_expression(text)?;
+    let expression = sql_parse::parse_written_expression(text)?;
     let bind = |environment: &Environment<'_>| {
         bind::bind_expression(&expression, None, part.ty, environment)
     };

@@ -161,7 +161,7 @@ async fn bind_condition(
     condition: &str,
 ) -> SqlResult<ViewDescriptor> {
     let text = format!("SELECT FROM ONLY {} WHERE {condition}", quoted(table));
-    let query = sql_parse::parse_query(&text)?;
+    let query = sql_parse::parse_written_query(&text)?;
     let described = changer.cx.bind_with(&[], |env| sql_planner::describe(&query, env)).await?;
     let is_temporary = |name: &ViewName| {
         changer.cx.open.catalog.known_by_id(name.table).is_some_and(|read| read.is_temporary())

@@ -96,6 +96,7 @@ impl TableFunction {
 fn unnests_one_field(function: &Function, args: &[SqlType], result: &[SqlType]) -> bool {
     let element = args.first().and_then(|array| array.element()).map(SqlType::underlying);
     function.name == "unnest"
+        && !matches!(function.body, Body::UserFunction(_))
         && matches!((element, result), (Some(SqlType::Composite(row)), [column])
                 if row.fields.len() == 1 && row.fields[0].ty == *column)
 }

@@ -168,6 +168,13 @@ pub enum AlterAction {
     },
     /// An action that is accepted and ignored, such as SET TABLESPACE.
     Nothing,
+    /// ALTER COLUMN … SET STATISTICS, STORAGE, COMPRESSION or `(…)`, which are only validated.
+    TuneColumn {
+        /// The column.
+        column: String,
+        /// The parameters of SET `(…)`.
+        parameters: Vec<(String, String)>,
+    },
     /// ALTER COLUMN … ADD GENERATED … AS IDENTITY.
     AddIdentity {
         /// The column.
@@ -214,12 +221,44 @@ fn of_storage(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     if !cursor.eat("set access method") {
         return Ok(None);
     }
-    let method = cursor.ident()?;
+    check_access_method(&cursor.ident()?)?;
+    Ok(Some(AlterAction::Nothing))
+}
+
+/// Fails with 42704 for a table access method other than `heap`.
+pub(super) fn check_access_method(method: &str) -> SqlResult<()> {
     if method != "heap" {
         let text = format!("table access method \"{method}\" does not exist");
         return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
     }
-    Ok(Some(AlterAction::Nothing))
+    Ok(())
+}
+
+/// Parses and validates a clause that tunes PostgreSQL's storage or statistics of a column.
+/// Returns its parameters, or `None` for another clause.
+fn column_tuning(cursor: &mut Cursor<'_>) -> SqlResult<Option<Vec<(String, String)>>> {
+    let invalid = |text: String| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+    let has_list = cursor.rest().get(1).is_some_and(|token| token.token == Token::LParen);
+    if cursor.eat("set statistics") {
+        super::statistics::target(cursor)?;
+    } else if cursor.eat("set storage") {
+        let kind = cursor.ident()?;
+        if !["plain", "external", "extended", "main", "default"].contains(&kind.as_str()) {
+            return invalid(format!("invalid storage type \"{kind}\""));
+        }
+    } else if cursor.eat("set compression") {
+        let method = cursor.ident()?;
+        if !["pglz", "lz4", "default"].contains(&method.as_str()) {
+            return invalid(format!("invalid compression method \"{method}\""));
+        }
+    } else if has_list && cursor.eat("set") {
+        return super::view::option_list(cursor).map(Some);
+    } else if cursor.eat("reset") {
+        super::view::option_list(cursor)?;
+    } else {
+        return Ok(None);
+    }
+    Ok(Some(Vec::new()))
 }
 
 /// Parses an action. Returns `None` if it is left to sqlparser.
@@ -296,13 +335,8 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
         cursor.finish()?;
         return Ok(Some(AlterAction::DropExpression { column, if_exists }));
     }
-    let is_storage = ["set statistics", "set storage", "set compression"];
-    let is_option = cursor.is("set")
-        && matches!(cursor.rest().get(1).map(|token| &token.token), Some(Token::LParen));
-    if is_storage.iter().any(|words| cursor.eat(words)) || is_option || cursor.is("reset") {
-        return Ok(Some(AlterAction::Nothing));
-    }
-    Ok(None)
+    let Some(parameters) = column_tuning(cursor)? else { return Ok(None) };
+    cursor.finish().map(|()| Some(AlterAction::TuneColumn { column, parameters }))
 }
 
 /// Parses a ROW LEVEL SECURITY action, if one is next.

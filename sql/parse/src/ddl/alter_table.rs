@@ -15,6 +15,8 @@ use crate::{Name, types};
 /// ALTER TABLE.
 #[derive(Clone, Debug)]
 pub struct AlterTable {
+    /// The keyword in place of TABLE, in lower case, if the statement has another.
+    pub kind: Option<&'static str>,
     /// The table.
     pub name: Name,
     /// IF EXISTS.
@@ -27,8 +29,9 @@ pub struct AlterTable {
 
 impl AlterTable {
     pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
-        if cursor.eat("materialized view") || cursor.eat("view") || cursor.eat("index") {
-            return AlterTable::renamed(cursor);
+        let kind = ["materialized view", "view", "index"].into_iter().find(|it| cursor.eat(it));
+        if kind.is_some() {
+            return Ok(AlterTable::renamed(cursor)?.map(|alter| AlterTable { kind, ..alter }));
         }
         if !cursor.is("table") {
             return Ok(None);
@@ -55,7 +58,7 @@ impl AlterTable {
                     let if_exists = head.eat("if exists");
                     let only = head.eat("only");
                     let name = head.name()?;
-                    altered = Some(AlterTable { name, if_exists, only, actions: more });
+                    altered = Some(AlterTable { kind: None, name, if_exists, only, actions: more });
                 }
             }
         }
@@ -93,7 +96,7 @@ impl AlterTable {
             cursor.index = cursor.tokens.len();
             action
         };
-        Ok(Some(AlterTable { name, if_exists, only: false, actions: vec![action] }))
+        Ok(Some(AlterTable { kind: None, name, if_exists, only: false, actions: vec![action] }))
     }
 }
 
@@ -149,7 +152,7 @@ fn of(
         alter_action(operation, source_map, said, &mut actions)?;
     }
     let name = object(&alter.name, source_map)?;
-    Ok(AlterTable { name, if_exists: alter.if_exists, only: alter.only, actions })
+    Ok(AlterTable { kind: None, name, if_exists: alter.if_exists, only: alter.only, actions })
 }
 
 fn cascades(behaviour: &Option<ast::DropBehavior>) -> bool {

@@ -26,6 +26,8 @@ pub enum CommentTarget {
     LargeObject(u32),
     /// A user-defined type.
     Type(Name),
+    /// A statistics object.
+    Statistics(Name),
     /// A domain.
     Domain(Name),
     /// A schema.
@@ -34,8 +36,8 @@ pub enum CommentTarget {
     Database(String),
     /// A function or a procedure.
     Routine(RoutineKind, RoutineName),
-    /// An extension. Supported extensions are built in, so the name is not kept.
-    Extension,
+    /// An extension.
+    Extension(String),
 }
 
 /// COMMENT ON.
@@ -74,6 +76,8 @@ impl Comment {
             CommentTarget::LargeObject(super::large_object::oid(cursor)?)
         } else if cursor.eat("type") {
             CommentTarget::Type(cursor.name()?)
+        } else if cursor.eat("statistics") {
+            CommentTarget::Statistics(cursor.name()?)
         } else if cursor.eat("domain") {
             CommentTarget::Domain(cursor.name()?)
         } else if cursor.eat("schema") {
@@ -83,8 +87,7 @@ impl Comment {
         } else if let Some((kind, name)) = routine::named(cursor)? {
             CommentTarget::Routine(kind, name)
         } else if cursor.eat("extension") {
-            cursor.ident()?;
-            CommentTarget::Extension
+            CommentTarget::Extension(cursor.ident()?)
         } else {
             let what = cursor.ident()?.to_uppercase();
             return Err(SqlError::unsupported(format!("COMMENT ON {what}")));

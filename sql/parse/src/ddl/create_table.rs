@@ -2,6 +2,7 @@
 
 use sql_values::error::{SqlError, SqlResult};
 use sqlparser::ast;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::column::{ColumnSpec, ConstraintSpec, column_spec, constraint_spec};
 use super::identity::{self, ExtractedClauses};
@@ -10,7 +11,7 @@ use super::partition::{self, PartitionBy, PartitionOf};
 use super::persistence::{CommitAction, PersistenceSpec};
 use crate::Name;
 use crate::cursor::Cursor;
-use crate::name::{fold, object};
+use crate::name::object;
 use crate::source_map::SourceMap;
 
 /// CREATE TABLE.
@@ -45,6 +46,14 @@ impl CreateTable {
             return Ok(None);
         }
         let (tokens, taken) = partition::taken(cursor)?;
+        if taken.of.is_none() && tokens.iter().all(|token| token.token != Token::LParen) {
+            let mut rest = Cursor { index: cursor.index + 1, ..*cursor };
+            rest.eat("if not exists");
+            rest.name()?;
+            return Err(rest.error());
+        }
+        let (tokens, options) =
+            without_own_clauses(&Cursor { tokens: &tokens, index: 0, ..*cursor })?;
         let (tokens, likes) = like::taken(cursor, &tokens)?;
         let (tree, mut said) = identity::tree(cursor, &tokens)?;
         cursor.index = cursor.tokens.len();
@@ -52,6 +61,7 @@ impl CreateTable {
             ast::Statement::CreateTable(create) => {
                 let mut create = of(create, &cursor.source.source_map, &mut said, persistence)?;
                 create.likes = likes;
+                create.options = options;
                 create.partition_by = taken.by;
                 create.partition_of = taken.of;
                 create.inherits = taken.inherits;
@@ -98,23 +108,39 @@ fn of(
         partition_by: None,
         partition_of: None,
         inherits: Vec::new(),
-        options: options(&create.table_options),
+        options: Vec::new(),
     })
 }
 
-fn options(options: &ast::CreateTableOptions) -> Vec<(String, String)> {
-    let ast::CreateTableOptions::With(options) = options else { return Vec::new() };
-    let pair = |option: &ast::SqlOption| match option {
-        ast::SqlOption::KeyValue { key, value } => {
-            let value = match value {
-                ast::Expr::Value(value) if let Some(text) = value.value.clone().into_string() => {
-                    text
-                }
-                other => other.to_string().to_lowercase(),
-            };
-            Some((fold(key), value))
+/// Storage parameters, by name.
+type Parameters = Vec<(String, String)>;
+
+/// Removes the table's storage parameters, and NOT VALID after a check or foreign key, which means
+/// nothing for a table without rows.
+fn without_own_clauses(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Parameters)> {
+    let mut rest = Cursor { ..*cursor };
+    let (mut kept, mut parameters) = (Vec::new(), Vec::new());
+    let (mut depth, mut may_be_invalid) = (0usize, false);
+    while let Some(token) = rest.tokens.get(rest.index) {
+        let is_list = rest.rest().get(1).is_some_and(|next| next.token == Token::LParen);
+        if depth == 0 && is_list && parameters.is_empty() && rest.eat("with") {
+            parameters = super::view::option_list(&mut rest)?;
+            continue;
         }
-        _ => None,
-    };
-    options.iter().filter_map(pair).collect()
+        if depth == 1 && may_be_invalid && rest.eat("not valid") {
+            continue;
+        }
+        kept.push(token.clone());
+        rest.index += 1;
+        match token.token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        if depth == 1 && matches!(token.token, Token::LParen | Token::Comma) {
+            let kind = if rest.is("constraint") { 2 } else { 0 };
+            may_be_invalid = rest.is_at(kind, "check") || rest.is_at(kind, "foreign");
+        }
+    }
+    Ok((kept, parameters))
 }

@@ -27,6 +27,7 @@ mod partition;
 mod persistence;
 mod policy;
 mod range;
+pub(crate) mod reindex;
 mod role;
 mod routine;
 mod schedule;
@@ -76,6 +77,7 @@ pub use partition::{PartitionBound, PartitionBy, PartitionEdge, PartitionKeyPart
 pub use persistence::{CommitAction, PersistenceSpec, TEMPORARY_SCHEMA};
 pub use policy::{AlterPolicy, CreatePolicy, DropPolicy, PolicySpec};
 pub use range::NewRange;
+pub use reindex::{Cluster, Reindex, ReindexTarget};
 pub use role::{
     AlterRole, AlterRoleAction, CreateRole, DropOwned, DropRole, ReassignOwned, RoleOptionsSpec,
     RoleSpec,
@@ -90,7 +92,7 @@ pub use sequence::{
     AlterSequence, AlterSequenceAction, CreateSequence, DropSequence, OwnedBy, SequenceOption,
 };
 pub use split_at::SplitAt;
-pub use statistics::{AlterStatistics, CreateStatistics, DropStatistics};
+pub use statistics::{AlterStatistics, AlterStatisticsAction, CreateStatistics, DropStatistics};
 pub use stored_settings::{AlterDatabaseSettings, AlterRoleSettings};
 pub use trigger::{AlterTrigger, CreateTrigger, DropTrigger, Triggers};
 pub use view::{CreateTableAs, CreateView, DropView, Refresh, ViewCheck, ViewFlags, view_options};
@@ -172,6 +174,8 @@ macro_rules! changes {
             CreateStatistics: "create";
             AlterStatistics: "alter";
             DropStatistics: "drop";
+            Reindex: "reindex";
+            Cluster: "cluster";
         }
     };
 }

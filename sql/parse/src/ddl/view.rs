@@ -32,6 +32,8 @@ pub struct CreateView {
     pub check: Option<ViewCheck>,
     /// WITH (security_barrier, security_invoker).
     pub options: ViewFlags,
+    /// The storage parameters of a materialized view.
+    pub parameters: Vec<(String, String)>,
 }
 
 /// Boolean view options, by name.
@@ -91,6 +93,7 @@ impl CreateView {
             query,
             check,
             options: if materialized { Vec::new() } else { switches(&said)? },
+            parameters: said,
         }))
     }
 }
@@ -110,6 +113,8 @@ pub struct CreateTableAs {
     pub columns: Vec<String>,
     /// The query, or EXECUTE.
     pub query: Box<Parsed>,
+    /// Storage parameters.
+    pub parameters: Vec<(String, String)>,
 }
 
 impl CreateTableAs {
@@ -136,7 +141,15 @@ impl CreateTableAs {
             false => query_with_tail(cursor, true)?,
         };
         let with_data = tail != Some("with no data");
-        Ok(Some(CreateTableAs { name, persistence, if_not_exists, with_data, columns, query }))
+        Ok(Some(CreateTableAs {
+            name,
+            persistence,
+            if_not_exists,
+            with_data,
+            columns,
+            query,
+            parameters,
+        }))
     }
 
     /// Parses SELECT … INTO. Returns `None` if the query has no INTO clause.
@@ -173,7 +186,16 @@ impl CreateTableAs {
         let query = Parsed { text, statement, as_of, query_id: Default::default(), _held: None };
         let (columns, query) = (Vec::new(), Box::new(query));
         let (if_not_exists, with_data) = (false, true);
-        Ok(Some(CreateTableAs { name, persistence, if_not_exists, with_data, columns, query }))
+        let parameters = Vec::new();
+        Ok(Some(CreateTableAs {
+            name,
+            persistence,
+            if_not_exists,
+            with_data,
+            columns,
+            query,
+            parameters,
+        }))
     }
 }
 
@@ -238,12 +260,11 @@ fn columns(cursor: &mut Cursor<'_>) -> SqlResult<Vec<String>> {
     Ok(columns)
 }
 
-/// Parses `USING method`, `WITH (…)` and `TABLESPACE name`. Returns the WITH options, which only
-/// views use.
+/// Parses `USING method`, `WITH (…)` and `TABLESPACE name`. Returns the WITH options.
 fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(String, String)>> {
     let mut said = Vec::new();
     if cursor.eat("using") {
-        cursor.ident()?;
+        super::action::check_access_method(&cursor.ident()?)?;
     }
     if cursor.eat("with") {
         said = option_list(cursor)?;
@@ -324,7 +345,7 @@ fn recursive(name: &str, columns: &[String], query: &str) -> SqlResult<Box<Parse
         (quote(&name.to_owned()), columns.iter().map(quote).collect::<Vec<_>>().join(", "));
     let text =
         format!("WITH RECURSIVE {name}({columns}) AS ({query}\n) SELECT {columns} FROM {name}");
-    let query = Box::new(crate::parse_query(&text)?);
+    let query = Box::new(crate::parse_written_query(&text)?);
     Ok(Box::new(Parsed {
         text,
         statement: Statement::Query(query),

@@ -7,7 +7,7 @@ use sql_catalog::descriptor::{
 };
 use sql_parse::source_map::SourceMap;
 use sql_parse::syntax::{self, ConflictTarget};
-use sql_parse::{ConflictKey, name};
+use sql_parse::{ConflictKey, Expression, name};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -91,9 +91,13 @@ fn index_on_expressions(
     item: &Item,
     key: &ConflictKey,
 ) -> SqlResult<Arbiter> {
-    let parts = key.parts.iter().map(|part| bind_over_target(binder, target, item, part));
-    let parts = parts.collect::<SqlResult<Vec<_>>>()?;
-    let given = key.condition.as_ref().map(|text| bind_over_target(binder, target, item, text));
+    let parse = match binder.is_in_bound_sql() {
+        true => sql_parse::parse_expression,
+        false => sql_parse::parse_written_expression,
+    };
+    let mut bind = |text: &String| bind_over_target(binder, target, item, &parse(text)?);
+    let parts = key.parts.iter().map(&mut bind).collect::<SqlResult<Vec<_>>>()?;
+    let given = key.condition.as_ref().map(bind);
     let given = given.transpose()?.unwrap_or(Expr::And(Vec::new()));
     let table: &Arc<TableDescriptor> = target;
     let (mut fitting, mut candidates) = (Vec::new(), Vec::new());
@@ -128,9 +132,8 @@ fn bind_over_target(
     binder: &mut Binder<'_>,
     target: &Target,
     item: &Item,
-    text: &str,
+    expression: &Expression,
 ) -> SqlResult<Expr> {
-    let expression = sql_parse::parse_expression(text)?;
     let level = Level::new(target.scope(item.clone()), Clause::Index);
     let source_map = std::mem::replace(&mut binder.source_map, expression.source_map.clone());
     let bound = binder.within(level, |binder| binder.expr(&expression.ast));
@@ -150,7 +153,7 @@ fn bind_index_column(
         None => Ok(Expr::Slot(at, column.ty)),
         Some(text) => {
             let plain = Target::of(table.clone());
-            bind_over_target(binder, &plain, &plain.item(), text)
+            bind_over_target(binder, &plain, &plain.item(), &sql_parse::parse_expression(text)?)
         }
     }
 }

@@ -13,6 +13,8 @@ pub(crate) struct BoundSelect {
     pub(crate) groups: Vec<Expr>,
     /// Grouping sets, as positions in `groups`. Empty for a plain GROUP BY.
     pub(crate) sets: Vec<Vec<usize>>,
+    /// With grouping sets: the outputs that GROUP BY names, each with its position in `groups`.
+    pub(crate) output_keys: Option<Vec<(usize, usize)>>,
     /// There is a GROUP BY.
     pub(crate) is_grouped: bool,
     pub(crate) having: Option<Expr>,

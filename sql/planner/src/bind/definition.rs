@@ -12,9 +12,9 @@ use sql_catalog::descriptor::extension::Provider;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::function::{Body, CastContext, Function};
 use sql_parse::source_map::SourceMap;
-use sql_parse::{Resolution, VALUE, name};
+use sql_parse::{FunctionAlias, Resolution, VALUE, name};
 use sql_plan::Expr;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
 use sqlparser::ast::{self, AccessExpr, Visit};
 
@@ -50,7 +50,8 @@ pub enum ConstantMode {
     Session(TextFormat),
     /// A stored definition, read with the default settings. Constants such as `'now'`, which only
     /// unbound definitions contain, continue to be evaluated on use. If a type is about to be
-    /// replaced by the given version, constants and field names are converted to it.
+    /// replaced by the given version, constants, field names and column aliases are converted to
+    /// it. A column that is being dropped from a row type has an empty name there.
     Stored(Option<UserType>),
 }
 
@@ -83,6 +84,7 @@ pub(crate) struct Recorder {
     /// The types that each string constant received; BETWEEN and IN may give it several.
     constants: BTreeMap<u32, (Arc<str>, Vec<SqlType>)>,
     resolutions: BTreeMap<u32, Resolution>,
+    aliases: Vec<FunctionAlias>,
     result: BoundDefinition,
 }
 
@@ -99,6 +101,12 @@ impl Binder<'_> {
             Some(recorder) => matches!(recorder.reading, ConstantMode::Stored(_)),
             None => self.view.is_some() || self.is_in_stored_clause(),
         }
+    }
+
+    /// True if the current text is bound SQL or an internal query.
+    pub(crate) fn is_in_bound_sql(&mut self) -> bool {
+        !self.source_map.is_written
+            || self.recorder().is_some_and(|it| matches!(it.reading, ConstantMode::Stored(_)))
     }
 
     fn record(&mut self, position: Option<u32>, resolution: impl FnOnce() -> Resolution) {
@@ -140,7 +148,7 @@ impl Binder<'_> {
     }
 
     /// Records the overload that a call resolved to. Most built-in functions need no qualifier,
-    /// because they take precedence on every search path.
+    /// because a bare name in bound SQL means them.
     pub(crate) fn record_call(&mut self, position: Option<u32>, name: &str, function: &Function) {
         let group = match function.body {
             Body::UserFunction(written) => written.group,
@@ -173,6 +181,7 @@ impl Binder<'_> {
             && old.identity.oid == new.identity.oid
             && let Some(at) = old.fields.iter().position(|field| field.name == name)
             && let Some(field) = new.fields.get(at).filter(|field| field.name != name)
+            && !field.name.is_empty()
         {
             let name = field.name.to_string();
             self.record(position, || Resolution::Field(name));
@@ -199,26 +208,38 @@ impl Binder<'_> {
         }
     }
 
-    /// Refuses a change of the row type of a function in FROM that would break this definition.
-    /// `aliases` counts the column aliases from the function's first column on.
-    pub(crate) fn check_function_row(&mut self, row: SqlType, aliases: usize) -> SqlResult<()> {
-        let Some(ConstantMode::Stored(Some(UserType::Composite(new)))) =
-            self.recorder().map(|recorder| &recorder.reading)
-        else {
-            return Ok(());
-        };
-        let SqlType::Composite(old) = row.underlying() else { return Ok(()) };
-        let mut pairs = old.fields.iter().zip(new.fields.iter()).skip(aliases);
-        let shifts_aliases = new.fields.len() > old.fields.len() && aliases > old.fields.len();
-        if *new != old || !shifts_aliases && pairs.all(|(old, new)| old.name == new.name) {
-            return Ok(());
+    /// Keeps the column names of a FROM item on their columns when the row type of one of its
+    /// functions changes. `rows` has each function's result type and first column.
+    pub(crate) fn record_alias(&mut self, mut alias: FunctionAlias, rows: &[(SqlType, usize)]) {
+        let Some(recorder) = self.recorder() else { return };
+        let ConstantMode::Stored(Some(UserType::Composite(new))) = recorder.reading else { return };
+        let mut is_needed = false;
+        for (row, start) in rows.iter().rev() {
+            let SqlType::Composite(old) = row.underlying() else { continue };
+            let end = start + old.fields.len();
+            if old.identity.oid != new.identity.oid || end > alias.columns.len() {
+                continue;
+            }
+            for field in new.fields.iter().skip(old.fields.len()).rev() {
+                let mut name = field.name.to_string();
+                for count in 1..=alias.columns.len() {
+                    if alias.columns.contains(&name) {
+                        name = format!("column_{count}");
+                    }
+                }
+                is_needed |= end < alias.columns.len() || name != field.name;
+                alias.columns.insert(end, name);
+            }
+            for (at, (old, new)) in old.fields.iter().zip(new.fields.iter()).enumerate().rev() {
+                is_needed |= old.name != new.name;
+                if new.name.is_empty() {
+                    alias.columns.remove(start + at);
+                }
+            }
         }
-        let text = format!(
-            "cannot alter type {} because a view or other definition reads it from a function in FROM",
-            old.identity.name
-        );
-        Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text)
-            .hint("Drop that object, alter the type, and create the object again."))
+        if is_needed && !alias.columns.is_empty() {
+            recorder.aliases.push(alias);
+        }
     }
 
     /// Records that the definition names a column.
@@ -267,7 +288,7 @@ impl Binder<'_> {
                 {
                     self.record_object(name.position, &ty);
                 }
-                let callee = Callee { schema: name.schema, name: name.name };
+                let callee = Callee { schema: name.schema, ..Callee::bare(&name.name) };
                 if let Some(ty) = extension::type_called(self, &callee)? {
                     self.record_provider(name.position, Provider::of_oid(ty.oid()));
                 }
@@ -354,19 +375,20 @@ impl Binder<'_> {
         }
         let recorder =
             self.recorder.take().ok_or_else(|| SqlError::internal("missing recorder"))?;
-        let Recorder { reading, constants, mut resolutions, mut result, .. } = *recorder;
+        let Recorder { reading, constants, mut resolutions, aliases, mut result, .. } = *recorder;
         for (position, (text, types)) in constants {
             let resolution = self.resolve_constant(&text, &types, &reading, &mut result)?;
             resolutions.extend(resolution.map(|resolution| (position, resolution)));
         }
         result.required_privileges = std::mem::take(&mut self.required_privileges);
-        result.text = sql_parse::with_resolutions(text, &resolutions)?;
+        result.text = sql_parse::with_resolutions(text, &resolutions, &aliases)?;
         Ok(result)
     }
 }
 
 /// Syntax that looks like a function call.
-const SPECIAL_FORMS: [&str; 6] = ["coalesce", "greatest", "grouping", "least", "nullif", "row"];
+pub(super) const SPECIAL_FORMS: [&str; 6] =
+    ["coalesce", "greatest", "grouping", "least", "nullif", "row"];
 
 /// A day and a second, in microseconds: changes both the date and the time of day.
 const CLOCK_PROBE: i64 = 86_401_000_000;
@@ -385,6 +407,7 @@ pub(super) fn recording<'a>(
         strings: BTreeMap::new(),
         constants: BTreeMap::new(),
         resolutions: BTreeMap::new(),
+        aliases: Vec::new(),
         result: BoundDefinition::default(),
     }));
     binder
@@ -412,7 +435,7 @@ fn bind_placed(
     let mut scope = Scope::default();
     let (clause, table, ty) = match usage {
         Usage::View(view) => {
-            let query = sql_parse::parse_query(text)?;
+            let query = sql_parse::parse_written_query(text)?;
             let mut binder = recording(environment, &query.source_map, reading);
             binder.view = Some(view.clone());
             binder.statement(&query)?;

@@ -8,6 +8,7 @@ use sql_values::types::{Bits, Datum, Numeric, SqlType};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator, Value};
 
 use super::Binder;
+use super::collate::as_collated_array;
 use super::compare::compare_or_call;
 use super::extension::provided_type;
 use super::qualify::qualify_type;
@@ -160,14 +161,20 @@ impl Binder<'_> {
         }
         let (mut expr, mut place) = self.located(first)?;
         for (op, right) in spine.into_iter().rev() {
-            let position = self.source_map.operator_before(right);
+            let (written, position) = (right, self.source_map.operator_before(right));
             let right = match (&expr, bare(right)) {
                 (Expr::Row(parts, None), ast::Expr::Subquery(query)) => {
                     (compared_subquery(self, query, parts.len(), position)?, self.pos(right))
                 }
                 _ => self.located(right)?,
             };
-            expr = self.operate(op, (expr, place), right, position)?;
+            // `||` also takes an element, and earlier releases read the constant as one.
+            let (mut left, mut right) = ((expr, place), right);
+            if !matches!(op, BinaryOperator::Custom(name) if name == "||") {
+                right = as_collated_array(self, bare(written), right, left.0.ty())?;
+                left = as_collated_array(self, bare(first), left, right.0.ty())?;
+            }
+            expr = self.operate(op, left, right, position)?;
             place = position;
         }
         Ok(expr)

@@ -4,9 +4,8 @@ mod system_views;
 
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::function::{Function, ParamType};
-use sql_parse::{name, syntax};
+use sql_parse::{FunctionAlias, name, syntax};
 use sql_plan::node::{self, SetCall};
-use sql_plan::walk::own_slot;
 use sql_plan::{Expr, JoinKind, Node, RowLock};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, SqlType};
@@ -18,7 +17,7 @@ use super::domain::with_domain_checks;
 use super::family::expand_hierarchy;
 use super::function_columns::reads_rows;
 use super::inline::inline_table_function;
-use super::join::{Source, bind_join, pair};
+use super::join::{Source, bind_join, move_outer, pair, reads_row};
 use super::level::{Clause, Level};
 use super::policy::{protect_read, row_use};
 use super::scope::{Item, Scope};
@@ -174,10 +173,13 @@ impl Binder<'_> {
             }
             TableFactor::UNNEST { alias, array_exprs, with_ordinality, .. } => {
                 let position = array_exprs.first().and_then(|array| self.pos(array));
+                // Only the form with one array is an ordinary call.
+                let callee =
+                    Callee { is_built_in: array_exprs.len() > 1, ..Callee::bare("unnest") };
                 let arrays = array_exprs.iter();
                 let calls = arrays.map(|array| {
                     let array = FunctionArg::Unnamed(FunctionArgExpr::Expr(array.clone()));
-                    (Callee { schema: None, name: "unnest".to_owned() }, vec![array], position)
+                    (callee.clone(), vec![array], position)
                 });
                 self.function_source(
                     calls.collect(),
@@ -185,6 +187,7 @@ impl Binder<'_> {
                     *with_ordinality,
                     alias.as_ref(),
                     left,
+                    position,
                 )
             }
             TableFactor::Derived { sample: Some(_), .. } => {
@@ -255,9 +258,9 @@ impl Binder<'_> {
         };
         let parameter = ast::Expr::value(ast::Value::Placeholder(format!("${}", at + 1)));
         let rows = FunctionArg::Unnamed(FunctionArgExpr::Expr(parameter));
-        let unnest = Callee { schema: None, name: "unnest".to_owned() };
+        let unnest = Callee::built_in("unnest");
         let call = (unnest, vec![rows], self.source_map.of_name(written));
-        let mut source = self.function_source(vec![call], Vec::new(), false, None, None)?;
+        let mut source = self.function_source(vec![call], Vec::new(), false, None, None, None)?;
         if let Some(item) = source.scope.items.first_mut() {
             item.name = name;
         }
@@ -350,7 +353,8 @@ impl Binder<'_> {
         let mut said = Vec::new();
         let calls = match name.name.as_str() {
             // Multi-argument `unnest` zips one call per array.
-            "unnest" if args.len() > 1 => {
+            "unnest" if args.len() > 1 && name.schema.is_none() => {
+                let name = Callee::built_in("unnest");
                 let arrays = args.into_iter().map(|array| (name.clone(), vec![array], position));
                 arrays.collect()
             }
@@ -369,7 +373,9 @@ impl Binder<'_> {
                     let source_map = self.source_map.clone();
                     let columns = self.columns_said(source_map.row_columns(&call.name))?;
                     let (name, args, position) = self.written_call(&call.name, &list.args)?;
-                    let is_several = name.name == "unnest" && args.len() > 1;
+                    let is_several =
+                        name.name == "unnest" && args.len() > 1 && name.schema.is_none();
+                    let name = if is_several { Callee::built_in("unnest") } else { name };
                     let parts = match is_several {
                         true => args.into_iter().map(|array| vec![array]).collect(),
                         false => vec![args],
@@ -383,7 +389,7 @@ impl Binder<'_> {
             }
             _ => vec![(name, args, position)],
         };
-        self.function_source(calls, said, ordinality, alias, left)
+        self.function_source(calls, said, ordinality, alias, left, position)
     }
 
     /// Extracts a call's name, arguments and source position.
@@ -402,6 +408,7 @@ impl Binder<'_> {
         ordinality: bool,
         alias: Option<&ast::TableAlias>,
         left: Option<&Scope>,
+        position: Option<u32>,
     ) -> SqlResult<Source> {
         let level = Level::new(left.cloned().unwrap_or_default(), Clause::Function);
         let is_only = calls.len() == 1;
@@ -410,14 +417,20 @@ impl Binder<'_> {
             true => alias.map(|alias| self.columns_said(&alias.columns)).transpose()?.flatten(),
             false => None,
         };
+        let mut rows = Vec::with_capacity(calls.len());
         let bound = self.laterally(level, |binder| {
             let mut bound = Vec::with_capacity(calls.len());
-            let mut aliases = alias.map_or(0, |alias| alias.columns.len());
+            let mut start = 0;
             for (at, (name, args, position)) in calls.iter().enumerate() {
+                // A subquery among the arguments calls no procedure.
+                let is_call = std::mem::take(&mut binder.is_call);
                 let args = binder.arguments_of(name, args, *position)?;
+                binder.is_call = is_call;
                 let own = said.get(at).cloned().flatten().or_else(|| written.clone());
-                let function = binder.table_function(name, args, own, aliases, *position)?;
-                aliases = aliases.saturating_sub(function.2.len());
+                let mut row = SqlType::Unknown;
+                let function = binder.table_function(name, args, own, &mut row, *position)?;
+                rows.push((row, start));
+                start += function.2.len();
                 bound.push((name, function));
             }
             Ok(bound
@@ -454,7 +467,7 @@ impl Binder<'_> {
                 None if is_only => row = args,
                 None => {
                     let Some(Expr::Call { function, args, .. }) = args.pop() else {
-                        return Err(SqlError::internal("expected a function call in FROM"));
+                        return Err(SqlError::unsupported("this expression in ROWS FROM"));
                     };
                     set_calls.push(SetCall { function, args, slots });
                 }
@@ -480,6 +493,15 @@ impl Binder<'_> {
         let columns = columns.into_iter().map(|(name, ty)| (name, ty, None, false));
         scope.add(Item { is_scalar, ..Item::derived(first) }, columns);
         rename(&mut scope, alias)?;
+        let place = alias.map_or(position, |alias| self.source_map.of_ident(&alias.name));
+        if let (Some(position), Some(item), true) =
+            (place, scope.items.first(), self.recorder.is_some())
+        {
+            let columns = scope.entries.iter().map(|entry| entry.name.clone()).collect();
+            let (name, is_written) = (item.name.clone(), alias.is_some());
+            let alias = FunctionAlias { position, is_written, name, columns };
+            self.record_alias(alias, &rows);
+        }
         Ok(Source { node, scope, lateral })
     }
 
@@ -544,29 +566,6 @@ fn may_be_lateral(factor: &TableFactor) -> bool {
         }
         _ => false,
     }
-}
-
-/// True iff a plan reads the row that it is applied to.
-fn reads_row(node: &mut Node) -> bool {
-    let mut reads = false;
-    node.change(1, &mut |expr, depth| {
-        reads |= own_slot(expr, depth).is_some();
-        true
-    });
-    reads
-}
-
-/// Shifts a plan's outer references by `by` levels. When moving outward, the plan must not read the
-/// removed level.
-fn move_outer(node: &mut Node, by: isize) {
-    node.change(1, &mut |expr, depth| {
-        if let Expr::Outer { level, .. } = expr
-            && *level + 1 >= depth
-        {
-            *level = level.saturating_add_signed(by);
-        }
-        true
-    });
 }
 
 /// Locks the rows of a view's underlying tables. Returns false if the view's shape, such as

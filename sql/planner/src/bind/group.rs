@@ -15,6 +15,7 @@ use super::bound_select::BoundSelect;
 use super::level::{AGGREGATES, GROUPINGS, Level, SETS, WINDOWS};
 use super::list::check_targets;
 use super::order_limit::ordinal;
+use super::output::Output;
 use super::output::check_ordered;
 use super::qualify::qualify_output;
 
@@ -78,6 +79,10 @@ pub(super) fn bind_group_by(
     let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
     let mut is_plain = true;
     let syntax::GroupBy { is_distinct, items } = syntax::group_by(exprs);
+    let has_sets = |expr: &ast::Expr| {
+        matches!(expr, ast::Expr::Rollup(_) | ast::Expr::Cube(_) | ast::Expr::GroupingSets(_))
+    };
+    parts.output_keys = exprs.iter().any(has_sets).then(Vec::new);
     for expr in items {
         let (more, plain) = grouping_sets(binder, expr, parts)?;
         is_plain &= plain;
@@ -172,20 +177,34 @@ fn group_key(
             });
             let output = parts.outputs.iter().position(|output| output.name == name);
             if let (false, Some(index)) = (is_column, output) {
-                qualify_output(binder, expr, parts.outputs.get(index));
+                let mut namesakes = parts.outputs.iter().filter(|output| output.name == name);
+                if namesakes.any(|other| other.expr != parts.outputs[index].expr)
+                    && !binder.is_in_bound_sql()
+                {
+                    let text = format!("GROUP BY \"{name}\" is ambiguous");
+                    return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, text).at_if(position));
+                }
+                qualify_output(binder, expr, sole_output(parts, index));
                 return group_output(index, parts, position);
             }
         }
         _ => {}
     }
     if let Some(index) = ordinal(expr, parts.outputs.len(), "GROUP BY", position)? {
-        qualify_output(binder, expr, parts.outputs.get(index));
+        qualify_output(binder, expr, sole_output(parts, index));
         return group_output(index, parts, position);
     }
     let bound = binder.expr(expr)?;
     let bound = binder.settle(bound, position)?;
     check_ordered(bound.ty(), "equality").map_err(|error| error.at_if(position))?;
     key(bound, parts)
+}
+
+/// Returns an output, unless grouping sets must tell it from another with the same expression.
+fn sole_output(parts: &BoundSelect, index: usize) -> Option<&Output> {
+    let output = parts.outputs.get(index)?;
+    let same = parts.outputs.iter().filter(|other| other.expr == output.expr);
+    (parts.output_keys.is_none() || same.count() == 1).then_some(output)
 }
 
 fn group_output(
@@ -205,7 +224,19 @@ fn group_output(
         return Err(SqlError::new(state, text).at_if(output.position.or(position)));
     }
     check_ordered(output.expr.ty(), "equality").map_err(|error| error.at_if(position))?;
-    key(output.expr.clone(), parts)
+    let expr = output.expr.clone();
+    let mut found = key(expr.clone(), parts)?;
+    let Some(named) = &mut parts.output_keys else { return Ok(found) };
+    if let Some((_, own)) = named.iter().find(|(output, _)| *output == index) {
+        return Ok(vec![*own]);
+    }
+    // Two outputs with one expression are separate keys, since a set may omit just one of them.
+    if named.iter().any(|(_, key)| found.contains(key)) {
+        found = vec![parts.groups.len()];
+        parts.groups.push(expr);
+    }
+    named.extend(found.iter().map(|key| (index, *key)));
+    Ok(found)
 }
 
 /// Binds GROUPING(…), a bit mask of the arguments absent from the row's grouping set.
@@ -268,6 +299,9 @@ pub(super) fn add_aggregation(
     let written = keys.len();
     let keys = super::aggregate::over_groups(keys, &common, exprs, &scope, &reads, reaches_in)?;
     binder.record_determined(&keys[written..], &scope);
+    for (output, key) in parts.output_keys.take().unwrap_or_default() {
+        parts.outputs[output].expr = Expr::Slot(key, keys[key].ty());
+    }
     // Direct arguments are evaluated on input rows, where omitted keys are not NULL.
     let is_left_out = |slot: &usize| *slot < written && !common.contains(&keys[*slot]);
     if direct.iter().any(|expr| expr.slots().iter().any(is_left_out)) {

@@ -7,6 +7,7 @@ use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, Form, SqlType};
 
 use super::Functions;
+use super::coerce::relabelled;
 use super::fold::fold_call;
 
 /// Limit on the steps of a proof, which can be exponential in the nesting of AND and OR.
@@ -73,22 +74,22 @@ impl Prover<'_> {
         let all = |parts: &[Expr]| {
             grow_stack(|| parts.iter().map(|part| self.normalized(part)).collect())
         };
-        let any = |input: &Expr, function, list: &[Expr]| {
-            Expr::Or(
-                list.iter()
-                    .map(|item| self.call(function, vec![input.clone(), item.clone()]))
-                    .collect(),
-            )
+        let each = |input: &Expr, function, list: &[Expr]| -> Vec<Expr> {
+            list.iter().map(|item| self.call(function, vec![input.clone(), item.clone()])).collect()
         };
         let (tested, value) = match condition {
             Expr::And(parts) => return Expr::And(all(parts)),
             Expr::Or(parts) => return Expr::Or(all(parts)),
-            Expr::InList { input, list, equals } => return any(input, equals, list),
-            Expr::Quantified { input, array, function, all: false }
-                if let Expr::Array(list, _) = &**array
-                    && list.iter().all(|item| item.ty().element().is_none()) =>
+            Expr::InList { input, list, equals } => return Expr::Or(each(input, equals, list)),
+            Expr::Not(inner)
+                if let Expr::InList { input, list, equals } = &**inner
+                    && let Some(differs) = self.operator_like("<>", equals) =>
             {
-                return any(input, function, list);
+                return Expr::And(each(input, differs, list));
+            }
+            Expr::Quantified { input, array, function, all } if let Some(list) = items(array) => {
+                let parts = each(input, function, &list);
+                return if *all { Expr::And(parts) } else { Expr::Or(parts) };
             }
             Expr::Not(inner) => (&**inner, false),
             condition => (condition, true),
@@ -179,11 +180,35 @@ impl Prover<'_> {
         else {
             return None;
         };
-        // An operator over the same types as `wanted`. Those of integers accept any width.
+        // Operators of integers accept any width.
+        Some(self.call(self.operator_like(name, model)?, vec![left.clone(), right.clone()]))
+    }
+
+    /// Finds an operator over the same types as `model`.
+    fn operator_like(&self, name: &str, model: &Function) -> Option<&'static Function> {
         let operators = self.functions.operators(name);
         let mut functions =
             operators.iter().filter_map(|operator| self.functions.function_of(operator).ok());
-        let function = functions.find(|function| function.args == model.args)?;
-        Some(self.call(function, vec![left.clone(), right.clone()]))
+        functions.find(|function| function.args == model.args)
+    }
+}
+
+/// Returns the elements of a constant array or a constructor. PostgreSQL prints an IN list so.
+fn items(array: &Expr) -> Option<Vec<Expr>> {
+    let element = array.ty().element()?;
+    match array {
+        Expr::Array(list, _) if list.iter().all(|item| item.ty().element().is_none()) => {
+            Some(list.clone())
+        }
+        Expr::Const(Datum::Array(values), _) if values.len() <= MAX_STEPS => {
+            Some(values.iter().map(|value| Expr::Const(value.clone(), element)).collect())
+        }
+        Expr::Cast { input, .. }
+            if element == SqlType::Text
+                && matches!(input.ty().element(), Some(SqlType::Varchar(_))) =>
+        {
+            Some(items(input)?.into_iter().map(|item| relabelled(item, element)).collect())
+        }
+        _ => None,
     }
 }

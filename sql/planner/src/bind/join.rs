@@ -43,9 +43,14 @@ pub(super) fn bind_join(
         JoinOperator::FullOuter(c) => (JoinSyntax::Full, c),
         _ => return Err(SqlError::unsupported("this kind of join")),
     };
-    let right = binder.factor(&join.relation, Some(&left.scope))?;
+    let mut right = binder.factor(&join.relation, Some(&left.scope))?;
     if right.lateral && matches!(written, JoinSyntax::Right | JoinSyntax::Full) {
-        return Err(lateral_refused(right.node, &left.scope));
+        if reads_row(&mut right.node) {
+            return Err(lateral_refused(right.node, &left.scope));
+        }
+        // The item reads at most those that precede the whole join.
+        move_outer(&mut right.node, -1);
+        right.lateral = false;
     }
     let may_lack = |side| {
         binder.presence_markers == PresenceMarkers::Made
@@ -102,6 +107,29 @@ pub(super) fn bind_join(
         JoinSyntax::Right => right_join(left.node, right.node, left_width, right_width, condition),
     };
     Ok(Source { node, scope, lateral })
+}
+
+/// True iff a plan reads the row that it is applied to.
+pub(super) fn reads_row(node: &mut Node) -> bool {
+    let mut reads = false;
+    node.change(1, &mut |expr, depth| {
+        reads |= own_slot(expr, depth).is_some();
+        true
+    });
+    reads
+}
+
+/// Shifts a plan's outer references by `by` levels. When moving outward, the plan must not read the
+/// removed level.
+pub(super) fn move_outer(node: &mut Node, by: isize) {
+    node.change(1, &mut |expr, depth| {
+        if let Expr::Outer { level, .. } = expr
+            && *level + 1 >= depth
+        {
+            *level = level.saturating_add_signed(by);
+        }
+        true
+    });
 }
 
 /// Binds USING: equates each pair of columns and merges it into one.

@@ -80,7 +80,7 @@ fn qualified_name(
 
 /// See [`crate::spelled_out`].
 pub(crate) fn spelled_out(text: &str, environment: &Environment<'_>) -> SqlResult<String> {
-    let query = sql_parse::parse_query(text)?;
+    let query = sql_parse::parse_written_query(text)?;
     let ast::Statement::Query(ast) = &*query.ast else { return Ok(text.to_owned()) };
     let mut binder = Binder::new(environment, query.source_map.clone());
     binder.with_hidden_columns(|binder| binder.query(ast, None))?;

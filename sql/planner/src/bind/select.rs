@@ -141,6 +141,7 @@ fn bind_clauses(
         filter,
         groups: Vec::new(),
         sets: Vec::new(),
+        output_keys: None,
         is_grouped: false,
         having,
         order: Vec::new(),

@@ -91,6 +91,7 @@ pub(crate) fn scan(table: &Arc<TableDescriptor>, lock: Option<RowLock>) -> Node 
         | DescriptorKind::Type(_)
         | DescriptorKind::Routines(_)
         | DescriptorKind::Extension(_)
+        | DescriptorKind::Statistics(_)
         | DescriptorKind::Collation(_) => {
             Node::VirtualScan(node::VirtualScan { table: table.clone(), columns, filter: None })
         }

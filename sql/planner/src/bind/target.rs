@@ -385,6 +385,18 @@ fn only_relation(select: &ast::Select) -> Result<&ast::ObjectName, Reason> {
     }
 }
 
+/// Returns the descendants of a table that a write reaches.
+fn written_family(
+    binder: &mut Binder<'_>,
+    table: &Arc<TableDescriptor>,
+    write: Write,
+    is_only: bool,
+) -> SqlResult<Option<Family>> {
+    // INSERT routes rows to partitions, even with ONLY, and never to inheritance children.
+    let reaches_below = if write == Write::Insert { table.is_partitioned() } else { !is_only };
+    if reaches_below { expand_hierarchy(binder, table) } else { Ok(None) }
+}
+
 /// Resolves a DML target.
 pub(super) fn bind_target(
     binder: &mut Binder<'_>,
@@ -407,12 +419,7 @@ pub(super) fn bind_target(
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
     }
     if kind != ObjectKind::View {
-        // INSERT does not route rows to inheritance children.
-        let is_own = write == Write::Insert && !table.is_partitioned();
-        let family = match is_own || binder.source_map.is_only(written) {
-            true => None,
-            false => expand_hierarchy(binder, &table)?,
-        };
+        let family = written_family(binder, &table, write, binder.source_map.is_only(written))?;
         return Ok(Target { family, ..Target::of(table) });
     }
     let event = match write {
@@ -425,7 +432,7 @@ pub(super) fn bind_target(
         return Ok(Target { of_view: rows, ..Target::of(table) });
     }
     let outer_needs = std::mem::take(&mut binder.required_privileges);
-    let target = resolve_base_table(binder, &table);
+    let target = resolve_base_table(binder, &table, write);
     let mut required_privileges = std::mem::replace(&mut binder.required_privileges, outer_needs);
     let target = target?.map_err(|reason| refused(&table, write, reason))?;
     // Writing through a view requires no SELECT behind it, unless a subquery reads there.
@@ -452,6 +459,7 @@ pub(super) fn bind_target(
 fn resolve_base_table(
     binder: &mut Binder<'_>,
     view: &Arc<TableDescriptor>,
+    write: Write,
 ) -> SqlResult<Result<Target, Reason>> {
     let Some(definition) = view.view() else {
         return Err(SqlError::internal("a view without a query"));
@@ -462,8 +470,8 @@ fn resolve_base_table(
         Ok(select) => select,
         Err(reason) => return Ok(Err(reason)),
     };
-    let relation = match only_relation(select) {
-        Ok(relation) => name::object(relation, &SourceMap::none())?,
+    let (relation, is_only) = match only_relation(select) {
+        Ok(name) => (name::object(name, &SourceMap::none())?, query.source_map.is_only(name)),
         // Prefer a more specific reason, such as aggregation.
         Err(reason) => {
             let node = expand_view(binder, view)?;
@@ -477,16 +485,19 @@ fn resolve_base_table(
     let behind = behind?;
     let named = (behind.clone(), (!definition.is_invokers()).then_some(view.id));
     let inner = match behind.object_kind() {
-        ObjectKind::Table if behind.is_stored() => {
-            Target { family: expand_hierarchy(binder, &behind)?, ..Target::of(behind) }
-        }
+        ObjectKind::Table if behind.is_stored() => Target {
+            family: written_family(binder, &behind, write, is_only)?,
+            ..Target::of(behind)
+        },
         ObjectKind::View if behind.triggers.iter().any(|t| t.timing == Timing::InsteadOf) => {
             return Ok(Err(BEHIND));
         }
-        ObjectKind::View => match binder.deeper(|binder| resolve_base_table(binder, &behind))? {
-            Ok(target) => target,
-            Err(reason) => return Ok(Err(reason)),
-        },
+        ObjectKind::View => {
+            match binder.deeper(|binder| resolve_base_table(binder, &behind, write))? {
+                Ok(target) => target,
+                Err(reason) => return Ok(Err(reason)),
+            }
+        }
         _ => return Ok(Err(SINGLE)),
     };
     let outer_use = std::mem::replace(&mut binder.policies.view_use, RowUse::Write);
@@ -525,12 +536,16 @@ pub(crate) fn writable(
     environment: &Environment<'_>,
 ) -> SqlResult<Writable> {
     let mut binder = Binder::new(environment, Arc::new(SourceMap::none()));
-    Ok(match binder.with_hidden_columns(|binder| resolve_base_table(binder, view))? {
-        Err(reason) => Writable { columns: Vec::new(), refused: Some(reason) },
-        Ok(target) => {
-            let written = target.all_columns().into_iter().filter(|(_, place)| place.is_some());
-            let columns = written.filter_map(|(at, _)| view.columns.get(at)).map(|c| c.id);
-            Writable { columns: columns.collect(), refused: None }
-        }
-    })
+    Ok(
+        match binder
+            .with_hidden_columns(|binder| resolve_base_table(binder, view, Write::Update))?
+        {
+            Err(reason) => Writable { columns: Vec::new(), refused: Some(reason) },
+            Ok(target) => {
+                let written = target.all_columns().into_iter().filter(|(_, place)| place.is_some());
+                let columns = written.filter_map(|(at, _)| view.columns.get(at)).map(|c| c.id);
+                Writable { columns: columns.collect(), refused: None }
+            }
+        },
+    )
 }

@@ -1,7 +1,8 @@
 //! Common table expressions (WITH).
 //!
 //! A CTE that cannot reference outer rows is bound once and scanned by name. One that can,
-//! including a recursion's work table, is rebound at each reference in the scope of its definition.
+//! including a recursion's work table, is rebound at each reference in the scope of its definition,
+//! unless it turns out to be volatile and to reference none.
 //! The `recursion` module handles recursive CTEs.
 
 mod recursion;
@@ -56,6 +57,10 @@ fn writes(query: &ast::Query) -> bool {
     }
 }
 
+fn is_materialized(cte: &ast::Cte) -> Option<bool> {
+    cte.materialized.as_ref().map(|said| matches!(said, CteAsMaterialized::Materialized))
+}
+
 /// Brings CTEs into scope. Returns the previous count, for `pop_with`.
 pub(super) fn push_with(binder: &mut Binder<'_>, with: Option<&ast::With>) -> SqlResult<usize> {
     let before = binder.withs.len();
@@ -79,9 +84,7 @@ pub(super) fn push_with(binder: &mut Binder<'_>, with: Option<&ast::With>) -> Sq
             return Err(error.at_if(binder.source_map.of_ident(&cte.alias.name)));
         } else if binder.levels.is_empty() && binder.steps == 0 {
             let (node, columns) = bind_cte(binder, cte, recursive)?;
-            let materialized = cte.materialized.as_ref();
-            let materialized =
-                materialized.map(|said| matches!(said, CteAsMaterialized::Materialized));
+            let materialized = is_materialized(cte);
             let is_silent = columns.is_empty() && writes(&cte.query);
             binder.ctes.push(node);
             match is_silent {
@@ -133,9 +136,10 @@ fn without_fields(columns: Vec<OutputColumn>) -> Vec<OutputColumn> {
 
 /// Resolves a CTE by name.
 pub(super) fn resolve_cte(binder: &mut Binder<'_>, name: &str) -> SqlResult<Option<CteReference>> {
-    let Some(with) = binder.withs.iter().rev().find(|with| with.name == name).cloned() else {
+    let Some(at) = binder.withs.iter().rposition(|with| with.name == name) else {
         return Ok(None);
     };
+    let with = binder.withs[at].clone();
     let types = |columns: &[OutputColumn]| columns.iter().map(|column| column.ty).collect();
     let (node, columns, hidden) = match with.kind {
         Kind::Once(index, columns, materialized) => {
@@ -173,6 +177,13 @@ pub(super) fn resolve_cte(binder: &mut Binder<'_>, name: &str) -> SqlResult<Opti
             binder.withs.truncate(withs);
             binder.withs.extend(hidden);
             let (node, columns) = result?;
+            if binder.steps == 0 && node.is_volatile() && !node.is_correlated() {
+                // All references must see the rows of one evaluation.
+                binder.ctes.push(node);
+                let index = binder.ctes.len() - 1;
+                binder.withs[at].kind = Kind::Once(index, columns, is_materialized(&cte));
+                return resolve_cte(binder, name);
+            }
             (node, columns, 0)
         }
     };

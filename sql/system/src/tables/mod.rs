@@ -19,6 +19,7 @@ mod sequences;
 mod session_objects;
 mod statements;
 mod statistics;
+mod statistics_objects;
 mod view_rules;
 
 use std::collections::BTreeMap;
@@ -103,6 +104,18 @@ fn all_tables(ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
         }
     }
     Ok(all)
+}
+
+/// Removes the temporary relations of other sessions.
+fn without_others_temporary(
+    mut all: Vec<Arc<TableDescriptor>>,
+    ctx: &EvalContext<'_>,
+) -> Vec<Arc<TableDescriptor>> {
+    if all.iter().any(|table| table.is_temporary()) {
+        let path = ctx.catalog.search_path();
+        all.retain(|table| !table.is_temporary() || path.contains(&table.schema));
+    }
+    all
 }
 
 /// Returns all user-defined types.
@@ -255,6 +268,7 @@ impl VirtualTables for SystemTables<'_> {
             _ if table.name == "pg_hba_file_rules" => security::hba_rules(self, &mut rows)?,
             _ if table.name == "pg_locks" => locks::rows(self, &mut rows),
             _ if table.name == "pg_stats" => column_statistics::rows(self, &mut rows, ctx)?,
+            _ if table.name == "pg_statistic_ext" => statistics_objects::rows(&mut rows, ctx)?,
             _ if self.statistics(&mut rows, ctx)? => {}
             _ if self.relations(&mut rows, ctx)? || self.sequences(&mut rows, ctx)? => {}
             _ => self.objects(&mut rows, ctx)?,

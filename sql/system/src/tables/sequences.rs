@@ -15,7 +15,7 @@ use super::{Builder, SystemTables, all_tables, text};
 
 /// Every sequence.
 fn sequences(ctx: &EvalContext<'_>) -> SqlResult<Vec<(Arc<TableDescriptor>, SequenceDescriptor)>> {
-    let tables = all_tables(ctx)?.into_iter();
+    let tables = super::without_others_temporary(all_tables(ctx)?, ctx).into_iter();
     let sequence = |table: Arc<TableDescriptor>| {
         let sequence = *table.sequence()?;
         Some((table, sequence))

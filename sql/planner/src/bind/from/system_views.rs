@@ -1,6 +1,6 @@
-//! Functions in FROM that read a system view: `pg_stat_statements` and `pg_show_all_settings`.
+//! Functions in FROM that read a system view.
 
-use sql_catalog::system;
+use sql_catalog::{CatalogPreload, system};
 use sql_plan::{Expr, Node, node};
 use sql_values::error::SqlResult;
 use sqlparser::ast::FunctionArg;
@@ -14,6 +14,18 @@ use crate::bind::udf::{Callee, user_functions};
 
 const NAME: &str = "pg_stat_statements";
 
+/// The functions without arguments, each with its view and the column that only the view has.
+const VIEWS: [(&str, &str, &str); 8] = [
+    ("pg_available_extension_versions", "pg_available_extension_versions", "installed"),
+    ("pg_available_extensions", "pg_available_extensions", "installed_version"),
+    ("pg_cursor", "pg_cursors", ""),
+    ("pg_lock_status", "pg_locks", ""),
+    ("pg_prepared_statement", "pg_prepared_statements", ""),
+    ("pg_show_all_settings", "pg_settings", ""),
+    ("pg_timezone_abbrevs", "pg_timezone_abbrevs", ""),
+    ("pg_timezone_names", "pg_timezone_names", ""),
+];
+
 /// Binds the call. Returns `None` for any other function, including a user's of this name.
 pub(super) fn bind_call(
     binder: &mut Binder<'_>,
@@ -21,9 +33,9 @@ pub(super) fn bind_call(
     args: &[FunctionArg],
     position: Option<u32>,
 ) -> SqlResult<Option<Source>> {
-    let name = match (callee.name.as_str(), args) {
-        (NAME, [_]) => NAME,
-        ("pg_show_all_settings", []) => "pg_settings",
+    let (name, omitted) = match (VIEWS.iter().find(|known| known.0 == callee.name), args) {
+        (None, [_]) if callee.name == NAME => (NAME, ""),
+        (Some((_, view, omitted)), []) => (*view, *omitted),
         _ => return Ok(None),
     };
     if callee.is_elsewhere() || !user_functions(binder, callee)?.is_empty() {
@@ -31,8 +43,9 @@ pub(super) fn bind_call(
     }
     let Some(view) = system::table("pg_catalog", name) else { return Ok(None) };
     binder.depend(&view);
+    binder.look_up(CatalogPreload::of_table(&view));
     let mut scope = Scope::default();
-    let columns = view.columns.iter().map(|column| (column.name.clone(), column.ty, None, false));
+    let columns = view.columns.iter().map(|it| (it.name.clone(), it.ty, None, it.name == omitted));
     scope.add(Item::derived(callee.name.clone()), columns);
     if args.is_empty() {
         return Ok(Some(Source { node: scan(&view, None), scope, lateral: false }));

@@ -16,7 +16,7 @@ use sql_catalog::system::is_virtual_schema;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
-use super::{Builder, all_tables, text};
+use super::{Builder, all_tables, text, without_others_temporary};
 
 /// Columns of a row, by their names.
 type Values = Vec<(&'static str, Datum)>;
@@ -106,7 +106,7 @@ fn may_modify(rows: &Builder<'_>, table: &TableDescriptor) -> bool {
 
 /// Returns the tables and views visible to the role.
 fn relations(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
-    Ok(visible_among(all_tables(ctx)?, rows))
+    Ok(visible_among(without_others_temporary(all_tables(ctx)?, ctx), rows))
 }
 
 fn visible_among(
@@ -129,7 +129,8 @@ fn named_relations(
     rows: &Builder<'_>,
     ctx: &EvalContext<'_>,
 ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
-    let mut all = visible_among(super::lookup::relations(rows, ctx)?, rows);
+    let all = without_others_temporary(super::lookup::relations(rows, ctx)?, ctx);
+    let mut all = visible_among(all, rows);
     all.retain(|table| {
         rows.wanted.equal.iter().all(|(column, value)| match (column.as_str(), value) {
             ("table_name", Datum::Text(name)) => **name == *table.name,
