@@ -180,8 +180,11 @@ fn writes(query: &ast::Query) -> bool {
 
 /// Only a qualified star may have a label.
 fn unlabelled_stars<'a>(items: impl IntoIterator<Item = &'a ast::SelectItem>) -> Checked {
-    let is_labelled = |item: &ast::SelectItem| matches!(item, ast::SelectItem::Wildcard(star) if star.opt_alias.is_some());
-    refuse(&[(items.into_iter().any(is_labelled), "as")])
+    let is_labelled = |item: &ast::SelectItem| match item {
+        ast::SelectItem::Wildcard(star) => star.opt_alias.is_some(),
+        _ => false,
+    };
+    refuse(&[(items.into_iter().any(is_labelled), "AS")])
 }
 
 fn function(call: &ast::Function) -> Checked {
@@ -202,7 +205,12 @@ fn function(call: &ast::Function) -> Checked {
     let takes_no_modifiers = is_grouping || !call.within_group.is_empty();
     let needs_arguments =
         is_grouping || ["coalesce", "greatest", "least"].into_iter().any(is_named);
+    let is_labelled = |arg: &FunctionArg| {
+        matches!(arg, FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Named { .. })))
+    };
+    let takes_labels = ["xmlattributes", "xmlforest"].into_iter().any(is_named);
     refuse(&[
+        (!takes_labels && list.args.iter().any(is_labelled), "as"),
         (star.is_some_and(|at| at > 0 || is_distinct), "*"),
         (star.is_some() && list.args.len() > 1, ","),
         (list.args.is_empty() && (needs_arguments || is_distinct), ")"),

@@ -10,7 +10,7 @@ use sql_parse::syntax::{self, ConflictTarget};
 use sql_parse::{ConflictKey, Expression, name};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::Datum;
+use sql_values::types::{Datum, SqlType};
 use sqlparser::ast;
 
 use super::implication::implies;
@@ -138,7 +138,15 @@ fn bind_over_target(
     let source_map = std::mem::replace(&mut binder.source_map, expression.source_map.clone());
     let bound = binder.within(level, |binder| binder.expr(&expression.ast));
     binder.source_map = source_map;
-    Ok(bound?.0)
+    let (mut expr, _) = bound?;
+    // A cast to text means the same whether it is written or implied.
+    expr.change(0, &mut |part, _| {
+        if let Expr::Cast { ty: SqlType::Text, explicit, .. } = part {
+            *explicit = false;
+        }
+        true
+    });
+    Ok(expr)
 }
 
 /// Binds an index column as an expression over the table's columns.

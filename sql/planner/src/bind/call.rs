@@ -112,11 +112,7 @@ impl Binder<'_> {
             return Err(star_without_aggregate(&name, position));
         }
         if aggregate {
-            if list.args.is_empty() && self.accepts_no_arguments(&callee)? {
-                let text =
-                    format!("{name}(*) must be used to call a parameterless aggregate function");
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position));
-            }
+            self.require_star(&callee, list, position)?;
             let noted = self.aggregate(&callee, call, list, given, position)?;
             set_in_aggregate(self, is_within);
             // A nested aggregate is allowed if it belongs to an outer query.
@@ -194,11 +190,24 @@ impl Binder<'_> {
         Err(SqlError::new(state, text).at_if(position))
     }
 
-    /// Returns whether a function of this name has no parameters.
-    fn accepts_no_arguments(&mut self, callee: &Callee) -> SqlResult<bool> {
+    /// Fails with 42809 if an aggregate without parameters is called without `*`.
+    pub(super) fn require_star(
+        &mut self,
+        callee: &Callee,
+        list: &ast::FunctionArgumentList,
+        position: Option<u32>,
+    ) -> SqlResult<()> {
         // Earlier releases stored `count()`.
+        if !list.args.is_empty() || self.is_in_bound_sql() {
+            return Ok(());
+        }
         let all = overloads(self, callee, Signature::positional(&[]))?;
-        Ok(!self.is_in_bound_sql() && all.iter().any(|function| function.args.is_empty()))
+        if all.iter().all(|function| !function.args.is_empty()) {
+            return Ok(());
+        }
+        let name = &callee.name;
+        let text = format!("{name}(*) must be used to call a parameterless aggregate function");
+        Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position))
     }
 
     /// Binds a built-in function's arguments, in parameter order.

@@ -75,6 +75,9 @@ pub(super) fn bind_window_call(
     }
     let (function, args, ty) = binder.any_function(callee, given, position)?;
     let is_aggregate = matches!(function.body, Body::Aggregate(_) | Body::UserAggregate(_));
+    if is_aggregate {
+        binder.require_star(callee, list, position)?;
+    }
     let fold = bind_user_aggregate(binder, function, &args)?;
     let (function, args) = in_collation(binder, function, args)?;
     if !is_aggregate && !matches!(function.body, Body::Window(_)) {

@@ -161,7 +161,9 @@ fn persistence(table: &TableDescriptor) -> Datum {
 
 /// Returns `reloptions`, including a view's security and check options.
 fn options(table: &TableDescriptor) -> Datum {
-    let Some(view) = table.view() else { return option_array(&table.options) };
+    let Some(view) = table.view().filter(|_| !table.is_stored()) else {
+        return option_array(&table.options);
+    };
     let switches = view.options.iter().map(|(name, is)| text(format!("{name}={is}")));
     let check = view.check.map(|check| match check {
         CheckOption::Local => text("check_option=local"),
