@@ -161,6 +161,11 @@ pub fn with_resolutions(
     // Nodes of earlier releases read the definition during an upgrade.
     let needs_quotes = (0..tokens.len()).any(|at| keywords::is_hidden(&tokens, at))
         && !parses_with_all_keywords(text);
+    // They also take the label `similar` for an operator.
+    let is_similar = |at: usize| {
+        let is = |at: usize, word: &str| name_of(tokens.get(at)).is_some_and(|name| name == word);
+        at > 0 && is(at, "similar") && (tokens[at - 1].token == Token::Period || is(at - 1, "as"))
+    };
     let start = |at: usize| read.source_map.byte_at(text, tokens[at].span.start);
     let end = |at: usize| read.source_map.byte_at(text, tokens[at].span.end);
     let is = |at: usize, token: Token| tokens.get(at).is_some_and(|found| found.token == token);
@@ -221,7 +226,7 @@ pub fn with_resolutions(
             }
             _ => match string_value(&tokens[at].token) {
                 Some(value) => (literal(value), at),
-                None if needs_quotes && keywords::is_hidden(&tokens, at) => {
+                None if needs_quotes && keywords::is_hidden(&tokens, at) || is_similar(at) => {
                     (format!("\"{}\"", name_of(tokens.get(at)).unwrap_or_default()), at)
                 }
                 None => (text[from..end(at).max(from)].to_owned(), at),

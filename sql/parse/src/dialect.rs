@@ -10,6 +10,7 @@ use sqlparser::ast::{Array, Expr, FunctionArguments};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::Token;
 
 use operators::Kind;
 
@@ -116,6 +117,20 @@ impl Dialect for Postgres {
     fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
         if matches!(keyword, Keyword::CLUSTER | Keyword::VIEW) {
             return !subquery::is_word(&parser.peek_token_ref().token, Keyword::BY);
+        }
+        if matches!(
+            keyword,
+            Keyword::ANALYZE
+                | Keyword::END
+                | Keyword::EXCLUDE
+                | Keyword::EXPLAIN
+                | Keyword::LATERAL
+                | Keyword::SELECT
+                | Keyword::VALUES
+        ) {
+            let next = &parser.peek_token_ref().token;
+            return matches!(next, Token::Comma | Token::RParen | Token::EOF)
+                || subquery::is_word(next, Keyword::FROM);
         }
         // ON CONFLICT, FOR UPDATE and WINDOW may follow a query that has no FROM.
         !matches!(keyword, Keyword::ON | Keyword::FOR | Keyword::WINDOW)

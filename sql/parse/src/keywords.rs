@@ -24,6 +24,28 @@ fn is_kept(keyword: Keyword) -> bool {
     KEPT[keyword as usize]
 }
 
+/// True where sqlparser would take one of PostgreSQL's keywords for syntax, although its neighbours
+/// show that it is a name.
+fn is_name_here(keyword: Keyword, before: [&Token; 2], next: Option<&TokenWithSpan>) -> bool {
+    use Keyword as K;
+    let next = next.map_or(&Token::EOF, |next| &next.token);
+    match keyword {
+        K::AND | K::BETWEEN | K::COLLATE | K::ILIKE | K::IN | K::IS | K::LIKE | K::NOT | K::OR => {
+            *next == Token::Comma || is_word(next, K::FROM)
+        }
+        K::BINARY => true,
+        K::CUBE | K::ENUM | K::ROLLUP => *next != Token::LParen,
+        K::LOCAL => is_word(before[0], K::INSERT) && is_word(before[1], K::INTO),
+        K::RECURSIVE => *next == Token::LParen || is_word(next, K::AS),
+        K::REPLACE => is_word(before[1], K::UPDATE),
+        K::PARTITION | K::SET => {
+            matches!(next, Token::EOF | Token::SemiColon | Token::Comma | Token::RParen)
+                || [K::FROM, K::JOIN, K::ON, K::WHERE].into_iter().any(|it| is_word(next, it))
+        }
+        _ => false,
+    }
+}
+
 /// True if the token at this position is a name, although sqlparser knows it as a keyword.
 pub(crate) fn is_hidden(tokens: &[TokenWithSpan], at: usize) -> bool {
     let Token::Word(word) = &tokens[at].token else { return false };
@@ -32,7 +54,9 @@ pub(crate) fn is_hidden(tokens: &[TokenWithSpan], at: usize) -> bool {
         Keyword::NoKeyword => false,
         // Any word may follow a dot.
         _ if *before(1) == Token::Period => true,
-        keyword if is_kept(keyword) => false,
+        keyword if is_kept(keyword) => {
+            is_name_here(keyword, [before(2), before(1)], tokens.get(at + 1))
+        }
         // sqlparser needs a keyword for a sampling method and for a field.
         _ => {
             !(is_word(before(1), Keyword::TABLESAMPLE)
@@ -95,10 +119,15 @@ mod tests {
         ("Y", "SELECT a::@"),
     ];
 
-    /// Returns a statement's tree, or its error.
+    /// Returns a statement's tree, or its error. Omits the list of words that may be operators.
     fn tree(position: &str, word: &str) -> String {
         match crate::parse(&position.replace('@', word)) {
-            Ok(parsed) => format!("{:?}", parsed[0].statement),
+            Ok(parsed) => {
+                let tree = format!("{:?}", parsed[0].statement);
+                let mut parts = tree.split("operators: [");
+                let first = parts.next().unwrap().to_owned();
+                parts.fold(first, |all, part| all + part.split_once(']').unwrap().1)
+            }
             Err(error) => error.message,
         }
     }
@@ -109,7 +138,11 @@ mod tests {
         let category = known.map_or('U', |known| known.category);
         match categories {
             "B" => known.is_none_or(|known| known.is_bare_label),
+            // Meridian accepts `double` for `double precision`.
+            "Y" if word == "double" => false,
             "Y" => "UT".contains(category) && SqlType::from_name(word).is_none(),
+            // `OPERATOR(` is syntax.
+            "UT" if word == "operator" => false,
             _ => categories.contains(category),
         }
     }
@@ -145,6 +178,7 @@ mod tests {
     #[test]
     fn new_definitions_stay_readable_with_all_keywords() {
         let stored = |text| crate::with_resolutions(text, &BTreeMap::new(), &[]).unwrap();
+        assert_eq!(stored("SELECT 1 AS similar"), "SELECT 1 AS \"similar\"");
         assert_eq!(stored("SELECT top FROM t"), "SELECT \"top\" FROM t");
         assert_eq!(stored("SELECT status FROM t"), "SELECT status FROM t");
     }

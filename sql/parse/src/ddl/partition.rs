@@ -4,11 +4,13 @@
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::CollationDef;
 use sqlparser::ast;
+use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::like::CONSTRAINTS;
 use crate::Name;
 use crate::cursor::Cursor;
+use crate::dialect::subquery::is_word;
 use crate::name::fold;
 use crate::relation::plainly;
 
@@ -269,7 +271,12 @@ pub(super) fn taken(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Parti
             Token::RParen => depth -= 1,
             _ => {}
         }
-        if depth > 0 || rest.index <= cursor.index {
+        let is_table_name = kept.last().is_some_and(|before: &TokenWithSpan| {
+            let before_name = [Keyword::EXISTS, Keyword::TABLE];
+            before.token == Token::Period
+                || before_name.into_iter().any(|it| is_word(&before.token, it))
+        });
+        if depth > 0 || rest.index <= cursor.index || is_table_name {
             kept.push(token.clone());
             rest.index += 1;
         } else if taken.of.is_none() && rest.eat("partition of") {

@@ -162,11 +162,13 @@ impl CreateTableAs {
                 _ => {}
             }
             let here = Cursor { index: at, ..*cursor };
-            let is_written = at > 0
-                && ["insert", "merge"]
-                    .iter()
-                    .any(|word| Cursor { index: at - 1, ..*cursor }.is(word));
-            depth == 0 && here.is("into") && !is_written
+            // Elsewhere the word precedes a table to write, or is a name.
+            let is_other = at > 0
+                && (cursor.tokens[at - 1].token == Token::Period
+                    || ["as", "insert", "merge"]
+                        .iter()
+                        .any(|word| Cursor { index: at - 1, ..*cursor }.is(word)));
+            depth == 0 && here.is("into") && !is_other
         });
         let Some(into) = into else { return Ok(None) };
         let mut rest = Cursor { index: into + 1, ..*cursor };

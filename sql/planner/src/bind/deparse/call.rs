@@ -112,6 +112,10 @@ impl Printer<'_, '_> {
         sorted: Vec<Fragment>,
     ) -> SqlResult<Fragment> {
         let callee = function_name(name, self.binder.catalog.database())?;
+        // Earlier releases stored `count()`, which a dump could not restore.
+        let star = [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)];
+        let is_count = callee.name == "count" && callee.schema.is_none() && args.is_empty();
+        let args = if is_count { star.as_slice() } else { args };
         let (mut pieces, mut is_variadic) = (Vec::with_capacity(args.len()), false);
         for arg in args {
             match arg {
