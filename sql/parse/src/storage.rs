@@ -66,3 +66,12 @@ pub(crate) fn check_tablespace(name: &str) -> SqlResult<()> {
     }
     Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("tablespace \"{name}\" does not exist")))
 }
+
+/// Fails with 42704 for a table access method other than `heap`.
+pub(crate) fn check_access_method(method: &str) -> SqlResult<()> {
+    if method != "heap" {
+        let text = format!("table access method \"{method}\" does not exist");
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
+    }
+    Ok(())
+}

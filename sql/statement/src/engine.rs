@@ -333,6 +333,7 @@ mod tests {
         PlanKey {
             database: DatabaseId::FIRST,
             text: number.to_string(),
+            is_bound: false,
             search_path,
             shadows: 0,
             dates: DateOrder::Mdy,

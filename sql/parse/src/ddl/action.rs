@@ -221,17 +221,8 @@ fn of_storage(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     if !cursor.eat("set access method") {
         return Ok(None);
     }
-    check_access_method(&cursor.ident()?)?;
+    crate::storage::check_access_method(&cursor.ident()?)?;
     Ok(Some(AlterAction::Nothing))
-}
-
-/// Fails with 42704 for a table access method other than `heap`.
-pub(super) fn check_access_method(method: &str) -> SqlResult<()> {
-    if method != "heap" {
-        let text = format!("table access method \"{method}\" does not exist");
-        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
-    }
-    Ok(())
 }
 
 /// Parses and validates a clause that tunes PostgreSQL's storage or statistics of a column.

@@ -266,7 +266,7 @@ fn columns(cursor: &mut Cursor<'_>) -> SqlResult<Vec<String>> {
 fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(String, String)>> {
     let mut said = Vec::new();
     if cursor.eat("using") {
-        super::action::check_access_method(&cursor.ident()?)?;
+        crate::storage::check_access_method(&cursor.ident()?)?;
     }
     if cursor.eat("with") {
         said = option_list(cursor)?;

@@ -6,6 +6,16 @@ use sql_values::types::SqlType;
 
 use super::LocatedExpr;
 
+/// The result of overload resolution.
+pub(crate) enum Choice {
+    /// The index of the best candidate.
+    One(usize),
+    /// No candidate accepts the arguments.
+    None,
+    /// The call is ambiguous.
+    Many,
+}
+
 /// The arguments of a call as they are written.
 pub(crate) struct CallArguments {
     /// Positional arguments, then named ones.

@@ -9,8 +9,7 @@ use sql_values::error::SqlResult;
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
-use super::candidates::{CallArguments, candidates};
-use super::resolve::Choice;
+use super::candidates::{CallArguments, Choice, candidates};
 use super::udf::{Callee, user_functions};
 use super::{Binder, extension};
 

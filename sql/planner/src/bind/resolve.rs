@@ -8,7 +8,7 @@ use sql_values::types::{Datum, Form, SqlType, TypeId, kept};
 use sqlparser::ast::BinaryOperator;
 
 use super::access::row_fields;
-use super::candidates::{CallArguments, Candidate, candidates, repeated};
+use super::candidates::{CallArguments, Candidate, Choice, candidates, repeated};
 use super::collate::{agreed, check_searchable, collated_operands};
 use super::comparable::{normalize_operands, normalize_search_arguments};
 use super::fold::fold_constant;
@@ -60,16 +60,6 @@ fn needs_type_to_print(ty: SqlType) -> bool {
     ty.holds_names()
         || ty.form() == Form::Multirange
         || matches!(ty, SqlType::InternalChar | SqlType::RegConfig | SqlType::RegDictionary)
-}
-
-/// The result of overload resolution.
-pub(crate) enum Choice {
-    /// The index of the best candidate.
-    One(usize),
-    /// No candidate accepts the arguments.
-    None,
-    /// The call is ambiguous.
-    Many,
 }
 
 impl Binder<'_> {
