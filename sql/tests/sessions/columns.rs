@@ -203,17 +203,17 @@ async fn integers_get_wider_where_they_lie() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_type_change_that_would_break_a_view_over_a_function_is_refused() {
+async fn a_view_over_a_function_survives_changes_of_its_row_type() {
     let mut one = session(&engine(&LocalCluster::new()));
     let schema = "create type pair as (x int, y int);
         create table t as select array[(7, 8)::pair] pairs;
         create view numbered as select n from t, unnest(pairs) with ordinality u (a, b, n);
         create view named as select y from t, unnest(pairs) u (a)";
     ok(&mut one, schema).await;
-    assert_eq!(state(&mut one, "alter type pair add attribute z int").await, "2BP01");
-    assert_eq!(state(&mut one, "alter type pair rename attribute y to w").await, "2BP01");
-    ok(&mut one, "alter type pair rename attribute x to v").await;
-    assert_eq!(ok(&mut one, "select * from numbered, named").await[0], "1,8");
-    ok(&mut one, "drop view numbered; alter type pair add attribute z int").await;
+    for change in ["add attribute z int", "rename attribute y to w", "rename attribute x to v"] {
+        ok(&mut one, &format!("alter type pair {change}")).await;
+        assert_eq!(ok(&mut one, "select * from numbered, named").await[0], "1,8", "{change}");
+    }
+    ok(&mut one, "drop view numbered; alter type pair add attribute last int").await;
     assert_eq!(ok(&mut one, "select * from named").await[0], "8");
 }

@@ -9,7 +9,7 @@ use sqlparser::ast::BinaryOperator;
 
 use super::access::row_fields;
 use super::candidates::{CallArguments, Candidate, Choice, candidates, repeated};
-use super::collate::{agreed, check_searchable, collated_operands};
+use super::collate::{self, agreed, check_searchable, collated_operands};
 use super::comparable::{normalize_operands, normalize_search_arguments};
 use super::fold::fold_constant;
 use super::function_columns::described;
