@@ -6,6 +6,7 @@ use anyhow::{anyhow, bail};
 
 use super::convert::Kind;
 use super::options::Server;
+use super::target::Target;
 use crate::client::{self, Client, Config, Event, Failure, Parameter};
 
 /// Type OIDs.
@@ -17,6 +18,7 @@ pub(super) mod oid {
     pub(crate) const INT4: u32 = 23;
     pub(crate) const FLOAT4: u32 = 700;
     pub(crate) const FLOAT8: u32 = 701;
+    pub(crate) const MONEY: u32 = 790;
     pub(crate) const DATE: u32 = 1082;
     pub(crate) const TIME: u32 = 1083;
     pub(crate) const TIMESTAMP: u32 = 1114;
@@ -36,6 +38,9 @@ const SETTINGS: &str = "SET DateStyle = 'ISO, YMD'; SET IntervalStyle = 'postgre
 pub(super) struct TableColumn {
     pub name: String,
     pub kind: Kind,
+    /// See [`super::convert::Conversion::scale`].
+    pub scale: Option<i32>,
+    pub target: Target,
     pub is_generated: bool,
 }
 
@@ -102,23 +107,39 @@ pub(super) async fn table_columns(
         return Ok(None);
     };
     let query = "SELECT attname, attgenerated, typcategory, \
-        CASE WHEN typtype = 'd' THEN typbasetype ELSE t.oid END \
+        CASE WHEN typtype = 'd' THEN typbasetype ELSE t.oid END, \
+        CASE WHEN typtype = 'd' THEN typtypmod ELSE atttypmod END, \
+        pg_catalog.format_type(CASE WHEN typtype = 'd' THEN typbasetype ELSE t.oid END, NULL) \
         FROM pg_catalog.pg_attribute JOIN pg_catalog.pg_type t ON t.oid = atttypid \
         WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
     let mut columns = Vec::new();
     for row in select(client, query, &[&id]).await? {
-        let [name, generated, category, base] = &row[..] else { bail!("unexpected catalog row") };
-        let kind = match (base.parse()?, category.as_str()) {
+        let [name, generated, category, base, modifier, type_name] = &row[..] else {
+            bail!("unexpected catalog row")
+        };
+        let (base, modifier): (u32, i32) = (base.parse()?, modifier.parse()?);
+        let kind = match (base, category.as_str()) {
             (oid::INT2 | oid::INT4 | oid::INT8, _) => Kind::Integer,
             (_, "N") => Kind::Number,
-            (oid::TIME | oid::TIMETZ | oid::UUID | oid::JSONB, _) => Kind::Token,
+            (oid::TIME, _) => Kind::Time,
+            (oid::TIMETZ | oid::UUID | oid::JSONB, _) => Kind::Token,
             (_, "A" | "B" | "I" | "R" | "T") => Kind::Token,
             (oid::DATE, _) => Kind::Date,
             (oid::TIMESTAMP, _) => Kind::Timestamp,
             (_, "D") => Kind::TimestampTz,
             _ => Kind::Text,
         };
-        columns.push(TableColumn { name: name.clone(), kind, is_generated: !generated.is_empty() });
+        let scale = match base {
+            // The modifier's last 11 bits are a signed scale.
+            oid::NUMERIC if modifier >= 4 => Some((((modifier - 4) & 0x7ff) ^ 0x400) - 0x400),
+            oid::TIME | oid::TIMESTAMP | oid::TIMESTAMPTZ => {
+                Some(if modifier < 0 { 6 } else { modifier })
+            }
+            oid::MONEY => Some(2),
+            _ => None,
+        };
+        let (target, is_generated) = (Target::of_type(type_name), !generated.is_empty());
+        columns.push(TableColumn { name: name.clone(), kind, scale, target, is_generated });
     }
     Ok(Some(columns))
 }

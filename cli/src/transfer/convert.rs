@@ -18,6 +18,8 @@ pub(super) enum Kind {
     Token,
     Integer,
     Number,
+    /// A time of day without a zone.
+    Time,
     Date,
     Timestamp,
     TimestampTz,
@@ -39,70 +41,121 @@ pub(super) struct Conversion {
     pub kind: Kind,
     pub mark: DecimalMark,
     pub order: DateOrder,
+    /// The decimal places that the column keeps, of a number or of a second.
+    pub scale: Option<i32>,
 }
+
+/// What a column does to a value that it accepts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Change {
+    Rounded,
+    ZoneDropped,
+}
+
+type Written = anyhow::Result<Option<Change>>;
 
 impl Conversion {
     /// Returns the conversion for values in SQL's own notation.
     pub(super) fn standard(kind: Kind) -> Self {
-        Conversion { kind, mark: DecimalMark::Point, order: DateOrder::Ymd }
+        Conversion { kind, mark: DecimalMark::Point, order: DateOrder::Ymd, scale: None }
     }
 
-    pub(super) fn write(
-        self,
-        field: Field<'_>,
-        nulls: &[String],
-        out: &mut String,
-    ) -> anyhow::Result<()> {
+    /// Appends a value, and returns how the column will change it.
+    pub(super) fn write(self, field: Field<'_>, nulls: &[String], out: &mut String) -> Written {
         let is_text = self.kind == Kind::Text;
         let text = if is_text { field.text } else { field.text.trim() };
         let is_null = text.is_empty() || nulls.iter().any(|null| null == text);
         if is_null && !(is_text && field.is_quoted) {
             out.push_str("\\N");
-            Ok(())
+            Ok(None)
         } else if self.kind.is_number() {
             self.write_number(text, out)
         } else if self.kind.is_date() {
             self.write_date(text, out)
+        } else if self.kind == Kind::Time {
+            self.write_time(text, out)
         } else {
-            escape(text, out)
+            escape(text, out).map(|()| None)
         }
     }
 
-    fn write_number(self, text: &str, out: &mut String) -> anyhow::Result<()> {
-        match Number::parse(text, self.mark) {
-            Some(number) if self.kind == Kind::Integer => number.without_zero_fraction().write(out),
-            Some(number) => number.write(out),
-            None if Number::parse_any(text).is_some() => {
-                bail!("{} does not have the decimal mark given by --decimal", shown(text))
-            }
-            None => return escape(text, out),
-        }
-        Ok(())
-    }
-
-    fn write_date(self, text: &str, out: &mut String) -> anyhow::Result<()> {
-        let Some(value) = DateTime::parse(text, self.order) else {
-            let value = shown(text);
-            ensure!(DateTime::parse_any(text).is_none(), "{value} does not fit --date-order");
+    fn write_number(self, text: &str, out: &mut String) -> Written {
+        let Some(number) = Number::parse(text, self.mark) else {
             ensure!(
-                date::is_order_independent(text),
-                "{value} is not a valid date. If it marks a missing value, pass --null {value}"
+                Number::parse_any(text).is_none(),
+                "{} does not have the decimal mark given by --decimal",
+                shown(text)
             );
-            return escape(text, out);
+            return escape(text, out).map(|()| None);
+        };
+        match self.kind {
+            Kind::Integer => number.without_zero_fraction().write(out),
+            _ => number.write(out),
+        }
+        Ok(self.scale.filter(|scale| number.exceeds_scale(*scale)).map(|_| Change::Rounded))
+    }
+
+    fn write_date(self, text: &str, out: &mut String) -> Written {
+        let (has_time, fraction, zone) = match DateTime::parse(text, self.order) {
+            Some(value) => {
+                write!(out, "{value}")?;
+                let has_time = value.time.is_some_and(|time| time != NaiveTime::MIN);
+                (has_time || !value.fraction.is_empty(), value.fraction, value.offset)
+            }
+            None => {
+                let value = shown(text);
+                ensure!(DateTime::parse_any(text).is_none(), "{value} does not fit --date-order");
+                ensure!(
+                    date::is_order_independent(text),
+                    "{value} is not a valid date. If it marks a missing value, pass --null {value}"
+                );
+                escape(text, out)?;
+                let (time, zone) = date::time_and_zone(text);
+                (time.contains(|c| matches!(c, '1'..='9')), fraction_of(time), zone)
+            }
         };
         // The server would drop these parts silently.
         ensure!(
-            self.kind != Kind::Date || value.time.is_none_or(|time| time == NaiveTime::MIN),
+            self.kind != Kind::Date || !has_time,
             "{} has a time, which a date column would lose",
             shown(text)
         );
         ensure!(
-            self.kind != Kind::Timestamp || value.offset.chars().all(|c| "+-:0".contains(c)),
-            "{} has a UTC offset, which only a timestamptz column can apply",
+            self.kind != Kind::Timestamp || date::is_utc(zone),
+            "{} has a UTC offset or time zone, which only a timestamptz column can apply",
             shown(text)
         );
-        Ok(write!(out, "{value}")?)
+        Ok(self.change_of_time(fraction, zone))
     }
+
+    fn write_time(self, text: &str, out: &mut String) -> Written {
+        ensure!(
+            DateTime::parse_any(text).is_none(),
+            "{} has a date, which a time column would lose",
+            shown(text)
+        );
+        let zone = if text.contains(':') { date::zone(text) } else { "" };
+        ensure!(
+            date::is_utc(zone),
+            "{} has a date or a time zone, which a time column would lose",
+            shown(text)
+        );
+        escape(text, out)?;
+        Ok(self.change_of_time(fraction_of(text), zone))
+    }
+
+    fn change_of_time(self, fraction: &str, zone: &str) -> Option<Change> {
+        if self.scale.is_some_and(|scale| fraction.len() as i32 > scale) {
+            return Some(Change::Rounded);
+        }
+        (self.kind != Kind::TimestampTz && !zone.is_empty()).then_some(Change::ZoneDropped)
+    }
+}
+
+/// Returns the digits of a second's fraction, without trailing zeros.
+fn fraction_of(time: &str) -> &str {
+    let rest = time.split_once('.').map_or("", |(_, rest)| rest);
+    rest.split(|c: char| !c.is_ascii_digit()).next().unwrap_or_default().trim_end_matches('0')
 }
 
 fn escape(mut text: &str, out: &mut String) -> anyhow::Result<()> {

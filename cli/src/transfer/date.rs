@@ -131,6 +131,29 @@ impl fmt::Display for DateTime<'_> {
     }
 }
 
+/// Returns whether a UTC offset is absent or zero.
+pub(super) fn is_utc(offset: &str) -> bool {
+    offset.chars().all(|c| "+-:0".contains(c))
+}
+
+/// Splits text that only the server can parse into the time of day and the zone after its date.
+pub(super) fn time_and_zone(text: &str) -> (&str, &str) {
+    let text = text.trim_end_matches(" BC").trim_end_matches(" AD");
+    let after_date = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '-');
+    let mut rest = after_date.strip_prefix([' ', 'T']).unwrap_or_default().trim();
+    (take(&mut rest, |c| c.is_ascii_digit() || matches!(c, ':' | '.')), zone(rest))
+}
+
+/// Returns what follows a time of day, or nothing if that only names UTC or the half of the day.
+pub(super) fn zone(rest: &str) -> &str {
+    let mut rest = rest.trim_start_matches(|c: char| c.is_ascii_digit() || ":. ".contains(c));
+    let _ = eat(&mut rest, "am") || eat(&mut rest, "pm");
+    match rest.trim() {
+        "Z" | "z" | "UTC" | "GMT" => "+00",
+        zone => zone,
+    }
+}
+
 /// Returns whether the server reads the text alike under every `DateStyle`, as it does
 /// `0044-03-15 BC`, `20240131` and `infinity`.
 pub(super) fn is_order_independent(text: &str) -> bool {

@@ -1,14 +1,17 @@
 //! `meridian import`: creates the table and copies the rows in one transaction.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use tokio::runtime::Runtime;
 
+use super::convert::Change;
+use super::names::Known;
 use super::options::Import;
 use super::plan::{Mapping, plan};
-use super::record::{Record, Rows, shown};
+use super::record::{MAX_RECORD_BYTES, Record, Rows, Tally, counted, shown};
 use super::source::{Source, Structure};
 use super::{connection, names, progress};
 use crate::client::{Client, Event, Failure};
@@ -20,9 +23,8 @@ const INVALID_TEXT_REPRESENTATION: &str = "22P02";
 pub(crate) fn run(runtime: &Runtime, options: &Import) -> anyhow::Result<ExitCode> {
     let rows = runtime.block_on(Box::pin(import(options)))?;
     let verb = if options.dry_run { "would import" } else { "imported" };
-    let noun = if rows == 1 { "row" } else { "rows" };
     // A closed output must not make a committed import look failed.
-    let _ = writeln!(std::io::stdout(), "{verb} {rows} {noun} into {}", options.table);
+    let _ = writeln!(std::io::stdout(), "{verb} {} into {}", counted(rows, "row"), options.table);
     Ok(ExitCode::SUCCESS)
 }
 
@@ -49,8 +51,8 @@ async fn load(client: &mut Client, options: &Import) -> anyhow::Result<u64> {
     let table = names::quote_table(&options.table)?;
     let existing = connection::table_columns(client, &table).await?;
     let known: Vec<_> = existing.iter().flatten().map(|column| column.name.clone()).collect();
-    let mut source =
-        Source::open(options, if known.is_empty() { &options.columns } else { &known })?;
+    let known = Known::new(if known.is_empty() { options.columns.clone() } else { known });
+    let mut source = Source::open(options, &known)?;
     match &mut source.structure {
         Structure::Csv(layout) => eprintln!("reading {layout}"),
         Structure::Parquet(footer) => {
@@ -68,7 +70,7 @@ async fn load(client: &mut Client, options: &Import) -> anyhow::Result<u64> {
             }
         }
     }
-    let mappings = plan(&source, existing.as_deref())?;
+    let mappings = plan(&mut source, existing.as_deref())?;
     let list =
         |item: fn(&Mapping) -> String| mappings.iter().map(item).collect::<Vec<_>>().join(", ");
     let mut begin = "BEGIN".to_owned();
@@ -78,17 +80,22 @@ async fn load(client: &mut Client, options: &Import) -> anyhow::Result<u64> {
         eprintln!("{}", create.replace(char::is_control, " "));
         begin = format!("BEGIN; {create}");
     }
-    let mut encoder =
-        Encoder { source: &source, mappings: &mappings, rows: source.rows()?, count: 0 };
+    let (rows, changes) = (source.rows()?, BTreeMap::new());
+    let mut encoder = Encoder { source: &source, mappings: &mappings, rows, count: 0, changes };
     if options.dry_run {
         while encoder.next_chunk()?.is_some() {}
+        encoder.print_summary();
         return Ok(encoder.count);
     }
     connection::execute(client, &begin).await?;
     let statement =
         format!("COPY {table} ({}) FROM STDIN", list(|column| names::quote(&column.name)));
-    let rows = copy(client, &statement, encoder).await?;
+    let rows = copy(client, &statement, &mut encoder).await?;
     source.check_unchanged()?;
+    encoder.print_summary();
+    if let Some(missing @ 1..) = encoder.count.checked_sub(rows) {
+        eprintln!("note: the table's triggers left out {}", counted(missing, "row"));
+    }
     Ok(rows)
 }
 
@@ -98,20 +105,41 @@ struct Encoder<'a> {
     mappings: &'a [Mapping],
     rows: Box<dyn Rows + 'a>,
     count: u64,
+    /// The values that their columns change, by mapping.
+    changes: BTreeMap<(usize, Change), Tally>,
 }
 
 impl Encoder<'_> {
+    /// Accounts for every line that is not imported, and every value that is not kept as it is.
+    fn print_summary(&self) {
+        self.rows.skipped().iter().for_each(|text| eprintln!("note: {text}"));
+        for ((at, change), Tally { count, first_line }) in &self.changes {
+            let what = match change {
+                Change::Rounded => "rounds",
+                Change::ZoneDropped => "drops the time zone of",
+            };
+            let (name, place) = (shown(&self.mappings[*at].name), self.source.place(*first_line));
+            eprintln!("note: column {name} {what} {}, first on {place}", counted(*count, "value"));
+        }
+    }
+
     fn next_chunk(&mut self) -> anyhow::Result<Option<Vec<u8>>> {
         let (mut out, mut row) = (String::with_capacity(2 * CHUNK_BYTES), Record::default());
         while out.len() < CHUNK_BYTES && self.rows.read(&mut row)? {
-            for Mapping { index, name, conversion, .. } in self.mappings {
-                conversion
+            let start = out.len();
+            for (at, Mapping { index, name, conversion, .. }) in self.mappings.iter().enumerate() {
+                let change = conversion
                     .write(row.field(*index), &self.source.options.null, &mut out)
                     .with_context(|| {
                         format!("{}, column {}", self.source.place(row.line), shown(name))
                     })?;
+                if let Some(change) = change {
+                    self.changes.entry((at, change)).or_default().add(row.line);
+                }
                 out.push('\t');
             }
+            let fits = out.len() - start <= MAX_RECORD_BYTES;
+            ensure!(fits, "{} is longer than the limit of 16 MiB", self.source.place(row.line));
             out.pop();
             out.push('\n');
             self.count += 1;
@@ -123,7 +151,7 @@ impl Encoder<'_> {
 async fn copy(
     client: &mut Client,
     statement: &str,
-    mut encoder: Encoder<'_>,
+    encoder: &mut Encoder<'_>,
 ) -> anyhow::Result<u64> {
     let bar = progress::bar("importing", Some(encoder.rows.progress().1));
     let (mut copied, mut file_error) = (0, None);

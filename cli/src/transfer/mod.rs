@@ -18,3 +18,4 @@ mod profile;
 mod progress;
 mod record;
 mod source;
+mod target;

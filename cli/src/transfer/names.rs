@@ -1,5 +1,7 @@
 //! Table and column names: quoting, matching, and names for a new table.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use anyhow::ensure;
 
 /// The longest identifier that the server keeps whole.
@@ -35,27 +37,66 @@ pub(super) fn snake_case(heading: &str) -> String {
     words.join("_").to_lowercase()
 }
 
-/// Finds a heading among column names: exactly, or else ignoring case and punctuation.
-pub(super) fn find(heading: &str, names: &[String]) -> Option<usize> {
-    let key = |name: &str| {
-        let name = snake_case(name);
-        name[..name.floor_char_boundary(MAX_BYTES)].replace('_', "")
-    };
-    names.iter().position(|name| name == heading).or_else(|| {
-        let wanted = Some(key(heading)).filter(|key| !key.is_empty())?;
-        let mut similar = (0..names.len()).filter(|at| key(&names[*at]) == wanted);
-        similar.next().filter(|_| similar.next().is_none())
-    })
+/// Column names, in which headings can be looked up.
+pub(super) struct Known {
+    names: Vec<String>,
+    exact: BTreeMap<String, usize>,
+    /// By [`loose_key`]. `None` if several names have the key.
+    similar: BTreeMap<String, Option<usize>>,
 }
 
-/// Returns a valid name for the column at `index` of a new table.
-pub(super) fn unused(wanted: &str, index: usize, is_taken: impl Fn(&str) -> bool) -> String {
-    let base = if wanted.is_empty() { format!("column{}", index + 1) } else { wanted.to_owned() };
-    std::iter::once(String::new())
-        .chain((2..u32::MAX).map(|number| format!("_{number}")))
-        .map(|suffix| {
-            base[..base.floor_char_boundary(MAX_BYTES - suffix.len())].to_owned() + &suffix
-        })
-        .find(|name| !is_taken(name) && !SYSTEM_COLUMNS.contains(&name.as_str()))
-        .expect("a table has fewer columns than there are suffixes")
+fn loose_key(name: &str) -> String {
+    let name = snake_case(name);
+    name[..name.floor_char_boundary(MAX_BYTES)].replace('_', "")
+}
+
+impl Known {
+    pub(super) fn new(names: impl IntoIterator<Item = String>) -> Known {
+        let names: Vec<_> = names.into_iter().collect();
+        let (mut exact, mut similar) = (BTreeMap::new(), BTreeMap::new());
+        for (at, name) in names.iter().enumerate() {
+            exact.entry(name.clone()).or_insert(at);
+            similar.entry(loose_key(name)).and_modify(|only| *only = None).or_insert(Some(at));
+        }
+        similar.remove("");
+        Known { names, exact, similar }
+    }
+
+    pub(super) fn names(&self) -> &[String] {
+        &self.names
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.names.is_empty()
+    }
+
+    /// Finds a heading: exactly, or else ignoring case and punctuation.
+    pub(super) fn find(&self, heading: &str) -> Option<usize> {
+        self.exact.get(heading).copied().or_else(|| *self.similar.get(&loose_key(heading))?)
+    }
+}
+
+/// The column names of a new table.
+#[derive(Default)]
+pub(super) struct NewNames {
+    taken: BTreeSet<String>,
+    /// The last suffix that was tried for each shortened name.
+    suffixes: BTreeMap<String, u32>,
+}
+
+impl NewNames {
+    /// Returns a valid, unused name for the column at `index`.
+    pub(super) fn take(&mut self, wanted: &str, index: usize) -> String {
+        let base =
+            if wanted.is_empty() { format!("column{}", index + 1) } else { wanted.to_owned() };
+        let shortened = |room: usize| &base[..base.floor_char_boundary(MAX_BYTES - room)];
+        let mut name = shortened(0).to_owned();
+        let number = self.suffixes.entry(shortened("_2".len()).to_owned()).or_insert(1);
+        while SYSTEM_COLUMNS.contains(&name.as_str()) || !self.taken.insert(name.clone()) {
+            *number += 1;
+            let suffix = format!("_{number}");
+            name = shortened(suffix.len()).to_owned() + &suffix;
+        }
+        name
+    }
 }

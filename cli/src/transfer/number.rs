@@ -77,6 +77,20 @@ impl<'t> Number<'t> {
         self.whole.len() > 1 && self.whole.starts_with('0')
     }
 
+    /// Returns the groups of digits before the mark.
+    pub(super) fn groups(&self) -> impl Iterator<Item = &str> {
+        self.whole.split(|c: char| !c.is_ascii_digit())
+    }
+
+    /// Returns whether it has digits beyond a number of decimal places, which may be negative.
+    pub(super) fn exceeds_scale(&self, scale: i32) -> bool {
+        let power = self.exponent.get(1..).and_then(|power| power.parse::<i32>().ok());
+        let digits =
+            || self.whole.chars().filter(char::is_ascii_digit).chain(self.fraction.chars());
+        let dropped = self.fraction.len() as i32 - power.unwrap_or(0) - scale;
+        digits().rev().take(usize::try_from(dropped).unwrap_or(0)).any(|digit| digit != '0')
+    }
+
     pub(super) fn fits_bigint(&self) -> bool {
         self.fraction.is_empty()
             && self.exponent.is_empty()

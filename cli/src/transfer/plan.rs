@@ -4,12 +4,17 @@ use anyhow::{Context, bail, ensure};
 
 use super::connection::TableColumn;
 use super::convert::{Conversion, Kind};
-use super::csv::rows::{has_total_label, is_total};
+use super::csv::rows::{is_total, is_total_label};
+use super::names::{Known, NewNames};
 use super::number::DecimalMark;
-use super::profile::{MarkContext, Profile};
+use super::profile::{ListContext, MarkContext, Profile};
 use super::record::{Record, shown};
 use super::source::{Source, Structure};
+use super::target::Target;
 use super::{names, progress};
+
+/// The most columns that the server allows in a table.
+const MAX_COLUMNS: usize = 1_600;
 
 /// A column that is imported.
 pub(super) struct Mapping {
@@ -20,45 +25,49 @@ pub(super) struct Mapping {
     pub conversion: Conversion,
     /// Its type, if the table is new.
     pub sql_type: String,
+    pub target: Target,
 }
 
 /// Reads the file and plans its import. Prints what the user may not expect.
 pub(super) fn plan(
-    source: &Source<'_>,
+    source: &mut Source<'_>,
     table: Option<&[TableColumn]>,
 ) -> anyhow::Result<Vec<Mapping>> {
     let options = source.options;
     let mut profiles = Vec::new();
     let (headings, usual) = match &source.structure {
-        Structure::Csv(layout) => {
-            profiles = survey(source, layout.headings.len())?;
-            (layout.headings.clone(), layout.usual_mark())
-        }
+        Structure::Csv(layout) => (layout.headings.clone(), layout.usual_mark()),
         Structure::Parquet(footer) => {
             let names = footer.columns.iter().map(|column| column.name.clone());
             (names.collect(), Some(DecimalMark::Point))
         }
     };
+    if matches!(source.structure, Structure::Csv(_)) {
+        profiles = survey_csv(source, headings.len())?;
+    }
     let wanted = wanted_names(source, &headings, &profiles, table)?;
     let mut mappings = match table {
         Some(table) => map_to_table(wanted, table, options.skip_unknown_columns)?,
         None => map_to_new_table(source, wanted, &profiles)?,
     };
     ensure!(!mappings.is_empty(), "the file has no column to import");
+    if let Structure::Parquet(footer) = &mut source.structure {
+        mappings.iter().for_each(|it| footer.columns[it.index].target = Some(it.target));
+    }
     let numbers = || mappings.iter().filter(|mapping| mapping.conversion.kind.is_number());
     let proves = |mark| {
         numbers().filter_map(|mapping| profiles.get(mapping.index)).any(|found| found.proves(mark))
     };
     let (has_point, has_comma) = (proves(DecimalMark::Point), proves(DecimalMark::Comma));
     let context = MarkContext { usual, has_point, has_comma };
-    for Mapping { index, name, conversion, sql_type } in &mut mappings {
+    for Mapping { index, name, conversion, sql_type, .. } in &mut mappings {
         let kind = conversion.kind;
         if let Structure::Parquet(footer) = &source.structure {
             // Only strings that become numbers or dates have a notation to detect.
             if footer.columns[*index].sql_type != "text" || !(kind.is_number() || kind.is_date()) {
                 continue;
             } else if profiles.is_empty() {
-                profiles = survey(source, headings.len())?;
+                profiles = survey(source, headings.len())?.profiles;
             }
         }
         let (profile, place) = (&profiles[*index], || format!("column {}", shown(name)));
@@ -68,14 +77,25 @@ pub(super) fn plan(
         } else if kind.is_date() {
             let order = options.date_order.map_or_else(|| profile.date_order(), Ok);
             conversion.order = order.with_context(place)?;
+            if let Some(date) = profile.short_year() {
+                let place = place();
+                eprintln!("note: {place} reads two-digit years, as in {date}, as 1970 to 2069");
+            }
         }
         *sql_type = profile.sql_type(kind, conversion.mark).to_owned();
     }
     Ok(mappings)
 }
 
-/// Profiles every column, and refuses a final row of totals.
-fn survey(source: &Source<'_>, width: usize) -> anyhow::Result<Vec<Profile>> {
+/// The result of a pass over all rows.
+struct Survey {
+    profiles: Vec<Profile>,
+    rows: u64,
+    last: Record,
+}
+
+/// Profiles every column.
+fn survey(source: &Source<'_>, width: usize) -> anyhow::Result<Survey> {
     let mut profiles: Vec<_> = (0..width).map(|_| Profile::default()).collect();
     let (mut rows, mut row, mut last) = (source.rows()?, Record::default(), Record::default());
     let (bar, mut count) = (progress::bar("checking", Some(rows.progress().1)), 0_u64);
@@ -91,18 +111,29 @@ fn survey(source: &Source<'_>, width: usize) -> anyhow::Result<Vec<Profile>> {
             bar.set_position(rows.progress().0);
         }
     }
-    if matches!(source.structure, Structure::Csv(_))
-        && source.options.footer_rows.is_none()
-        && has_total_label(&last)
-        && is_total(&last, &mut *source.rows()?)?
+    Ok(Survey { profiles, rows: count, last })
+}
+
+/// Profiles every column of a CSV file, and leaves out a final row of totals.
+fn survey_csv(source: &mut Source<'_>, width: usize) -> anyhow::Result<Vec<Profile>> {
+    let Survey { profiles, rows, last } = survey(source, width)?;
+    if source.options.footer_rows.is_some()
+        || !last.values().any(is_total_label)
+        || !is_total(&last, &mut *source.rows()?)?
     {
-        bail!(
-            "line {} looks like a row of totals. \
-            Pass --footer-rows 1 to leave it out, or --footer-rows 0 to import it",
-            last.line
-        );
+        return Ok(profiles);
     }
-    Ok(profiles)
+    // Two equal numbers are too little evidence of a sum, and so is a label after an ID.
+    ensure!(
+        rows > 2 && last.values().next().is_some_and(is_total_label),
+        "line {} looks like a row of totals. \
+        Pass --footer-rows 1 to leave it out, or --footer-rows 0 to import it",
+        last.line
+    );
+    if let Structure::Csv(layout) = &mut source.structure {
+        layout.total_line = Some(last.line);
+    }
+    Ok(survey(source, width)?.profiles)
 }
 
 /// Lists the file's columns that are not skipped, each with its position and the name it asks for.
@@ -147,16 +178,17 @@ fn map_to_table(
     skips_unknown: bool,
 ) -> anyhow::Result<Vec<Mapping>> {
     const REMEDY: &str = "Pass --columns with a name, or - to skip it, for each column of the file";
-    let known: Vec<_> = table.iter().map(|column| column.name.clone()).collect();
+    let known = Known::new(table.iter().map(|column| column.name.clone()));
     let mut mappings: Vec<Mapping> = Vec::new();
     for (index, heading) in wanted {
-        let found = names::find(&heading, &known)
-            .or_else(|| names::find(&names::unused(heading.trim(), index, |_| false), &known));
-        let Some(TableColumn { name, kind, is_generated }) = found.map(|at| &table[at]) else {
+        let as_created = || known.find(&NewNames::default().take(heading.trim(), index));
+        let found = known.find(&heading).or_else(as_created).map(|at| &table[at]);
+        let Some(TableColumn { name, kind, scale, target, is_generated }) = found else {
+            let (number, heading, known) = (index + 1, shown(&heading), known.names());
             if skips_unknown {
+                eprintln!("note: skipped column {number}, {heading}, which the table lacks");
                 continue;
             }
-            let (number, heading) = (index + 1, shown(&heading));
             bail!(
                 "column {number}, {heading}, is not among the table's columns {known:?}. \
                 {REMEDY}; or pass --skip-unknown-columns"
@@ -164,13 +196,16 @@ fn map_to_table(
         };
         let is_repeated = mappings.iter().any(|mapping| mapping.name == *name);
         ensure!(!is_repeated, "the file has column {} twice. {REMEDY}", shown(name));
-        if !is_generated {
-            let conversion = Conversion::standard(*kind);
+        if *is_generated {
+            eprintln!("note: skipped column {}, which the table generates", shown(name));
+        } else {
+            let conversion = Conversion { scale: *scale, ..Conversion::standard(*kind) };
             mappings.push(Mapping {
                 index,
                 name: name.clone(),
                 conversion,
                 sql_type: String::new(),
+                target: *target,
             });
         }
     }
@@ -187,9 +222,16 @@ fn map_to_new_table(
     wanted: Vec<(usize, String)>,
     profiles: &[Profile],
 ) -> anyhow::Result<Vec<Mapping>> {
-    let mut mappings: Vec<Mapping> = Vec::new();
+    ensure!(
+        wanted.len() <= MAX_COLUMNS,
+        "the file has {} columns, but the limit for a table is {MAX_COLUMNS}. \
+        Pass --columns with a - for each column to skip",
+        wanted.len()
+    );
+    let (mut mappings, mut new_names) = (Vec::new(), NewNames::default());
+    let lists = list_context(source, profiles);
     for (index, heading) in wanted {
-        let (name, kind, sql_type) = match &source.structure {
+        let (name, mut kind, sql_type) = match &source.structure {
             Structure::Csv(_) => {
                 (names::snake_case(&heading), profiles[index].kind(), String::new())
             }
@@ -199,22 +241,48 @@ fn map_to_new_table(
                 (heading, Kind::Text, sql_type.clone())
             }
         };
-        let name =
-            names::unused(&name, index, |name| mappings.iter().any(|other| other.name == name));
+        let name = new_names.take(&name, index);
+        if let Some(list) = lists.and_then(|file| profiles[index].possible_list(file))
+            && kind == Kind::Number
+        {
+            let name = shown(&name);
+            eprintln!(
+                "note: column {name} is text because {list} may be a list; \
+                --decimal comma or --decimal point makes it a number"
+            );
+            kind = Kind::Text;
+        }
         if let Some(outlier) = profiles.get(index).and_then(Profile::outlier) {
             let name = shown(&name);
             eprintln!(
                 "note: column {name} is text because of {outlier}; --null can make that NULL"
             );
         }
-        mappings.push(Mapping { index, name, conversion: Conversion::standard(kind), sql_type });
+        let (conversion, target) = (Conversion::standard(kind), Target::of_type(&sql_type));
+        mappings.push(Mapping { index, name, conversion, sql_type, target });
     }
-    let known: Vec<_> = mappings.iter().map(|mapping| mapping.name.clone()).collect();
+    let known = Known::new(mappings.iter().map(|mapping| mapping.name.clone()));
     for name in &source.options.text {
-        let at = names::find(name, &known)
-            .with_context(|| format!("--text names {name:?}, but the columns are {known:?}"))?;
+        let at = known.find(name).with_context(|| {
+            format!("--text names {name:?}, but the columns are {:?}", known.names())
+        })?;
+        mappings[at].target = Target::of_type("text");
         mappings[at].conversion.kind = Kind::Text;
         mappings[at].sql_type = "text".to_owned();
     }
     Ok(mappings)
+}
+
+/// Returns the file's evidence against lists, or `None` if an option says that commas are marks.
+fn list_context(source: &Source<'_>, profiles: &[Profile]) -> Option<ListContext> {
+    let Structure::Csv(layout) = &source.structure else { return None };
+    let numbers = || profiles.iter().filter(|profile| profile.kind().is_number());
+    let has_point = numbers().any(|profile| profile.proves(DecimalMark::Point));
+    let is_usual = layout.usual_mark() == Some(DecimalMark::Comma)
+        || layout.is_one_column() && source.options.separator.is_some();
+    source.options.decimal.is_none().then(|| ListContext {
+        has_decimals: !has_point && (is_usual || numbers().any(|it| it.proves_commas().0)),
+        has_thousands: numbers().any(|profile| profile.proves_commas().1),
+        is_comma_separated: layout.is_comma_separated() || layout.is_one_column(),
+    })
 }

@@ -41,6 +41,38 @@ struct Numbers {
     needs_numeric: bool,
     has_leading_zero: bool,
     may_be_code: bool,
+    commas: Commas,
+}
+
+/// Whether the commas in a column's numbers may instead separate the items of lists.
+#[derive(Default)]
+struct Commas {
+    /// A value with a decimal comma that is also a list, such as `1,2`.
+    like_decimals: Option<Example>,
+    /// A value with thousands that is as likely a list, such as `101,102`.
+    like_thousands: Option<Example>,
+    /// A value with a decimal comma that is no list, such as `1.234,5` or `3,05`.
+    proves_decimals: bool,
+    /// A value with thousands that is no list, such as `1,234.5` or `2,000`.
+    proves_thousands: bool,
+    /// The values with exactly two digits after the comma, as prices have.
+    with_cents: u64,
+}
+
+impl Commas {
+    fn add(&mut self, line: u64, text: &str, point: Option<Number<'_>>, comma: Option<Number<'_>>) {
+        let is_padded = |digits: &str| digits.len() > 1 && digits.starts_with('0');
+        if let Some(number) = point {
+            self.proves_thousands |= !number.fraction.is_empty() || number.groups().any(is_padded);
+            if number.groups().all(|group| group.len() == 3) {
+                note(&mut self.like_thousands, line, text);
+            }
+        } else if let Some(number) = comma {
+            self.proves_decimals |= number.groups().count() > 1 || is_padded(number.fraction);
+            self.with_cents += u64::from(number.fraction.len() == 2);
+            note(&mut self.like_decimals, line, text);
+        }
+    }
 }
 
 impl Numbers {
@@ -52,6 +84,9 @@ impl Numbers {
         self.count += 1;
         self.has_leading_zero |= number.has_leading_zero();
         self.may_be_code |= number.may_be_code;
+        if text.contains(',') {
+            self.commas.add(line, text, point, comma);
+        }
         if comma.is_none() {
             note(&mut self.needs_point, line, text);
         } else if point.is_none() {
@@ -76,6 +111,10 @@ struct Dates {
     needs_mdy: Option<Example>,
     unclear: Option<Example>,
     short_year: Option<Example>,
+    /// A value with a two-digit year that can only come first.
+    needs_ymd: Option<Example>,
+    /// Some value cannot have its year first.
+    excludes_ymd: bool,
     has_time: bool,
     has_nanoseconds: bool,
     /// Version numbers such as `1.2.10` look like dates.
@@ -92,8 +131,14 @@ impl Dates {
         if value.has_short_year {
             self.may_be_code |= text.contains('.') && text.len() < "01.02.10".len();
             note(&mut self.short_year, line, text);
-        } else if !text.get(..4).is_some_and(number::is_digits) {
-            match [DateOrder::Dmy, DateOrder::Mdy].map(|order| DateTime::parse(text, order)) {
+        }
+        if !text.get(..4).is_some_and(number::is_digits) {
+            let ymd = DateTime::parse(text, DateOrder::Ymd);
+            let others = [DateOrder::Dmy, DateOrder::Mdy].map(|order| DateTime::parse(text, order));
+            // A date that starts with the month's name reads alike in every order.
+            self.excludes_ymd |= ymd.is_none() || !text.starts_with(|c: char| c.is_ascii_digit());
+            match others {
+                [None, None] => note(&mut self.needs_ymd, line, text),
                 [_, None] => note(&mut self.needs_dmy, line, text),
                 [None, _] => note(&mut self.needs_mdy, line, text),
                 [dmy, mdy] if dmy != mdy => note(&mut self.unclear, line, text),
@@ -113,6 +158,16 @@ pub(super) struct MarkContext {
     pub has_point: bool,
     /// Some number column proves a decimal comma.
     pub has_comma: bool,
+}
+
+/// What the rest of a file says about commas within numbers.
+#[derive(Clone, Copy)]
+pub(super) struct ListContext {
+    /// The separator suggests decimal commas, or a column proves them.
+    pub has_decimals: bool,
+    /// A column proves thousands commas.
+    pub has_thousands: bool,
+    pub is_comma_separated: bool,
 }
 
 /// The evidence about one column.
@@ -186,6 +241,7 @@ impl Profile {
             Kind::Token => "boolean",
             Kind::Number if needs_numeric => "numeric",
             Kind::Number | Kind::Integer => "bigint",
+            Kind::Time => "time",
             Kind::Date => "date",
             Kind::Timestamp => "timestamp",
             Kind::TimestampTz => "timestamptz",
@@ -195,6 +251,28 @@ impl Profile {
     /// Returns the first text in a column that mostly has numbers or dates.
     pub(super) fn outlier(&self) -> Option<&Example> {
         self.other.as_ref().filter(|_| 2 * self.numbers.count.max(self.dates.count) >= self.count)
+    }
+
+    /// Returns whether some value proves decimal commas, and whether one proves thousands commas.
+    pub(super) fn proves_commas(&self) -> (bool, bool) {
+        (self.numbers.commas.proves_decimals, self.numbers.commas.proves_thousands)
+    }
+
+    /// Returns a value that may be a list, unless the file shows that it is a number.
+    pub(super) fn possible_list(&self, file: ListContext) -> Option<&Example> {
+        let Numbers { commas, count, .. } = &self.numbers;
+        let are_prices = !file.is_comma_separated && *count > 1 && commas.with_cents == *count;
+        match &commas.like_decimals {
+            Some(_) if file.has_decimals || commas.proves_decimals || are_prices => None,
+            Some(example) => Some(example),
+            None if file.has_decimals || file.has_thousands => None,
+            None => commas.like_thousands.as_ref(),
+        }
+    }
+
+    /// Returns the first date whose year has two digits.
+    pub(super) fn short_year(&self) -> Option<&Example> {
+        self.dates.short_year.as_ref()
     }
 
     /// Returns whether some value fits only this mark.
@@ -239,7 +317,12 @@ impl Profile {
 
     /// Determines the date order, or fails if the dates could be read in two ways.
     pub(super) fn date_order(&self) -> anyhow::Result<DateOrder> {
-        if let Some(short) = &self.dates.short_year {
+        let Dates { needs_dmy, needs_mdy, needs_ymd, excludes_ymd, .. } = &self.dates;
+        let excludes_others = needs_ymd.is_some() || needs_dmy.is_some() && needs_mdy.is_some();
+        if let Some(short) = self.short_year().filter(|_| !excludes_ymd || needs_ymd.is_some()) {
+            if excludes_others && !excludes_ymd {
+                return Ok(DateOrder::Ymd);
+            }
             bail!(
                 "{short} is ambiguous: its year has two digits. Pass --date-order dmy, mdy or ymd \
                 to read years as 1970 to 2069"

@@ -2,6 +2,9 @@
 
 use std::ops::Range;
 
+/// The server's limit for a COPY line.
+pub(super) const MAX_RECORD_BYTES: usize = 16 << 20;
+
 /// A row. Readers reuse its buffers.
 #[derive(Clone, Default)]
 pub(super) struct Record {
@@ -69,6 +72,32 @@ pub(super) trait Rows {
 
     /// Returns the work done and the total, in any unit.
     fn progress(&self) -> (u64, u64);
+
+    /// Describes what the pass has left out so far, with the reasons.
+    fn skipped(&self) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+/// Counts lines or values of one kind for the summary.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Tally {
+    pub count: u64,
+    pub first_line: u64,
+}
+
+impl Tally {
+    pub(super) fn add(&mut self, line: u64) {
+        if self.count == 0 {
+            self.first_line = line;
+        }
+        self.count += 1;
+    }
+}
+
+/// Writes a number with its noun, such as `2 rows`.
+pub(super) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Quotes the start of a value for a message, with control characters escaped.

@@ -10,6 +10,7 @@ use anyhow::{Context, ensure};
 
 use super::csv::layout::Layout;
 use super::csv::rows::CsvRows;
+use super::names::Known;
 use super::options::{Format, Import, has_extension};
 use super::parquet::reader::{Footer, ParquetRows};
 use super::record::Rows;
@@ -30,7 +31,7 @@ pub(super) struct Source<'a> {
 
 impl<'a> Source<'a> {
     /// Opens a file. `known` has the column names of an existing table.
-    pub(super) fn open(options: &'a Import, known: &[String]) -> anyhow::Result<Self> {
+    pub(super) fn open(options: &'a Import, known: &Known) -> anyhow::Result<Self> {
         let (mut path, mut spool) = (options.path.clone(), None);
         let is_stdin = path.as_os_str() == "-";
         ensure!(is_stdin || !path.is_dir(), "this is a directory: import its files one by one");
@@ -49,7 +50,7 @@ impl<'a> Source<'a> {
         let is_parquet = start == b"PAR1\x15" || has_extension(&path, "parquet");
         let structure = match options.format.map_or(is_parquet, |format| format == Format::Parquet)
         {
-            true => Structure::Parquet(Footer::read(&path)?),
+            true => Structure::Parquet(Footer::read(&path, options, known)?),
             false => Structure::Csv(Layout::detect(&path, options, known)?),
         };
         Ok(Source { options, structure, path, modified, _spool: spool })

@@ -1,5 +1,9 @@
 //! Tests of `meridian import` and `meridian export`.
 
+mod csv;
+mod parquet;
+mod round_trip;
+
 use crate::harness::{Node, free, meridian, text};
 
 struct Fixture {
@@ -21,6 +25,16 @@ impl Fixture {
         command.args(more).args(["--url", &self.node.url()]).current_dir(&self.directory);
         let output = command.output().unwrap();
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    }
+
+    /// Imports a file that must load, and returns the notes.
+    fn notes(&self, table: &str, content: &[u8], flags: &str) -> String {
+        let path = self.directory.path().join("noted");
+        std::fs::write(&path, content).unwrap();
+        let mut command = meridian(&["import", "--url", &self.node.url(), "--table", table]);
+        let output = command.arg(path).args(flags.split_whitespace()).output().unwrap();
+        assert!(output.status.success(), "{}\n{}", text(content), text(&output.stderr));
+        text(&output.stderr)
     }
 
     fn import(&self, table: &str, content: &[u8], flags: &str) -> Result<String, String> {
@@ -67,7 +81,7 @@ fn import_reads_files_as_spreadsheets_save_them() {
 fn an_ambiguous_file_stops_and_the_named_option_settles_it() {
     let fixture = Fixture::new();
     let cases: [(&[u8], &str, &str, &str); 10] = [
-        (b"a,b\n,kg\nx,1\ny,2\n", "line 2", "--header-rows 2", "(x,1)\n(y,2)\n"),
+        (b"a,b\n,net\nx,1\ny,2\n", "line 2", "--header-rows 2", "(x,1)\n(y,2)\n"),
         (b"a,b\n1,01/02/2024\n", "line 2", "--date-order dmy", "(1,2024-02-01)\n"),
         (b"a,b\n1,31/01/24\n", "line 2", "--date-order dmy", "(1,2024-01-31)\n"),
         (b"a,b\n1,\"1,234\"\n", "line 2", "--decimal point", "(1,1234)\n"),
@@ -75,8 +89,8 @@ fn an_ambiguous_file_stops_and_the_named_option_settles_it() {
         (b"a\n1,5\n2,5\n", "line 2", "--separator none", "(1.5)\n(2.5)\n"),
         (b"a,b;c\nx,y;z\n", "line 1", "--separator ,", "(x,y;z)\n"),
         (b"a,b\n1,\xcc\xee\xf1\xf2\n", "line 2", "--encoding windows-1251", "(1,Мост)\n"),
-        (b"a,b\nx,1\ny,2\nTotal,3\n", "line 4", "--footer-rows 1", "(x,1)\n(y,2)\n"),
-        (b"city,2023,2024\nx,1,2\n", "line 1", "--header-rows 1", "(x,1,2)\n"),
+        (b"a,b\nx,1\nTotal,1\n", "line 3", "--footer-rows 1", "(x,1)\n"),
+        (b"city,2023\nx,1500\n", "line 1", "--header-rows 1", "(x,1500)\n"),
     ];
     for (number, (file, line, option, rows)) in cases.into_iter().enumerate() {
         let table = format!("t{number}");

@@ -1,139 +1,61 @@
-//! Tells title rows, the header and data apart. Each function takes a sample without blank rows.
+//! Tells the header from data. Each function takes a sample that starts below any title rows.
+
+use std::collections::BTreeSet;
 
 use anyhow::{bail, ensure};
 
+use super::sample::{
+    column, is_evident_header, is_label, is_typed, labelled_columns, names_columns, values,
+};
 use crate::transfer::date::DateTime;
-use crate::transfer::number::{self, Number};
+use crate::transfer::names::Known;
+use crate::transfer::number::Number;
 use crate::transfer::record::Record;
-use crate::transfer::{names, profile};
 
-/// The header is sought among this many rows.
-const MAX_TITLES: usize = 50;
-/// Values that say nothing about a column's type.
-const PLACEHOLDERS: [&str; 8] = ["", "-", "na", "n/a", "#n/a", "null", "none", "\\N"];
+/// Units that are evident without brackets.
+const UNITS: [&str; 40] = [
+    "-", "%", "$", "€", "£", "¥", "usd", "eur", "gbp", "chf", "kg", "mg", "lb", "lbs", "km", "cm",
+    "mm", "ft", "ml", "ms", "sec", "min", "hours", "days", "years", "pcs", "°c", "°f", "kw", "kwh",
+    "hz", "pa", "hpa", "bar", "m/s", "km/h", "mph", "m²", "m³", "ppm",
+];
 
-fn is_typed(text: &str) -> bool {
-    Number::parse_any(text).is_some()
-        || DateTime::parse_any(text).is_some()
-        || profile::is_boolean(text)
+/// The rows that precede the data.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Header {
+    /// The rows whose values make up the column names.
+    pub rows: usize,
+    /// A row of units follows them.
+    pub has_units: bool,
 }
 
-fn is_label(text: &str) -> bool {
-    !is_typed(text)
-        && !number::is_special(text)
-        && !PLACEHOLDERS.iter().any(|placeholder| text.eq_ignore_ascii_case(placeholder))
+/// What the numbers or dates in a first row are.
+#[derive(PartialEq)]
+enum Verdict {
+    Header,
+    Data,
+    Unclear,
 }
 
-fn column(rows: &[Record], index: usize) -> impl Iterator<Item = &str> {
-    rows.iter().map(move |row| row.field(index).text.trim())
-}
-
-/// Counts the columns in which the first row has a label above mostly numbers or dates.
-fn labelled_columns(rows: &[Record]) -> usize {
-    let is_labelled = |at: &usize| {
-        let count =
-            |test: fn(&str) -> bool| column(&rows[1..], *at).filter(|text| test(text)).count();
-        is_label(rows[0].field(*at).text.trim()) && count(is_typed) > 2 * count(is_label)
-    };
-    (0..rows[0].width()).filter(is_labelled).count()
-}
-
-fn is_evident_header(rows: &[Record]) -> bool {
-    !rows[0].values().any(is_typed) && labelled_columns(rows) > 0
-}
-
-/// Returns whether most of a row's values name columns of the table.
-pub(super) fn names_columns(row: &Record, known: &[String]) -> bool {
-    let matches = row.values().filter(|text| names::find(text, known).is_some()).count();
-    2 * matches > row.values().count()
-}
-
-/// Returns whether an empty line precedes a row other than the first.
-fn follows_gap(rows: &[Record], at: usize) -> bool {
-    let breaks: usize = rows[at - 1].fields().map(|field| field.text.matches('\n').count()).sum();
-    rows[at].line > rows[at - 1].line + breaks as u64 + 1
-}
-
-/// Counts the rows above the header. They are skipped only if a header evidently follows.
-pub(super) fn count_titles(
-    rows: &[Record],
-    known: &[String],
-    header_rows: Option<u8>,
-) -> anyhow::Result<usize> {
-    let mut widths: Vec<_> = rows[rows.len() / 2..].iter().map(Record::used_width).collect();
-    widths.sort_unstable();
-    let width = widths[widths.len() / 2];
-    if header_rows == Some(0) || rows[0].used_width() >= width && names_columns(&rows[0], known) {
-        return Ok(0);
-    }
-    // A title has one value, or a key and a value.
-    let is_title = |row: &Record| {
-        let values = row.values().count();
-        values <= 2 && row.used_width() < width || row.width() < width
-    };
-    let unclear = |at: usize| {
-        let (first, line) = (rows[0].line, rows[at].line);
-        anyhow::anyhow!(
-            "the table may start on line {first} or on line {line}. Pass --skip-lines 0 or \
-            --skip-lines {}, or --separator none if the file has one column",
-            line - 1
-        )
-    };
-    let titles = rows.iter().take_while(|row| is_title(row)).count();
-    // A preamble can be as wide as the table. Then only an empty line sets it off.
-    let is_later_header = |at: &usize| {
-        follows_gap(rows, *at)
-            && rows[*at].used_width() >= width
-            && (names_columns(&rows[*at], known) || is_evident_header(&rows[*at..]))
-    };
-    if let Some(at) = (titles + 1..rows.len().min(MAX_TITLES)).find(is_later_header) {
-        let is_preamble = rows[..at].iter().all(|row| row.values().take(1).all(is_label))
-            && column(&rows[at + 1..], 0).all(is_typed);
-        return if is_preamble { Ok(at) } else { Err(unclear(at)) };
-    }
-    if titles == 0 {
-        return Ok(0);
-    }
-    let (above, table) = rows.split_at(titles);
-    let has_only_labels = !table[0].values().any(is_typed);
-    let are_comments = above.iter().all(|row| row.field(0).text.starts_with("# "));
-    let is_padded = above.iter().all(|row| row.width() >= width);
-    if names_columns(&table[0], known)
-        || is_evident_header(table)
-        || has_only_labels && (follows_gap(rows, titles) || are_comments)
-    {
-        Ok(titles)
-    } else if is_padded && rows[0].values().any(is_typed)
-        || rows[0].used_width() > 1 && (is_evident_header(above) || names_columns(&rows[0], known))
-    {
-        // The first data rows end with NULLs, or later ones have surplus fields.
-        Ok(0)
-    } else if titles == 1 && !is_padded && rows[0].width() > 1 {
-        let (line, found, expected) = (table[0].line, table[0].width(), rows[0].width());
-        bail!(
-            "line {line} has {found} fields, but line {} has {expected}. Quote values that \
-            contain the separator, or pass --skip-lines {} to skip a title",
-            rows[0].line,
-            line - 1
-        )
-    } else {
-        Err(unclear(titles))
-    }
-}
-
-/// Decides whether the first row has column names.
-pub(super) fn is_present(rows: &[Record], known: &[String]) -> anyhow::Result<bool> {
+/// Decides which rows have column names.
+pub(super) fn detect(rows: &[Record], known: &Known) -> anyhow::Result<Header> {
     let (first, body) = (&rows[0], &rows[1..]);
+    let has_units = starts_with_subheader(body) && body[0].values().all(is_unit);
+    let one_row = Header { rows: 1, has_units };
     if names_columns(first, known) {
-        return Ok(true);
+        return Ok(one_row);
+    }
+    if let Some(rows) = levels(rows) {
+        return Ok(Header { rows, has_units: false });
     }
     if first.values().any(is_typed) {
-        if labelled_columns(rows) == 0 && !has_period_headings(rows) {
-            return Ok(false);
+        match typed_first_row(rows, known) {
+            Verdict::Header => return Ok(one_row),
+            Verdict::Data => return Ok(Header::default()),
+            Verdict::Unclear => {}
         }
     } else {
         ensure!(
-            !starts_with_subheader(body),
+            has_units || !starts_with_subheader(body),
             "line {} may be a second header row, such as units. \
             Pass --header-rows 2, or --header-rows 1 if it is data",
             body[0].line
@@ -146,11 +68,17 @@ pub(super) fn is_present(rows: &[Record], known: &[String]) -> anyhow::Result<bo
         let is_plausible = known.is_empty()
             && !(0..first.width()).any(recurs)
             && !first.values().any(|text| text.contains('@') || text.contains("://"));
-        if is_evident_header(rows) || is_plausible {
-            return Ok(true);
+        if is_evident_header(rows) || is_plausible || has_row_numbers(rows) {
+            return Ok(one_row);
         }
     }
     bail!("line {} may be a header or data. Pass --header-rows 1 or --header-rows 0", first.line)
+}
+
+fn is_unit(text: &str) -> bool {
+    text.starts_with('[') && text.ends_with(']') && text.contains(char::is_alphabetic)
+        || text.starts_with('(') && text.ends_with(')') && text.contains(char::is_alphabetic)
+        || UNITS.contains(&text.to_lowercase().as_str())
 }
 
 /// Returns whether the first row has only text, some of it above nothing but numbers or dates.
@@ -158,22 +86,110 @@ fn starts_with_subheader(rows: &[Record]) -> bool {
     let [first, below @ ..] = rows else { return false };
     let heads_typed_column = |at| {
         let text = first.field(at).text.trim();
-        let values = || column(below, at).filter(|text| !text.is_empty());
         (is_label(text) || text == "-" && first.field(0).text.is_empty())
-            && values().count() > 1
-            && values().all(is_typed)
+            && values(below, at).count() > 1
+            && values(below, at).all(is_typed)
     };
     first.width() > 1 && !first.values().any(is_typed) && (0..first.width()).any(heads_typed_column)
 }
 
-/// Returns whether the first row's numbers are all years or dates, above values that are not.
-fn has_period_headings(rows: &[Record]) -> bool {
+/// Returns whether the first column has no heading and numbers the rows from 0, as pandas does.
+fn has_row_numbers(rows: &[Record]) -> bool {
+    rows.len() > 1
+        && rows[0].field(0).text.is_empty()
+        && column(&rows[1..], 0).zip(0_u32..).all(|(text, number)| text.parse() == Ok(number))
+}
+
+/// Counts the header rows that pandas writes for columns with several levels of names: one row for
+/// each level, and then one that names only the index.
+fn levels(rows: &[Record]) -> Option<usize> {
+    let distinct: BTreeSet<_> = rows[0].values().collect();
+    let has_groups = rows[0].field(0).text.is_empty() && distinct.len() < rows[0].values().count();
+    let names_index = |row: &Record| row.used_width() == 1 && is_label(row.field(0).text.trim());
+    (has_groups && names_index(rows.get(2)?) && rows[1].used_width() == rows[0].used_width())
+        .then_some(3)
+}
+
+/// Returns the first of some integers that count up by one.
+fn start_of_run<'t>(mut texts: impl Iterator<Item = &'t str>) -> Option<u32> {
+    let start: u32 = texts.next()?.parse().ok()?;
+    let mut expected = u64::from(start) + 1..;
+    texts.all(|text| text.parse().ok() == expected.next()).then_some(start)
+}
+
+/// Decides on a first row with numbers or dates, which can be the headings of a pivot table or the
+/// numbers of unnamed columns.
+fn typed_first_row(rows: &[Record], known: &Known) -> Verdict {
+    let (first, body) = (&rows[0], &rows[1..]);
+    let heading = |at: &usize| first.field(*at).text.trim();
+    let typed: Vec<_> = (0..first.width()).filter(|at| is_typed(heading(at))).collect();
+    let is_labelled = labelled_columns(rows) > 0;
+    let is_below = |test: &dyn Fn(&str) -> bool| {
+        typed.iter().all(|at| values(body, *at).count() > 0 && values(body, *at).all(test))
+    };
     let is_period = |text: &str| {
         matches!(text.parse(), Ok(1900..=2100_u32)) || DateTime::parse_any(text).is_some()
     };
-    let mut typed = rows[0].fields().enumerate().filter(|(_, field)| is_typed(field.text.trim()));
-    typed.all(|(at, field)| {
-        is_period(field.text.trim())
-            && column(&rows[1..], at).any(|text| !text.is_empty() && !is_period(text))
-    })
+    let has_fraction =
+        |text: &str| Number::parse_any(text).is_some_and(|it| !it.fraction.is_empty());
+    let numbers: Option<Vec<u32>> = typed.iter().map(|at| heading(at).parse().ok()).collect();
+    let ascends = numbers.is_some_and(|numbers| numbers.is_sorted_by(|a, b| a < b));
+    let run = start_of_run(typed.iter().map(heading)).filter(|_| {
+        let is_run =
+            |row: &Record| start_of_run(typed.iter().map(|at| row.field(*at).text)).is_some();
+        typed.len() > 1 && !body.iter().any(is_run)
+    });
+    // Labels name the index, so they come before the numbers.
+    let ends_with_typed = typed.len() + typed[0] == first.used_width();
+    let starts_blank = heading(&0).is_empty() && column(body, 0).all(|text| !text.is_empty());
+    let is_other_label = |at: usize| {
+        let lengths: BTreeSet<_> = values(body, at).map(str::len).collect();
+        body.len() > 1 && lengths.len() == 1 && !lengths.contains(&heading(&at).len())
+    };
+    let numbers_columns =
+        first.width() > 1 && start_of_run(first.fields().map(|it| it.text)) == Some(0);
+    let verdict = if body.is_empty() {
+        Verdict::Data
+    } else if has_row_numbers(rows) {
+        Verdict::Header
+    } else if typed.iter().all(|at| is_period(heading(at))) {
+        let is_far = |text: &str| {
+            !is_period(text) && !matches!(text.parse(), Ok(1000..=3000_u32)) && is_typed(text)
+        };
+        let differs = |at: &usize| values(body, *at).any(|text| !is_period(text));
+        match typed.iter().all(differs) {
+            true if is_below(&is_far) || run.is_some() => Verdict::Header,
+            true => Verdict::Unclear,
+            false => Verdict::Data,
+        }
+    } else if !ascends || !ends_with_typed {
+        Verdict::Data
+    } else if let Some(start) = run {
+        // In data, the first column often counts the rows.
+        let counts_rows = typed[0] == 0 && start_of_run(column(&rows[..2], 0)).is_some();
+        let is_evident = is_labelled
+            || starts_blank
+            || is_below(&has_fraction)
+            || (0..typed[0]).any(is_other_label)
+            || typed.len() > 3;
+        match counts_rows {
+            true if start > 0 => Verdict::Data,
+            false if is_evident && (typed[0] > 0 || start == 0) => Verdict::Header,
+            false if typed[0] == 0 && start == 0 && typed.len() > 2 => Verdict::Header,
+            _ if start <= 1 => Verdict::Unclear,
+            _ => Verdict::Data,
+        }
+    } else if body.len() > 1 && is_below(&has_fraction) && (typed.len() > 1 || heading(&0) == "0") {
+        Verdict::Header
+    } else if starts_blank && body.len() > 1 || numbers_columns {
+        Verdict::Unclear
+    } else {
+        Verdict::Data
+    };
+    match verdict {
+        Verdict::Data if is_labelled => Verdict::Unclear,
+        verdict if known.is_empty() || verdict == Verdict::Data => verdict,
+        // Numbers name no column of the table, so only the user can map them.
+        _ => Verdict::Unclear,
+    }
 }

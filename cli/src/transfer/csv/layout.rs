@@ -7,8 +7,11 @@ use std::path::Path;
 
 use anyhow::{bail, ensure};
 
-use super::reader::{Dialect, Reader};
-use super::{SEPARATORS, encoding, header};
+use super::header::{self, Header};
+use super::reader::{Dialect, Reader, TooManyFields};
+use super::sample::names_columns;
+use super::{FENCE, SEPARATORS, encoding, titles};
+use crate::transfer::names::Known;
 use crate::transfer::number::{DecimalMark, Number};
 use crate::transfer::options::{Import, NO_SEPARATOR, has_extension};
 use crate::transfer::record::Record;
@@ -20,7 +23,11 @@ const SAMPLE_BYTES: u64 = 16 << 20;
 pub(in crate::transfer) struct Layout {
     /// Skips the lines above the table.
     pub(super) dialect: Dialect,
-    pub(super) header_rows: usize,
+    pub(super) header: Header,
+    /// The table is enclosed in a Markdown code fence.
+    pub(super) is_fenced: bool,
+    /// The line of a row of totals.
+    pub total_line: Option<u64>,
     /// The fields that each row must have. Unnamed columns at the end are optional.
     pub(super) min_width: usize,
     /// One for each column, and empty for an unnamed one.
@@ -32,7 +39,7 @@ impl Layout {
     pub(in crate::transfer) fn detect(
         path: &Path,
         options: &Import,
-        known: &[String],
+        known: &Known,
     ) -> anyhow::Result<Layout> {
         let mut dialect = Dialect {
             encoding: options.encoding.map_or_else(|| encoding::detect(path), Ok)?,
@@ -41,6 +48,11 @@ impl Layout {
             skip_lines: options.skip_lines.unwrap_or(0),
         };
         let mut separator = options.separator;
+        let first_line = Reader::open(path, dialect)?.read_line()?.to_owned();
+        let is_fenced = first_line
+            .strip_prefix(FENCE)
+            .is_some_and(|language| language.trim().chars().all(char::is_alphanumeric));
+        dialect.skip_lines += u64::from(is_fenced);
         // Excel's way to name the separator.
         if let [b's', b'e', b'p', b'=', named] =
             Reader::open(path, dialect)?.read_line()?.as_bytes()
@@ -51,36 +63,47 @@ impl Layout {
         dialect.separator = separator.map_or_else(|| detect_separator(path, dialect), Ok)?;
         let mut rows = Vec::new();
         sample(path, dialect, &mut rows)?;
+        rows.pop_if(|last| is_fenced && is_fence(last));
         ensure!(!rows.is_empty(), "the file is empty: it has no header and no rows");
         let titles = match options.skip_lines {
             Some(_) => 0,
-            None => header::count_titles(&rows, known, options.header_rows)?,
+            None => titles::count(&rows, known, options.header_rows)?,
         };
         let rows = &rows[titles..];
-        let header_rows = match options.header_rows {
-            Some(count) => usize::from(count),
-            None => usize::from(header::is_present(rows, known)?),
+        let found = match options.header_rows {
+            Some(count) => Header { rows: count.into(), has_units: false },
+            None => header::detect(rows, known)?,
         };
-        let first = &rows[0];
-        if header_rows > 0 {
+        let (first, header_rows) = (&rows[0], found.rows);
+        if header_rows > 0 || titles > 0 {
             dialect.skip_lines = first.line - 1;
         }
         dialect.is_spaced = is_spaced(rows);
         // Headings span all header rows, unless one of them names the table's columns.
         let header = &rows[..header_rows.min(rows.len())];
-        let naming = header.iter().find(|row| header::names_columns(row, known));
+        let naming = header.iter().find(|row| names_columns(row, known));
         let header = naming.map_or(header, std::slice::from_ref);
         let heading = |at| {
             let parts = header.iter().map(|row| row.field(at).text);
-            parts.collect::<Vec<_>>().join(" ")
+            parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
         };
         let min_width = if header_rows == 0 { first.width() } else { first.used_width() };
         let headings = (0..first.width()).map(heading).collect();
-        Ok(Layout { dialect, header_rows, min_width, headings })
+        Ok(Layout { dialect, header: found, is_fenced, total_line: None, min_width, headings })
     }
 
     pub(in crate::transfer) fn has_header(&self) -> bool {
-        self.header_rows > 0
+        self.header.rows > 0
+    }
+
+    /// Returns whether commas separate the fields.
+    pub(in crate::transfer) fn is_comma_separated(&self) -> bool {
+        self.dialect.separator == b','
+    }
+
+    /// Returns whether the file has no separator.
+    pub(in crate::transfer) fn is_one_column(&self) -> bool {
+        self.dialect.separator == NO_SEPARATOR
     }
 
     /// Returns the decimal mark that files with this separator normally have.
@@ -100,7 +123,7 @@ impl fmt::Display for Layout {
             NO_SEPARATOR => write!(out, "one column, ")?,
             separator => write!(out, "separator {:?}, ", char::from(separator))?,
         }
-        match self.header_rows {
+        match self.header.rows {
             0 => write!(out, "no header"),
             _ => write!(out, "header on line {}", self.dialect.skip_lines + 1),
         }
@@ -119,6 +142,10 @@ fn sample(path: &Path, dialect: Dialect, rows: &mut Vec<Record>) -> anyhow::Resu
     Ok(())
 }
 
+pub(super) fn is_fence(row: &Record) -> bool {
+    row.width() == 1 && !row.field(0).is_quoted && row.field(0).text.trim() == FENCE
+}
+
 fn is_spaced(rows: &[Record]) -> bool {
     let later_fields = rows.iter().flat_map(|row| row.fields().skip(1));
     let mut plain =
@@ -128,11 +155,18 @@ fn is_spaced(rows: &[Record]) -> bool {
 
 /// Chooses the separator that splits the most rows into the same number of fields.
 fn detect_separator(path: &Path, dialect: Dialect) -> anyhow::Result<u8> {
-    let mut candidates = Vec::new();
+    let (mut candidates, mut first_error) = (Vec::new(), None);
     for separator in SEPARATORS {
         let (mut rows, mut counts) = (Vec::new(), BTreeMap::<usize, usize>::new());
         // A wrong separator misplaces quotes. The right one's error is reported later.
-        let _ = sample(path, Dialect { separator, ..dialect }, &mut rows);
+        if let Err(error) = sample(path, Dialect { separator, ..dialect }, &mut rows) {
+            let is_too_wide = error.is::<TooManyFields>();
+            if is_too_wide && rows.is_empty() {
+                return Err(error);
+            } else if is_too_wide || rows.is_empty() {
+                first_error.get_or_insert(error);
+            }
+        }
         for row in rows.iter().filter(|row| row.width() > 1) {
             *counts.entry(row.width()).or_default() += 1;
         }
@@ -155,7 +189,8 @@ fn detect_separator(path: &Path, dialect: Dialect) -> anyhow::Result<u8> {
     }
     candidates.sort_by_key(|(count, separator, _)| (Reverse(*count), *separator));
     match &candidates[..] {
-        [] => Ok(NO_SEPARATOR),
+        // A row that is beyond the limits or malformed must not pass for one long value.
+        [] => first_error.map_or(Ok(NO_SEPARATOR), Err),
         [(_, b'\t', _), ..] if has_extension(path, "tsv") => Ok(b'\t'),
         [(best, one, rows), (next, other, _), ..] if best == next => bail!(
             "the separator is ambiguous: both {:?} and {:?} split the rows from line {} evenly. \

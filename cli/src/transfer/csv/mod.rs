@@ -8,9 +8,13 @@ mod header;
 pub(super) mod layout;
 mod reader;
 pub(super) mod rows;
+mod sample;
+mod titles;
 pub(super) mod writer;
 
 /// The separators that are detected.
 const SEPARATORS: [u8; 4] = *b",;\t|";
 /// The first field of an exported row that has only NULLs, which would otherwise be an empty row.
 const NULL_ROW: &str = "\\N";
+/// The line that Markdown puts around a table's text.
+const FENCE: &str = "```";

@@ -1,5 +1,6 @@
 //! Splits a file into records. Lines end with LF, CRLF or CR.
 
+use std::fmt;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -7,13 +8,23 @@ use std::path::Path;
 use anyhow::{Context, bail, ensure};
 use encoding_rs::{Decoder, DecoderResult, Encoding};
 
-use crate::transfer::record::Record;
+use crate::transfer::record::{MAX_RECORD_BYTES, Record};
 
 const BLOCK_BYTES: u64 = 64 << 10;
-/// The server's limit for a COPY line.
-const MAX_RECORD_BYTES: usize = 16 << 20;
 /// The columns of a spreadsheet, which may pad its rows to that width.
 const MAX_FIELDS: usize = 16_384;
+
+/// The error for a line with more than [`MAX_FIELDS`].
+#[derive(Debug)]
+pub(super) struct TooManyFields(u64);
+
+impl fmt::Display for TooManyFields {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "line {} has more than the limit of {MAX_FIELDS} fields", self.0)
+    }
+}
+
+impl std::error::Error for TooManyFields {}
 
 /// How a file is split into fields.
 #[derive(Clone, Copy)]
@@ -91,11 +102,7 @@ impl Reader {
                 self.end_line()?;
                 return Ok(true);
             }
-            ensure!(
-                record.width() < MAX_FIELDS,
-                "line {} has over {MAX_FIELDS} fields",
-                record.line
-            );
+            ensure!(record.width() < MAX_FIELDS, TooManyFields(record.line));
             if self.dialect.is_spaced {
                 self.eat(b' ')?;
             }

@@ -6,11 +6,11 @@ use std::path::Path;
 use anyhow::ensure;
 
 use super::NULL_ROW;
-use super::layout::Layout;
+use super::layout::{Layout, is_fence};
 use super::reader::Reader;
 use crate::transfer::number::{DecimalMark, Number};
 use crate::transfer::options::Import;
-use crate::transfer::record::{Record, Rows};
+use crate::transfer::record::{Record, Rows, Tally, counted};
 
 const TOTAL_LABELS: [&str; 7] =
     ["total", "totals", "grand total", "sum", "summe", "gesamt", "totale"];
@@ -22,6 +22,10 @@ pub(in crate::transfer) struct CsvRows<'a> {
     /// Rows that are held back because they may be the footer.
     ahead: VecDeque<Record>,
     file_bytes: u64,
+    empty: Tally,
+    fences: Tally,
+    /// The line of the row of units.
+    units_line: Option<u64>,
 }
 
 impl<'a> CsvRows<'a> {
@@ -31,11 +35,16 @@ impl<'a> CsvRows<'a> {
         options: &'a Import,
     ) -> anyhow::Result<Self> {
         let (mut reader, mut record) = (Reader::open(path, layout.dialect)?, Record::default());
-        for _ in 0..layout.header_rows {
-            while reader.read(&mut record)? && record.is_blank() {}
+        let mut empty = Tally::default();
+        for _ in 0..layout.header.rows + usize::from(layout.header.has_units) {
+            while reader.read(&mut record)? && record.is_blank() {
+                empty.add(record.line);
+            }
         }
+        let units_line = layout.header.has_units.then_some(record.line);
+        let (ahead, fences) = (VecDeque::new(), Tally::default());
         let file_bytes = path.metadata()?.len();
-        Ok(CsvRows { reader, layout, options, ahead: VecDeque::new(), file_bytes })
+        Ok(CsvRows { reader, layout, options, ahead, file_bytes, empty, fences, units_line })
     }
 }
 
@@ -45,7 +54,11 @@ impl Rows for CsvRows<'_> {
             if !self.reader.read(record)? {
                 return Ok(false);
             }
-            if self.options.keep_empty_rows || !record.is_blank() {
+            if self.layout.is_fenced && is_fence(record) {
+                self.fences.add(record.line);
+            } else if record.is_blank() && !self.options.keep_empty_rows {
+                self.empty.add(record.line);
+            } else if self.layout.total_line != Some(record.line) {
                 self.ahead.push_back(std::mem::take(record));
             }
         }
@@ -73,14 +86,34 @@ impl Rows for CsvRows<'_> {
     fn progress(&self) -> (u64, u64) {
         (self.reader.bytes_read, self.file_bytes)
     }
+
+    fn skipped(&self) -> Vec<String> {
+        let one = |line: Option<u64>| Tally {
+            count: line.iter().count() as u64,
+            first_line: line.unwrap_or(0),
+        };
+        let above = Tally { count: self.layout.dialect.skip_lines, first_line: 1 };
+        let first_line = self.ahead.front().map_or(0, |row| row.line);
+        let footer = Tally { count: self.ahead.len() as u64, first_line };
+        let reasons = [
+            (above, "line", "above the table; --skip-lines sets their number"),
+            (one(self.units_line), "row", "of units; --header-rows 1 imports it"),
+            (self.empty, "row", "without values; --keep-empty-rows imports them as NULLs"),
+            (one(self.layout.total_line), "row", "of totals; --footer-rows 0 imports it"),
+            (footer, "row", "at the end, as --footer-rows asks"),
+            (self.fences, "line", "with a code fence"),
+        ];
+        let describe = |(Tally { count, first_line }, noun, reason): (Tally, &str, &str)| {
+            let from = if count == 1 { "line" } else { "the first on line" };
+            format!("skipped {} ({from} {first_line}) {reason}", counted(count, noun))
+        };
+        reasons.into_iter().filter(|(tally, ..)| tally.count > 0).map(describe).collect()
+    }
 }
 
-/// Returns whether a row is labelled like a spreadsheet's row of totals.
-pub(in crate::transfer) fn has_total_label(row: &Record) -> bool {
-    let is_label = |text: &str| {
-        TOTAL_LABELS.iter().any(|label| text.trim_end_matches(':').eq_ignore_ascii_case(label))
-    };
-    row.values().any(is_label)
+/// Returns whether a value is the label of a spreadsheet's row of totals.
+pub(in crate::transfer) fn is_total_label(text: &str) -> bool {
+    TOTAL_LABELS.iter().any(|label| text.trim_end_matches(':').eq_ignore_ascii_case(label))
 }
 
 /// Returns whether a number in `last` is the sum of its column, with either decimal mark.

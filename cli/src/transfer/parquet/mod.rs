@@ -1,6 +1,9 @@
 //! Parquet files, read and written as Arrow batches.
 
+mod limits;
+mod pandas;
 pub(super) mod reader;
+mod schema;
 mod temporal;
 mod values;
 pub(super) mod writer;
@@ -11,3 +14,4 @@ const TYPE_KEY: &str = "meridian.type";
 const BATCH_ROWS: usize = 4_096;
 /// The approximate size at which a batch of wide rows ends.
 const BATCH_BYTES: usize = 8 << 20;
+const DAMAGED: &str = "the Parquet file is damaged, incomplete or uses an unsupported feature";

@@ -4,21 +4,24 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use arrow_array::RecordBatch;
-use arrow_schema::{DataType, Field, Schema, TimeUnit};
+use arrow_schema::Schema;
 use parquet::arrow::arrow_reader::{
     ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReader,
     ParquetRecordBatchReaderBuilder,
 };
-use parquet::basic::{LogicalType, Type as PhysicalType};
+use parquet::file::metadata::{FileMetaData, ParquetMetaData, ParquetMetaDataReader};
+use parquet::schema::types::SchemaDescriptor;
 
-use super::values::{Formatter, sql_type};
-use super::{BATCH_BYTES, BATCH_ROWS, TYPE_KEY};
+use super::pandas::RangeIndex;
+use super::schema::{self, Leaves, Meaning};
+use super::values::{Formatter, Value};
+use super::{DAMAGED, TYPE_KEY, limits};
+use crate::transfer::names::Known;
 use crate::transfer::options::Import;
-use crate::transfer::record::{Record, Rows, shown};
-
-const DAMAGED: &str = "the Parquet file is damaged, incomplete or uses an unsupported feature";
+use crate::transfer::record::{MAX_RECORD_BYTES, Record, Rows, shown};
+use crate::transfer::target::Target;
 
 /// A column of a Parquet file.
 pub(in crate::transfer) struct ParquetColumn {
@@ -27,43 +30,92 @@ pub(in crate::transfer) struct ParquetColumn {
     pub sql_type: String,
     /// The SQL type that the file claims it was exported from.
     pub exported_type: Option<String>,
+    /// The column that receives its values. `None` if it is skipped.
+    pub target: Option<Target>,
+    meaning: Meaning,
 }
 
 /// The footer of a Parquet file.
 pub(in crate::transfer) struct Footer {
     metadata: ArrowReaderMetadata,
     pub columns: Vec<ParquetColumn>,
+    /// The values of the last column, if the file does not store it.
+    index: Option<RangeIndex>,
+}
+
+/// Returns metadata with raw intervals, and with the number of rows that the row groups have. Some
+/// writers leave the file's own total at zero, and the library reads no more rows than that.
+fn corrected(metadata: &ParquetMetaData) -> anyhow::Result<ParquetMetaData> {
+    let (file, groups) = (metadata.file_metadata(), metadata.row_groups());
+    let mut rows: i64 = 0;
+    for group in groups {
+        let has_values = group.columns().iter().any(|chunk| chunk.num_values() > 0);
+        ensure!(group.num_rows() >= i64::from(has_values), "a row group miscounts its rows");
+        rows = rows.saturating_add(group.num_rows());
+    }
+    ensure!(file.num_rows() <= rows, "row groups are missing");
+    let root = schema::with_raw_intervals(&file.schema_descr().root_schema_ptr())?;
+    let file = FileMetaData::new(
+        file.version(),
+        rows,
+        None,
+        file.key_value_metadata().cloned(),
+        Arc::new(SchemaDescriptor::new(root)),
+        None,
+    );
+    Ok(ParquetMetaData::new(file, groups.to_vec()))
 }
 
 impl Footer {
-    pub(in crate::transfer) fn read(path: &Path) -> anyhow::Result<Footer> {
-        let mut metadata = ArrowReaderMetadata::load(&File::open(path)?, ArrowReaderOptions::new())
-            .context(DAMAGED)?;
-        let (mut columns, mut fields, mut has_int96) = (Vec::new(), Vec::new(), false);
-        let stored = metadata.parquet_schema().root_schema().get_fields();
-        for (field, stored) in metadata.schema().fields().iter().zip(stored) {
-            let sql_type = match stored.get_basic_info().logical_type_ref() {
-                Some(LogicalType::Uuid) => "uuid".to_owned(),
-                Some(LogicalType::Json) => "json".to_owned(),
-                _ => sql_type(field.data_type()),
-            };
+    /// Reads the footer. `known` has the column names of an existing table.
+    pub(in crate::transfer) fn read(
+        path: &Path,
+        options: &Import,
+        known: &Known,
+    ) -> anyhow::Result<Footer> {
+        let file = File::open(path)?;
+        limits::check_footer(&file)?;
+        let stored = ParquetMetaDataReader::new().parse_and_finish(&file).context(DAMAGED)?;
+        let metadata = Arc::new(corrected(&stored).context(DAMAGED)?);
+        let decoding = |options| ArrowReaderMetadata::try_new(Arc::clone(&metadata), options);
+        let usual = decoding(ArrowReaderOptions::new()).context(DAMAGED)?;
+        let mut leaves = Leaves {
+            columns: stored.file_metadata().schema_descr().columns().iter(),
+            writer: stored.file_metadata().created_by().unwrap_or_default(),
+        };
+        let (mut columns, mut fields) = (Vec::new(), Vec::new());
+        for field in usual.schema().fields() {
+            let (field, meaning) = leaves.decode_as(field);
+            let (name, sql_type) =
+                (field.name().clone(), schema::sql_type(field.data_type(), &meaning));
             let exported_type = field.metadata().get(TYPE_KEY).cloned();
-            columns.push(ParquetColumn { name: field.name().clone(), sql_type, exported_type });
-            let mut field = Field::clone(field);
-            // As nanoseconds, Spark's timestamps would wrap around after the year 2262.
-            if let DataType::Timestamp(_, zone) = field.data_type().clone()
-                && stored.get_physical_type() == PhysicalType::INT96
-            {
-                field = field.with_data_type(DataType::Timestamp(TimeUnit::Microsecond, zone));
-                has_int96 = true;
-            }
+            columns.push(ParquetColumn { name, sql_type, exported_type, target: None, meaning });
             fields.push(field);
         }
-        if has_int96 {
-            let options = ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields)));
-            metadata = ArrowReaderMetadata::try_new(metadata.metadata().clone(), options)?;
+        let mut index = None;
+        if let Some((name, range)) = RangeIndex::of(usual.schema())
+            && columns.iter().all(|column| column.name != name)
+        {
+            let is_wanted = match options.columns.len() {
+                0 => known.is_empty() || known.find(&name).is_some(),
+                given => given > columns.len(),
+            };
+            if is_wanted {
+                let (sql_type, meaning) = ("bigint".to_owned(), Meaning::Plain);
+                columns.push(ParquetColumn {
+                    name,
+                    sql_type,
+                    exported_type: None,
+                    target: None,
+                    meaning,
+                });
+                index = Some(range);
+            } else {
+                eprintln!("note: skipped the index {}, for which there is no column", shown(&name));
+            }
         }
-        Ok(Footer { metadata, columns })
+        let options = ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields)));
+        Ok(Footer { metadata: decoding(options).context(DAMAGED)?, columns, index })
     }
 }
 
@@ -84,9 +136,7 @@ impl<'a> ParquetRows<'a> {
         options: &'a Import,
     ) -> anyhow::Result<Self> {
         let metadata = footer.metadata.clone();
-        let groups = metadata.metadata().row_groups().iter();
-        let row_bytes = groups.map(|group| group.total_byte_size() / group.num_rows().max(1));
-        let batch_rows = (BATCH_BYTES / row_bytes.fold(1, i64::max) as usize).clamp(1, BATCH_ROWS);
+        let batch_rows = limits::batch_rows(metadata.metadata())?;
         let batch = RecordBatch::new_empty(metadata.schema().clone());
         let builder =
             ParquetRecordBatchReaderBuilder::new_with_metadata(File::open(path)?, metadata);
@@ -99,24 +149,27 @@ impl Rows for ParquetRows<'_> {
     fn read(&mut self, record: &mut Record) -> anyhow::Result<bool> {
         while self.at == self.batch.num_rows() {
             let Some(batch) = self.batches.next() else {
-                anyhow::ensure!(self.rows_read == self.progress().1, DAMAGED);
+                ensure!(self.rows_read == self.progress().1, DAMAGED);
                 return Ok(false);
             };
             (self.batch, self.at) = (batch.context(DAMAGED)?, 0);
         }
         self.rows_read += 1;
         record.reset(self.rows_read);
-        let truncates_nanoseconds = self.options.truncate_nanoseconds;
-        for (index, column) in self.footer.columns.iter().enumerate() {
-            if self.options.columns.get(index).is_some_and(|name| name == "-") {
-                record.push("", false);
-                continue;
-            }
-            let text = Formatter { truncates_nanoseconds, is_uuid: column.sql_type == "uuid" }
-                .text(self.batch.column(index), self.at)
-                .with_context(|| {
-                    format!("row {}, column {}", self.rows_read, shown(&column.name))
-                })?;
+        let formatter = Formatter { truncates_nanoseconds: self.options.truncate_nanoseconds };
+        let (row, mut bytes) = (self.rows_read, 0);
+        for (index, ParquetColumn { name, target, meaning, .. }) in
+            self.footer.columns.iter().enumerate()
+        {
+            let text = match (target, self.batch.columns().get(index)) {
+                (None, _) => None,
+                (Some(_), None) => self.footer.index.map(|range| range.value(row - 1).to_string()),
+                (Some(target), Some(array)) => formatter
+                    .text(Value { array, at: self.at, meaning }, *target)
+                    .with_context(|| format!("row {row}, column {}", shown(name)))?,
+            };
+            bytes += text.as_ref().map_or(0, String::len);
+            ensure!(bytes <= MAX_RECORD_BYTES, "row {row} is longer than the limit of 16 MiB");
             record.push(text.as_deref().unwrap_or_default(), text.is_some());
         }
         self.at += 1;

@@ -1,0 +1,51 @@
+//! Classifies the values in a file's first rows. Each function takes a sample without blank rows.
+
+use crate::transfer::date::DateTime;
+use crate::transfer::names::Known;
+use crate::transfer::number::{self, Number};
+use crate::transfer::profile;
+use crate::transfer::record::Record;
+
+/// Values that say nothing about a column's type.
+const PLACEHOLDERS: [&str; 8] = ["", "-", "na", "n/a", "#n/a", "null", "none", "\\N"];
+
+pub(super) fn is_typed(text: &str) -> bool {
+    Number::parse_any(text).is_some()
+        || DateTime::parse_any(text).is_some()
+        || profile::is_boolean(text)
+}
+
+pub(super) fn is_label(text: &str) -> bool {
+    !is_typed(text)
+        && !number::is_special(text)
+        && !PLACEHOLDERS.iter().any(|placeholder| text.eq_ignore_ascii_case(placeholder))
+}
+
+pub(super) fn column(rows: &[Record], index: usize) -> impl Iterator<Item = &str> {
+    rows.iter().map(move |row| row.field(index).text.trim())
+}
+
+/// Returns the values of a column that are not blank.
+pub(super) fn values(rows: &[Record], index: usize) -> impl Iterator<Item = &str> {
+    column(rows, index).filter(|text| !text.is_empty())
+}
+
+/// Counts the columns in which the first row has a label above mostly numbers or dates.
+pub(super) fn labelled_columns(rows: &[Record]) -> usize {
+    let is_labelled = |at: &usize| {
+        let count =
+            |test: fn(&str) -> bool| column(&rows[1..], *at).filter(|text| test(text)).count();
+        is_label(rows[0].field(*at).text.trim()) && count(is_typed) > 2 * count(is_label)
+    };
+    (0..rows[0].width()).filter(is_labelled).count()
+}
+
+pub(super) fn is_evident_header(rows: &[Record]) -> bool {
+    !rows[0].values().any(is_typed) && labelled_columns(rows) > 0
+}
+
+/// Returns whether most of a row's values name columns of the table.
+pub(super) fn names_columns(row: &Record, known: &Known) -> bool {
+    let matches = row.values().filter(|text| known.find(text).is_some()).count();
+    2 * matches > row.values().count()
+}
