@@ -25,10 +25,9 @@ impl KeyTable {
         KeyTable { types, keys: Vec::new(), index: HashTable::new() }
     }
 
-    /// Returns the table's size, without the heap data that its keys share with their sources.
-    pub(crate) fn own_bytes(&self) -> usize {
-        let key = size_of::<Row>() + self.types.len() * size_of::<Datum>();
-        self.keys.len() * key + self.index.allocation_size()
+    /// Returns the keys, by number.
+    pub(crate) fn keys(&self) -> &[Row] {
+        &self.keys
     }
 
     /// Returns a key's number, if it is present.
@@ -55,7 +54,8 @@ impl KeyTable {
         sides.all(|((a, b), ty)| compare(*ty, a, b) == Ordering::Equal)
     }
 
-    fn hash(&self, key: &[Datum]) -> u64 {
+    /// Returns a hash that is equal for equal keys.
+    pub(crate) fn hash(&self, key: &[Datum]) -> u64 {
         let mut state = BufferedHasher::new();
         for (datum, ty) in key.iter().zip(&self.types) {
             match datum {

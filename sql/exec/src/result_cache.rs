@@ -7,40 +7,24 @@ use sql_plan::{Node, SubqueryKind};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 
-use crate::keys::KeyTable;
+use crate::row_set::RowSet;
 
 /// The result of a subquery.
 #[derive(Clone)]
 pub(crate) enum SubqueryResult {
     /// A single value.
     Value(Datum),
-    /// The single column of an IN subquery.
-    Rows(Rows),
-}
-
-/// The values that IN compares against.
-#[derive(Clone)]
-pub(crate) struct Rows {
-    pub(crate) values: Vec<Datum>,
-    /// True if `values` contains a NULL.
-    pub(crate) has_null: bool,
-    /// A hash set of the non-NULL values. Built only if both sides have the same type, whose
-    /// ordering then defines equality.
-    pub(crate) set: Option<Arc<KeyTable>>,
+    /// The rows of an IN subquery. They have the operands' types, whose ordering defines equality.
+    Set(Arc<RowSet>),
+    /// The single column of an IN subquery whose type differs from the operand's.
+    List(Vec<Datum>),
 }
 
 impl SubqueryResult {
     pub(crate) fn value(&self) -> SqlResult<Datum> {
         match self {
             SubqueryResult::Value(value) => Ok(value.clone()),
-            SubqueryResult::Rows(_) => Err(SqlError::internal("expected a value, found rows")),
-        }
-    }
-
-    pub(crate) fn rows(&self) -> SqlResult<&Rows> {
-        match self {
-            SubqueryResult::Rows(rows) => Ok(rows),
-            SubqueryResult::Value(_) => Err(SqlError::internal("expected rows, found a value")),
+            _ => Err(SqlError::internal("expected a value, found rows")),
         }
     }
 }

@@ -138,16 +138,11 @@ impl Evaluator<'_> {
         row: &[Datum],
     ) -> Value<'e> {
         let input = self.eval(input, row)?;
-        let rows = answer.rows()?;
-        match &rows.set {
-            // The set is not empty, so a NULL input yields NULL.
-            Some(_) if input.is_null() => Ok(Datum::Null),
-            Some(set) => {
-                let found = set.find(std::slice::from_ref(&input)).is_some();
-                Ok(if !found && rows.has_null { Datum::Null } else { Datum::Bool(found) })
-            }
-            None => Ok(self.any_or_all(&input, &rows.values, equals, false)?),
-        }
+        Ok(match answer {
+            SubqueryResult::Set(rows) => rows.test(std::slice::from_ref(&input), &self.ctx.eval)?,
+            SubqueryResult::List(values) => self.any_or_all(&input, values, equals, false)?,
+            SubqueryResult::Value(value) => value.clone(),
+        })
     }
 
     /// Evaluates ANY or ALL. With no items, ANY is false and ALL is true, even for a NULL input.

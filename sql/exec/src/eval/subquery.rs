@@ -16,12 +16,14 @@ use sql_values::types::{Array, Datum, SqlType};
 
 use super::{Evaluator, Stop, Value, request};
 use crate::context::{ExecContext, Run};
-use crate::keys::KeyTable;
-use crate::result_cache::{ResultCache, Rows, SubqueryResult, address, identity};
+use crate::lookup_cache::hash_alike;
+use crate::result_cache::{ResultCache, SubqueryResult, address, identity};
 use crate::row::Row;
+use crate::row_set::RowSet;
+use crate::spill::pace;
 
-/// Minimum number of rows for which IN uses a hash table.
-const MANY: usize = 16;
+/// Minimum number of untyped records for which IN uses a hash table.
+const MANY_RECORDS: usize = 16;
 
 impl Run<'_> {
     /// Evaluates an expression over a row, running any subqueries and asynchronous calls it needs.
@@ -82,10 +84,9 @@ impl Run<'_> {
             let answer = answer?;
             if lasts {
                 self.shared.held.grow(match &answer {
-                    SubqueryResult::Rows(rows) => {
-                        let keys = rows.set.as_ref().map_or(0, |set| set.own_bytes());
-                        row_bytes(&rows.values) + keys
-                    }
+                    // A set has its own reservation.
+                    SubqueryResult::Set(_) => 0,
+                    SubqueryResult::List(values) => row_bytes(values),
                     SubqueryResult::Value(value) => datum_bytes(value),
                 })?;
                 self.shared.answers.insert(id, answer);
@@ -152,7 +153,32 @@ impl Run<'_> {
         *self.shared.correlated.entry(id).or_insert_with(|| plan.is_correlated())
     }
 
+    async fn hash_rows(&mut self, plan: &Node, correlated: usize) -> SqlResult<SubqueryResult> {
+        let mut op = (self.shared.open)(plan);
+        let mut rows = RowSet::new(plan.types(), correlated, &self.shared.pool);
+        while let Some(batch) = op.next(plan, self).await? {
+            for at in 0..batch.len() {
+                rows.add(batch.row(at)?, &self.ctx.eval)?;
+            }
+            pace(batch.len(), &self.ctx.eval).await?;
+        }
+        Ok(SubqueryResult::Set(Arc::new(rows)))
+    }
+
     async fn answer(&mut self, kind: &SubqueryKind, plan: &Node) -> SqlResult<SubqueryResult> {
+        let is_hashable = |input: &Expr| {
+            matches!(plan.types()[..], [ty]
+                if ty.base() == input.ty().base() && ty != SqlType::Record || hash_alike(ty, input.ty()))
+        };
+        match kind {
+            SubqueryKind::Hashed { correlated, .. } => {
+                return self.hash_rows(plan, *correlated).await;
+            }
+            SubqueryKind::In { input, .. } if is_hashable(input) => {
+                return self.hash_rows(plan, 0).await;
+            }
+            _ => {}
+        }
         let mut op = (self.shared.open)(plan);
         let mut held = self.shared.pool.reserve();
         let mut values = Vec::new();
@@ -189,22 +215,17 @@ impl Run<'_> {
                 };
                 SubqueryResult::Value(Datum::Array(array))
             }
-            SubqueryKind::In { input, .. } => {
-                let ty = plan.types().first().copied();
-                let alike = ty.filter(|ty| ty.base() == input.ty().base());
-                let set = match alike.filter(|_| values.len() >= MANY) {
-                    Some(ty) => {
-                        let mut set = KeyTable::new(vec![ty]);
-                        for value in values.iter().filter(|value| !value.is_null()) {
-                            set.insert(vec![value.clone()], &mut held)?;
-                        }
-                        Some(Arc::new(set))
-                    }
-                    None => None,
-                };
-                let has_null = values.iter().any(Datum::is_null);
-                SubqueryResult::Rows(Rows { values, has_null, set })
+            // Only the equality function reports records with different fields, so it compares few.
+            SubqueryKind::In { input, .. }
+                if values.len() >= MANY_RECORDS
+                    && input.ty() == SqlType::Record
+                    && plan.types() == [SqlType::Record] =>
+            {
+                let mut rows = RowSet::new(plan.types(), 0, &self.shared.pool);
+                values.into_iter().try_for_each(|value| rows.add(vec![value], &self.ctx.eval))?;
+                SubqueryResult::Set(Arc::new(rows))
             }
+            SubqueryKind::In { .. } | SubqueryKind::Hashed { .. } => SubqueryResult::List(values),
         })
     }
 }

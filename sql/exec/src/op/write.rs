@@ -5,7 +5,7 @@ use sql_values::error::SqlResult;
 use sql_values::memory::row_bytes;
 
 use super::{Input, bulk_delete};
-use crate::batch::{Batch, next_batch};
+use crate::batch::Batch;
 use crate::bulk::Load;
 use crate::context::Run;
 use crate::write::{WriteResult, input_of, try_delete_range};
@@ -60,6 +60,7 @@ impl Write {
                     may_erase = false;
                 }
                 let shared = &mut *run.shared;
+                written.spill(node, &shared.pool)?;
                 shared.pending.write_through(&shared.pool, run.txn).await?;
                 if !more {
                     break;
@@ -71,8 +72,7 @@ impl Write {
         let Some(done) = &mut self.done else {
             return Ok(None);
         };
-        let mut rows = done.returned();
-        next_batch(&node.types(), &mut rows, &run.shared.pool)
+        done.next_returned(node, &run.shared.pool)
     }
 
     /// Writes one batch. Returns false at the end of the input.

@@ -10,6 +10,7 @@
 
 pub(crate) mod codec;
 mod key_filter;
+mod key_set;
 mod merge;
 mod partitions;
 mod sorter;
@@ -20,6 +21,7 @@ use sql_values::error::SqlResult;
 use sql_values::memory::Pool;
 
 pub(crate) use key_filter::{KeyFilter, Rule};
+pub(crate) use key_set::KeySet;
 pub(crate) use partitions::{Partition, Partitions, RowNumbers};
 pub(crate) use sorter::Sorter;
 pub(crate) use spool::Spool;

@@ -43,11 +43,13 @@ use std::collections::VecDeque;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_plan::{Expr, Leaf, Leaves, Node, OnConflict, PolicyStage, WriteRules, node};
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::memory::Reservation;
+use sql_values::memory::{Pool, Reservation};
 use sql_values::types::Datum;
 
+use crate::batch::{Batch, next_batch};
 use crate::context::Run;
 use crate::row::Row;
+use crate::spill::Spool;
 pub use constraint::unique_violation;
 pub(crate) use delete_range::try_delete_range;
 use insert::Conflict;
@@ -59,13 +61,17 @@ use prefetch::prefetch_rows;
 pub(crate) struct WriteResult {
     /// Rows inserted, updated or deleted.
     pub(crate) affected: u64,
+    /// The RETURNING rows that precede `returned`.
+    spilled: Option<Box<Spool>>,
+    next_block: usize,
     returned: VecDeque<Row>,
     held: Reservation,
 }
 
 impl WriteResult {
     pub(crate) fn new(run: &Run<'_>) -> Self {
-        WriteResult { affected: 0, returned: VecDeque::new(), held: run.shared.pool.reserve() }
+        let held = run.shared.pool.reserve();
+        WriteResult { affected: 0, spilled: None, next_block: 0, returned: VecDeque::new(), held }
     }
 
     /// Writes a batch of input rows. An error carries the zero-based index of the failing row.
@@ -130,7 +136,32 @@ impl WriteResult {
         Ok(())
     }
 
-    /// Drains the RETURNING rows in order.
+    /// Moves the RETURNING rows to a temporary file if they have outgrown `work_mem`.
+    pub(crate) fn spill(&mut self, node: &Node, pool: &Pool) -> SqlResult<()> {
+        if self.returned.is_empty() || !pool.should_spill(self.held.bytes()) {
+            return Ok(());
+        }
+        let types = node.types();
+        let spool = self.spilled.get_or_insert_with(|| Box::new(Spool::on_disk(&types, pool)));
+        let mut rows = self.returned.drain(..);
+        while let Some(batch) = next_batch(&types, &mut rows, pool)? {
+            spool.push(batch)?;
+        }
+        self.held.clear();
+        spool.flush()
+    }
+
+    /// Returns the next RETURNING rows.
+    pub(crate) fn next_returned(&mut self, node: &Node, pool: &Pool) -> SqlResult<Option<Batch>> {
+        if let Some(spool) = &self.spilled
+            && let Some(batch) = spool.next(&mut self.next_block)?
+        {
+            return Ok(Some(batch));
+        }
+        next_batch(&node.types(), &mut self.returned(), pool)
+    }
+
+    /// Drains the RETURNING rows that have not spilled, in order.
     pub(crate) fn returned(&mut self) -> impl Iterator<Item = Row> {
         std::iter::from_fn(|| self.returned.pop_front())
     }

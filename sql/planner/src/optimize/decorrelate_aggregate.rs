@@ -100,7 +100,7 @@ fn is_looked_up(subquery: &Expr, rows: &Node, facts: &Facts<'_>) -> bool {
 }
 
 /// Returns whether a scan uses an outer value as an index key.
-fn has_lookup(node: &mut Node) -> bool {
+pub(super) fn has_lookup(node: &mut Node) -> bool {
     if let Node::Scan(node::Scan { spans, .. }) = node {
         return spans
             .iter()

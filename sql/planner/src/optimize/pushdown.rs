@@ -1,6 +1,6 @@
 //! Predicate pushdown. Rows are filtered before joins, grouping and sorting, and scans can turn the
-//! conditions into spans. The rule also extracts hash join keys, and converts outer joins to inner
-//! joins when a condition rejects NULL-padded rows.
+//! conditions into spans. The rule also extracts hash join keys, and reduces outer joins
+//! (`outer_join`).
 
 use sql_plan::walk::own_slot;
 use sql_plan::{Expr, JoinKind, Node, node};
@@ -24,9 +24,12 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             push(*input, all, facts)
         }
         Node::Project(node::Project { input, exprs }) => project(*input, exprs, parts, facts),
-        Node::Join(node::Join { kind, left, right, equal, condition, .. }) => {
-            join(kind, *left, *right, equal, condition, parts, facts)
-        }
+        Node::Join(outer) => match super::outer_join::reduce(outer, &mut parts, facts) {
+            Node::Join(node::Join { kind, left, right, equal, condition, .. }) => {
+                join(kind, *left, *right, equal, condition, parts, facts)
+            }
+            projected => push(projected, parts, facts),
+        },
         Node::Apply(node::Apply { kind, input, inner, condition }) => {
             apply(kind, *input, *inner, condition, parts, facts)
         }
@@ -153,10 +156,6 @@ fn join(
     facts: &Facts<'_>,
 ) -> Node {
     let width = left.types().len();
-    let mut kind = kind;
-    if kind == JoinKind::Left && rejects_right(&parts, width, facts) {
-        kind = JoinKind::Inner;
-    }
     let mut conditions = condition.map(|condition| factored(condition, facts)).unwrap_or_default();
     let (mut parts, mut above) = steady(parts);
     if kind == JoinKind::Inner {
@@ -237,8 +236,7 @@ fn rejects_right(parts: &[Expr], width: usize, facts: &Facts<'_>) -> bool {
     parts.iter().any(|part| facts.rejects_nulls(part, &|slot| slot >= width))
 }
 
-/// Extracts an equijoin key pair. The operands must have one type, or be integers, which are
-/// widened.
+/// Extracts an equijoin key pair.
 pub(super) fn equality(part: &Expr, width: usize, facts: &Facts<'_>) -> Option<(Expr, Expr)> {
     let Expr::Call { function, args, .. } = part else { return None };
     if facts.comparison(function) != Some(Comparison::Equal) || part.is_volatile() {
@@ -250,7 +248,11 @@ pub(super) fn equality(part: &Expr, width: usize, facts: &Facts<'_>) -> Option<(
         (Side::Right, Side::Left) => (other.clone(), one.clone()),
         _ => return None,
     };
-    let right = to_right(right, width);
+    of_one_type(left, to_right(right, width), facts)
+}
+
+/// Returns the operands of an equality if they have one type, or are integers, which are widened.
+pub(super) fn of_one_type(left: Expr, right: Expr, facts: &Facts<'_>) -> Option<(Expr, Expr)> {
     let (from, to) = (left.ty().base(), right.ty().base());
     if from == to {
         return Some((left, right));

@@ -128,6 +128,20 @@ fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Nod
             parts.push(Expr::Call { function: equals, args, ty: SqlType::Bool });
             Some((join, right, super::facts::conjunction(parts)))
         }
+        SubqueryKind::Hashed { keys, .. } => {
+            let equal = |((slot, ty), key): ((usize, SqlType), &Expr)| {
+                let has_no_null =
+                    || facts.never_null(key, left) && facts.never_null(&Expr::Slot(slot, ty), plan);
+                if key.has_subquery() || key.is_volatile() || negated && !has_no_null() {
+                    return None;
+                }
+                let args = vec![key.clone(), Expr::Slot(width + slot, ty)];
+                Some(Expr::Call { function: facts.equality(ty)?, args, ty: SqlType::Bool })
+            };
+            let parts = plan.types().into_iter().enumerate().zip(keys).map(equal);
+            let condition = super::facts::conjunction(parts.collect::<Option<_>>()?);
+            Some((join, (**plan).clone(), condition))
+        }
         _ => None,
     }
 }
