@@ -74,6 +74,10 @@ pub trait SessionFactory: Send + Sync + 'static {
 pub trait PgSession: Send + 'static {
     /// The settings that clients are told at the start.
     fn parameters(&self) -> Vec<(String, String)>;
+    /// Returns the aliases under which the client receives long `ctid` values in binary.
+    fn row_aliases(&self) -> sql::types::tid::aliases::RowAliases {
+        Default::default()
+    }
     /// Returns a handle that interrupts CPU-bound statements, if the session needs one.
     fn interrupt(&self) -> Option<Interrupt> {
         None

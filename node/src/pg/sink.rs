@@ -20,13 +20,21 @@ const HELD_BYTES_MAX: usize = 16 << 10;
 /// Flush threshold once the statement can no longer be retried.
 const WRITE_BYTES: usize = 64 << 10;
 
+/// How a column's values are sent.
+struct ResultColumn {
+    ty: SqlType,
+    format: Format,
+    /// A long `ctid` is sent as its alias.
+    is_aliased: bool,
+}
+
 /// Takes a statement's results.
 pub(super) struct WireSink<'a, T> {
     wire: &'a mut Writer<T>,
     values: &'a mut ValueFormat,
     /// Result formats from Bind. `None` for a simple query, which also sends RowDescription.
     formats: Option<&'a [Format]>,
-    columns: Vec<(SqlType, Format)>,
+    columns: Vec<ResultColumn>,
     /// The only value is sent as a FunctionCallResponse, without a command tag.
     is_function: bool,
 }
@@ -66,7 +74,8 @@ impl<'a, T: AsyncRead + AsyncWrite + Unpin + Send> WireSink<'a, T> {
         self.columns.clear();
         for (index, column) in columns.iter().enumerate() {
             let format = format_of(self.formats.unwrap_or(&all), index, columns.len())?;
-            self.columns.push((column.ty, format));
+            let is_aliased = format == Format::Binary && column.is_row_address();
+            self.columns.push(ResultColumn { ty: column.ty, format, is_aliased });
         }
         Ok(())
     }
@@ -82,7 +91,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> ResultSink for WireSink<'_, T> {
     }
 
     fn is_binary(&self, column: usize) -> bool {
-        self.columns.get(column).is_some_and(|(_, format)| *format == Format::Binary)
+        self.columns.get(column).is_some_and(|column| column.format == Format::Binary)
     }
 
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
@@ -243,7 +252,7 @@ fn format_of(formats: &[Format], index: usize, columns: usize) -> SqlResult<Form
 fn data_row(
     out: &mut BytesMut,
     row: &[Datum],
-    columns: &[(SqlType, Format)],
+    columns: &[ResultColumn],
     values: &mut ValueFormat,
     is_function: bool,
 ) -> SqlResult<()> {
@@ -253,14 +262,15 @@ fn data_row(
         true => out.extend_from_slice(&[b'V', 0, 0, 0, 0]),
         false => out.extend_from_slice(&[b'D', 0, 0, 0, 0, high, low]),
     }
-    for (datum, (ty, format)) in row.iter().zip(columns) {
+    for (datum, column) in row.iter().zip(columns) {
         if datum.is_null() {
             out.put_i32(-1);
             continue;
         }
         let length_at = out.len();
         out.extend_from_slice(&[0; 4]);
-        values.write(out, datum, *ty, *format)?;
+        let alias = column.is_aliased.then(|| values.aliases.shorten(datum));
+        values.write(out, alias.as_ref().unwrap_or(datum), column.ty, column.format)?;
         let length = u32::try_from(out.len() - length_at - 4)
             .ok()
             .filter(|length| *length <= i32::MAX as u32)

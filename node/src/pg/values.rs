@@ -4,6 +4,7 @@ use bytes::{BufMut, BytesMut};
 use sql::encoding::Encoding;
 use sql::error::SqlResult;
 use sql::recode;
+use sql::types::tid::aliases::RowAliases;
 use sql::types::{Datum, SqlType, TextFormat, TextStyle};
 
 use super::codec::frontend::Format;
@@ -18,11 +19,17 @@ pub(super) struct ValueFormat {
     scratch: String,
     /// The `client_encoding` that was last reported.
     pub(super) encoding: Encoding,
+    pub(super) aliases: RowAliases,
 }
 
 impl ValueFormat {
-    pub(super) fn new() -> Self {
-        ValueFormat { text: TextFormat::UTC, scratch: String::new(), encoding: Encoding::UTF8 }
+    pub(super) fn new(aliases: RowAliases) -> Self {
+        ValueFormat {
+            text: TextFormat::UTC,
+            scratch: String::new(),
+            encoding: Encoding::UTF8,
+            aliases,
+        }
     }
 
     /// Applies a setting reported through ParameterStatus.

@@ -68,6 +68,14 @@ pub trait SessionState: Sync {
     fn trigger_depth(&self) -> i32 {
         0
     }
+    /// Returns the aliases under which the session's role receives long `ctid` values.
+    fn row_aliases(&self) -> Option<sql_values::types::tid::aliases::RowAliases> {
+        None
+    }
+    /// Returns whether all nodes derive the `xmin` of an inserted row from its stored bytes.
+    fn has_row_digests(&self) -> bool {
+        false
+    }
     /// Returns the random generator that `setseed` seeds.
     fn generator(&self) -> Option<&Generator> {
         None

@@ -1,8 +1,9 @@
 //! The functions behind the system columns `ctid` and `xmin`.
 
 use sha2::{Digest, Sha256};
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::heap_bytes;
+use sql_values::types::tid::aliases::is_alias;
 use sql_values::types::{Datum, SqlType, TextFormat, TypeId, tid};
 
 use super::signature::*;
@@ -42,15 +43,60 @@ fn key_parts(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     array(args, 0)?.map(|value| Ok(part_of(value))).map(Datum::Array)
 }
 
-/// Returns the first argument, a row's stored `xmin`, or else hashes the others, the row's values.
-/// The hash fits an `integer` and avoids PostgreSQL's reserved IDs. Adding a column without a
-/// default does not change it.
+fn is_set(args: &[Datum], at: usize) -> bool {
+    args.get(at) == Some(&Datum::Bool(true))
+}
+
+/// Replaces an alias by its `ctid`. An unknown one is an error if `must_be_known`, which is so when
+/// the value cannot also be the address of an integer key.
+fn resolved(ctx: &EvalContext<'_>, value: &Datum, must_be_known: bool) -> SqlResult<Datum> {
+    if !is_alias(value) {
+        return Ok(value.clone());
+    }
+    match ctx.session.row_aliases().and_then(|aliases| aliases.resolve(value)) {
+        Some(ctid) => Ok(ctid),
+        None if must_be_known => {
+            let address = value.to_text(SqlType::Tid, &TextFormat::UTC);
+            let text = format!("row address {address} is not known on this node");
+            Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+                .detail("A binary ctid is valid for a limited time, for the node and role that read it.")
+                .hint("Read the ctid again, or keep ctid::text instead."))
+        }
+        None => Ok(value.clone()),
+    }
+}
+
+fn resolve(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    resolved(ctx, &args[0], is_set(args, 1))
+}
+
+fn resolve_all(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    array(args, 0)?.map(|value| resolved(ctx, value, is_set(args, 1))).map(Datum::Array)
+}
+
+fn range_bound(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    Ok(tid::range_bound(&args[0], is_set(args, 1)))
+}
+
+fn range_end(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    Ok(tid::range_end(&args[0], &args[1]))
+}
+
+fn key_limit(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    Ok(tid::key_limit(&args[0], is_set(args, 1), is_set(args, 2)).map_or(Datum::Null, Datum::Int8))
+}
+
+/// Returns the first argument, a row's stored `xmin` or the digest of its bytes. Nodes of cluster
+/// version 2 know no digests and hash the other arguments, the row's values, so all nodes do that
+/// until they are gone. The result fits an `integer` and avoids PostgreSQL's reserved IDs.
 fn row_version(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    if let Some(Datum::Oid(stored)) = args.first() {
-        return Ok(Datum::xid(*stored));
+    if let Some(Datum::Oid(stored)) = args.first()
+        && (stored & tid::DIGEST_BIT == 0 || ctx.session.has_row_digests())
+    {
+        return Ok(Datum::xid((stored & !tid::DIGEST_BIT).max(3)));
     }
     let mut hash = Sha256::new();
-    for (at, value) in (0u32..).zip(args).filter(|(_, value)| !value.is_null()) {
+    for (at, value) in (0u32..).zip(args).skip(1).filter(|(_, value)| !value.is_null()) {
         let text = value.to_text(value.natural_type(), &TextFormat::UTC);
         ctx.interrupt.spend_bytes(text.len())?;
         hash.update(at.to_be_bytes());
@@ -61,11 +107,17 @@ fn row_version(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::xid((u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]) >> 1).max(3)))
 }
 
-/// Functions to register, listed by oid.
+/// Functions to register, listed by oid. A stable function is never sent to a leaseholder, which
+/// may run an earlier release.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(tid::OF_KEY_FUNCTION, "meridian_ctid", &[ANY], ROW_ID, of_key).variadic(),
     scalar(tid::KEY_PART_FUNCTION, "meridian_ctid_key", &[ROW_ID, ANY_ELEMENT, INT4, RECORD], ANY_ELEMENT, key_part),
     scalar(tid::KEY_PARTS_FUNCTION, "meridian_ctid_keys", &[ROW_IDS, ANY_ELEMENT, INT4, RECORD], ANY_ARRAY, key_parts),
-    scalar(tid::ROW_VERSION_FUNCTION, "meridian_xmin", &[ANY], XID, row_version).lenient().variadic(),
+    scalar(tid::ROW_VERSION_FUNCTION, "meridian_xmin", &[ANY], XID, row_version).lenient().variadic().stable(),
+    scalar(tid::RESOLVE_FUNCTION, "meridian_ctid_resolve", &[ROW_ID, BOOL], ROW_ID, resolve).stable(),
+    scalar(tid::RESOLVE_ALL_FUNCTION, "meridian_ctid_resolve", &[ROW_IDS, BOOL], ROW_IDS, resolve_all).stable(),
+    scalar(tid::RANGE_BOUND_FUNCTION, "meridian_ctid_bound", &[ROW_ID, BOOL], ROW_ID, range_bound).stable(),
+    scalar(tid::RANGE_END_FUNCTION, "meridian_ctid_end", &[ROW_ID, ROW_ID], ROW_ID, range_end).stable(),
+    scalar(tid::KEY_LIMIT_FUNCTION, "meridian_ctid_limit", &[ROW_ID, BOOL, BOOL], INT8, key_limit).stable(),
 ];

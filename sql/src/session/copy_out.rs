@@ -6,6 +6,7 @@ use sql_exec::sink::{Notice, ResultSink};
 use sql_parse::{Copy, CopyHeader, CopySource};
 use sql_plan::OutputColumn;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::tid::aliases::RowAliases;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
 use super::copy_in::{self, quote_names};
@@ -14,6 +15,11 @@ use super::portal::gives_rows;
 use super::{Session, copy_binary};
 
 impl Session {
+    /// Returns the aliases under which the client receives long `ctid` values in binary.
+    pub fn row_aliases(&self) -> RowAliases {
+        self.engine.row_aliases.of_role(self.connected.role())
+    }
+
     /// Runs COPY TO STDOUT.
     pub(super) async fn copy_out(
         &mut self,
@@ -21,7 +27,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<String> {
         let dialect = Dialect::new(&copy.options, false, self.encoding())?;
-        let format = self.text_format();
+        let (format, aliases) = (self.text_format(), self.row_aliases());
         let mut cx = self.statement_context()?;
         let plan = match &copy.source {
             CopySource::Query { query, text } => {
@@ -66,6 +72,8 @@ impl Session {
             format,
             types: vec![SqlType::Text; names.len()],
             quoted: Vec::new(),
+            aliases,
+            addresses: plan.columns.iter().map(OutputColumn::is_row_address).collect(),
             rows: 0,
             header,
             line,
@@ -92,6 +100,9 @@ struct Lines<'a> {
     types: Vec<SqlType>,
     /// FORCE_QUOTE flags per column.
     quoted: Vec<bool>,
+    aliases: RowAliases,
+    /// For each column, whether its binary form is an alias.
+    addresses: Vec<bool>,
     rows: u64,
     /// The header of the binary format, until it has been sent.
     header: Option<BytesMut>,
@@ -188,7 +199,11 @@ impl ResultSink for Lines<'_> {
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
         self.rows += 1;
         if self.dialect.binary {
-            return self.binary(copy_binary::row(row, &self.types, self.dialect.encoding)?);
+            let mut row = std::borrow::Cow::Borrowed(row);
+            for at in (0..row.len()).filter(|at| self.addresses.get(*at) == Some(&true)) {
+                row.to_mut()[at] = self.aliases.shorten(&row[at]);
+            }
+            return self.binary(copy_binary::row(&row, &self.types, self.dialect.encoding)?);
         }
         self.line(row)
     }

@@ -6,11 +6,13 @@ mod encoded;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use sql_catalog::descriptor::layout::XMIN;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{
-    Array, Bound, Datum, Dimension, Form, Numeric, Range, Record, SqlType, TypeId,
+    Array, Bound, Datum, Dimension, Form, Numeric, Range, Record, SqlType, TypeId, tid,
 };
+use xxhash_rust::xxh3::xxh3_64;
 
 pub(crate) use self::encoded::Encoded;
 use super::{VALUE_VERSION, corrupted};
@@ -53,8 +55,11 @@ const DECLARED: u8 = 25;
 /// Followed by a comparison pattern and the record. Never stored.
 const PATTERNED: u8 = 26;
 
-/// Encodes a row. `row` has all columns, in table order.
+/// Encodes a row. `row` has all columns, in table order, and may end with an `xmin` to keep.
 pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
+    if let Some((columns, [xmin @ Datum::Oid(_)])) = row.split_at_checked(table.columns.len()) {
+        return append_column(encode_row(table, columns)?, XMIN, xmin);
+    }
     if row.len() != table.columns.len() {
         return Err(SqlError::internal(format!(
             "a row of {} has {} columns instead of {}",
@@ -112,11 +117,11 @@ impl<'c> Projection<'c> {
     }
 
     /// Calls `show` for each requested column in stored order, with its index in the request. Skips
-    /// columns that the row lacks.
-    pub(crate) fn each<'b>(
+    /// columns that the row lacks, except that a digest of the row stands in for its `xmin`.
+    pub(crate) fn each(
         &self,
-        bytes: &'b [u8],
-        show: &mut impl FnMut(usize, Encoded<'b>) -> SqlResult<()>,
+        bytes: &[u8],
+        show: &mut impl FnMut(usize, Encoded<'_>) -> SqlResult<()>,
     ) -> SqlResult<()> {
         let mut rest = bytes;
         let version = rest.try_get_u8().map_err(|_| corrupted("a row is empty"))?;
@@ -126,6 +131,7 @@ impl<'c> Projection<'c> {
         // Columns are stored in table order and usually requested in that order.
         let mut likely = 0;
         let mut left = self.columns.len();
+        let mut lacks_xmin = self.mask & 1 << (XMIN.0 % 64) != 0;
         while !rest.is_empty() && (left > 0 || self.twice) {
             let id = u16::try_from(get_varint(&mut rest)?)
                 .map_err(|_| corrupted("a row has a column number out of range"))?;
@@ -143,6 +149,7 @@ impl<'c> Projection<'c> {
                 false => self.columns.iter().position(is_it),
             };
             let Some(at) = at else { continue };
+            lacks_xmin &= id != XMIN.0;
             likely = at + 1;
             left = left.saturating_sub(1);
             let value = Encoded(&start[..start.len() - rest.len()]);
@@ -153,6 +160,12 @@ impl<'c> Projection<'c> {
                         show(again, value)?;
                     }
                 }
+            }
+        }
+        if lacks_xmin {
+            let [a, b, c, d] = (xxh3_64(bytes) as u32 | tid::DIGEST_BIT).to_be_bytes();
+            for at in (0..self.columns.len()).filter(|at| self.columns[*at] == XMIN) {
+                show(at, Encoded(&[OID, a, b, c, d]))?;
             }
         }
         Ok(())

@@ -1,5 +1,5 @@
 //! The system columns `ctid`, `xmin` and `xmax`. `ctid` is computed from the primary key. `xmin`
-//! is stored in updated rows, and computed from all columns in the others.
+//! is stored in updated rows, and computed from the whole row in the others.
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::layout::XMIN;

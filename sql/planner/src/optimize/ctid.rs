@@ -1,11 +1,13 @@
-//! Turns equalities on `ctid` into equalities on the primary key, which its index can serve.
+//! Turns conditions on `ctid` into conditions on the primary key, which its index can serve.
 //! Applies only to filter conjuncts, where NULL and false are equivalent.
 
-use sql_catalog::function::Function;
+use sql_catalog::function::{Function, ParamType};
 use sql_plan::{Expr, SubqueryKind};
 use sql_values::types::{Datum, SqlType, tid};
 
-use super::facts::Facts;
+use super::constraint::is_fixed;
+use super::ctid_operands::{KeyKind, call, flag};
+use super::facts::{Comparison, Facts};
 
 /// The OID of `tideq`.
 const EQUALS: u32 = 1_292;
@@ -127,6 +129,13 @@ fn on_key(part: &Expr, facts: &Facts<'_>) -> Option<Vec<Expr>> {
             let values = key.parts(value, facts)?;
             return Some(key.equal_to(values));
         }
+        Expr::Call { function, args, .. } if args.len() == 2 && args[0].ty() == SqlType::Tid => {
+            let at = args.iter().position(|arg| KeyKind::of(arg).is_some())?;
+            let is_less =
+                matches!(facts.comparison(function)?, Comparison::Less | Comparison::LessEqual);
+            let narrowing = within(&args[at], &args[1 - at], is_less == (at == 0), facts)?;
+            return Some([narrowing, vec![part.clone()]].concat());
+        }
         Expr::Quantified { input, array, function, all: false } if function.oid == EQUALS => {
             (input, (**array).clone())
         }
@@ -143,4 +152,47 @@ fn on_key(part: &Expr, facts: &Facts<'_>) -> Option<Vec<Expr>> {
         Expr::Quantified { input: Box::new(column), array, function, all: false },
         part.clone(),
     ])
+}
+
+/// Compares two values of one type.
+fn compare(left: Expr, operator: &str, right: Expr, facts: &Facts<'_>) -> Option<Expr> {
+    let ty = ParamType::Exact(right.ty());
+    let operators = facts.functions.operators(operator);
+    let found = operators.iter().find(|it| it.left == Some(ty) && it.right == ty)?;
+    let function = facts.functions.function_of(found).ok()?;
+    Some(Expr::Call { function, args: vec![left, right], ty: SqlType::Bool })
+}
+
+/// Returns conditions that a bound on `ctid` implies, and that keep a scan from reading other rows.
+fn within(ctid: &Expr, bound: &Expr, is_upper: bool, facts: &Facts<'_>) -> Option<Vec<Expr>> {
+    if !is_fixed(bound) || bound.has_subquery() {
+        return None;
+    }
+    let operator = if is_upper { "<=" } else { ">=" };
+    let key = Key::of(ctid, facts);
+    if KeyKind::of(ctid)? != KeyKind::Other {
+        let column = facts.cast(key?.columns.pop()?.0, SqlType::Int8)?;
+        let limit = |of_negative| {
+            let args = vec![bound.clone(), flag(is_upper), flag(of_negative)];
+            let limit = call(tid::KEY_LIMIT_FUNCTION, args, SqlType::Int8, facts)?;
+            let zero = Expr::Const(Datum::Int8(0), SqlType::Int8);
+            let sign = compare(column.clone(), if of_negative { "<" } else { ">=" }, zero, facts)?;
+            Some(Expr::And(vec![sign, compare(column.clone(), operator, limit, facts)?]))
+        };
+        return Some(vec![Expr::Or(vec![limit(true)?, limit(false)?])]);
+    }
+    // A six-byte bound lies before or after all rows, so this test skips the scan or does nothing.
+    let (beyond, edge) = if is_upper { (">", tid::start()) } else { ("<", tid::end()) };
+    let mut parts = vec![compare(bound.clone(), beyond, Expr::Const(edge, SqlType::Tid), facts)?];
+    // Addresses ascend with a UUID, such as the hidden row ID.
+    if let Some(key) = key
+        && let [(column, _)] = key.columns.as_slice()
+        && column.ty() == SqlType::Uuid
+    {
+        let widest =
+            Datum::from_binary(SqlType::Uuid, &[if is_upper { 0xff } else { 0 }; 16]).ok()?;
+        let limit = vec![key.part(bound, 0, facts)?, Expr::Const(widest, SqlType::Uuid)];
+        parts.push(compare(column.clone(), operator, Expr::Coalesce(limit, SqlType::Uuid), facts)?);
+    }
+    Some(parts)
 }

@@ -7,6 +7,7 @@ mod computed;
 mod constraint;
 mod cost;
 mod ctid;
+mod ctid_operands;
 mod decorrelate_aggregate;
 mod defer;
 mod demand;
@@ -15,6 +16,7 @@ mod early_limit;
 mod effects;
 mod estimate;
 mod facts;
+mod hashed_subquery;
 mod index_intersection;
 mod join_graph;
 mod join_lookup;
@@ -30,6 +32,7 @@ mod merge_join;
 mod merge_projections;
 mod min_max;
 mod one_time;
+mod outer_join;
 mod partition;
 mod physical;
 mod postpone_effects;
@@ -78,6 +81,10 @@ pub(crate) fn optimize_with(
         simplify::constants(cte, &facts)?;
     }
     simplify::constants(&mut plan.root, &facts)?;
+    for node in plan.ctes.iter_mut().chain([&mut plan.root]) {
+        ctid_operands::translate(node, &facts);
+    }
+    ctid_operands::mark_results(plan);
     grow_stack(|| {
         for cte in &mut plan.ctes {
             *cte = whole(take(cte), &facts);
@@ -92,8 +99,11 @@ pub(crate) fn optimize_with(
 
 /// Applies the rewrite rules to one plan tree.
 fn whole(node: Node, facts: &Facts<'_>) -> Node {
+    let has_subqueries = node.contains(&|node| !node.subplans().is_empty());
+    let node = if has_subqueries { hashed_subquery::row_conditions(node, facts) } else { node };
     let node = subquery::decorrelate(node, facts);
     let node = decorrelate_aggregate::join_groups(node, facts);
+    let node = if has_subqueries { hashed_subquery::remaining(node, facts) } else { node };
     let mut node = defer::subqueries(pushdown::push(node, Vec::new(), facts));
     inner_plans(&mut node, facts);
     let has_barriers = node.contains(&|node| matches!(node, Node::Limit(it) if it.is_barrier()));

@@ -4,6 +4,10 @@
 //! |---|---|---|
 //! | one integer from 0 to 2^48 - 2 | that number in six bytes | `(block,offset)` |
 //! | any other | six `ff` bytes, then each part's length and binary form | `(0xhex,0)` |
+//!
+//! A client that asks for a long `ctid` in binary receives a six-byte [alias](aliases) instead.
+
+pub mod aliases;
 
 use bytes::{Buf, BufMut, BytesMut};
 
@@ -19,11 +23,28 @@ pub const KEY_PART_FUNCTION: u32 = 90_101;
 pub const KEY_PARTS_FUNCTION: u32 = 90_102;
 /// The OID of the function that computes `xmin` from a row's columns.
 pub const ROW_VERSION_FUNCTION: u32 = 90_103;
+/// The OID of the function that replaces an alias by its `ctid`.
+pub const RESOLVE_FUNCTION: u32 = 90_104;
+/// The same for an array of `tid`.
+pub const RESOLVE_ALL_FUNCTION: u32 = 90_105;
+/// The OID of the function for [`range_bound`].
+pub const RANGE_BOUND_FUNCTION: u32 = 90_106;
+/// The OID of the function for [`range_end`].
+pub const RANGE_END_FUNCTION: u32 = 90_107;
+/// The OID of the function for [`key_limit`].
+pub const KEY_LIMIT_FUNCTION: u32 = 90_108;
+
+/// Marks an `xmin` that is a digest of a stored row. Transactions store only 31 bits.
+pub const DIGEST_BIT: u32 = 1 << 31;
 
 /// The start of the long form.
 const LONG: [u8; 6] = [0xff; 6];
 /// The integer keys of the short form.
 const SHORT_KEYS: std::ops::Range<i64> = 0..(1 << 48) - 1;
+/// `(4294967294,65535)`, the last address that PostgreSQL can give a row.
+const LAST_ADDRESS: u64 = 0xffff_fffe_ffff;
+/// Follows every long form, since no part of a key has 4 GB.
+const END: [u8; 8] = [0xff; 8];
 
 pub(super) static TID: TypeDef = TypeDef {
     array_oid: 1010,
@@ -71,7 +92,8 @@ const CODEC: Codec = Codec {
 };
 
 fn parse(text: &str) -> Option<Datum> {
-    let (block, offset) = trim(text).strip_prefix('(')?.strip_suffix(')')?.split_once(',')?;
+    // PostgreSQL ignores text around the parentheses, and DuckDB sends quotes there.
+    let (block, offset) = text.split_once('(')?.1.split_once(')')?.0.split_once(',')?;
     let mut bytes: Vec<u8> = Vec::with_capacity(6);
     if let (Some(hex), "0") = (block.strip_prefix("0x"), offset) {
         bytes.extend(LONG);
@@ -139,4 +161,62 @@ pub fn key_of(tid: &Datum, types: &[SqlType]) -> Option<Vec<Datum>> {
         key.push(decode(*ty, part)?);
     }
     (of_key(&key) == *tid).then_some(key)
+}
+
+fn short(number: u64) -> Datum {
+    Datum::Packed(TypeId::Tid, number.to_be_bytes()[2..].into())
+}
+
+/// Returns the number in a six-byte `tid`.
+fn number_of(tid: &Datum) -> Option<u64> {
+    let Datum::Packed(TypeId::Tid, bytes) = tid else { return None };
+    let [a, b, c, d, e, f] = **bytes else { return None };
+    Some(u64::from_be_bytes([0, 0, a, b, c, d, e, f]))
+}
+
+/// Returns the least `tid`.
+pub fn start() -> Datum {
+    short(0)
+}
+
+/// Returns a `tid` that is greater than every `ctid`.
+pub fn end() -> Datum {
+    Datum::Packed(TypeId::Tid, END[..].into())
+}
+
+/// Translates the bound of a `ctid` range, so that ranges of six-byte addresses also cover the rows
+/// with long ones. With an integer key, those rows lie just before the last address, where they
+/// sort. With any other key all rows lie just after `(0,1)`, which is within every table's pages.
+pub fn range_bound(bound: &Datum, has_integer_key: bool) -> Datum {
+    match (number_of(bound), has_integer_key) {
+        (None, _) | (Some(..LAST_ADDRESS), true) => bound.clone(),
+        (Some(0 | 1), false) => start(),
+        (Some(_), _) => end(),
+    }
+}
+
+/// Returns the inclusive end of `BETWEEN lower AND upper`. PostgreSQL has no row at offset 0, so
+/// programs end one range and start the next at the same `(block,0)`. That row belongs to the next.
+pub fn range_end(lower: &Datum, upper: &Datum) -> Datum {
+    match (number_of(lower), number_of(upper)) {
+        (Some(from), Some(to)) if from < to && (from | to).trailing_zeros() >= 16 => short(to - 1),
+        _ => upper.clone(),
+    }
+}
+
+/// Returns the inclusive limit that a range's bound puts on the negative or the other values of an
+/// integer key, or `None` if the range has none of them. Addresses ascend with the key read as an
+/// unsigned number.
+pub fn key_limit(bound: &Datum, is_upper: bool, of_negative: bool) -> Option<i64> {
+    let long = || Some(key_of(bound, &[SqlType::Int8])?.first()?.as_i64()?.cast_unsigned());
+    let position = match number_of(bound).or_else(long) {
+        Some(position) => position,
+        None if is_upper => u64::MAX,
+        None if *bound == end() => return None,
+        None => 0,
+    };
+    let half = i64::MIN.cast_unsigned();
+    let (first, last) = if of_negative { (half, u64::MAX) } else { (0, half - 1) };
+    let has_keys = if is_upper { position >= first } else { position <= last };
+    has_keys.then(|| position.clamp(first, last).cast_signed())
 }

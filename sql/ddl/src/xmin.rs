@@ -1,0 +1,43 @@
+//! Keeps a row's `xmin` when an index build stores the values of its expressions in the row.
+//!
+//! The `xmin` follows the row's columns, where [`row::encode_row`] finds it.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::layout::XMIN;
+use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
+use sql_exec::{Row, row};
+use sql_plan::Expr;
+use sql_values::error::SqlResult;
+use sql_values::types::SqlType;
+use txn::version::Gate;
+
+use crate::changer::{SchemaChanger, Table};
+
+/// A transition changes the rows themselves, and earlier releases would misread a stored digest.
+fn is_kept(changer: &SchemaChanger<'_>, table: &TableDescriptor) -> bool {
+    table.layout.transition.is_none() && changer.cx.open.txn.version().is_active(Gate::NewerSql)
+}
+
+/// Decodes a row that will be stored again.
+pub(crate) fn decode_row(
+    changer: &SchemaChanger<'_>,
+    table: &TableDescriptor,
+    stored: &[u8],
+) -> SqlResult<Row> {
+    let xmin = is_kept(changer, table).then_some(XMIN);
+    let wanted: Vec<_> = table.columns.iter().map(|column| column.id).chain(xmin).collect();
+    row::decode_wanted(table, &wanted, stored)
+}
+
+/// Adds `xmin` to the values of a rewrite, and returns the table from which to read them.
+pub(crate) fn carry(changer: &SchemaChanger<'_>, old: &Table, values: &mut Vec<Expr>) -> Table {
+    if !is_kept(changer, old) {
+        return Arc::clone(old);
+    }
+    let mut source = TableDescriptor::clone(old);
+    values.push(Expr::Slot(source.columns.len(), SqlType::Oid));
+    let column = ColumnDescriptor::new(XMIN, "stored xmin", SqlType::Oid);
+    source.columns.push(ColumnDescriptor { hidden: true, ..column });
+    Arc::new(source)
+}
