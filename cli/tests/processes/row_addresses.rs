@@ -41,6 +41,8 @@ fn a_binary_ctid_has_six_bytes_and_a_stored_one_is_copied_whole() {
     node.sql(
         "CREATE TABLE t (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), n int);
         INSERT INTO t (n) VALUES (1), (2), (3);
+        CREATE TABLE numbered (id int PRIMARY KEY);
+        INSERT INTO numbered VALUES (40000), (40000 + 65536);
         CREATE VIEW v AS SELECT ctid AS address, n FROM t;
         CREATE TABLE saved AS SELECT ctid AS address FROM t WHERE n = 2",
     );
@@ -63,5 +65,15 @@ fn a_binary_ctid_has_six_bytes_and_a_stored_one_is_copied_whole() {
         let copy = "COPY (SELECT ctid FROM t WHERE n = 2) TO STDOUT (FORMAT binary)";
         let chunks: Vec<_> = client.copy_out(copy).await.unwrap().try_collect().await.unwrap();
         assert!(chunks.concat().ends_with(&[&[0, 0, 0, 6][..], &six_bytes, &[0xff; 2]].concat()));
+
+        // DuckDB adds a signed offset to the block.
+        let copy = "COPY (SELECT ctid FROM numbered WHERE id > 40000) TO STDOUT (FORMAT binary)";
+        let chunks: Vec<_> = client.copy_out(copy).await.unwrap().try_collect().await.unwrap();
+        let [.., a, b, c, d, e, f, _, _] = chunks.concat()[..] else { panic!("no row") };
+        let (block, offset) = (i32::from_be_bytes([a, b, c, d]), i16::from_be_bytes([e, f]));
+        let row = (i64::from(block) << 16) + i64::from(offset);
+        let find =
+            format!("SELECT id FROM numbered WHERE ctid = '({},{})'", row >> 16, row & 0xffff);
+        assert_eq!(client.query_one(&find, &[]).await.unwrap().get::<_, i32>(0), 105_536);
     });
 }

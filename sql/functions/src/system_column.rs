@@ -48,14 +48,15 @@ fn is_set(args: &[Datum], at: usize) -> bool {
 }
 
 /// Replaces an alias by its `ctid`. An unknown one is an error if `must_be_known`, which is so when
-/// the value cannot also be the address of an integer key.
+/// the value cannot also be the address of an integer key, or if the node may have forgotten it.
 fn resolved(ctx: &EvalContext<'_>, value: &Datum, must_be_known: bool) -> SqlResult<Datum> {
     if !is_alias(value) {
         return Ok(value.clone());
     }
-    match ctx.session.row_aliases().and_then(|aliases| aliases.resolve(value)) {
+    let aliases = ctx.session.row_aliases().unwrap_or_default();
+    match aliases.resolve(value) {
         Some(ctid) => Ok(ctid),
-        None if must_be_known => {
+        None if must_be_known || aliases.has_forgotten() => {
             let address = value.to_text(SqlType::Tid, &TextFormat::UTC);
             let text = format!("row address {address} is not known on this node");
             Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)

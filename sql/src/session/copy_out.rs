@@ -201,7 +201,7 @@ impl ResultSink for Lines<'_> {
         if self.dialect.binary {
             let mut row = std::borrow::Cow::Borrowed(row);
             for at in (0..row.len()).filter(|at| self.addresses.get(*at) == Some(&true)) {
-                row.to_mut()[at] = self.aliases.shorten(&row[at]);
+                row.to_mut()[at] = self.aliases.shorten_for_copy(&row[at]);
             }
             return self.binary(copy_binary::row(&row, &self.types, self.dialect.encoding)?);
         }

@@ -153,16 +153,17 @@ fn small_files_cannot_exhaust_the_stack_or_the_memory() {
         fixture.import("t", &file_of(vec![("v", Arc::new(list.finish()))]), "").unwrap_err();
     assert!(error.contains("16 MiB"), "{error}");
 
-    // Copies of the value that 1,000 rows share would not fit the address space.
+    // Copies of the value that 250 rows share would not fit the address space.
     let values = Arc::new(StringArray::from(vec![long]));
-    let shared = DictionaryArray::new(Int32Array::from(vec![0; 1_000]), values);
-    let id = Int32Array::from_iter_values(0..1_000);
+    let shared = DictionaryArray::new(Int32Array::from(vec![0; 250]), values);
+    let id = Int32Array::from_iter_values(0..250);
     let path = fixture.directory.path().join("shared.parquet");
     std::fs::write(&path, file_of(vec![("id", Arc::new(id)), ("v", Arc::new(shared))])).unwrap();
     let script =
-        r#"ulimit -d 800000; exec "$0" import --table shared --columns id,- --url "$1" "$2""#;
+        r#"ulimit -d 200000; exec "$0" import --table shared --columns id,- --url "$1" "$2""#;
     let mut command = std::process::Command::new("sh");
     command.args(["-c", script, env!("CARGO_BIN_EXE_meridian"), &fixture.node.url()]).arg(path);
-    let output = command.output().unwrap();
-    assert_eq!(crate::harness::text(&output.stdout), "imported 1000 rows into shared\n");
+    let output =
+        command.env("TOKIO_WORKER_THREADS", "1").env_remove("RUST_MIN_STACK").output().unwrap();
+    assert_eq!(crate::harness::text(&output.stdout), "imported 250 rows into shared\n");
 }

@@ -4,7 +4,7 @@
 //! under each alias, and never has one alias for two. Aliases are private to a login role, because
 //! they disclose keys. An alias is a hash, so that a node does not mistake another node's for its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -18,6 +18,8 @@ const ENTRY_BYTES: usize = 96;
 /// PostgreSQL has such an offset, and both numbers fit signed integers.
 const MARK_BITS: u64 = 0xc000_0000_c000;
 const MARK: u64 = 0x4000_0000_4000;
+/// The top bit of the block and of the offset.
+const SIGN_BITS: u64 = 0x8000_0000_8000;
 
 /// A node's aliases, as one role sees them.
 #[derive(Clone, Default)]
@@ -32,6 +34,8 @@ struct Generations {
     recent: BTreeMap<(u32, u64), Datum>,
     recent_bytes: usize,
     older: BTreeMap<(u32, u64), Datum>,
+    /// The roles that have lost aliases.
+    forgotten: BTreeSet<u32>,
 }
 
 impl Generations {
@@ -71,7 +75,19 @@ impl RowAliases {
 
     /// Returns the alias of a long `tid`, and any other value unchanged.
     pub fn shorten(&self, tid: &Datum) -> Datum {
-        let Some(bytes) = long_bytes(tid) else { return tid.clone() };
+        long_bytes(tid).map_or_else(|| tid.clone(), |bytes| self.alias(tid, bytes))
+    }
+
+    /// Like [`RowAliases::shorten`], but also replaces an address whose block or offset is negative
+    /// as a signed number. DuckDB reads them so from COPY, and would then write to another row.
+    pub fn shorten_for_copy(&self, tid: &Datum) -> Datum {
+        match super::number_of(tid) {
+            Some(number) if number & SIGN_BITS != 0 => self.alias(tid, &number.to_be_bytes()),
+            _ => self.shorten(tid),
+        }
+    }
+
+    fn alias(&self, tid: &Datum, bytes: &[u8]) -> Datum {
         let (mut known, mut attempt) = (self.lock(), 0);
         let alias = loop {
             let alias = candidate(bytes, attempt);
@@ -81,13 +97,20 @@ impl RowAliases {
             attempt += 1;
         };
         if known.recent_bytes >= GENERATION_BYTES {
-            known.older = std::mem::take(&mut known.recent);
+            let recent = std::mem::take(&mut known.recent);
+            let lost = std::mem::replace(&mut known.older, recent);
+            known.forgotten.extend(lost.keys().map(|(role, _)| *role));
             known.recent_bytes = 0;
         }
         if known.recent.insert((self.role, alias), tid.clone()).is_none() {
             known.recent_bytes += ENTRY_BYTES + bytes.len();
         }
         super::short(alias)
+    }
+
+    /// Returns whether the node has forgotten any of the role's aliases.
+    pub fn has_forgotten(&self) -> bool {
+        self.lock().forgotten.contains(&self.role)
     }
 
     /// Returns the `tid` that was sent under an alias, unless the node has forgotten it.
@@ -122,6 +145,7 @@ mod tests {
             |number: usize| of_key(&[Datum::text(format!("{number}{}", " ".repeat(1 << 20)))]);
         let sent: Vec<_> = (0..130).map(|number| aliases.shorten(&wide(number))).collect();
         assert_eq!(aliases.resolve(&sent[0]), None);
+        assert!(aliases.has_forgotten() && !aliases.of_role(1).has_forgotten());
         assert_eq!(aliases.resolve(&sent[66]), Some(wide(66)));
     }
 }
