@@ -192,17 +192,20 @@ async fn percentiles_of_more_rows_than_fit_in_memory() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rows_that_cannot_spill_use_the_memory_of_the_whole_node() {
+async fn sets_spill_and_an_array_uses_the_memory_of_the_whole_node() {
     let texts = "SELECT g::text || repeat('x', 1000) FROM generate_series(1, 20000) g";
     for text in [
         format!("SELECT 'a' IN ({texts})"),
         format!("WITH RECURSIVE r AS ({texts} UNION SELECT * FROM r) SELECT count(*) FROM r"),
     ] {
         let (plan, temp) = (planned(&text).unwrap(), TempSpace::in_memory());
-        assert_eq!(rows(&session(&temp, 64 << 20, 64 << 10), &plan).await.unwrap().len(), 1);
-        let error = rows(&session(&temp, 16 << 20, 64 << 10), &plan).await.unwrap_err();
-        assert_eq!(error.state, SqlState::OUT_OF_MEMORY);
+        assert_eq!(rows(&session(&temp, 16 << 20, 64 << 10), &plan).await.unwrap().len(), 1);
     }
+    let plan = planned(&format!("SELECT cardinality(ARRAY({texts}))")).unwrap();
+    let temp = TempSpace::in_memory();
+    assert_eq!(rows(&session(&temp, 64 << 20, 64 << 10), &plan).await.unwrap().len(), 1);
+    let error = rows(&session(&temp, 16 << 20, 64 << 10), &plan).await.unwrap_err();
+    assert_eq!(error.state, SqlState::OUT_OF_MEMORY);
 }
 
 #[tokio::test(start_paused = true)]
