@@ -8,7 +8,7 @@
 #![expect(clippy::disallowed_methods, reason = "it has a runtime of its own")]
 #![allow(missing_docs, reason = "criterion's macros")]
 
-#[path = "../tests/common/mod.rs"]
+#[path = "../tests/storage/common.rs"]
 #[expect(dead_code, reason = "tests need more of it")]
 mod common;
 

@@ -103,6 +103,12 @@ mutants! {
     CollectVisible "collect-visible" Keys 30;
     /// One node's disk or memory corrupts written values (breaks V1 of `store::consistency`).
     ValuesFlipped "values-flipped" Keys 10;
+    /// Reads ignore the lost spans (breaks D1 of `store::damage`).
+    DamageServed "damage-served" Keys 10;
+    /// A restart forgets the lost spans (breaks D2 of `store::damage`).
+    DamageForgotten "damage-forgotten" Keys 30;
+    /// A refill discards the entries that follow its snapshot (breaks D4 of `store::damage`).
+    RefillResetsLog "refill-resets-log" Keys 10;
     /// A replica treats a lack of responses as proof of removal (breaks R1 of `store::removal`).
     RemovalWithoutProof "removal-without-proof" Keys 10;
     /// A log is reset before the snapshot is durable (breaks S4 of `store::snapshot`).
@@ -469,6 +475,16 @@ mutants! {
     RestoreIgnoresTime "restore-ignores-time" Backup 10;
     /// A restore omits the entries of secondary indexes.
     RestoreSkipsIndexes "restore-skips-indexes" Backup 10;
+    /// A restore or copy leaves each sequence where it stood at the target time.
+    RestoreCutsSequences "restore-cuts-sequences" Backup 10;
+    /// A backup omits the positions that sequences reached while it read the rows.
+    BackupCutsSequences "backup-cuts-sequences" Backup 10;
+    /// A restore or copy starts the schedules that it should pause.
+    RestoreResumesSchedules "restore-resumes-schedules" Backup 10;
+    /// A backup starts a chain without closing the previous one.
+    BackupLeavesGap "backup-leaves-gap" Backup 10;
+    /// A backup fails if it cannot delete its marker.
+    BackupNeedsDeletion "backup-needs-deletion" Backup 10;
     /// A chunk is cached although it has newer writes (breaks C1 of `server::column_cache`).
     StaleChunkCached "stale-chunk-cached" Keys 10;
     /// A chunk serves a read below its validity (breaks C1 of `server::column_cache`).

@@ -107,6 +107,7 @@ impl Db {
     }
 
     /// Lists the held and awaited locks in a half-open span. The result may be slightly stale.
+    #[kv::boxed]
     pub async fn locks(&self, (start, end): (Bytes, Bytes)) -> Result<Vec<LockInfo>, TxnError> {
         list_locks(&self.sender, Span { start, end }).await
     }
@@ -193,16 +194,19 @@ impl Db {
 
     /// Deletes all keys of a span that is out of use, range by range, and returns the highest
     /// commit timestamp. Idempotent but not atomic. The data is removed by span after its GC age.
+    #[kv::boxed]
     pub async fn clear_span(&self, span: Range<Bytes>) -> Result<Timestamp, TxnError> {
         ingest::clear_span(&self.sender, span).await
     }
 
     /// Splits a range at `key`, without waiting for or disturbing transactions.
+    #[kv::boxed]
     pub async fn split(&self, key: Bytes) -> Result<(), TxnError> {
         self.sender.routing().split(key).await.map_err(TxnError::from_send)
     }
 
     /// The ranges that have keys in a span, in their order.
+    #[kv::boxed]
     pub async fn ranges(&self, span: Range<Bytes>) -> Result<Vec<RangeInfo>, TxnError> {
         let mut ranges: Vec<RangeInfo> = Vec::new();
         let mut next = span.start;
@@ -215,6 +219,7 @@ impl Db {
     }
 
     /// The cluster's nodes.
+    #[kv::boxed]
     pub async fn nodes(&self) -> Result<Vec<NodeInfo>, TxnError> {
         let answer = self.sender.routing().nodes().await.map_err(TxnError::from_send)?;
         Ok(answer.infos(self.sender.env.clock.now().wall_ms()))

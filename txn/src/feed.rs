@@ -113,6 +113,7 @@ impl Feed {
     /// Waits for the next changes, or returns only a resolved timestamp after an idle second.
     /// Cancel-safe. Calling it again after an error loses and repeats nothing, but
     /// [`TxnError::TooOld`] is permanent.
+    #[kv::boxed]
     pub async fn next(&mut self) -> Result<FeedBatch, TxnError> {
         if let Some((ts, start)) = self.part.clone() {
             return self.next_part(ts, start).await;
@@ -129,6 +130,7 @@ impl Feed {
 
     /// Like [`Feed::next`], but reads up to `to`, which must not be in the future. Returns only the
     /// first batch if there are many changes.
+    #[kv::boxed]
     pub async fn catch_up(&mut self, to: Timestamp) -> Result<FeedBatch, TxnError> {
         match self.part.clone() {
             Some((ts, start)) => self.next_part(ts, start).await,

@@ -155,6 +155,7 @@ impl Ingester {
 
     /// Hands the full runs to background tasks, and waits while too many are in flight.
     /// Cancel-safe.
+    #[kv::boxed]
     pub async fn send(&mut self) -> Result<(), IngestError> {
         while let Some(run) = self.full.front().cloned() {
             let gate = self.sender.env.version.require(Gate::Ingestion);
@@ -173,6 +174,7 @@ impl Ingester {
     }
 
     /// Waits until all pushed pairs are durable, and returns the totals so far.
+    #[kv::boxed]
     pub async fn flush(&mut self) -> Result<Ingested, IngestError> {
         self.cut(0);
         self.send().await?;

@@ -90,6 +90,7 @@ fn span_config(key: &Bytes, value: &Bytes) -> Result<SpanConfig, TxnError> {
 
 impl Txn {
     /// The rules whose spans begin in a half-open span of keys, in their order.
+    #[kv::boxed]
     pub async fn zone_configs(
         &mut self,
         within: Range<Bytes>,
@@ -100,6 +101,7 @@ impl Txn {
     }
 
     /// The rule of the span that begins with a key, if it has one.
+    #[kv::boxed]
     pub async fn zone_config(&mut self, start: &[u8]) -> Result<Option<ZoneConfig>, TxnError> {
         let row = self.get(row_key(start)).await?;
         Ok(row.as_ref().map(decode::<Row>).transpose()?.map(|row| row.rule.unwrap_or_default()))
@@ -110,6 +112,7 @@ impl Txn {
     ///
     /// # Errors
     /// [`TxnError::TooLarge`] beyond [`MAX_ZONE_CONFIGS`] rules.
+    #[kv::boxed]
     pub async fn set_zone_config(
         &mut self,
         span: Range<Bytes>,
@@ -131,11 +134,20 @@ impl Txn {
     }
 
     /// Removes the rules that start within a half-open span whose data is gone.
+    #[kv::boxed]
     pub async fn remove_zone_configs(&mut self, within: Range<Bytes>) -> Result<(), TxnError> {
         for (span, _) in self.zone_configs(within).await? {
             self.set_zone_config(span, None).await?;
         }
         Ok(())
+    }
+
+    /// Sets those of the cluster settings that are not set yet, effective at commit.
+    #[kv::boxed]
+    pub async fn add_settings(&mut self, mut values: Values) -> Result<(), TxnError> {
+        self.mark(|rules| rules).await?;
+        values.extend(read_settings(self).await?);
+        self.put(settings_key(), encode(&SettingsRow { values }))
     }
 
     async fn mark(&mut self, count: impl FnOnce(u64) -> u64) -> Result<Mark, TxnError> {
@@ -150,9 +162,20 @@ impl Txn {
     }
 }
 
-async fn read_settings(txn: &mut Txn) -> Result<Values, TxnError> {
-    let row = txn.get(Bytes::from_static(&SETTINGS)).await?;
-    Ok(row.as_ref().map(decode::<SettingsRow>).transpose()?.unwrap_or_default().values)
+/// Returns the key of the row that holds all cluster settings.
+pub fn settings_key() -> Bytes {
+    Bytes::from_static(&SETTINGS)
+}
+
+/// Decodes the row at [`settings_key`], which is absent until a setting is changed.
+pub fn decode_settings(row: Option<&Bytes>) -> Result<Values, TxnError> {
+    Ok(row.map(decode::<SettingsRow>).transpose()?.unwrap_or_default().values)
+}
+
+/// Reads the cluster settings that are set.
+#[kv::boxed]
+pub async fn read_settings(txn: &mut Txn) -> Result<Values, TxnError> {
+    decode_settings(txn.get(settings_key()).await?.as_ref())
 }
 
 /// Reads the mark, and brings the node's settings up to it (G3).
@@ -167,6 +190,7 @@ async fn read_mark(db: &Db, txn: &mut Txn) -> Result<Mark, TxnError> {
 }
 
 /// Reads the cluster settings unless the node has done so since it started.
+#[kv::boxed]
 pub async fn load_settings(db: &Db) -> Result<(), TxnError> {
     if db.settings().revision() == 0 {
         let read = db.run(TxnOptions::default(), |txn| {
@@ -179,6 +203,7 @@ pub async fn load_settings(db: &Db) -> Result<(), TxnError> {
 }
 
 /// Sets or resets one cluster setting, or resets all. This node applies the change at once.
+#[kv::boxed]
 pub async fn change_setting(
     db: &Db,
     change: Option<(String, Option<String>)>,
@@ -193,7 +218,7 @@ pub async fn change_setting(
                 Some((name, None)) => drop(row.values.remove(&name)),
                 None => row.values.clear(),
             }
-            txn.put(Bytes::from_static(&SETTINGS), encode(&row))?;
+            txn.put(settings_key(), encode(&row))?;
             Ok::<_, TxnError>((mark, row.values))
         })
     });

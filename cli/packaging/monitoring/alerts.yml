@@ -83,6 +83,28 @@ groups:
           summary: "Log syncs are slow on {{ $labels.instance }}"
           description: "Check the device."
 
+      - alert: MeridianDamageFound
+        expr: increase(meridian_damage_found_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged data"
+          description: "Check the device and the memory."
+
+      - alert: MeridianDamageUnrepaired
+        expr: meridian_replicas_damaged > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} damaged replicas on {{ $labels.instance }} are not repaired"
+          description: "Bring nodes back, or restore the table."
+
+      - alert: MeridianScrubOverdue
+        expr: meridian_scrub_age_seconds > 7 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has not checked its data for a week"
+          description: "Run `meridian node check`."
+
       - alert: MeridianCompactionBehind
         expr: meridian_storage_level0_runs >= 20
         for: 15m
@@ -143,6 +165,18 @@ groups:
         annotations:
           summary: "Many transactions fail with conflicts"
           description: "Find the contended rows."
+
+      - alert: MeridianSerializationFailures
+        expr: >-
+          time() - max by (job, role) (meridian_role_last_serialization_failure_timestamp_seconds)
+          < 600
+        labels: { severity: info }
+        annotations:
+          summary: "Transactions of the role {{ $labels.role }} fail with SQLSTATE 40001"
+          description: >-
+            If its application does not retry them, run `ALTER ROLE
+            "{{ $labels.role | reReplaceAll "\"" "\"\"" }}" SET default_transaction_isolation =
+            'read committed'` and reconnect.
 
       - alert: MeridianOverloaded
         expr: rate(meridian_admission_shed_total[2m]) > 0

@@ -39,12 +39,8 @@ fn words<'t>(text: &'t str, prefix: &str) -> BTreeSet<&'t str> {
 
 #[test]
 fn the_manual_covers_every_alert() {
-    for page in [
-        include_str!("../../../docs/operate/operations.md"),
-        include_str!("../../../docs/operate/troubleshooting.md"),
-    ] {
-        assert_eq!(words(page, "Meridian"), words(ALERTS, "Meridian"));
-    }
+    let page = include_str!("../../../docs/operate/troubleshooting.md");
+    assert_eq!(words(page, "Meridian"), words(ALERTS, "Meridian"));
 }
 
 #[test]

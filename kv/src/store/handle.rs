@@ -491,10 +491,11 @@ impl StoreHandle {
         let leader = published.and_then(|p| p.descriptor.node_of(p.leader?));
         RangeError {
             reason: reason as i32,
-            lease: published.and_then(|p| p.lease.clone()),
+            lease: published.and_then(|p| p.lease.clone()).map(Box::new),
             leader_node: leader.map_or(0, |node| node.0),
             descriptors: Vec::new(),
             message: format!("{range} at {}", self.env.node_id),
+            lost: None,
         }
     }
 
@@ -828,7 +829,7 @@ impl Ranges for StoreHandle {
     }
 
     fn damaged(&self, error: &EngineError) {
-        self.shared.fail(error.into());
+        self.shared.read_failed(error);
     }
 
     fn propose(

@@ -77,6 +77,7 @@ impl Signal {
     }
 
     /// Completes when it is raised.
+    #[kv::boxed]
     pub async fn wait(&self) {
         loop {
             let mut changed = pin!(self.changed.notified());

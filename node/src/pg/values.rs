@@ -4,6 +4,8 @@ use bytes::{BufMut, BytesMut};
 use sql::encoding::Encoding;
 use sql::error::SqlResult;
 use sql::recode;
+use sql::session::check_row_size;
+use sql::types::tid::aliases::RowAliases;
 use sql::types::{Datum, SqlType, TextFormat, TextStyle};
 
 use super::codec::frontend::Format;
@@ -18,11 +20,15 @@ pub(super) struct ValueFormat {
     scratch: String,
     /// The `client_encoding` that was last reported.
     pub(super) encoding: Encoding,
+    /// The size limit for an encoded row.
+    pub(super) row_limit: usize,
+    pub(super) aliases: RowAliases,
 }
 
 impl ValueFormat {
-    pub(super) fn new() -> Self {
-        ValueFormat { text: TextFormat::UTC, scratch: String::new(), encoding: Encoding::UTF8 }
+    pub(super) fn new(aliases: RowAliases) -> Self {
+        let (scratch, row_limit) = (String::new(), usize::MAX);
+        ValueFormat { text: TextFormat::UTC, scratch, encoding: Encoding::UTF8, row_limit, aliases }
     }
 
     /// Applies a setting reported through ParameterStatus.
@@ -38,6 +44,19 @@ impl ValueFormat {
     /// Sets the session's text output style.
     pub(super) fn style(&mut self, style: TextStyle) {
         self.text.style = style;
+    }
+
+    /// Fails with 53200 if a row of `written` bytes has no room for a value.
+    pub(super) fn check_size(
+        &self,
+        written: usize,
+        datum: &Datum,
+        format: Format,
+    ) -> SqlResult<()> {
+        // The binary form of `jsonb` is its text, so only `bytea` is certain to be smaller.
+        let is_raw = format == Format::Binary && matches!(datum, Datum::Bytea(_));
+        let datum = if is_raw { &Datum::Null } else { datum };
+        check_row_size(written, datum, self.text.style, self.row_limit)
     }
 
     /// Appends a value that is not NULL.

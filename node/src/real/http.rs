@@ -56,6 +56,7 @@ pub struct Health {
 impl Health {
     /// Starts the endpoint in the not-ready state. It has its own scope on the current runtime,
     /// because it starts before the node. With `tls`, it serves only HTTPS.
+    #[kv::boxed]
     pub async fn listen(
         address: SocketAddr,
         connections: usize,

@@ -51,6 +51,7 @@ fn open_engine(store: &Path) -> Result<FjallEngine, RepairError> {
 
 /// Replaces a damaged Raft log by an empty one that starts at the engine's state. Returns the
 /// directory that now holds the old log. An interrupted reset can be repeated.
+#[kv::boxed]
 pub async fn reset_log(store: &Path, force: bool) -> Result<PathBuf, RepairError> {
     // Holds the store's lock until the end.
     let engine = open_engine(store)?;
@@ -78,6 +79,7 @@ pub async fn reset_log(store: &Path, force: bool) -> Result<PathBuf, RepairError
 }
 
 /// Makes peers accept an outdated store, for a cluster that was restored entirely from snapshots.
+#[kv::boxed]
 pub async fn accept_outdated(store: &Path) -> Result<(), RepairError> {
     let engine = open_engine(store)?;
     kv::range::bootstrap::read_ident(&engine).map_err(OpenError::from)?.ok_or(OpenError::Empty)?;

@@ -34,6 +34,7 @@ impl RealScope {
     }
 
     /// Stops every task at its next await and waits until all are dropped.
+    #[kv::boxed]
     pub async fn stop(&self) {
         self.handle.abort();
         self.handle.gone().await;

@@ -40,7 +40,12 @@ pub fn may_contain_password(text: &str) -> bool {
         }
         previous = token;
     }
-    text.contains(verifier::PREFIX) || may_contain_backup_secret(text)
+    text.contains(verifier::PREFIX) || may_contain_backup_secret(text) || has_private_jwk(text)
+}
+
+/// Finds a private or symmetric JSON Web Key, which an operator may give to `jwt.keys` by mistake.
+fn has_private_jwk(text: &str) -> bool {
+    text.contains("\"kty\"") && (text.contains("\"d\"") || text.contains("\"k\""))
 }
 
 /// Finds the names of secrets anywhere, and misspelled secrets in a statement about backups.
@@ -87,6 +92,23 @@ pub fn with_keys_masked(text: &str) -> Cow<'_, str> {
         ) || word.get(..4).is_some_and(|start| is_any(start, &["pgp_"]))
     };
     if text.split(|c| !is_word(c)).any(takes_key) { masked(text).into() } else { statement(text) }
+}
+
+/// Replaces each run of white space by one character if a statement exceeds `max_bytes`. Literals
+/// and comments stay, because the parser, not this scanner, decides where they end.
+pub fn compacted(text: &str, max_bytes: usize) -> Cow<'_, str> {
+    if text.len() <= max_bytes {
+        return text.into();
+    }
+    let (mut compacted, mut previous) = (String::new(), Kind::Space);
+    for (kind, token) in tokens(text) {
+        // The first character is kept as it is, because it may end a comment.
+        if kind != Kind::Space || previous != Kind::Space || !token.is_ascii() {
+            compacted.push_str(token);
+        }
+        previous = kind;
+    }
+    compacted.into()
 }
 
 fn masked(text: &str) -> String {
@@ -213,6 +235,7 @@ mod tests {
             "BAKUP INTO '/b' WITH encryption_passphrase = 'zz'",
             "CREATE SCHEDULE s RECURRING '@daily' AS BACKUP INTO '/b' WITH pasphrase = 'zz'",
             "ALTR ROLE a PASSWORD 'zz'",
+            r#"SET CLUSTER SETTING jwt.keys = '{"keys": [{"kty": "oct", "k": "zz"}]}'"#,
             "DO $$BEGIN EXECUTE format('ALTER ROLE a PASSWORD %L', 'zz'); END$$",
             "SELECT 1 FROM pg_shadow WHERE passwd = 'SCRAM-SHA-256$4096:zz'",
         ] {

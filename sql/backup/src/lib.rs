@@ -20,7 +20,10 @@ mod manifest;
 
 mod repository;
 
+mod secrets;
 mod source;
+
+mod sequences;
 
 mod rewrite;
 
@@ -29,9 +32,11 @@ mod selection;
 mod state;
 
 mod large_objects;
+mod past_copy;
 
 mod rekey;
 mod roles;
+mod schedules;
 
 mod placement;
 

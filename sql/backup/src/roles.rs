@@ -64,6 +64,8 @@ impl<'p> RoleMerge<'p> {
             after.set_schema(&name, rights);
         }
         if self.plan.tables.is_empty() {
+            after.languages = source.languages;
+            after.languages.values_mut().for_each(|rights| rewriter.rights(rights));
             after.defaults = source.defaults;
             for DefaultRights { role, schema: _, kind: _, grants } in &mut after.defaults {
                 rewriter.id(role);
@@ -84,11 +86,14 @@ impl<'p> RoleMerge<'p> {
             return;
         }
         let (schemas, database, defaults) = (after.schemas, after.database, after.defaults);
-        let target = &mut self.target;
+        let (languages, target) = (after.languages, &mut self.target);
         if target.here == to.id {
             (target.schemas, target.database, target.defaults) = (schemas, database, defaults);
+            target.languages = languages;
         } else {
-            target.elsewhere.insert(to.id, DatabaseRights { schemas, database, defaults });
+            target
+                .elsewhere
+                .insert(to.id, DatabaseRights { schemas, database, defaults, languages });
         }
     }
 
@@ -102,6 +107,7 @@ impl<'p> RoleMerge<'p> {
             schemas: _,
             database: _,
             defaults: _,
+            languages: _,
             here: _,
             elsewhere: _,
             settings,

@@ -32,7 +32,7 @@ pub(crate) fn find<'c>(
     })
 }
 
-/// Returns the tables with their partitions and the sequences that they own.
+/// Returns the tables with their partitions, statistics objects and the sequences that they own.
 pub(crate) fn with_parts(all: &Descriptors, tables: &[u32]) -> BTreeSet<TableId> {
     let mut unvisited: Vec<TableId> = tables.iter().copied().map(TableId).collect();
     let mut chosen = BTreeSet::new();
@@ -46,7 +46,8 @@ pub(crate) fn with_parts(all: &Descriptors, tables: &[u32]) -> BTreeSet<TableId>
     }
     for table in all.values() {
         let owner = table.sequence().and_then(|sequence| sequence.owner);
-        if owner.is_some_and(|owner| chosen.contains(&owner.table)) {
+        let described = table.statistics_object().map(|(_, object)| object.table);
+        if owner.map(|owner| owner.table).or(described).is_some_and(|id| chosen.contains(&id)) {
             chosen.insert(table.id);
         }
     }
@@ -160,11 +161,13 @@ pub(crate) fn rename(all: &mut Descriptors, chosen: &BTreeSet<TableId>, root: Ta
     for table in all.values_mut().filter(|table| chosen.contains(&table.id)) {
         let indexes = table.indexes.iter_mut().map(|index| &mut index.name);
         for name in indexes.chain([&mut table.name]).filter(|name| !name.is_empty()) {
+            // The suffix selects the namespace of a statistics object.
+            let suffix = name.split_off(name.find('\0').unwrap_or(name.len()));
             let renamed = match name.strip_prefix(&old) {
                 Some(rest) if rest.is_empty() || rest.starts_with('_') => format!("{new}{rest}"),
                 _ => format!("{new}_{name}"),
             };
-            *name = cut_bytes(&renamed, MAX_NAME_BYTES).to_owned();
+            *name = cut_bytes(&renamed, MAX_NAME_BYTES).to_owned() + &suffix;
         }
     }
 }

@@ -13,6 +13,7 @@ pub mod rights;
 pub mod roles;
 pub mod routine;
 pub mod sequence;
+pub mod statistics_object;
 pub mod trigger;
 pub mod ttl;
 pub mod view;
@@ -80,6 +81,8 @@ pub enum DescriptorKind {
     Collation(&'static NamedCollation),
     /// An installed extension.
     Extension(Extension),
+    /// An extended statistics object.
+    Statistics(statistics_object::StatisticsObject),
     /// The cluster's roles. Only the [`roles::ROLES`] descriptor has this kind.
     Roles(Box<Roles>),
 }
@@ -671,6 +674,7 @@ impl TableDescriptor {
                 | DescriptorKind::Routines(_)
                 | DescriptorKind::Collation(_)
                 | DescriptorKind::Extension(_)
+                | DescriptorKind::Statistics(_)
         )
     }
 
@@ -679,6 +683,7 @@ impl TableDescriptor {
         match self.kind {
             DescriptorKind::Sequence(_) => Securable::Sequence,
             DescriptorKind::Routines(_) => Securable::Routine,
+            DescriptorKind::Type(_) => Securable::Type,
             _ => Securable::Table,
         }
     }
@@ -696,6 +701,7 @@ impl TableDescriptor {
             DescriptorKind::Routines(_) => ObjectKind::Routines,
             DescriptorKind::Collation(_) => ObjectKind::Collation,
             DescriptorKind::Extension(_) => ObjectKind::Extension,
+            DescriptorKind::Statistics(_) => ObjectKind::Statistics,
         }
     }
 
@@ -728,6 +734,8 @@ pub enum ObjectKind {
     Collation,
     /// An extension, in a separate namespace ([`extension::descriptor_name`]).
     Extension,
+    /// A statistics object, in a separate namespace ([`statistics_object::descriptor_name`]).
+    Statistics,
 }
 
 impl ObjectKind {
@@ -742,6 +750,7 @@ impl ObjectKind {
             | ObjectKind::Type
             | ObjectKind::Routines
             | ObjectKind::Collation
+            | ObjectKind::Statistics
             | ObjectKind::Extension => true,
         }
     }
@@ -759,6 +768,7 @@ impl ObjectKind {
             ObjectKind::Routines => "a function",
             ObjectKind::Collation => "a collation",
             ObjectKind::Extension => "an extension",
+            ObjectKind::Statistics => "a statistics object",
         }
     }
 
@@ -788,6 +798,7 @@ impl ObjectKind {
             ObjectKind::Routines => "FUNCTION",
             ObjectKind::Collation => "COLLATION",
             ObjectKind::Extension => "EXTENSION",
+            ObjectKind::Statistics => "STATISTICS OBJECT",
         }
     }
 }

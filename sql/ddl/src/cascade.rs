@@ -27,7 +27,7 @@ use crate::columns::{columns_in, trigger_uses};
 use crate::errors::notice;
 use crate::object_address::{ObjectAddress, Part, foreign_key, trigger};
 use crate::objects::types;
-use crate::table::{foreign_key, index, inherit, policy, propagate, trigger};
+use crate::table::{foreign_key, index, inherit, policy, propagate, statistics_object, trigger};
 use crate::{bodies, definition, rows, type_users};
 
 /// Maximum lines in an error detail.
@@ -93,6 +93,11 @@ impl SchemaChanger<'_> {
         }
         self.remove_all(&gone).await?;
         Ok(notices)
+    }
+
+    /// Fails with 42501 unless the current role may drop an object.
+    pub(crate) async fn check_may_drop(&mut self, thing: &ObjectAddress) -> SqlResult<()> {
+        check_may_drop(self, thing).await
     }
 
     /// Removes objects: foreign keys first, then other parts, then relations.
@@ -339,6 +344,10 @@ async fn dependents_of_relation(
         let rows = system::row_type(table);
         found.extend(parts_using(&view, ObjectRef::to(table.id)));
         found.extend(policies_reading(&view, table.id, None));
+        if view.statistics_object().is_some_and(|(_, object)| object.table == table.id) {
+            found.push((ObjectAddress::Relation(view), false));
+            continue;
+        }
         if view.is_stored() && view.view().is_none() {
             let own = view.columns.iter().filter(|column| column.ty.holds(rows));
             let column = |id| (ObjectAddress::Part(view.clone(), Part::Column(id)), true);
@@ -404,6 +413,9 @@ async fn dependents_of_column(
         let view = relation(changer, view).await?;
         found.extend(view.iter().flat_map(|user| policies_reading(user, table.id, Some(id))));
         found.extend(view.filter(reads).map(|view| (ObjectAddress::Relation(view), true)));
+    }
+    for object in statistics_object::on_column(changer, table, id).await? {
+        found.push((ObjectAddress::Relation(object), false));
     }
     for body in bodies::using(changer, table.id).await? {
         if body.columns.contains(&(table.id, id)) {
@@ -625,7 +637,7 @@ fn parts_defined_by(user: &Table, uses: &dyn Fn(&str) -> bool) -> Vec<Dependent>
             UserType::Domain(domain) => Some(Part::Check(domain.checks[at].name.to_string())),
             _ => None,
         },
-        Site::PartitionKey(_) | Site::View | Site::DomainDefault => None,
+        Site::PartitionKey(_) | Site::View | Site::DomainDefault | Site::Statistics(_) => None,
     };
     let sites = user.definitions().into_iter().filter(|(_, text)| uses(text));
     let thing = |site| {
@@ -649,6 +661,9 @@ async fn users_of_collation(
     for user in changer.cx.open.catalog.known() {
         let part = |part: Part| ObjectAddress::Part(Table::clone(user), part);
         let has_column = user.columns.iter().any(|column| column.ty.holds(def.oid));
+        if user.statistics_object().is_some_and(|(_, it)| it.expressions.iter().any(names)) {
+            found.push(ObjectAddress::Relation(user.clone()));
+        }
         if let Some(view) = user.view() {
             found.extend(
                 (has_column || names(&view.query)).then(|| ObjectAddress::Relation(user.clone())),

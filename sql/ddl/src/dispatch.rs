@@ -12,17 +12,13 @@ macro_rules! dispatch {
     ($($statement:ident: $word:literal;)*) => {
         /// Runs a change of the schema.
         pub async fn run(mut changer: SchemaChanger<'_>, change: &Ddl) -> SqlResult<Done> {
+            // The statements of a DO block are checked one by one.
             if !matches!(change, Ddl::DoBlock(_)) {
-                Box::pin(loads::apply_all(&mut changer.cx)).await?;
+                let name = match change { $(Ddl::$statement(statement) => name_of(statement),)* };
+                Box::pin(begin(&mut changer, change, name)).await?;
             }
-            changer.cx.open.catalog.set_change_level(level::of(change));
-            match change {
+            let done = match change {
                 $(Ddl::$statement(statement) => {
-                    // The statements of a DO block are checked one by one.
-                    if !matches!(change, Ddl::DoBlock(_)) {
-                        changer.cx.check_not_read_only(name_of(statement))?;
-                        changer.enter().await?;
-                    }
                     // Box the future in a separate frame, or this one would reserve space for every
                     // statement type.
                     fn boxed<'w>(
@@ -34,7 +30,8 @@ macro_rules! dispatch {
                     let done = boxed(statement, &mut changer).await;
                     done.map_err(|error| unplaced(statement, error))
                 })*
-            }
+            }?;
+            changer.keep_named_roles().await.map(|()| done)
         }
 
         /// Returns the statement's name if it cannot run in a transaction block.
@@ -49,6 +46,19 @@ sql_parse::changes!(dispatch);
 /// Returns whether the statement changes the set of schemas.
 pub fn changes_schemas(change: &Ddl) -> bool {
     matches!(change, Ddl::CreateSchema(_) | Ddl::DropSchema(_) | Ddl::AlterSchema(_))
+}
+
+/// Does what precedes every schema change.
+async fn begin(changer: &mut SchemaChanger<'_>, change: &Ddl, name: &str) -> SqlResult<()> {
+    loads::apply_all(&mut changer.cx).await?;
+    // As in PostgreSQL, maintenance counts as no write.
+    if !matches!(change, Ddl::Reindex(_) | Ddl::Cluster(_)) {
+        changer.cx.check_not_read_only(name)?;
+    }
+    changer.enter().await?;
+    let level = Box::pin(level::of(changer, change)).await?;
+    changer.cx.open.catalog.set_change_level(level);
+    Ok(())
 }
 
 fn unplaced<R: Run>(_: &R, error: SqlError) -> SqlError {

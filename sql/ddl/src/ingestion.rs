@@ -16,6 +16,7 @@ use sql_values::types::Datum;
 use txn::rows::Rows;
 
 use crate::changer::{SchemaChanger, Table};
+use crate::computed::IndexExpressions;
 use crate::rows;
 
 /// One request is enough to rule out a table with fewer rows.
@@ -109,8 +110,20 @@ pub(crate) async fn backfill(
     table: &TableDescriptor,
     index: &IndexDescriptor,
 ) -> SqlResult<()> {
+    match try_backfill(changer, table, index).await? {
+        true => Ok(()),
+        false => rows::backfill(changer, table, index).await,
+    }
+}
+
+/// Replaces an index with an ingested one. Returns false if the caller must write the entries.
+pub(crate) async fn try_backfill(
+    changer: &mut SchemaChanger<'_>,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+) -> SqlResult<bool> {
     if !is_worthwhile(changer, table).await? {
-        return rows::backfill(changer, table, index).await;
+        return Ok(false);
     }
     let old = changer.cx.follow_change(table.id).await?;
     let (staging, mut writer) = stage(changer, &old, vec![index.id]).await?;
@@ -123,13 +136,13 @@ pub(crate) async fn backfill(
     }
     let mut new = (*old).clone();
     if !publish(changer, &mut new, &staging, writer).await? {
-        return rows::backfill(changer, table, index).await;
+        return Ok(false);
     }
     changer.put_table(&old, new.clone())?;
     if let Some(index) = new.indexes.iter().find(|it| it.oid == index.oid && it.is_checked_late()) {
         rows::check_constraint(changer, &new, index).await?;
     }
-    Ok(())
+    Ok(true)
 }
 
 /// Like [`rows::rewrite`]. The indexes of `new`, which the caller then writes, may get other IDs.
@@ -144,10 +157,13 @@ pub(crate) async fn rewrite(
     }
     let replaced = new.indexes.iter().map(|index| index.id).collect();
     let (staging, mut writer) = stage(changer, new, replaced).await?;
-    let plan = rows::plan_of_rewrite(old, values.clone());
+    let mut planned = values.clone();
+    let index_expressions = IndexExpressions::take(old, new, &mut planned);
+    let plan = rows::plan_of_rewrite(old, planned);
     let (mut execution, mut count) = (Execution::new(&plan, &changer.cx.memory()), 0);
     while !execution.is_done() {
-        for row in changer.cx.fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await? {
+        let batch = changer.cx.fetch_rows(&plan, &mut execution, &[], sql_exec::MAX_ROWS).await?;
+        for row in index_expressions.complete(changer, batch).await? {
             rows::check_not_null(new, &row)?;
             writer.add(&row, count)?;
             count += 1;

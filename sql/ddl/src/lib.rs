@@ -21,10 +21,12 @@ mod changer;
 mod level;
 
 mod columns;
+mod computed;
 mod dispatch;
 mod do_block;
 mod errors;
 mod type_users;
+mod xmin;
 
 mod lookup;
 mod names;

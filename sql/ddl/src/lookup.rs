@@ -70,6 +70,7 @@ impl SchemaChanger<'_> {
     }
 
     /// Returns all databases, using the session's name for the current one.
+    #[txn::boxed]
     pub async fn all_databases(&mut self) -> SqlResult<Vec<Database>> {
         let mut all = databases::all(&mut self.cx.open.txn).await?;
         let own = all.iter_mut().filter(|known| known.id == self.cx.session.engine.database);
@@ -290,17 +291,19 @@ impl SchemaChanger<'_> {
         Ok(None)
     }
 
-    /// Resolves a column's user-defined type and collation.
+    /// Resolves a column's user-defined type and collation, and checks USAGE on the type.
     pub(crate) async fn typed(&mut self, spec: &ColumnSpec) -> SqlResult<ColumnSpec> {
         let mut spec = spec.clone();
         if let Some(named) = spec.named.take() {
             spec.ty = self.type_named(&named).await.map_err(|error| error.at_if(spec.position))?;
         }
+        sql_statement::context::usage::check_type(&mut self.cx, spec.ty).await?;
         spec.ty = self.collated(spec.ty, spec.collation.take().as_ref()).await?;
         Ok(spec)
     }
 
     /// Resolves a type name through the catalog.
+    #[txn::boxed]
     pub async fn type_named(&mut self, named: &NamedType) -> SqlResult<SqlType> {
         let found = self.find_type(&named.name).await?;
         let ty = found.and_then(|found| found.user_type()).map(UserType::ty);

@@ -118,6 +118,7 @@ impl SchemaChanger<'_> {
 
     /// Prepares to create an object in the session's temporary schema, and returns its name.
     async fn enter_temporary(&mut self) -> SqlResult<String> {
+        sql_statement::context::restricted::forbid(&self.cx.session, "create temporary table")?;
         if let Some(bound) = self.cx.current_role.bound.clone()
             && let Some(table) = self.cx.roles().await?
             && let Some(roles) = table.roles()
@@ -135,7 +136,7 @@ impl SchemaChanger<'_> {
 }
 
 /// Joins the parts of a generated name. As in PostgreSQL, the longer part is shortened to fit.
-fn generated_name(table: &str, columns: &str, suffix: &str) -> String {
+pub(crate) fn generated_name(table: &str, columns: &str, suffix: &str) -> String {
     let separator = if columns.is_empty() { "" } else { "_" };
     let room = MAX_NAME - suffix.len() - 1 - separator.len();
     let for_columns = columns.len().min(room.saturating_sub(table.len()).max(room / 2));

@@ -21,7 +21,7 @@ pub async fn run_nested(
         return Box::pin(dispatch::run(changer, change)).await;
     };
     changer.cx.check_not_read_only(CreateTableAs::NAME)?;
-    Box::pin(loads::apply_all(&mut changer.cx)).await?;
+    loads::apply_all(&mut changer.cx).await?;
     changer.enter().await?;
     Box::pin(create_table_as(&mut changer, create, variables, parameters)).await
 }

@@ -173,6 +173,7 @@ fn check_voters(terms: &ResolvedZoneConfig) -> SqlResult<()> {
 }
 
 /// Resolves a statement's target zone.
+#[txn::boxed]
 pub async fn resolve(changer: &mut SchemaChanger<'_>, of: &ZoneTarget) -> SqlResult<Zone> {
     let (all, data) =
         (Bytes::new(), Bytes::from(row::database_prefix(changer.cx.session.engine.database)));
@@ -216,6 +217,7 @@ pub async fn resolve(changer: &mut SchemaChanger<'_>, of: &ZoneTarget) -> SqlRes
 }
 
 /// Reads the configuration of the zone that begins at `start`.
+#[txn::boxed]
 pub async fn config_at(
     changer: &mut SchemaChanger<'_>,
     start: &Bytes,
@@ -224,6 +226,7 @@ pub async fn config_at(
 }
 
 /// Returns the configuration inherited from enclosing zones.
+#[txn::boxed]
 pub async fn inherited_config(
     changer: &mut SchemaChanger<'_>,
     zone: &Zone,
@@ -238,6 +241,7 @@ pub async fn inherited_config(
 }
 
 /// Describes the requirements that the known nodes cannot satisfy.
+#[txn::boxed]
 pub async fn unmet(changer: &SchemaChanger<'_>, terms: &ResolvedZoneConfig) -> Option<String> {
     let nodes = changer.cx.session.engine.db.nodes().await.ok()?;
     let places: Vec<_> =

@@ -53,10 +53,15 @@ pub struct ConstraintChanges {
     pub concern: AffectedConstraint,
     /// The changed keys.
     pub changes: Vec<KeyChange>,
-    _held: Arc<Reservation>,
+    held: Arc<Reservation>,
 }
 
 impl ConstraintChanges {
+    /// Returns the bytes that its statement holds without having charged the node.
+    pub fn uncharged(&self) -> usize {
+        self.held.pool().uncharged()
+    }
+
     /// Returns the changes that satisfy `wanted`, if any.
     pub fn only(&self, wanted: impl Fn(&KeyChange) -> bool) -> Option<ConstraintChanges> {
         let changes: Vec<_> =
@@ -68,6 +73,16 @@ impl ConstraintChanges {
 fn key_of(table: &TableDescriptor, row: &[Datum], columns: &[ColumnId]) -> Box<[Datum]> {
     let value = |id: &ColumnId| table.position(*id).and_then(|at| row.get(at)).cloned();
     columns.iter().map(|id| value(id).unwrap_or(Datum::Null)).collect()
+}
+
+/// Returns whether a referenced key is identical after an update. `-0` equals `0`, but differs.
+fn is_unchanged(before: &[Datum], after: Option<&[Datum]>) -> bool {
+    let is_identical = |pair: (&Datum, &Datum)| match pair {
+        (Datum::Float4(old), Datum::Float4(new)) => old.to_bits() == new.to_bits(),
+        (Datum::Float8(old), Datum::Float8(new)) => old.to_bits() == new.to_bits(),
+        (old, new) => old == new,
+    };
+    after.is_some_and(|after| before.iter().zip(after).all(is_identical))
 }
 
 /// A row or statement trigger queued for the end of the statement.
@@ -264,7 +279,7 @@ impl ChangeLog {
         calls.held = (calls_held.bytes() > 0).then_some(calls_held);
         let held = Arc::new(held);
         let noted =
-            move |(concern, changes)| ConstraintChanges { concern, changes, _held: held.clone() };
+            move |(concern, changes)| ConstraintChanges { concern, changes, held: held.clone() };
         (changes.into_iter().map(noted), calls)
     }
 
@@ -293,7 +308,7 @@ impl ChangeLog {
             let before = key_of(from, old, &reference.columns);
             let there = to.references.iter().find(|other| other.oid == reference.oid);
             let after = there.map(|there| key_of(to, new, &there.columns));
-            if before.iter().any(Datum::is_null) || after.as_ref() == Some(&before) {
+            if before.iter().any(Datum::is_null) || is_unchanged(&before, after.as_deref()) {
                 continue;
             }
             let concern = AffectedConstraint {
@@ -321,7 +336,7 @@ impl ChangeLog {
             let Some(before) = old.map(|row| key_of(row, &reference.columns)) else { break };
             let after = new.map(|row| key_of(row, &reference.columns));
             // A key that contains NULL cannot be referenced.
-            if before.iter().any(Datum::is_null) || after.as_ref() == Some(&before) {
+            if before.iter().any(Datum::is_null) || is_unchanged(&before, after.as_deref()) {
                 continue;
             }
             let concern = AffectedConstraint {

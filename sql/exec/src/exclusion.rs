@@ -78,6 +78,7 @@ impl ExclusionCheck<'_> {
 
     /// Checks the key values of rows that the transaction has written. Ignores keys that no row has
     /// any more. `commits_next` says that the transaction ends with this statement.
+    #[txn::boxed]
     pub async fn written(
         &self,
         keys: &[&[Datum]],
@@ -92,7 +93,7 @@ impl ExclusionCheck<'_> {
         let unlocked = txn.savepoint().or_sql()?;
         self.lock(&probes, txn).await?;
         if is_final && txn.isolation() == Isolation::ReadCommitted {
-            Box::pin(txn.try_catch_up()).await.or_sql()?;
+            txn.try_catch_up().await.or_sql()?;
         }
         let found = self.find(&probes, None, is_final, txn).await?;
         if found.is_none() && !commits_next {
@@ -105,6 +106,7 @@ impl ExclusionCheck<'_> {
     }
 
     /// Checks the key values of stored rows by C1 alone.
+    #[txn::boxed]
     pub async fn confirm(&self, keys: &[&[Datum]], txn: &mut Txn) -> SqlResult<Option<Conflict>> {
         self.find(&self.probes(keys)?, None, true, txn).await
     }
@@ -151,7 +153,7 @@ impl ExclusionCheck<'_> {
         let mut names: Vec<Bytes> = probes.iter().map(|it| it.space.start.clone().into()).collect();
         names.dedup();
         self.wait_for_writers(probes, txn).await?;
-        Box::pin(txn.get_many_for_update(&names)).await.or_sql()?;
+        txn.get_many_for_update(&names).await.or_sql()?;
         if txn.isolation() == Isolation::ReadCommitted {
             self.wait_for_writers(probes, txn).await?;
         }
@@ -162,12 +164,12 @@ impl ExclusionCheck<'_> {
     async fn wait_for_writers(&self, probes: &[Probe<'_>], txn: &mut Txn) -> SqlResult<()> {
         let catches_up = txn.isolation() == Isolation::ReadCommitted;
         let outer = match catches_up {
-            true => Some(Box::pin(txn.begin_nested_statement()).await.or_sql()?),
+            true => Some(txn.begin_nested_statement().await.or_sql()?),
             false => None,
         };
         let awaited = txn.await_writers(true);
         for probe in probes {
-            Box::pin(txn.scan_spans(&probe.spans(), PAGE)).await.or_sql()?;
+            txn.scan_spans(&probe.spans(), PAGE).await.or_sql()?;
         }
         txn.await_writers(awaited);
         if let Some(outer) = outer {
@@ -185,7 +187,7 @@ impl ExclusionCheck<'_> {
         txn: &mut Txn,
     ) -> SqlResult<Option<Conflict>> {
         let outer = match txn.isolation() == Isolation::ReadCommitted && !is_final {
-            true => Some(Box::pin(txn.begin_nested_statement()).await.or_sql()?),
+            true => Some(txn.begin_nested_statement().await.or_sql()?),
             false => None,
         };
         let (visible, relied) = (txn.lift_pin(), txn.rely(is_final));

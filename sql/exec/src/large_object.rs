@@ -136,6 +136,7 @@ impl Header {
     }
 
     /// Reads the next headers of a [`span`], with their OIDs. An empty result marks the end.
+    #[txn::boxed]
     pub async fn list(txn: &mut Txn, rest: &mut Range<Bytes>) -> SqlResult<Vec<(u32, Header)>> {
         let page = next_page(txn, rest).await?;
         page.iter().map(|row| Ok((last_number(&row.key)?.1, Header::decode(&row.value)?))).collect()
@@ -159,6 +160,7 @@ pub fn undefined(oid: u32) -> SqlError {
 
 impl LargeObject {
     /// Reads an object's header. A change requires `lock`, which also reserves an unused OID.
+    #[txn::boxed]
     pub async fn find(
         txn: &mut Txn,
         database: DatabaseId,
@@ -167,7 +169,7 @@ impl LargeObject {
     ) -> SqlResult<Option<LargeObject>> {
         let key = key(database, LARGE_OBJECT_HEADERS, &[oid]);
         let value = match lock {
-            true => Box::pin(txn.get_for_update(key)).await,
+            true => txn.get_for_update(key).await,
             false => Box::pin(txn.get(key)).await,
         };
         let header = value.or_sql()?.map(|value| Header::decode(&value)).transpose()?;
@@ -175,6 +177,7 @@ impl LargeObject {
     }
 
     /// Writes the header.
+    #[txn::boxed]
     pub async fn save(&mut self, txn: &mut Txn) -> SqlResult<()> {
         self.header.writer = txn.began().raw();
         let key = key(self.database, LARGE_OBJECT_HEADERS, &[self.oid]);
@@ -222,6 +225,7 @@ impl LargeObject {
     }
 
     /// Writes bytes that end at or before [`MAX_BYTES`].
+    #[txn::boxed]
     pub async fn write(
         &mut self,
         txn: &mut Txn,
@@ -248,6 +252,7 @@ impl LargeObject {
     }
 
     /// Cuts the object, or extends it with zeros, to at most [`MAX_BYTES`].
+    #[txn::boxed]
     pub async fn resize(
         &mut self,
         txn: &mut Txn,

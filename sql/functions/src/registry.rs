@@ -14,6 +14,7 @@ use super::{
     statistics, system, system_column, template, text, text_search, timetz, transition, trigger,
     trigonometry, trigram, unaccent, unicode, variance, vector, window,
 };
+use super::{case_mapping, pattern};
 
 static FAMILIES: &[&[Function]] = &[
     acl::FUNCTIONS,
@@ -24,11 +25,13 @@ static FAMILIES: &[&[Function]] = &[
     array::FUNCTIONS,
     binary::FUNCTIONS,
     bit::FUNCTIONS,
+    case_mapping::FUNCTIONS,
     cast::FUNCTIONS,
     comparable::FUNCTIONS,
     comparison::FUNCTIONS,
     datetime::FUNCTIONS,
     definition::FUNCTIONS,
+    crate::statistics_object::FUNCTIONS,
     describe::FUNCTIONS,
     encoding::FUNCTIONS,
     enumeration::FUNCTIONS,
@@ -52,6 +55,7 @@ static FAMILIES: &[&[Function]] = &[
     as_of::FUNCTIONS,
     pgcrypto::FUNCTIONS,
     privilege::FUNCTIONS,
+    pattern::FUNCTIONS,
     random::FUNCTIONS,
     range::CONSTRUCTORS,
     range::FUNCTIONS,
@@ -133,6 +137,12 @@ pub fn registry() -> &'static Registry {
 
 #[cfg(test)]
 pub(super) mod bounds;
+
+#[cfg(test)]
+mod awkward;
+
+#[cfg(test)]
+mod stress;
 
 #[cfg(test)]
 mod tests;

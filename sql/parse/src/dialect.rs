@@ -10,6 +10,7 @@ use sqlparser::ast::{Array, Expr, FunctionArguments};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::Token;
 
 use operators::Kind;
 
@@ -114,8 +115,22 @@ impl Dialect for Postgres {
     }
 
     fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
-        if matches!(keyword, Keyword::CLUSTER | Keyword::SORT | Keyword::TOP | Keyword::VIEW) {
+        if matches!(keyword, Keyword::CLUSTER | Keyword::VIEW) {
             return !subquery::is_word(&parser.peek_token_ref().token, Keyword::BY);
+        }
+        if matches!(
+            keyword,
+            Keyword::ANALYZE
+                | Keyword::END
+                | Keyword::EXCLUDE
+                | Keyword::EXPLAIN
+                | Keyword::LATERAL
+                | Keyword::SELECT
+                | Keyword::VALUES
+        ) {
+            let next = &parser.peek_token_ref().token;
+            return matches!(next, Token::Comma | Token::RParen | Token::EOF)
+                || subquery::is_word(next, Keyword::FROM);
         }
         // ON CONFLICT, FOR UPDATE and WINDOW may follow a query that has no FROM.
         !matches!(keyword, Keyword::ON | Keyword::FOR | Keyword::WINDOW)
@@ -123,9 +138,8 @@ impl Dialect for Postgres {
     }
 
     fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
-        // Only other dialects begin a clause with these words.
-        matches!(keyword, Keyword::FORMAT | Keyword::GLOBAL | Keyword::OPEN | Keyword::SETTINGS)
-            || self.own.is_table_alias(keyword, parser)
+        // Only other dialects begin a clause with this word.
+        *keyword == Keyword::GLOBAL || self.own.is_table_alias(keyword, parser)
     }
 
     fn supports_named_fn_args_with_assignment_operator(&self) -> bool {

@@ -19,6 +19,7 @@ use super::lexical::StatementTokens;
 use super::source::Text;
 use super::source_map::SourceMap;
 use super::statement::{Parsed, TreeReservation};
+use super::{escapes, scan};
 
 /// Trees are kept for this many bytes of text, and always for the first statement.
 const KEPT_TEXT: usize = 16 << 10;
@@ -109,7 +110,7 @@ impl Script {
         Ok(script)
     }
 
-    fn parse(
+    pub(crate) fn parse(
         pool: &Pool,
         read: &Text<'_>,
         (mut tokens, end): StatementTokens,
@@ -149,6 +150,26 @@ impl Script {
         let mut read = Text::read(part, later.before, &mut pool.reserve())?;
         let piece = std::mem::take(&mut read.pieces).into_iter().next();
         Script::parse(pool, &read, piece.unwrap_or_default())
+    }
+
+    /// Estimates the memory that the syntax trees of a text occupy, without parsing it. Unlike the
+    /// reservation for parsing, this is the typical size and leaves out the plans.
+    pub fn tree_bytes(text: &str) -> usize {
+        /// Bytes of tree per byte of text outside literals and comments.
+        const CODE_BYTES: usize = 40;
+        let (mut from, mut code) = (0, 0);
+        while from < text.len() {
+            if escapes::begins(&text.as_bytes()[from..]) {
+                from = escapes::read(text, from, |_| 0).map_or(text.len(), |(_, end)| end);
+                continue;
+            }
+            let part = scan::part(text, from);
+            (from, code) = (part.end, code + part.tokens);
+        }
+        let is_query =
+            |word: &&[u8]| [b"select", b"values"].iter().any(|it| word.eq_ignore_ascii_case(*it));
+        let queries = text.as_bytes().windows("select".len()).filter(is_query).count();
+        code * CODE_BYTES + queries.min(code) * SELECT_BYTES / 4 + 2 * text.len()
     }
 
     /// How many statements are left.

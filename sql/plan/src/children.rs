@@ -24,6 +24,7 @@ macro_rules! children {
                     | Expr::IsNull(input)
                     | Expr::Field(input, ..)
                     | Expr::Elements(input)
+                    | Expr::Guarded(input, _)
                     | Expr::Checked { input, .. } => visit(input),
                     Expr::IsDistinct { sides, .. } => {
                         let (left, right) = &$($mut)? **sides;
@@ -56,6 +57,7 @@ macro_rules! children {
                     }
                     Expr::Subquery { kind, .. } => match kind {
                         SubqueryKind::In { input, .. } => visit(input),
+                        SubqueryKind::Hashed { keys, .. } => keys.into_iter().for_each(visit),
                         SubqueryKind::Scalar | SubqueryKind::Shared(_) | SubqueryKind::Exists | SubqueryKind::Array => {}
                     },
                 }

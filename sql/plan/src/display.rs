@@ -220,12 +220,17 @@ impl ExprFormatter {
                 format!("({} with {places} = {})", self.expr(array), self.expr(value))
             }
             Expr::Field(row, at, _) => format!("{}.{}", self.expr(row), at + 1),
+            Expr::Guarded(input, _) => self.expr(input),
             Expr::Elements(array) => format!("variadic {}", self.expr(array)),
             Expr::Checked { input, ty, .. } => format!("{}:{}", self.expr(input), ty.name()),
             Expr::Subquery { kind, .. } => match kind {
                 SubqueryKind::Scalar | SubqueryKind::Shared(_) => "(subquery)".to_owned(),
                 SubqueryKind::Exists => "exists(subquery)".to_owned(),
                 SubqueryKind::In { input, .. } => format!("{} in (subquery)", self.expr(input)),
+                SubqueryKind::Hashed { keys, .. } => {
+                    let keys: Vec<_> = keys.iter().map(|key| self.expr(key)).collect();
+                    format!("({}) in (hashed subquery)", keys.join(", "))
+                }
                 SubqueryKind::Array => "array(subquery)".to_owned(),
             },
         }

@@ -15,8 +15,12 @@ pub struct RequiredPrivilege {
     pub routine: Option<u32>,
     /// The referencing view, whose owner needs the privileges. `None` means the current role.
     pub view: Option<TableId>,
+    /// The group and OID of the aggregate that calls the function. Its owner needs the privilege.
+    pub aggregate: Option<(TableId, u32)>,
     /// The statement's own text names the object, which requires USAGE on its schema.
     pub is_named: bool,
+    /// The reference is in the body of an inlined function.
+    pub is_inlined: bool,
     /// Applies only if the statement reads a column of this view, through which it writes.
     pub if_reads: Option<TableId>,
     /// Each privilege and its columns. With no columns listed, any one column suffices.
@@ -30,7 +34,9 @@ impl RequiredPrivilege {
             table,
             routine,
             view,
+            aggregate: None,
             is_named: false,
+            is_inlined: false,
             if_reads: None,
             rights: Vec::new(),
         }
@@ -39,7 +45,8 @@ impl RequiredPrivilege {
     /// Returns whether both entries refer to the same object through the same view.
     pub fn is_like(&self, other: &RequiredPrivilege) -> bool {
         (self.table, self.routine, self.view) == (other.table, other.routine, other.view)
-            && self.if_reads == other.if_reads
+            && (self.if_reads, self.is_inlined) == (other.if_reads, other.is_inlined)
+            && self.aggregate == other.aggregate
     }
 
     /// Adds a required privilege on `columns`.

@@ -50,6 +50,7 @@ pub fn put(
 }
 
 /// Moves a key constraint's comment away from its index's place, where earlier releases stored it.
+#[txn::boxed]
 pub async fn separate_key(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<()> {
     let shared = [keys::comment(database, oid, 0)];
     let stored = txn.get_many(&shared).await.or_sql()?;
@@ -63,12 +64,14 @@ pub async fn separate_key(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlR
 }
 
 /// Deletes a comment if it exists. A blind delete would leave an intent for catalog queries to meet.
+#[txn::boxed]
 pub async fn remove_existing(txn: &mut Txn, database: DatabaseId, place: Place) -> SqlResult<()> {
     let found = txn.get(keys::comment(database, place.0, place.1)).await.or_sql()?;
     found.map_or(Ok(()), |_| put(txn, database, place, None))
 }
 
 /// Deletes the comments on an object and its columns.
+#[txn::boxed]
 pub async fn forget(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<()> {
     let (start, end) = keys::comments_on(database, oid);
     for row in txn.scan(start, end, MAX_COMMENTS).await.or_sql()? {
@@ -80,6 +83,7 @@ pub async fn forget(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<
 }
 
 /// Deletes the comment of the first OID and gives each OID the comment of its successor.
+#[txn::boxed]
 pub async fn shift(txn: &mut Txn, database: DatabaseId, oids: &[u32]) -> SqlResult<()> {
     let keys: Vec<_> = oids.iter().map(|oid| keys::comment(database, *oid, 0)).collect();
     let stored = txn.get_many(&keys).await.or_sql()?;

@@ -56,6 +56,7 @@ pub fn unknown(name: &str) -> SqlError {
 }
 
 /// Looks up a database by name.
+#[txn::boxed]
 pub async fn find(txn: &mut Txn, name: &str) -> Result<Option<Database>, TxnError> {
     if let Some(fixed) = fixed().find(|fixed| fixed.name == name) {
         return Ok(Some(fixed));
@@ -67,6 +68,7 @@ pub async fn find(txn: &mut Txn, name: &str) -> Result<Option<Database>, TxnErro
 }
 
 /// Returns all databases in ID order.
+#[txn::boxed]
 pub async fn all(txn: &mut Txn) -> SqlResult<Vec<Database>> {
     let (start, end) = keys::databases();
     decode_all(txn.scan(start, end, 2 * MAX_DATABASES).await.or_sql()?)

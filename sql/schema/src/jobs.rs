@@ -374,16 +374,19 @@ pub fn put(txn: &mut Txn, job: &Job) -> Result<(), TxnError> {
 }
 
 /// Reads and locks an active job.
+#[txn::boxed]
 pub async fn lock(txn: &mut Txn, key: JobKey) -> Result<Option<Job>, TxnError> {
     txn.get_for_update(keys::job(key.table, key.id)).await?.map(|bytes| decode(&bytes)).transpose()
 }
 
 /// Reads the current state of an active or finished job.
+#[txn::boxed]
 pub async fn read(db: &Db, key: JobKey) -> Result<Option<Job>, TxnError> {
     read_in(&mut db.begin(TxnOptions::default()), key).await
 }
 
 /// Reads an active or finished job in `txn`.
+#[txn::boxed]
 pub async fn read_in(txn: &mut Txn, key: JobKey) -> Result<Option<Job>, TxnError> {
     let both = [keys::job(key.table, key.id), keys::ended_job(key.id)];
     let found = txn.get_many(&both).await?;
@@ -399,11 +402,13 @@ async fn scan(
 }
 
 /// Returns a table's active jobs.
+#[txn::boxed]
 pub async fn of_table(txn: &mut Txn, table: TableId) -> SqlResult<Vec<Job>> {
     scan(txn, keys::jobs(Some(table)), MAX_ACTIVE).await.or_sql()
 }
 
 /// Returns active jobs, then finished ones, each newest first.
+#[txn::boxed]
 pub async fn all(db: &Db) -> SqlResult<Vec<Job>> {
     let mut txn = db.begin(TxnOptions::default());
     let mut all = scan(&mut txn, keys::jobs(None), MAX_ACTIVE).await.or_sql()?;
@@ -413,16 +418,18 @@ pub async fn all(db: &Db) -> SqlResult<Vec<Job>> {
 }
 
 /// Deletes the oldest finished jobs beyond the retention limit.
+#[txn::boxed]
 pub async fn forget_oldest(db: &Db) -> Result<(), TxnError> {
     let mut ended =
         scan(&mut db.begin(TxnOptions::default()), keys::ended_jobs(), 2 * MAX_ENDED).await?;
     ended.sort_by_key(|job| std::cmp::Reverse(job.modified));
     let mut txn = db.begin(TxnOptions::default());
     let mut targets = BTreeSet::new();
-    for (position, job) in ended.iter().enumerate() {
+    let kept = crate::share::kept(ended.iter().map(|job| job.role), MAX_ENDED);
+    for (job, is_kept) in ended.iter().zip(kept) {
         let is_last_backup = targets.len() < MAX_LAST_BACKUPS
             && job.completed_backup().is_some_and(|target| targets.insert(target));
-        if position >= MAX_ENDED && !is_last_backup {
+        if !is_kept && !is_last_backup {
             txn.delete(keys::ended_job(job.id))?;
         }
     }
@@ -441,6 +448,7 @@ async fn is_orphan(txn: &mut Txn, job: &Job) -> Result<bool, TxnError> {
 }
 
 /// The jobs that wait for a runner.
+#[txn::boxed]
 pub async fn orphans(db: &Db) -> Result<Vec<JobKey>, TxnError> {
     let mut txn = db.begin(TxnOptions::default());
     let mut orphans = Vec::new();
@@ -453,6 +461,7 @@ pub async fn orphans(db: &Db) -> Result<Vec<JobKey>, TxnError> {
 }
 
 /// Becomes a job's runner, if it waits for one.
+#[txn::boxed]
 pub async fn adopt(leases: &Leases, key: JobKey, runner: u64) -> Result<Option<Job>, TxnError> {
     let heartbeat =
         Heartbeat { owner: runner, until: leases.env().clock.now().saturating_add(ALIVE).raw() };
@@ -474,6 +483,7 @@ pub async fn adopt(leases: &Leases, key: JobKey, runner: u64) -> Result<Option<J
 }
 
 /// Renews a runner's heartbeat until it expires or another runner takes over.
+#[txn::boxed]
 pub async fn live(leases: &Arc<Leases>, key: JobKey, runner: u64) {
     let deadline = CommitDeadline::new(leases.env().clock.now().saturating_add(ALIVE));
     let life = Arc::new(());
@@ -481,6 +491,7 @@ pub async fn live(leases: &Arc<Leases>, key: JobKey, runner: u64) {
 }
 
 /// Creates jobs for index builds abandoned by nodes without job support.
+#[txn::boxed]
 pub async fn inherit_builds(leases: &Leases, now: i64) -> SqlResult<()> {
     let mut txn = leases.db().begin(TxnOptions::default());
     let (start, end) = keys::builds();

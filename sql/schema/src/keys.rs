@@ -13,6 +13,8 @@
 //! | `k` + job id | finished job |
 //! | `q` + database id + name | schedule |
 //! | `Q` | next ID of a scheduled run |
+//! | `Q` + role | none; a role that creates schedules locks this key |
+//! | `T` + kind + name | join tokens and revoked credentials (`credentials`) |
 //! | `b` + table id + index number | index build heartbeat of a node without job support |
 //! | `x` + key prefix | pending deletion of a dropped object's keys |
 //! | `L` + 1, 2 or 3 + owner | claim, heartbeat or pending flag of staged indexes (`staging`) |
@@ -21,6 +23,7 @@
 //! | `u` + sequence id + table id + column | a column default uses a sequence |
 //! | `z` + milliseconds + 16 bytes + number | a transaction's notifications (`notify`) |
 //! | `a` + kind + 8 bytes | none; advisory locks lock this key |
+//! | `R` + kind + two IDs + name | none; changes of roles lock this key (`store::role_scope`) |
 //! | `c` + oid + column | comment on an object or column |
 //! | `v` + table id + view id | a view reads a table or view |
 //! | `t` + schema oid | heartbeat of a temporary schema's session |
@@ -219,6 +222,11 @@ pub(crate) fn descriptor(database: DatabaseId, id: TableId) -> Bytes {
     own(if id == ROLES { DatabaseId::FIRST } else { database }, b'd', &[&id.0.to_be_bytes()])
 }
 
+/// Returns the key that is locked for a part of the roles descriptor.
+pub(crate) fn role_lock(kind: u8, [one, other]: [u32; 2], name: &str) -> Bytes {
+    key(b'R', &[&[kind], &one.to_be_bytes(), &other.to_be_bytes(), name.as_bytes()])
+}
+
 /// Returns the key of the roles descriptor.
 pub fn roles() -> Bytes {
     descriptor(DatabaseId::FIRST, ROLES)
@@ -349,6 +357,16 @@ pub fn schedules() -> (Bytes, Bytes) {
 /// Returns the key of the counter of scheduled runs.
 pub(crate) fn next_run_id() -> Bytes {
     key(b'Q', &[])
+}
+
+/// Returns the key that serializes the creation of a role's schedules.
+pub(crate) fn schedule_quota(role: u32) -> Bytes {
+    key(b'Q', &[&role.to_be_bytes()])
+}
+
+/// Returns the key of a record about credentials.
+pub(crate) fn credential(kind: u8, name: &str) -> Bytes {
+    key(b'T', &[&[kind], name.as_bytes()])
 }
 
 /// Returns a job runner's heartbeat key.

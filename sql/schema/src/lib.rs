@@ -37,11 +37,14 @@
 pub mod activity;
 pub mod codec;
 pub mod keys;
+mod share;
 #[cfg(test)]
 mod testing;
 pub mod zone;
 
+mod absent_overloads;
 pub mod comments;
+pub mod credentials;
 pub mod databases;
 mod descriptor_cache;
 pub mod events;

@@ -220,6 +220,7 @@ impl Presences {
 
 /// Returns whether no node has sessions in `database` (P1). Deletes expired rows and, if `evicts`,
 /// evicts the rest.
+#[txn::boxed]
 pub async fn is_deserted(
     txn: &mut Txn,
     database: DatabaseId,
@@ -243,6 +244,7 @@ pub async fn is_deserted(
 }
 
 /// Runs `is_deserted` in its own transaction.
+#[txn::boxed]
 pub async fn is_deserted_now(db: &Db, database: DatabaseId, evicts: bool) -> SqlResult<bool> {
     let asked =
         db.run(TxnOptions::default(), move |txn| Box::pin(is_deserted(txn, database, evicts)));

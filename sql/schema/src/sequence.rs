@@ -46,6 +46,7 @@ fn decode(found: &[Option<Bytes>], node: &NodeVersion) -> SqlResult<Option<Store
 }
 
 /// Reads the state of every sequence.
+#[txn::boxed]
 pub async fn read_all(
     txn: &mut Txn,
     database: DatabaseId,

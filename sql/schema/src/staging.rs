@@ -62,6 +62,7 @@ pub struct Staging {
 
 impl Staging {
     /// Claims an empty replacement for each of the `replaced` indexes (S1).
+    #[txn::boxed]
     pub async fn begin(
         leases: &Arc<Leases>,
         table: &TableDescriptor,
@@ -100,6 +101,7 @@ impl Staging {
     }
 
     /// Fails with 40001 if the spans have been discarded at the transaction's timestamp.
+    #[txn::boxed]
     pub async fn check_claimed(&self, txn: &mut Txn) -> SqlResult<()> {
         let claim = txn.get(keys::staging(StagingRow::Claim, self.owner)).await.or_sql()?;
         claim.map(drop).ok_or_else(lost)
@@ -128,6 +130,7 @@ impl Staging {
     }
 
     /// See [`Staging::set_pending`].
+    #[txn::boxed]
     pub async fn is_pending(&self, txn: &mut Txn) -> SqlResult<bool> {
         let pin = txn.lift_pin();
         let flag = txn.get(keys::staging(StagingRow::Pending, self.owner)).await;
@@ -230,6 +233,7 @@ async fn discard(leases: &Arc<Leases>, owner: u64, known: Option<Claim>) -> Resu
 }
 
 /// Discards the staged indexes of crashed owners.
+#[txn::boxed]
 pub async fn sweep(leases: &Arc<Leases>) -> Result<(), TxnError> {
     let mut txn = leases.db().begin(TxnOptions::default());
     let (start, end) = keys::staging_heartbeats();

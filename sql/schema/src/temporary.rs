@@ -59,6 +59,7 @@ pub struct TemporarySchema {
 
 impl TemporarySchema {
     /// Creates the schema in a separate transaction.
+    #[txn::boxed]
     pub async fn create(
         leases: &Arc<Leases>,
         database: DatabaseId,
@@ -111,6 +112,7 @@ impl TemporarySchema {
     }
 
     /// Makes `txn` depend on the schema's existence before it creates an object there (E2).
+    #[txn::boxed]
     pub async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
         if txn.read_ts() < self.born {
             txn.rely_on(&keys::fence(TableId(self.oid)));

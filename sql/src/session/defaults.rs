@@ -59,8 +59,8 @@ impl Session {
         if !self.lacks_defaults {
             return Ok(());
         }
-        Box::pin(load_settings(&self.engine.db)).await.or_sql()?;
-        let roles = Box::pin(roles_now(&self.engine.db)).await?.unwrap_or_default();
+        load_settings(&self.engine.db).await.or_sql()?;
+        let roles = roles_now(&self.engine.db).await?.unwrap_or_default();
         let (user, bootstrap) = (self.connected.role(), self.connected.bootstrap_name());
         let may_become = |name: &str| {
             let role = role_of_name(Some(&roles), bootstrap, name);

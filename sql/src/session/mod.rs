@@ -49,8 +49,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sql_auth::audit::AuditLog;
 use sql_auth::redact;
+use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::function::Generator;
 use sql_ddl::SchemaChanger;
 use sql_parse::{Parsed, Script};
@@ -68,7 +68,9 @@ use sql_statement::context::transaction::State;
 use sql_statement::notify::Listening;
 use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::interner::Payer;
 use sql_values::interrupt::Interrupt;
+use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
 use txn::Mutant;
 
@@ -85,7 +87,7 @@ pub use job::resume_jobs;
 pub use portal::Description;
 pub use retry::MAX_SCOPE_ATTEMPTS;
 pub use root_password::set_initial_root_password;
-pub use sql_exec::sink::{Notice, ResultSink};
+pub use sql_exec::sink::{Notice, ResultSink, check_row_size};
 pub use sql_schema::activity::{
     Addresses, ClientCertificate, PID_BLOCK, PID_BLOCKS, Remote, TlsInfo,
 };
@@ -175,6 +177,8 @@ pub struct Session {
     in_text: bool,
     /// Stops the present statement.
     interrupt: Interrupt,
+    /// The memory of the state that outlives a statement (M8 of `sql_values::memory`).
+    memory: Pool,
     /// When the present statement began.
     statement_time: i64,
     /// The present statement changes the schema.
@@ -204,18 +208,21 @@ impl Session {
         database: &str,
         startup: &[(String, String)],
     ) -> SqlResult<Session> {
-        let settings = Settings::new(user, startup)?;
+        let memory = engine.memory.session();
+        let settings = Settings::new(user, startup)?.charged_to(&memory);
         let statement_time = engine.now();
         let scheduler = SessionScheduler::new(&engine.admission);
         let interrupt = Interrupt::new(scheduler.clone());
+        let audit_log = audit::SessionLog::new(&engine);
         Ok(Session {
             recorder: Box::new(Recorder::new(
                 engine.monitor.clone(),
                 user,
                 (engine.database, database),
             )),
-            advisory: SessionAdvisory::new(engine.database),
-            listening: Listening::new(engine.database),
+            advisory: SessionAdvisory::new(engine.database, &memory),
+            listening: Listening::new(engine.database, &memory),
+            memory,
             engine,
             interrupt,
             connected: LoginIdentity::first(user),
@@ -228,7 +235,7 @@ impl Session {
             events: Vec::new(),
             scheduler,
             commits_apart: false,
-            audit: audit::SessionAudit::default(),
+            audit: audit::SessionAudit::new(audit_log.clone()),
             sequences: SessionSequences::default(),
             generator: Generator::default(),
             temporary: None,
@@ -246,17 +253,10 @@ impl Session {
             settling: false,
             retry: RetryState::default(),
             procedure: None,
-            nested_ddl: nested_ddl::NestedDdl::default(),
+            nested_ddl: nested_ddl::NestedDdl::new(audit_log),
             text_len: 0,
             fence: None,
         })
-    }
-
-    /// Records the session's DDL, role and privilege statements in `log`.
-    pub fn with_audit(mut self, log: AuditLog) -> Session {
-        self.nested_ddl.audit_log = log.clone();
-        self.audit.log = log;
-        self
     }
 
     /// Sets the login role.
@@ -296,6 +296,7 @@ impl Session {
     fn note_statement(&mut self, parsed: &Parsed) {
         self.statement_time = self.engine.now();
         self.settling = false;
+        self.advisory.release_notices();
         let present = self.settings.present();
         let query_id =
             self.recorder.begin(parsed, present.tracks_statements, present.log_min_duration);
@@ -317,6 +318,7 @@ impl Session {
     /// Records that the session is waiting for its client.
     pub fn note_rest(&mut self) {
         self.scheduler.end();
+        self.advisory.release_notices();
         let Some(activity_entry) = &self.activity_entry else { return };
         let doing = match self.status() {
             TxnStatus::Idle => ActivityState::Nothing,
@@ -380,6 +382,7 @@ impl Session {
     }
 
     /// Runs a simple query, by default in one implicit transaction. Stops at the first error.
+    #[txn::boxed]
     pub async fn simple_query(&mut self, text: &str, sink: &mut dyn ResultSink) -> SqlResult<Step> {
         self.queue = Script::empty();
         self.report_cluster_defaults(sink)?;
@@ -456,6 +459,18 @@ impl Session {
         }
     }
 
+    /// Returns the account for the type definitions that the session loads. Every entry point that
+    /// can bind or run a statement must charge it.
+    fn payer(&self) -> Payer {
+        payer_of(self.connected.role())
+    }
+
+    /// Gives the sink the settings for a statement's output.
+    fn configure(&self, sink: &mut dyn ResultSink) {
+        sink.text_style(self.settings.present().style);
+        sink.row_limit(self.engine.memory.row_limit());
+    }
+
     /// Starts `statement_timeout`. The caller bounds waits; CPU-bound code polls the deadline.
     fn start_timer(&self) -> Option<Duration> {
         let limit = self.settings.present().statement_timeout;
@@ -470,12 +485,16 @@ impl Session {
         mode: Mode<'_>,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Step> {
+        let payer = self.payer();
         let Some(limit) = self.start_timer() else {
-            return pin_in_place(|| self.run_statement(parsed, mode, sink)).await;
+            let mut run = pin_in_place(|| self.run_statement(parsed, mode, sink));
+            return payer.charge(run.as_mut()).await;
         };
         let clock = self.engine.env.clock.clone();
-        let run = pin_in_place(|| self.run_statement(parsed, mode, sink));
-        match clock.timeout(limit, run).await {
+        let mut run = pin_in_place(|| self.run_statement(parsed, mode, sink));
+        let result = clock.timeout(limit, payer.charge(run.as_mut())).await;
+        drop(run);
+        match result {
             Some(Ok(Step::Done)) => {
                 self.interrupt.set_timeout(None);
                 Ok(Step::Done)
@@ -532,6 +551,8 @@ impl Session {
                 if dead || open.give_back() {
                     self.schema_locks.clear();
                     open.catalog.set_schema_locks(&self.schema_locks);
+                } else {
+                    open.release_denied(&error, &mut self.schema_locks);
                 }
                 self.advisory.roll_back(savepoint);
                 self.state = State::Failed((!dead).then_some(open));
@@ -548,6 +569,7 @@ impl Session {
             self.forbid_scope_retry();
         }
         self.advisory.settle();
+        self.recorder.set_isolation(self.settings.present().modes.isolation);
         self.recorder.fail(&error, matches!(self.state, State::Idle));
         match error.state {
             SqlState::SERIALIZATION_FAILURE => error.hint(RETRY_HINT),
@@ -613,6 +635,7 @@ impl Session {
             self.roll_back(sink)?;
             return Err(error);
         }
+        nested_ddl::log_changes(self);
         let State::Open(open) = &mut self.state else { return Ok(()) };
         self.advisory.bind(&mut open.txn, true);
         open.txn.set_commit_wait(self.settings.present().commit_wait);
@@ -738,7 +761,7 @@ impl Session {
         self.scheduler.end();
         self.end_transaction(false);
         self.advisory.close();
-        self.listening = Listening::new(self.engine.database);
+        self.listening = Listening::new(self.engine.database, &self.memory);
         self.temporary = None;
         self.activity_entry = None;
         self.portals.clear();
@@ -746,6 +769,10 @@ impl Session {
         self.queue = Script::empty();
         self.copy = None;
     }
+}
+
+fn payer_of(role: u32) -> Payer {
+    if role == BOOTSTRAP_ROLE { Payer::Node } else { Payer::Role(role) }
 }
 
 fn unknown_outcome() -> SqlError {

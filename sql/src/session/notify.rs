@@ -21,7 +21,8 @@ impl Session {
         match &mut self.state {
             State::Open(open) if !open.notes.is_empty() => {
                 let (hub, listening) = (&self.engine.hub, &mut self.listening);
-                Box::pin(listening.prepare(hub, &mut open.txn, self.number, &open.notes)).await
+                let sender = (self.number, self.connected.role());
+                Box::pin(listening.prepare(hub, &mut open.txn, sender, &open.notes)).await
             }
             _ => Ok(()),
         }
@@ -34,6 +35,7 @@ impl Session {
     }
 
     /// Waits up to a second for the session's own notifications. Call before ReadyForQuery.
+    #[txn::boxed]
     pub async fn hear_itself(&mut self) {
         self.listening.settled(&self.engine.env.clock).await;
     }

@@ -324,6 +324,7 @@ impl Session {
     }
 
     /// Rolls back the scope and opens a higher-priority transaction for its retry.
+    #[txn::boxed]
     pub async fn retry_scope(&mut self, attempt: u32, sink: &mut dyn ResultSink) -> SqlResult<()> {
         self.recorder.retry_scope();
         self.roll_back(sink)?;

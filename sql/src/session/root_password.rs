@@ -13,6 +13,7 @@ use super::Session;
 
 /// Sets root's password unless one was set before. Returns whether root now has `password`, so the
 /// caller can repeat the call after any error, including an unknown outcome.
+#[txn::boxed]
 pub async fn set_initial_root_password(engine: &Arc<SqlEngine>, password: &str) -> SqlResult<bool> {
     let mut session = Session::new(engine.clone(), BOOTSTRAP_NAME, FIRST_NAME, &[])?;
     session.changing = true;

@@ -78,14 +78,14 @@ impl Session {
         if !matches!(parsed.statement, Statement::Control(_)) {
             self.find_schema_of_user().await?;
         }
-        sink.text_style(self.settings.present().style);
+        self.configure(sink);
         self.note_statement(parsed);
-        audit::begin_statement(self, parsed);
+        audit::begin_statement(self, parsed)?;
         admission::begin_statement(self, &parsed.statement);
         as_of::find_time(self, parsed).await?;
         self.note_side_effects(&parsed.statement);
         if matches!(parsed.statement, Statement::Ddl(_)) {
-            Box::pin(super::return_reserves(&self.engine)).await;
+            super::return_reserves(&self.engine).await;
         }
         let mut attempts = Attempts::for_statement(self, &parsed.statement);
         if !matches!(parsed.statement, Statement::Control(_) | Statement::Fetch { .. }) {
@@ -147,7 +147,7 @@ impl Session {
             Box::pin(open.begin_statement()).await?;
         } else if open.explicit && open.statements == 0 && !open.txn.has_read() {
             // As in PostgreSQL, the first statement takes the snapshot, not BEGIN.
-            Box::pin(open.txn.try_catch_up()).await.or_sql()?;
+            open.txn.try_catch_up().await.or_sql()?;
         }
         if portal.is_some() {
             self.note_restartable();
@@ -223,6 +223,7 @@ impl Session {
         let temporary = self.temporary.as_ref().map(|schema| (schema.name().clone(), schema.oid()));
         open.catalog.know_temporary(temporary);
         self.advisory.bind(&mut open.txn, false);
+        open.catalog.session_waits().set_owner(self.advisory.owner());
         let session = SessionContext {
             engine: &self.engine,
             settings: &self.settings,
@@ -349,8 +350,8 @@ impl Session {
         }
         let cx = &mut self.statement_context()?;
         match commits {
-            true => Box::pin(loads::apply_all(cx)).await,
-            false => Box::pin(loads::after_statement(cx)).await,
+            true => loads::apply_all(cx).await,
+            false => loads::after_statement(cx).await,
         }
     }
 

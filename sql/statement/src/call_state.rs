@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use sql_values::error::SqlError;
-use sql_values::memory::Reservation;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::memory::{Memory, Reservation};
 
 use crate::cursors::Cursors;
 use crate::open_objects::OpenObjects;
@@ -24,8 +24,12 @@ pub struct Shared {
     pub(crate) user_schemas: BTreeMap<String, bool>,
     /// The DDL that the running statement's functions have run and not rolled back.
     pub schema_changes: Vec<LoggedChange>,
-    /// Their memory.
+    /// The schedules that the transaction has created, some of which it may have rolled back.
+    pub new_schedules: Vec<String>,
+    /// The memory of `schema_changes`.
     pub schema_changes_held: Option<Reservation>,
+    /// The memory of the deferred checks and triggers of small statements.
+    deferred_held: Option<Reservation>,
 }
 
 /// A function's DDL statement, kept for the audit log and the event log.
@@ -56,6 +60,16 @@ pub(crate) struct Frame(CallState, usize);
 impl CallState {
     pub fn lock(&self) -> MutexGuard<'_, Shared> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Charges deferred work until the transaction ends, if its statement was too small to charge
+    /// the node (M3 of `sql_values::memory`).
+    pub(crate) fn hold_deferred(&self, memory: &Memory, uncharged: usize) -> SqlResult<()> {
+        /// The queue's entry and the statement's pool.
+        const ENTRY_BYTES: usize = 192;
+        let held = &mut self.lock().deferred_held;
+        let held = held.get_or_insert_with(|| memory.statement(usize::MAX).reserve());
+        held.grow(if uncharged == 0 { 0 } else { uncharged + ENTRY_BYTES })
     }
 
     pub(crate) fn push(&self, location: Location) -> Frame {

@@ -12,7 +12,7 @@ use sql_plan::Plan;
 use sql_planner::bind::Arguments;
 use sql_schema::activity::Activities;
 use sql_schema::databases;
-use sql_schema::events::EventLog;
+use sql_schema::events::{AuditLog, EventLog};
 use sql_schema::lease::Leases;
 use sql_schema::monitoring::Monitor;
 use sql_schema::presence::{Presence, Presences};
@@ -40,6 +40,9 @@ const MAX_PLAN_BYTES: usize = MAX_PLANS_BYTES / 64;
 const PART_BYTES: usize = 160;
 /// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
 pub const EPOCH_MS: i64 = 946_684_800_000;
+
+/// Validates a cluster setting's name and value.
+pub type SettingCheck = fn(&str, &str) -> SqlResult<()>;
 
 /// A node's SQL engine: transaction gateway, schema leases, notifications, plan cache and session
 /// activity. Each handle is scoped to one database, by default the first
@@ -71,6 +74,12 @@ pub struct SqlEngine {
     pub monitor: Arc<Monitor>,
     /// The node's access to backup locations, once it has been injected.
     pub object_stores: Arc<OnceLock<Arc<dyn ObjectStores>>>,
+    /// The node's audit log, once it has been injected.
+    pub audit: Arc<OnceLock<AuditLog>>,
+    /// The node's check of the cluster settings that only it can read, once it has been injected.
+    pub check_setting: Arc<OnceLock<SettingCheck>>,
+    /// The node's six-byte aliases for long `ctid` values.
+    pub row_aliases: sql_values::types::tid::aliases::RowAliases,
     /// When it was made, in microseconds since 2000.
     pub(crate) started: i64,
     plans: Arc<Mutex<Plans>>,
@@ -87,6 +96,8 @@ pub struct SqlEngine {
 pub(crate) struct PlanKey {
     pub(crate) database: DatabaseId,
     pub(crate) text: String,
+    /// The text is bound SQL, whose function names do not resolve by the search path.
+    pub(crate) is_bound: bool,
     pub(crate) search_path: Arc<[String]>,
     /// The change counter of the session's temporary schema.
     pub(crate) shadows: u64,
@@ -209,6 +220,9 @@ impl SqlEngine {
             activities,
             monitor,
             object_stores: Arc::default(),
+            audit: Arc::default(),
+            check_setting: Arc::default(),
+            row_aliases: Default::default(),
             started: 0,
             plans,
             parsed_bodies: Arc::default(),
@@ -331,6 +345,7 @@ mod tests {
         PlanKey {
             database: DatabaseId::FIRST,
             text: number.to_string(),
+            is_bound: false,
             search_path,
             shadows: 0,
             dates: DateOrder::Mdy,

@@ -34,6 +34,7 @@ pub(crate) async fn export(txn: &mut Txn, savepoints: usize) -> SqlResult<(Advis
 }
 
 /// Makes a transaction that has run no query read an exported snapshot.
+#[txn::boxed]
 pub async fn import(db: &Db, database: DatabaseId, txn: &mut Txn, text: &str) -> SqlResult<()> {
     if txn.isolation() == Isolation::ReadCommitted {
         return Err(SqlError::new(

@@ -3,8 +3,12 @@
 
 #![allow(clippy::disallowed_methods, reason = "plays clients, on tokio's paused clock")]
 
+mod authority;
+mod backup_chains;
 mod backups;
+mod budgets;
 mod bulk;
+mod catalog;
 mod clocks;
 mod cluster_settings;
 mod columns;
@@ -12,6 +16,7 @@ mod copy;
 mod copy_files;
 mod cursors;
 mod damage;
+mod denials;
 mod enums;
 mod explain;
 mod idle_writers;
@@ -19,16 +24,20 @@ mod indexed;
 mod ingestion;
 mod job_history;
 mod jobs;
+mod lock_levels;
 mod locks;
 mod logins;
 mod monitoring;
 mod parameters;
 mod passwords;
 mod pushdown;
+mod roles;
+mod row_addresses;
 mod schedules;
 mod schema;
 mod scripts;
 mod sequences;
+mod shares;
 mod snapshots;
 mod space;
 mod statistics;
@@ -37,7 +46,9 @@ mod temporary;
 mod told;
 mod transitions;
 mod upgrade;
+mod wait_cycles;
 mod waits;
+mod work;
 
 use std::sync::Arc;
 use std::time::Duration;

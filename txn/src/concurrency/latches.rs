@@ -74,6 +74,7 @@ pub struct LatchGuard {
 
 impl Latches {
     /// Waits until all conflicting requests that came before are gone.
+    #[kv::boxed]
     pub async fn acquire(&self, spans: Vec<LatchSpan>) -> LatchGuard {
         let (guard, wait) = self.enter(&spans);
         if let Some(wait) = wait {

@@ -63,6 +63,7 @@ impl Txn {
 
     /// Ensures that the remaining plain reads of a restartable statement cannot ask for a retry.
     /// Above READ COMMITTED, this applies only to a transaction that has only read.
+    #[kv::boxed]
     pub async fn make_certain(&mut self) -> Result<(), TxnError> {
         let applies = self.isolation == Isolation::ReadCommitted || self.has_only_read();
         if !(applies && self.certainty.is_restartable && self.state.is_uncertain()) {

@@ -16,6 +16,7 @@ use crate::rows::{Rows, RowsBuilder};
 const SLICE: usize = 512;
 
 /// Like [`Txn::get_many`] for the keys of `keys`. Returns the rows that exist, in that order.
+#[kv::boxed]
 pub async fn fetch_rows(txn: &mut Txn, mut keys: Rows) -> Result<Rows, TxnError> {
     txn.ensure_open()?;
     txn.ensure_goes_on()?;
@@ -30,7 +31,7 @@ pub async fn fetch_rows(txn: &mut Txn, mut keys: Rows) -> Result<Rows, TxnError>
     }
     if !keys.is_empty() {
         let keys: Vec<Bytes> = keys.iter().map(|(key, _)| Bytes::copy_from_slice(key)).collect();
-        let values = Box::pin(txn.get_many(&keys)).await?;
+        let values = txn.get_many(&keys).await?;
         for (key, value) in keys.iter().zip(values) {
             value.iter().for_each(|value| rows.push(key, value));
         }

@@ -24,16 +24,18 @@ pub struct Suspended(Option<u32>);
 impl Txn {
     /// Flushes the buffer if it exceeds the flush threshold. Call between the writes of a
     /// potentially large transaction. An error may come from an earlier flush.
+    #[kv::boxed]
     pub async fn make_room(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         let (keys, bytes) = self.room();
         if !self.buffer.exceeds(keys, bytes) {
             return Ok(());
         }
-        Box::pin(self.send_buffered()).await
+        self.send_buffered().await
     }
 
     /// Like [`Txn::make_room`], but flushes regardless of size.
+    #[kv::boxed]
     pub async fn send_buffered(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         let sent = self.take_off().await;
@@ -90,6 +92,7 @@ impl Txn {
 
     /// Begins a nested statement at READ COMMITTED. It reads the latest committed data, unless
     /// that would invalidate a read of an enclosing statement.
+    #[kv::boxed]
     pub async fn begin_nested_statement(&mut self) -> Result<OuterReads, TxnError> {
         if self.try_catch_up().await? {
             self.state.begin_statement(&self.sender.env);
@@ -124,6 +127,7 @@ impl Txn {
 
     /// Like [`Txn::get_many_for_update`], but also sees writes since [`Txn::pin`] and returns their
     /// keys.
+    #[kv::boxed]
     pub async fn get_many_newest_for_update(
         &mut self,
         keys: &[Bytes],
@@ -136,6 +140,7 @@ impl Txn {
     }
 
     /// Those of the keys that were written since [`Txn::pin`].
+    #[kv::boxed]
     pub async fn written_since_pin(&mut self, keys: &[Bytes]) -> Result<BTreeSet<Bytes>, TxnError> {
         keys.iter().try_for_each(|key| self.ready(key))?;
         self.see_until(None);

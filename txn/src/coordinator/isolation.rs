@@ -103,6 +103,7 @@ impl Txn {
     }
 
     /// Begins a statement. At READ COMMITTED, this takes a new snapshot.
+    #[kv::boxed]
     pub async fn begin_statement(&mut self) -> Result<(), TxnError> {
         if self.isolation != Isolation::ReadCommitted {
             return Ok(());
@@ -132,6 +133,7 @@ impl Txn {
     }
 
     /// Restarts a READ COMMITTED statement: undoes writes since the savepoint but keeps the locks.
+    #[kv::boxed]
     pub async fn repeat_statement(&mut self, savepoint: Savepoint) -> Result<(), TxnError> {
         self.ensure_open()?;
         if let Some(undone) = self.buffer.rollback_to(savepoint)? {
@@ -245,6 +247,7 @@ impl Txn {
     /// The snapshot first advances past the uncertainty interval, so that it contains every commit
     /// acknowledged before the transaction began. This waits for at most the maximum clock offset.
     /// If earlier reads have changed by then, the transaction must be retried.
+    #[kv::boxed]
     pub async fn export_snapshot(&mut self) -> Result<Timestamp, TxnError> {
         self.ensure_open()?;
         if self.state.is_uncertain() {
@@ -259,6 +262,7 @@ impl Txn {
 
     /// Reads at a timestamp that another transaction has exported. Allowed only before the first
     /// read, lock or write.
+    #[kv::boxed]
     pub async fn import_snapshot(&mut self, ts: Timestamp) -> Result<(), TxnError> {
         self.ensure_open()?;
         if self.has_read() || !self.buffer.is_empty() || self.heartbeater.is_some() {

@@ -299,6 +299,7 @@ impl Txn {
 
     /// Advances the read timestamp to the present, and fails the transaction if earlier reads have
     /// changed. Later reads see all previously acknowledged commits, regardless of clock skew.
+    #[kv::boxed]
     pub async fn catch_up(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
@@ -314,6 +315,7 @@ impl Txn {
     /// Like [`Txn::catch_up`], and advances at least to the write timestamp. If that is impossible,
     /// returns false and leaves the transaction usable. A READ COMMITTED statement, which may
     /// already have sent rows, keeps its uncertainty interval (V4 of `isolation`).
+    #[kv::boxed]
     pub async fn try_catch_up(&mut self) -> Result<bool, TxnError> {
         self.ensure_open()?;
         if self.state.is_shared {
@@ -349,6 +351,7 @@ impl Txn {
     }
 
     /// The value of a key, if it has one.
+    #[kv::boxed]
     pub async fn get(&mut self, key: Bytes) -> Result<Option<Bytes>, TxnError> {
         if key.len() > MAX_KEY_BYTES {
             return Ok(None);
@@ -361,6 +364,7 @@ impl Txn {
 
     /// Like [`Txn::get`], and locks the key exclusively until the transaction ends. Waits for
     /// conflicting locks.
+    #[kv::boxed]
     pub async fn get_for_update(&mut self, key: Bytes) -> Result<Option<Bytes>, TxnError> {
         self.get_locked(key, RowLock::UPDATE).await
     }
@@ -378,6 +382,7 @@ impl Txn {
     }
 
     /// Like [`Txn::get_for_update`] with the given lock. A skipped key yields `None`.
+    #[kv::boxed]
     pub async fn get_locked(
         &mut self,
         key: Bytes,
@@ -391,11 +396,13 @@ impl Txn {
     }
 
     /// Returns the values of `keys` in order, batching the requests by range.
+    #[kv::boxed]
     pub async fn get_many(&mut self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, TxnError> {
         self.many(keys, None).await
     }
 
     /// Like [`Txn::get_many`], without adding to the read set. See [`Txn::look_at_rows`].
+    #[kv::boxed]
     pub async fn look_at_many(
         &mut self,
         keys: &[Bytes],
@@ -417,6 +424,7 @@ impl Txn {
     }
 
     /// Like [`Txn::get_many`], and locks every key FOR UPDATE. An error may leave some locked.
+    #[kv::boxed]
     pub async fn get_many_for_update(
         &mut self,
         keys: &[Bytes],
@@ -425,6 +433,7 @@ impl Txn {
     }
 
     /// Like [`Txn::get_many_for_update`] with the given lock. A skipped key yields `None`.
+    #[kv::boxed]
     pub async fn get_many_locked(
         &mut self,
         keys: &[Bytes],
@@ -438,6 +447,7 @@ impl Txn {
     }
 
     /// The first `limit` rows of `[start, end)`, ascending.
+    #[kv::boxed]
     pub async fn scan(
         &mut self,
         start: Bytes,
@@ -474,6 +484,7 @@ impl Txn {
 
     /// Returns the first `limit` rows of a span in `order`, optionally locking them like
     /// [`Txn::scan_for_update`].
+    #[kv::boxed]
     pub async fn scan_rows(
         &mut self,
         span: (Bytes, Bytes),
@@ -490,6 +501,7 @@ impl Txn {
     /// Reads the start of each span, ascending, batching the requests by range. Returns about `limit`
     /// rows of each, or fewer, and the part of the span that remains unread. At least one span
     /// makes progress.
+    #[kv::boxed]
     pub async fn scan_spans(
         &mut self,
         spans: &[std::ops::Range<Bytes>],
@@ -507,6 +519,7 @@ impl Txn {
     /// and adds nothing to the read set, so the rows need not be valid at commit or consistent
     /// across pages. With the skip policy, it omits rows with conflicting locks instead of waiting.
     /// With any other policy, this is a `peek`.
+    #[kv::boxed]
     pub async fn look_at_rows(
         &mut self,
         span: (Bytes, Bytes),
@@ -604,6 +617,7 @@ impl Txn {
 
     /// Commits and returns the commit timestamp. The transaction ends in every case.
     /// [`TxnError::Ambiguous`] is the only error after which its writes may have committed.
+    #[kv::boxed]
     pub async fn commit(&mut self) -> Result<Timestamp, TxnError> {
         self.ensure_open()?;
         self.committing = true;

@@ -563,11 +563,13 @@ impl Txn {
     }
 
     /// Reads one key without adding it to the read set.
+    #[kv::boxed]
     pub async fn peek(&mut self, key: Bytes) -> Result<Option<Bytes>, TxnError> {
         Ok(self.look_at_many(&[key], RowLock::UPDATE).await?.pop().flatten())
     }
 
     /// Reads the first `limit` rows of a span without adding it to the read set.
+    #[kv::boxed]
     pub async fn peek_span(
         &mut self,
         span: (Bytes, Bytes),
@@ -585,6 +587,7 @@ impl Txn {
     /// Returns the bytes of keys and values in a span. Fully covered ranges contribute their
     /// leaseholder's count, which includes uncollected versions. At most two partly covered ranges
     /// are scanned.
+    #[kv::boxed]
     pub async fn bytes_in(&mut self, span: Range<Bytes>) -> Result<u64, TxnError> {
         let (mut bytes, mut next) = (0, span.start);
         while next < span.end {

@@ -106,6 +106,7 @@ impl ScanStream {
 
     /// Returns the next output, or `None` if the stream has stopped (S3). `limit` is the number of
     /// matching rows that the caller still wants. The output may have more.
+    #[kv::boxed]
     pub async fn next(
         &mut self,
         txn: &mut Txn,

@@ -216,6 +216,7 @@ impl Txn {
 
     /// Waits up to a second for [`Txn::rollback_to`] or [`Txn::rollback`] to release locks, so that
     /// a subsequent non-waiting request does not meet them.
+    #[kv::boxed]
     pub async fn released(&mut self) {
         if let Some(released) = &mut self.releasing {
             // A timeout or node shutdown needs no handling.

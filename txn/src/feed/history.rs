@@ -51,6 +51,7 @@ impl History {
     }
 
     /// Returns up to a few megabytes of changes, possibly none. Returns `None` at the end.
+    #[kv::boxed]
     pub async fn next_page(&mut self) -> Result<Option<Vec<Change>>, TxnError> {
         while let Some(window) = self.unread.pop() {
             let Range { start, end } = window.keys.clone();

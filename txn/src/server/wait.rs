@@ -227,7 +227,9 @@ impl ServerState {
                 return Err(WaitError::Stop(attempt.still_waiting(blocker.key, now)));
             }
             let holders = blocked.holders.iter().map(|holder| holder.txn.clone());
-            let others: Vec<TxnMeta> = holders.chain(blocked.before).collect();
+            // A reader that will pass the writer is in no deadlock, so it adds no edges.
+            let others: Vec<TxnMeta> =
+                holders.chain(blocked.before).filter(|_| blocker.until.is_none()).collect();
             let ids: Vec<Bytes> = others.iter().map(|other| other.id.clone()).collect();
             if entered.as_ref().is_none_or(|entered| entered.holders != ids) {
                 // Remove the old edges first.

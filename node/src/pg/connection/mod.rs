@@ -223,6 +223,12 @@ where
         &self.session
     }
 
+    /// Returns a function that ends the session, as `pg_terminate_backend` does.
+    pub fn terminator(&self) -> impl FnOnce() + Send + use<T, S> {
+        let signals = self.registration.signals.clone();
+        move || sql::session::Remote::end(&CancelHandle { signals, addresses: None, tls: None })
+    }
+
     /// Replaces the stream with the result of `change`.
     pub fn map_io<U: AsyncRead + AsyncWrite + Unpin + Send>(
         self,
@@ -235,7 +241,7 @@ where
     /// Serves the connection until it closes.
     pub async fn serve(self) {
         let Established { wire, session, registration, permit: _permit, clock } = self;
-        let mut values = ValueFormat::new();
+        let mut values = ValueFormat::new(session.row_aliases());
         for (name, value) in session.parameters() {
             values.setting(&name, &value);
         }

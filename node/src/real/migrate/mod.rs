@@ -87,6 +87,7 @@ pub struct Report {
 ///
 /// If `old` is the store of a single-node cluster, `new` becomes a store. Otherwise `new` receives
 /// one store per node, named as `meridian demo` names them.
+#[kv::boxed]
 pub async fn migrate(old: &[PathBuf], new: &Path) -> Result<Report> {
     let mut paths = Vec::new();
     for path in old {

@@ -83,6 +83,11 @@ fn add_sql(out: &mut Exposition, monitor: &Monitor) {
         .by("reason", &sql.retries);
     out.add("meridian_transaction_conflicts_total", "Conflicts that a client had to retry.")
         .by("reason", &sql.conflicts);
+    let mut roles = out.add("meridian_role_last_serialization_failure_timestamp_seconds", "When a role's client last received 40001. The empty role is always 0.");
+    roles.value(&[("role", "")], 0.0);
+    for conflicts in monitor.engine.monitor.role_conflicts() {
+        roles.dynamic_value(&[("role", conflicts.role.as_str())], conflicts.last as f64);
+    }
 }
 
 #[rustfmt::skip]
@@ -122,6 +127,10 @@ fn add_store(out: &mut Exposition, monitor: &Monitor) {
         ("meridian_storage_logical_bytes", totals.bytes, "Uncompressed size of all versions on this node."),
         ("meridian_disk_full", totals.is_full.into(), "1 while row writes are rejected for lack of space."),
         ("meridian_disk_stalled", totals.is_stalled.into(), "1 while the disk does not complete operations."),
+        ("meridian_damage_found_total", totals.damage_found, "Damaged files, and replicas that differed."),
+        ("meridian_damage_repaired_total", totals.damage_repaired, "Files repaired in place, and replicas refilled."),
+        ("meridian_replicas_damaged", stats::damaged_replicas(store), "Replicas that have lost data and await a refill."),
+        ("meridian_scrub_age_seconds", totals.check_age.as_secs(), "Time since this node's last complete check."),
     ]);
     out.add("meridian_raft_log_sync_seconds_total", "Time spent syncing the log.")
         .value(&[], totals.log_sync_micros as f64 / 1e6);

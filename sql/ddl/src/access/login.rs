@@ -23,8 +23,15 @@ impl Run for SetHbaRules {
 
     async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
         changer.cx.check_superuser("change hba_rules")?;
-        if let Some(text) = &self.0 {
-            rules::parse(text)?;
+        if let Some(text) = &self.0
+            && rules::parse(text)?.iter().any(|rule| rule.method == rules::Method::Jwt)
+        {
+            // An earlier binary cannot parse the rule, and would refuse every login.
+            let version = &changer.cx.session.engine.env.version;
+            version.require(Gate::Revocation).map_err(|closed| {
+                let text = format!("the method jwt is not available: {closed}");
+                SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+            })?;
         }
         change_logins(changer, |logins| logins.rules.clone_from(&self.0)).await?;
         Ok((Self::NAME.into(), Vec::new()))
@@ -71,6 +78,7 @@ pub(super) async fn set_role_login(
 
 /// Sets root's password unless its login options were changed before. Returns whether root has
 /// `password` afterwards.
+#[txn::boxed]
 pub async fn set_initial_root_password(
     changer: &mut SchemaChanger<'_>,
     password: &str,
@@ -78,13 +86,7 @@ pub async fn set_initial_root_password(
     changer.enter().await?;
     let table = changer.cx.roles().await?;
     let roles = table.as_ref().and_then(|table| table.roles());
-    let mut known = roles.and_then(|roles| roles.logins.roles.get(&BOOTSTRAP_ROLE).cloned());
-    if known.is_none() {
-        // Read again under the descriptor's lock, because other nodes may be starting too.
-        let read =
-            changer.change_roles(|roles| Ok(roles.logins.roles.get(&BOOTSTRAP_ROLE).cloned()));
-        known = read.await?;
-    }
+    let known = roles.and_then(|roles| roles.logins.roles.get(&BOOTSTRAP_ROLE).cloned());
     if let Some(known) = known {
         let verifier = known.verifier.and_then(|text| Verifier::parse(&text.0));
         return Ok(verifier.is_some_and(|verifier| verifier.matches(password)));

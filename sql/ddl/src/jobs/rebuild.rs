@@ -30,6 +30,7 @@ use sql_catalog::descriptor::{ColumnId, IndexDescriptor, IndexId, TableDescripto
 use sql_exec::bulk::{self, BulkWriter, Pages};
 use sql_exec::{OrSql, Row, row};
 use sql_schema::jobs::{Job, Status, Task};
+use sql_schema::level::Level;
 use sql_schema::staging::{Staging, change_log_of};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -42,7 +43,7 @@ use txn::{Mutant, Timestamp};
 
 use super::backfill;
 use crate::changer::{SchemaChanger, Table};
-use crate::{ingestion, rows};
+use crate::{ingestion, level, rows};
 
 /// Builds that a runner starts before it falls back to batches.
 const MAX_ATTEMPTS: u32 = 3;
@@ -98,6 +99,7 @@ pub struct Rebuild {
 
 impl Rebuild {
     /// Runs the job's next step and updates `job`. Returns false if the job must work in batches.
+    #[txn::boxed]
     pub async fn step(
         &mut self,
         changer: &mut SchemaChanger<'_>,
@@ -220,8 +222,10 @@ impl Build {
             if is_plain {
                 ingestion::add_page(writer, &self.staging, &page, self.rows)?;
             } else {
-                let rows: SqlResult<_> =
-                    page.iter().map(|(_, value)| row::decode_row(table, value)).collect();
+                let rows: SqlResult<_> = page
+                    .iter()
+                    .map(|(_, value)| crate::xmin::decode_row(changer, table, value))
+                    .collect();
                 let rows = convert(changer, table, &self.recipe, rows?).await?;
                 (self.rows..).zip(&rows).try_for_each(|(number, row)| writer.add(row, number))?;
             }
@@ -280,7 +284,7 @@ impl Build {
                 let rows: SqlResult<_> = found
                     .iter()
                     .flatten()
-                    .map(|value| row::decode_row(&self.table, value))
+                    .map(|value| crate::xmin::decode_row(changer, &self.table, value))
                     .collect();
                 let rows = convert(changer, &self.table, &self.recipe, rows?).await?;
                 let mut txn = db.begin(TxnOptions::default());
@@ -301,9 +305,13 @@ impl Build {
 
     /// Runs the last round (I3) and completes the job, unless the build must be abandoned.
     async fn publish(&mut self, changer: &mut SchemaChanger<'_>, job: &mut Job) -> SqlResult<()> {
+        let adds_only_an_index = matches!(job.task, Some(Task::Index(_)))
+            && !self.staging.replaced.contains(&self.table.primary_id());
+        let level =
+            if adds_only_an_index { level::of_finished_build(changer) } else { Level::Structure };
         let open = &mut *changer.cx.open;
         let locks = &mut *changer.cx.schema_locks;
-        let old = open.catalog.keep_others_from(&mut open.txn, locks, self.table.id).await?;
+        let old = open.catalog.keep_others_from(&mut open.txn, locks, self.table.id, level).await?;
         let token = open.txn.get(self.log.clone()).await.or_sql()?;
         open.txn.rely_on(&self.log);
         self.is_intact = self.is_valid(job, &old) && token.as_ref() == Some(&self.token);
@@ -321,7 +329,7 @@ impl Build {
         if let (Some(Task::Index(id)), Some(staged)) = (&mut job.task, self.staging.staged.last()) {
             *id = staged.0;
         }
-        Box::pin(backfill::complete_job(changer, job)).await?;
+        backfill::complete_job(changer, job).await?;
         job.progress.is_through = true;
         job.set_status(Status::Succeeded);
         Ok(())
@@ -357,7 +365,7 @@ async fn convert(
     rows: Vec<Row>,
 ) -> SqlResult<Vec<Row>> {
     let mut rows =
-        backfill::computed(changer, table, &recipe.computed, &rows).await?.unwrap_or(rows);
+        crate::computed::computed(changer, table, &recipe.computed, &rows).await?.unwrap_or(rows);
     if let Some(transition) = &table.layout.transition {
         // The rows become visible only when the transition ends, so they need no mark.
         rows.iter_mut().filter_map(|row| row.last_mut()).for_each(|mark| *mark = Datum::Null);

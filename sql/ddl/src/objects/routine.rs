@@ -23,8 +23,8 @@ use sql_planner::bind::{self, Environment};
 use sql_statement::context::authority::denied;
 use sql_statement::context::nested::is_utility;
 use sql_statement::context::routines::{arguments_of, is_row, query_of, statements_of};
-use sql_statement::context::schema_change;
 use sql_statement::context::set_config::check_may_set;
+use sql_statement::context::{schema_change, usage};
 use sql_statement::plpgsql::validate;
 use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -202,7 +202,7 @@ pub(super) async fn parameter(
     let default = match &spec.default {
         None => None,
         Some(text) => {
-            let expression = sql_parse::parse_expression(text)?;
+            let expression = sql_parse::parse_written_expression(text)?;
             let free = |environment: &Environment<'_>| bind::bind_free(&expression, environment);
             let known = match ty {
                 ParamType::Exact(ty) => ty,
@@ -245,6 +245,7 @@ async fn create_routine(changer: &mut SchemaChanger<'_>, create: &CreateRoutine)
             return Err(undefined_object(text));
         }
     };
+    usage::check_language(&mut changer.cx, create.language.as_deref().unwrap_or("sql")).await?;
     let mut parameters = Vec::with_capacity(create.parameters.len());
     for spec in &create.parameters {
         parameters.push(parameter(changer, spec).await?);
@@ -299,6 +300,13 @@ pub(super) async fn add_routine(
     replace: bool,
     mut routine: RoutineDescriptor,
 ) -> SqlResult<()> {
+    let state = match routine.aggregate.as_ref().map(|aggregate| aggregate.state) {
+        Some(ParamType::Exact(ty)) => Some(ty),
+        _ => None,
+    };
+    for ty in routine.types().chain(state).collect::<Vec<_>>() {
+        usage::check_type(&mut changer.cx, ty).await?;
+    }
     let group = changer.group(schema, name).await?;
     let Some(found) = group else {
         let id = changer.allocate(2).await?;
@@ -309,9 +317,15 @@ pub(super) async fn add_routine(
         table.overloads_mut()?.push(routine);
         return changer.cx.open.catalog.create(&mut changer.cx.open.txn, table);
     };
-    let old = changer.cx.begin_change(found.id).await?;
-    let mut table = (*old).clone();
     let inputs: Vec<ParamType> = routine.inputs().map(|input| input.ty).collect();
+    let is_same = |known: &&RoutineDescriptor| known.inputs().map(|it| it.ty).eq(inputs.clone());
+    let old = match found.routines().iter().find(is_same) {
+        // This is refused below.
+        Some(_) if !replace => found,
+        Some(known) => changer.begin_change_of_routine(found.id, known.oid).await?,
+        None => changer.cx.begin_change(found.id).await?,
+    };
+    let mut table = (*old).clone();
     let same = |known: &&mut RoutineDescriptor| {
         known.inputs().map(|input| input.ty).eq(inputs.iter().copied())
     };
@@ -411,7 +425,8 @@ async fn check_body(
 ) -> SqlResult<()> {
     let is_off = changer.cx.session.settings.get("check_function_bodies").as_deref() == Some("off");
     if routine.language == Language::Procedural {
-        let text = &routine.text;
+        let (text, mut trees) = (&routine.text, changer.cx.memory().reserve());
+        trees.grow(sql_statement::plpgsql::body_bytes(text))?;
         return if is_off { Block::read(text) } else { validate(text, Some(routine)) }.map(drop);
     }
     let statements = statements_of(routine)?;
@@ -532,7 +547,7 @@ async fn alter_routine(changer: &mut SchemaChanger<'_>, alter: &AlterRoutine) ->
         }
         return Err(changer.no_routine(alter.kind, &alter.name).await);
     };
-    let old = changer.cx.begin_change(group.id).await?;
+    let old = changer.begin_change_of_routine(group.id, oid).await?;
     let mut table = (*old).clone();
     let Some(at) = table.routines().iter().position(|routine| routine.oid == oid) else {
         return Err(changer.no_routine(alter.kind, &alter.name).await);
@@ -649,6 +664,9 @@ async fn drop_routines(
         let lacks_type = drop.if_exists && found.as_ref().is_err_and(is_missing);
         match if lacks_type { None } else { found? } {
             Some((group, oid)) => {
+                changer
+                    .check_may_drop(&ObjectAddress::Part(group.clone(), Part::Routine(oid)))
+                    .await?;
                 let group = changer.cx.begin_change(group.id).await?;
                 doomed.push(ObjectAddress::Part(group, Part::Routine(oid)));
             }

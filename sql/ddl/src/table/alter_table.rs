@@ -9,7 +9,9 @@ use sql_exec::row::encode_datum;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterAction, AlterTable, ColumnSpec, ConstraintSpec};
 use sql_plan::{Node, node};
+use sql_planner::bind::bind_default;
 use sql_schema::jobs::{NamedCheck, Task};
+use sql_statement::context::exemption::{Exemption, exempt};
 use sql_statement::context::{quote, quoted};
 use sql_statement::dry_run::Origin;
 use sql_statement::sinks::Collected;
@@ -22,7 +24,7 @@ use super::generated::{self, check_no_identity, check_spec};
 use super::index::{self, change_options};
 use super::{
     action_order, alter_constraint, column_type, index_marks, inherit, online, partition,
-    propagate, sequence, temporary, trigger, ttl,
+    propagate, sequence, statistics_object, storage_parameters, temporary, trigger, ttl,
 };
 use crate::access::owner;
 use crate::changer::{Done, Run, SchemaChanger, Table};
@@ -74,6 +76,7 @@ fn name_of(action: &AlterAction) -> &'static str {
         AlterAction::ForceRowSecurity(true) => "FORCE ROW SECURITY",
         AlterAction::ForceRowSecurity(false) => "NO FORCE ROW SECURITY",
         AlterAction::Nothing | AlterAction::Options { .. } => "SET",
+        AlterAction::TuneColumn { .. } => "ALTER COLUMN ... SET",
         AlterAction::Cluster(Some(_)) => "CLUSTER ON",
         AlterAction::Cluster(None) => "SET WITHOUT CLUSTER",
         AlterAction::ReplicaIdentity { .. } => "REPLICA IDENTITY",
@@ -112,6 +115,7 @@ impl SchemaChanger<'_> {
         action: &AlterAction,
         notices: &mut Vec<Notice>,
     ) -> SqlResult<()> {
+        Box::pin(definition::convert_rows(self, &old, action)).await?;
         let mut table = (*old).clone();
         match action {
             AlterAction::AddConstraint(constraint) => {
@@ -195,7 +199,7 @@ impl SchemaChanger<'_> {
                 }
                 self.put_table(&old, table)
             }
-            AlterAction::RenameColumn { from, to } => rename_column(self, &old, from, to),
+            AlterAction::RenameColumn { from, to } => rename_column(self, &old, from, to).await,
             AlterAction::SetType { .. } => {
                 Box::pin(column_type::set_types(self, &old, &[action])).await
             }
@@ -246,6 +250,7 @@ impl SchemaChanger<'_> {
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text))
             }
             AlterAction::Nothing => Ok(()),
+            AlterAction::TuneColumn { column, parameters } => tune_column(&old, column, parameters),
             AlterAction::EnableRowSecurity(is_enabled) => {
                 table.row_security.is_enabled = *is_enabled;
                 self.put_table(&old, table)
@@ -266,6 +271,9 @@ impl SchemaChanger<'_> {
                 self.put_table(&old, table)
             }
             AlterAction::Options { said, is_reset } => {
+                if !is_reset {
+                    storage_parameters::check_table(said, old.is_partitioned())?;
+                }
                 change_options(&mut table.options, said, *is_reset);
                 self.put_table(&old, table)
             }
@@ -409,6 +417,7 @@ async fn alter_table(changer: &mut SchemaChanger<'_>, alter: &AlterTable) -> Sql
         let text = format!("relation \"{}\" does not exist, skipping", alter.name.name);
         return Ok((tag(), vec![notice(text)]));
     }
+    check_kind(changer, alter).await?;
     let found = match changer.cx.find_table(&alter.name).await? {
         Some(found) if found.object_kind() != ObjectKind::Table => {
             let renamed = Box::pin(bodies::before_rename(changer, &found, &alter.actions)).await?;
@@ -429,7 +438,7 @@ async fn alter_table(changer: &mut SchemaChanger<'_>, alter: &AlterTable) -> Sql
                 index::set_index_options(changer, &alter.name, said, *is_reset).await?;
                 return Ok(("ALTER INDEX".into(), Vec::new()));
             }
-            [AlterAction::Nothing | AlterAction::Owner(_)] => {
+            [AlterAction::Nothing | AlterAction::TuneColumn { .. } | AlterAction::Owner(_)] => {
                 changer.index_or_primary(&alter.name, true).await?;
                 return Ok(("ALTER INDEX".into(), Vec::new()));
             }
@@ -445,6 +454,19 @@ async fn alter_table(changer: &mut SchemaChanger<'_>, alter: &AlterTable) -> Sql
     Ok((tag(), take_actions(changer, &old, alter).await?))
 }
 
+/// Fails with 42809 if ALTER VIEW, ALTER MATERIALIZED VIEW or ALTER INDEX names another kind of
+/// relation.
+async fn check_kind(changer: &mut SchemaChanger<'_>, alter: &AlterTable) -> SqlResult<()> {
+    let Some(kind) = alter.kind.and_then(ObjectKind::with_keyword) else { return Ok(()) };
+    // PostgreSQL is lenient in these cases, for old dumps.
+    match alter.actions.as_slice() {
+        [AlterAction::RenameColumn { .. }] => return Ok(()),
+        [AlterAction::Rename(_)] if kind == ObjectKind::Index => return Ok(()),
+        _ => {}
+    }
+    changer.check_kind(&alter.name, kind).await.map_err(|error| SqlError { hint: None, ..error })
+}
+
 /// Runs the actions on a table whose schema lock is already held.
 pub(crate) async fn take_actions(
     changer: &mut SchemaChanger<'_>,
@@ -453,6 +475,15 @@ pub(crate) async fn take_actions(
 ) -> SqlResult<Vec<Notice>> {
     let mut notices = Vec::new();
     let alter = &ttl::expand(found, alter);
+    for action in &alter.actions {
+        match action {
+            AlterAction::AddConstraint(added) => storage_parameters::check_keys([added])?,
+            AlterAction::AddColumn { constraints, .. } => {
+                storage_parameters::check_keys(constraints)?;
+            }
+            _ => {}
+        }
+    }
     // Multiple actions must apply atomically.
     changer.cx.open.alone &= alter.actions.len() == 1;
     let renamed = Box::pin(bodies::before_rename(changer, found, &alter.actions)).await?;
@@ -521,8 +552,11 @@ async fn alter_other(
                 let old = changer.cx.begin_change(found.id).await?;
                 changer.alter(old, action, &mut Vec::new()).await?;
             }
-            AlterAction::Nothing | AlterAction::Options { .. } if kind != ObjectKind::View => {}
-            AlterAction::Cluster(_) | AlterAction::ReplicaIdentity { .. }
+            AlterAction::Nothing if kind != ObjectKind::View => {}
+            AlterAction::Cluster(_)
+            | AlterAction::ReplicaIdentity { .. }
+            | AlterAction::Options { .. }
+            | AlterAction::TuneColumn { .. }
                 if kind != ObjectKind::View && found.view().is_some() =>
             {
                 let old = changer.cx.begin_change(found.id).await?;
@@ -607,14 +641,21 @@ async fn leave_not_null(changer: &mut SchemaChanger<'_>, old: &Table, name: &str
     changer.put_table(old, table)
 }
 
+/// Validates a column's settings, which have no effect.
+fn tune_column(table: &Table, name: &str, parameters: &[(String, String)]) -> SqlResult<()> {
+    column(table, name)?;
+    storage_parameters::check_column(parameters)
+}
+
 /// Renames a column, including in stored expression texts.
-fn rename_column(
+async fn rename_column(
     changer: &mut SchemaChanger<'_>,
     old: &Table,
     from: &str,
     to: &str,
 ) -> SqlResult<()> {
     let id = column(old, from)?.id;
+    Box::pin(statistics_object::rename_column(changer, old, from, to)).await?;
     if old.object_kind() != ObjectKind::View {
         check_not_system_column(to)?;
     }
@@ -650,13 +691,16 @@ async fn fill_column(
     let (target, column) = (quoted(table), quote(name));
     let text = format!("update only {target} set {column} = default");
     let mut plan = changer.cx.bind_text(&text).await?;
-    plan.required_privileges.clear();
-    if let Node::Update(node::Update { rules, .. }) = &mut plan.root {
+    if let Node::Update(node::Update { table, rules, .. }) = &mut plan.root {
+        // No other expression reads the new column yet.
+        rules.generated.retain(|(at, _)| table.columns[*at].name == name);
         rules.fires.clear();
         rules.shows = None;
         rules.checks.clear();
     }
-    changer.cx.run(&plan, &[], &mut Collected::default()).await?;
+    exempt(&mut changer.cx, Exemption::NamedTables)
+        .run(&plan, &[], &mut Collected::default())
+        .await?;
     Ok(())
 }
 
@@ -665,16 +709,12 @@ async fn constant_default(
     changer: &mut SchemaChanger<'_>,
     table: &TableDescriptor,
 ) -> SqlResult<Option<Datum>> {
-    let plan =
-        changer.cx.bind_text(&format!("insert into {} default values", quoted(table))).await?;
-    let Node::Insert(node::Insert { input, .. }) = &plan.root else { return Ok(None) };
-    let Node::Values(node::Values { rows, types }) = &**input else { return Ok(None) };
-    let row = rows.first().and_then(|row| row.last());
-    let (Some(expr), Some(ty)) = (row, types.last()) else { return Ok(None) };
+    let Some(column) = table.columns.last() else { return Ok(None) };
+    let expr = changer.cx.bind_with(&[], |environment| bind_default(column, environment)).await?;
     if expr.is_volatile() {
         return Ok(None);
     }
-    let value = changer.cx.value_of(expr.clone(), *ty).await?;
+    let value = changer.cx.value_of(expr, column.ty).await?;
     // It becomes part of the descriptor, which every transaction reads.
     Ok(encode_datum(&value).is_ok_and(|bytes| bytes.len() <= MAX_MISSING).then_some(value))
 }

@@ -131,6 +131,7 @@ async fn converted_value(
     let (name, ty, using) = (conversion.name, conversion.ty, conversion.using.as_deref());
     let found = column(old, name)?;
     let (id, from) = (found.id, found.ty);
+    sql_statement::context::usage::check_type(&mut changer.cx, ty).await?;
     if using.is_some() && found.generated.is_some() {
         let text = "cannot specify USING when altering type of generated column";
         return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, text)
@@ -171,7 +172,7 @@ async fn converted_value(
     let is_computed_with = is_computed_with(changer, old, id).await?;
     // USING may just spell out the default conversion.
     let is_plain = (is_widening(from, ty) || stays_equal(from, ty))
-        && value == rows::generated_value(changer, old, &quote(name), name, ty).await?;
+        && value.is_same_as(&rows::generated_value(changer, old, &quote(name), name, ty).await?);
     let is_widened = is_plain && is_widening(from, ty) && !is_computed_with;
     let origin = match (is_widened, is_plain) {
         (true, _) => Origin::Same,
@@ -272,7 +273,7 @@ async fn keep_casts(
         let explicit = explicit.as_deref().map(sql_parse::normalized_expression).transpose()?;
         let text = definition::expression(
             changer,
-            explicit.as_deref().unwrap_or(text),
+            &explicit.unwrap_or_else(|| sql_parse::as_copied(text)),
             Usage::Index(&new),
         )
         .await?;

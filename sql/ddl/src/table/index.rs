@@ -10,6 +10,7 @@ use sql_parse::{CreateIndex, Drop, DropIndex, Name};
 use sql_planner::bind::{self, Environment, Usage};
 use sql_schema::comments;
 use sql_schema::jobs::Task;
+use sql_statement::context::restricted::Restriction;
 use sql_statement::context::undefined;
 use sql_system::tables::operator_classes;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -17,7 +18,7 @@ use sql_values::types::SqlType;
 use txn::version::Gate;
 
 use super::key::{MAX_KEY, check_covers};
-use super::{column_type, constraint, index_method, online};
+use super::{column_type, constraint, index_method, online, storage_parameters};
 use crate::changer::{Done, Run, SchemaChanger, Table};
 use crate::columns::{column, of_column};
 use crate::errors::{about, not_supported_for, notice, taken, undefined_object};
@@ -41,6 +42,8 @@ impl Run for CreateIndex {
     const NAME: &str = "CREATE INDEX";
 
     async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let method = index_method::named(self.method.as_deref())?;
+        storage_parameters::check_index(method, &self.options)?;
         // Index expressions run as the table's owner, and the settings they change are discarded.
         let mut owner = None;
         if let Some(table) = changer.cx.find_table(&self.table).await? {
@@ -189,7 +192,7 @@ async fn key_of_parts(
             }
             None => {
                 let bind = |environment: &Environment<'_>| {
-                    let expression = sql_parse::parse_expression(&part.expr)?;
+                    let expression = sql_parse::parse_written_expression(&part.expr)?;
                     bind::bind_any(&expression, &old, environment)
                 };
                 let unknown =
@@ -204,7 +207,7 @@ async fn key_of_parts(
     let mut guard = None;
     if let Some(predicate) = &create.predicate {
         let bind = |environment: &Environment<'_>| {
-            let expression = sql_parse::parse_expression(predicate)?;
+            let expression = sql_parse::parse_written_expression(predicate)?;
             bind::bind_any(&expression, &old, environment)
         };
         let ty = changer.cx.bind_with(&[], bind).await?.ty();
@@ -241,7 +244,11 @@ async fn key_of_parts(
             values[at] =
                 rows::generated_value(changer, &old, &text, &column.name, column.ty).await?;
         }
-        ingestion::rewrite(changer, &old, &mut table, values).await?;
+        let source = crate::xmin::carry(changer, &old, &mut values);
+        let restriction = Restriction::begin(&mut changer.cx, old.rights.own.owner).await?;
+        let owner = &mut changer.as_role(Some(restriction.role()));
+        ingestion::rewrite(owner, &source, &mut table, values).await?;
+        restriction.finish(&mut changer.cx)?;
     }
     changer.put_table(&old, table)?;
     Ok((changer.cx.begin_change(old.id).await?, key))
@@ -258,12 +265,14 @@ pub(super) async fn set_index_options(
     if changes.iter().any(|(name, _)| name == "bucket_count" || name == "zone" && is_reset) {
         return Err(SqlError::unsupported("changing this index parameter"));
     }
+    if !is_reset {
+        storage_parameters::check_index(index.method, changes)?;
+    }
     let old = changer.cx.begin_change(table.id).await?;
     let mut table = (*old).clone();
     for own in table.indexes.iter_mut().chain(&mut table.building).filter(|own| own.id == index.id)
     {
         change_options(&mut own.options, changes, is_reset);
-        index_method::check_options(own)?;
     }
     changer.put_table(&old, table)?;
     zone::apply_index_options(changer, old.id).await
@@ -299,10 +308,10 @@ pub(super) async fn add_index(
     // A deferrable or exclusion constraint is checked once all entries exist.
     let is_plain = !index.is_checked_late();
     if is_plain && online::needs_job(changer, old).await? {
+        table.building.push(index.clone());
         let job =
-            online::create_job(changer, old, &index.name, Task::Index(index.id.0), true).await?;
+            online::create_job(changer, &table, &index.name, Task::Index(index.id.0), true).await?;
         online::offer_ingestion(changer, &mut table, job).await?;
-        table.building.push(index);
         return changer.put_table(old, table);
     }
     table.indexes.push(index.clone());

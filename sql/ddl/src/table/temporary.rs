@@ -30,6 +30,7 @@ pub(super) async fn set_logged(
 }
 
 /// Runs ON COMMIT actions for the temporary tables that the transaction created or wrote.
+#[txn::boxed]
 pub async fn end_temporary(changer: &mut SchemaChanger<'_>) -> SqlResult<()> {
     let mut doomed = Vec::new();
     for id in std::mem::take(&mut changer.cx.open.temporary) {
@@ -47,6 +48,7 @@ pub async fn end_temporary(changer: &mut SchemaChanger<'_>) -> SqlResult<()> {
 }
 
 /// DISCARD TEMP.
+#[txn::boxed]
 pub async fn drop_temporary(changer: &mut SchemaChanger<'_>) -> SqlResult<()> {
     let Some(schema) = changer.cx.session.temporary else { return Ok(()) };
     let open = &mut *changer.cx.open;

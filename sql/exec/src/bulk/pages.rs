@@ -41,6 +41,7 @@ impl Pages {
     }
 
     /// Returns the next page, or `None` at the end. An error leaves the position unchanged.
+    #[txn::boxed]
     pub async fn next(&mut self, txn: &mut Txn) -> SqlResult<Option<Rows>> {
         let span = (self.unread.start.clone(), self.unread.end.clone());
         let rows = txn.scan_rows(span, Order::Ascending, self.limit, None).await.or_sql()?;

@@ -109,6 +109,7 @@ impl BulkWriter {
     }
 
     /// Sends or spills buffered entries. Call it after each batch of rows.
+    #[txn::boxed]
     pub async fn make_room(&mut self, interrupt: &Interrupt) -> SqlResult<()> {
         for (_, writer) in &mut self.indexes {
             if writer.is_streaming() {
@@ -133,6 +134,7 @@ impl BulkWriter {
 
     /// Ingests the remaining entries and checks the acknowledged totals (B2). `source` reads the
     /// row of a duplicate if the rows themselves are not staged.
+    #[txn::boxed]
     pub async fn finish(&mut self, source: &mut Txn, interrupt: &Interrupt) -> SqlResult<Written> {
         for (_, writer) in &mut self.indexes {
             writer.pass(interrupt).await?;
@@ -159,6 +161,7 @@ impl BulkWriter {
 
     /// Reads the finished secondary indexes at `ts` and compares them with the rows that were
     /// added. The rows themselves are much larger, and are checked only as acknowledged (B2).
+    #[txn::boxed]
     pub async fn verify(&mut self, ts: Timestamp, interrupt: &Interrupt) -> SqlResult<()> {
         let mut txn = snapshot(&self.db, ts);
         for (index, writer) in &mut self.indexes {

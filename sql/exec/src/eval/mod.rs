@@ -31,7 +31,7 @@ use sql_values::types::{Datum, Record};
 
 use crate::context::ExecContext;
 use crate::lookup_cache::{LookupCache, ValueSet};
-use crate::result_cache::ResultCache;
+use crate::result_cache::{ResultCache, SubqueryResult};
 use crate::row::Row;
 pub(crate) use call::output;
 
@@ -153,6 +153,9 @@ impl<'a> Evaluator<'a> {
             }),
             // The enclosing call expands the array into arguments.
             Expr::Elements(array) => self.eval(array, row),
+            Expr::Guarded(..) => {
+                Err(SqlError::internal("an expression with unchecked privileges").into())
+            }
             Expr::Checked { input, rule, .. } => {
                 let value = self.eval(input, row)?;
                 if let Some(rule) = rule {
@@ -163,10 +166,11 @@ impl<'a> Evaluator<'a> {
             Expr::Row(items, names) => {
                 let record = Record::named(self.all(items, row)?, names.clone());
                 let record = Datum::Record(Arc::new(record.with_types(items.iter().map(Expr::ty))));
-                if record_depth(&record) > MAX_RECORD_DEPTH {
+                if record.record_depth() > MAX_RECORD_DEPTH {
                     let text = format!("records may be nested {MAX_RECORD_DEPTH} deep at most");
                     return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text).into());
                 }
+                self.ctx.eval.memory.check_value(sql_values::memory::heap_bytes(&record))?;
                 Ok(record)
             }
             Expr::Subscript(array, places, _) => self.subscript(array, places, row),
@@ -182,6 +186,14 @@ impl<'a> Evaluator<'a> {
                     SubqueryKind::In { input, equals } => {
                         self.in_answer(input, equals, answer, row)
                     }
+                    SubqueryKind::Hashed { keys, .. } => match answer {
+                        // Without rows, the conditions that the keys come from would never run.
+                        SubqueryResult::Set(rows) if rows.is_empty() => Ok(Datum::Bool(false)),
+                        SubqueryResult::Set(rows) => {
+                            Ok(rows.test(&self.all(keys, row)?, &self.ctx.eval)?)
+                        }
+                        _ => Ok(answer.value()?),
+                    },
                     _ => Ok(answer.value()?),
                 }
             }
@@ -204,22 +216,6 @@ impl<'a> Evaluator<'a> {
 /// Maximum nesting depth of records and arrays of records. In text output, each level doubles the
 /// quotation marks inside it.
 const MAX_RECORD_DEPTH: usize = 16;
-
-fn record_depth(datum: &Datum) -> usize {
-    match datum {
-        Datum::Record(items) => 1 + items.iter().map(record_depth).max().unwrap_or(0),
-        // Only arrays of records are traversed.
-        Datum::Array(items)
-            if items
-                .iter()
-                .find(|item| !item.is_null())
-                .is_some_and(|item| matches!(item, Datum::Record(_))) =>
-        {
-            1 + items.iter().map(record_depth).max().unwrap_or(0)
-        }
-        _ => 0,
-    }
-}
 
 /// Converts a boolean datum, mapping NULL to `None`.
 pub(crate) fn truth(datum: &Datum) -> SqlResult<Option<bool>> {

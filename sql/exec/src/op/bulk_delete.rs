@@ -132,7 +132,7 @@ impl Deleter {
         let (keys, bytes) = run.txn.room();
         if self.keys >= keys || self.bytes >= bytes || self.has_sent && self.keys >= SENT_KEYS {
             *self = Deleter { has_sent: true, ..Deleter::default() };
-            Box::pin(run.txn.send_buffered()).await.or_sql()?;
+            run.txn.send_buffered().await.or_sql()?;
             // Otherwise the sending task may wait on this thread until the next buffer is full.
             run.ctx.eval.interrupt.give_way().await?;
         }

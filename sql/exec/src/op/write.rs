@@ -1,11 +1,11 @@
 //! The operator for INSERT, UPDATE, DELETE and MERGE. It writes its input in batches.
 
-use sql_plan::{Effects, Node};
+use sql_plan::Node;
 use sql_values::error::SqlResult;
 use sql_values::memory::row_bytes;
 
 use super::{Input, bulk_delete};
-use crate::batch::{Batch, next_batch};
+use crate::batch::Batch;
 use crate::bulk::Load;
 use crate::context::Run;
 use crate::write::{WriteResult, input_of, try_delete_range};
@@ -41,8 +41,7 @@ impl Write {
             let mut written = WriteResult::new(run);
             let mut may_erase = true;
             run.begin_write(node).await?;
-            // A volatile function sees the rows that the statement wrote before the call.
-            let singly = run.shared.pace.effects_of(input_of(node)?) == Effects::Tables;
+            let singly = run.shared.pace.writes_singly(node, input_of(node)?);
             let most = if singly { 1 } else { batch_rows(node) };
             loop {
                 let more = self.write_batch(node, most, &mut written, run).await?;
@@ -60,6 +59,7 @@ impl Write {
                     may_erase = false;
                 }
                 let shared = &mut *run.shared;
+                written.spill(node, &shared.pool)?;
                 shared.pending.write_through(&shared.pool, run.txn).await?;
                 if !more {
                     break;
@@ -71,8 +71,7 @@ impl Write {
         let Some(done) = &mut self.done else {
             return Ok(None);
         };
-        let mut rows = done.returned();
-        next_batch(&node.types(), &mut rows, &run.shared.pool)
+        done.next_returned(node, &run.shared.pool)
     }
 
     /// Writes one batch. Returns false at the end of the input.

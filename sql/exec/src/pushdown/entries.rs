@@ -74,8 +74,7 @@ impl EntryReader {
             return Ok(());
         }
         let span = (self.unread.start.clone(), self.unread.end.clone());
-        let page =
-            Box::pin(run.txn.scan_rows(span, Order::Ascending, PAGE, None)).await.or_sql()?;
+        let page = run.txn.scan_rows(span, Order::Ascending, PAGE, None).await.or_sql()?;
         for (key, value) in page.iter() {
             visit(suffix(key, self.start)?, value);
         }

@@ -94,7 +94,7 @@ pub(super) async fn candidates(
     for part in spans.chunks(SPANS_PER_REQUEST) {
         run.step().await?;
         let ranges: Vec<_> = part.iter().map(|(_, span)| span.clone()).collect();
-        let pages = Box::pin(run.txn.scan_spans(&ranges, FIRST_ENTRIES)).await.or_sql()?;
+        let pages = run.txn.scan_spans(&ranges, FIRST_ENTRIES).await.or_sql()?;
         for ((at, _), (page, rest)) in part.iter().zip(pages) {
             if search.held.grow(page.bytes() + page.len() * KEY_BYTES).is_err() {
                 return Ok(None);

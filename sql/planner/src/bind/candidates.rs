@@ -6,6 +6,16 @@ use sql_values::types::SqlType;
 
 use super::LocatedExpr;
 
+/// The result of overload resolution.
+pub(crate) enum Choice {
+    /// The index of the best candidate.
+    One(usize),
+    /// No candidate accepts the arguments.
+    None,
+    /// The call is ambiguous.
+    Many,
+}
+
 /// The arguments of a call as they are written.
 pub(crate) struct CallArguments {
     /// Positional arguments, then named ones.
@@ -128,7 +138,7 @@ fn candidate(
 }
 
 /// Returns a function's descriptor ID, or `None` if it is built in.
-fn origin(function: &Function) -> Option<u32> {
+pub(crate) fn origin(function: &Function) -> Option<u32> {
     match function.body {
         Body::UserFunction(written) => Some(written.group),
         Body::UserAggregate(folded) => Some(folded.group),

@@ -8,13 +8,14 @@ use sql_values::types::{Datum, Form, SqlType, TypeId, kept};
 use sqlparser::ast::BinaryOperator;
 
 use super::access::row_fields;
-use super::candidates::{CallArguments, Candidate, candidates, repeated};
-use super::collate::{agreed, check_searchable, collated_operands};
+use super::candidates::{CallArguments, Candidate, Choice, candidates, repeated};
+use super::collate::{self, agreed, check_searchable, collated_operands};
 use super::comparable::{normalize_operands, normalize_search_arguments};
 use super::fold::fold_constant;
 use super::function_columns::described;
+use super::overloads::{Signature, overloads};
 use super::scope::WholeRows;
-use super::udf::{Callee, bind_argument_default, user_functions};
+use super::udf::{Callee, bind_argument_default};
 use super::{Binder, LocatedExpr, extension};
 
 /// How many arguments a call may have.
@@ -56,19 +57,9 @@ impl PolymorphicTypes {
 
 /// Returns whether a value's representation alone would print as something else, such as an OID.
 fn needs_type_to_print(ty: SqlType) -> bool {
-    ty.holds_names()
+    ty.element().unwrap_or(ty).is_named()
         || ty.form() == Form::Multirange
         || matches!(ty, SqlType::InternalChar | SqlType::RegConfig | SqlType::RegDictionary)
-}
-
-/// The result of overload resolution.
-pub(crate) enum Choice {
-    /// The index of the best candidate.
-    One(usize),
-    /// No candidate accepts the arguments.
-    None,
-    /// The call is ambiguous.
-    Many,
 }
 
 impl Binder<'_> {
@@ -249,8 +240,10 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let name = extension::plain_operator(name, &operands);
         let (operands, derivation) = collated_operands(self, name, operands, false)?;
+        let rules = collate::case_rules(&operands);
         let (operator, exprs, ty) = self.resolve_operator(name, operands, position)?;
         let function = self.functions.function_of(&operator)?;
+        let function = collate::matching_function(self, function, rules, exprs.last())?;
         let mut exprs = normalize_operands(self, function, exprs)?;
         if function.with_type && ty == SqlType::Record {
             let fields = exprs.first().and_then(|row| row_fields(self, row));
@@ -353,8 +346,7 @@ impl Binder<'_> {
         self.function_of(all, name, args.into(), is_variadic, position)
     }
 
-    /// Like `function`, but also considers user-defined functions if the name is qualified or no
-    /// single built-in one matches.
+    /// Like `function`, but also considers user-defined functions.
     pub(crate) fn any_function(
         &mut self,
         callee: &Callee,
@@ -367,22 +359,9 @@ impl Binder<'_> {
             args.retain(|(arg, _)| !matches!(arg, Expr::Param(_, SqlType::Void)));
         }
         let given = CallArguments { args, ..given };
-        let mut all = match callee.is_elsewhere() {
-            true => Vec::new(),
-            false => self.functions.functions(&callee.name).to_vec(),
-        };
         let types = given.types();
-        let has_match = |binder: &Self, all: &[&'static Function]| {
-            let fitting = candidates(all, types.len(), &given.names, is_variadic).into_iter();
-            let params: Vec<_> = fitting.map(|candidate| candidate.params).collect();
-            matches!(binder.choose(&types, &params), Choice::One(_))
-        };
-        if let Some(overloads) = extension::overloads(self, callee, &types)? {
-            let older = extension::older_overloads(callee, &overloads, &types);
-            all = if has_match(self, &older) { older } else { overloads };
-        } else if callee.schema.is_some() || !has_match(self, &all) {
-            all.extend(user_functions(self, callee)?);
-        }
+        let all =
+            overloads(self, callee, Signature { types: &types, names: &given.names, is_variadic })?;
         let name = callee.to_string();
         let (function, args, ty) = self.function_of(&all, &name, given, is_variadic, position)?;
         self.record_call(position, &callee.name, function);
@@ -517,6 +496,7 @@ impl Binder<'_> {
         }
         let first = args.first().map(|(arg, _)| arg.ty());
         let (args, derivation) = agreed(args)?;
+        let rules = collate::case_argument(function, derivation, collate::case_rules(&args))?;
         let is_built_in = !matches!(function.body, Body::UserFunction(_));
         let (exprs, mut ty) = self.fit(&params, function.result, args, is_built_in, position)?;
         if is_built_in {
@@ -531,6 +511,7 @@ impl Binder<'_> {
             exprs.push(Expr::Const(row.row(Vec::new()), ty));
             exprs = vec![Expr::Coalesce(exprs, ty)];
         }
+        exprs.extend(rules);
         if function.with_values {
             exprs.extend(exprs.first().map(|expr| values_of(expr.ty())));
         }

@@ -240,7 +240,9 @@ fn bind_quantified(
     if let ast::Expr::Subquery(query) = right {
         return quantified_subquery(binder, &name, input, query, all, position);
     }
-    let (array, place) = binder.located(right)?;
+    let (array, wanted) = (binder.located(right)?, input.0.ty().base().array());
+    let wanted = wanted.unwrap_or(sql_values::types::TypeId::Text.array());
+    let (array, place) = super::collate::as_collated_array(binder, right, array, wanted)?;
     let array = match (array.ty(), &array) {
         (SqlType::Unknown, _) => {
             // Infer an array of the left operand's type.
@@ -256,6 +258,7 @@ fn bind_quantified(
     let operands = vec![input, (array, place)];
     let name = super::extension::plain_operator(&name, &operands).to_owned();
     let (operands, _) = collated_operands(binder, &name, operands, true)?;
+    let rules = super::collate::case_rules(&operands);
     let Ok([input, (array, _)]) = <[LocatedExpr; 2]>::try_from(operands) else {
         return Err(SqlError::internal("an operator without its operands"));
     };
@@ -289,6 +292,7 @@ fn bind_quantified(
         binder.common(array, ty, "ANY", place)?
     };
     let function = binder.functions.function_of(&operator)?;
+    let function = super::collate::matching_function(binder, function, rules, None)?;
     let Ok([input, array]) =
         <[Expr; 2]>::try_from(normalize_operands(binder, function, vec![input, array])?)
     else {

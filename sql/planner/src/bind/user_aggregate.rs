@@ -9,27 +9,8 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 
 use super::inline::inline_scalar;
-use super::udf::{Callee, record_user_call, user_functions};
-use super::{Binder, LocatedExpr};
 
-/// Returns whether `callee` names an aggregate.
-pub(super) fn names_aggregate(binder: &mut Binder<'_>, callee: &Callee) -> SqlResult<bool> {
-    let known = match callee.is_elsewhere() {
-        true => &[][..],
-        false => binder.functions.functions(&callee.name),
-    };
-    if !known.is_empty() {
-        return Ok(known.iter().any(|function| matches!(function.body, Body::Aggregate(_))));
-    }
-    let (schema, name) = (callee.schema.as_deref(), callee.name.as_str());
-    if let [member, ..] = binder.functions.extension_functions(name)
-        && !binder.catalog.has_routines(schema, name)
-    {
-        return Ok(matches!(member.body, Body::Aggregate(_)));
-    }
-    let written = user_functions(binder, callee)?;
-    Ok(written.iter().any(|function| matches!(function.body, Body::UserAggregate(_))))
-}
+use super::{Binder, LocatedExpr};
 
 /// Binds a user-defined aggregate for these arguments. Returns `None` for a built-in one.
 pub(super) fn bind_user_aggregate(
@@ -39,6 +20,7 @@ pub(super) fn bind_user_aggregate(
 ) -> SqlResult<Option<Arc<Fold>>> {
     let Body::UserAggregate(folded) = function.body else { return Ok(None) };
     binder.require_call(folded.group, function.oid);
+    let aggregate = (TableId(folded.group), function.oid);
     let located = |arg: &Expr| (arg.clone(), None);
     let given: Vec<LocatedExpr> = args.iter().map(located).collect();
     let (_, state) = binder.fit(function.args, folded.state, given, true, None)?;
@@ -53,7 +35,7 @@ pub(super) fn bind_user_aggregate(
     let slots = slots.map(|(at, ty)| (Expr::Slot(at, ty), None)).collect();
     let step = resolve_callable(binder, folded.step)?;
     let step_is_strict = step.strict;
-    let step = call_with(binder, step, slots, function.variadic && step.variadic)?;
+    let step = call_with(binder, aggregate, step, slots, function.variadic && step.variadic)?;
     let from = step.ty();
     let step = binder.try_coerce(step, state, CastContext::Implicit, None)?.ok_or_else(|| {
         SqlError::internal(format!(
@@ -69,7 +51,7 @@ pub(super) fn bind_user_aggregate(
             let more = args.iter().filter(|_| folded.end_takes_all);
             let more = more.map(|arg| (Expr::Const(Datum::Null, arg.ty()), None));
             let given = [last].into_iter().chain(more).collect();
-            call_with(binder, end, given, function.variadic && end.variadic)?
+            call_with(binder, aggregate, end, given, function.variadic && end.variadic)?
         }
         None => last.0,
     };
@@ -95,6 +77,7 @@ fn resolve_callable(binder: &mut Binder<'_>, callable: Callable) -> SqlResult<&'
 /// Builds a call to an already resolved function.
 fn call_with(
     binder: &mut Binder<'_>,
+    aggregate: (TableId, u32),
     function: &'static Function,
     args: Vec<LocatedExpr>,
     is_variadic: bool,
@@ -102,7 +85,8 @@ fn call_with(
     let (function, args, ty) =
         binder.function_of(&[function], function.name, args.into(), is_variadic, None)?;
     if let Body::UserFunction(written) = function.body {
-        record_user_call(binder, function, written, false, None)?;
+        binder.writes |= written.writes;
+        binder.require_support(aggregate, written.group, function.oid);
         if let Some(inlined) = inline_scalar(binder, function, written, &args, ty) {
             return Ok(inlined);
         }

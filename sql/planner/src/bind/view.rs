@@ -214,7 +214,11 @@ pub(crate) fn described(plan: &Plan, seen: super::Names) -> SqlResult<QueryDescr
             });
         }
     }
-    Ok(QueryDescription { columns, names, required_privileges: plan.required_privileges.clone() })
+    Ok(QueryDescription {
+        columns,
+        names,
+        required_privileges: plan.required_privileges().to_vec(),
+    })
 }
 
 /// Returns the fields of an output column that is a whole-row reference.

@@ -74,16 +74,24 @@ pub fn check_available(txn: &Txn) -> SqlResult<()> {
 }
 
 /// Reads a schedule.
+#[txn::boxed]
 pub async fn get(txn: &mut Txn, database: u32, name: &str) -> SqlResult<Option<Schedule>> {
     let found = txn.get(keys::schedule(database, name)).await.or_sql()?;
     found.map(|bytes| codec::decode(&bytes)).transpose()
 }
 
 /// Reads the schedules of all databases.
+#[txn::boxed]
 pub async fn all(txn: &mut Txn) -> SqlResult<Vec<Schedule>> {
     let (start, end) = keys::schedules();
     let rows = txn.scan(start, end, 2 * crate::MAX_TABLES).await.or_sql()?;
     rows.iter().map(|row| codec::decode(&row.value)).collect()
+}
+
+/// Waits until no other open transaction has created a schedule for `role`.
+#[txn::boxed]
+pub async fn lock_quota(txn: &mut Txn, role: u32) -> SqlResult<()> {
+    txn.get_for_update(keys::schedule_quota(role)).await.map(drop).or_sql()
 }
 
 /// Stores a schedule.
@@ -106,6 +114,7 @@ fn ttl_name(table: &TableDescriptor) -> String {
 }
 
 /// Creates or updates the TTL schedule of a table, if its rows expire.
+#[txn::boxed]
 pub async fn sync_ttl(txn: &mut Txn, table: &TableDescriptor, now: i64) -> SqlResult<()> {
     let Some(ttl) = Ttl::of(table) else { return Ok(()) };
     let (database, name) = (table.database.0, ttl_name(table));
@@ -125,6 +134,7 @@ pub fn delete_ttl(txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
 }
 
 /// Gives a TTL schedule the current owner and name of its table. Returns false if that is gone.
+#[txn::boxed]
 pub async fn resolve(txn: &mut Txn, schedule: &mut Schedule) -> SqlResult<bool> {
     let Some(id) = schedule.ttl_table else { return Ok(true) };
     let key = keys::descriptor(DatabaseId(schedule.database), TableId(id));
@@ -137,6 +147,7 @@ pub async fn resolve(txn: &mut Txn, schedule: &mut Schedule) -> SqlResult<bool> 
 }
 
 /// Reads a schedule's latest run.
+#[txn::boxed]
 pub async fn last_run(txn: &mut Txn, schedule: &Schedule) -> SqlResult<Option<Job>> {
     let Some(&id) = schedule.runs.last() else { return Ok(None) };
     jobs::read_in(txn, JobKey { table: TableId(0), id }).await.or_sql()

@@ -105,6 +105,7 @@ impl TxnStatistics {
     }
 
     /// Resets the statistics of a table whose rows the transaction has deleted.
+    #[txn::boxed]
     pub async fn truncate(&mut self, txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
         self.replace(txn, table.place(), Record::default()).await
     }
@@ -163,6 +164,7 @@ impl TxnStatistics {
 
     /// Reads the latest statistics for a system table. The commit does not depend on them.
     /// Distributions are present only for the tables in `with_columns`.
+    #[txn::boxed]
     pub async fn read(
         &self,
         txn: &mut Txn,

@@ -1,14 +1,17 @@
 //! How a transaction obtains the descriptor of a table that it reads or writes.
 //!
 //! - U1. A transaction holds a `Structure` lease on each table that it uses, and a `Writes` lease
-//!   on each table of a writing statement. Without a lease, it reads the descriptor.
+//!   on each table that it writes. Without a lease, it reads the descriptor.
 //! - U2. A lease that starts after the snapshot is used only if the table had the same structure at
 //!   the snapshot, or did not exist and has no rows there. Writes that obey newer rules than the
 //!   snapshot's commit after the lease's start.
 //! - U3. Each statement checks the privileges committed when it first uses the table. They come
 //!   from the node's cache or, during a change, from a read outside the transaction.
-//! - U4. Only a schema change holds a lease on the roles, so that DROP ROLE waits for it.
+//! - U4. A new index does not wait for readers. A transaction uses a version with a further index
+//!   only if its snapshot has that index, which is empty before. A writer must maintain the index,
+//!   so it advances or fails.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::ROLES;
@@ -16,13 +19,13 @@ use sql_catalog::descriptor::{Object, TableDescriptor, TableId};
 use sql_exec::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, RowLock, Txn, TxnError, TxnOptions, WaitPolicy};
-use txn::version::NodeVersion;
+use txn::version::{Gate, NodeVersion};
 
-use super::{TxnCatalog, Used, concurrent_change, find_name};
+use super::{LockMark, TxnCatalog, Used, concurrent_change, find_name};
 use crate::activity::ActivityEntry;
-use crate::deadlock::Waiter;
+use crate::deadlock::{SessionWaits, Waiter};
 use crate::lease_state::Lease;
-use crate::level::Level;
+use crate::level::{Level, reads_alike};
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
 use crate::schema_lock_state::closed_by;
 use crate::{codec, keys, staging};
@@ -32,7 +35,7 @@ const MAX_NAMESAKES: usize = 10;
 /// How often a transaction at READ COMMITTED asks for a lease.
 const LEASE_ATTEMPTS: u32 = 5;
 
-type Found = SqlResult<Option<Arc<TableDescriptor>>>;
+pub(super) type Found = SqlResult<Option<Arc<TableDescriptor>>>;
 
 /// Decodes the result of reading a descriptor's key.
 pub(super) fn decoded(read: Result<Option<bytes::Bytes>, TxnError>, node: &NodeVersion) -> Found {
@@ -41,10 +44,14 @@ pub(super) fn decoded(read: Result<Option<bytes::Bytes>, TxnError>, node: &NodeV
 
 impl TxnCatalog {
     /// The table of this name, leased or read.
+    #[txn::boxed]
     pub async fn table(&mut self, txn: &mut Txn, schema: &str, name: &str) -> Found {
         let mut known = self.names.get(&(schema.to_owned(), name.to_owned())).copied();
         if known.is_none() && !self.is_past {
             known = self.leases.id_of(self.database, schema, name, txn.read_ts());
+        }
+        if known.is_none() && self.lacks_overloads(schema, name) {
+            return Ok(None);
         }
         for attempt in 0..MAX_NAMESAKES {
             let id = match known.take() {
@@ -86,6 +93,7 @@ impl TxnCatalog {
 
     /// The object with this name, for a schema change. The commit depends on the answer, so the
     /// transaction first moves to the present if the name has changed since its snapshot.
+    #[txn::boxed]
     pub async fn object(
         &self,
         txn: &mut Txn,
@@ -104,6 +112,7 @@ impl TxnCatalog {
 
     /// Returns whether a new object's name is taken. READ COMMITTED locks a free name, so that a
     /// second creator waits instead of failing at commit.
+    #[txn::boxed]
     pub async fn is_taken(&self, txn: &mut Txn, schema: &str, name: &str) -> SqlResult<bool> {
         if txn.isolation() == Isolation::ReadCommitted
             && self.peek_name(txn, schema, name).await?.is_none()
@@ -128,10 +137,15 @@ impl TxnCatalog {
     /// The read is outside the transaction. After the transaction has written names, it skips
     /// intents, or it could wait for the transaction itself.
     async fn committed_name(&self, schema: &str, name: &str) -> SqlResult<Option<Object>> {
+        let started = self.leases.env().clock.monotonic();
         let mut beside = self.leases.db().begin(TxnOptions::default());
         if !self.has_written_names {
             beside.set_lock_timeout(self.lock_timeout);
-            return find_name(&mut beside, self.database, schema, name).await;
+            let found = find_name(&mut beside, self.database, schema, name).await?;
+            if found.is_none() {
+                self.note_absent(schema, name, started);
+            }
+            return Ok(found);
         }
         let skip = RowLock { policy: WaitPolicy::Skip, ..RowLock::UPDATE };
         let key = [keys::name(self.database, schema, name)];
@@ -141,8 +155,9 @@ impl TxnCatalog {
     }
 
     /// The table with this id, leased or read.
+    #[txn::boxed]
     pub async fn table_by_id(&mut self, txn: &mut Txn, id: TableId) -> Found {
-        if id == ROLES && !self.is_exclusive(id) {
+        if id == ROLES && !self.is_past {
             return self.current_roles(txn).await;
         }
         if self.used.get(&id).is_none_or(|used| used.is_browsed) {
@@ -162,6 +177,7 @@ impl TxnCatalog {
     }
 
     /// As [`TxnCatalog::table_by_id`], for a statement that writes.
+    #[txn::boxed]
     pub async fn table_for_writes(&mut self, txn: &mut Txn, id: TableId) -> Found {
         self.table_by_id(txn, id).await?;
         self.prepare_writes(txn, id).await?;
@@ -170,6 +186,7 @@ impl TxnCatalog {
 
     /// The table that defines a constraint which a write must obey. The written table may be newer
     /// than the snapshot, so the commit depends on the result even if it lacks the constraint.
+    #[txn::boxed]
     pub async fn table_of_constraint(&mut self, txn: &mut Txn, id: TableId) -> Found {
         let table = self.table_for_writes(txn, id).await?;
         if self.used.get(&id).is_none_or(|used| used.lease.is_none()) {
@@ -192,6 +209,12 @@ impl TxnCatalog {
         !self.statement.is_first && !self.is_past && txn.isolation() != Isolation::ReadCommitted
     }
 
+    /// Whether the transaction may see an older definition of a table than the committed one.
+    pub fn may_be_outdated(&self, txn: &Txn, id: TableId) -> bool {
+        let is_leased = || self.used.get(&id).is_some_and(|used| used.lease.is_some());
+        self.is_past || self.has_old_snapshot(txn) && !self.is_exclusive(id) && !is_leased()
+    }
+
     /// Whether the snapshot can move to the present unnoticed, and the committed catalog is the one
     /// that the transaction sees.
     fn may_begin_later(&self, txn: &Txn) -> bool {
@@ -204,10 +227,11 @@ impl TxnCatalog {
         if !self.is_exclusive(id) && self.fetch_with_lease(txn, id).await? {
             return Ok(());
         }
-        match decoded(
-            txn.get(keys::descriptor(self.database, id)).await,
-            self.leases.db().version(),
-        )? {
+        let key = keys::descriptor(self.database, id);
+        // Under the schema lock, the commit deadline protects the descriptor.
+        let is_entered = self.entered.contains_key(&id);
+        let read = if is_entered { txn.peek(key).await } else { txn.get(key).await };
+        match decoded(read, self.leases.db().version())? {
             Some(table) => self.enter(Used { is_stale: true, ..Used::of(table) }),
             None => self.forget(id),
         }
@@ -237,7 +261,7 @@ impl TxnCatalog {
             let was_loading = earlier.is_none()
                 && staging::was_loading(self.leases.db(), &lease.table, txn.read_ts()).await?;
             let is_usable = match &earlier {
-                Some(table) => Level::Structure.agrees(table, &lease.table),
+                Some(table) => reads_alike(table, &lease.table),
                 // A cached plan may lead here although the name means another table in the
                 // snapshot.
                 None => {
@@ -264,6 +288,7 @@ impl TxnCatalog {
         let used = Used::of(lease.table.clone());
         self.enter(Used {
             lease: Some(lease),
+            leased_since: [self.mark, LockMark::default()],
             snapshot_version,
             absent_at,
             is_stale: true,
@@ -271,9 +296,14 @@ impl TxnCatalog {
         });
     }
 
-    fn note_held(&self, txn: &mut Txn, lease: &Lease) {
+    pub(super) fn note_held(&self, txn: &mut Txn, lease: &Lease) {
         self.holder.holdings().leases.insert(lease.table.id.0, lease.level.into());
         txn.observe_lock_waits(self.holder.clone());
+    }
+
+    /// Returns the link between the session's advisory locks and the deadlock detector.
+    pub fn session_waits(&self) -> SessionWaits {
+        SessionWaits(self.holder.clone())
     }
 
     /// Lets `pg_locks` list the transaction's table locks under a session.
@@ -288,10 +318,12 @@ impl TxnCatalog {
     pub(super) fn patience(&self, txn: &Txn) -> WaitOptions {
         let used = self.used.iter().filter(|(id, used)| **id != ROLES && !used.is_browsed);
         let holds = used.map(|(id, _)| id).chain(&self.changing).copied().collect();
+        let is_scoped = txn.version().is_active(Gate::ScopedLocks);
         let waiter = Waiter {
             txn: txn.meta().clone(),
             holdings: self.holder.holdings().clone(),
             can_restart: self.statement.is_first,
+            session: self.holder.session().clone().filter(|_| is_scoped),
             ..Waiter::default()
         };
         WaitOptions {
@@ -305,7 +337,7 @@ impl TxnCatalog {
 
     /// Takes a lease, and says whether it had to wait for a change. Without a lease the next change
     /// can abort the transaction, so READ COMMITTED tries harder (L8 of `sql_schema::lease`).
-    async fn wait_for_lease(
+    pub(super) async fn wait_for_lease(
         &self,
         txn: &mut Txn,
         id: TableId,
@@ -335,16 +367,23 @@ impl TxnCatalog {
         Ok((lease, has_waited))
     }
 
-    /// Keeps the foreign keys and triggers of a leased table unchanged until the commit (U1).
+    /// Keeps the indexes, foreign keys and triggers of a leased table unchanged until the commit (U1).
     async fn prepare_writes(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<()> {
         if !self.used.get(&id).is_some_and(Used::lacks_write_protection) {
             return Ok(());
         }
         let mut lease = self.cached_lease(id, Level::Writes);
-        if lease.is_none() {
+        if lease.is_none() && self.used.get(&id).is_some_and(|used| !used.is_in_use) {
+            lease = Box::pin(self.queue_as_writer(txn, id)).await?;
+            if !self.used.get(&id).is_some_and(Used::lacks_write_protection) {
+                // The table has been dropped, or was read without a lease.
+                self.holder.holdings().leases.remove(&id.0);
+                return Ok(());
+            }
+        } else if lease.is_none() {
             lease = Box::pin(self.wait_for_lease(txn, id, Level::Writes)).await?.0;
             if self.may_begin_later(txn) {
-                Box::pin(txn.try_catch_up()).await.or_sql()?;
+                txn.try_catch_up().await.or_sql()?;
             }
         }
         lease.iter().for_each(|lease| self.note_held(txn, lease));
@@ -357,6 +396,12 @@ impl TxnCatalog {
         if !Level::Structure.agrees(&used.table, &lease.table) {
             return Err(concurrent_change());
         }
+        if !reads_alike(&used.table, &lease.table) && txn.read_ts() < lease.start {
+            let has_moved = txn.try_catch_up().await.or_sql()?;
+            if !has_moved || txn.read_ts() < lease.start {
+                return Err(concurrent_change());
+            }
+        }
         let epoch = |version| Level::Writes.epoch(version);
         if used.snapshot_version.map(epoch) != Some(epoch(lease.table.version)) {
             txn.commit_after(lease.start);
@@ -364,8 +409,29 @@ impl TxnCatalog {
         if used.table.version < lease.table.version {
             used.table = lease.table.clone();
         }
-        used.write_lease = Some(lease);
+        (used.write_lease, used.leased_since[1]) = (Some(lease), self.mark);
         Ok(())
+    }
+
+    /// Records that a plan is about to access the rows of these tables.
+    pub fn note_access(&mut self, tables: &[(TableId, u64)]) {
+        for (id, _) in tables {
+            self.used.entry(*id).and_modify(|used| used.is_in_use = true);
+        }
+    }
+
+    /// Waits for a `Writes` lease on a table that has only been looked up, and acquires it again.
+    ///
+    /// The transaction holds no lease on the table meanwhile. The change that it waits for may go on
+    /// to alter the structure, and would otherwise wait for it in turn.
+    async fn queue_as_writer(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<Option<Lease>> {
+        self.holder.holdings().leases.remove(&id.0);
+        self.forget(id);
+        let lease = self.wait_for_lease(txn, id, Level::Writes).await?.0;
+        lease.iter().for_each(|lease| self.note_held(txn, lease));
+        self.fetch(txn, id).await?;
+        self.refresh_privileges(txn, id).await?;
+        Ok(lease)
     }
 
     /// Brings the privileges of a table up to date, once per statement (U3).
@@ -376,11 +442,25 @@ impl TxnCatalog {
         if is_leased || self.has_old_snapshot(txn) && !self.is_exclusive(id) {
             current = self.committed_descriptor(id).await?;
         }
+        let mut is_usable = false;
+        if let (true, Some(used), Some(current)) = (is_leased, self.used.get(&id), &current) {
+            is_usable = reads_alike(&used.table, current);
+            if !is_usable && Level::Structure.agrees(&used.table, current) {
+                // The lease has outlived the creation of an index, which the snapshot may contain.
+                let read = Box::pin(txn.peek(keys::descriptor(self.database, id))).await;
+                is_usable =
+                    decoded(read, txn.version())?.is_some_and(|it| reads_alike(&it, current));
+            }
+        }
         let Some(used) = self.used.get_mut(&id) else { return Ok(()) };
         used.is_stale = false;
         match current.filter(|current| current.version != used.table.version) {
-            Some(current) if is_leased && Level::Structure.agrees(&used.table, &current) => {
-                used.table = current;
+            Some(current) if is_usable => used.table = current,
+            // A grant on the new definition must not reveal what the old one showed.
+            Some(current) if !Level::Structure.agrees(&used.table, &current) => {
+                Arc::make_mut(&mut used.table)
+                    .rights
+                    .intersect(&current.rights, current.securable());
             }
             Some(current) => Arc::make_mut(&mut used.table).rights.clone_from(&current.rights),
             None => {}
@@ -388,7 +468,21 @@ impl TxnCatalog {
         Ok(())
     }
 
+    /// Brings the leased descriptors up to date, and returns whether any has a new version.
+    #[txn::boxed]
+    pub async fn refresh_leased(&mut self, txn: &mut Txn) -> SqlResult<bool> {
+        let leased = self.used.iter().filter(|(id, used)| **id != ROLES && used.lease.is_some());
+        let versions: Vec<_> = leased.map(|(id, used)| (*id, used.table.version)).collect();
+        let mut has_changed = false;
+        for (id, version) in versions {
+            self.refresh_privileges(txn, id).await?;
+            has_changed |= self.known_by_id(id).is_some_and(|table| table.version != version);
+        }
+        Ok(has_changed)
+    }
+
     /// The latest committed version of a descriptor that this transaction has not changed.
+    #[txn::boxed]
     pub async fn committed_descriptor(&self, id: TableId) -> Found {
         match self.leases.by_id(self.place(id), Level::Privileges) {
             Some(lease) => Ok(Some(lease.table)),
@@ -396,7 +490,7 @@ impl TxnCatalog {
         }
     }
 
-    async fn read_committed_descriptor(&self, id: TableId) -> Found {
+    pub(super) async fn read_committed_descriptor(&self, id: TableId) -> Found {
         let mut beside = self.leases.db().begin(TxnOptions::default());
         beside.set_lock_timeout(self.lock_timeout);
         let table = decoded(
@@ -409,56 +503,39 @@ impl TxnCatalog {
         Ok(table)
     }
 
-    /// Returns the roles descriptor, or `None` if only the bootstrap role exists.
-    pub async fn roles(&mut self, txn: &mut Txn) -> Found {
-        self.table_by_id(txn, ROLES).await
-    }
-
-    /// The committed roles (U3, U4).
-    async fn current_roles(&mut self, txn: &mut Txn) -> Found {
-        let used = self.used.get(&ROLES);
-        if let Some(used) = used.filter(|used| !used.is_stale && !used.is_browsed) {
-            return Ok(Some(used.table.clone()));
-        }
-        let mut lease = used.and_then(|used| used.lease.clone());
-        let is_in_use = lease.is_some();
-        let Some(mut table) = self.committed_descriptor(ROLES).await? else { return Ok(None) };
-        if self.statement.changes_schema && lease.is_none() {
-            lease = Box::pin(self.wait_for_lease(txn, ROLES, Level::Structure)).await?.0;
-            table = self.committed_descriptor(ROLES).await?.unwrap_or(table);
-            match &lease {
-                Some(lease) => self.note_held(txn, lease),
-                None => drop(self.unleased_writes.insert(ROLES, table.clone())),
-            }
-        }
-        self.enter(Used { lease, is_in_use, ..Used::of(table) });
-        Ok(self.known_by_id(ROLES).cloned())
-    }
-
     /// Makes the commit depend on the unleased table versions that a statement writes with, at
     /// every isolation level (C1 of `sql_schema::store`). Fails with 40001 if LOCK TABLE has fenced
-    /// one (B7 of `schema_lock`).
-    pub async fn rely_on(&mut self, txn: &mut Txn, tables: &[(TableId, u64)]) -> SqlResult<()> {
+    /// one of the `written` tables (B7 of `schema_lock`).
+    #[txn::boxed]
+    pub async fn rely_on(
+        &mut self,
+        txn: &mut Txn,
+        tables: &[(TableId, u64)],
+        written: &BTreeSet<TableId>,
+    ) -> SqlResult<()> {
         for &(id, version) in tables.iter().filter(|(id, _)| *id != ROLES) {
-            if self
-                .used
-                .get(&id)
-                .is_some_and(|used| used.is_browsed || used.lacks_write_protection())
-            {
-                let table = Box::pin(self.table_for_writes(txn, id)).await?;
-                let epoch = |version| Level::Writes.epoch(version);
-                if table.is_none_or(|table| epoch(table.version) != epoch(version)) {
+            let is_written = written.contains(&id);
+            let is_exposed =
+                |used: &Used| used.is_browsed || is_written && used.lacks_write_protection();
+            if self.used.get(&id).is_some_and(is_exposed) {
+                let (table, level) = match is_written {
+                    true => (self.table_for_writes(txn, id).await?, Level::Writes),
+                    false => (Box::pin(self.table_by_id(txn, id)).await?, Level::Structure),
+                };
+                if table.is_none_or(|table| level.epoch(table.version) != level.epoch(version)) {
                     return Err(concurrent_change());
                 }
             }
             let Some(used) = self.used.get_mut(&id) else { continue };
             used.is_in_use = true;
-            if used.lease.is_some() || self.changing.contains(&id) {
+            if self.changing.contains(&id) {
                 continue;
             }
-            txn.rely_on(&keys::descriptor(self.database, id));
+            if used.lease.is_none() {
+                txn.rely_on(&keys::descriptor(self.database, id));
+            }
             // No other fence is valid while this session holds the schema lock.
-            if self.locked.contains(&id) {
+            if !is_written || used.write_lease.is_some() || self.locked.contains(&id) {
                 continue;
             }
             if !used.is_unfenced && Box::pin(schema_lock::is_fenced(txn, id)).await.or_sql()? {

@@ -43,6 +43,7 @@ impl TxnCatalog {
 
     /// Loads what a browse loads apart from new descriptors: schemas, roles, comments, and the
     /// current privileges of leased tables.
+    #[txn::boxed]
     pub async fn browse_context(&mut self, txn: &mut Txn) -> SqlResult<()> {
         self.load(txn, sql_catalog::CatalogPreload::Schemas).await?;
         self.roles(txn).await?;
@@ -60,6 +61,7 @@ impl TxnCatalog {
 
     /// Browses the descriptors with these names and IDs, except those that were requested before.
     /// Ignores [`Missing::Whole`]. Returns true if it found any.
+    #[txn::boxed]
     pub async fn browse_keys(
         &mut self,
         txn: &mut Txn,

@@ -24,11 +24,12 @@ pub struct Staged {
 impl TxnCatalog {
     /// Returns whether other transactions are already unable to use the table.
     pub fn has_exclusive_use(&self, id: TableId) -> bool {
-        self.created.contains(&id) || self.entered.get(&id) == Some(&Level::Structure)
+        self.excludes(id, Level::Structure)
     }
 
     /// Prepares a change of the table's structure if that needs no wait for another transaction and
     /// this one can advance to the present. Otherwise returns false and takes no lock.
+    #[txn::boxed]
     pub async fn try_begin_change(
         &mut self,
         txn: &mut Txn,
@@ -52,13 +53,14 @@ impl TxnCatalog {
         schema_locks.0.extend(seized.map(|guard| (id, guard)));
         // Privileges may have changed during the load, which is no conflict.
         self.begin_statement();
-        Box::pin(self.begin_change_at(txn, schema_locks, id, Level::Structure)).await?;
+        self.begin_change_at(txn, schema_locks, id, Level::Structure).await?;
         Ok(true)
     }
 
     /// Puts the staged indexes into `table`, which the caller then writes, and drops the indexes
     /// that they replace. The transaction must hold the schema lock. It must not read or commit
     /// below the timestamp of the staged entries.
+    #[txn::boxed]
     pub async fn publish(
         &mut self,
         txn: &mut Txn,

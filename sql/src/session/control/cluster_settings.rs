@@ -38,6 +38,9 @@ impl Run for SetClusterSetting {
         let change = self.name.as_ref().map(|name| cluster::validate(name, self.value.as_deref()));
         let change = change.transpose()?;
         let engine = session.engine.clone();
+        if let (Some((name, Some(value))), Some(check)) = (&change, engine.check_setting.get()) {
+            check(name, value)?;
+        }
         engine.env.version.require(Gate::ClusterSettings).map_err(|closed| {
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, closed.to_string())
         })?;
@@ -49,7 +52,7 @@ impl Run for SetClusterSetting {
         // Its own transaction lets the statement undo a cluster-wide read-only default.
         let _commits = session.interrupt.commits();
         session.commits_apart = true;
-        Box::pin(change_setting(&engine.db, change)).await.or_sql()?;
+        change_setting(&engine.db, change).await.or_sql()?;
         session.commits_apart = false;
         let user = session.connected.name();
         tracing::info!(?user, change = ?message, "a cluster setting was changed");
@@ -85,7 +88,7 @@ impl Run for ShowClusterSettings {
 impl Run for ShowEvents {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
         check_superuser(session, "see the event log").await?;
-        let events = Box::pin(session.engine.events.recent()).await;
+        let events = session.engine.events.recent().await;
         sink.columns(&output(&EVENT_COLUMNS))?;
         for event in events {
             sink.row(&[

@@ -41,6 +41,7 @@ impl JobInfo {
 }
 
 /// Returns active jobs, then finished ones, each newest first.
+#[txn::boxed]
 pub async fn list_jobs(db: &Db) -> SqlResult<Vec<JobInfo>> {
     let info = |job: Job| JobInfo { kind: job_type(&job).to_owned(), phase: doing(&job), job };
     Ok(jobs::all(db).await?.into_iter().map(info).collect())
@@ -63,6 +64,7 @@ pub struct ScheduleInfo {
 }
 
 /// Returns the schedules of all databases.
+#[txn::boxed]
 pub async fn list_schedules(db: &Db) -> SqlResult<Vec<ScheduleInfo>> {
     let (mut txn, mut all) = (db.begin(TxnOptions::default()), Vec::new());
     for mut schedule in schedules::all(&mut txn).await?.into_iter().take(SCHEDULES_MAX) {
@@ -82,6 +84,7 @@ pub struct KeyNames(BTreeMap<Vec<u8>, (String, TableDescriptor)>);
 
 impl KeyNames {
     /// Reads the descriptors of all databases.
+    #[txn::boxed]
     pub async fn load(db: &Db) -> SqlResult<KeyNames> {
         let (mut txn, mut tables) = (db.begin(TxnOptions::default()), BTreeMap::new());
         for database in databases::all(&mut txn).await? {

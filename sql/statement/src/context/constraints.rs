@@ -33,6 +33,7 @@ use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
 use txn::db::Isolation;
 
+use super::exemption::{Exemption, exempt};
 use super::triggers::PendingTriggers;
 use super::{RunMode, StatementContext, quote, quoted};
 use crate::sinks::Collected;
@@ -116,13 +117,27 @@ impl Constraints {
         self.triggers.wake();
     }
 
+    /// Returns the effects of SET CONSTRAINTS.
+    pub(super) fn modes(&self) -> (Option<bool>, BTreeMap<u32, bool>) {
+        (self.all, self.each.clone())
+    }
+
+    pub(super) fn restore_modes(&mut self, modes: (Option<bool>, BTreeMap<u32, bool>)) {
+        (self.all, self.each) = modes;
+    }
+
+    /// Counts the deferred checks and triggers.
+    pub(super) fn count_deferred(&self) -> usize {
+        self.later.len() + self.triggers.count_later()
+    }
+
     /// Returns whether any work is deferred to the commit.
     pub fn are_waiting(&self) -> bool {
         self.has_deferred() || !self.unconfirmed.is_empty()
     }
 
     fn has_deferred(&self) -> bool {
-        !self.later.is_empty() || self.triggers.are_later()
+        !self.later.is_empty() || self.triggers.count_later() > 0
     }
 }
 
@@ -205,6 +220,7 @@ fn arrays(types: &[SqlType], keys: &[&Key]) -> Option<(Vec<SqlType>, Vec<Datum>)
 
 impl StatementContext<'_> {
     /// Runs pending immediate constraint checks, then triggers.
+    #[txn::boxed]
     pub async fn settle(&mut self) -> SqlResult<()> {
         match self.settle_noted().await {
             Ok(()) => Ok(()),
@@ -236,6 +252,7 @@ impl StatementContext<'_> {
     }
 
     /// Runs all deferred checks and triggers.
+    #[txn::boxed]
     pub async fn settle_all(&mut self) -> SqlResult<()> {
         if self.session.engine.env.mutation(Mutant::DeferredForgotten) {
             return Ok(());
@@ -308,6 +325,9 @@ impl StatementContext<'_> {
                 return Ok(());
             };
             if self.open.constraints.is_deferred(oid, index.deferral) {
+                self.open
+                    .call_state
+                    .hold_deferred(&self.session.engine.memory, noted.uncharged())?;
                 self.open.constraints.later.push(noted);
                 return Ok(());
             }
@@ -315,6 +335,9 @@ impl StatementContext<'_> {
             if index.is_exclusion() {
                 let commits_next = self.open.alone && !self.calls.is_nested();
                 if ExclusionCheck::is_provisional(commits_next, &self.open.txn) {
+                    self.open
+                        .call_state
+                        .hold_deferred(&self.session.engine.memory, noted.uncharged())?;
                     self.open.constraints.unconfirmed.push((table.clone(), noted.clone()));
                 }
                 let (pool, interrupt) = (&self.memory(), self.session.interrupt);
@@ -339,6 +362,9 @@ impl StatementContext<'_> {
         let is_deferred = self.open.constraints.is_deferred(oid, link.key.deferral);
         if side == Side::Referring {
             if is_deferred {
+                self.open
+                    .call_state
+                    .hold_deferred(&self.session.engine.memory, noted.uncharged())?;
                 self.open.constraints.later.push(noted);
                 return Ok(());
             }
@@ -350,11 +376,23 @@ impl StatementContext<'_> {
                 continue;
             };
             if action == ReferentialAction::NoAction && is_deferred {
+                self.open
+                    .call_state
+                    .hold_deferred(&self.session.engine.memory, noted.uncharged())?;
                 self.open.constraints.later.push(Arc::new(part));
                 continue;
             }
             let is_safe = self.shut_out_referring().await?;
-            self.act(&link, action, is_deleted, &part).await?;
+            let restriction = match action {
+                ReferentialAction::NoAction | ReferentialAction::Restrict => None,
+                _ => {
+                    let (referring, referred) = (&link.referring.table, &link.referred.table);
+                    Box::pin(super::restricted::for_action(self, referring, referred)).await?
+                }
+            };
+            let role = restriction.as_ref().map(|restriction| restriction.role());
+            self.as_role(role).act(&link, action, is_deleted, &part).await?;
+            restriction.into_iter().for_each(|restriction| restriction.end(self));
             if !is_safe && matches!(action, ReferentialAction::Cascade | ReferentialAction::SetNull)
             {
                 let gone: Vec<&Key> =
@@ -526,6 +564,7 @@ impl StatementContext<'_> {
     }
 
     /// Fails with 23503 if a row references a missing key. Locks the referenced keys if `holds`.
+    #[txn::boxed]
     pub async fn check_referring(
         &mut self,
         table: &Arc<TableDescriptor>,
@@ -602,6 +641,7 @@ impl StatementContext<'_> {
 
     /// Fails with 23P01 if a row with one of these keys conflicts with another row. `is_new` says
     /// that the constraint is being added.
+    #[txn::boxed]
     pub async fn check_exclusion(
         &mut self,
         table: &TableDescriptor,
@@ -665,7 +705,7 @@ impl StatementContext<'_> {
             {
                 let names: Vec<_> = columns.all().map(|(name, _)| quote(name)).collect();
                 let text = format!(
-                    "select 1 from {table} where {} group by {} having count(*) > 1 limit 1",
+                    "select 1 from {table} where {} group by {} having pg_catalog.count(*) > 1 limit 1",
                     columns.among(),
                     names.join(", ")
                 );
@@ -775,7 +815,7 @@ impl StatementContext<'_> {
         let parse = |text: &str| sql_parse::parse(text)?.pop().ok_or_else(no_query);
         let parsed = self.session.engine.parsed_statements.get(text, parse)?;
         let Statement::Query(query) = &parsed.statement else { return Err(no_query()) };
-        let plan = super::row_security::unrestricted(self).plan(query, text, types).await?;
+        let plan = exempt(self, Exemption::NamedTables).plan(query, text, types).await?;
         let mut rows = Collected::default();
         // A referential action runs BEFORE triggers and defaults as the table's owner.
         let owner = match &plan.root {
@@ -785,7 +825,9 @@ impl StatementContext<'_> {
             _ => None,
         };
         let mut cx = self.as_role(owner.as_ref());
-        cx.execute_noting(values, &plan, RunMode::Run(&mut rows), true).await?;
+        // A foreign key requires no SELECT on either table.
+        let mut cx = exempt(&mut cx, Exemption::NamedTables);
+        cx.execute_noting(values, &plan, RunMode::Run(&mut rows)).await?;
         Ok(rows.0)
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use sql_catalog::function::Body;
 use sql_catalog::{CatalogPreload, system};
-use sql_exec::{ExecContext, Execution};
+use sql_exec::{Authorized, ExecContext, Execution};
 use sql_plan::{Expr, Node, Plan};
 use sql_planner::bind::Environment;
 use sql_schema::store::{Missing, QualifiedName, concurrent_change};
@@ -54,7 +54,7 @@ pub(crate) async fn bind<T>(
     let mut policies = PolicyDecisions::default();
     policies.is_historical = cx.open.past().is_some();
     while repeated < MAX_REPEATED_ROUNDS {
-        let missing = {
+        let (missing, failure) = {
             let view = cx.view(&absent).with_policies(&policies);
             let bound = bind(&Environment {
                 catalog: &view,
@@ -64,11 +64,18 @@ pub(crate) async fn bind<T>(
                 keeps_calls: false,
             });
             let missing = view.take_missing();
-            if missing.is_empty() && policies.is_complete() {
-                return bound.map(|bound| (bound, view.absent_names()));
+            match (missing.is_empty() && policies.is_complete(), bound) {
+                (true, Ok(bound)) => return Ok((bound, view.absent_names())),
+                (is_final, bound) => (missing, bound.err().filter(|_| is_final)),
             }
-            missing
         };
+        if let Some(error) = failure {
+            // An index may have been added or renamed since an earlier statement leased its table.
+            match cx.open.catalog.refresh_leased(&mut cx.open.txn).await? {
+                true => continue,
+                false => return Err(error),
+            }
+        }
         let undecided = policies.take_wanted();
         if missing.is_empty() {
             for access in undecided {
@@ -78,8 +85,7 @@ pub(crate) async fn bind<T>(
             continue;
         }
         let OpenTxn { txn, catalog, .. } = &mut *cx.open;
-        if browses && catalog.prefers_keys() && Box::pin(catalog.browse_keys(txn, &missing)).await?
-        {
+        if browses && catalog.prefers_keys() && catalog.browse_keys(txn, &missing).await? {
             continue;
         }
         repeated += usize::from(missing.is_subset(&fetched));
@@ -89,7 +95,7 @@ pub(crate) async fn bind<T>(
                 Missing::Name((schema, name)) => catalog.table(txn, schema, name).await?.is_some(),
                 Missing::Id(id) => catalog.table_by_id(txn, *id).await?.is_some(),
                 Missing::Owner(_) => {
-                    Box::pin(catalog.browse_keys(txn, &BTreeSet::from([what.clone()]))).await?
+                    catalog.browse_keys(txn, &BTreeSet::from([what.clone()])).await?
                 }
                 Missing::Whole => catalog.browse(txn).await.map(|()| true)?,
             };
@@ -154,7 +160,7 @@ async fn load_by_key(
     cx.open.catalog.browse_context(&mut cx.open.txn).await?;
     for _ in 0..MAX_DRY_RUNS {
         let mut missing = BTreeSet::new();
-        Box::pin(cx.execute_noting(params, plan, RunMode::Dry(&mut missing), false)).await?;
+        Box::pin(cx.execute_noting(params, plan, RunMode::Dry(&mut missing))).await?;
         // A search of the whole catalog may be only the fallback for a descriptor not yet loaded.
         if !cx.open.catalog.browse_keys(&mut cx.open.txn, &missing).await? {
             return Ok(!missing.contains(&Missing::Whole) && cx.open.txn.read_ts() == read_ts);
@@ -165,7 +171,7 @@ async fn load_by_key(
 
 /// Runs a plan and discards its rows. Returns false if it gave up before the end.
 pub(crate) async fn dry_run(
-    plan: &Plan,
+    plan: Authorized<'_>,
     txn: &mut Txn,
     context: &ExecContext<'_>,
 ) -> SqlResult<bool> {
@@ -177,8 +183,12 @@ pub(crate) async fn dry_run(
     }
 }
 
-async fn discard_rows(plan: &Plan, txn: &mut Txn, context: &ExecContext<'_>) -> SqlResult<bool> {
-    let mut execution = Execution::new(plan, context.eval.memory);
+async fn discard_rows(
+    plan: Authorized<'_>,
+    txn: &mut Txn,
+    context: &ExecContext<'_>,
+) -> SqlResult<bool> {
+    let mut execution = Execution::new(&plan, context.eval.memory);
     let mut count = 0;
     while count < MAX_DRY_RUN_ROWS {
         let mut rows = execution.next_chunk(plan, txn, context, MAX_DRY_RUN_ROWS).await?;

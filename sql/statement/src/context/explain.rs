@@ -12,6 +12,7 @@ use sql_values::types::Datum;
 use super::{RunMode, StatementContext};
 
 /// Returns the value of each result row. With ANALYZE, runs the plan and discards its rows.
+#[txn::boxed]
 pub async fn explain(
     cx: &mut StatementContext<'_>,
     plan: &Plan,

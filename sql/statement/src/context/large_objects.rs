@@ -47,6 +47,9 @@ pub(super) async fn run(cx: &mut StatementContext<'_>, request: Request) -> SqlR
         }
         Request::Put(oid, offset, data) => {
             cx.check_not_read_only("lo_put()")?;
+            if let Some(seen) = before_lock(cx, oid).await? {
+                check_privileges(cx, &seen, Privileges::UPDATE).await?;
+            }
             let object = lock(cx, oid).await?;
             check_privileges(cx, &object, Privileges::UPDATE).await?;
             write(cx, object, checked(offset, "seek")?, bytes_of(&data)?).await?;
@@ -93,19 +96,39 @@ pub(super) async fn run(cx: &mut StatementContext<'_>, request: Request) -> SqlR
 }
 
 /// Locks an object for a change, or fails with 42704.
+#[txn::boxed]
 pub async fn lock(cx: &mut StatementContext<'_>, oid: u32) -> SqlResult<LargeObject> {
     let found = LargeObject::find(&mut cx.open.txn, cx.session.engine.database, oid, true).await?;
     found.ok_or_else(|| undefined(oid))
 }
 
+/// Returns the object on which to check privileges before it is locked. Returns `None` for a
+/// superuser, and for an object that is not in the snapshot.
+#[txn::boxed]
+pub async fn before_lock(
+    cx: &mut StatementContext<'_>,
+    oid: u32,
+) -> SqlResult<Option<LargeObject>> {
+    if cx.current_role.bound.is_none() {
+        return Ok(None);
+    }
+    LargeObject::find(&mut cx.open.txn, cx.session.engine.database, oid, false).await
+}
+
 /// Like [`lock`], but fails with 42501 unless the current role owns the object.
+#[txn::boxed]
 pub async fn lock_owned(cx: &mut StatementContext<'_>, oid: u32) -> SqlResult<LargeObject> {
+    let what = format!("large object {oid}");
+    if let Some(seen) = before_lock(cx, oid).await? {
+        cx.check_owner(&seen.header.rights, &what)?;
+    }
     let object = lock(cx, oid).await?;
-    cx.check_owner(&object.header.rights, &format!("large object {oid}"))?;
+    cx.check_owner(&object.header.rights, &what)?;
     Ok(object)
 }
 
 /// Deletes a locked object with its comment, and closes its descriptors.
+#[txn::boxed]
 pub async fn unlink(cx: &mut StatementContext<'_>, object: LargeObject) -> SqlResult<()> {
     cx.open.call_state.lock().large_objects.close_object(object.oid);
     let place = (object.oid, LARGE_OBJECT_COMMENT);
@@ -132,6 +155,7 @@ async fn create(cx: &mut StatementContext<'_>, wanted: u32, data: &[u8]) -> SqlR
         }
     };
     let rights = Rights { owner: cx.current_role.role, grants: None };
+    cx.open.catalog.name_role(rights.owner);
     let header = Header { rights, ..Header::default() };
     write(cx, LargeObject { database, oid, header }, 0, data).await.map(|()| oid)
 }
@@ -150,8 +174,8 @@ async fn open(cx: &mut StatementContext<'_>, oid: u32, mode: i32) -> SqlResult<D
     Ok(opened)
 }
 
-/// Requires SELECT and `more`. A historical read needs them on the current object or, if that has
-/// been deleted, ownership of the old one.
+/// Requires SELECT and `more`. A historical read also needs them on the current object or, if that
+/// has been deleted, ownership of the old one.
 async fn check_privileges(
     cx: &mut StatementContext<'_>,
     object: &LargeObject,
@@ -159,6 +183,8 @@ async fn check_privileges(
 ) -> SqlResult<()> {
     let Some(role) = cx.current_role.bound.clone() else { return Ok(()) };
     let mut rights = object.header.rights.clone();
+    let then = super::history::authority_then(cx.open, &role).await?;
+    let was_allowed = then.privileges(&rights, Securable::LargeObject).has(Privileges::SELECT);
     if cx.open.past().is_some() {
         let mut now = Box::new(cx.session.engine.db.begin(TxnOptions::default()));
         // An object with another owner may only have reused the OID.
@@ -166,7 +192,8 @@ async fn check_privileges(
         let current = current.map(|it| it.header.rights).filter(|it| it.owner == rights.owner);
         rights.grants = current.and_then(|current| current.grants);
     }
-    match role.privileges(&rights, Securable::LargeObject).has(Privileges::SELECT.and(more)) {
+    let held = role.privileges(&rights, Securable::LargeObject);
+    match was_allowed && held.has(Privileges::SELECT.and(more)) {
         true => Ok(()),
         false => Err(denied(format!("permission denied for large object {}", object.oid))),
     }

@@ -143,6 +143,7 @@ impl Loader {
     }
 
     /// Like [`StatementContext::run_each`], for a batch of a COPY.
+    #[txn::boxed]
     pub async fn run_each(
         &mut self,
         cx: &mut StatementContext<'_>,
@@ -233,6 +234,7 @@ pub(super) async fn before_plan(cx: &mut StatementContext<'_>, plan: &Plan) -> S
 }
 
 /// Publishes the pending loads of tables that other transactions cannot use anyway (L2).
+#[txn::boxed]
 pub async fn after_statement(cx: &mut StatementContext<'_>) -> SqlResult<()> {
     for (staging, _) in cx.open.catalog.staged.loads.clone() {
         if cx.open.catalog.has_exclusive_use(staging.table.id)
@@ -245,6 +247,7 @@ pub async fn after_statement(cx: &mut StatementContext<'_>) -> SqlResult<()> {
 }
 
 /// Applies all pending loads (L1). Call it between statements.
+#[txn::boxed]
 pub async fn apply_all(cx: &mut StatementContext<'_>) -> SqlResult<()> {
     for (staging, ts) in cx.open.catalog.staged.loads.clone() {
         if staging.is_pending(&mut cx.open.txn).await? && !try_publish(cx, &staging).await? {

@@ -5,18 +5,24 @@
 
 pub mod advisory;
 pub mod authority;
+mod change_lock;
 pub mod conflict;
 mod constraints;
 mod descriptors;
+pub mod exemption;
 pub mod explain;
 pub mod fill;
+mod history;
 pub mod large_objects;
 pub mod loads;
-mod monitoring;
+pub mod monitoring;
+mod names;
 pub mod nested;
 mod plan_cache;
 mod plan_writes;
 mod redact;
+mod requirements;
+pub mod restricted;
 pub mod routines;
 mod row_security;
 pub mod schema_change;
@@ -27,6 +33,8 @@ pub mod statistics;
 mod table_locks;
 pub mod transaction;
 mod triggers;
+mod unattended;
+pub mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -44,8 +52,7 @@ use sql_exec::access::Access;
 use sql_exec::bulk::Load;
 use sql_exec::changes::ChangeLog;
 use sql_exec::sink::ResultSink;
-use sql_exec::{ExecContext, Execution, OrSql, Row};
-use sql_functions as func;
+use sql_exec::{Authorized, ExecContext, Execution, OrSql, Row};
 use sql_parse as parse;
 use sql_parse::{Name, Query, Statement};
 use sql_plan::{Expr, Node, Plan, node};
@@ -70,9 +77,13 @@ use crate::notify::{Listening, NotifyActions};
 use crate::sinks::{Collected, Named, append_current_names};
 use advisory::{SessionAdvisory, StatementAdvisory};
 use authority::{CurrentRole, SessionIdentity};
-use plan_writes::{inserted, verb, writes_itself};
+use exemption::{Exemption, exempt};
+use history::readable_states;
+use names::has_names;
+pub use names::{quote, quoted, undefined};
+use plan_writes::{inserted, verb, writes_itself, written_tables};
 use routines::{Depth, StatementRoutines};
-use sequences::{SessionSequences, StatementSequences, all_states};
+use sequences::{SessionSequences, StatementSequences};
 use transaction::{OpenTxn, Outer};
 
 /// Lower IDs belong to system objects.
@@ -160,6 +171,14 @@ impl SessionState for SessionView<'_> {
         Some(self.session.engine.started)
     }
 
+    fn row_aliases(&self) -> Option<sql_values::types::tid::aliases::RowAliases> {
+        Some(self.session.engine.row_aliases.of_role(self.session.identity.connected.role()))
+    }
+
+    fn has_row_digests(&self) -> bool {
+        self.session.engine.env.version.is_active(txn::version::Gate::NewerSql)
+    }
+
     fn generator(&self) -> Option<&Generator> {
         Some(self.session.generator)
     }
@@ -210,8 +229,8 @@ pub struct StatementContext<'a> {
     pub arguments: Option<Arc<Arguments>>,
     /// The enclosing function calls.
     pub(crate) calls: Depth,
-    /// Set by `row_security::unrestricted`.
-    pub(crate) is_internal: bool,
+    /// Set by [`exempt`]. Derived contexts do not inherit it.
+    pub(crate) exemption: Exemption,
 }
 
 impl<'a> StatementContext<'a> {
@@ -229,7 +248,7 @@ impl<'a> StatementContext<'a> {
             current_role,
             arguments: None,
             calls: Depth::default(),
-            is_internal: false,
+            exemption: Exemption::None,
         }
     }
 
@@ -247,7 +266,7 @@ impl<'a> StatementContext<'a> {
             current_role: self.current_role.clone(),
             arguments: None,
             calls: self.calls,
-            is_internal: false,
+            exemption: Exemption::None,
         }
     }
 
@@ -260,6 +279,7 @@ impl<'a> StatementContext<'a> {
     }
 
     /// The plan of a query, from the cache if its tables are still the same.
+    #[txn::boxed]
     pub async fn plan(
         &mut self,
         query: &Query,
@@ -275,6 +295,7 @@ impl<'a> StatementContext<'a> {
 
     /// Returns the plan and whether table versions alone decide its reuse: it is cacheable and
     /// needs no other catalog data.
+    #[txn::boxed]
     pub async fn plan_shaped(
         &mut self,
         query: &Query,
@@ -287,7 +308,8 @@ impl<'a> StatementContext<'a> {
             (Shape::Plain, Some(what)) => Shape::Without(what),
             (shape, _) => shape,
         };
-        let key = plan_cache::key(self, text, parameters, shape.clone());
+        let mut key = plan_cache::key(self, text, parameters, shape.clone());
+        key.is_bound = !query.source_map.is_written;
         let names_objects = has_names(text);
         if let Some(plan) = plan_cache::find(self, &key).await? {
             let shows_names = self.load_names(&plan, names_objects).await?;
@@ -344,6 +366,7 @@ impl<'a> StatementContext<'a> {
     }
 
     /// Acquires the tables of a plan, and says whether they are as the plan assumes (P1).
+    #[txn::boxed]
     pub async fn is_current(&mut self, plan: &Plan) -> SqlResult<bool> {
         for (schema, name) in &plan.absent_names {
             if Box::pin(self.open.catalog.table(&mut self.open.txn, schema, name)).await?.is_some()
@@ -351,12 +374,13 @@ impl<'a> StatementContext<'a> {
                 return Ok(false);
             }
         }
+        let written = written_tables(plan);
         for (id, version) in &plan.tables {
             if id.0 < FIRST_USER_ID {
                 continue;
             }
             let OpenTxn { txn, catalog, .. } = &mut *self.open;
-            let table = match plan.writes {
+            let table = match written.contains(id) {
                 true => catalog.table_for_writes(txn, *id).await?,
                 false => catalog.table_by_id(txn, *id).await?,
             };
@@ -413,17 +437,15 @@ impl<'a> StatementContext<'a> {
         }
     }
 
-    /// Binds a condition over the columns of a table, whose descriptor need not be written.
+    /// Binds a stored condition over the columns of a table, whose descriptor need not be written.
+    #[txn::boxed]
     pub async fn bind_condition(
         &mut self,
         text: &str,
         table: &Arc<TableDescriptor>,
     ) -> SqlResult<Expr> {
         let expression = parse::parse_expression(text)?;
-        let bind = |environment: &Environment<'_>| {
-            bind::bind_expression(&expression, Some(table), SqlType::Bool, environment)
-        };
-        self.bind_with(&[], bind).await
+        self.bind_with(&[], |environment| bind::bind_check(&expression, table, environment)).await
     }
 
     /// Runs a binding closure, loading the descriptors that it needs.
@@ -447,7 +469,7 @@ impl<'a> StatementContext<'a> {
             Box::pin(descriptors::load(self, plan, params)).await?;
         }
         self.check_leases().await?;
-        let mut done = match self.execute_noting(params, plan, mode, false).await {
+        let mut done = match self.execute_noting(params, plan, mode).await {
             Err(error) => Err(Box::pin(self.redact(error)).await),
             done => done,
         };
@@ -471,25 +493,24 @@ impl<'a> StatementContext<'a> {
         }
     }
 
-    /// Runs a plan and queues its constraint checks. Internal plans (`is_ours`) skip privilege
-    /// checks, since referencing a table does not require SELECT.
+    /// Checks a plan's privileges, runs it and queues its constraint checks.
     async fn execute_noting(
         &mut self,
         params: &[Datum],
         plan: &Plan,
         mut mode: RunMode<'_>,
-        is_ours: bool,
     ) -> SqlResult<RunResult> {
-        let bound = match &mode {
-            _ if is_ours => self.current_role().await?.bound,
-            // Privileges were checked when the execution began.
-            RunMode::Fetch(execution, _) if execution.is_begun() => {
-                self.current_role().await?.bound
-            }
-            _ => self.check_needs(plan).await?,
+        let resumed = match &mode {
+            RunMode::Fetch(execution, _) => execution.resumed(plan),
+            _ => None,
+        };
+        let (authorized, bound) = match resumed {
+            Some(authorized) => (authorized, self.current_role().await?.bound),
+            None => requirements::authorize(self, plan).await?,
         };
         self.check_writable(plan, verb(plan))?;
         self.open.show_unwritten(plan)?;
+        self.open.catalog.note_access(&plan.tables);
         if !self.open.catalog.staged.loads.is_empty() {
             Box::pin(loads::before_plan(self, plan)).await?;
         }
@@ -497,7 +518,7 @@ impl<'a> StatementContext<'a> {
         let count = |key, access| engine.monitor.count_access(pid, engine.database, key, access);
         if self.session.temporary.is_none()
             && let RunMode::Run(sink) = &mut mode
-            && let Some(read) = exec::PointRead::of(plan, params)
+            && let Some(read) = exec::PointRead::of(authorized, params)
         {
             let key = read.access_key();
             let row = read.row(&mut self.open.txn, self.session.interrupt).await?;
@@ -515,7 +536,7 @@ impl<'a> StatementContext<'a> {
         let modes = self.open.modes();
         let open = &mut *self.open;
         let states = match plan.tables.iter().any(|(id, _)| *id == system::SEQUENCES) {
-            true => Box::pin(all_states(engine, &open.catalog, &mut open.txn)).await?,
+            true => Box::pin(readable_states(engine, open, bound.as_deref())).await?,
             false => BTreeMap::new(),
         };
         let analyses = match plan.looks_up >= CatalogPreload::Objects {
@@ -537,7 +558,7 @@ impl<'a> StatementContext<'a> {
             open.note_used(plan.tables.iter().map(|(id, _)| *id));
         }
         if plan.writes {
-            open.catalog.rely_on(&mut open.txn, &plan.tables).await?;
+            open.catalog.rely_on(&mut open.txn, &plan.tables, &written_tables(plan)).await?;
             open.note_temporary(plan.tables.iter().map(|(id, _)| *id));
         }
         let tables = SystemTables {
@@ -564,6 +585,7 @@ impl<'a> StatementContext<'a> {
             connection: self.session.connection_id,
             lock_timeout: open.patience(present.lock_timeout),
             depth: open.depth(),
+            waits: open.catalog.session_waits(),
         };
         let (past, depth) = (open.past().cloned(), open.depth());
         let outer = Outer {
@@ -634,7 +656,7 @@ impl<'a> StatementContext<'a> {
             may_repeat: open.alone && open.restarts == 0 && !is_copy,
         };
         let txn = &mut open.txn;
-        let done = run_as(mode, plan, txn, &context, &view).await;
+        let done = run_as(mode, authorized, txn, &context, &view).await;
         sequences.give_back().await;
         open.copy_clock = open.copy_clock.max(told.load(Ordering::Relaxed));
         if let Some(inner) = routines.end(&mut open.txn) {
@@ -643,6 +665,7 @@ impl<'a> StatementContext<'a> {
         let written = changes.take_counts(&count);
         if plan.writes && done.is_ok() {
             open.catalog.statistics.count(written);
+            open.constraints.triggers.queue_as = restricted::role_of(&self.session);
             open.constraints.take(changes);
         }
         done
@@ -672,6 +695,7 @@ impl<'a> StatementContext<'a> {
     }
 
     /// Runs a plan to its end. Returns how many rows were written or given.
+    #[txn::boxed]
     pub async fn run(
         &mut self,
         plan: &Plan,
@@ -693,6 +717,7 @@ impl<'a> StatementContext<'a> {
     }
 
     /// Checks a COPY batch's constraints early, unless later rows could affect the result.
+    #[txn::boxed]
     pub async fn settle_batch(&mut self, plan: &Plan) -> SqlResult<()> {
         let Node::Insert(node::Insert { table, .. }) = &plan.root else { return Ok(()) };
         if table.foreign_keys.iter().any(|key| key.target == table.id) {
@@ -703,6 +728,7 @@ impl<'a> StatementContext<'a> {
 
     /// Runs a single-row INSERT for each parameter list, as one statement. Errors carry the list's
     /// index.
+    #[txn::boxed]
     pub async fn run_each(
         &mut self,
         plan: &Plan,
@@ -721,6 +747,7 @@ impl<'a> StatementContext<'a> {
     }
 
     /// Fetches up to `max` rows, with object names appended. An empty result marks the end.
+    #[txn::boxed]
     pub async fn fetch_rows(
         &mut self,
         plan: &Plan,
@@ -734,35 +761,33 @@ impl<'a> StatementContext<'a> {
         }
     }
 
-    /// Runs an internal query and returns its rows.
+    /// Runs an internal query and returns its rows. It needs no privilege on the tables that it
+    /// names, so its text must have no subquery of a user. Its calls are checked as usual.
+    #[txn::boxed]
     pub async fn query(&mut self, text: &str) -> SqlResult<Vec<Row>> {
+        let mut cx = exempt(self, Exemption::NamedTables);
         // One-off queries are not cached.
-        let plan = self.own_plan(text).await?;
-        let mut rows = Collected::default();
-        self.run(&plan, &[], &mut rows).await?;
+        let (plan, mut rows) = (cx.bind(&own_query(text)?, &[]).await?, Collected::default());
+        cx.run(&plan, &[], &mut rows).await?;
         Ok(rows.0)
     }
 
-    /// Plans an internal query without privilege requirements.
-    async fn own_plan(&mut self, text: &str) -> SqlResult<Arc<Plan>> {
-        let mut plan = row_security::unrestricted(self).bind(&own_query(text)?, &[]).await?;
-        plan.required_privileges.clear();
-        Ok(Arc::new(plan))
-    }
-
     /// Binds an internal query only to report errors.
+    #[txn::boxed]
     pub async fn bind_only(&mut self, text: &str) -> SqlResult<()> {
         self.bind_text(text).await.map(|_| ())
     }
 
     /// Binds an internal query.
+    #[txn::boxed]
     pub async fn bind_text(&mut self, text: &str) -> SqlResult<Plan> {
         // Positions in generated SQL mean nothing to the user.
-        let bound = row_security::unrestricted(self).bind(&own_query(text)?, &[]).await;
+        let bound = exempt(self, Exemption::NamedTables).bind(&own_query(text)?, &[]).await;
         bound.map_err(|error| SqlError { position: None, ..error })
     }
 
     /// The value of an expression that reads no row.
+    #[txn::boxed]
     pub async fn value_of(&mut self, expr: Expr, ty: SqlType) -> SqlResult<Datum> {
         let mut row = self.row_of(vec![expr], vec![ty]).await?;
         row.pop().ok_or_else(|| SqlError::internal("an expression without a value"))
@@ -779,6 +804,7 @@ impl<'a> StatementContext<'a> {
     }
 
     /// The values of EXECUTE's arguments.
+    #[txn::boxed]
     pub async fn values_of(
         &mut self,
         arguments: &[parse::Expression],
@@ -787,20 +813,14 @@ impl<'a> StatementContext<'a> {
         if arguments.is_empty() {
             return Ok(Vec::new());
         }
-        let absent = BTreeSet::new();
-        let view = self.view(&absent);
-        let environment = Environment {
-            catalog: &view,
-            functions: func::registry(),
-            parameters: &[],
-            arguments: None,
-            keeps_calls: false,
-        };
-        let exprs = bind::bind_arguments(arguments, types, &environment)?;
+        let bind =
+            |environment: &Environment<'_>| bind::bind_arguments(arguments, types, environment);
+        let exprs = self.bind_with(&[], bind).await?;
         self.row_of(exprs, types.to_vec()).await
     }
 
     /// Resolves a name to a user or system relation.
+    #[txn::boxed]
     pub async fn find_table(&mut self, name: &Name) -> SqlResult<Option<Arc<TableDescriptor>>> {
         name.within(self.session.database)?;
         let schemas = self.schemas_for(name).await?;
@@ -821,6 +841,7 @@ impl<'a> StatementContext<'a> {
     }
 
     /// Resolves a name to a non-system object.
+    #[txn::boxed]
     pub async fn find_object(&mut self, name: &Name) -> SqlResult<Option<Object>> {
         let schemas = self.schemas_for(name).await?;
         for schema in schemas.iter().filter(|schema| !system::is_virtual_schema(schema)) {
@@ -834,6 +855,7 @@ impl<'a> StatementContext<'a> {
 
     /// Resolves a stored table. Fails with 42P01 if missing, 42809 for other kinds or 42501 for a
     /// system table.
+    #[txn::boxed]
     pub async fn stored_table(&mut self, name: &Name) -> SqlResult<Arc<TableDescriptor>> {
         let Some(table) = self.find_table(name).await? else {
             return Err(match self.find_object(name).await? {
@@ -856,13 +878,13 @@ impl<'a> StatementContext<'a> {
     }
 
     /// Acquires a table's schema lock for a change and checks ownership.
+    #[txn::boxed]
     pub async fn begin_change(&mut self, id: TableId) -> SqlResult<Arc<TableDescriptor>> {
-        let table = self.follow_change(id).await?;
-        self.check_owns(&table)?;
-        Ok(table)
+        self.begin_checked_change(id, Self::check_owns).await
     }
 
     /// Acquires the schema lock for a dependent change, without checking ownership.
+    #[txn::boxed]
     pub async fn follow_change(&mut self, id: TableId) -> SqlResult<Arc<TableDescriptor>> {
         if self.open.constraints.triggers.are_of(id) {
             let table = self.open.catalog.known_by_id(id);
@@ -898,25 +920,18 @@ fn identity<'a>(
 /// Parses an internal query.
 fn own_query(text: &str) -> SqlResult<Query> {
     match parse::parse(text)?.pop() {
-        Some(parse::Parsed { statement: Statement::Query(query), .. }) => Ok(*query),
+        Some(parse::Parsed { statement: Statement::Query(mut query), .. }) => {
+            query.mark_bound();
+            Ok(*query)
+        }
         _ => Err(SqlError::internal("one query was expected")),
     }
-}
-
-/// Returns a table's quoted, qualified name.
-pub fn quoted(table: &TableDescriptor) -> String {
-    format!("{}.{}", quote(&table.schema), quote(&table.name))
-}
-
-/// Quotes an identifier.
-pub fn quote(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// Runs a plan in one of the modes.
 async fn run_as(
     mode: RunMode<'_>,
-    plan: &Plan,
+    plan: Authorized<'_>,
     txn: &mut Txn,
     context: &ExecContext<'_>,
     view: &StatementCatalog<'_>,
@@ -928,8 +943,8 @@ async fn run_as(
             missing.extend((!is_complete).then_some(Missing::Whole));
             Ok(RunResult::Count(0))
         }
-        RunMode::Run(sink) if plan.columns.iter().any(|column| column.ty.holds_names()) => {
-            let mut named = Named { sink, plan, context };
+        RunMode::Run(sink) if plan.columns.iter().any(|column| column.ty.may_show_names()) => {
+            let mut named = Named { sink, plan: &plan, context };
             Ok(RunResult::Count(exec::run(plan, txn, context, &mut named).await?))
         }
         RunMode::Run(sink) => Ok(RunResult::Count(exec::run(plan, txn, context, sink).await?)),
@@ -955,32 +970,10 @@ async fn run_as(
     }
 }
 
-/// Returns the undefined table error (42P01).
-pub fn undefined(name: &Name) -> SqlError {
-    let qualified = match &name.schema {
-        Some(schema) => format!("{schema}.{}", name.name),
-        None => name.name.clone(),
-    };
-    let text = format!("relation \"{qualified}\" does not exist");
-    let error = SqlError::new(SqlState::UNDEFINED_TABLE, text);
-    match name.position {
-        Some(position) => error.at(position),
-        None => error,
-    }
-}
-
 /// Returns a strictly increasing time in microseconds, so that row IDs ascend.
 fn later(told: &AtomicI64, now: i64) -> i64 {
     let next = |before: i64| now.max(before.saturating_add(1));
     let before =
         told.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |before| Some(next(before)));
     before.map_or(now, next)
-}
-
-/// Returns whether `text` mentions an OID alias type, whose values may be displayed as names.
-fn has_names(text: &str) -> bool {
-    let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-    let mut words =
-        words.filter(|word| word.get(..3).is_some_and(|three| three.eq_ignore_ascii_case("reg")));
-    words.any(|word| SqlType::from_name(&word.to_ascii_lowercase()).is_some_and(SqlType::is_named))
 }

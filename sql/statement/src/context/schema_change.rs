@@ -40,8 +40,6 @@ pub fn applies_to(statement: &Parsed) -> bool {
                 Control::LockTable(_)
                     | Control::Analyze(_)
                     | Control::Vacuum(_)
-                    | Control::Reindex(_)
-                    | Control::Cluster(_)
                     | Control::Discard(Discard::Temp)
             )
     )
@@ -73,9 +71,6 @@ pub(super) async fn run(
     statement: &Parsed,
     parameters: (&[SqlType], &[Datum]),
 ) -> SqlResult<u64> {
-    if statement.as_of.is_some() {
-        return Err(SqlError::unsupported("AS OF SYSTEM TIME in a function"));
-    }
     let changed = cx.open.assignments.current()?;
     if let Statement::Ddl(change) = &statement.statement
         && (change.makes_temporary()
@@ -163,6 +158,7 @@ async fn active_tables(cx: &mut StatementContext<'_>) -> SqlResult<Vec<Arc<Table
 }
 
 /// Fails with 55006 if a calling statement uses a table whose rows `command` is about to replace.
+#[txn::boxed]
 pub async fn check_unused(
     cx: &mut StatementContext<'_>,
     command: &str,
@@ -184,7 +180,7 @@ async fn run_beside(
     let session = cx.session;
     let (count, notices) = session.ddl.run(cx, statement, parameters).await?;
     for notice in notices.into_iter().filter(|notice| session.settings.wants(notice)) {
-        session.advisory.say(notice);
+        session.advisory.raise(notice)?;
     }
     for old in active {
         if !cx.open.catalog.is_changed(old.id) {

@@ -217,6 +217,7 @@ async fn return_reserve(db: &Db, queues: &SequenceQueues, reserves: &Reserves, r
 }
 
 /// Returns all values that this node reserved ahead, before an event that would make them a gap.
+#[txn::boxed]
 pub async fn return_reserves(engine: &SqlEngine) {
     let (queues, reserves) = (&engine.sequence_queues, &engine.sequence_reserves);
     let returns = reserves.all_pending().into_iter().map(|(database, id)| {
@@ -372,10 +373,14 @@ impl<'a> StatementSequences<'a> {
             }
         };
         let Some(id) = id else { return Ok(()) };
-        let table = match self.catalog.known_by_id(id) {
+        let mut table = match self.catalog.known_by_id(id) {
             Some(table) => table.clone(),
             None => Arc::new(self.read(txn, id).await?.0),
         };
+        // A sequence has no history, so its current privileges apply.
+        if self.catalog.may_be_outdated(txn, id) {
+            table = self.catalog.committed_descriptor(id).await?.unwrap_or(table);
+        }
         // The table's privileges cover its identity sequences.
         let owner = table.sequence().and_then(|sequence| sequence.owner);
         let is_part = matches!(request, SequenceRequest::Next(_))

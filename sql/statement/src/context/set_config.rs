@@ -37,13 +37,13 @@ async fn has_schema(cx: &mut StatementContext<'_>, role: &str) -> SqlResult<bool
     if let Some(exists) = known {
         return Ok(exists);
     }
-    let exists =
-        Box::pin(schema_exists(&cx.session.engine.db, cx.session.engine.database, role)).await?;
+    let exists = schema_exists(&cx.session.engine.db, cx.session.engine.database, role).await?;
     cx.open.call_state.lock().user_schemas.insert(role.to_owned(), exists);
     Ok(exists)
 }
 
 /// Fails with 42501 if only superusers may change the setting and the current role is not one.
+#[txn::boxed]
 pub async fn check_may_set(cx: &mut StatementContext<'_>, name: &str) -> SqlResult<()> {
     if is_for_superusers(name) && cx.current_role().await?.bound.is_some() {
         return Err(denied(format!("permission denied to set parameter \"{name}\"")));

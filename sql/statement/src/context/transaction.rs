@@ -18,7 +18,7 @@ use sql_parse::{AsOf, IsolationLevel};
 use sql_plan::Plan;
 use sql_schema::jobs::JobKey;
 use sql_schema::statistics::TxnStatistics;
-use sql_schema::store::TxnCatalog;
+use sql_schema::store::{LockMark, RoleChanges, SchemaLocks, TxnCatalog};
 use sql_system::settings::{Assignment, Assignments, Modes, Saved};
 use sql_system::tables::SessionObjects;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -75,6 +75,8 @@ const STABLE_AFTER_RESTARTS: u32 = 3;
 struct Mark {
     name: String,
     savepoint: Savepoint,
+    locks: LockMark,
+    roles: RoleChanges,
     statistics: TxnStatistics,
     constraints: Constraints,
     read_only: bool,
@@ -144,8 +146,8 @@ pub struct OpenTxn {
     /// The tables that the calling statements are reading or writing.
     pub(crate) active_tables: Vec<TableId>,
     savepoints: Vec<Mark>,
-    /// At READ COMMITTED, the savepoint and notification count at statement start.
-    mark: Option<(Savepoint, usize)>,
+    /// At READ COMMITTED, the savepoint, notification count and role changes at statement start.
+    mark: Option<(Savepoint, usize, RoleChanges)>,
     past: Option<HistoricalRead>,
     ending: bool,
     committing: bool,
@@ -356,6 +358,7 @@ impl OpenTxn {
     }
 
     /// Takes a new statement snapshot at READ COMMITTED (T5).
+    #[txn::boxed]
     pub async fn begin_statement(&mut self) -> SqlResult<()> {
         if !self.is_read_committed() {
             return Ok(());
@@ -366,7 +369,8 @@ impl OpenTxn {
         // A multi-statement transaction needs locks that survive a leaseholder change.
         self.txn.replicate_locks(true);
         self.call_state.lock().large_objects.begin_statement();
-        self.mark = Some((self.txn.savepoint().or_sql()?, self.notes.len()));
+        self.mark =
+            Some((self.txn.savepoint().or_sql()?, self.notes.len(), self.catalog.role_changes()));
         Ok(())
     }
 
@@ -380,7 +384,7 @@ impl OpenTxn {
     /// Ends a successful statement.
     pub fn end_statement(&mut self) {
         self.txn.set_restartable(false);
-        if let Some((mark, _)) = self.mark.take() {
+        if let Some((mark, ..)) = self.mark.take() {
             // A transaction that has ended has no savepoints.
             drop(self.txn.release(mark));
         }
@@ -392,8 +396,10 @@ impl OpenTxn {
     }
 
     /// Rolls back to the statement's start, keeping its locks.
+    #[txn::boxed]
     pub async fn repeat_statement(&mut self) -> SqlResult<()> {
-        let Some((mark, notes)) = self.mark else { return Ok(()) };
+        let Some((mark, notes, roles)) = self.mark.clone() else { return Ok(()) };
+        self.catalog.restore_role_changes(roles);
         self.catalog.forget_read();
         self.assignments.replace(Vec::new());
         self.call_state.lock().cursors.rewind();
@@ -411,6 +417,7 @@ impl OpenTxn {
     }
 
     /// Commits and returns the timestamp. The transaction ends even on failure.
+    #[txn::boxed]
     pub async fn commit(&mut self) -> SqlResult<Timestamp> {
         self.ending = true;
         self.catalog.bind_commit(&mut self.txn).await?;
@@ -421,6 +428,10 @@ impl OpenTxn {
                 reason: "the outcome is unknown".into(),
                 cause: Box::default(),
             });
+        }
+        if let (Ok(_), Some(wait)) = (&result, self.catalog.overload_wait()) {
+            // The commit still counts as in flight, so a cancellation cannot report a failure.
+            wait.await;
         }
         self.committing = false;
         if result != Err(TxnError::Ambiguous) {
@@ -461,6 +472,8 @@ impl OpenTxn {
             large_objects,
             name: name.to_owned(),
             savepoint: self.txn.savepoint().or_sql()?,
+            locks: self.catalog.mark_locks(),
+            roles: self.catalog.role_changes(),
             statistics: self.catalog.statistics.clone(),
             constraints: self.constraints.clone(),
             read_only: self.read_only,
@@ -496,10 +509,13 @@ impl OpenTxn {
     }
 
     /// Rolls back to a savepoint, keeping it and releasing later locks. Returns its index.
+    #[txn::boxed]
     pub async fn rollback_to(&mut self, name: &str) -> SqlResult<usize> {
         let at = self.position(name)?;
         self.txn.rollback_to(self.savepoints[at].savepoint).or_sql()?;
         self.savepoints.truncate(at + 1);
+        self.catalog.release_leases(&mut self.txn, self.savepoints[at].locks);
+        self.catalog.restore_role_changes(self.savepoints[at].roles.clone());
         self.catalog.forget_read();
         self.catalog.statistics = self.savepoints[at].statistics.clone();
         self.constraints = self.savepoints[at].constraints.clone();
@@ -518,13 +534,26 @@ impl OpenTxn {
         self.savepoints.last().map(|mark| &*mark.settings)
     }
 
+    /// If `error` is a denial, releases the schema locks taken since the last savepoint, to which
+    /// the transaction has been rolled back.
+    pub fn release_denied(&mut self, error: &SqlError, schema_locks: &mut SchemaLocks) {
+        if let (SqlState::INSUFFICIENT_PRIVILEGE, Some(last)) =
+            (error.state, self.savepoints.last())
+        {
+            self.catalog.release_schema_locks(schema_locks, last.locks);
+        }
+    }
+
     /// After an error, rolls back to the last savepoint at once, so that others need not wait for
     /// the client, as in PostgreSQL. Without a savepoint, rolls back fully and returns true.
     pub fn give_back(&mut self) -> bool {
         self.active_tables.clear();
         match self.savepoints.last() {
             // This fails only if the transaction was aborted, which released everything.
-            Some(last) => drop(self.txn.rollback_to(last.savepoint)),
+            Some(last) => {
+                drop(self.txn.rollback_to(last.savepoint));
+                self.catalog.release_leases(&mut self.txn, last.locks);
+            }
             None => {
                 self.txn.rollback();
                 self.catalog.give_back();

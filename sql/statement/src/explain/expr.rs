@@ -220,6 +220,7 @@ impl<'p> ExprPrinter<'p> {
                 };
                 format!("({}).{field}", self.expr(record, row))
             }
+            Expr::Guarded(input, _) => self.expr(input, row),
             Expr::Elements(array) => format!("VARIADIC {}", self.expr(array, row)),
             Expr::Subquery { kind, plan, .. } => {
                 let name = self.subplan(plan, row);
@@ -227,6 +228,10 @@ impl<'p> ExprPrinter<'p> {
                     SubqueryKind::Scalar | SubqueryKind::Shared(_) => format!("({name})"),
                     SubqueryKind::Exists => format!("EXISTS({name})"),
                     SubqueryKind::Array => format!("ARRAY({name})"),
+                    SubqueryKind::Hashed { keys, .. } => {
+                        let keys: Vec<_> = keys.iter().map(|key| self.expr(key, row)).collect();
+                        format!("(({}) IN (hashed {name}))", keys.join(", "))
+                    }
                     SubqueryKind::In { input, .. } => {
                         format!("({} IN ({name}))", self.expr(input, row))
                     }

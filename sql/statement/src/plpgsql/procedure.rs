@@ -18,7 +18,7 @@ use sql_planner::bind::Arguments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
-use super::{Flow, Interpreter, Variable, validate};
+use super::{Flow, Interpreter, Variable};
 use crate::call_state::Location;
 use crate::context::nested::Outcome;
 use crate::context::{StatementContext, set_config};
@@ -139,6 +139,7 @@ fn one_row(exprs: Vec<Expr>) -> Node {
 
 /// Starts a CALL. Returns none if the procedure cannot end the transaction, in which case the
 /// caller runs the plan.
+#[txn::boxed]
 pub async fn start_call(
     cx: &mut StatementContext<'_>,
     plan: &Arc<Plan>,
@@ -170,12 +171,15 @@ pub async fn start_call(
 }
 
 /// Starts a DO block.
+#[txn::boxed]
 pub async fn start_block(cx: &mut StatementContext<'_>, text: &str) -> SqlResult<Progress> {
-    let source = Source { block: Arc::new(validate(text, None)?), call: None };
-    Box::pin(run(Interpreter::for_block(cx)?, source)).await
+    crate::context::usage::check_language(cx, "plpgsql").await?;
+    let (interpreter, block) = Interpreter::for_block(cx, text)?;
+    Box::pin(run(interpreter, Source { block: Arc::new(block), call: None })).await
 }
 
 /// Continues a call in a new transaction.
+#[txn::boxed]
 pub async fn resume(cx: &mut StatementContext<'_>, from: &Checkpoint) -> SqlResult<Progress> {
     let interpreter = Interpreter {
         resuming: from.path.clone(),

@@ -183,3 +183,16 @@ async fn a_commit_follows_its_last_writing_request() {
         assert!(if moves { committed >= sent } else { committed == began }, "{before_write}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_will_pass_a_writer_is_in_no_deadlock_with_it() {
+    let db = db(&LocalCluster::new());
+    let mut writer = writer(&db, "a", Isolation::ReadCommitted).await;
+    let mut holder = reader(&db);
+    holder.get_for_update("b".into()).await.unwrap();
+    let waiting = tokio::spawn(async move { writer.get_for_update("b".into()).await });
+    pause(1).await;
+    assert_eq!(read(&mut holder, "a").await, Ok(1));
+    holder.rollback();
+    assert_eq!(waiting.await.unwrap(), Ok(None));
+}
