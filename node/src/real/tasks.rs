@@ -11,7 +11,8 @@
 //! requests and health checks keep working. A session and its requests share a runtime: a local
 //! point read needs no thread switch, and a remote one needs none before the socket.
 
-use std::io;
+use std::sync::mpsc::{self, SendError};
+use std::{io, thread};
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
@@ -69,9 +70,51 @@ impl WorkRuntime {
 
 impl Drop for WorkRuntime {
     fn drop(&mut self) {
-        // To wait for its threads would block one of another runtime, which tokio refuses.
-        if let Some(runtime) = self.0.take() {
+        // Joining its threads here would block a thread of another runtime, which tokio refuses.
+        // `shutdown_background` detaches them while they exit, and glibc's `pthread_detach` can then
+        // read a stack that was just unmapped (glibc bug 19951). So a helper thread joins them.
+        let Some(runtime) = self.0.take() else { return };
+        let (sender, receiver) = mpsc::channel::<Runtime>();
+        let helper = thread::Builder::new().name("work-stop".into());
+        // The helper cannot exit before it has the runtime, so detaching it now is safe.
+        drop(helper.spawn(move || drop(receiver.recv())));
+        if let Err(SendError(runtime)) = sender.send(runtime) {
+            // The system has no thread to spare.
             runtime.shutdown_background();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    /// Reports the name of the thread that drops it.
+    struct Witness(mpsc::Sender<Option<String>>);
+
+    impl Drop for Witness {
+        fn drop(&mut self) {
+            self.0.send(thread::current().name().map(str::to_owned)).unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn dropping_the_work_runtime_waits_for_no_busy_thread_and_ends_its_tasks() {
+        let work = WorkRuntime::start().unwrap();
+        let (started, has_started) = mpsc::channel();
+        let (release, released) = mpsc::channel::<()>();
+        let (witness, dropped) = mpsc::channel();
+        work.handle().unwrap().spawn(async move {
+            let _witness = Witness(witness);
+            started.send(()).unwrap();
+            released.recv().unwrap();
+            std::future::pending::<()>().await;
+        });
+        has_started.recv().unwrap();
+        drop(work);
+        release.send(()).unwrap();
+        assert_eq!(dropped.recv_timeout(Duration::from_secs(60)), Ok(Some("work".into())));
     }
 }
