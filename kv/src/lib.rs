@@ -57,6 +57,4 @@ pub mod report;
 pub mod router;
 pub mod service;
 
-/// Makes an `async fn` return a boxed future. An ordinary `async fn` is compiled again, with all
-/// that it awaits, in each crate that awaits it. Put this on large functions that other crates call.
-pub use async_recursion::async_recursion as boxed;
+pub use boxed::boxed;
