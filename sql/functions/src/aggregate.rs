@@ -422,6 +422,30 @@ fn max_padded() -> Box<dyn Accumulator> {
     MinMax::boxed(true, true)
 }
 
+/// Keeps the first value that is not NULL.
+struct First(Datum);
+
+impl Accumulator for First {
+    fn add(&mut self, _: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
+        if let (Datum::Null, Some(value)) = (&self.0, args.first()) {
+            self.0 = value.clone();
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, _: &EvalContext<'_>) -> SqlResult<Datum> {
+        Ok(self.0.clone())
+    }
+
+    fn held(&self) -> usize {
+        sql_values::memory::heap_bytes(&self.0)
+    }
+
+    fn goes_on(&self) -> bool {
+        true
+    }
+}
+
 /// Folds the non-NULL values with a binary function.
 struct Fold {
     value: Option<Datum>,
@@ -695,6 +719,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
     aggregate(4190, "min", &[PG_LSN], PG_LSN, min),
     aggregate(5099, "max", &[XID8], XID8, max),
     aggregate(5100, "min", &[XID8], XID8, min),
+    aggregate(6291, "any_value", &[ANY_ELEMENT], ANY_ELEMENT, || Box::new(First(Datum::Null))),
+    aggregate(6395, "max", &[BYTEA], BYTEA, max),
+    aggregate(6396, "min", &[BYTEA], BYTEA, min),
     aggregate(6164, "bit_xor", &[INT2], INT2, bit_xor),
     aggregate(6165, "bit_xor", &[INT4], INT4, bit_xor),
     aggregate(6166, "bit_xor", &[INT8], INT8, bit_xor),

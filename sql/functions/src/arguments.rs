@@ -7,10 +7,12 @@ const PATH: &[&str] = &["target", "path", "vars", "silent"];
 
 /// Argument names, in order, of the functions that support named notation. PostgreSQL names the
 /// arguments of more functions, but those names are rarely used.
-static NAMES: [(&str, &[&str]); 25] = [
+static NAMES: [(&str, &[&str]); 29] = [
+    ("array_sort", &["array", "descending", "nulls_first"]),
     ("is_normalized", &["", ""]),
     ("json_populate_record", &["base", "from_json", "use_json_as_text"]),
     ("json_populate_recordset", &["base", "from_json", "use_json_as_text"]),
+    ("json_strip_nulls", &["target", "strip_in_arrays"]),
     ("jsonb_insert", &["jsonb_in", "path", "replacement", "insert_after"]),
     ("jsonb_path_exists", PATH),
     ("jsonb_path_exists_tz", PATH),
@@ -27,6 +29,7 @@ static NAMES: [(&str, &[&str]); 25] = [
         "jsonb_set_lax",
         &["jsonb_in", "path", "replacement", "create_if_missing", "null_value_treatment"],
     ),
+    ("jsonb_strip_nulls", &["target", "strip_in_arrays"]),
     ("make_date", &["year", "month", "day"]),
     ("make_interval", &["years", "months", "weeks", "days", "hours", "mins", "secs"]),
     ("make_time", &["hour", "min", "sec"]),
@@ -36,6 +39,7 @@ static NAMES: [(&str, &[&str]); 25] = [
     ("parse_ident", &["str", "strict"]),
     ("pg_stat_statements_reset", &["userid", "dbid", "queryid"]),
     ("pg_terminate_backend", &["pid", "timeout"]),
+    ("random_normal", &["mean", "stddev"]),
 ];
 
 /// The names of a function's arguments, if they are known.
@@ -55,6 +59,7 @@ pub(crate) fn defaults(function: &str) -> Option<Vec<(Datum, SqlType)>> {
             vec![any.clone(), any, (Datum::Int8(0), SqlType::Int8)]
         }
         "pg_terminate_backend" => vec![(Datum::Int8(0), SqlType::Int8)],
+        "random_normal" => [0.0, 1.0].map(|it| (Datum::Float8(it), SqlType::Float8)).to_vec(),
         "jsonb_set_lax" => vec![truth(true), (Datum::text("use_json_null"), SqlType::Text)],
         "make_interval" => {
             let mut defaults = vec![(Datum::Int4(0), SqlType::Int4); 6];

@@ -454,7 +454,7 @@ fn series_timestamp(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
 }
 
 fn series_timestamptz(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
-    let zone = ctx.zone();
+    let zone = super::datetime::zone_or_own(ctx, args, 3)?;
     series_of_times(args, Datum::TimestampTz, move |at, by| zone.add_interval(at, by))
 }
 
@@ -585,6 +585,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3218, "width_bucket", &[ANY_COMPATIBLE, ANY_COMPATIBLE_ARRAY], INT4, bucket),
     set(3259, "generate_series", &[NUMERIC, NUMERIC, NUMERIC], NUMERIC, series_numeric, &["generate_series"]),
     set(3260, "generate_series", &[NUMERIC, NUMERIC], NUMERIC, series_numeric, &["generate_series"]),
+    set(6274, "generate_series", &[TIMESTAMPTZ, TIMESTAMPTZ, INTERVAL, TEXT], TIMESTAMPTZ, series_timestamptz, &["generate_series"]),
     scalar(3277, "array_position", &[ANY_COMPATIBLE_ARRAY, ANY_COMPATIBLE], INT4, position).lenient(),
     scalar(3278, "array_position", &[ANY_COMPATIBLE_ARRAY, ANY_COMPATIBLE, INT4], INT4, position).lenient(),
     scalar(3279, "array_positions", &[ANY_COMPATIBLE_ARRAY, ANY_COMPATIBLE], INT4_ARRAY, positions).lenient(),

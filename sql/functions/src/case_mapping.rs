@@ -211,6 +211,26 @@ fn lower(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(lowered(text, rules)))
 }
 
+/// Only ICU collations have a folding that differs from lower case.
+fn casefold(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let (text, rules) = (text(args, 0)?, split_rules(args).1);
+    reserve_mapped(ctx, text, rules)?;
+    let lowered = match rules {
+        CaseRules::Database | CaseRules::Ascii => return Ok(Datum::text(lowered(text, rules))),
+        CaseRules::Turkic => lowered(text, rules),
+        _ => text.to_lowercase(),
+    };
+    let mut folded = String::with_capacity(lowered.len());
+    for letter in lowered.chars() {
+        // The way through upper case merges variants, such as `ß` with `ss`.
+        match letter {
+            'ı' => folded.push(letter),
+            _ => folded.extend(letter.to_uppercase().flat_map(char::to_lowercase)),
+        }
+    }
+    Ok(Datum::text(folded))
+}
+
 fn upper(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (text, rules) = (text(args, 0)?, split_rules(args).1);
     reserve_mapped(ctx, text, rules)?;
@@ -244,6 +264,7 @@ fn initcap(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Functions of case, by oid.
 pub(super) static FUNCTIONS: &[Function] = &[
+    scalar(6412, "casefold", &[TEXT], TEXT, casefold),
     scalar(870, "lower", &[TEXT], TEXT, lower),
     scalar(871, "upper", &[TEXT], TEXT, upper),
     scalar(872, "initcap", &[TEXT], TEXT, initcap),

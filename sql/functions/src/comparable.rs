@@ -15,7 +15,7 @@ use super::{Accumulator, EvalContext, Function, ParamType};
 /// Approximate upper bound on the ratio of sort key length to text length.
 const KEY_GROWTH: usize = 8;
 
-fn counted(ctx: &EvalContext<'_>, value: &Datum, pattern: &Datum) -> SqlResult<Datum> {
+pub(super) fn counted(ctx: &EvalContext<'_>, value: &Datum, pattern: &Datum) -> SqlResult<Datum> {
     ctx.reserve(heap_bytes(value).saturating_mul(KEY_GROWTH))?;
     comparable(value, pattern)
 }

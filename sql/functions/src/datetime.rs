@@ -132,7 +132,9 @@ fn timestamp_sub(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn timestamptz_add(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    ctx.zone().add_interval(micros(args, 0)?, interval(args, 1)?).map(Datum::TimestampTz)
+    zone_or_own(ctx, args, 2)?
+        .add_interval(micros(args, 0)?, interval(args, 1)?)
+        .map(Datum::TimestampTz)
 }
 
 fn interval_add_timestamptz(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -140,7 +142,9 @@ fn interval_add_timestamptz(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<
 }
 
 fn timestamptz_sub(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    ctx.zone().add_interval(micros(args, 0)?, negated(args, 1)?).map(Datum::TimestampTz)
+    zone_or_own(ctx, args, 2)?
+        .add_interval(micros(args, 0)?, negated(args, 1)?)
+        .map(Datum::TimestampTz)
 }
 
 fn timestamp_diff(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -349,6 +353,21 @@ pub(super) fn zone_named(name: &str) -> SqlResult<Zone> {
         found => found.or_else(|| Zone::of_nameless_rule(name)),
     };
     found.ok_or_else(|| unknown_zone(name))
+}
+
+/// Returns the zone that an optional argument names, or else the session's.
+pub(super) fn zone_or_own(ctx: &EvalContext<'_>, args: &[Datum], at: usize) -> SqlResult<Zone> {
+    args.get(at).and_then(optional_text).map_or_else(|| Ok(ctx.zone()), zone_named)
+}
+
+/// `at local`.
+fn at_local(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let value = args.first().cloned().unwrap_or(Datum::Null);
+    let (local, instant) = (SqlType::Timestamp(None), SqlType::TimestampTz(None));
+    match value {
+        Datum::Timestamp(_) => ctx.cast(value, local, instant, true),
+        _ => ctx.cast(value, instant, local, true),
+    }
 }
 
 fn unknown_zone(name: &str) -> SqlError {
@@ -637,6 +656,12 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2059, "age", &[TIMESTAMP], INTERVAL, age_today).stable(),
     scalar(2069, "timezone", &[TEXT, TIMESTAMP], TIMESTAMPTZ, from_zone),
     scalar(2070, "timezone", &[INTERVAL, TIMESTAMP], TIMESTAMPTZ, from_offset),
+    scalar(6221, "date_add", &[TIMESTAMPTZ, INTERVAL], TIMESTAMPTZ, timestamptz_add).stable(),
+    scalar(6222, "date_add", &[TIMESTAMPTZ, INTERVAL, TEXT], TIMESTAMPTZ, timestamptz_add),
+    scalar(6223, "date_subtract", &[TIMESTAMPTZ, INTERVAL], TIMESTAMPTZ, timestamptz_sub).stable(),
+    scalar(6273, "date_subtract", &[TIMESTAMPTZ, INTERVAL, TEXT], TIMESTAMPTZ, timestamptz_sub),
+    scalar(6334, "timezone", &[TIMESTAMPTZ], TIMESTAMP, at_local).stable(),
+    scalar(6335, "timezone", &[TIMESTAMP], TIMESTAMPTZ, at_local).stable(),
     scalar(2071, "date_pl_interval", &[DATE, INTERVAL], TIMESTAMP, date_add_interval),
     scalar(2072, "date_mi_interval", &[DATE, INTERVAL], TIMESTAMP, date_sub_interval),
     scalar(2711, "justify_interval", &[INTERVAL], INTERVAL, justify_interval),

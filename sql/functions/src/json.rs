@@ -10,7 +10,10 @@
 //! | `aggregate` | aggregates |
 //! | `record` | conversion to records and rows |
 //! | `datetime` | datetime items in paths |
+//! | `conversion` | item methods that change an item's type |
 //! | `path` | the SQL/JSON path language |
+//! | `query` | JSON_EXISTS, JSON_VALUE, JSON_QUERY and JSON_TABLE |
+//! | `standard` | the SQL/JSON constructors, their aggregates and IS JSON |
 
 mod text;
 
@@ -23,7 +26,12 @@ mod record;
 
 mod datetime;
 
+mod conversion;
+
 mod path;
+
+mod query;
+mod standard;
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::json::{Document, Json, Writer, text_of};
@@ -38,7 +46,9 @@ pub(super) static FUNCTIONS: &[&[Function]] = &[
     modify::FUNCTIONS,
     construct::FUNCTIONS,
     path::FUNCTIONS,
+    query::FUNCTIONS,
     record::FUNCTIONS,
+    standard::FUNCTIONS,
 ];
 
 /// The text of an argument that is a `json`.

@@ -22,6 +22,7 @@ mod trigonometry;
 
 mod aggregate;
 mod binary;
+mod checksum;
 mod comparable;
 mod encoding;
 mod extension;
@@ -34,8 +35,10 @@ mod ordered_set;
 mod overlap;
 mod random;
 mod size;
+mod special;
 mod statistics;
 mod unicode;
+mod uuid;
 mod variance;
 
 mod char_set;
@@ -63,6 +66,7 @@ mod datetime;
 mod window;
 
 mod array;
+mod array_order;
 mod text;
 
 mod names;
@@ -114,6 +118,7 @@ mod cast;
 mod citext;
 mod fuzzy_match;
 mod hstore;
+mod input_check;
 mod ltree;
 mod trigram;
 mod unaccent;

@@ -1,11 +1,11 @@
-//! `random` and `setseed`. A seed produces the same sequence as in PostgreSQL: xoroshiro128**
+//! `random`, `random_normal` and `setseed`. A seed produces the same sequence as in PostgreSQL: xoroshiro128**
 //! (Blackman and Vigna), initialized with SplitMix64. Identifiers and secrets never use this
 //! generator.
 
 use std::sync::PoisonError;
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::Datum;
+use sql_values::types::{Datum, Numeric};
 
 use super::signature::*;
 use super::{EvalContext, Function};
@@ -29,12 +29,93 @@ fn state_of(mut seed: u64) -> [u64; 2] {
     })
 }
 
-fn random(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+fn bits(ctx: &EvalContext<'_>) -> u64 {
     let seeded = ctx.session.generator().and_then(|generator| {
         generator.lock().unwrap_or_else(PoisonError::into_inner).as_mut().map(next)
     });
-    let bits = seeded.unwrap_or_else(ctx.random) >> (u64::BITS - BITS);
-    Ok(Datum::Float8(bits as f64 / (1u64 << BITS) as f64))
+    seeded.unwrap_or_else(ctx.random)
+}
+
+/// Returns a number that is at least 0 and less than 1.
+fn fraction(ctx: &EvalContext<'_>) -> f64 {
+    (bits(ctx) >> (u64::BITS - BITS)) as f64 / (1u64 << BITS) as f64
+}
+
+/// Returns a number from 0 to `most`, each equally likely.
+pub(super) fn up_to(ctx: &EvalContext<'_>, most: u64) -> SqlResult<u64> {
+    if most == 0 {
+        return Ok(0);
+    }
+    loop {
+        ctx.spend(1)?;
+        let value = bits(ctx) >> most.leading_zeros();
+        if value <= most {
+            return Ok(value);
+        }
+    }
+}
+
+fn random(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    Ok(Datum::Float8(fraction(ctx)))
+}
+
+/// The Box-Muller transform.
+fn normal(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let (radius, angle) = (1.0 - fraction(ctx), 1.0 - fraction(ctx));
+    let deviation = (-2.0 * radius.ln()).sqrt() * (std::f64::consts::TAU * angle).sin();
+    Ok(Datum::Float8(float(args, 1)? * deviation + float(args, 0)?))
+}
+
+fn bounds_in_wrong_order() -> SqlError {
+    let text = "lower bound must be less than or equal to upper bound";
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
+}
+
+fn integer_between(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let (least, most) = (int(args, 0)?, int(args, 1)?);
+    if least > most {
+        return Err(bounds_in_wrong_order());
+    }
+    let value = least.wrapping_add_unsigned(up_to(ctx, most.abs_diff(least))?);
+    Ok(match args[0] {
+        Datum::Int4(_) => Datum::Int4(value as i32),
+        _ => Datum::Int8(value),
+    })
+}
+
+/// The result has the larger scale of the two bounds.
+fn numeric_between(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let (least, most) = (numeric(args, 0)?, numeric(args, 1)?);
+    for (bound, side) in [(least, "lower"), (most, "upper")] {
+        if !bound.is_finite() {
+            let what = if bound.is_nan() { "NaN" } else { "infinity" };
+            let text = format!("{side} bound cannot be {what}");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+        }
+    }
+    if least.compare(most).is_gt() {
+        return Err(bounds_in_wrong_order());
+    }
+    let span = most.sub(least)?.to_string();
+    loop {
+        // Draw each digit, and begin again as soon as they exceed the span.
+        let (mut offset, mut is_below, mut is_first) = (String::new(), false, true);
+        for sign in span.chars() {
+            let Some(limit) = sign.to_digit(10).map(u64::from) else {
+                offset.push(sign);
+                continue;
+            };
+            let digit = up_to(ctx, if is_first { limit } else { 9 })?;
+            if digit > limit && !is_below {
+                break;
+            }
+            (is_below, is_first) = (is_below || digit < limit, is_first && limit == 0);
+            offset.push(char::from(b'0' + digit as u8));
+        }
+        if offset.len() == span.len() {
+            return least.add(&Numeric::parse(&offset)?).map(Datum::Numeric);
+        }
+    }
 }
 
 fn set_seed(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -56,4 +137,8 @@ fn set_seed(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1598, "random", &[], FLOAT8, random).volatile(),
     scalar(1599, "setseed", &[FLOAT8], VOID, set_seed).volatile(),
+    scalar(6212, "random_normal", &[FLOAT8, FLOAT8], FLOAT8, normal).volatile(),
+    scalar(6339, "random", &[INT4, INT4], INT4, integer_between).volatile(),
+    scalar(6340, "random", &[INT8, INT8], INT8, integer_between).volatile(),
+    scalar(6341, "random", &[NUMERIC, NUMERIC], NUMERIC, numeric_between).volatile(),
 ];

@@ -352,6 +352,26 @@ fn to_hex(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }))
 }
 
+fn to_bin(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    Ok(Datum::text(match args.first() {
+        Some(Datum::Int4(value)) => format!("{value:b}"),
+        _ => format!("{:b}", int(args, 0)?),
+    }))
+}
+
+fn to_oct(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    Ok(Datum::text(match args.first() {
+        Some(Datum::Int4(value)) => format!("{value:o}"),
+        _ => format!("{:o}", int(args, 0)?),
+    }))
+}
+
+fn reverse_bytes(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let value = bytes(args, 0)?;
+    ctx.reserve(value.len())?;
+    Ok(Datum::Bytea(value.iter().rev().copied().collect()))
+}
+
 fn md5(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let digest = match args.first() {
         Some(Datum::Bytea(bytes)) => Md5::digest(bytes),
@@ -617,5 +637,10 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3060, "left", &[TEXT, INT4], TEXT, left),
     scalar(3061, "right", &[TEXT, INT4], TEXT, right),
     scalar(3062, "reverse", &[TEXT], TEXT, reverse),
+    scalar(6330, "to_bin", &[INT4], TEXT, to_bin),
+    scalar(6331, "to_bin", &[INT8], TEXT, to_bin),
+    scalar(6332, "to_oct", &[INT4], TEXT, to_oct),
+    scalar(6333, "to_oct", &[INT8], TEXT, to_oct),
+    scalar(6382, "reverse", &[BYTEA], BYTEA, reverse_bytes),
     scalar(3696, "starts_with", &[TEXT, TEXT], BOOL, starts_with),
 ];

@@ -42,6 +42,10 @@ fn to_zone(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     in_zone(time(args, 1)?, zone_named(text(args, 0)?)?.offset_at(ctx.transaction_time))
 }
 
+fn at_local(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    in_zone(time(args, 0)?, ctx.zone().offset_at(ctx.transaction_time))
+}
+
 fn to_offset(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     in_zone(time(args, 1)?, zone_of_interval(args)?.offset_at(0))
 }
@@ -125,6 +129,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1750, "timetz_mi_interval", &[TIMETZ, INTERVAL], TIMETZ, subtract),
     scalar(2037, "timezone", &[TEXT, TIMETZ], TIMETZ, to_zone).stable(),
     scalar(2038, "timezone", &[INTERVAL, TIMETZ], TIMETZ, to_offset),
+    scalar(6336, "timezone", &[TIMETZ], TIMETZ, at_local).stable(),
     scalar(2046, "time", &[TIMETZ], TIME, to_time),
     scalar(2047, "timetz", &[TIME], TIMETZ, of_time).stable(),
     scalar(2547, "interval_pl_timetz", &[INTERVAL, TIMETZ], TIMETZ, add_to),

@@ -160,6 +160,7 @@ pub fn with_resolutions(
     let Some((tokens, _)) = read.pieces.pop() else { return Ok(text.to_owned()) };
     // Nodes of earlier releases read the definition during an upgrade.
     let needs_quotes = (0..tokens.len()).any(|at| keywords::is_hidden(&tokens, at))
+        && !crate::sql_json::is_among(&tokens)
         && !parses_with_all_keywords(text);
     // They also take the label `similar` for an operator.
     let is_similar = |at: usize| {
@@ -226,6 +227,10 @@ pub fn with_resolutions(
             }
             _ => match string_value(&tokens[at].token) {
                 Some(value) => (literal(value), at),
+                // Earlier releases read only plain decimal numbers.
+                None if let Token::Number(digits, false) = &tokens[at].token => {
+                    (digits.clone(), at)
+                }
                 None if needs_quotes && keywords::is_hidden(&tokens, at) || is_similar(at) => {
                     (format!("\"{}\"", name_of(tokens.get(at)).unwrap_or_default()), at)
                 }

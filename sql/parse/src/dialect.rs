@@ -1,5 +1,6 @@
 //! Wraps sqlparser's PostgreSQL dialect, replacing its operator parsing with PostgreSQL's rules.
 
+pub(crate) mod json_clauses;
 pub(crate) mod operators;
 pub(crate) mod subquery;
 

@@ -3,7 +3,10 @@
 //! sqlparser emits a token for every space, about a hundred times its size. Chunking lets the
 //! caller drop those tokens early. A split follows whitespace, a parenthesis, a comma or a
 //! semicolon outside quotes and comments, none of which can be part of a longer token. Literals
-//! with escapes are lexed separately by [`super::escapes`].
+//! with escapes are lexed separately by [`super::escapes`], and so are numbers with a base or an
+//! underscore.
+
+use sql_values::types::numeric::forms::leading_number;
 
 use super::escapes;
 
@@ -32,6 +35,11 @@ pub(crate) fn part(text: &str, from: usize) -> Part {
         let length = match (byte, rest.get(1)) {
             (b'\'', _) => quoted(rest, b'\''),
             (b'"', _) => quoted(rest, b'"'),
+            // The second dot in `1..2_000` begins no number.
+            (b'.', Some(b'.')) => 2,
+            (b'0'..=b'9' | b'.', _) if !was_in_word && leading_number(rest).is_some() => {
+                return Part { end: at, tokens };
+            }
             _ if !was_in_word && escapes::begins(rest) => return Part { end: at, tokens },
             (b'-', Some(b'-')) => {
                 rest.iter().position(|byte| matches!(byte, b'\n' | b'\r')).unwrap_or(rest.len())

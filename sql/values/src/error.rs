@@ -109,6 +109,14 @@ states! {
     UNTRANSLATABLE_CHARACTER = "22P05";
     /// A string that `.datetime()` cannot read.
     INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION = "22031";
+    /// An object has a key twice, although its keys must be unique.
+    DUPLICATE_JSON_OBJECT_KEY_VALUE = "22030";
+    /// A path yields several items where one is allowed.
+    MORE_THAN_ONE_SQL_JSON_ITEM = "22034";
+    /// A path yields no item.
+    NO_SQL_JSON_ITEM = "22035";
+    /// A path yields an array or object where a scalar is required.
+    SQL_JSON_SCALAR_REQUIRED = "2203F";
     /// A subscript that a JSON array does not have.
     INVALID_SQL_JSON_SUBSCRIPT = "22033";
     /// A JSON item is not numeric.

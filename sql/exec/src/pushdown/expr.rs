@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use sql_catalog::function::{Body, Function, Registry, Volatility};
 use sql_plan::Expr;
-use sql_values::types::{Form, SqlType};
+use sql_values::types::json::text_of;
+use sql_values::types::jsonpath::Conversion;
+use sql_values::types::{Datum, Form, SqlType, TypeId};
 
 use crate::eval::Evaluator;
 use crate::row::{decode_datum, encode_datum};
@@ -85,7 +87,14 @@ impl WireExpr {
     fn at_depth(expr: &Expr, evaluator: &Evaluator<'_>, depth: usize) -> Option<WireExpr> {
         let ty = WireType::of(expr.ty()).filter(|_| depth < MAX_DEPTH)?;
         if expr.slots().is_empty() {
-            let value = encode_datum(&evaluator.value(expr, &[]).ok()?).ok()?;
+            let value = evaluator.value(expr, &[]).ok()?;
+            // A node of an earlier release would accept the path, and then fail to parse it.
+            if let Datum::Packed(TypeId::Jsonpath, path) = &value
+                && Conversion::is_in(text_of(path))
+            {
+                return None;
+            }
+            let value = encode_datum(&value).ok()?;
             return Some(WireExpr { kind: Kind::Const.into(), ty, value, ..WireExpr::default() });
         }
         let oid = |function: &Function| {

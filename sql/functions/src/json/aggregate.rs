@@ -23,7 +23,10 @@ fn no_name() -> SqlError {
 }
 
 /// Runs `add` without charging its memory to the row, because the group accounts for it.
-fn counted<T>(ctx: &EvalContext<'_>, add: impl FnOnce() -> SqlResult<T>) -> SqlResult<T> {
+pub(super) fn counted<T>(
+    ctx: &EvalContext<'_>,
+    add: impl FnOnce() -> SqlResult<T>,
+) -> SqlResult<T> {
     let before = ctx.memory.scratch();
     let added = add();
     ctx.memory.set_scratch(before);
@@ -115,11 +118,11 @@ impl Accumulator for Value {
     }
 }
 
-fn text<const IS_OBJECT: bool>() -> Box<dyn Accumulator> {
+pub(super) fn text<const IS_OBJECT: bool>() -> Box<dyn Accumulator> {
     Box::new(Text { out: String::new(), is_object: IS_OBJECT })
 }
 
-fn value<const IS_OBJECT: bool>() -> Box<dyn Accumulator> {
+pub(super) fn value<const IS_OBJECT: bool>() -> Box<dyn Accumulator> {
     Box::new(Value { writer: None, is_object: IS_OBJECT })
 }
 

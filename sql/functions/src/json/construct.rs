@@ -187,7 +187,7 @@ pub(super) fn key(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<String> {
     }
 }
 
-fn json_build_array(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+pub(super) fn json_build_array(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     json(ctx, |out| {
         out.push('[');
         for (at, value) in args.iter().enumerate() {
@@ -199,7 +199,7 @@ fn json_build_array(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     })
 }
 
-fn jsonb_build_array(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+pub(super) fn jsonb_build_array(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     written(ctx, |writer| {
         writer.array();
         args.iter().try_for_each(|value| write_jsonb(ctx, value, writer))
@@ -215,7 +215,7 @@ fn pairs(args: &[Datum]) -> SqlResult<impl Iterator<Item = (usize, &[Datum; 2])>
     Ok(pairs.iter().enumerate())
 }
 
-fn json_build_object(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+pub(super) fn json_build_object(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let pairs = pairs(args).map_err(|error| {
         error.hint(
             "The arguments of json_build_object() must consist of alternating keys and values.",
@@ -238,7 +238,7 @@ fn json_build_object(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
     })
 }
 
-fn jsonb_build_object(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+pub(super) fn jsonb_build_object(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let pairs = pairs(args).map_err(|error| {
         error.hint(
             "The arguments of jsonb_build_object() must consist of alternating keys and values.",

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use sql_values::types::TextStyle;
-use sql_values::types::datetime::{self, DAY, SECOND, Zone};
+use sql_values::types::datetime::{self, DAY, MAX_TIME_DIGITS, SECOND, TimeTz, Zone};
 
 use super::*;
 use crate::from_char::{Parts, from_standard};
@@ -32,7 +32,7 @@ const TEMPLATES: [&str; 19] = [
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+pub(super) enum Kind {
     Date,
     Time,
     TimeTz,
@@ -69,11 +69,85 @@ impl DateTimeItem {
         if let Some(template) = template {
             return by_template(text, template);
         }
-        TEMPLATES.iter().find_map(|template| by_template(text, template).ok()).ok_or_else(|| {
+        let in_utc = text.strip_suffix('Z').map(|local| format!("{local}+00"));
+        let zoned = in_utc.as_deref().unwrap_or(text);
+        TEMPLATES.iter().find_map(|template| by_template(zoned, template).ok()).ok_or_else(|| {
             let text = format!("datetime format is not recognized: \"{text}\"");
             SqlError::new(SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, text)
                 .hint("Use a datetime template argument to specify the input data format.")
         })
+    }
+
+    /// Converts a finite SQL date or time.
+    pub(super) fn of(ctx: &EvalContext<'_>, value: &Datum) -> Option<DateTimeItem> {
+        let (kind, micros, east) = match *value {
+            Datum::Date(days) => {
+                let micros = datetime::check_timestamp(i128::from(days) * i128::from(DAY))?;
+                (Kind::Date, micros, 0)
+            }
+            Datum::Time(micros) => (Kind::Time, micros, 0),
+            Datum::Timestamp(at) | Datum::TimestampTz(at) if datetime::is_infinite(at) => {
+                return None;
+            }
+            Datum::Timestamp(micros) => (Kind::Timestamp, micros, 0),
+            Datum::TimestampTz(at) => {
+                let zone = ctx.zone();
+                (Kind::TimestampTz, zone.to_local(at).ok()?, zone.offset_at(at))
+            }
+            _ => TimeTz::of(value).map(|time| (Kind::TimeTz, time.micros, time.east))?,
+        };
+        Some(DateTimeItem { kind, micros, east })
+    }
+
+    /// Returns the SQL value.
+    pub(super) fn datum(self) -> Datum {
+        match self.kind {
+            Kind::Date => Datum::Date(self.micros.div_euclid(DAY) as i32),
+            Kind::Time => Datum::Time(self.micros),
+            Kind::TimeTz => TimeTz { micros: self.micros, east: self.east }.into(),
+            Kind::Timestamp => Datum::Timestamp(self.micros),
+            Kind::TimestampTz => Datum::TimestampTz(self.utc()),
+        }
+    }
+
+    /// Converts to another kind, or returns `None` if the value lacks the date or time for it.
+    /// Adding or dropping a zone is an error unless `with_zone` is set.
+    pub(super) fn converted(
+        self,
+        kind: Kind,
+        ctx: &EvalContext<'_>,
+        with_zone: bool,
+    ) -> SqlResult<Option<DateTimeItem>> {
+        use Kind::*;
+        let has_zone = |kind| matches!(kind, TimeTz | TimestampTz);
+        match (self.kind, kind) {
+            (from, to) if from == to => return Ok(Some(self)),
+            (Time | TimeTz, Date | Timestamp | TimestampTz)
+            | (Date, Time | TimeTz)
+            | (Timestamp, TimeTz) => return Ok(None),
+            (from, to) if has_zone(from) != has_zone(to) && !with_zone => {
+                return Err(needs_zone(from, to));
+            }
+            _ => {}
+        }
+        let zone = ctx.zone();
+        let (local, east) = match self.kind {
+            TimestampTz => (zone.to_local(self.utc())?, zone.offset_at(self.utc())),
+            Time | TimeTz => (self.micros, zone.offset_at(ctx.transaction_time)),
+            Date | Timestamp => (self.micros, zone.offset_for_local(self.micros)),
+        };
+        let micros = match kind {
+            Date => local.div_euclid(DAY) * DAY,
+            Time | TimeTz => local.rem_euclid(DAY),
+            Timestamp | TimestampTz => local,
+        };
+        Ok(Some(DateTimeItem { kind, micros, east: if has_zone(kind) { east } else { 0 } }))
+    }
+
+    /// Rounds the seconds to this many fractional digits.
+    pub(super) fn rounded(self, digits: i32) -> DateTimeItem {
+        let digits = u8::try_from(digits).unwrap_or(MAX_TIME_DIGITS).min(MAX_TIME_DIGITS);
+        DateTimeItem { micros: datetime::round_micros(self.micros, digits), ..self }
     }
 
     /// Returns the result of `.type()`.
@@ -136,10 +210,7 @@ impl DateTimeItem {
         }
         let (lacks, zoned) = if has_zone(self) { (other, self) } else { (self, other) };
         if !with_zone {
-            let (from, to) = (lacks.kind.name(), zoned.kind.name());
-            let text = format!("cannot convert value from {from} to {to} without time zone usage");
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
-                .hint("Use *_tz() function for time zone support."));
+            return Err(needs_zone(lacks.kind, zoned.kind));
         }
         let zone: Zone = ctx.zone();
         let east = match is_time(lacks) {
@@ -154,6 +225,13 @@ impl DateTimeItem {
     fn utc(self) -> i64 {
         self.micros - i64::from(self.east) * SECOND
     }
+}
+
+fn needs_zone(from: Kind, to: Kind) -> SqlError {
+    let (from, to) = (from.name(), to.name());
+    let text = format!("cannot convert value from {from} to {to} without time zone usage");
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+        .hint("Use *_tz() function for time zone support.")
 }
 
 fn by_template(text: &str, template: &str) -> SqlResult<DateTimeItem> {

@@ -384,11 +384,12 @@ fn json_strip_nulls(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let mut reader = Reader::decoding(text);
     let mut out = String::with_capacity(text.len());
     let mut key = None;
+    let in_arrays = args.len() > 1 && boolean(args, 1)?;
     let begins = |out: &str| out.is_empty() || out.ends_with(['[', '{', ':']);
     while let Some(event) = reader.next()? {
         let name = key.take();
         match &event {
-            Event::Null if name.is_some() => continue,
+            Event::Null if name.is_some() || in_arrays && reader.depth() > 0 => continue,
             Event::Key(name) => {
                 key = Some(name.clone());
                 continue;
@@ -412,12 +413,13 @@ fn json_strip_nulls(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn jsonb_strip_nulls(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let json = jsonb(args, 0)?;
+    let in_arrays = args.len() > 1 && boolean(args, 1)? && !json.is_scalar();
     written(ctx, |writer| {
         let mut key = None;
         for step in json.steps() {
             let name = key.take();
             match step {
-                Step::Scalar(value) if name.is_some() && value.is_null() => continue,
+                Step::Scalar(value) if (name.is_some() || in_arrays) && value.is_null() => continue,
                 Step::Key(name) => {
                     key = Some(name);
                     continue;
@@ -510,5 +512,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3556, "bool", &[JSONB], BOOL, to_bool),
     scalar(3579, "jsonb_insert", &[JSONB, TEXT_ARRAY, JSONB, BOOL], JSONB, insert),
     scalar(5054, "jsonb_set_lax", &[JSONB, TEXT_ARRAY, JSONB, BOOL, TEXT], JSONB, set_lax).lenient(),
+    scalar(12_830, "json_strip_nulls", &[JSON, BOOL], JSON, json_strip_nulls),
+    scalar(12_831, "jsonb_strip_nulls", &[JSONB, BOOL], JSONB, jsonb_strip_nulls),
     scalar(15_530, "jsonb_set_element", &[JSONB, TEXT_ARRAY, JSONB, BOOL], JSONB, set_element).lenient(),
 ];

@@ -17,15 +17,17 @@ use sql_values::types::json::{Json, Node, Writer};
 use sql_values::types::jsonpath::{Accessor, Expr, Method, Operator, Path};
 
 use super::access::type_name;
+use super::conversion::Converter;
 use super::datetime::DateTimeItem;
+use super::object_id::ObjectIds;
 use super::*;
 use crate::regular::{self, Expression, Purpose, RegexOptions};
 
 /// A path result: a JSON value, or a datetime together with its JSON string form.
 #[derive(Clone, Copy)]
-struct Item<'j> {
-    json: Json<'j>,
-    moment: Option<DateTimeItem>,
+pub(super) struct Item<'j> {
+    pub(super) json: Json<'j>,
+    pub(super) moment: Option<DateTimeItem>,
 }
 
 impl<'j> From<Json<'j>> for Item<'j> {
@@ -43,7 +45,7 @@ impl<'j> Deref for Item<'j> {
 }
 
 /// Receives an item and returns false to stop.
-type Sink<'s> = &'s mut dyn FnMut(Item<'_>) -> SqlResult<bool>;
+pub(super) type Sink<'s> = &'s mut dyn FnMut(Item<'_>) -> SqlResult<bool>;
 
 /// The inputs of a path evaluation.
 struct PathEvaluator<'a> {
@@ -53,6 +55,17 @@ struct PathEvaluator<'a> {
     with_zone: bool,
     root: Json<'a>,
     vars: Json<'a>,
+    /// The variables that are datetimes. `vars` has their text.
+    moments: &'a [(&'a str, DateTimeItem)],
+    ids: ObjectIds,
+}
+
+/// The variables of a PASSING clause.
+pub(super) struct Variables<'a> {
+    /// An object with a member for each variable.
+    pub(super) values: Document,
+    /// The variables that are datetimes.
+    pub(super) moments: Vec<(&'a str, DateTimeItem)>,
 }
 
 /// The bindings visible to an expression.
@@ -71,7 +84,7 @@ fn error(state: SqlState, text: impl Into<String>) -> SqlError {
 }
 
 /// True for data exceptions, which make a predicate unknown and are suppressed in silent mode.
-fn is_of_data(error: &SqlError) -> bool {
+pub(super) fn is_of_data(error: &SqlError) -> bool {
     error.state.0.starts_with("22")
 }
 
@@ -109,7 +122,10 @@ impl PathEvaluator<'_> {
             Expr::Current => sink(scope.current),
             Expr::Last => sink(number_item(&Numeric::from(scope.last))?.json().into()),
             Expr::Variable(name) => match self.vars.get(name) {
-                Some(value) => sink(value.into()),
+                Some(json) => {
+                    let moment = self.moments.iter().find(|(known, _)| *known == name.as_str());
+                    sink(Item { json, moment: moment.map(|(_, moment)| *moment) })
+                }
                 None => {
                     let text = format!("could not find jsonpath variable \"{name}\"");
                     Err(error(SqlState::UNDEFINED_OBJECT, text))
@@ -327,6 +343,12 @@ impl PathEvaluator<'_> {
                 let text = "jsonpath item method .datetime() can only be applied to a string";
                 Err(error(SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, text))
             }
+            (Accessor::Convert(conversion, modifiers), _) => {
+                let (ctx, with_zone) = (self.ctx, self.with_zone);
+                let converter = Converter { ctx, conversion: *conversion, modifiers, with_zone };
+                let (made, moment) = converter.apply(item.json, item.moment)?;
+                go(Item { json: made.json(), moment })
+            }
             (Accessor::Method(Method::Type), _) if let Some(moment) = item.moment => {
                 go(document(|writer| writer.string(moment.type_name()))?.json().into())
             }
@@ -336,6 +358,7 @@ impl PathEvaluator<'_> {
                 };
                 if let (Method::Keyvalue, Node::Array(pairs)) = (method, made.json().node()) {
                     for pair in pairs {
+                        self.ids.add_pair(pair);
                         if !go(pair.into())? {
                             return Ok(false);
                         }
@@ -456,10 +479,7 @@ impl PathEvaluator<'_> {
             }
             (Method::Double, _) => return refused(non_numeric, "a string or numeric value"),
             (Method::Keyvalue, Node::Object(members)) => {
-                // The object's ID is its byte offset in the document.
-                let start = item.bytes().as_ptr().addr();
-                let whole = self.root.bytes().as_ptr().addr();
-                let id = Numeric::from(start.saturating_sub(whole) as i64);
+                let id = Numeric::from(self.ids.of(item, self.root, self.vars));
                 document(|writer| {
                     writer.array();
                     for (key, value) in members {
@@ -634,13 +654,43 @@ fn run<const TZ: bool>(ctx: &EvalContext<'_>, args: &[Datum], sink: Sink<'_>) ->
             "Jsonpath parameters should be encoded as key-value pairs of \"vars\" object.",
         ));
     }
-    let run = PathEvaluator { ctx, strict: path.strict, with_zone: TZ, root, vars };
+    let run = PathEvaluator {
+        ctx,
+        strict: path.strict,
+        with_zone: TZ,
+        root,
+        vars,
+        moments: &[],
+        ids: ObjectIds::new(args.len() == 4),
+    };
     let scope = Scope { current: root.into(), last: -1, forgiving: false };
     match grow_stack(|| run.items(&path.expr, scope, sink)) {
         Err(error) if silent && is_of_data(&error) => Ok(true),
         Err(error) => Err(error),
         Ok(_) => Ok(false),
     }
+}
+
+/// Evaluates a path for the SQL/JSON syntax, which may use the session's time zone.
+pub(super) fn evaluate(
+    ctx: &EvalContext<'_>,
+    path: &Path,
+    root: Json<'_>,
+    variables: &Variables<'_>,
+    sink: Sink<'_>,
+) -> SqlResult<()> {
+    let (vars, moments) = (variables.values.json(), variables.moments.as_slice());
+    let run = PathEvaluator {
+        ctx,
+        strict: path.strict,
+        with_zone: true,
+        root,
+        vars,
+        moments,
+        ids: ObjectIds::new(true),
+    };
+    let scope = Scope { current: root.into(), last: -1, forgiving: false };
+    grow_stack(|| run.items(&path.expr, scope, sink)).map(drop)
 }
 
 fn path_exists<const TZ: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -148,6 +148,11 @@ fn value_of(
     crate::input(ctx, ty, &text)
 }
 
+/// Converts an array or object to an SQL array or row.
+pub(super) fn structure_of(ctx: &EvalContext<'_>, json: Json<'_>, ty: SqlType) -> SqlResult<Datum> {
+    value_of(ctx, Source::Value(json), (ty, &Datum::Null), "")
+}
+
 /// State for reading an array. The first non-array element fixes the number of dimensions. Anything
 /// at that depth is an element, even an array.
 struct Elements<'c> {

@@ -22,9 +22,10 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
-use super::Postgres;
 use super::subquery::{self, is_word};
+use super::{Postgres, json_clauses};
 use crate::bounds::MAX_RECURSION;
+use crate::phrase::Phrase;
 
 const NONE: u8 = 0;
 const OR: u8 = 10;
@@ -126,6 +127,7 @@ pub(crate) fn precedence(parser: &Parser<'_>, kind: Kind) -> u8 {
                 Keyword::OPERATOR if followed => OTHER,
                 Keyword::OVERLAPS => OTHER,
                 Keyword::AT if next(1, Keyword::TIME) && next(2, Keyword::ZONE) => AT,
+                Keyword::AT if next(1, Keyword::LOCAL) => AT,
                 Keyword::COLLATE => COLLATE,
                 _ if is_isnull(token) => IS,
                 _ => NONE,
@@ -191,6 +193,7 @@ pub(crate) fn prefix(
 ) -> Option<Result<Expr, ParserError>> {
     let token = parser.peek_token_ref();
     let (op, above) = match &token.token {
+        token if json_clauses::is_marker(token) => return Some(json_clauses::arguments(parser)),
         token if is_word(token, Keyword::NOT) => {
             return match kind {
                 Kind::Any => Some(not(dialect, parser)),
@@ -434,8 +437,17 @@ fn form(
         first.keyword
     };
     match keyword {
+        Keyword::IS if json_clauses::is_json_test(parser) => {
+            Ok(json_clauses::json_test(parser, *left))
+        }
         Keyword::IS => is(dialect, parser, left, kind),
         Keyword::NOTNULL => Ok(Expr::IsNotNull(left)),
+        Keyword::AT if parser.parse_keyword(Keyword::LOCAL) => {
+            let mut phrase = Phrase::default();
+            phrase.expr("", *left);
+            phrase.words("AT LOCAL");
+            Ok(phrase.finish())
+        }
         Keyword::AT => {
             parser.expect_keywords(&[Keyword::TIME, Keyword::ZONE])?;
             let time_zone = Box::new(operand(dialect, parser, AT, kind)?);

@@ -284,7 +284,7 @@ pub(super) fn case_argument(
     let text = ParamType::Exact(SqlType::Text);
     let what = match (function.name, function.args) {
         _ if !matches!(function.body, Body::Scalar(_) | Body::Set(..)) => return Ok(None),
-        (name @ ("lower" | "upper" | "initcap"), [only]) if *only == text => {
+        (name @ ("lower" | "upper" | "initcap" | "casefold"), [only]) if *only == text => {
             format!("{name}() function")
         }
         // In PostgreSQL, the form with SIMILAR always uses the database collation.

@@ -16,7 +16,7 @@ use super::fold::fold_constant;
 /// Functions of arrays that only compare their first two arguments.
 const SEARCHES: [&str; 2] = ["array_position", "array_positions"];
 /// Array functions that also return the compared values, and so take the pattern as an argument.
-const CHANGES: [&str; 2] = ["array_remove", "array_replace"];
+const CHANGES: [&str; 3] = ["array_remove", "array_replace", "array_sort"];
 
 /// Merges two operands' patterns. A row constructor may have less type information than the other
 /// side.

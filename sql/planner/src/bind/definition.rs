@@ -161,6 +161,7 @@ impl Binder<'_> {
                 if provider != Provider::Core
                     || are_text_search(core)
                     || extension::yields_to_users(name)
+                    || sql_catalog::function::newer::contains(name, function.oid)
                 {
                     self.record(position, || {
                         Resolution::Function(provider.qualifier(), name.to_owned())
@@ -171,6 +172,11 @@ impl Binder<'_> {
         };
         let object = ObjectRef { descriptor: TableId(group), routine: Some(function.oid) };
         self.record(position, || Resolution::Function(object.qualifier(), name.to_owned()));
+    }
+
+    /// Records that a call is built-in syntax, which a user's function could hide.
+    pub(crate) fn record_core_call(&mut self, position: Option<u32>, name: &str) {
+        self.record(position, || Resolution::Function(Provider::Core.qualifier(), name.to_owned()));
     }
 
     /// Records the new name of a field that is about to be renamed.

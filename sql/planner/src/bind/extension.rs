@@ -109,8 +109,10 @@ pub(super) fn built_in_qualifier(name: &str) -> Option<String> {
 /// Returns whether a call takes the argument names and defaults of the built-in function.
 pub(super) fn has_built_in_arguments(binder: &Binder<'_>, callee: &Callee) -> bool {
     let schema = callee.schema.as_deref();
-    match callee.name == RESET_STATEMENTS {
-        true if schema.and_then(Provider::parse).is_some() => true,
+    let is_newer = sql_catalog::function::newer::overloads(&callee.name).is_some()
+        && binder.functions.argument_names(&callee.name).is_some();
+    match is_newer || callee.name == RESET_STATEMENTS {
+        true if schema.and_then(Provider::parse).is_some() || callee.is_built_in => true,
         true if binder.catalog.has_routines(schema, &callee.name) => false,
         _ => !callee.is_elsewhere(),
     }

@@ -1,5 +1,6 @@
 //! The FROM clause: tables, subqueries, functions and LATERAL.
 
+mod sql_json;
 mod system_views;
 
 use sql_catalog::descriptor::rights::Privileges;
@@ -349,6 +350,10 @@ impl Binder<'_> {
         {
             rename(&mut rows.scope, alias)?;
             return Ok(rows);
+        }
+        if let Some(call) = super::sql_json::syntax_of(self, &name, &args, position) {
+            let written = sql_json::Written { name: &name.name, call, ordinality, position };
+            return sql_json::bind(self, &written, alias, left);
         }
         let mut said = Vec::new();
         let calls = match name.name.as_str() {

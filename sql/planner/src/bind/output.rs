@@ -66,6 +66,9 @@ fn named(expr: &ast::Expr) -> Option<DerivedName> {
         E::Ceil { .. } => "ceil".into(),
         E::Floor { .. } => "floor".into(),
         E::AtTimeZone { .. } => "timezone".into(),
+        E::Prefixed { .. } if sql_parse::sql_json::postfix(expr)?.1 == ["AT LOCAL"] => {
+            "timezone".into()
+        }
         E::Trim { trim_where, .. } => match trim_where {
             Some(ast::TrimWhereField::Leading) => "ltrim".into(),
             Some(ast::TrimWhereField::Trailing) => "rtrim".into(),

@@ -4,7 +4,8 @@
 //! [`super::resolve`] picks the best. Bound SQL refers to a user's function by ID, so a bare name
 //! there means the built-in function, as it does in Meridian's own queries.
 
-use sql_catalog::function::{Body, Function, ParamType};
+use sql_catalog::descriptor::extension::Provider;
+use sql_catalog::function::{Body, Function, ParamType, newer};
 use sql_values::error::SqlResult;
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
@@ -60,6 +61,33 @@ pub(super) fn has_rivals(binder: &mut Binder<'_>, callee: &Callee) -> bool {
         && binder.catalog.has_routines(callee.schema.as_deref(), &callee.name)
 }
 
+/// Returns the candidates for a call that a [newer] function fits, if they are not the usual ones.
+/// A call that fitted a user's function in an earlier release keeps its meaning.
+fn around_newer(
+    binder: &mut Binder<'_>,
+    callee: &Callee,
+    call: Signature<'_>,
+) -> SqlResult<Option<Vec<&'static Function>>> {
+    let Some(oids) = newer::overloads(&callee.name).filter(|_| !callee.is_built_in) else {
+        return Ok(None);
+    };
+    let (schema, built_in) = (callee.schema.as_deref(), binder.functions.functions(&callee.name));
+    if schema.and_then(Provider::parse) == Some(Provider::Core) {
+        return Ok(Some(built_in.to_vec()));
+    }
+    let (recent, mut older): (Vec<&'static Function>, Vec<&'static Function>) =
+        built_in.iter().copied().partition(|function| oids.contains(&function.oid));
+    let fits = |function: &&'static Function| best(binder, &[*function], call).is_some();
+    if callee.is_elsewhere()
+        || !recent.iter().any(fits)
+        || !binder.catalog.has_routines(schema, &callee.name)
+    {
+        return Ok(None);
+    }
+    older.extend(user_functions(binder, callee)?);
+    Ok(best(binder, &older, call).map(|_| older))
+}
+
 /// Returns the candidates for a call. Of two with the same parameter types, the first wins.
 pub(super) fn overloads(
     binder: &mut Binder<'_>,
@@ -71,6 +99,9 @@ pub(super) fn overloads(
         return Ok(if best(binder, &older, call).is_some() { older } else { all });
     }
     let built_in = binder.functions.functions(&callee.name);
+    if let Some(all) = around_newer(binder, callee, call)? {
+        return Ok(all);
+    }
     if built_in.is_empty() || callee.is_elsewhere() {
         return user_functions(binder, callee);
     }
@@ -124,6 +155,9 @@ pub(super) fn is_hidden(
     let name = function.name;
     if binder.functions.functions(name).is_empty() || !binder.catalog.has_routines(None, name) {
         return Ok(false);
+    }
+    if let Some(older) = around_newer(binder, &Callee::bare(name), call)? {
+        return Ok(best(binder, &older, call).is_none_or(|found| found.oid != function.oid));
     }
     let all = on_search_path(binder, &Callee::bare(name))?;
     Ok(best(binder, &all, call).is_none_or(|found| found.oid != function.oid))

@@ -165,6 +165,9 @@ pub(super) fn bind_special_form(binder: &mut Binder<'_>, expr: &ast::Expr) -> Sq
         }
         E::Interval(interval) => bind_interval(binder, interval),
         E::CompoundFieldAccess { root, access_chain } => bind_access(binder, root, access_chain),
+        _ if let Some((operand, words)) = sql_parse::sql_json::postfix(expr) => {
+            super::sql_json::bind_postfix(binder, operand, &words)
+        }
         // A prefix operator without its own AST variant.
         E::Prefixed { prefix, value } => {
             let position = binder.source_map.operator_before(value);

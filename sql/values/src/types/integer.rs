@@ -5,6 +5,7 @@ use std::fmt::Write;
 use bytes::{BufMut, BytesMut};
 
 use super::definition::{Codec, Form, Measure, TypeDef};
+use super::numeric::forms::plain_form;
 use super::text::{invalid_syntax, trim};
 use super::{Datum, SqlType, TextFormat, wire};
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -46,20 +47,20 @@ pub(super) static INT8: TypeDef = TypeDef {
 };
 
 const INT2_CODEC: Codec = Codec {
-    parse: |_, text, _| parse("smallint", text).map(Datum::Int2),
+    parse: |_, text, _| parse_any_form("smallint", text).map(Datum::Int2),
     write,
     receive: |_, bytes, _| Ok(Datum::Int2(i16::from_be_bytes(wire::exactly(bytes)?))),
     send,
 };
 
 const INT4_CODEC: Codec = Codec {
-    parse: |_, text, _| parse("integer", text).map(Datum::Int4),
+    parse: |_, text, _| parse_any_form("integer", text).map(Datum::Int4),
     receive: |_, bytes, _| Ok(Datum::Int4(i32::from_be_bytes(wire::exactly(bytes)?))),
     ..INT2_CODEC
 };
 
 const INT8_CODEC: Codec = Codec {
-    parse: |_, text, _| parse("bigint", text).map(Datum::Int8),
+    parse: |_, text, _| parse_any_form("bigint", text).map(Datum::Int8),
     receive: |_, bytes, _| Ok(Datum::Int8(i64::from_be_bytes(wire::exactly(bytes)?))),
     ..INT2_CODEC
 };
@@ -85,6 +86,16 @@ pub(super) fn parse<T: TryFrom<i128>>(ty: &str, text: &str) -> SqlResult<T> {
     }
     let value = bare.parse::<i128>().ok();
     value.and_then(|value| T::try_from(value).ok()).ok_or_else(|| out_of_range(ty, text))
+}
+
+/// Like [`parse`], but also accepts other bases and underscores.
+fn parse_any_form<T: TryFrom<i128>>(ty: &str, text: &str) -> SqlResult<T> {
+    parse(ty, text).or_else(|error| match plain_form(text) {
+        Some(plain) if !plain.contains(['.', 'e', 'E']) => {
+            parse(ty, &plain).map_err(|_| out_of_range(ty, text))
+        }
+        _ => Err(error),
+    })
 }
 
 fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {

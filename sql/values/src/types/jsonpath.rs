@@ -137,6 +137,54 @@ pub enum Accessor {
     Method(Method),
     /// `.datetime(template)`
     Datetime(Option<String>),
+    /// `.decimal(6, 2)`: a conversion with its precision and scale, if any.
+    Convert(Conversion, Vec<i32>),
+}
+
+/// An item method that converts an item to another type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "each is the method of the same name")]
+pub enum Conversion {
+    Bigint,
+    Boolean,
+    Date,
+    Decimal,
+    Integer,
+    Number,
+    String,
+    Time,
+    TimeTz,
+    Timestamp,
+    TimestampTz,
+}
+
+impl Conversion {
+    /// Each method's name, and the most arguments that it takes.
+    const ALL: [(&'static str, Conversion, usize); 11] = [
+        ("bigint", Conversion::Bigint, 0),
+        ("boolean", Conversion::Boolean, 0),
+        ("date", Conversion::Date, 0),
+        ("decimal", Conversion::Decimal, 2),
+        ("integer", Conversion::Integer, 0),
+        ("number", Conversion::Number, 0),
+        ("string", Conversion::String, 0),
+        ("time", Conversion::Time, 1),
+        ("time_tz", Conversion::TimeTz, 1),
+        ("timestamp", Conversion::Timestamp, 1),
+        ("timestamp_tz", Conversion::TimestampTz, 1),
+    ];
+
+    /// Returns the method name.
+    pub fn name(self) -> &'static str {
+        Conversion::ALL.iter().find(|known| known.1 == self).map_or("", |known| known.0)
+    }
+
+    /// Returns whether a normalized path seems to have a conversion. Releases before cluster
+    /// version 3 cannot parse such a path.
+    pub fn is_in(path: &str) -> bool {
+        path.contains('(')
+            && Conversion::ALL.iter().any(|(name, ..)| path.contains(&format!(".{name}(")))
+    }
 }
 
 /// An item method.

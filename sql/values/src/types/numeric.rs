@@ -4,6 +4,7 @@ mod arithmetic;
 mod convert;
 mod decimal;
 mod definition;
+pub mod forms;
 mod transcendental;
 
 use std::cmp::Ordering;

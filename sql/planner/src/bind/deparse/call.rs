@@ -112,6 +112,12 @@ impl Printer<'_, '_> {
         sorted: Vec<Fragment>,
     ) -> SqlResult<Fragment> {
         let callee = function_name(name, self.binder.catalog.database())?;
+        if crate::bind::sql_json::syntax_of(self.binder, &callee, args, None).is_some() {
+            return match first {
+                "" => self.json_call(&callee.name, args, last),
+                _ => Err(unknown(first)),
+            };
+        }
         // Earlier releases stored `count()`, which a dump could not restore.
         let star = [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)];
         let is_count = callee.name == "count" && callee.schema.is_none() && args.is_empty();
@@ -436,6 +442,9 @@ impl Printer<'_, '_> {
                 let value = self.within(&value, Enclosing::Other);
                 let text = format!("{value} COLLATE {name}");
                 Ok(Fragment::new(self.enclosed(text), ty, Shape::Test))
+            }
+            _ if let Some((operand, words)) = sql_parse::sql_json::postfix(expr) => {
+                self.postfix(expr, operand, &words)
             }
             E::CompoundFieldAccess { root, access_chain } => self.part(expr, root, access_chain),
             other => Err(unknown(other)),

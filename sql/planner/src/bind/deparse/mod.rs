@@ -11,6 +11,7 @@
 mod call;
 mod expr;
 mod from;
+mod json;
 mod query;
 
 use std::sync::Arc;

@@ -126,6 +126,10 @@ impl Accessor {
                 f.write_str(")")
             }
             Accessor::Method(method) => write!(f, ".{}()", method.name()),
+            Accessor::Convert(conversion, numbers) => {
+                let numbers: Vec<String> = numbers.iter().map(i32::to_string).collect();
+                write!(f, ".{}({})", conversion.name(), numbers.join(","))
+            }
             Accessor::Datetime(None) => f.write_str(".datetime()"),
             Accessor::Datetime(Some(template)) => write!(f, ".datetime({})", quoted(template)),
         }

@@ -1,6 +1,6 @@
 //! Tokenizer and precedence-climbing parser for `jsonpath`.
 
-use super::{Accessor, Expr, Method, Operator, Path};
+use super::{Accessor, Conversion, Expr, Method, Operator, Path};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::stack::grow_stack;
 use crate::types::Numeric;
@@ -573,6 +573,11 @@ impl Parser<'_> {
         };
         self.advance()?;
         let is = |known: &str| name.eq_ignore_ascii_case(known);
+        if let Some((_, conversion, most)) = Conversion::ALL.into_iter().find(|known| is(known.0))
+            && self.eat("(")?
+        {
+            return Ok(Accessor::Convert(conversion, self.modifiers(most)?));
+        }
         let method = Method::ALL.iter().find(|(known, _)| is(known));
         if !self.is_sign("(") || (method.is_none() && !is("datetime")) {
             return Ok(Accessor::Key(name));
@@ -585,6 +590,26 @@ impl Parser<'_> {
         };
         self.expect(")")?;
         Ok(accessor)
+    }
+
+    /// Parses up to `most` integers and the closing parenthesis. Only a scale may be negative.
+    fn modifiers(&mut self, most: usize) -> SqlResult<Vec<i32>> {
+        let mut numbers = Vec::new();
+        while numbers.len() < most && !self.is_sign(")") {
+            if !numbers.is_empty() {
+                self.expect(",")?;
+            }
+            let is_negative = most > 1 && !self.eat("+")? && self.eat("-")?;
+            let number = match &self.token {
+                Token::Number(digits) => digits.parse::<i32>().ok(),
+                _ => None,
+            };
+            let number = number.ok_or_else(|| self.unexpected())?;
+            numbers.push(if is_negative { -number } else { number });
+            self.advance()?;
+        }
+        self.expect(")")?;
+        Ok(numbers)
     }
 
     fn level(&mut self) -> SqlResult<u32> {

@@ -71,7 +71,11 @@ pub(in crate::types) static NUMERIC: TypeDef = TypeDef {
 };
 
 const CODEC: Codec = Codec {
-    parse: |_, text, _| Numeric::parse(text).map(Datum::Numeric),
+    parse: |_, text, _| {
+        Numeric::parse(text)
+            .or_else(|error| Numeric::parse(&super::forms::plain_form(text).ok_or(error)?))
+            .map(Datum::Numeric)
+    },
     write,
     receive: |_, bytes, _| receive(bytes).map(Datum::Numeric),
     send,

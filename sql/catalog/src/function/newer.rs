@@ -1,0 +1,70 @@
+//! The functions of PostgreSQL 16 to 18, which releases before cluster version 3 lack.
+//!
+//! Users of those releases could define functions with the same names, so a user's function that
+//! fits a call hides these. Bound SQL qualifies them with `pg_ext_core`.
+
+/// The names, each with the OIDs of its newer overloads. SQL/JSON syntax has no OID.
+const NEWER: &[(&str, &[u32])] = &[
+    ("any_value", &[6291]),
+    ("array_reverse", &[6381]),
+    ("array_sample", &[6216]),
+    ("array_shuffle", &[6215]),
+    ("array_sort", &[6388, 6389, 6390]),
+    ("casefold", &[6412]),
+    ("crc32", &[6364]),
+    ("crc32c", &[6365]),
+    ("date_add", &[6221, 6222]),
+    ("date_subtract", &[6223, 6273]),
+    ("erf", &[6219]),
+    ("erfc", &[6220]),
+    ("gamma", &[6383]),
+    ("generate_series", &[6274]),
+    ("json", &[]),
+    ("json_agg_strict", &[6276]),
+    ("json_array", &[]),
+    ("json_arrayagg", &[]),
+    ("json_exists", &[]),
+    ("json_object", &[]),
+    ("json_object_agg_strict", &[6280]),
+    ("json_object_agg_unique", &[6281]),
+    ("json_object_agg_unique_strict", &[6282]),
+    ("json_objectagg", &[]),
+    ("json_query", &[]),
+    ("json_scalar", &[]),
+    ("json_serialize", &[]),
+    ("json_strip_nulls", &[12_830]),
+    ("json_table", &[]),
+    ("json_value", &[]),
+    ("jsonb_agg_strict", &[6284]),
+    ("jsonb_object_agg_strict", &[6288]),
+    ("jsonb_object_agg_unique", &[6289]),
+    ("jsonb_object_agg_unique_strict", &[6290]),
+    ("jsonb_strip_nulls", &[12_831]),
+    ("lgamma", &[6384]),
+    ("max", &[6395]),
+    ("min", &[6396]),
+    ("pg_basetype", &[6315]),
+    ("pg_input_error_info", &[6211]),
+    ("pg_input_is_valid", &[6210]),
+    ("random", &[6339, 6340, 6341]),
+    ("random_normal", &[6212]),
+    ("reverse", &[6382]),
+    ("timezone", &[6334, 6335, 6336]),
+    ("to_bin", &[6330, 6331]),
+    ("to_oct", &[6332, 6333]),
+    ("to_regtypemod", &[6317]),
+    ("uuid_extract_timestamp", &[6342]),
+    ("uuid_extract_version", &[6343]),
+    ("uuidv4", &[6428]),
+    ("uuidv7", &[6429, 6430]),
+];
+
+/// Returns the OIDs of a name's newer overloads, or `None` if the name has no newer meaning.
+pub fn overloads(name: &str) -> Option<&'static [u32]> {
+    NEWER.binary_search_by_key(&name, |(known, _)| *known).ok().map(|at| NEWER[at].1)
+}
+
+/// Returns whether a function is a newer one.
+pub fn contains(name: &str, oid: u32) -> bool {
+    overloads(name).is_some_and(|oids| oids.contains(&oid))
+}

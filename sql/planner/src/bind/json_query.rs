@@ -1,0 +1,336 @@
+//! JSON_EXISTS, JSON_VALUE, JSON_QUERY and JSON_TABLE. [`sql_catalog::function::sql_json`] describes
+//! the arguments of their internal functions.
+
+use std::collections::BTreeSet;
+
+use sql_catalog::function::CastContext;
+use sql_catalog::function::sql_json::{Operation, QUERY, Step, TABLE};
+use sql_parse::sql_json::{Behavior, Call, Column, Output, Wrapper};
+use sql_plan::Expr;
+use sql_plan::node::SetCall;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::json::{text_of, write_string};
+use sql_values::types::{Datum, Form, SqlType};
+use sqlparser::ast;
+
+use super::Binder;
+use super::comparable::constant;
+use super::domain::with_domain_checks;
+use super::level::Clause;
+use super::sql_json::{argument, bind_aggregate, bind_constructor, function, integer, is_plain};
+
+/// Binds a call of an SQL/JSON function in an expression.
+pub(super) fn bind_call(
+    binder: &mut Binder<'_>,
+    name: &str,
+    call: &Call<'_>,
+    written: &ast::Function,
+    position: Option<u32>,
+) -> SqlResult<Expr> {
+    if name.ends_with("agg") {
+        return bind_aggregate(binder, name, call, written, position);
+    }
+    let has_modifiers = matches!(&written.args, ast::FunctionArguments::List(list)
+        if list.duplicate_treatment.is_some() || !list.clauses.is_empty());
+    if has_modifiers
+        || written.filter.is_some()
+        || written.over.is_some()
+        || !written.within_group.is_empty()
+    {
+        let text = format!("{name} is not an aggregate function");
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position));
+    }
+    bind_scalar(binder, name, call, position)
+}
+
+/// Binds a call of an SQL/JSON function that is neither an aggregate nor JSON_TABLE.
+pub(super) fn bind_scalar(
+    binder: &mut Binder<'_>,
+    name: &str,
+    call: &Call<'_>,
+    position: Option<u32>,
+) -> SqlResult<Expr> {
+    let (operation, ty) = match name {
+        "json_exists" => (Operation::Exists, SqlType::Bool),
+        "json_value" => (Operation::Value, SqlType::Text),
+        "json_query" => (Operation::Query, SqlType::Jsonb),
+        "json_table" | "json_arrayagg" | "json_objectagg" => {
+            return Err(syntax(format!("{} is not allowed here", name.to_uppercase()), position));
+        }
+        _ => return bind_constructor(binder, name, call, position),
+    };
+    if operation == Operation::Value && call.output.is_formatted {
+        let text = "cannot specify FORMAT JSON in RETURNING clause of JSON_VALUE()";
+        return Err(syntax(text, position));
+    }
+    let ty = call.output.ty.map_or(Ok(ty), |ty| binder.type_of(ty))?;
+    let mut arguments = Arguments::of(binder, call, position)?;
+    let written = call.args.get(1).ok_or_else(|| SqlError::internal("missing path"))?;
+    let path = path_of(binder, written.expr)?;
+    let subject = Subject { operation, ty, column: None };
+    arguments.add_value(binder, &subject, path, &call.output)?;
+    let function = function(binder, QUERY + u32::from(arguments.is_stable))?;
+    let value = Expr::Call { function, args: arguments.list, ty: ty.underlying() };
+    with_domain_checks(binder, value, ty)
+}
+
+/// Binds JSON_TABLE. Returns its call and its columns, whose values still need domain checks.
+pub(super) fn bind_table(
+    binder: &mut Binder<'_>,
+    call: &Call<'_>,
+    position: Option<u32>,
+) -> SqlResult<(SetCall, Vec<(String, SqlType)>)> {
+    let fails_on_error = match call.output.on_error {
+        Some(Behavior::Error) => true,
+        None | Some(Behavior::EmptyArray) => false,
+        Some(_) => {
+            return Err(syntax("invalid ON ERROR behavior", position).detail(
+                "Only EMPTY [ ARRAY ] or ERROR is allowed in the top-level ON ERROR clause.",
+            ));
+        }
+    };
+    let mut names = BTreeSet::new();
+    let own = call.paths.iter().flat_map(|path| &path.columns).map(|column| &column.name);
+    if let Some(name) = call.path_names.iter().chain(own).find(|name| !names.insert(*name)) {
+        let text = format!("duplicate JSON_TABLE column or path name: {name}");
+        return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, text).at_if(position));
+    }
+    let (mut arguments, mut columns) = (Arguments::of(binder, call, position)?, Vec::new());
+    for rows in &call.paths {
+        if !matches!(rows.path, ast::Expr::Value(value) if value.value.clone().into_string().is_some())
+        {
+            let text = "only string constants are supported in JSON_TABLE path specification";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position));
+        }
+        if rows.columns.iter().filter(|column| column.output.ty.is_none()).count() > 1 {
+            return Err(syntax("only one FOR ORDINALITY column is allowed", position));
+        }
+        let depth = u16::try_from(rows.depth).map_err(|_| sql_parse::too_complex())?;
+        let step =
+            Step { operation: Operation::Rows, fails_on_empty: false, fails_on_error, depth };
+        arguments.add_plain(step, path_of(binder, rows.path)?);
+        for column in &rows.columns {
+            columns.push((column.name.clone(), arguments.add_column(binder, column)?));
+        }
+    }
+    let function = function(binder, TABLE + u32::from(arguments.is_stable))?;
+    Ok((SetCall { function, args: arguments.list, slots: columns.len() }, columns))
+}
+
+fn syntax(text: impl Into<String>, position: Option<u32>) -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position)
+}
+
+fn null() -> Expr {
+    Expr::Const(Datum::Null, SqlType::Text)
+}
+
+fn path_of(binder: &mut Binder<'_>, written: &ast::Expr) -> SqlResult<Expr> {
+    let (path, place) = binder.located(written)?;
+    let from = path.ty();
+    binder.try_coerce(path, SqlType::Jsonpath, CastContext::Explicit, place)?.ok_or_else(|| {
+        let text =
+            format!("JSON path expression must be of type jsonpath, not of type {}", from.name());
+        SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(place)
+    })
+}
+
+/// True if a path may have a datetime method, whose result can depend on the time zone.
+fn may_use_time_zone(path: &Expr) -> bool {
+    const METHODS: [&str; 6] =
+        [".date(", ".datetime(", ".time(", ".time_tz(", ".timestamp(", ".timestamp_tz("];
+    match path {
+        Expr::Const(Datum::Packed(_, path), _) => {
+            METHODS.iter().any(|method| text_of(path).contains(method))
+        }
+        other => !matches!(other, Expr::Const(..)),
+    }
+}
+
+/// A query function or a column.
+struct Subject<'a> {
+    /// `Exists`, `Value` or `Query`.
+    operation: Operation,
+    ty: SqlType,
+    column: Option<&'a str>,
+}
+
+/// The arguments of an internal function.
+struct Arguments {
+    list: Vec<Expr>,
+    /// True if the result depends on settings.
+    is_stable: bool,
+    position: Option<u32>,
+}
+
+impl Arguments {
+    /// Begins with the document and the variables.
+    fn of(binder: &mut Binder<'_>, call: &Call<'_>, position: Option<u32>) -> SqlResult<Arguments> {
+        let written = call.args.first().ok_or_else(|| SqlError::internal("missing document"))?;
+        let place = binder.pos(written.expr);
+        let document = match written.expr {
+            ast::Expr::Value(value) if !matches!(value.value, ast::Value::Placeholder(_)) => {
+                binder.expr(written.expr)?
+            }
+            _ => argument(binder, written)?,
+        };
+        let document = binder.explicit_cast(document, SqlType::Jsonb, place, place)?;
+        let (mut list, mut is_stable) = (vec![document, integer(call.passed.len() as i32)], false);
+        for (name, value) in call.variables.iter().zip(&call.passed) {
+            let value = argument(binder, value)?;
+            is_stable |= !is_plain(value.ty());
+            list.extend([Expr::Const(Datum::text(name.as_str()), SqlType::Text), value]);
+        }
+        Ok(Arguments { list, is_stable, position })
+    }
+
+    /// Adds a step that converts no value.
+    fn add_plain(&mut self, step: Step, path: Expr) {
+        self.is_stable |= may_use_time_zone(&path);
+        let ty = Expr::Const(Datum::Int8(SqlType::Int4.number()), SqlType::Int8);
+        self.list.extend([integer(step.number()), path, ty, null(), null(), null()]);
+    }
+
+    /// Adds a column of JSON_TABLE and returns its type.
+    fn add_column(&mut self, binder: &mut Binder<'_>, column: &Column<'_>) -> SqlResult<SqlType> {
+        let output = &column.output;
+        let Some(ty) = output.ty else {
+            let operation = Operation::Ordinality;
+            let step = Step { operation, fails_on_empty: false, fails_on_error: false, depth: 0 };
+            self.add_plain(step, null());
+            return Ok(SqlType::Int4);
+        };
+        let ty = binder.type_of(ty)?;
+        let path = match column.path {
+            Some(path) => path_of(binder, path)?,
+            None => {
+                let mut path = String::from("$.");
+                write_string(&column.name, &mut path);
+                binder.literal(&path, SqlType::Jsonpath, true)?
+            }
+        };
+        let own = ty.underlying();
+        let is_json = output.is_formatted
+            || output.wrapper.is_some()
+            || output.omits_quotes.is_some()
+            || matches!(own, SqlType::Json | SqlType::Jsonb)
+            || matches!(own.form(), Form::Array | Form::Record);
+        let operation = match (column.is_test, is_json) {
+            (true, _) => Operation::Exists,
+            (_, true) => Operation::Query,
+            _ => Operation::Value,
+        };
+        let subject = Subject { operation, ty, column: Some(&column.name) };
+        self.add_value(binder, &subject, path, output)?;
+        Ok(ty)
+    }
+
+    /// Adds the step of a query function or column.
+    fn add_value(
+        &mut self,
+        binder: &mut Binder<'_>,
+        subject: &Subject<'_>,
+        path: Expr,
+        output: &Output<'_>,
+    ) -> SqlResult<()> {
+        let operation = match (output.wrapper, output.omits_quotes == Some(true)) {
+            (None | Some(Wrapper::Without), false) => subject.operation,
+            (None | Some(Wrapper::Without), true) => Operation::Unquoted,
+            (Some(Wrapper::Conditional), false) => Operation::WrappedIfSeveral,
+            (Some(Wrapper::Unconditional), false) => Operation::Wrapped,
+            (Some(_), true) => {
+                let text =
+                    "SQL/JSON QUOTES behavior must not be specified when WITH WRAPPER is used";
+                return Err(syntax(text, self.position));
+            }
+        };
+        let fails = |behavior| matches!(behavior, Some(Behavior::Error));
+        let (fails_on_empty, fails_on_error) = (fails(output.on_empty), fails(output.on_error));
+        let step = Step { operation, fails_on_empty, fails_on_error, depth: 0 };
+        let ty = subject.ty.underlying();
+        if ty.holds_names() {
+            binder.look_up(sql_catalog::CatalogPreload::Objects);
+        }
+        // PostgreSQL lets an index or generated column return a date, although settings affect its
+        // input. The opaque constant keeps such a call on the node that knows the settings.
+        let is_stored = |clause| matches!(clause, Clause::Generated | Clause::Index);
+        let is_stored = binder.levels.last().is_some_and(|level| is_stored(level.clause));
+        self.is_stable |= may_use_time_zone(&path) || !is_plain(ty) && !is_stored;
+        let number = match is_plain(ty) {
+            true => Expr::Const(Datum::Int8(ty.number()), SqlType::Int8),
+            false => constant(Datum::Int8(ty.number())),
+        };
+        let is_test = operation == Operation::Exists;
+        let on_error = output.on_error.or(is_test.then_some(Behavior::Truth(Some(false))));
+        let on_empty = self.fallback(binder, subject, output.on_empty, "EMPTY")?;
+        let on_error = self.fallback(binder, subject, on_error, "ERROR")?;
+        let name = Expr::Const(subject.column.map_or(Datum::Null, Datum::text), SqlType::Text);
+        self.list.extend([integer(step.number()), path, number, on_empty, on_error, name]);
+        Ok(())
+    }
+
+    /// Binds the value of ON EMPTY or ON ERROR.
+    fn fallback(
+        &self,
+        binder: &mut Binder<'_>,
+        subject: &Subject<'_>,
+        behavior: Option<Behavior<'_>>,
+        event: &str,
+    ) -> SqlResult<Expr> {
+        let ty = subject.ty.underlying();
+        let is_test = subject.operation == Operation::Exists;
+        let is_query = subject.operation == Operation::Query;
+        let text = match behavior {
+            None | Some(Behavior::Error) => return Ok(null()),
+            Some(Behavior::Null) if !is_test => return Ok(null()),
+            Some(Behavior::Truth(None)) if is_test => return Ok(null()),
+            Some(Behavior::Default(value)) if !is_test => return default(binder, value, ty),
+            Some(Behavior::Truth(Some(truth))) if is_test => match ty.category() {
+                'N' => u8::from(truth).to_string(),
+                _ => truth.to_string(),
+            },
+            Some(Behavior::EmptyArray) if is_query && ty.element().is_none() => "[]".to_owned(),
+            Some(Behavior::EmptyArray | Behavior::EmptyObject) if is_query => "{}".to_owned(),
+            Some(_) => return Err(invalid_behavior(subject, event).at_if(self.position)),
+        };
+        binder.literal(&text, ty, false).map_err(|error| error.at_if(self.position))
+    }
+}
+
+fn invalid_behavior(subject: &Subject<'_>, event: &str) -> SqlError {
+    let (allowed, function, columns) = match subject.operation {
+        Operation::Exists => ("TRUE, FALSE, or UNKNOWN", "JSON_EXISTS()", "EXISTS columns"),
+        Operation::Value => ("NULL, or DEFAULT expression", "JSON_VALUE()", "scalar columns"),
+        _ => (
+            "NULL, EMPTY ARRAY, EMPTY OBJECT, or DEFAULT expression",
+            "JSON_QUERY()",
+            "formatted columns",
+        ),
+    };
+    let column = subject.column.map(|name| format!(" for column \"{name}\""));
+    let place = if column.is_some() { columns } else { function };
+    syntax(format!("invalid ON {event} behavior{}", column.unwrap_or_default()), None)
+        .detail(format!("Only ERROR, {allowed} is allowed in ON {event} for {place}."))
+}
+
+/// Binds a DEFAULT expression. It is evaluated with the other arguments, even if it is not needed.
+fn default(binder: &mut Binder<'_>, written: &ast::Expr, ty: SqlType) -> SqlResult<Expr> {
+    let (value, place) = binder.located(written)?;
+    if value.any(&mut |part| matches!(part, Expr::Slot(..) | Expr::Outer { .. }))
+        || value.has_subquery()
+    {
+        let text = "can only specify a constant, non-aggregate function, or operator expression for DEFAULT";
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(place));
+    }
+    if value.waits() && value.is_volatile() {
+        return Err(SqlError::unsupported("a DEFAULT with side effects in SQL/JSON").at_if(place));
+    }
+    let from = value.ty();
+    // An explicit cast would cut a string that is too long.
+    let context = if ty.is_text() { CastContext::Assignment } else { CastContext::Explicit };
+    binder.try_coerce(value, ty, context, place)?.ok_or_else(|| {
+        let (from, to) = (from.name(), ty.name());
+        let text = format!("cannot cast behavior expression of type {from} to {to}");
+        SqlError::new(SqlState::CANNOT_COERCE, text).at_if(place)
+    })
+}
