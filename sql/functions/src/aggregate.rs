@@ -438,7 +438,7 @@ impl Accumulator for First {
     }
 
     fn held(&self) -> usize {
-        sql_values::memory::heap_bytes(&self.0)
+        heap_bytes(&self.0)
     }
 
     fn goes_on(&self) -> bool {

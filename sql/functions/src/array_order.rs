@@ -69,7 +69,7 @@ fn sort(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     {
         let name = id.def().ty.name();
         let text = format!("could not identify a comparison function for type {name}");
-        return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, text));
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
     }
     let keys = [match pattern {
         Some(pattern) => counted(ctx, &args[0], pattern)?,

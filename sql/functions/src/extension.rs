@@ -1,5 +1,5 @@
 //! Built-in versions of PostgreSQL extension functions: pgcrypto's digests, HMACs and random bytes,
-//! all of uuid-ossp, and `uuidv7` from later PostgreSQL versions. CREATE EXTENSION accepts these
+//! all of uuid-ossp, and `uuidv4` and `uuidv7` from later PostgreSQL versions. CREATE EXTENSION accepts these
 //! extensions as a no-op.
 //!
 //! PostgreSQL assigns extension functions the next free oids. Meridian uses fixed oids from the
@@ -126,9 +126,17 @@ fn by_lot(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
 }
 
 /// Generates a version 7 UUID: a microsecond timestamp followed by random bits. Values ascend as
-/// the clock advances.
-fn ascending(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
-    let unix = (ctx.clock)().saturating_add(UNIX_EPOCH).max(0);
+/// the clock advances. An interval shifts the timestamp.
+fn ascending(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let mut unix = (ctx.clock)().saturating_add(UNIX_EPOCH).max(0);
+    if !args.is_empty() {
+        let shifted = ctx.zone().add_interval(unix - UNIX_EPOCH, interval(args, 0)?)?;
+        unix = shifted.saturating_add(UNIX_EPOCH);
+        // The timestamp has 48 bits of milliseconds.
+        if !(0..1_000 << 48).contains(&unix) {
+            return Err(sql_values::types::datetime::timestamp_out_of_range());
+        }
+    }
     let (millis, micros) = (unix / 1_000, (unix % 1_000) as u16);
     let mut bytes = [0; 16];
     bytes[..6].copy_from_slice(&millis.to_be_bytes()[2..]);
@@ -151,6 +159,7 @@ fn by_sha1(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
+    scalar(6428, "uuidv4", &[], UUID, by_lot).volatile(),
     scalar(15_500, "digest", &[TEXT, TEXT], BYTEA, digest),
     scalar(15_501, "digest", &[BYTEA, TEXT], BYTEA, digest),
     scalar(15_502, "hmac", &[TEXT, TEXT, TEXT], BYTEA, hmac),
@@ -167,4 +176,5 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(15_518, "uuid_generate_v4", &[], UUID, by_lot).volatile(),
     scalar(15_519, "uuid_generate_v5", &[UUID, TEXT], UUID, by_sha1),
     scalar(15_520, "uuidv7", &[], UUID, ascending).volatile(),
+    scalar(15_521, "uuidv7", &[INTERVAL], UUID, ascending).volatile(),
 ];

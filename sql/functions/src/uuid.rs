@@ -1,8 +1,8 @@
-//! UUIDs of versions 4 and 7, and the fields of a UUID (RFC 9562).
+//! The fields of a UUID (RFC 9562).
 
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
-use sql_values::types::datetime::{self, DAY, UNIX_EPOCH_DAYS};
+use sql_values::types::datetime::{DAY, UNIX_EPOCH_DAYS};
 
 use super::signature::*;
 use super::{EvalContext, Function};
@@ -11,25 +11,6 @@ use super::{EvalContext, Function};
 const SINCE_UNIX_EPOCH: i64 = UNIX_EPOCH_DAYS * DAY;
 /// Microseconds from 1582-10-15, the epoch of version 1, to 2000-01-01.
 const SINCE_GREGORIAN_EPOCH: i64 = 152_384 * DAY;
-
-/// Completes the first 64 bits with the version, the variant and random bits.
-fn completed(ctx: &EvalContext<'_>, high: u64, version: u64) -> Datum {
-    let high = (high & !0xf000) | (version << 12);
-    let low = ((ctx.random)() >> 2) | (1 << 63);
-    Datum::Uuid(((u128::from(high) << 64) | u128::from(low)).to_be_bytes())
-}
-
-fn version_7(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let mut now = (ctx.clock)();
-    if !args.is_empty() {
-        now = ctx.zone().add_interval(now, interval(args, 0)?)?;
-    }
-    let micros = u64::try_from(now.saturating_add(SINCE_UNIX_EPOCH)).ok();
-    let micros = micros.filter(|micros| micros / 1_000 < 1 << 48);
-    let micros = micros.ok_or_else(datetime::timestamp_out_of_range)?;
-    // The clock is strictly increasing, so the fraction of the millisecond orders the values.
-    Ok(completed(ctx, ((micros / 1_000) << 16) | (micros % 1_000 * 4_096 / 1_000), 7))
-}
 
 /// Returns the version and the first 64 bits, if the UUID has the standard variant.
 fn fields(args: &[Datum]) -> SqlResult<Option<(u64, u64)>> {
@@ -60,7 +41,4 @@ fn extract_timestamp(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(6342, "uuid_extract_timestamp", &[UUID], TIMESTAMPTZ, extract_timestamp),
     scalar(6343, "uuid_extract_version", &[UUID], INT2, extract_version),
-    scalar(6428, "uuidv4", &[], UUID, |ctx, _| Ok(completed(ctx, (ctx.random)(), 4))).volatile(),
-    scalar(6429, "uuidv7", &[], UUID, version_7).volatile(),
-    scalar(6430, "uuidv7", &[INTERVAL], UUID, version_7).volatile(),
 ];

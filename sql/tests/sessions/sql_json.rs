@@ -19,7 +19,7 @@ async fn newer_expressions_are_stored_once_the_upgrade_is_finalized() {
         "create view e as select now() at local",
         "create view f as select jsonb_path_query(j, '$.a.integer()') from t",
         "alter table t add check (s is not json)",
-        "alter table t alter id set default uuidv7()",
+        "alter table t alter id set default uuidv7('1 hour')",
         "create index on t (jsonb_strip_nulls(j, true))",
         "create function g() returns json return json_array()",
         "create domain h as text check (value is json)",
@@ -31,7 +31,7 @@ async fn newer_expressions_are_stored_once_the_upgrade_is_finalized() {
     // Queries need no gate, and earlier releases can read these definitions.
     assert_eq!(ok(&mut root, "select json_value('[7]', '$[0]')").await[0], "7");
     let older = "create function uuidv4() returns int return 0x10;
-        create view older as select uuidv4(), max(s), json_object('{}'), 1_000 as n from t";
+        create view older as select uuidv4(), uuidv7(), max(s), json_object('{}'), 1_000 as n from t";
     ok(&mut root, older).await;
     version.activate(ClusterVersion::NEWEST);
     for change in changes {

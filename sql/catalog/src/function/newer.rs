@@ -56,7 +56,7 @@ const NEWER: &[(&str, &[u32])] = &[
     ("uuid_extract_timestamp", &[6342]),
     ("uuid_extract_version", &[6343]),
     ("uuidv4", &[6428]),
-    ("uuidv7", &[6429, 6430]),
+    ("uuidv7", &[15_521]),
 ];
 
 /// Returns the OIDs of a name's newer overloads, or `None` if the name has no newer meaning.

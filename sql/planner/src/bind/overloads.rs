@@ -94,7 +94,8 @@ pub(super) fn overloads(
     callee: &Callee,
     call: Signature<'_>,
 ) -> SqlResult<Vec<&'static Function>> {
-    if let Some(all) = extension::overloads(binder, callee, call.types)? {
+    let is_plain = !binder.is_in_bound_sql() && extension::follows_search_path(binder, callee);
+    if !is_plain && let Some(all) = extension::overloads(binder, callee, call.types)? {
         let older = extension::older_overloads(callee, &all, call.types);
         return Ok(if best(binder, &older, call).is_some() { older } else { all });
     }

@@ -13,6 +13,7 @@ mod expr;
 mod from;
 mod json;
 mod query;
+mod xml;
 
 use std::sync::Arc;
 
