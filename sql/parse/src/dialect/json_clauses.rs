@@ -110,8 +110,30 @@ pub(crate) fn calls_with_clauses(tokens: &[TokenWithSpan]) -> Vec<usize> {
     found
 }
 
+/// Parenthesizes `t.*` at the start of an array constructor, which makes it an expression.
+fn enclose_rows(tokens: &mut Vec<TokenWithSpan>) {
+    let is_row = |five: &[TokenWithSpan]| {
+        let five = [0, 1, 2, 3, 4].map(|at| &five[at].token);
+        matches!(five, [_, Token::LParen, Token::Word(_), Token::Period, Token::Mul])
+            && is_any(five[0], "json_array json_arrayagg")
+    };
+    if !tokens.windows(5).any(is_row) {
+        return;
+    }
+    for token in std::mem::take(tokens) {
+        let span = token.span;
+        tokens.push(token);
+        if tokens.last_chunk::<5>().is_some_and(|five| is_row(five)) {
+            let open = tokens[tokens.len() - 4].clone();
+            tokens.insert(tokens.len() - 3, open);
+            tokens.push(TokenWithSpan::new(Token::RParen, span));
+        }
+    }
+}
+
 /// Inserts the marker into the calls that have SQL/JSON clauses.
 pub(crate) fn mark(tokens: &mut Vec<TokenWithSpan>) {
+    enclose_rows(tokens);
     // A table or function may have one of the names, and a definition or a query in parentheses.
     let is_defined = |open: &usize| {
         let before = token_at(tokens, open.wrapping_sub(2));

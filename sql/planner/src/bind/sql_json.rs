@@ -10,11 +10,12 @@ use sql_catalog::function::{CastContext, Function};
 use sql_parse::sql_json::{self, Argument, Call};
 use sql_plan::{AggregateCall, Expr, Node, SubqueryKind, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, SqlType, TypeId};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::Binder;
 use super::fold::fold_constant;
+use super::resolve::needs_type_to_print;
 use super::subquery::scalar_subquery;
 use super::udf::Callee;
 
@@ -99,8 +100,13 @@ pub(super) fn argument(binder: &mut Binder<'_>, argument: &Argument<'_>) -> SqlR
     if argument.is_formatted {
         return require_json(parsed(binder, value, place)?, "explicit", place);
     }
-    // The function may print the names in `reg` values.
-    if value.ty().holds_names() {
+    let ty = value.ty();
+    if needs_type_to_print(ty) {
+        let text = if ty.element().is_some() { TypeId::Text.array() } else { SqlType::Text };
+        return binder.explicit_cast(value, text, place, place);
+    }
+    // The function may print the `regclass` fields of a row.
+    if ty.holds_names() {
         binder.look_up(sql_catalog::CatalogPreload::Objects);
     }
     binder.settle(value, place)
