@@ -218,6 +218,7 @@ impl Rewriter {
             missing,
             hidden: _,
             generated,
+            is_virtual: _,
             identity: _,
             inherited: _,
         } = column;

@@ -196,6 +196,9 @@ pub struct ColumnDescriptor {
     pub hidden: bool,
     /// The expression of a generated column.
     pub generated: Option<String>,
+    /// The generated column is VIRTUAL. Rows store its value all the same, so reads need no special
+    /// case.
+    pub is_virtual: bool,
     /// Set for an identity column, whose default is its sequence's next value.
     pub identity: Option<Identity>,
     /// True if the column is only inherited, not declared locally.
@@ -321,6 +324,7 @@ impl ColumnDescriptor {
             missing: None,
             hidden: false,
             generated: None,
+            is_virtual: false,
             identity: None,
             inherited: false,
         }

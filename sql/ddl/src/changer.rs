@@ -85,6 +85,7 @@ impl<'a> SchemaChanger<'a> {
         new: TableDescriptor,
     ) -> SqlResult<()> {
         check_none_is_under_way(old, &new)?;
+        crate::virtual_column::check_uses(&new)?;
         self.cx.open.catalog.update(&mut self.cx.open.txn, old, new)
     }
 

@@ -17,6 +17,8 @@
 //! in `access`, `table`, `objects` and `jobs`. A statement reaches a later module only through a
 //! method of [`SchemaChanger`].
 
+mod virtual_column;
+
 mod changer;
 mod level;
 

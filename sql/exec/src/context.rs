@@ -281,8 +281,8 @@ pub(crate) struct Shared {
     pub(crate) load: Option<Box<Load>>,
     /// Number of updates and deletes skipped because the statement had already written the row.
     pub(crate) repeated_writes: u64,
-    /// ON CONFLICT has updated the row that was just proposed.
-    pub(crate) was_upsert_update: bool,
+    /// The existing row that ON CONFLICT has just updated, in the layout of the statement's target.
+    pub(crate) upserted: Option<Vec<Datum>>,
     /// Set for EXPLAIN ANALYZE.
     pub(crate) profile: Option<Box<Profile>>,
     /// Memory reserved for the fields above.
@@ -308,7 +308,7 @@ impl Shared {
             pace: BatchPolicy::BATCHES,
             writes: true,
             repeated_writes: 0,
-            was_upsert_update: false,
+            upserted: None,
             load: None,
             profile: None,
             pending: Pending::new(&pool),

@@ -7,7 +7,9 @@ use sqlparser::tokenizer::Token;
 
 use super::cursor::Cursor;
 use super::query;
-use super::statement::{Copy, CopyColumns, CopyHeader, CopyOptions, CopySource, Statement};
+use super::statement::{
+    Copy, CopyColumns, CopyHeader, CopyOptions, CopySource, CopyVerbosity, Statement,
+};
 
 /// Parses COPY, after its first word.
 pub(crate) fn parse(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
@@ -98,15 +100,11 @@ fn options(cursor: &mut Cursor<'_>) -> SqlResult<CopyOptions> {
         } else if cursor.eat("header") {
             options.header = CopyHeader::Names;
         } else if cursor.eat("force quote") {
-            options.force_quote = Some(match cursor.eat_token(&Token::Mul) {
-                true => CopyColumns::All,
-                false => CopyColumns::These(cursor.list(|cursor| cursor.ident())?),
-            });
+            options.force_quote = Some(bare_columns(cursor)?);
         } else if cursor.eat("force not null") {
-            options.force_not_null =
-                Some(CopyColumns::These(cursor.list(|cursor| cursor.ident())?));
+            options.force_not_null = Some(bare_columns(cursor)?);
         } else if cursor.eat("force null") {
-            options.force_null = Some(CopyColumns::These(cursor.list(|cursor| cursor.ident())?));
+            options.force_null = Some(bare_columns(cursor)?);
         } else if cursor.eat("freeze") {
             options.freeze = true;
         } else if cursor.eat("delimiter") || cursor.eat("delimiters") {
@@ -134,9 +132,40 @@ fn text(cursor: &mut Cursor<'_>) -> SqlResult<String> {
     cursor.string().ok_or(error)
 }
 
-/// Parses a parenthesized column list, or `*` for FORCE_QUOTE.
+/// Parses a column list without parentheses, or `*`.
+fn bare_columns(cursor: &mut Cursor<'_>) -> SqlResult<CopyColumns> {
+    match cursor.eat_token(&Token::Mul) {
+        true => Ok(CopyColumns::All),
+        false => cursor.list(|cursor| cursor.ident()).map(CopyColumns::These),
+    }
+}
+
+/// Parses an option's value, and returns its index in `choices`.
+fn choice(cursor: &mut Cursor<'_>, option: &str, choices: &[&str]) -> SqlResult<usize> {
+    let value = match cursor.string() {
+        Some(text) => text,
+        None => cursor.ident()?,
+    };
+    choices.iter().position(|choice| choice.eq_ignore_ascii_case(&value)).ok_or_else(|| {
+        let text = format!("COPY {option} \"{value}\" not recognized");
+        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
+    })
+}
+
+fn reject_limit(cursor: &mut Cursor<'_>) -> SqlResult<u64> {
+    let value = cursor.string().or_else(|| cursor.number());
+    let Some(limit) = value.and_then(|value| value.parse::<i64>().ok()) else {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "reject_limit requires a numeric value"));
+    };
+    u64::try_from(limit).ok().filter(|limit| *limit > 0).ok_or_else(|| {
+        let text = format!("REJECT_LIMIT ({limit}) must be greater than zero");
+        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
+    })
+}
+
+/// Parses a parenthesized column list, or `*`.
 fn columns(cursor: &mut Cursor<'_>, option: &str, position: Option<u32>) -> SqlResult<CopyColumns> {
-    if option == "force_quote" && cursor.eat_token(&Token::Mul) {
+    if cursor.eat_token(&Token::Mul) {
         return Ok(CopyColumns::All);
     }
     if !cursor.eat_token(&Token::LParen) {
@@ -187,6 +216,16 @@ fn option(
         "force_null" => options.force_null = Some(columns(cursor, name, position)?),
         "delimiter" => options.delimiter = Some(text(cursor)?),
         "null" => options.null = Some(text(cursor)?),
+        "default" => options.default = Some(text(cursor)?),
+        "on_error" => {
+            options.ignores_errors = Some(choice(cursor, "ON_ERROR", &["stop", "ignore"])? == 1);
+        }
+        "reject_limit" => options.reject_limit = Some(reject_limit(cursor)?),
+        "log_verbosity" => {
+            let levels = [CopyVerbosity::Silent, CopyVerbosity::Default, CopyVerbosity::Verbose];
+            let at = choice(cursor, "LOG_VERBOSITY", &["silent", "default", "verbose"])?;
+            options.verbosity = levels[at];
+        }
         "quote" => options.quote = Some(text(cursor)?),
         "escape" => options.escape = Some(text(cursor)?),
         "encoding" => options.encoding = Some(text(cursor)?),

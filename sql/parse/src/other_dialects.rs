@@ -78,7 +78,12 @@ impl Checker {
                 refuse_any(delete.tables.first())?;
                 unlabelled_stars(delete.returning.iter().flatten())
             }
-            Statement::Merge(merge) => written_table(&merge.table),
+            Statement::Merge(merge) => {
+                if let Some(ast::OutputClause::Returning { select_items, .. }) = &merge.output {
+                    unlabelled_stars(select_items)?;
+                }
+                written_table(&merge.table)
+            }
             Statement::CreateTable(create) => create_table(create),
             Statement::CreateIndex(create) => {
                 refuse_any(create.index_options.first())?;

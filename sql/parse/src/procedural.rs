@@ -107,6 +107,8 @@ pub struct Declared {
     pub name: String,
     /// The variable's type or kind.
     pub kind: DeclaredKind,
+    /// `%TYPE[]` or `%ROWTYPE[]`: the variable is an array of that type.
+    pub is_array: bool,
     /// CONSTANT.
     pub is_constant: bool,
     /// NOT NULL.

@@ -9,6 +9,9 @@ use super::parts::is;
 /// The marker key that represents GROUP BY DISTINCT.
 pub(super) const DISTINCT_SETS: &str = "distinct sets";
 
+/// The marker columns that represent OLD and NEW in RETURNING WITH.
+pub(super) const ROW_VERSIONS: [&str; 2] = ["old row", "new row"];
+
 /// Flattens nested GROUPING SETS, drops the redundant ALL, and turns DISTINCT into a leading marker
 /// key ([`DISTINCT_SETS`]).
 pub(super) fn grouping(tokens: &mut Vec<TokenWithSpan>) {
@@ -239,16 +242,46 @@ pub(super) fn constants(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// Parenthesizes a join in MERGE's USING clause. The last ON is MERGE's own condition.
+/// True if a MERGE starts at this token.
+fn starts_merge(tokens: &[TokenWithSpan], at: usize) -> bool {
+    is(tokens.get(at), Keyword::MERGE) && (at == 0 || is(tokens.get(at + 1), Keyword::INTO))
+}
+
+/// Prepares each MERGE of a statement for sqlparser.
 pub(super) fn merged(tokens: &mut Vec<TokenWithSpan>) {
-    if !tokens.first().is_some_and(|first| is_word(&first.token, Keyword::MERGE)) {
+    let mut has_merge = false;
+    for at in (0..tokens.len()).rev() {
+        if starts_merge(tokens, at) {
+            has_merge = true;
+            merge_source(tokens, at);
+        }
+    }
+    if !has_merge {
         return;
     }
+    defaults(tokens);
+    // SOURCE and TARGET are keywords only after MATCHED BY.
+    for at in 2..tokens.len() {
+        if is(tokens.get(at - 2), Keyword::MATCHED)
+            && is(tokens.get(at - 1), Keyword::BY)
+            && let Token::Word(word) = &tokens[at].token
+            && word.quote_style.is_none()
+        {
+            let keyword = Token::make_keyword(&word.value);
+            tokens[at].token = keyword;
+        }
+    }
+}
+
+/// Parenthesizes a join in MERGE's USING clause. The last ON is MERGE's own condition.
+fn merge_source(tokens: &mut Vec<TokenWithSpan>, start: usize) {
     let (mut depth, mut using, mut on, mut joins) = (0, None, None, false);
-    for (at, token) in tokens.iter().enumerate() {
+    for (at, token) in tokens.iter().enumerate().skip(start + 1) {
         match &token.token {
             Token::LParen => depth += 1,
+            Token::RParen if depth == 0 => break,
             Token::RParen => depth -= 1,
+            _ if starts_merge(tokens, at) => break,
             _ if depth > 0 => {}
             word if using.is_none() => {
                 using = is_word(word, Keyword::USING).then_some(at + 1);
@@ -266,12 +299,48 @@ pub(super) fn merged(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
+/// Rewrites `RETURNING WITH (OLD AS o, NEW AS n)` as leading list items that label the markers
+/// [`ROW_VERSIONS`].
+pub(super) fn returning_aliases(tokens: &mut Vec<TokenWithSpan>) {
+    let mut at = 0;
+    while at + 2 < tokens.len() {
+        at += 1;
+        if !is(tokens.get(at - 1), Keyword::RETURNING)
+            || !is(tokens.get(at), Keyword::WITH)
+            || tokens[at + 1].token != Token::LParen
+        {
+            continue;
+        }
+        let mut items = Vec::new();
+        let mut is_closed = false;
+        while !is_closed
+            && let [version, said_as, alias, end, ..] = &tokens[at + 2 + items.len()..]
+            && let Some(which) = ["old", "new"].iter().position(|name| {
+                matches!(&version.token, Token::Word(word)
+                    if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(name))
+            })
+            && is(Some(said_as), Keyword::AS)
+            && matches!(alias.token, Token::Word(_))
+            && matches!(end.token, Token::Comma | Token::RParen)
+        {
+            is_closed = end.token == Token::RParen;
+            items.extend([
+                TokenWithSpan::new(Token::make_word(ROW_VERSIONS[which], None), version.span),
+                said_as.clone(),
+                alias.clone(),
+                TokenWithSpan::new(Token::Comma, end.span),
+            ]);
+        }
+        if is_closed {
+            let clause = at..at + 2 + items.len();
+            tokens.splice(clause, items);
+        }
+    }
+}
+
 /// Rewrites MERGE's `INSERT DEFAULT VALUES` as `INSERT VALUES (DEFAULT)`. The omitted columns take
 /// their defaults too.
-pub(super) fn defaults(tokens: &mut Vec<TokenWithSpan>) {
-    if !tokens.first().is_some_and(|first| is_word(&first.token, Keyword::MERGE)) {
-        return;
-    }
+fn defaults(tokens: &mut Vec<TokenWithSpan>) {
     let words = [Keyword::INSERT, Keyword::DEFAULT, Keyword::VALUES];
     let is_it = |found: &[TokenWithSpan]| {
         found.iter().zip(words).all(|(token, word)| is_word(&token.token, word))

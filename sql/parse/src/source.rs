@@ -168,7 +168,7 @@ impl<'a> Text<'a> {
             });
         }
         rewrite::constants(tokens);
-        rewrite::defaults(tokens);
+        rewrite::returning_aliases(tokens);
         rewrite::merged(tokens);
         parts::assigned(tokens, |part| {
             let first = part.first().map(|token| token.span.start);

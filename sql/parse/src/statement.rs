@@ -238,6 +238,26 @@ pub struct CopyOptions {
     pub encoding: Option<String>,
     /// FREEZE, which is accepted and ignored.
     pub freeze: bool,
+    /// DEFAULT: the text that stands for a column's default.
+    pub default: Option<String>,
+    /// ON_ERROR `ignore` (true) or `stop` (false).
+    pub ignores_errors: Option<bool>,
+    /// REJECT_LIMIT.
+    pub reject_limit: Option<u64>,
+    /// LOG_VERBOSITY.
+    pub verbosity: CopyVerbosity,
+}
+
+/// What COPY reports about the rows that it skips.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CopyVerbosity {
+    /// Nothing.
+    Silent,
+    /// Their number.
+    #[default]
+    Default,
+    /// Each row, and their number.
+    Verbose,
 }
 
 /// COPY's HEADER option.

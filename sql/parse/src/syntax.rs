@@ -11,7 +11,7 @@ use super::clause::{ConflictKey, FrameExclude};
 use super::dialect::operators::symmetric;
 use super::name::{self, is_marked, is_marker};
 use super::parts::{ALL_FIELDS, VARIADIC};
-use super::rewrite::DISTINCT_SETS;
+use super::rewrite::{DISTINCT_SETS, ROW_VERSIONS};
 use super::rows_from::ROWS_FROM;
 use super::source_map::SourceMap;
 use super::types;
@@ -60,6 +60,30 @@ pub struct GroupBy<'a> {
     pub is_distinct: bool,
     /// The keys and grouping sets.
     pub items: &'a [Expr],
+}
+
+/// A RETURNING clause.
+pub struct ReturningClause<'a> {
+    /// The aliases that WITH gives to OLD and to NEW.
+    pub aliases: [Option<&'a ast::Ident>; 2],
+    /// The list.
+    pub items: &'a [ast::SelectItem],
+}
+
+/// Reads a RETURNING list.
+pub fn returning(list: &[ast::SelectItem]) -> SqlResult<ReturningClause<'_>> {
+    let (mut aliases, mut items) = ([None; 2], list);
+    while let [ast::SelectItem::ExprWithAlias { expr: Expr::Identifier(word), alias }, rest @ ..] =
+        items
+        && let Some(which) = ROW_VERSIONS.iter().position(|marker| is_marker(word, marker))
+    {
+        if aliases[which].replace(alias).is_some() {
+            let text = format!("{} cannot be specified multiple times", ["OLD", "NEW"][which]);
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+        }
+        items = rest;
+    }
+    Ok(ReturningClause { aliases, items })
 }
 
 /// Reads a GROUP BY list.

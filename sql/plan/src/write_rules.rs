@@ -22,6 +22,9 @@ pub struct WriteRules {
     pub fires: Vec<BoundTrigger>,
     /// Set if triggers need transition tables.
     pub shows: Option<TransitionLayout>,
+    /// RETURNING reads OLD or NEW. Its row then ends with both versions of the target's slots. Each
+    /// is followed by a slot that is true, or is all NULL if that version does not exist.
+    pub returns_versions: bool,
 }
 
 /// A trigger to fire, on the target table or one of its leaves.

@@ -292,6 +292,9 @@ struct Column {
     /// Since version 4.
     #[prost(string, optional, tag = "9")]
     generated: Option<String>,
+    /// Since version 22.
+    #[prost(bool, tag = "310")]
+    is_virtual: bool,
     /// Since version 5: the column's enum type or enum element type.
     #[prost(message, optional, tag = "20")]
     enumeration: Option<Enumeration>,
@@ -453,6 +456,7 @@ pub(crate) fn encode_table(table: &TableDescriptor) -> Bytes {
             Some(Identity::ByDefault) => BY_DEFAULT,
         },
         generated: column.generated.clone(),
+        is_virtual: column.is_virtual,
         enumeration: enum_of(column.ty).map(encode_enum),
         made: made_of(column.ty),
         collation: collation_of(column.ty),
@@ -689,6 +693,7 @@ pub fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
                 _ => return Err(corrupted("an unknown identity kind")),
             },
             generated: column.generated,
+            is_virtual: column.is_virtual,
             inherited: column.inherited,
         })
     });

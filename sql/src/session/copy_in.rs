@@ -9,6 +9,8 @@
 mod decode;
 mod diagnosis;
 mod line_ends;
+mod plans;
+mod skipped;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -23,12 +25,13 @@ use sql_statement::context::{StatementContext, undefined};
 use sql_statement::sinks::Collected;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Pool, Reservation};
-use sql_values::types::{SqlType, TextFormat};
+use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
 
 use super::copy_lines::Dialect;
 use super::{Mode, ResultSink, Session, Step};
 use line_ends::LineEnds;
+use skipped::{Skipped, is_invalid_value};
 
 /// How COPY's data is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +56,11 @@ pub(super) struct CopyIn {
     loader: Option<Loader>,
     /// The WHERE clause, as a query that returns a row if its parameters qualify.
     condition: Option<Arc<Plan>>,
+    /// Set for the DEFAULT option. Each row then ends with a flag for each column.
+    defaults: Option<Defaults>,
+    /// Set for ON_ERROR `ignore`, with the queries that validate some columns' values.
+    skipped: Option<Skipped>,
+    value_checks: Vec<(usize, Arc<Plan>)>,
     dialect: Dialect,
     format: TextFormat,
     buffer: Vec<u8>,
@@ -74,6 +82,14 @@ pub(super) struct CopyIn {
     memory: Pool,
     held: Reservation,
     counted: usize,
+}
+
+/// The DEFAULT option.
+struct Defaults {
+    /// The format with the default marker in place of the NULL marker.
+    dialect: Dialect,
+    /// Whether each column has a default.
+    exist: Vec<bool>,
 }
 
 /// The source of a row, for error messages.
@@ -196,13 +212,31 @@ impl Session {
         };
         // Length and scale belong to the column, not to the parameter.
         let parameters: Vec<_> = types.iter().map(|ty| ty.base()).collect();
-        let plan = copy_plan(&mut cx, &text, &parameters).await?;
+        let mut plan = copy_plan(&mut cx, &text, &parameters).await?;
         // Refuse before the client sends data: psql would take the rest of its script for rows.
         cx.check_needs(&plan).await?;
         if matches!(&plan.root, sql_plan::Node::Insert(insert) if !insert.rules.policies.is_empty())
         {
             let text = "COPY FROM not supported with row-level security";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).hint("Use INSERT."));
+        }
+        let skipped = Skipped::of(options);
+        let mut value_checks = Vec::new();
+        if skipped.is_some() {
+            let checks = plans::value_checks(&plan, &names)?.into_iter();
+            value_checks.extend(checks.map(|(column, check)| (column, Arc::new(check))));
+        }
+        let mut defaults = None;
+        if let Some(marker) = &options.default {
+            if copy.condition.is_some() {
+                return Err(SqlError::unsupported("COPY with both DEFAULT and WHERE"));
+            }
+            let text = format!("insert into {target} default values");
+            let of_defaults = copy_plan(&mut cx, &text, &[]).await?;
+            let (flagged, exist) = plans::with_default_flags(&plan, &of_defaults, &names)?;
+            plan = Arc::new(flagged);
+            let dialect = Dialect { null: marker.clone(), ..dialect.clone() };
+            defaults = Some(Defaults { dialect, exist });
         }
         let mut condition = None;
         if let Some(said) = &copy.condition {
@@ -234,6 +268,9 @@ impl Session {
             plan,
             loader,
             condition,
+            defaults,
+            skipped,
+            value_checks,
             dialect,
             format: self.text_format(),
             buffer: Vec::new(),
@@ -300,7 +337,36 @@ impl Session {
         }
     }
 
+    /// Removes the waiting rows that fail a check of their values.
+    async fn skip_invalid(&mut self, copy: &mut CopyIn) -> SqlResult<()> {
+        let rows = std::mem::take(&mut copy.waiting);
+        'rows: for (row, line) in rows.into_iter().zip(std::mem::take(&mut copy.waiting_lines)) {
+            for at in 0..copy.value_checks.len() {
+                let (column, check) = copy.value_checks[at].clone();
+                if row.get(copy.types.len() + column) == Some(&Datum::Bool(true)) {
+                    continue;
+                }
+                let checked =
+                    self.statement_context()?.run(&check, &row, &mut Collected::default()).await;
+                match checked {
+                    Ok(_) => {}
+                    Err(error) if is_invalid_value(&error) => {
+                        copy.skip_value(line.number, column, &row[column])?;
+                        continue 'rows;
+                    }
+                    Err(error) => return Err(copy.in_line(error, &line)),
+                }
+            }
+            copy.waiting.push(row);
+            copy.waiting_lines.push(line);
+        }
+        Ok(())
+    }
+
     async fn insert_waiting(&mut self, copy: &mut CopyIn) -> SqlResult<()> {
+        if !copy.value_checks.is_empty() {
+            Box::pin(self.skip_invalid(copy)).await?;
+        }
         let mut rows = std::mem::take(&mut copy.waiting);
         let mut lines = std::mem::take(&mut copy.waiting_lines);
         copy.waiting_bytes = 0;
@@ -359,6 +425,9 @@ impl Session {
         if copy.stored_bom {
             let text = "the first value of the COPY data begins with a byte order mark";
             sink.notice(SqlError::new(SqlState("01000"), text).hint(diagnosis::BOM_HINT))?;
+        }
+        for notice in copy.skipped.take().map(Skipped::into_notices).unwrap_or_default() {
+            sink.notice(notice)?;
         }
         if copy.rows == 0 {
             // Statement triggers fire even without rows.

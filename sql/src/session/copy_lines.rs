@@ -42,6 +42,7 @@ impl Dialect {
         for (given, what, state) in [
             (options.delimiter.is_some(), "DELIMITER", SqlState::SYNTAX_ERROR),
             (options.null.is_some(), "NULL", SqlState::SYNTAX_ERROR),
+            (options.default.is_some(), "DEFAULT", SqlState::SYNTAX_ERROR),
             (options.header != CopyHeader::None, "HEADER", SqlState::FEATURE_NOT_SUPPORTED),
         ] {
             if binary && given {
@@ -102,7 +103,37 @@ impl Dialect {
             header: options.header,
         };
         dialect.check_unambiguous()?;
+        dialect.check_input_options(options, from)?;
         Ok(dialect)
+    }
+
+    /// Validates DEFAULT, ON_ERROR and REJECT_LIMIT.
+    fn check_input_options(&self, options: &CopyOptions, from: bool) -> SqlResult<()> {
+        let invalid = |text: &str| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+        let refused = |text: &str| Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        let ignores = options.ignores_errors == Some(true);
+        if options.ignores_errors.is_some() && !from {
+            return invalid("COPY ON_ERROR cannot be used with COPY TO");
+        } else if ignores && self.binary {
+            let text = "only ON_ERROR STOP is allowed in BINARY mode";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+        } else if options.reject_limit.is_some() && !ignores {
+            return invalid("COPY REJECT_LIMIT requires ON_ERROR to be set to IGNORE");
+        }
+        let Some(default) = &options.default else { return Ok(()) };
+        if default.contains(['\r', '\n']) {
+            invalid("COPY default representation cannot use newline or carriage return")
+        } else if !from {
+            refused("COPY DEFAULT cannot be used with COPY TO")
+        } else if default.contains(self.delimiter) {
+            refused("COPY delimiter character must not appear in the DEFAULT specification")
+        } else if self.csv && default.contains(self.quote) {
+            refused("CSV quote character must not appear in the DEFAULT specification")
+        } else if *default == self.null {
+            refused("NULL specification and DEFAULT specification cannot be the same")
+        } else {
+            Ok(())
+        }
     }
 
     /// Refuses options under which written data could not be read back.

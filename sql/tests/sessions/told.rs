@@ -15,6 +15,7 @@ pub(crate) struct Told {
     /// The bytes of COPY TO STDOUT.
     pub(crate) copied: Vec<u8>,
     pub(crate) discards: usize,
+    pub(crate) notices: Vec<Notice>,
     /// Start offsets of the current statement and retry scope.
     statement: usize,
     marked: usize,
@@ -50,7 +51,8 @@ impl ResultSink for Told {
         self.lines.push("empty".to_owned());
         Ok(())
     }
-    fn notice(&mut self, _: Notice) -> SqlResult<()> {
+    fn notice(&mut self, notice: Notice) -> SqlResult<()> {
+        self.notices.push(notice);
         Ok(())
     }
     fn parameter(&mut self, _: &str, _: &str) -> SqlResult<()> {

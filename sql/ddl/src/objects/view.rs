@@ -388,6 +388,7 @@ async fn create_plain_table(
         default: None,
         generated: Vec::new(),
         computed: None,
+        is_virtual: false,
     };
     let create = CreateTable {
         name: name.clone(),

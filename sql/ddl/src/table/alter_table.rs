@@ -61,6 +61,7 @@ fn name_of(action: &AlterAction) -> &'static str {
         AlterAction::SetNotNull { not_null: true, .. } => "ALTER COLUMN ... SET NOT NULL",
         AlterAction::SetNotNull { not_null: false, .. } => "ALTER COLUMN ... DROP NOT NULL",
         AlterAction::SetType { .. } => "ALTER COLUMN ... SET DATA TYPE",
+        AlterAction::SetExpression { .. } => "ALTER COLUMN ... SET EXPRESSION",
         AlterAction::DropExpression { .. } => "ALTER COLUMN ... DROP EXPRESSION",
         AlterAction::AlterConstraint { .. } => "ALTER CONSTRAINT",
         AlterAction::SetSchema(_) => "SET SCHEMA",
@@ -203,23 +204,11 @@ impl SchemaChanger<'_> {
             AlterAction::SetType { .. } => {
                 Box::pin(column_type::set_types(self, &old, &[action])).await
             }
-            AlterAction::DropExpression { column: name, if_exists } => {
-                let id = column(&old, name)?.id;
-                let at = table.position(id).unwrap_or_default();
-                if table.columns[at].generated.take().is_none() {
-                    let text = format!(
-                        "column \"{name}\" of relation \"{}\" is not a stored generated column",
-                        old.name
-                    );
-                    if !if_exists {
-                        return Err(SqlError::new(
-                            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                            text,
-                        ));
-                    }
-                    notices.push(notice(format!("{text}, skipping")));
-                }
-                self.put_table(&old, table)
+            AlterAction::SetExpression { column, expr } => {
+                Box::pin(column_type::set_expression(self, &old, column, expr)).await
+            }
+            AlterAction::DropExpression { column, if_exists } => {
+                generated::drop_expression(self, &old, column, *if_exists, notices)
             }
             AlterAction::AlterConstraint { name, deferrable } => {
                 let key = table.foreign_keys.iter_mut().find(|key| key.name == *name);

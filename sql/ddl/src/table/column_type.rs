@@ -1,4 +1,4 @@
-//! ALTER COLUMN … TYPE and validation of generated columns.
+//! ALTER COLUMN … TYPE and SET EXPRESSION, and validation of generated columns.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::columns::{column, column_name, columns_in, trigger_uses};
 use crate::ingestion;
 use crate::object_address::shown;
 use crate::rows::{self, check_none_is_built};
-use crate::{bodies, definition};
+use crate::{bodies, definition, virtual_column};
 
 /// Returns whether every stored `from` value is a valid `to` value without conversion.
 fn are_kept(from: SqlType, to: SqlType) -> bool {
@@ -83,6 +83,8 @@ struct Conversion<'a> {
     ty: SqlType,
     /// The bound USING expression.
     using: Option<String>,
+    /// SET EXPRESSION: the type stays, and `using` becomes the generation expression.
+    is_generation: bool,
 }
 
 /// Runs the type changes of a statement, once on a table and once on each of its descendants.
@@ -107,19 +109,41 @@ pub(super) async fn set_types(
             }
             None => None,
         };
-        conversions.push(Conversion { name, ty, using });
+        conversions.push(Conversion { name, ty, using, is_generation: false });
     }
     for id in [old.id].into_iter().chain(changer.tables_below(old.id).await?) {
         let table = changer.cx.begin_change(id).await?;
         convert_table(changer, &table, &conversions).await?;
     }
-    for Conversion { name, ty, using } in &conversions {
+    for Conversion { name, ty, using, .. } in &conversions {
         let from = column(old, name)?.ty;
         if using.is_some() || !are_kept(from, *ty) && !is_widening(from, *ty) {
             foreign_key::check_keys_with(changer, old.id, name).await?;
         }
     }
     Ok(())
+}
+
+/// Runs SET EXPRESSION on one table, and recomputes the column.
+pub(super) async fn set_expression(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    name: &str,
+    text: &str,
+) -> SqlResult<()> {
+    let found = column(old, name)?;
+    if found.generated.is_none() {
+        let text =
+            format!("column \"{name}\" of relation \"{}\" is not a generated column", old.name);
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
+    }
+    let (at, ty) = (old.position(found.id).unwrap_or_default(), found.ty);
+    let using = Some(definition::expression(changer, text, Usage::Generated(old, ty)).await?);
+    let mut changed = (**old).clone();
+    changed.columns[at].generated.clone_from(&using);
+    check_generated(changer, &changed).await?;
+    convert_table(changer, old, &[Conversion { name, ty, using, is_generation: true }]).await?;
+    foreign_key::check_keys_with(changer, old.id, name).await
 }
 
 /// Checks a type change. Returns the new value over the old row, and its relation to the old.
@@ -131,6 +155,9 @@ async fn converted_value(
     let (name, ty, using) = (conversion.name, conversion.ty, conversion.using.as_deref());
     let found = column(old, name)?;
     let (id, from) = (found.id, found.ty);
+    if let Some(text) = using.filter(|_| conversion.is_generation) {
+        return Ok((rows::generated_value(changer, old, text, name, ty).await?, Origin::Other));
+    }
     sql_statement::context::usage::check_type(&mut changer.cx, ty).await?;
     if using.is_some() && found.generated.is_some() {
         let text = "cannot specify USING when altering type of generated column";
@@ -196,6 +223,9 @@ async fn convert_table(
         let (found, ty) = (column(old, conversion.name)?, conversion.ty);
         let at = old.position(found.id).unwrap_or_default();
         table.columns[at].ty = ty;
+        if conversion.is_generation {
+            table.columns[at].generated.clone_from(&conversion.using);
+        }
         if !matches!(found.ty.uncollated(), SqlType::Domain(_)) {
             // A bare NULL means no default, and must not become one under the new type.
             table.columns[at].default.take_if(|default| default.as_str() == "NULL");
@@ -293,7 +323,7 @@ fn conversion_note(
     value: &Expr,
     origin: Origin,
 ) -> SqlResult<Option<Value>> {
-    let Conversion { name, ty, using } = conversion;
+    let Conversion { name, ty, using, .. } = conversion;
     let style = changer.cx.session.settings.present().style;
     // Any number of extra digits gives the shortest text that is exact.
     let is_usual =
@@ -473,6 +503,7 @@ pub(super) async fn check_generated(
         if !expr.is_immutable() {
             return Err(wrong("generation expression is not immutable".into()));
         }
+        virtual_column::check_expression(column, &expr)?;
     }
     Ok(())
 }

@@ -92,6 +92,7 @@ pub(crate) async fn create_table(
         // An empty table satisfies every check.
         (check.inherited, check.validated) = (checks.contains(&check.name), true);
     }
+    crate::virtual_column::check_uses(&table)?;
     changer.cx.open.catalog.create(&mut changer.cx.open.txn, table.clone())?;
     changer.cx.open.note_temporary([id].into_iter());
     changer.check_expressions(&table).await?;
@@ -156,6 +157,7 @@ pub(super) fn add_column(table: &mut TableDescriptor, spec: &ColumnSpec) -> SqlR
         not_null: spec.not_null || !spec.generated.is_empty(),
         default: spec.default.clone(),
         generated: spec.computed.clone(),
+        is_virtual: spec.is_virtual,
         ..ColumnDescriptor::new(ColumnId(table.next_column), &spec.name, spec.ty)
     });
     table.next_column += 1;

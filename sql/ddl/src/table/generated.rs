@@ -137,6 +137,31 @@ pub(super) async fn bind_columns(
     Ok(())
 }
 
+/// DROP EXPRESSION.
+pub(super) fn drop_expression(
+    changer: &mut SchemaChanger<'_>,
+    old: &Table,
+    name: &str,
+    if_exists: bool,
+    notices: &mut Vec<Notice>,
+) -> SqlResult<()> {
+    let found = column(old, name)?;
+    if found.is_virtual {
+        let text = "ALTER TABLE / DROP EXPRESSION is not supported for virtual generated columns";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+    }
+    let mut table = (**old).clone();
+    let at = table.position(found.id).unwrap_or_default();
+    if table.columns[at].generated.take().is_none() {
+        let error = not_ready(old, name, "is not a stored generated column");
+        if !if_exists {
+            return Err(error);
+        }
+        notices.push(notice(format!("{}, skipping", error.message)));
+    }
+    changer.put_table(old, table)
+}
+
 /// ADD GENERATED … AS IDENTITY.
 pub(super) async fn add_identity(
     changer: &mut SchemaChanger<'_>,

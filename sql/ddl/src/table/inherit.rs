@@ -86,6 +86,7 @@ fn spec_of(column: &ColumnDescriptor) -> ColumnSpec {
         default: column.default.clone().filter(|_| column.identity.is_none()),
         generated: Vec::new(),
         computed: column.generated.clone(),
+        is_virtual: column.is_virtual,
     }
 }
 
@@ -138,6 +139,9 @@ pub(super) fn check_fits(parent: &TableDescriptor, child: &TableDescriptor) -> S
         if above.generated.is_some() && own.generated.is_none() {
             let text = format!("column \"{name}\" in child table must be a generated column");
             return Err(mismatch(text));
+        }
+        if above.generated.is_some() && above.is_virtual != own.is_virtual {
+            return Err(mismatch(other_kind(name)));
         }
     }
     for check in parent.checks.iter().filter(|check| !check.no_inherit) {
@@ -246,7 +250,12 @@ pub(super) async fn with_parents(
             torn.retain(|torn| *torn != name);
         }
         all.only.retain(|only| *only != name);
+        if own.computed.is_some() && known.computed.is_some() && own.is_virtual != known.is_virtual
+        {
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, other_kind(&name)));
+        }
         *known = ColumnSpec {
+            is_virtual: own.is_virtual || known.is_virtual,
             not_null: own.not_null || known.not_null,
             default: own.default.or(known.default.take()),
             computed: own.computed.or(known.computed.take()),
@@ -629,12 +638,17 @@ async fn change_below(
         AlterAction::RenameColumn { .. }
         | AlterAction::SetDefault { .. }
         | AlterAction::SetNotNull { .. }
+        | AlterAction::SetExpression { .. }
         | AlterAction::DropExpression { .. } => {
             changer.alter(old.clone(), action, notices).await?;
         }
         _ => return Ok(None),
     }
     Ok(Some(old))
+}
+
+fn other_kind(name: &str) -> String {
+    format!("column \"{name}\" inherits from generated column of different kind")
 }
 
 fn versus(one: SqlType, other: SqlType) -> String {

@@ -153,6 +153,7 @@ async fn column_like(
         null: false,
         default,
         generated,
+        is_virtual: column.is_virtual && computed.is_some(),
         computed,
     })
 }

@@ -42,6 +42,7 @@ fn expiration_column(interval: &str) -> ColumnSpec {
         default: Some(expiration_after(interval)),
         generated: Vec::new(),
         computed: None,
+        is_virtual: false,
     }
 }
 

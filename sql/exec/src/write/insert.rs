@@ -181,7 +181,10 @@ impl Run<'_> {
         self.generate(table, &mut row, rules).await?;
         policies.at(PolicyStage::Updated).check(&row, self).await?;
         self.replace(table, &existing, &row, rules).await?;
-        self.shared.was_upsert_update = true;
+        self.shared.upserted = Some(match leaf {
+            Some((leaf, _)) => shown(leaf, &existing),
+            None => existing,
+        });
         Ok(Some(row))
     }
 }

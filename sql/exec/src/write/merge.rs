@@ -7,16 +7,17 @@ use sql_values::types::Datum;
 
 use super::modify::stored_part;
 use super::policy::Policies;
+use super::row_versions::RowVersions;
 use crate::context::Run;
 use crate::row::Row;
 
-/// Processes one input row. Returns `None` if nothing is written.
+/// Processes one input row. Returns the row for RETURNING, or `None` if nothing is written.
 pub(super) async fn merge_row(
     run: &mut Run<'_>,
     node: &node::Merge,
-    input: Row,
+    mut input: Row,
 ) -> SqlResult<Option<Row>> {
-    let node::Merge { table, clauses, rules, leaves, .. } = node;
+    let node::Merge { table, clauses, rules, leaves, returning, .. } = node;
     let leaves = leaves.as_deref();
     let is_there = match leaves {
         Some(_) => !input.get(table.columns.len()).is_none_or(Datum::is_null),
@@ -31,20 +32,37 @@ pub(super) async fn merge_row(
         {
             continue;
         }
+        let old = is_there.then_some(input.as_slice());
+        let versions = RowVersions::of(table, leaves, rules).map(|versions| versions.with_old(old));
+        let returned = move |name: &str, mut row: Row| {
+            if returning.is_some() {
+                row.push(Datum::text(name));
+            }
+            if let Some(versions) = versions {
+                versions.append_to(&mut row, !matches!(action, MergeAction::Delete));
+            }
+            row
+        };
         let repeated_writes = run.shared.repeated_writes;
         let written = match action {
             MergeAction::Nothing => return Ok(None),
             MergeAction::Insert(exprs) => {
                 let row = run.eval_all(exprs, &input).await?;
-                return run.insert_row(table, leaves, row, rules, None).await;
+                let Some(row) = run.insert_row(table, leaves, row, rules, None).await? else {
+                    return Ok(None);
+                };
+                input.splice(..row.len(), row);
+                return Ok(Some(returned("INSERT", input)));
             }
             MergeAction::Update(assignments) => {
                 Policies::of(table, rules, PolicyStage::MergeUpdate).check(&input, run).await?;
-                run.update_row(table, leaves, input, assignments, rules).await?
+                let row = run.update_row(table, leaves, input, assignments, rules).await?;
+                row.map(|row| returned("UPDATE", row))
             }
             MergeAction::Delete => {
                 Policies::of(table, rules, PolicyStage::MergeDelete).check(&input, run).await?;
-                run.delete_row(table, leaves, input, rules).await?
+                let row = run.delete_row(table, leaves, input, rules).await?;
+                row.map(|row| returned("DELETE", row))
             }
         };
         if run.shared.repeated_writes == repeated_writes {

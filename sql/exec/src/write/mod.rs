@@ -34,6 +34,7 @@ mod merge;
 mod modify;
 mod policy;
 mod prefetch;
+mod row_versions;
 mod search_entries;
 mod trigger;
 mod xmin;
@@ -56,6 +57,7 @@ use insert::Conflict;
 use merge::merge_row;
 use policy::Policies;
 use prefetch::prefetch_rows;
+use row_versions::RowVersions;
 
 /// A write's row count and RETURNING rows.
 pub(crate) struct WriteResult {
@@ -107,21 +109,37 @@ impl WriteResult {
                 let conflict = on_conflict.as_ref();
                 let mut row =
                     run.insert_row(table, leaves.as_deref(), row, rules, conflict).await?;
-                let was_update = std::mem::take(&mut run.shared.was_upsert_update);
-                if let (Some(row), Some(_), Some(_)) = (&mut row, conflict, returning) {
+                let old = run.shared.upserted.take();
+                if let (Some(row), Some(_)) = (&mut row, returning) {
                     // RETURNING derives `xmax` from this slot.
-                    row.push(Datum::Bool(was_update));
+                    row.extend(conflict.map(|_| Datum::Bool(old.is_some())));
+                    if let Some(versions) = RowVersions::of(table, leaves.as_deref(), rules) {
+                        versions.with_old(old.as_deref()).append_to(row, true);
+                    }
                 }
                 (row, returning)
             }
             Node::Update(node::Update { table, assignments, rules, leaves, returning, .. }) => {
                 let leaves = leaves.as_deref();
-                (run.update_row(table, leaves, row, assignments, rules).await?, returning)
+                let versions = RowVersions::of(table, leaves, rules);
+                let versions = versions.map(|versions| versions.with_old(Some(&row)));
+                let mut row = run.update_row(table, leaves, row, assignments, rules).await?;
+                if let (Some(row), Some(versions)) = (&mut row, versions) {
+                    versions.append_to(row, true);
+                }
+                (row, returning)
             }
             Node::Delete(node::Delete { table, rules, leaves, returning, .. }) => {
-                (run.delete_row(table, leaves.as_deref(), row, rules).await?, returning)
+                let leaves = leaves.as_deref();
+                let mut row = run.delete_row(table, leaves, row, rules).await?;
+                if let (Some(row), Some(versions)) =
+                    (&mut row, RowVersions::of(table, leaves, rules))
+                {
+                    versions.with_old(Some(row.as_slice())).append_to(row, false);
+                }
+                (row, returning)
             }
-            Node::Merge(node) => (merge_row(run, node, row).await?, &None),
+            Node::Merge(node) => (merge_row(run, node, row).await?, &node.returning),
             _ => return Err(SqlError::internal("expected a write node")),
         };
         let Some(row) = written else {

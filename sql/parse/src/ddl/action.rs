@@ -1,6 +1,6 @@
 //! ALTER TABLE actions, and parsers for those that sqlparser does not support.
 
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 use sqlparser::ast::DeferrableInitial;
 use sqlparser::tokenizer::Token;
@@ -10,6 +10,7 @@ use super::identity::{IdentityChange, always, changes, in_parentheses};
 use super::partition::{PartitionBound, bound};
 use super::role::RoleSpec;
 use super::sequence::SequenceOption;
+use super::table_element;
 use super::trigger::{Triggers, deferrable};
 use crate::Name;
 use crate::cursor::Cursor;
@@ -102,6 +103,13 @@ pub enum AlterAction {
         collation: Option<Name>,
         /// The USING expression as SQL text.
         using: Option<String>,
+    },
+    /// ALTER COLUMN … SET EXPRESSION.
+    SetExpression {
+        /// The column.
+        column: String,
+        /// The expression as SQL text.
+        expr: String,
     },
     /// ALTER COLUMN … DROP EXPRESSION.
     DropExpression {
@@ -228,20 +236,13 @@ fn of_storage(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
 /// Parses and validates a clause that tunes PostgreSQL's storage or statistics of a column.
 /// Returns its parameters, or `None` for another clause.
 fn column_tuning(cursor: &mut Cursor<'_>) -> SqlResult<Option<Vec<(String, String)>>> {
-    let invalid = |text: String| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
     let has_list = cursor.rest().get(1).is_some_and(|token| token.token == Token::LParen);
     if cursor.eat("set statistics") {
         super::statistics::target(cursor)?;
     } else if cursor.eat("set storage") {
-        let kind = cursor.ident()?;
-        if !["plain", "external", "extended", "main", "default"].contains(&kind.as_str()) {
-            return invalid(format!("invalid storage type \"{kind}\""));
-        }
+        table_element::storage(cursor)?;
     } else if cursor.eat("set compression") {
-        let method = cursor.ident()?;
-        if !["pglz", "lz4", "default"].contains(&method.as_str()) {
-            return invalid(format!("invalid compression method \"{method}\""));
-        }
+        table_element::compression(cursor)?;
     } else if has_list && cursor.eat("set") {
         return super::view::option_list(cursor).map(Some);
     } else if cursor.eat("reset") {
@@ -295,6 +296,12 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
         return Ok(Some(action));
     }
     cursor.index = start;
+    if cursor.eat("add")
+        && let Some(column) = table_element::not_null(cursor)?
+    {
+        return cursor.finish().map(|()| Some(AlterAction::SetNotNull { column, not_null: true }));
+    }
+    cursor.index = start;
     if let Some(action) = of_partition(cursor)? {
         return Ok(Some(action));
     }
@@ -307,6 +314,9 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     if cursor.eat("alter constraint") {
         let name = cursor.ident()?;
         let deferrable = deferrable(cursor);
+        if cursor.ends_with("enforced") || cursor.ends_with("inherit") {
+            return Err(unsupported("ALTER CONSTRAINT ... ENFORCED or INHERIT"));
+        }
         cursor.finish()?;
         return Ok(Some(AlterAction::AlterConstraint { name, deferrable }));
     }
@@ -317,7 +327,7 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     // ALTER INDEX identifies an expression by its number.
     if cursor.number().is_some() {
         cursor.expect("set statistics")?;
-        cursor.number().ok_or_else(|| cursor.error())?;
+        super::statistics::target(cursor)?;
         return cursor.finish().map(|()| Some(AlterAction::Nothing));
     }
     let Ok(column) = cursor.ident() else { return Ok(None) };
@@ -325,6 +335,14 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
         let if_exists = cursor.eat("if exists");
         cursor.finish()?;
         return Ok(Some(AlterAction::DropExpression { column, if_exists }));
+    }
+    if cursor.eat("set expression as") {
+        cursor.expect_token(&Token::LParen)?;
+        let expr = cursor.source.parse(cursor.rest(), cursor.end, |parser| {
+            let expr = parser.parse_expr()?;
+            parser.expect_token(&Token::RParen).map(|_| expr)
+        })?;
+        return Ok(Some(AlterAction::SetExpression { column, expr: expr.to_string() }));
     }
     let Some(parameters) = column_tuning(cursor)? else { return Ok(None) };
     cursor.finish().map(|()| Some(AlterAction::TuneColumn { column, parameters }))

@@ -39,8 +39,10 @@ pub struct ColumnSpec {
     pub default: Option<String>,
     /// Serial and identity specifications.
     pub generated: Vec<Generated>,
-    /// The expression of GENERATED ALWAYS AS … STORED, as SQL text.
+    /// The expression of GENERATED ALWAYS AS, as SQL text.
     pub computed: Option<String>,
+    /// The generated column is VIRTUAL.
+    pub is_virtual: bool,
 }
 
 /// A constraint definition.
@@ -188,6 +190,7 @@ pub(super) fn column_spec(
         default: None,
         generated: serial.iter().map(|_| Generated::Serial).collect(),
         computed: None,
+        is_virtual: false,
     };
     for option in &column.options {
         let constraint = option.name.as_ref().map(fold);
@@ -244,6 +247,7 @@ pub(super) fn column_spec(
                 ..
             } => {
                 spec.computed = Some(expr.to_string());
+                spec.is_virtual = said.are_virtual.pop_front().unwrap_or_default();
                 continue;
             }
             ColumnOption::Generated { .. } | ColumnOption::Identity(_) => {

@@ -52,6 +52,8 @@ impl CreateTable {
             rest.name()?;
             return Err(rest.error());
         }
+        let (tokens, not_null) =
+            without_not_null(&Cursor { tokens: &tokens, index: 0, ..*cursor })?;
         let (tokens, options) =
             without_own_clauses(&Cursor { tokens: &tokens, index: 0, ..*cursor })?;
         let (tokens, likes) = like::taken(cursor, &tokens)?;
@@ -60,6 +62,11 @@ impl CreateTable {
         match &*tree {
             ast::Statement::CreateTable(create) => {
                 let mut create = of(create, &cursor.source.source_map, &mut said, persistence)?;
+                for name in not_null {
+                    let column = create.columns.iter_mut().find(|column| column.name == name);
+                    let what = "a NOT NULL table constraint on a column that the statement does not define";
+                    column.ok_or_else(|| SqlError::unsupported(what))?.not_null = true;
+                }
                 create.likes = likes;
                 create.options = options;
                 create.partition_by = taken.by;
@@ -110,6 +117,37 @@ fn of(
         inherits: Vec::new(),
         options: Vec::new(),
     })
+}
+
+/// Removes the NOT NULL table constraints, and returns their columns.
+fn without_not_null(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Vec<String>)> {
+    let mut rest = Cursor { ..*cursor };
+    let (mut kept, mut columns): (Vec<TokenWithSpan>, _) = (Vec::new(), Vec::new());
+    let mut depth = 0usize;
+    while let Some(token) = rest.tokens.get(rest.index) {
+        let is_first =
+            matches!(kept.last().map(|last| &last.token), Some(Token::LParen | Token::Comma));
+        if depth == 1
+            && is_first
+            && let Some(column) = super::table_element::not_null(&mut rest)?
+        {
+            columns.push(column);
+            if rest.peek() == Some(&Token::RParen) {
+                kept.pop_if(|last| last.token == Token::Comma);
+            } else {
+                rest.expect_token(&Token::Comma)?;
+            }
+            continue;
+        }
+        kept.push(token.clone());
+        rest.index += 1;
+        match token.token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    Ok((kept, columns))
 }
 
 /// Storage parameters, by name.

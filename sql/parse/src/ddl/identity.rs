@@ -39,6 +39,8 @@ pub enum IdentityChange {
 pub(super) struct ExtractedClauses {
     /// The sequence options of each identity column.
     pub(super) identities: VecDeque<Vec<SequenceOption>>,
+    /// Whether each generated column is VIRTUAL.
+    pub(super) are_virtual: VecDeque<bool>,
     /// Whether each inline UNIQUE has NULLS NOT DISTINCT.
     pub(super) nulls_equal: VecDeque<bool>,
     /// The storage clauses of each inline PRIMARY KEY and UNIQUE.
@@ -48,15 +50,28 @@ pub(super) struct ExtractedClauses {
 }
 
 /// Parses the tokens after extracting identity options (which sqlparser accepts in only one order),
-/// the NULLS clause of inline UNIQUE, and the storage clauses of keys.
+/// VIRTUAL, the NULLS clause of inline UNIQUE, and the storage clauses of keys.
 pub(super) fn tree(
     cursor: &Cursor<'_>,
     tokens: &[TokenWithSpan],
 ) -> SqlResult<(Tree<ast::Statement>, ExtractedClauses)> {
+    let tokens = &super::table_element::plain(cursor, tokens)?[..];
     let mut said = ExtractedClauses::default();
     let mut kept = Vec::with_capacity(tokens.len());
     let mut part = Cursor { source: cursor.source, tokens, end: cursor.end, index: 0 };
     while let Some(token) = tokens.get(part.index) {
+        let start = part.index;
+        let mut ahead = Cursor { ..part };
+        if ahead.eat("generated always as") && ahead.peek() == Some(&Token::LParen) {
+            // sqlparser requires STORED.
+            buckets::group(&mut ahead);
+            kept.extend_from_slice(&tokens[start..ahead.index]);
+            kept.push(TokenWithSpan::new(Token::make_keyword("STORED"), token.span));
+            let is_virtual = ahead.eat("virtual") || !ahead.eat("stored");
+            said.are_virtual.push_back(is_virtual);
+            part.index = ahead.index;
+            continue;
+        }
         let is_identity = part.is("identity") && part.index > 0 && {
             let before = &tokens[part.index - 1].token;
             matches!(before, Token::Word(word) if word.value.eq_ignore_ascii_case("as"))

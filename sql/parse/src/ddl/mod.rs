@@ -36,6 +36,7 @@ mod sequence;
 mod split_at;
 mod statistics;
 mod stored_settings;
+mod table_element;
 mod trigger;
 mod view;
 mod zone;

@@ -94,6 +94,7 @@ impl Reader<'_> {
             return Ok(Declared {
                 name,
                 kind,
+                is_array: false,
                 is_constant,
                 not_null,
                 default: None,
@@ -127,6 +128,7 @@ impl Reader<'_> {
             return Ok(Declared {
                 name,
                 kind,
+                is_array: false,
                 is_constant,
                 not_null,
                 default: None,
@@ -136,12 +138,24 @@ impl Reader<'_> {
         }
         let is_constant = self.eat("constant");
         let kind = self.kind()?;
+        let is_array = self.array_bounds()?;
         let collation = self.eat("collate").then(|| self.until(&[":=", "=", "default", "not"]));
         let not_null = self.eat("not null");
         let has_default = self.eat(":=") || self.eat("=") || self.eat("default");
         let default = has_default.then(|| self.until(&[]));
         self.expect(";")?;
-        Ok(Declared { name, kind, is_constant, not_null, default, collation, line })
+        Ok(Declared { name, kind, is_array, is_constant, not_null, default, collation, line })
+    }
+
+    /// Parses `ARRAY` or `[n]`, as often as they occur. Returns true if there was one.
+    fn array_bounds(&mut self) -> SqlResult<bool> {
+        let mut is_array = self.eat("array");
+        while self.eat("[") {
+            self.until(&["]"]);
+            self.expect("]")?;
+            is_array = true;
+        }
+        Ok(is_array)
     }
 
     fn kind(&mut self) -> SqlResult<DeclaredKind> {

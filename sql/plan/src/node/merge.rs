@@ -6,7 +6,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_values::types::SqlType;
 
-use super::Node;
+use super::{Node, returned};
 use crate::display::ExprFormatter;
 use crate::{Expr, Leaves, PolicyCheck, WriteRules};
 
@@ -23,12 +23,15 @@ pub struct Merge {
     pub rules: WriteRules,
     /// The partitions or inheritance children, if any.
     pub leaves: Option<Arc<Leaves>>,
+    /// RETURNING expressions, over the written row, the remaining input slots and the action's name.
+    pub returning: Option<Vec<Expr>>,
 }
 
 /// `WHEN [NOT] MATCHED`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MergeClause {
-    /// True for WHEN MATCHED.
+    /// True if the clause needs a target row: WHEN MATCHED and WHEN NOT MATCHED BY SOURCE. The
+    /// condition tells those two apart.
     pub matched: bool,
     /// The AND condition, over the input's slots.
     pub condition: Option<Expr>,
@@ -50,7 +53,7 @@ pub enum MergeAction {
 }
 
 shape! {
-    Merge { input, clauses, rules }
+    Merge { input, clauses, rules, returning }
     inputs |visit| { visit(input, 0) }
     exprs |visit| {
         for MergeClause { condition, action, .. } in clauses {
@@ -67,12 +70,13 @@ shape! {
         partition.into_iter().for_each(&mut *visit);
         demands.into_iter().for_each(|(_, demand)| visit(demand));
         policies.into_iter().for_each(|PolicyCheck { condition, .. }| visit(condition));
+        returning.into_iter().flatten().for_each(visit);
     }
 }
 
 impl Merge {
     pub(super) fn slot_types(&self) -> Vec<SqlType> {
-        Vec::new()
+        returned(self.returning.as_deref())
     }
 
     pub(super) fn head(&self, show: &ExprFormatter) -> String {
@@ -92,6 +96,7 @@ impl Merge {
             };
         }
         show.rules(&mut text, &self.table, &self.rules);
+        show.returning(&mut text, self.returning.as_deref());
         text
     }
 }

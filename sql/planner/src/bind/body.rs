@@ -157,6 +157,7 @@ pub fn bind_body(
             let (Some(rename), Some(stale)) = (rename, stale) else { return Err(error) };
             text.replace_range(stale, &quoted_identifier(rename.to));
         };
+        body.has_newer_writes |= bound.has_newer_writes;
         body.columns.extend(bound.columns);
         body.required_privileges.extend(bound.required_privileges);
         texts.push(match routine.form {

@@ -67,6 +67,11 @@ impl Binder<'_> {
         if !call.within_group.is_empty() {
             return bind_ordered_set(self, &name, call, list, position);
         }
+        if name == "merge_action"
+            && let Some(action) = super::merge_action::bind(self, call, list)
+        {
+            return Ok(action);
+        }
         if name == "grouping" {
             return bind_grouping_call(self, list, position);
         }

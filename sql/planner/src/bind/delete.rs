@@ -13,7 +13,7 @@ use super::Binder;
 use super::current_of::bind_dml_where;
 use super::leaves::bind_leaves;
 use super::level::{Clause, Level};
-use super::returning::bind_returning;
+use super::returning::{Returning, bind_returning};
 use super::target::Write;
 use super::trigger::WriteEvents;
 use super::update::{join_target, target_source};
@@ -39,14 +39,16 @@ pub(super) fn bind_delete(
     let level = Level::new(source.scope, Clause::Where);
     let (filter, level) = binder
         .within(level, |binder| bind_dml_where(binder, &written, delete.selection.as_ref()))?;
-    let (returning, columns) = bind_returning(binder, delete.returning.as_deref(), level.scope)?;
+    let Returning { exprs: returning, columns, reads_versions } =
+        bind_returning(binder, &written, delete.returning.as_deref(), level.scope)?;
     let exprs = &mut returning.iter().flatten().chain(&filter);
     protect_modified(binder, &written, PolicyCommand::Delete, &mut node, exprs)?;
     if let Some(predicate) = filter {
         node = Node::Filter(node::Filter { input: Box::new(node), predicate });
     }
     let writes = WriteEvents::of(Event::Delete);
-    let rules = bind_write_rules(binder, &written, &writes)?;
+    let mut rules = bind_write_rules(binder, &written, &writes)?;
+    rules.returns_versions = reads_versions;
     let leaves = match written.family() {
         Some(family) => Some(Arc::new(bind_leaves(binder, family, None, false, &writes)?)),
         None => None,

@@ -16,7 +16,7 @@ use super::access::assign_to_path;
 use super::arbiter::infer_arbiter;
 use super::leaves::bind_leaves;
 use super::level::{Clause, Level};
-use super::returning::{assigned_part, bind_assignments, bind_returning, is_default};
+use super::returning::{Returning, assigned_part, bind_assignments, bind_returning, is_default};
 use super::scope::{Item, Scope};
 use super::system_column::add_upsert_xmax;
 use super::target::{Target, Write, bind_target};
@@ -95,7 +95,9 @@ pub(super) fn bind_insert(
     if on_conflict.is_some() {
         add_upsert_xmax(&mut scope);
     }
-    let (returning, columns) = bind_returning(binder, insert.returning.as_deref(), scope)?;
+    let Returning { exprs: returning, columns, reads_versions } =
+        bind_returning(binder, &target, insert.returning.as_deref(), scope)?;
+    rules.returns_versions = reads_versions;
     rules.policies = insert_checks(binder, &target, on_conflict.as_ref(), returning.as_deref())?;
     let leaves = match target.family() {
         Some(family) => {

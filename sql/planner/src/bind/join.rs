@@ -208,7 +208,7 @@ fn merged_side(binder: &mut Binder<'_>, expr: Expr, ty: SqlType) -> SqlResult<Ex
 }
 
 /// Adds a non-NULL marker slot to the nullable side of an outer join.
-fn with_presence_markers(Source { node, mut scope, lateral }: Source) -> Source {
+pub(super) fn with_presence_markers(Source { node, mut scope, lateral }: Source) -> Source {
     for item in scope.items.iter_mut().filter(|item| !item.nullable) {
         item.witness = Some(scope.width);
     }

@@ -4,24 +4,25 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::policy::PolicyCommand;
 use sql_catalog::descriptor::rights::Privileges;
-use sql_catalog::descriptor::trigger::Event;
+use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_parse::name;
 use sql_plan::node::{self, MergeAction, MergeClause};
 use sql_plan::{Expr, JoinKind, LockStrength, Node, OutputColumn, RowLock};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
 use sqlparser::ast::{self, MergeClauseKind, MergeInsertKind, MergeUpdateKind};
 
 use super::Binder;
 use super::insert::{default_values, insert_row, target_columns};
-use super::join::{pair, right_join};
+use super::join::{pair, right_join, with_presence_markers};
 use super::leaves::bind_leaves;
 use super::level::{Clause, Level};
-use super::returning::bind_assignments;
+use super::returning::{Returning, bind_assignments, bind_returning};
 use super::scope::{Item, Scope};
 use super::target::{Target, Write};
 use super::trigger::WriteEvents;
 use super::update::target_source;
-use super::write_policy::{merge_checks, protected_target};
+use super::write_policy::{merge_checks, protected_target, table_rows};
 use super::write_rules::bind_write_rules;
 
 /// Returns the events that a MERGE can cause, in BEFORE STATEMENT trigger order.
@@ -63,16 +64,25 @@ pub(super) fn bind_merge(
     binder: &mut Binder<'_>,
     merge: &ast::Merge,
 ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-    if merge.output.is_some() {
-        let text = "syntax error at or near \"returning\"";
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
-    }
+    let list = match &merge.output {
+        None => None,
+        Some(ast::OutputClause::Returning { select_items, .. }) => Some(select_items.as_slice()),
+        Some(ast::OutputClause::Output { .. }) => {
+            let text = "syntax error at or near \"output\"";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+        }
+    };
     let (mut target, table) = target_source(binder, &merge.table, Write::Update)?;
-    let by_triggers = Some(table.name.as_str()).filter(|_| table.is_view());
-    if let Some(view) = table.view_name().or(by_triggers) {
-        let text = format!("cannot execute MERGE on relation \"{view}\"");
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
-            .detail("This operation is not supported for views."));
+    if let Some(view) = table.item().table
+        && view.triggers.iter().any(|trigger| trigger.timing == Timing::InsteadOf)
+    {
+        return Err(SqlError::unsupported("MERGE into a view with INSTEAD OF triggers"));
+    }
+    let has_by = |clause: &ast::MergeClause| {
+        !matches!(clause.clause_kind, MergeClauseKind::Matched | MergeClauseKind::NotMatched)
+    };
+    if list.is_some() || table.view_name().is_some() || merge.clauses.iter().any(has_by) {
+        binder.record_newer_write();
     }
     if merge.clauses.iter().all(|clause| keeps_keys(&table, &clause.action)) {
         let strength = LockStrength::NoKeyUpdate;
@@ -80,65 +90,133 @@ pub(super) fn bind_merge(
     }
     let protected = protected_target(binder, &table);
     if let Some(protected) = &protected {
-        protected.filter(binder, &mut target.node, &[PolicyCommand::Select])?;
+        protected.filter(binder, table_rows(&mut target.node).0, &[PolicyCommand::Select])?;
     }
-    let source = binder.factor(&merge.source, None)?;
-    let (width, source_width) = (target.scope.width, source.scope.width);
-    // WHEN NOT MATCHED cannot read the target's columns.
-    let mut without = Scope { width, ..Scope::default() };
-    without.items.extend(target.scope.items.iter().map(|item| {
-        let real = Some(item.name.clone());
-        Item { real, ..Item::derived(String::new()) }
-    }));
-    without.append(source.scope.clone())?;
+    let has = |case| merge.clauses.iter().any(|clause| case_of(clause) == case);
+    let mut source = binder.factor(&merge.source, None)?;
+    let width = target.scope.width;
+    let mut has_source = None;
+    if has(Case::NoSource) {
+        has_source = Some(Expr::Slot(width + source.scope.width, SqlType::Bool));
+        source = with_presence_markers(source);
+        source.scope.items.iter_mut().for_each(|item| item.nullable = true);
+    }
+    let source_width = source.scope.width;
+    let mut only_source = unreadable(&target.scope);
+    only_source.append(source.scope.clone())?;
+    let mut only_target = target.scope.clone();
+    only_target.append(unreadable(&source.scope))?;
+    let own_columns = target.scope.star.len();
     let mut both = target.scope;
     both.append(source.scope)?;
     let (condition, level) = binder.within(Level::new(both, Clause::On), |binder| {
         let (on, place) = binder.located(&merge.on)?;
         binder.boolean(on, "JOIN/ON", place)
     })?;
-    let both = level.scope;
-    let is_matched = |clause: &ast::MergeClause| clause.clause_kind == MergeClauseKind::Matched;
-    let node = match merge.clauses.iter().all(is_matched) {
-        true => pair(JoinKind::Inner, target.node, source.node, false, Some(condition)),
-        false => right_join(target.node, source.node, width, source_width, Some(condition)),
+    let (mut both, on) = (level.scope, Some(condition));
+    let node = match (has(Case::NoSource), has(Case::NoTarget)) {
+        (false, false) => pair(JoinKind::Inner, target.node, source.node, false, on),
+        (false, true) => right_join(target.node, source.node, width, source_width, on),
+        (true, false) => pair(JoinKind::Left, target.node, source.node, false, on),
+        (true, true) => pair(JoinKind::Full, target.node, source.node, false, on),
     };
     let mut clauses: Vec<MergeClause> = Vec::with_capacity(merge.clauses.len());
+    let mut unconditional = Vec::new();
     for clause in &merge.clauses {
-        let matched = is_matched(clause);
-        if !matched && clause.clause_kind != MergeClauseKind::NotMatched {
-            let text = "syntax error at or near \"by\"";
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
-        }
-        if clauses.iter().any(|before| before.matched == matched && before.condition.is_none()) {
+        let case = case_of(clause);
+        if unconditional.contains(&case) {
             let text = "unreachable WHEN clause specified after unconditional WHEN clause";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
         }
-        let scope = if matched { both.clone() } else { without.clone() };
+        unconditional.extend(clause.predicate.is_none().then_some(case));
+        let scope = match case {
+            Case::Matched => both.clone(),
+            Case::NoSource => only_target.clone(),
+            Case::NoTarget => only_source.clone(),
+        };
         let (clause, _) = binder.within(Level::new(scope, Clause::When), |binder| {
-            let condition = match &clause.predicate {
-                None => None,
-                Some(condition) => {
-                    let (condition, place) = binder.located(condition)?;
-                    Some(binder.boolean(condition, "WHEN", place)?)
-                }
-            };
-            let action = bind_merge_action(binder, &table, &clause.action)?;
-            Ok(MergeClause { matched, condition, action })
+            bind_clause(binder, &table, clause, has_source.as_ref())
         })?;
         clauses.push(clause);
     }
+    // `*` lists the source's columns first.
+    both.star.rotate_left(own_columns);
+    both.merge_action = Some(Expr::Slot(both.width, SqlType::Text));
+    both.width += 1;
+    let Returning { exprs: returning, columns, reads_versions } =
+        bind_returning(binder, &table, list, both)?;
     let writes = events_of(&clauses);
     let mut rules = bind_write_rules(binder, &table, &writes)?;
+    rules.returns_versions = reads_versions;
     if let Some(protected) = &protected {
-        rules.policies = merge_checks(binder, protected, &writes.events)?;
+        rules.policies = merge_checks(binder, protected, &writes.events, returning.is_some())?;
     }
     let leaves = match table.family() {
         Some(family) => Some(Arc::new(bind_leaves(binder, family, None, true, &writes)?)),
         None => None,
     };
     let (table, input) = (table.into_table(), Box::new(node));
-    Ok((Node::Merge(node::Merge { table, input, clauses, rules, leaves }), Vec::new()))
+    Ok((Node::Merge(node::Merge { table, input, clauses, rules, leaves, returning }), columns))
+}
+
+/// The joined rows that a WHEN clause applies to.
+#[derive(Clone, Copy, PartialEq)]
+enum Case {
+    Matched,
+    NoSource,
+    NoTarget,
+}
+
+fn case_of(clause: &ast::MergeClause) -> Case {
+    match clause.clause_kind {
+        MergeClauseKind::Matched => Case::Matched,
+        MergeClauseKind::NotMatchedBySource => Case::NoSource,
+        MergeClauseKind::NotMatched | MergeClauseKind::NotMatchedByTarget => Case::NoTarget,
+    }
+}
+
+/// Returns a scope with the same slots, whose tables are known only to error messages.
+fn unreadable(scope: &Scope) -> Scope {
+    let hidden =
+        |item: &Item| Item { real: Some(item.name.clone()), ..Item::derived(String::new()) };
+    Scope {
+        width: scope.width,
+        items: scope.items.iter().map(hidden).collect(),
+        ..Scope::default()
+    }
+}
+
+/// Binds a WHEN clause. `has_source` is true or NULL, and is given if a row may lack its source.
+fn bind_clause(
+    binder: &mut Binder<'_>,
+    table: &Target,
+    clause: &ast::MergeClause,
+    has_source: Option<&Expr>,
+) -> SqlResult<MergeClause> {
+    let mut condition = match &clause.predicate {
+        None => None,
+        Some(condition) => {
+            let (condition, place) = binder.located(condition)?;
+            Some(binder.boolean(condition, "WHEN", place)?)
+        }
+    };
+    let case = case_of(clause);
+    let applies = match case {
+        Case::Matched => has_source.cloned(),
+        Case::NoSource => has_source.map(|slot| Expr::IsNull(Box::new(slot.clone()))),
+        Case::NoTarget => None,
+    };
+    if let Some(applies) = applies {
+        // Unlike AND, CASE never evaluates the condition for the rows of the other case.
+        condition = Some(match condition {
+            Some(own) => {
+                Expr::Case { branches: vec![(applies, own)], otherwise: None, ty: SqlType::Bool }
+            }
+            None => applies,
+        });
+    }
+    let action = bind_merge_action(binder, table, &clause.action)?;
+    Ok(MergeClause { matched: case != Case::NoTarget, condition, action })
 }
 
 fn bind_merge_action(

@@ -43,6 +43,7 @@ mod list;
 mod literals;
 mod lock;
 mod merge;
+mod merge_action;
 mod order_limit;
 mod ordered_set;
 mod output;

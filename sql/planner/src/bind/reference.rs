@@ -158,7 +158,8 @@ impl Binder<'_> {
         let queries = self.levels.iter().rev().take(levels).enumerate();
         for (level, query) in queries.filter(|(_, query)| !query.closed) {
             let scope = &query.scope;
-            let mut items = (0..scope.items.len()).filter(|item| scope.has_oid(*item));
+            let mut items = (0..scope.items.len())
+                .filter(|item| scope.has_oid(*item) && !scope.row_versions.contains(item));
             match (items.next(), items.next()) {
                 (Some(_), Some(_)) => return Err(ambiguous(name).at_if(position)),
                 (Some(item), None) => return Ok(Some((level, item))),

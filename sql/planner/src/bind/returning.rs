@@ -2,9 +2,10 @@
 
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
-use sql_parse::name;
+use sql_parse::{name, syntax};
 use sql_plan::{Expr, OutputColumn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
 use sqlparser::ast::{self, AssignmentTarget, SelectItem};
 
 use super::access::assign_to_path;
@@ -15,20 +16,87 @@ use super::subquery::row_subquery;
 use super::target::{Target, Write};
 use super::{Binder, Scope};
 
-/// RETURNING expressions and their result columns.
-pub(crate) type Returning = (Option<Vec<Expr>>, Vec<OutputColumn>);
+/// A bound RETURNING clause.
+#[derive(Default)]
+pub(super) struct Returning {
+    pub(super) exprs: Option<Vec<Expr>>,
+    pub(super) columns: Vec<OutputColumn>,
+    /// See [`sql_plan::WriteRules::returns_versions`].
+    pub(super) reads_versions: bool,
+}
 
 /// Binds RETURNING over a scope.
+///
+/// Without WITH, the names `old` and `new` mean the row's versions only if the list cannot be bound
+/// otherwise. Variables and parameters with these names, as in trigger functions, thus keep their
+/// meaning.
 pub(super) fn bind_returning(
     binder: &mut Binder<'_>,
-    items: Option<&[SelectItem]>,
-    scope: Scope,
+    target: &Target,
+    list: Option<&[SelectItem]>,
+    mut scope: Scope,
 ) -> SqlResult<Returning> {
-    let Some(items) = items else { return Ok((None, Vec::new())) };
-    let level = Level::new(scope, Clause::Returning);
-    let (outputs, _) = binder.within(level, |binder| bind_select_list(binder, items, None))?;
-    let columns = outputs.iter().map(Output::column).collect();
-    Ok((Some(outputs.into_iter().map(|output| output.expr).collect()), columns))
+    let Some(list) = list else { return Ok(Returning::default()) };
+    let syntax::ReturningClause { aliases, items } = syntax::returning(list)?;
+    let bind = |binder: &mut Binder<'_>, scope: Scope, reads_versions| -> SqlResult<Returning> {
+        let level = Level::new(scope, Clause::Returning);
+        let (outputs, _) = binder.within(level, |binder| bind_select_list(binder, items, None))?;
+        let columns = outputs.iter().map(Output::column).collect();
+        let exprs = Some(outputs.into_iter().map(|output| output.expr).collect());
+        Ok(Returning { exprs, columns, reads_versions })
+    };
+    let mut first_error = None;
+    if aliases.iter().all(Option::is_none) {
+        let before = binder.clone();
+        let unknown_name = [SqlState::UNDEFINED_TABLE, SqlState::UNDEFINED_COLUMN];
+        match bind(binder, scope.clone(), false) {
+            Err(error) if unknown_name.contains(&error.state) => first_error = Some(error),
+            bound => return bound,
+        }
+        *binder = before;
+    }
+    binder.record_newer_write();
+    let aliases = aliases.map(|alias| alias.map(name::fold));
+    for (alias, default) in aliases.iter().zip(["old", "new"]) {
+        let is_taken = |name: &str| scope.item(None, name).is_some();
+        let name = match alias {
+            Some(alias) if is_taken(alias) => {
+                let text = format!("table name \"{alias}\" specified more than once");
+                return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, text));
+            }
+            Some(alias) => alias.as_str(),
+            None if is_taken(default) || aliases.iter().flatten().any(|it| it == default) => "",
+            None => default,
+        };
+        scope.row_versions.push(scope.items.len());
+        scope.append(row_version(target, name))?;
+    }
+    bind(binder, scope, true).map_err(|error| {
+        // The first error's hint does not suggest the columns of OLD and NEW.
+        first_error.filter(|first| first.message == error.message).unwrap_or(error)
+    })
+}
+
+/// Returns the scope of OLD or NEW.
+fn row_version(target: &Target, name: &str) -> Scope {
+    let mut scope = target.scope(target.aliased(name.to_owned()));
+    let exists = scope.width;
+    scope.width += 1;
+    scope.star.clear();
+    for item in &mut scope.items {
+        (item.real, item.nullable, item.witness) = (None, true, Some(exists));
+    }
+    for entry in &mut scope.entries {
+        entry.qualified = true;
+        // A view's expression need not be NULL for a row of NULLs.
+        if !matches!(entry.expr, Expr::Slot(..)) {
+            let ty = entry.expr.ty();
+            let branches = vec![(Expr::Slot(exists, SqlType::Bool), entry.expr.clone())];
+            entry.expr = Expr::Case { branches, otherwise: None, ty };
+        }
+    }
+    scope.shadow_columns.clear();
+    scope
 }
 
 /// Binds SET in the current scope. Returns new values by column position.

@@ -68,6 +68,10 @@ pub(crate) struct Scope {
     pub(crate) star: Vec<usize>,
     /// The value of `xmax` in the RETURNING list of an upsert.
     pub(crate) upsert_xmax: Option<Expr>,
+    /// The value of `merge_action()` in the RETURNING list of a MERGE.
+    pub(crate) merge_action: Option<Expr>,
+    /// The indexes of the items OLD and NEW of RETURNING, whose columns must be qualified.
+    pub(crate) row_versions: Vec<usize>,
     /// How many slots its row has.
     pub(crate) width: usize,
 }

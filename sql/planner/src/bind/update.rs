@@ -14,7 +14,7 @@ use super::family::moves_rows;
 use super::join::Source;
 use super::leaves::bind_leaves;
 use super::level::{Clause, Level};
-use super::returning::{bind_assignments, bind_returning};
+use super::returning::{Returning, bind_assignments, bind_returning};
 use super::target::{Target, Write, bind_target};
 use super::trigger::WriteEvents;
 use super::write_policy::protect_modified;
@@ -107,7 +107,9 @@ pub(super) fn bind_update(
         }
         None => None,
     };
-    let (returning, columns) = bind_returning(binder, update.returning.as_deref(), level.scope)?;
+    let Returning { exprs: returning, columns, reads_versions } =
+        bind_returning(binder, &target, update.returning.as_deref(), level.scope)?;
+    rules.returns_versions = reads_versions;
     let values = assignments.iter().map(|(_, value)| value);
     let exprs = &mut values.chain(&filter).chain(returning.iter().flatten());
     rules.policies = protect_modified(binder, &target, PolicyCommand::Update, &mut node, exprs)?;

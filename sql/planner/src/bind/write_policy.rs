@@ -63,6 +63,22 @@ pub(super) fn insert_checks(
     bind_checks(binder, &table, &wanted)
 }
 
+/// Finds the target table's rows below the joins and the conditions of views. Also returns whether
+/// a lateral item reads them.
+pub(super) fn table_rows(input: &mut Node) -> (&mut Node, bool) {
+    let (mut rows, mut is_lateral) = (input, false);
+    loop {
+        is_lateral |= matches!(rows, Node::Apply(apply) if apply.inner.is_correlated());
+        rows = match rows {
+            Node::Join(node::Join { left: input, .. })
+            | Node::Apply(node::Apply { input, .. })
+            | Node::Filter(node::Filter { input, .. })
+            | Node::Limit(node::Limit { input, .. }) => &mut **input,
+            other => return (other, is_lateral),
+        };
+    }
+}
+
 /// Filters the target's rows within the `input` of an UPDATE or DELETE, and returns the checks of
 /// the new rows. `exprs` are the statement's own expressions over the input.
 pub(super) fn protect_modified(
@@ -73,19 +89,12 @@ pub(super) fn protect_modified(
     exprs: &mut dyn Iterator<Item = &Expr>,
 ) -> SqlResult<Vec<PolicyCheck>> {
     let Some(table) = protected_target(binder, target) else { return Ok(Vec::new()) };
-    let (mut rows, mut is_lateral) = (input, false);
-    let rows = loop {
-        is_lateral |= matches!(rows, Node::Apply(apply) if apply.inner.is_correlated());
-        rows = match rows {
-            Node::Join(node::Join { left: input, .. })
-            | Node::Apply(node::Apply { input, .. })
-            | Node::Filter(node::Filter { input, .. })
-            | Node::Limit(node::Limit { input, .. }) => &mut **input,
-            other => break other,
-        };
-    };
+    let input_width = input.types().len();
+    let (rows, is_lateral) = table_rows(input);
     let width = rows.types().len();
-    let reads = is_lateral || exprs.flat_map(Expr::slots).any(|slot| slot < width);
+    // The slots after the input's hold OLD and NEW.
+    let reads =
+        is_lateral || exprs.flat_map(Expr::slots).any(|slot| slot < width || slot >= input_width);
     table.filter(binder, rows, &[command, Select][..=usize::from(reads)])?;
     let wanted = [
         (command == Update, PolicyStage::Updated, Update, Check),
@@ -99,10 +108,13 @@ pub(super) fn merge_checks(
     binder: &mut Binder<'_>,
     table: &ProtectedTable,
     events: &[Event],
+    has_returning: bool,
 ) -> SqlResult<Vec<PolicyCheck>> {
+    let inserts = events.contains(&Event::Insert);
     let updates = events.contains(&Event::Update);
     let wanted = [
-        (events.contains(&Event::Insert), PolicyStage::Inserted, Insert, Check),
+        (inserts, PolicyStage::Inserted, Insert, Check),
+        (inserts && has_returning, PolicyStage::Inserted, Select, Using),
         (events.contains(&Event::Delete), PolicyStage::MergeDelete, Delete, Using),
         (updates, PolicyStage::MergeUpdate, Update, Using),
         (updates, PolicyStage::Updated, Update, Check),

@@ -288,8 +288,12 @@ fn whole(node: Node) -> Node {
     node.exprs_mut().into_iter().for_each(|expr| add(expr, &mut needed));
     let mut moved = Vec::new();
     for (input, _) in node.inputs_mut() {
-        let pruned = exactly(super::take(input), &needed);
         let width = needed.iter().next_back().map_or(0, |last| last + 1);
+        // The executor appends slots for RETURNING to the input's row.
+        let appended = input.types().len()..width;
+        needed.retain(|slot| *slot < appended.start);
+        let pruned = exactly(super::take(input), &needed);
+        needed.extend(appended);
         moved = vec![None; width];
         for (new, old) in needed.iter().enumerate() {
             moved[*old] = Some(new);

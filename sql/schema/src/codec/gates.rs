@@ -32,6 +32,11 @@ const GATED_VERSIONS: &[GatedVersion] = &[
         is_needed: |table| table.statistics_object().is_some(),
     },
     GatedVersion {
+        byte: 22,
+        gate: Gate::NewerSql,
+        is_needed: |table| table.columns.iter().any(|column| column.is_virtual),
+    },
+    GatedVersion {
         byte: 21,
         gate: Gate::PredicateBuckets,
         is_needed: |table| table.maintained().any(|index| index.predicate_buckets),

@@ -11,10 +11,11 @@ use sql_parse::CopyHeader;
 use sql_statement::context::loads::{LoadError, Loader};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::row_bytes;
-use sql_values::types::{Datum, checked_text};
+use sql_values::types::{Datum, SqlType, checked_text};
 
 use super::diagnosis::{self, excerpt};
 use super::line_ends::LineEnd;
+use super::skipped::is_invalid_value;
 use super::{CopyIn, Line};
 use crate::session::copy_binary::{self, Next};
 use crate::session::copy_lines::Field;
@@ -24,6 +25,13 @@ const MAX_LINE: usize = 16 << 20;
 /// Batch limits in lines and bytes. The last line may exceed the byte limit.
 const BATCH_LINES: usize = 1_000;
 const BATCH_BYTES: usize = 1 << 20;
+
+/// The result of parsing a line's fields.
+enum Parsed {
+    Row(Row),
+    /// ON_ERROR skips the line for the value of this column, given as an excerpt.
+    Invalid(usize, String),
+}
 
 impl CopyIn {
     /// Accounts for `more` bytes in the buffer.
@@ -165,11 +173,20 @@ impl CopyIn {
             return self.check_header(text).map_err(malformed);
         }
         let fields = self.fields(text).map_err(malformed)?;
-        let row = self.parse_fields(fields).map_err(explain)?;
+        let are_default = self.default_flags(text).map_err(malformed)?;
+        let mut row = match self.parse_fields(fields, &are_default).map_err(explain)? {
+            Parsed::Row(row) => row,
+            Parsed::Invalid(column, value) => {
+                // The line's scratch memory is released only at the end of the batch.
+                self.waiting_bytes += text.len();
+                return self.skip(self.line, column, Some(&value));
+            }
+        };
         if let Some(name) = self.names.get(row.len()) {
             let text = format!("missing data for column \"{name}\"");
             return Err(malformed(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, text)));
         }
+        row.extend(are_default.into_iter().map(Datum::Bool));
         self.stored_bom |= has_bom;
         self.waiting_bytes += row_bytes(&row);
         self.waiting.push(row);
@@ -225,28 +242,65 @@ impl CopyIn {
         Ok(fields)
     }
 
-    fn parse_fields(&self, fields: Vec<Field<'_>>) -> SqlResult<Row> {
-        let values = fields.into_iter().enumerate().map(|(column, field)| {
-            let Some(text) = self.forced(field, column) else { return Ok(Datum::Null) };
+    /// Flags the fields that hold the default marker. Returns no flags without the DEFAULT option.
+    fn default_flags(&self, line: &str) -> SqlResult<Vec<bool>> {
+        let Some(defaults) = &self.defaults else { return Ok(Vec::new()) };
+        let fields = defaults.dialect.split(line)?;
+        let flags: Vec<bool> = fields.iter().take(self.types.len()).map(Option::is_none).collect();
+        if let Some(at) = (0..flags.len()).find(|at| flags[*at] && !defaults.exist[*at]) {
+            let text = "unexpected default marker in COPY data";
+            return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, text)
+                .detail(format!("Column \"{}\" has no default value.", self.names[at])));
+        }
+        Ok(flags)
+    }
+
+    fn parse_fields(&self, fields: Vec<Field<'_>>, are_default: &[bool]) -> SqlResult<Parsed> {
+        let mut row = Vec::with_capacity(self.types.len() + are_default.len());
+        for (column, field) in fields.into_iter().enumerate() {
+            let is_given = are_default.get(column) != Some(&true);
+            let Some(text) = self.forced(field, column).filter(|_| is_given) else {
+                row.push(Datum::Null);
+                continue;
+            };
             let (ty, name) = (self.types[column], &self.names[column]);
             self.memory.add_scratch(func::parsed_bytes(ty.base(), &text))?;
             if ty.holds_names() {
                 // The statement resolves object names against the catalog.
-                return Ok(Datum::text(text.into_owned()));
+                row.push(Datum::text(text.into_owned()));
+                continue;
             }
-            Datum::parse_text(ty, &text, &self.format).map_err(|mut error| {
-                if self.line == 1 && text.eq_ignore_ascii_case(name) {
-                    error =
-                        error.hint("The first line looks like a header. Add the HEADER option.");
+            match Datum::parse_text(ty, &text, &self.format) {
+                Ok(value) => row.push(value),
+                Err(error) if self.skipped.is_some() && is_invalid_value(&error) => {
+                    return Ok(Parsed::Invalid(column, excerpt(&text)));
                 }
-                self.placed(error, format!("{}, column {name}: \"{}\"", self.line, excerpt(&text)))
-            })
-        });
-        let mut row = Vec::with_capacity(self.types.len());
-        for value in values {
-            row.push(value?);
+                Err(mut error) => {
+                    if self.line == 1 && text.eq_ignore_ascii_case(name) {
+                        let hint = "The first line looks like a header. Add the HEADER option.";
+                        error = error.hint(hint);
+                    }
+                    let place = format!("{}, column {name}: \"{}\"", self.line, excerpt(&text));
+                    return Err(self.placed(error, place));
+                }
+            }
         }
-        Ok(row)
+        Ok(Parsed::Row(row))
+    }
+
+    /// Skips a line because of a column's text.
+    fn skip(&mut self, line: u64, column: usize, text: Option<&str>) -> SqlResult<()> {
+        let name = &self.names[column];
+        let noted = self.skipped.as_mut().map_or(Ok(()), |skipped| skipped.note(line, name, text));
+        let shown = text.map_or("null input".to_owned(), |text| format!("\"{text}\""));
+        noted.map_err(|error| self.placed(error, format!("{line}, column {name}: {shown}")))
+    }
+
+    /// Skips a line because of a column's parsed value.
+    pub(super) fn skip_value(&mut self, line: u64, column: usize, value: &Datum) -> SqlResult<()> {
+        let ty = Some(self.types[column]).filter(|ty| !ty.holds_names()).unwrap_or(SqlType::Text);
+        let text = (!value.is_null()).then(|| excerpt(&value.to_text(ty, &self.format)));
+        self.skip(line, column, text.as_deref())
     }
 
     /// Adds a line's number and text to an error. A unique violation already shows the key, and
@@ -260,10 +314,13 @@ impl CopyIn {
 
     /// Adds the line number to an error of the load, if it names a row.
     pub(super) fn in_load(&self, (row, error): LoadError) -> SqlError {
-        match row {
-            Some(row) => {
-                self.placed(error, row + 1 + u64::from(self.dialect.header != CopyHeader::None))
-            }
+        let line = row.map(|row| row + 1 + u64::from(self.dialect.header != CopyHeader::None));
+        let line = match &self.skipped {
+            Some(skipped) => line.and_then(|line| skipped.true_line(line)),
+            None => line,
+        };
+        match line {
+            Some(line) => self.placed(error, line),
             None => error,
         }
     }

@@ -211,7 +211,7 @@ impl<'p> Describer<'p> {
             Node::Delete(delete) => {
                 return self.write("Delete", &delete.table, &delete.returning, row);
             }
-            Node::Merge(merge) => return self.write("Merge", &merge.table, &None, row),
+            Node::Merge(merge) => return self.write("Merge", &merge.table, &merge.returning, row),
         };
         (step, rows.first().cloned().unwrap_or_default())
     }

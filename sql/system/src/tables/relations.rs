@@ -310,7 +310,14 @@ fn attribute(
                 Some(Identity::ByDefault) => "d",
             }),
         ),
-        ("attgenerated", text(if column.generated.is_some() { "s" } else { "" })),
+        (
+            "attgenerated",
+            text(match column.generated {
+                None => "",
+                Some(_) if column.is_virtual => "v",
+                Some(_) => "s",
+            }),
+        ),
         ("attislocal", Datum::Bool(!column.inherited)),
         ("attinhcount", Datum::Int4(above as i32)),
         ("attcollation", Datum::Oid(ty.collation_oid())),

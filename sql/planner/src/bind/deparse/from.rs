@@ -117,7 +117,7 @@ impl Printer<'_, '_> {
                     Some(alias) => format!("{only}{text}{}", shown_alias(&name, alias)),
                 })
             }
-            TableFactor::Derived { lateral, subquery, alias: Some(alias), sample: None } => {
+            TableFactor::Derived { lateral, subquery, alias, sample: None } => {
                 let name = self.next_name();
                 // Without LATERAL, sibling FROM items are not visible.
                 let here = self.binder.levels.len().saturating_sub(1);
@@ -132,7 +132,10 @@ impl Printer<'_, '_> {
                 }
                 let query = query?;
                 let word = if *lateral { "LATERAL " } else { "" };
-                Ok(format!("{word}({query}){}", shown_alias(&name, alias)))
+                Ok(match alias {
+                    Some(alias) => format!("{word}({query}){}", shown_alias(&name, alias)),
+                    None => format!("{word}({query}) {}", quoted_identifier(&name)),
+                })
             }
             TableFactor::Table { name, alias, args: Some(args), with_ordinality, .. } => {
                 self.rows_of(name, &args.args, *with_ordinality, alias.as_ref())

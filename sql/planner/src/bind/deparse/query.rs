@@ -94,7 +94,10 @@ impl Printer<'_, '_> {
         let (_, scope) = self.binder.from(from)?;
         let mut names: Vec<String> = Vec::with_capacity(scope.items.len());
         for item in &scope.items {
-            let own = own_name(item);
+            let own = match own_name(item) {
+                "" => "unnamed_subquery",
+                own => own,
+            };
             let is_taken = |name: &String| {
                 let mut others = self.seen.iter().flat_map(|(_, names)| names);
                 names.contains(name) || others.any(|other| other == name)

@@ -1,0 +1,63 @@
+//! PostgreSQL's restrictions on virtual generated columns. Meridian stores their values, but keeps
+//! the restrictions so that a schema stays portable.
+
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
+use sql_catalog::function::Body;
+use sql_plan::Expr;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
+
+fn refused(text: String) -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+}
+
+fn is_user_defined(ty: SqlType) -> bool {
+    ty.oid() >= FIRST_USER_OID
+}
+
+/// Fails with 0A000 if a virtual column's type is not built in, or if an index or a foreign key
+/// uses the column.
+pub(crate) fn check_uses(table: &TableDescriptor) -> SqlResult<()> {
+    for column in table.columns.iter().filter(|column| column.is_virtual && !column.hidden) {
+        let name = &column.name;
+        if is_user_defined(column.ty) {
+            let is_domain = matches!(column.ty.uncollated(), SqlType::Domain(_));
+            let kind = if is_domain { "domain" } else { "user-defined" };
+            return Err(refused(format!(
+                "virtual generated column \"{name}\" cannot have a {kind} type"
+            )));
+        }
+        let reads = |id: &ColumnId| {
+            let computed = table.position(*id).map(|at| &table.columns[at]).filter(|it| it.hidden);
+            let text = computed.and_then(|computed| computed.generated.as_deref());
+            *id == column.id || text.is_some_and(|text| sql_parse::mentions_column(text, name))
+        };
+        let index = table
+            .maintained()
+            .find(|index| index.key.iter().map(|(id, _)| id).chain(&index.include).any(reads));
+        let what = match index {
+            Some(index) if index.primary => "primary keys",
+            Some(index) if index.constraint && !index.is_exclusion() => "unique constraints",
+            Some(_) => "indexes",
+            None if table.foreign_keys.iter().any(|key| key.columns.contains(&column.id)) => {
+                "foreign key constraints"
+            }
+            None => continue,
+        };
+        return Err(refused(format!("{what} on virtual generated columns are not supported")));
+    }
+    Ok(())
+}
+
+/// Fails with 0A000 if a virtual column's expression uses a user-defined function or type.
+pub(crate) fn check_expression(column: &ColumnDescriptor, expr: &Expr) -> SqlResult<()> {
+    let mut is_users_call = |part: &Expr| matches!(part, Expr::Call { function, .. } if matches!(function.body, Body::UserFunction(_)));
+    let what = match () {
+        () if !column.is_virtual || column.hidden || is_user_defined(column.ty) => return Ok(()),
+        () if expr.any(&mut is_users_call) => "function",
+        () if expr.any(&mut |part| is_user_defined(part.ty())) => "type",
+        () => return Ok(()),
+    };
+    Err(refused(format!("generation expression uses user-defined {what}")))
+}

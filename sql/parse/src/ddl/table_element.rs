@@ -1,0 +1,107 @@
+//! Clauses of column and constraint definitions that sqlparser lacks.
+
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::cursor::Cursor;
+
+const STORAGE_TYPES: [&str; 5] = ["plain", "external", "extended", "main", "default"];
+const COMPRESSION_METHODS: [&str; 3] = ["pglz", "lz4", "default"];
+
+fn one_of(cursor: &mut Cursor<'_>, what: &str, choices: &[&str]) -> SqlResult<()> {
+    let word = cursor.ident()?;
+    if choices.contains(&word.as_str()) {
+        return Ok(());
+    }
+    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid {what} \"{word}\"")))
+}
+
+/// Validates the word after STORAGE.
+pub(super) fn storage(cursor: &mut Cursor<'_>) -> SqlResult<()> {
+    one_of(cursor, "storage type", &STORAGE_TYPES)
+}
+
+/// Validates the word after COMPRESSION.
+pub(super) fn compression(cursor: &mut Cursor<'_>) -> SqlResult<()> {
+    one_of(cursor, "compression method", &COMPRESSION_METHODS)
+}
+
+/// Parses the table constraint `[CONSTRAINT name] NOT NULL column`, if it is next, and returns the
+/// column. As for a column constraint, the name is not kept.
+pub(super) fn not_null(cursor: &mut Cursor<'_>) -> SqlResult<Option<String>> {
+    let skip = if cursor.is("constraint") { 2 } else { 0 };
+    if !cursor.is_at(skip, "not") || !cursor.is_at(skip + 1, "null") {
+        return Ok(None);
+    }
+    cursor.index += skip + 2;
+    let column = cursor.ident()?;
+    for clause in ["not valid", "no inherit"] {
+        if cursor.eat(clause) {
+            return Err(SqlError::unsupported(format!("NOT NULL ... {}", clause.to_uppercase())));
+        }
+    }
+    Ok(Some(column))
+}
+
+/// Removes the clauses of CREATE TABLE and ALTER TABLE ... ADD that change nothing: ENFORCED, and
+/// a column's STORAGE and COMPRESSION. Refuses NOT ENFORCED and temporal keys.
+pub(super) fn plain(
+    cursor: &Cursor<'_>,
+    tokens: &[TokenWithSpan],
+) -> SqlResult<Vec<TokenWithSpan>> {
+    let mut rest = Cursor { source: cursor.source, tokens, end: cursor.end, index: 0 };
+    let element_depth = usize::from(rest.is("create"));
+    let mut kept = Vec::with_capacity(tokens.len());
+    // The start of the current definition, and whether it has a check or a foreign key so far.
+    let (mut start, mut is_enforceable) = (None, false);
+    let mut depth = 0usize;
+    while let Some(token) = tokens.get(rest.index) {
+        if rest.is("without") && rest.is_at(1, "overlaps") {
+            return Err(SqlError::unsupported("WITHOUT OVERLAPS"));
+        }
+        let before = Cursor { index: rest.index.saturating_sub(1), ..rest };
+        // These words are names in the first two places of a definition, and after certain tokens.
+        let is_clause = depth == element_depth
+            && start.is_some_and(|start| rest.index >= start + 2)
+            && !["constraint", "references", "collate", "default", "tablespace"]
+                .iter()
+                .any(|word| before.is(word))
+            && !matches!(before.peek(), Some(Token::Period | Token::DoubleColon));
+        if is_clause {
+            if is_enforceable && rest.eat("not enforced") {
+                return Err(SqlError::unsupported("NOT ENFORCED"));
+            }
+            let has = |word: &str, values: &[&str]| {
+                rest.is(word) && values.iter().any(|value| rest.is_at(1, value))
+            };
+            if has("storage", &STORAGE_TYPES) || has("compression", &COMPRESSION_METHODS) {
+                rest.index += 2;
+                continue;
+            }
+            if is_enforceable && rest.eat("enforced") {
+                continue;
+            }
+        }
+        is_enforceable |= rest.is("check") || rest.is("references");
+        let is_add = element_depth == 0 && start.is_none() && rest.eat("add");
+        if is_add {
+            let from = rest.index - 1;
+            rest.eat("column");
+            rest.eat("if not exists");
+            kept.extend_from_slice(&tokens[from..rest.index]);
+            start = Some(rest.index);
+            continue;
+        }
+        kept.push(token.clone());
+        rest.index += 1;
+        match token.token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        if depth == element_depth && matches!(token.token, Token::LParen | Token::Comma) {
+            (start, is_enforceable) = ((element_depth == 1).then_some(rest.index), false);
+        }
+    }
+    Ok(kept)
+}

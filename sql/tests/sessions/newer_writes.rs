@@ -1,0 +1,52 @@
+//! Virtual columns and the newer forms of MERGE and RETURNING in upgrades and backups.
+
+use sql::memory::{DEFAULT_NODE_BYTES, Memory};
+use sql::object_store::MemoryStore;
+use sql::session::SqlEngine;
+use txn::Env;
+use txn::db::{Config, Db};
+use txn::testing::LocalCluster;
+use txn::version::{ClusterVersion, NodeVersion, VersionRange};
+
+use super::backups::{enter, first, new_cluster};
+use super::{ok, run, session};
+
+#[tokio::test(start_paused = true)]
+async fn stored_definitions_wait_for_the_upgrade_to_be_finalized() {
+    let (cluster, version) = (LocalCluster::new(), NodeVersion::new(VersionRange::BUILD));
+    let env = Env { version: version.clone(), ..cluster.env.clone() };
+    let db = Db::new(env.clone(), cluster.clone(), Config::default());
+    let mut root = session(&SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)));
+    ok(&mut root, "create table t (a int); update t set a = 1 returning old.a").await;
+    let gated = [
+        "create table u (a int, b int generated always as (a))",
+        "alter table t add b int generated always as (a) virtual",
+        "create function f() returns int begin atomic update t set a = 1 returning old.a; end",
+        "create procedure p() begin atomic
+            merge into t using (select 1) s on true when not matched by source then delete; end",
+    ];
+    for text in gated {
+        assert!(run(&mut root, text).await.unwrap_err().message.contains("finalize-upgrade"));
+    }
+    version.activate(ClusterVersion::NEWEST);
+    for text in gated {
+        ok(&mut root, text).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_virtual_column_survives_a_restore() {
+    let store = MemoryStore::default();
+    let (engine, mut root) = new_cluster(&store);
+    ok(&mut root, "create database shop").await;
+    let table =
+        "create table t (a int, b int generated always as (a * 2)); insert into t values (1)";
+    ok(&mut enter(&engine, "shop").await, table).await;
+    ok(&mut root, "backup database shop into '/shop'").await;
+    ok(&mut root, "restore from '/shop' with new_db_name = store").await;
+    let mut restored = enter(&engine, "store").await;
+    assert_eq!(first(&mut restored, "update t set a = 4 returning old.b, new.b").await, "2,8");
+    let kind =
+        "select attgenerated from pg_attribute where attrelid = 't'::regclass and attname = 'b'";
+    assert_eq!(first(&mut restored, kind).await, "v");
+}
