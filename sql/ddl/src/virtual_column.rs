@@ -1,9 +1,8 @@
 //! PostgreSQL's restrictions on virtual generated columns. Meridian stores their values, but keeps
 //! the restrictions so that a schema stays portable.
 
-use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::definition::{FIRST_USER_OID, map_references};
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
-use sql_catalog::function::Body;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -52,10 +51,15 @@ pub(crate) fn check_uses(table: &TableDescriptor) -> SqlResult<()> {
 
 /// Fails with 0A000 if a virtual column's expression uses a user-defined function or type.
 pub(crate) fn check_expression(column: &ColumnDescriptor, expr: &Expr) -> SqlResult<()> {
-    let mut is_users_call = |part: &Expr| matches!(part, Expr::Call { function, .. } if matches!(function.body, Body::UserFunction(_)));
+    // The text tells of the calls that `expr` has inlined.
+    let mut has_call = false;
+    map_references(column.generated.as_deref().unwrap_or_default(), |object, _| {
+        has_call |= object.routine.is_some();
+        None
+    });
     let what = match () {
         () if !column.is_virtual || column.hidden || is_user_defined(column.ty) => return Ok(()),
-        () if expr.any(&mut is_users_call) => "function",
+        () if has_call => "function",
         () if expr.any(&mut |part| is_user_defined(part.ty())) => "type",
         () => return Ok(()),
     };

@@ -128,7 +128,7 @@ async fn options_that_do_not_fit_are_refused() {
             "column \"a\" specified more than once",
         ),
         (
-            "from stdin (format csv, force_null *)",
+            "from stdin (format csv, force_null a)",
             "22023",
             "argument to option \"force_null\" must be a list of column names",
         ),

@@ -82,7 +82,8 @@ async fn other_errors_and_wrong_options_stop_the_copy() {
 
 #[tokio::test(start_paused = true)]
 async fn markers_select_defaults_and_stars_select_all_columns() {
-    let columns = "a serial, b text default 'x', c positive, g int generated always as (a * 2)";
+    let columns =
+        "a serial primary key, b text default 'x', c positive, g int generated always as (a * 2)";
     let (_, mut session) = with_table(columns).await;
     copy(&mut session, "(default '\\D')", "\\D\t\\D\t\\D\n7\t\\\\D\t1\n").await.unwrap();
     let options = "(format csv, default 'D', on_error ignore)";

@@ -71,6 +71,9 @@ pub(super) fn plain(
             if is_enforceable && rest.eat("not enforced") {
                 return Err(SqlError::unsupported("NOT ENFORCED"));
             }
+            if before.is("null") && rest.eat("no inherit") {
+                return Err(SqlError::unsupported("NOT NULL ... NO INHERIT"));
+            }
             let has = |word: &str, values: &[&str]| {
                 rest.is(word) && values.iter().any(|value| rest.is_at(1, value))
             };

@@ -187,6 +187,7 @@ impl Reader<'_> {
         let is_query =
             ["select", "with", "values", "table", "insert", "update", "delete", "show", "explain"]
                 .contains(&first.as_str())
+                || first == "merge" && Reader::new(&from)?.is_at(1, "into")
                 || from.starts_with('(');
         let rows = match is_query {
             true => Rows::Query(from),

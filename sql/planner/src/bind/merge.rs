@@ -276,8 +276,9 @@ fn merged_row(
             }
         })
         .collect::<SqlResult<_>>()?;
-    let targets = target_columns(binder, table, &columns, usize::MAX)?;
-    let written: Vec<usize> = targets.iter().map(|target| target.column).collect();
+    let targets = target_columns(binder, table, &columns, row.content.len())?;
+    let written: Vec<usize> =
+        targets.iter().take(row.content.len()).map(|target| target.column).collect();
     binder.require_written(table, Privileges::INSERT, &written);
     let mut full = default_values(binder, table)?;
     insert_row(binder, table, &targets, &row.content, columns.is_empty(), &mut full)?;
