@@ -79,9 +79,9 @@ pub(crate) struct Import {
     /// The order of day, month and year in dates. Detected by default.
     #[arg(long, value_name = "ORDER", ignore_case = true)]
     pub(super) date_order: Option<DateOrder>,
-    /// Cut Parquet times to microseconds instead of refusing finer ones.
-    #[arg(long)]
-    pub(super) truncate_nanoseconds: bool,
+    /// Has no effect: Parquet times are always cut to microseconds.
+    #[arg(long = "truncate-nanoseconds", hide = true)]
+    _truncate_nanoseconds: bool,
 }
 
 #[derive(Debug, Args)]

@@ -59,9 +59,7 @@ impl<'a> Source<'a> {
     pub(super) fn rows(&self) -> anyhow::Result<Box<dyn Rows + '_>> {
         Ok(match &self.structure {
             Structure::Csv(layout) => Box::new(CsvRows::open(&self.path, layout, self.options)?),
-            Structure::Parquet(footer) => {
-                Box::new(ParquetRows::open(&self.path, footer, self.options)?)
-            }
+            Structure::Parquet(footer) => Box::new(ParquetRows::open(&self.path, footer)?),
         })
     }
 

@@ -255,6 +255,8 @@ pub enum SequenceRequest {
     },
     /// The last value allocated by any session, or NULL (`pg_sequence_last_value`).
     Last(u32),
+    /// The last value and whether it was issued, as a record (`pg_get_sequence_data`).
+    State(u32),
 }
 
 /// An advisory lock key. Different variants never conflict.

@@ -20,9 +20,11 @@ use sql_values::types::{CollationDef, NamedCollation, SqlType, TextStyle};
 use descriptor::database::{Database, DatabaseId};
 use descriptor::policy::{AppliedPolicies, TableAccess};
 use descriptor::roles::Roles;
+use descriptor::view::ViewName;
 use descriptor::{TableDescriptor, TableId};
 pub use preload::CatalogPreload;
 use statistics::{StatisticsStamp, TableStatistics};
+use system::PostgresVersion;
 
 /// A collation, with its descriptor if user-defined.
 pub type FoundCollation = (&'static NamedCollation, Option<Arc<TableDescriptor>>);
@@ -130,6 +132,18 @@ pub trait CatalogView: Send + Sync {
     }
     /// The table with this id.
     fn table_by_id(&self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>>;
+    /// The table that a view or policy names. A system table has the columns of the version under
+    /// which the definition was created.
+    fn referenced_table(&self, name: &ViewName) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        match PostgresVersion::of_reference(name).table_by_id(name.table) {
+            Some(table) => Ok(Some(table)),
+            None => self.table_by_id(name.table),
+        }
+    }
+    /// The version whose system tables the session sees.
+    fn postgres_version(&self) -> PostgresVersion {
+        PostgresVersion::V15
+    }
     /// Every table of a schema, by name.
     fn tables(&self, schema: &str) -> SqlResult<Vec<Arc<TableDescriptor>>>;
     /// The descriptor, of any kind, that has this name itself or has an index with this name.

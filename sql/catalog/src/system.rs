@@ -5,9 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use sql_values::error::SqlResult;
-use sql_values::types::{CompositeType, Field, Identity as TypeIdentity, SqlType};
+use sql_values::types::{
+    CompositeType, Field, Identity as TypeIdentity, NAME_MAX, SqlType, cut_bytes,
+};
 
+use crate::descriptor::definition::FIRST_USER_OID;
 pub use crate::descriptor::table_of_row_type;
+use crate::descriptor::view::ViewName;
 use crate::descriptor::{
     ColumnDescriptor, ColumnId, DescriptorKind, ROW_TYPE_BIT, TableDescriptor, TableId,
 };
@@ -21,15 +25,100 @@ type Tables = BTreeMap<(&'static str, &'static str), Arc<TableDescriptor>>;
 /// assigned OID must not change.
 const RELATIONS: &str = include_str!("system/relations.txt");
 
-static TABLES: LazyLock<Tables> = LazyLock::new(|| {
+/// The relations that PostgreSQL 18 has added or changed, in the format of [`RELATIONS`].
+const RELATIONS_18: &str = include_str!("system/relations_18.txt");
+
+static TABLES: LazyLock<Tables> = LazyLock::new(|| parse(RELATIONS));
+
+static CHANGED_IN_18: LazyLock<Tables> = LazyLock::new(|| parse(RELATIONS_18));
+
+static TABLES_18: LazyLock<Tables> = LazyLock::new(|| {
+    TABLES.iter().chain(CHANGED_IN_18.iter()).map(|(name, table)| (*name, table.clone())).collect()
+});
+
+fn parse(relations: &'static str) -> Tables {
     let table = |line: &'static str| {
         let (oid, rest) = line.split_once(' ')?;
         let (name, columns) = rest.split_once(' ')?;
         let (schema, name) = name.split_once('.')?;
         Some(((schema, name), Arc::new(descriptor(oid.parse().ok()?, schema, name, columns))))
     };
-    RELATIONS.lines().map(|line| table(line).expect("each line is a relation")).collect()
-});
+    relations.lines().map(|line| table(line).expect("each line is a relation")).collect()
+}
+
+/// The version of PostgreSQL that a session reports, and whose system tables it sees.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PostgresVersion {
+    /// PostgreSQL 15.
+    #[default]
+    V15,
+    /// PostgreSQL 18.
+    V18,
+}
+
+impl PostgresVersion {
+    /// Returns the value of `server_version`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::V15 => "15.0",
+            Self::V18 => "18.0",
+        }
+    }
+
+    /// Returns the value of `server_version_num`.
+    pub fn number(self) -> &'static str {
+        match self {
+            Self::V15 => "150000",
+            Self::V18 => "180000",
+        }
+    }
+
+    fn relations(self) -> &'static Tables {
+        match self {
+            Self::V15 => LazyLock::force(&TABLES),
+            Self::V18 => LazyLock::force(&TABLES_18),
+        }
+    }
+
+    /// The system table of this name.
+    pub fn table(self, schema: &str, name: &str) -> Option<Arc<TableDescriptor>> {
+        self.relations().get(&(schema, name)).cloned()
+    }
+
+    /// The system table with this id.
+    pub fn table_by_id(self, id: TableId) -> Option<Arc<TableDescriptor>> {
+        if id.0 >= FIRST_USER_OID {
+            return None;
+        }
+        self.relations().values().find(|table| table.id == id).cloned()
+    }
+
+    /// The system tables of a schema, by name.
+    pub fn tables(self, schema: &str) -> Vec<Arc<TableDescriptor>> {
+        self.relations().values().filter(|table| table.schema == schema).cloned().collect()
+    }
+
+    /// Returns the earliest version in which a system table has these columns.
+    pub fn of_table(table: &TableDescriptor) -> Self {
+        let changed = CHANGED_IN_18.get(&(table.schema.as_str(), table.name.as_str()));
+        match changed.is_some_and(|changed| changed.columns == table.columns) {
+            true => Self::V18,
+            false => Self::V15,
+        }
+    }
+
+    /// Returns the version in which a view or policy reads a system table. The columns that it
+    /// recorded at creation decide, so it has the same meaning in every session.
+    pub fn of_reference(name: &ViewName) -> Self {
+        let has_columns = |version: Self| {
+            version.table_by_id(name.table).is_some_and(|table| {
+                let own = table.columns.iter().take(name.columns.len());
+                own.map(|column| &column.name).eq(name.columns.iter().map(|(_, name)| name))
+            })
+        };
+        if has_columns(Self::V18) && !has_columns(Self::V15) { Self::V18 } else { Self::V15 }
+    }
+}
 
 fn descriptor(oid: u32, schema: &str, name: &str, columns: &str) -> TableDescriptor {
     let columns = columns.split(',').zip(1..).map(|(text, number)| {
@@ -73,11 +162,13 @@ pub fn is_view(table: &TableDescriptor) -> bool {
 pub fn is_secret(table: &TableDescriptor) -> bool {
     table.schema == "pg_catalog"
         && [
+            "pg_aios",
             "pg_authid",
             "pg_backend_memory_contexts",
             "pg_largeobject",
             "pg_shadow",
             "pg_shmem_allocations",
+            "pg_shmem_allocations_numa",
         ]
         .contains(&table.name.as_str())
 }
@@ -95,9 +186,9 @@ pub fn is_temporary_schema(schema: &str) -> bool {
     schema.starts_with(TEMPORARY_PREFIX)
 }
 
-/// The system table of this name.
+/// The system table of this name in PostgreSQL 15. A user's names go through [`PostgresVersion`].
 pub fn table(schema: &str, name: &str) -> Option<Arc<TableDescriptor>> {
-    TABLES.get(&(schema, name)).cloned()
+    PostgresVersion::V15.table(schema, name)
 }
 
 /// Orders a search path for a relation's name. The views of `pg_stat_statements` are not part of
@@ -111,14 +202,9 @@ pub fn search_order<'a>(
     path.iter().filter(move |schema| !is_last(schema)).chain(path.iter().filter(is_last))
 }
 
-/// The system table with this id.
+/// The system table with this id, in the earliest version that has it.
 pub fn table_by_id(id: TableId) -> Option<Arc<TableDescriptor>> {
-    TABLES.values().find(|table| table.id == id).cloned()
-}
-
-/// The system tables of a schema, by name.
-pub fn tables(schema: &str) -> Vec<Arc<TableDescriptor>> {
-    TABLES.values().filter(|table| table.schema == schema).cloned().collect()
+    PostgresVersion::V15.table_by_id(id).or_else(|| PostgresVersion::V18.table_by_id(id))
 }
 
 /// Extensions whose functions are built in: oid, name, version.
@@ -217,14 +303,39 @@ pub fn checked_table(oid: u32) -> Option<(u32, usize)> {
     (oid & MADE != 0 && number < DEFAULTS as u32).then_some(((oid & !MADE) >> 10, number as usize))
 }
 
+/// The bits of a NOT NULL constraint's OID that hold the column number.
+const COLUMN_BITS: u32 = 11;
+
+/// The OID of the NOT NULL constraint of a column, or of a domain with column zero. It lies between
+/// the allocated OIDs and those of checks.
+pub fn not_null_oid(owner: TableId, column: ColumnId) -> u32 {
+    (owner.0 << COLUMN_BITS) | (u32::from(column.0) % (1 << COLUMN_BITS))
+}
+
+/// Reverses [`not_null_oid`].
+pub fn not_null_column(oid: u32) -> Option<(TableId, ColumnId)> {
+    let (owner, column) = (oid >> COLUMN_BITS, oid % (1 << COLUMN_BITS));
+    (oid & MADE == 0 && owner >= FIRST_USER_OID)
+        .then_some((TableId(owner), ColumnId(column as u16)))
+}
+
+/// Joins the parts of a generated name. As in PostgreSQL, the longer part is shortened to fit.
+pub fn generated_name(table: &str, columns: &str, suffix: &str) -> String {
+    let separator = if columns.is_empty() { "" } else { "_" };
+    let room = NAME_MAX - suffix.len() - 1 - separator.len();
+    let for_columns = columns.len().min(room.saturating_sub(table.len()).max(room / 2));
+    let (table, columns) = (cut_bytes(table, room - for_columns), cut_bytes(columns, for_columns));
+    format!("{table}{separator}{columns}_{suffix}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn ids_are_distinct() {
-        let ids: std::collections::BTreeSet<_> = TABLES.values().map(|table| table.id).collect();
-        assert_eq!(ids.len(), TABLES.len());
+        let ids: std::collections::BTreeSet<_> = TABLES_18.values().map(|table| table.id).collect();
+        assert_eq!(ids.len(), TABLES_18.len());
         assert!(ids.iter().all(|id| id.0 < 16_384));
     }
 }

@@ -3,10 +3,10 @@
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::{OnCommit, Persistence, TableDescriptor};
 use sql_catalog::system;
+pub(crate) use sql_catalog::system::generated_name;
 use sql_parse::{CommitAction, Name, PersistenceSpec};
 use sql_statement::context::authority::denied;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::cut_bytes;
 
 use crate::changer::SchemaChanger;
 use crate::errors::{no_schema, taken};
@@ -133,15 +133,6 @@ impl SchemaChanger<'_> {
         schema.enter(&mut self.cx.open.txn).await?;
         Ok(schema.name().to_string())
     }
-}
-
-/// Joins the parts of a generated name. As in PostgreSQL, the longer part is shortened to fit.
-pub(crate) fn generated_name(table: &str, columns: &str, suffix: &str) -> String {
-    let separator = if columns.is_empty() { "" } else { "_" };
-    let room = MAX_NAME - suffix.len() - 1 - separator.len();
-    let for_columns = columns.len().min(room.saturating_sub(table.len()).max(room / 2));
-    let (table, columns) = (cut_bytes(table, room - for_columns), cut_bytes(columns, for_columns));
-    format!("{table}{separator}{columns}_{suffix}")
 }
 
 /// Converts parsed persistence to its descriptor form.

@@ -3,7 +3,7 @@
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::{CheckDescriptor, ColumnId, Deferral, TableDescriptor, TableId};
 use sql_catalog::function::{Body, ExecutorRequest, SettingChange};
-use sql_catalog::system::checked_table;
+use sql_catalog::system::{checked_table, not_null_column};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, UserType};
 
@@ -61,6 +61,16 @@ pub(super) fn constraint_definition(
             Ok(format!("CHECK ({expr}){no_inherit}{}", not_valid(check.validated)))
         };
         return check.map(definition).transpose();
+    }
+    if let Some((owner, id)) = not_null_column(oid)
+        && let Some(owner) = ctx.catalog.table_by_id(owner)?
+    {
+        if matches!(owner.user_type(), Some(UserType::Domain(ty)) if ty.not_null) {
+            return Ok(Some("NOT NULL".to_owned()));
+        }
+        if owner.columns.iter().any(|column| column.id == id && column.not_null) {
+            return Ok(Some(format!("NOT NULL {}", column_name(&owner, id))));
+        }
     }
     if let Some(table) = ctx.catalog.owner_of_oid(oid)? {
         if let Some(UserType::Domain(ty)) = table.user_type()

@@ -36,6 +36,10 @@ fn last(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     Ok(ExecutorRequest::Sequence(SequenceRequest::Last(oid(args, 0)?)))
 }
 
+fn state(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::Sequence(SequenceRequest::State(oid(args, 0)?)))
+}
+
 fn put(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorRequest> {
     let is_called = args.len() < 3 || boolean(args, 2)?;
     let (id, value) = (oid(args, 0)?, int(args, 1)?);
@@ -100,4 +104,5 @@ pub(super) static FUNCTIONS: &[Function] = &[
     asks(2559, "lastval", &[], latest),
     scalar(3078, "pg_sequence_parameters", &[OID], RECORD, parameters).stable(),
     asks(4032, "pg_sequence_last_value", &[REGCLASS], last),
+    function(6427, "pg_get_sequence_data", &[REGCLASS], RECORD, Body::Request(state)).volatile(),
 ];

@@ -18,9 +18,6 @@ use super::naming::{routine_called, schema_oid, split_name, type_oid, written_fu
 use super::signature::*;
 use super::{EvalContext, Function, regs};
 
-/// The PostgreSQL version that Meridian emulates. Clients branch on it.
-pub(super) const SERVER_VERSION: &str = "15.0";
-
 /// Finds a table or index by oid. Returns the table and, for an index, its position.
 pub(super) fn relation(
     ctx: &EvalContext<'_>,
@@ -241,9 +238,9 @@ pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResu
     }
 }
 
-fn version(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
-    let meridian = env!("CARGO_PKG_VERSION");
-    Ok(Datum::text(format!("PostgreSQL {SERVER_VERSION} (Meridian {meridian})")))
+fn version(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    let (postgres, meridian) = (ctx.catalog.postgres_version().name(), env!("CARGO_PKG_VERSION"));
+    Ok(Datum::text(format!("PostgreSQL {postgres} (Meridian {meridian})")))
 }
 
 fn current_database(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
@@ -630,7 +627,10 @@ fn obj_description(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         Some(Datum::Text(catalog)) if &**catalog == "pg_largeobject" => {
             at(system::LARGE_OBJECT_COMMENT)
         }
-        Some(Datum::Text(catalog)) => system::table("pg_catalog", catalog)
+        Some(Datum::Text(catalog)) => ctx
+            .catalog
+            .postgres_version()
+            .table("pg_catalog", catalog)
             .and_then(|catalog| ctx.catalog.comment_in(catalog.id.0, object, 0)),
         Some(_) => None,
         None => at(0).or_else(|| at(system::KEY_COMMENT)),

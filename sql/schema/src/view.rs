@@ -48,6 +48,8 @@ pub struct Identity<'a> {
     pub style: TextStyle,
     /// The session's time zone.
     pub time_zone: &'a str,
+    /// The version whose system tables the session sees.
+    pub version: system::PostgresVersion,
 }
 
 /// Tables by schema and name.
@@ -245,7 +247,7 @@ impl<'a> StatementCatalog<'a> {
             return None;
         }
         if system::is_virtual_schema(schema) {
-            return system::table(schema, name);
+            return self.identity.version.table(schema, name);
         }
         let schema = match self.identity.temporary {
             Some(own) if schema == sql_parse::TEMPORARY_SCHEMA => own,
@@ -263,7 +265,7 @@ impl StatementCatalog<'_> {
     /// Returns the current names of a table in a view's query, or `None` if it was dropped.
     fn called(&self, view: &ViewDescriptor, name: &Name) -> Option<CurrentNames> {
         let known = view.named(name.schema.as_deref(), &name.name)?;
-        let table = self.table_by_id(known.table).ok()??;
+        let table = self.referenced_table(known).ok()??;
         let visible = table.columns.iter().filter(|column| !column.hidden);
         // A column added after the view was created must not take part in a NATURAL JOIN.
         let may_join_by_name =
@@ -474,7 +476,7 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn table_by_id(&self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        if let Some(table) = system::table_by_id(id) {
+        if let Some(table) = self.identity.version.table_by_id(id) {
             return Ok(Some(table));
         }
         let found = self.catalog.known_by_id(id).cloned();
@@ -486,7 +488,7 @@ impl CatalogView for StatementCatalog<'_> {
 
     fn tables(&self, schema: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
         if system::is_virtual_schema(schema) {
-            return Ok(system::tables(schema));
+            return Ok(self.identity.version.tables(schema));
         }
         self.miss(Missing::Whole);
         let tables = self.by_name().values().filter(|table| table.schema == schema);
@@ -495,7 +497,7 @@ impl CatalogView for StatementCatalog<'_> {
 
     fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
         if system::is_virtual_schema(schema) {
-            return Ok(system::table(schema, name));
+            return Ok(self.identity.version.table(schema, name));
         }
         let by_index = self.by_index.get_or_init(|| {
             let mut all = BTreeMap::new();
@@ -614,6 +616,10 @@ impl CatalogView for StatementCatalog<'_> {
             false => known.clone(),
         };
         others.map(named).collect()
+    }
+
+    fn postgres_version(&self) -> system::PostgresVersion {
+        self.identity.version
     }
 
     fn style(&self) -> TextStyle {

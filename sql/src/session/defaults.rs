@@ -70,6 +70,7 @@ impl Session {
         defaults.retain(|default| default.name != "role" || may_become(&default.value));
         self.settings.apply_stored(&defaults);
         self.follow_cluster_defaults();
+        self.settings.fix_cluster_version_default();
         self.lacks_defaults = false;
         Ok(())
     }

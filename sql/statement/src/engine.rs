@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
+use sql_catalog::system::PostgresVersion;
 use sql_exec::OrSql;
 use sql_parse::procedural::Block;
 use sql_parse::template::{SplitText, Template};
@@ -104,6 +105,8 @@ pub(crate) struct PlanKey {
     /// Determines which date literals are valid. The binder checks them because it knows their
     /// positions.
     pub(crate) dates: DateOrder,
+    /// Determines the columns of system tables.
+    pub(crate) version: PostgresVersion,
     pub(crate) shape: Shape,
     pub(crate) parameters: Vec<SqlType>,
     /// Parameter names, for a statement in a function.
@@ -349,6 +352,7 @@ mod tests {
             search_path,
             shadows: 0,
             dates: DateOrder::Mdy,
+            version: PostgresVersion::V15,
             shape: Shape::Plain,
             parameters,
             arguments: None,

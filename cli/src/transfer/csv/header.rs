@@ -26,6 +26,14 @@ pub(super) struct Header {
     pub rows: usize,
     /// A row of units follows them.
     pub has_units: bool,
+    /// The headings include numbers or dates, so they might be data.
+    pub is_typed: bool,
+}
+
+impl Header {
+    pub(super) fn of_rows(rows: usize) -> Header {
+        Header { rows, ..Header::default() }
+    }
 }
 
 /// What the numbers or dates in a first row are.
@@ -40,16 +48,16 @@ enum Verdict {
 pub(super) fn detect(rows: &[Record], known: &Known) -> anyhow::Result<Header> {
     let (first, body) = (&rows[0], &rows[1..]);
     let has_units = starts_with_subheader(body) && body[0].values().all(is_unit);
-    let one_row = Header { rows: 1, has_units };
+    let one_row = Header { has_units, ..Header::of_rows(1) };
     if names_columns(first, known) {
         return Ok(one_row);
     }
     if let Some(rows) = levels(rows) {
-        return Ok(Header { rows, has_units: false });
+        return Ok(Header::of_rows(rows));
     }
     if first.values().any(is_typed) {
         match typed_first_row(rows, known) {
-            Verdict::Header => return Ok(one_row),
+            Verdict::Header => return Ok(Header { is_typed: true, ..one_row }),
             Verdict::Data => return Ok(Header::default()),
             Verdict::Unclear => {}
         }
@@ -115,6 +123,26 @@ fn start_of_run<'t>(mut texts: impl Iterator<Item = &'t str>) -> Option<u32> {
     let start: u32 = texts.next()?.parse().ok()?;
     let mut expected = u64::from(start) + 1..;
     texts.all(|text| text.parse().ok() == expected.next()).then_some(start)
+}
+
+/// Returns whether a first row of `0,1,…` also fits the data below it. Otherwise it is the header
+/// that pandas writes for unnamed columns.
+fn numbering_fits_data(rows: &[Record]) -> bool {
+    let keys: Option<Vec<i128>> =
+        column(rows, 0).map(|text| text.parse::<i64>().ok().map(i128::from)).collect();
+    let Some(keys) = keys else { return false };
+    let has_equal_steps = |keys: &[i128]| {
+        keys[0] != keys[1] && keys.windows(2).all(|pair| pair[1] - pair[0] == keys[1] - keys[0])
+    };
+    if keys.len() > 3 && has_equal_steps(&keys[1..]) {
+        // The first row is data only if it begins the series.
+        return has_equal_steps(&keys);
+    }
+    let counts_rows = has_equal_steps(&keys) && (keys.len() > 2 || keys[1] == 1);
+    // As in the edges of a graph, or a table of flags.
+    let starts_group = keys[1] == 0 && keys.is_sorted();
+    let recurs = rows[1..].iter().any(|row| row.values().eq(rows[0].values()));
+    counts_rows || starts_group || recurs
 }
 
 /// Decides on a first row with numbers or dates, which can be the headings of a pivot table or the
@@ -185,6 +213,10 @@ fn typed_first_row(rows: &[Record], known: &Known) -> Verdict {
         Verdict::Unclear
     } else {
         Verdict::Data
+    };
+    let verdict = match verdict {
+        Verdict::Unclear if numbers_columns && !numbering_fits_data(rows) => Verdict::Header,
+        verdict => verdict,
     };
     match verdict {
         Verdict::Data if is_labelled => Verdict::Unclear,

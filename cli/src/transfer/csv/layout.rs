@@ -64,14 +64,31 @@ impl Layout {
         let mut rows = Vec::new();
         sample(path, dialect, &mut rows)?;
         rows.pop_if(|last| is_fenced && is_fence(last));
-        ensure!(!rows.is_empty(), "the file is empty: it has no header and no rows");
+        if rows.is_empty() {
+            ensure!(
+                !known.is_empty(),
+                "the file is empty, so it names no columns for a new table. \
+                Create the table first, or pass --columns"
+            );
+            eprintln!("note: the file is empty: it has no header and no rows");
+            let (header, min_width) = (Header::default(), 0);
+            let headings = vec![String::new(); known.names().len()];
+            return Ok(Layout {
+                dialect,
+                header,
+                is_fenced,
+                total_line: None,
+                min_width,
+                headings,
+            });
+        }
         let titles = match options.skip_lines {
             Some(_) => 0,
             None => titles::count(&rows, known, options.header_rows)?,
         };
         let rows = &rows[titles..];
         let found = match options.header_rows {
-            Some(count) => Header { rows: count.into(), has_units: false },
+            Some(count) => Header::of_rows(count.into()),
             None => header::detect(rows, known)?,
         };
         let (first, header_rows) = (&rows[0], found.rows);

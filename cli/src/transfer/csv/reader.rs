@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, bail, ensure};
 use encoding_rs::{Decoder, DecoderResult, Encoding};
 
-use crate::transfer::record::{MAX_RECORD_BYTES, Record};
+use crate::transfer::record::{MAX_RECORD_BYTES, Record, Tally};
 
 const BLOCK_BYTES: u64 = 64 << 10;
 /// The columns of a spreadsheet, which may pad its rows to that width.
@@ -51,6 +51,8 @@ pub(super) struct Reader {
     record_line: u64,
     line: u64,
     pub bytes_read: u64,
+    /// The values from whose end NUL characters were removed.
+    pub padded: Tally,
 }
 
 fn is_line_end(byte: u8) -> bool {
@@ -72,6 +74,7 @@ impl Reader {
             record_line: 1,
             line: 1,
             bytes_read: 0,
+            padded: Tally::default(),
         };
         while reader.line <= dialect.skip_lines && reader.peek()?.is_some() {
             reader.read_line()?;
@@ -97,6 +100,9 @@ impl Reader {
         record.reset(self.line);
         loop {
             let is_quoted = self.read_field()?;
+            if self.field.ends_with('\0') {
+                self.remove_padding()?;
+            }
             record.push(&self.field, is_quoted);
             if !self.eat(self.dialect.separator)? {
                 self.end_line()?;
@@ -107,6 +113,18 @@ impl Reader {
                 self.eat(b' ')?;
             }
         }
+    }
+
+    /// Removes the NULs with which fixed-width exports pad a value. NULs in place of a value or at
+    /// the end of the file stay, and are refused later, because a crash leaves such blocks.
+    #[cold]
+    fn remove_padding(&mut self) -> anyhow::Result<()> {
+        let length = self.field.trim_end_matches('\0').len();
+        if length > 0 && self.peek()?.is_some() {
+            self.field.truncate(length);
+            self.padded.add(self.record_line);
+        }
+        Ok(())
     }
 
     /// Reads a field into `self.field`, and returns whether it was quoted.

@@ -95,13 +95,20 @@ impl Rows for CsvRows<'_> {
         let above = Tally { count: self.layout.dialect.skip_lines, first_line: 1 };
         let first_line = self.ahead.front().map_or(0, |row| row.line);
         let footer = Tally { count: self.ahead.len() as u64, first_line };
+        let typed_header = self.layout.header.is_typed.then_some(above.count + 1);
         let reasons = [
             (above, "line", "above the table; --skip-lines sets their number"),
+            (
+                one(typed_header),
+                "row",
+                "of numbers or dates as headings; --header-rows 0 imports it",
+            ),
             (one(self.units_line), "row", "of units; --header-rows 1 imports it"),
             (self.empty, "row", "without values; --keep-empty-rows imports them as NULLs"),
             (one(self.layout.total_line), "row", "of totals; --footer-rows 0 imports it"),
             (footer, "row", "at the end, as --footer-rows asks"),
             (self.fences, "line", "with a code fence"),
+            (self.reader.padded, "run", "of NUL characters at the end of a value"),
         ];
         let describe = |(Tally { count, first_line }, noun, reason): (Tally, &str, &str)| {
             let from = if count == 1 { "line" } else { "the first on line" };

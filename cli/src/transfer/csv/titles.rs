@@ -2,7 +2,7 @@
 
 use anyhow::bail;
 
-use super::sample::{column, is_evident_header, is_label, is_typed, names_columns};
+use super::sample::{column, is_evident_header, is_label, is_typed, names_columns, values};
 use crate::transfer::names::Known;
 use crate::transfer::record::Record;
 
@@ -70,13 +70,32 @@ fn continues(rows: &[Record], at: usize) -> bool {
 }
 
 /// Returns whether the first row names groups of columns, and the second row the columns.
-fn starts_with_groups(rows: &[Record], width: usize) -> bool {
+fn starts_with_groups(rows: &[Record], width: usize, known: &Known) -> bool {
     let [groups, header, _, ..] = rows else { return false };
+    // If each column has a group, the first row could be the header and the second one data.
+    let has_spans = groups.values().count() < width;
     !groups.field(0).text.trim().is_empty()
-        && groups.values().count() < width
         && groups.values().all(is_label)
         && header.values().count() == width
-        && is_evident_header(&rows[1..])
+        && (names_columns(header, known)
+            || is_evident_header(&rows[1..]) && (has_spans || stands_out(&rows[1..], width)))
+}
+
+/// Returns whether the first row differs in every column from all values below it: a label above
+/// numbers or dates, or above text that is otherwise written in one way.
+fn stands_out(rows: &[Record], width: usize) -> bool {
+    let shape = |text: &str| {
+        let has_digit = text.contains(|c: char| c.is_ascii_digit());
+        (text.starts_with(char::is_uppercase), text.contains(char::is_lowercase), has_digit)
+    };
+    let differs = |at: usize| {
+        let (heading, below) = (rows[0].field(at).text.trim(), || values(&rows[1..], at));
+        let first = below().next().map(shape);
+        let has_other_shape =
+            first != Some(shape(heading)) && below().all(|text| Some(shape(text)) == first);
+        is_label(heading) && below().count() > 1 && (below().all(is_typed) || has_other_shape)
+    };
+    width > 1 && (0..width).all(differs)
 }
 
 /// Returns whether an empty line precedes a row other than the first.
@@ -126,7 +145,7 @@ pub(super) fn count(
         return if is_preamble { Ok(at) } else { Err(unclear(at)) };
     }
     if titles == 0 {
-        return Ok(usize::from(header_rows.is_none() && starts_with_groups(rows, width)));
+        return Ok(usize::from(header_rows.is_none() && starts_with_groups(rows, width, known)));
     }
     let (above, table) = rows.split_at(titles);
     let has_only_labels = !table[0].values().any(is_typed);

@@ -1,5 +1,7 @@
 //! Reads the rows of a Parquet file as text.
 
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +22,7 @@ use super::values::{Formatter, Value};
 use super::{DAMAGED, TYPE_KEY, limits};
 use crate::transfer::names::Known;
 use crate::transfer::options::Import;
-use crate::transfer::record::{MAX_RECORD_BYTES, Record, Rows, shown};
+use crate::transfer::record::{MAX_RECORD_BYTES, Record, Rows, Tally, counted, shown};
 use crate::transfer::target::Target;
 
 /// A column of a Parquet file.
@@ -121,7 +123,8 @@ impl Footer {
 
 pub(in crate::transfer) struct ParquetRows<'a> {
     footer: &'a Footer,
-    options: &'a Import,
+    /// The values with times that were cut to microseconds, by column.
+    cut: BTreeMap<usize, Tally>,
     batches: ParquetRecordBatchReader,
     batch: RecordBatch,
     /// The next row of the batch.
@@ -130,18 +133,14 @@ pub(in crate::transfer) struct ParquetRows<'a> {
 }
 
 impl<'a> ParquetRows<'a> {
-    pub(in crate::transfer) fn open(
-        path: &Path,
-        footer: &'a Footer,
-        options: &'a Import,
-    ) -> anyhow::Result<Self> {
+    pub(in crate::transfer) fn open(path: &Path, footer: &'a Footer) -> anyhow::Result<Self> {
         let metadata = footer.metadata.clone();
         let batch_rows = limits::batch_rows(metadata.metadata())?;
         let batch = RecordBatch::new_empty(metadata.schema().clone());
         let builder =
             ParquetRecordBatchReaderBuilder::new_with_metadata(File::open(path)?, metadata);
         let batches = builder.with_batch_size(batch_rows).build().context(DAMAGED)?;
-        Ok(ParquetRows { footer, options, batches, batch, at: 0, rows_read: 0 })
+        Ok(ParquetRows { footer, cut: BTreeMap::new(), batches, batch, at: 0, rows_read: 0 })
     }
 }
 
@@ -156,7 +155,8 @@ impl Rows for ParquetRows<'_> {
         }
         self.rows_read += 1;
         record.reset(self.rows_read);
-        let formatter = Formatter { truncates_nanoseconds: self.options.truncate_nanoseconds };
+        let has_cut_time = Cell::new(false);
+        let formatter = Formatter { has_cut_time: &has_cut_time };
         let (row, mut bytes) = (self.rows_read, 0);
         for (index, ParquetColumn { name, target, meaning, .. }) in
             self.footer.columns.iter().enumerate()
@@ -168,6 +168,9 @@ impl Rows for ParquetRows<'_> {
                     .text(Value { array, at: self.at, meaning }, *target)
                     .with_context(|| format!("row {row}, column {}", shown(name)))?,
             };
+            if has_cut_time.take() {
+                self.cut.entry(index).or_default().add(row);
+            }
             bytes += text.as_ref().map_or(0, String::len);
             ensure!(bytes <= MAX_RECORD_BYTES, "row {row} is longer than the limit of 16 MiB");
             record.push(text.as_deref().unwrap_or_default(), text.is_some());
@@ -178,5 +181,14 @@ impl Rows for ParquetRows<'_> {
 
     fn progress(&self) -> (u64, u64) {
         (self.rows_read, self.footer.metadata.metadata().file_metadata().num_rows().unsigned_abs())
+    }
+
+    fn skipped(&self) -> Vec<String> {
+        let describe = |(index, Tally { count, first_line }): (&usize, &Tally)| {
+            let (name, values) =
+                (shown(&self.footer.columns[*index].name), counted(*count, "value"));
+            format!("column {name} drops the nanoseconds of {values}, first on row {first_line}")
+        };
+        self.cut.iter().map(describe).collect()
     }
 }

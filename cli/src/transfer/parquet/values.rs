@@ -1,5 +1,6 @@
 //! Writes Arrow values in the notation of the SQL type that receives them.
 
+use std::cell::Cell;
 use std::fmt::Write;
 
 use anyhow::{Context, bail, ensure};
@@ -94,11 +95,12 @@ fn interval(bytes: &[u8], is_signed: bool) -> anyhow::Result<String> {
 
 /// Formats values as input for SQL types.
 #[derive(Clone, Copy)]
-pub(super) struct Formatter {
-    pub truncates_nanoseconds: bool,
+pub(super) struct Formatter<'a> {
+    /// Set when a time loses digits, because SQL's types keep only microseconds.
+    pub has_cut_time: &'a Cell<bool>,
 }
 
-impl Formatter {
+impl Formatter<'_> {
     /// Returns a value's text for a column, or `None` for NULL.
     pub(super) fn text(self, value: Value<'_>, target: Target) -> anyhow::Result<Option<String>> {
         if value.is_null() {
@@ -204,10 +206,9 @@ impl Formatter {
             TimeUnit::Millisecond => count.checked_mul(1_000),
             TimeUnit::Microsecond => Some(count),
             TimeUnit::Nanosecond => {
-                ensure!(
-                    self.truncates_nanoseconds || count % 1_000 == 0,
-                    "the time is finer than a microsecond. Pass --truncate-nanoseconds"
-                );
+                if count % 1_000 != 0 {
+                    self.has_cut_time.set(true);
+                }
                 Some(count.div_euclid(1_000))
             }
         };

@@ -33,6 +33,11 @@ fn rows_and_values_are_read_as_their_writers_meant_them() {
         (",0,1\n0,2.5,3.5\n1,4.5,5.5\n", "(0,2.5,3.5) (1,4.5,5.5)", "header on line 1"),
         (",0\n0,5\n1,6\n", "(0,5) (1,6)", "header on line 1"),
         ("0,1,2\n7,4,9\n5,5,5\n", "(5,5,5) (7,4,9)", "header on line 1"),
+        ("0,1\n7,8\n9,1\n", "(7,8) (9,1)", "(line 1) of numbers or dates as headings"),
+        ("0,1\n0,1\n2,3\n4,5\n", "(0,1) (2,3) (4,5)", "(line 1) of numbers or dates as headings"),
+        ("0,1\na,b\n", "(a,b)", "(line 1) of numbers or dates as headings"),
+        ("Keys,Values\ncode,n\nA1,2\nB7,3\n", "(A1,2) (B7,3)", "1 line (line 1) above"),
+        ("a,b\nx\0\0,1\ny,2\0\n", "(x,1) (y,2)", "2 runs (the first on line 2) of NUL"),
         ("store,1,2\np,15,25\nq,35,45\n", "(p,15,25) (q,35,45)", "header on line 1"),
         ("store,10,30\np,1.0,2.5\nq,3.0,4.0\n", "(p,1.0,2.5) (q,3.0,4.0)", "header on line 1"),
         ("area,2019\neast,-3.5\nwest,8.25\n", "(east,-3.5) (west,8.25)", "header on line 1"),
@@ -61,12 +66,28 @@ fn lines_that_may_be_data_are_never_skipped() {
         ("a,b,c\nx,y,z\n\nid,p,q,r\n1,2,3,4\n5,6,7,8\n9,1,2,3\n", "--skip-lines"),
         ("id,op\n1,min\n2,max\n3,sum\n", "--footer-rows"),
         ("0,1\n0,5\n4,9\n", "--header-rows"),
-        ("0,1\n7,8\n9,1\n", "--header-rows"),
+        ("0,1\n10,8\n20,1\n", "--header-rows"),
+        ("0,1\n1,0\n0,1\n", "--header-rows"),
+        ("name,score\nAnn,absent\nBob,1\nCy,2\n", "--header-rows"),
+        ("a,b\n1,x\0y\n", "NUL"),
+        ("a,b\n1,some longer text\0\0", "NUL"),
+        ("", "--columns"),
         ("x,1,2\ny,5,9\n", "--header-rows"),
     ] {
         let error = fixture.import("t", file.as_bytes(), "").unwrap_err();
         assert!(error.contains(option), "{file}\n{error}");
     }
+}
+
+#[test]
+fn an_existing_table_settles_empty_files_and_group_names() {
+    let fixture = Fixture::new();
+    fixture.node.sql("CREATE TABLE t (name text, kind text)");
+    assert!(fixture.notes("t", b"", "").contains("the file is empty"));
+    assert_eq!(fixture.rows("t"), "");
+    let notes = fixture.notes("t", b"Part,Detail\nname,kind\nbolt,steel\n", "");
+    assert!(notes.contains("1 line (line 1) above"), "{notes}");
+    assert_eq!(fixture.rows("t"), "(bolt,steel)\n");
 }
 
 #[test]

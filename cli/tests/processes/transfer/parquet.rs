@@ -6,7 +6,7 @@ use arrow_array::builder::{ListBuilder, MapBuilder, StringBuilder, StringDiction
 use arrow_array::types::{Float32Type, Int32Type};
 use arrow_array::{
     ArrayRef, BinaryArray, DictionaryArray, FixedSizeBinaryArray, Int32Array, Int64Array,
-    ListArray, RecordBatch, StringArray,
+    ListArray, RecordBatch, StringArray, TimestampNanosecondArray,
 };
 use arrow_schema::{DataType, Field, Schema};
 use parquet::arrow::ArrowWriter;
@@ -103,6 +103,21 @@ fn values_are_converted_for_their_column() {
     }
     let binary = one(Arc::new(BinaryArray::from_vec(vec![b"\xff"])));
     assert!(fixture.import("t8", &binary, "").unwrap_err().contains("bytea column"));
+}
+
+#[test]
+fn nanoseconds_are_cut_and_counted() {
+    let fixture = Fixture::new();
+    let times = TimestampNanosecondArray::from(vec![1_000, 1_999_999_999, -1]);
+    let file = file_of(vec![("at", Arc::new(times))]);
+    for (table, flags) in [("plain", ""), ("flagged", "--truncate-nanoseconds")] {
+        let notes = fixture.notes(table, &file, flags);
+        assert!(notes.contains("drops the nanoseconds of 2 values, first on row 2"), "{notes}");
+        assert_eq!(
+            fixture.node.sql(&format!("SELECT at FROM {table} ORDER BY 1")),
+            "1969-12-31 23:59:59.999999\n1970-01-01 00:00:00.000001\n1970-01-01 00:00:01.999999\n"
+        );
+    }
 }
 
 #[test]

@@ -247,9 +247,14 @@ async fn give(
     granting: &GrantSpec,
     revokes: bool,
 ) -> SqlResult<Done> {
-    if let Some(by) = &granting.by
-        && changer.role_of(by).await? != changer.cx.current_role.role
-    {
+    let grantor = match &granting.by {
+        Some(by) => changer.role_of(by).await?,
+        None => changer.cx.current_role.role,
+    };
+    // A restore by a superuser names the original grantor of each membership.
+    let may_name_grantor =
+        matches!(granting.what, GrantSubject::Roles(_)) && changer.cx.current_role.bound.is_none();
+    if grantor != changer.cx.current_role.role && (revokes || !may_name_grantor) {
         let text = "grantor must be current user";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
     }
@@ -263,8 +268,9 @@ async fn give(
             for spec in &granting.roles {
                 members.push(changer.role_of(spec).await?);
             }
-            let notices =
-                role::change_members(changer, &of, &members, revokes, granting.option).await?;
+            let (option, inherit) = (granting.option, granting.inherit);
+            let change = role::MemberChange { revokes, option, inherit, grantor };
+            let notices = role::change_members(changer, &of, &members, change).await?;
             let tag = if revokes { "REVOKE ROLE" } else { "GRANT ROLE" };
             return Ok((tag.into(), notices));
         }

@@ -138,7 +138,9 @@ impl Run for AlterRole {
                 for member in members {
                     all.push(changer.role_of(member).await?);
                 }
-                notices = change_members(changer, &[role], &all, !adds, false).await?;
+                let grantor = changer.cx.current_role.role;
+                let change = MemberChange { revokes: !adds, option: false, inherit: None, grantor };
+                notices = change_members(changer, &[role], &all, change).await?;
             }
         }
         Ok((Self::NAME.into(), notices))
@@ -349,14 +351,24 @@ async fn uses_of_role(changer: &mut SchemaChanger<'_>, role: u32) -> SqlResult<V
     Ok(lines)
 }
 
+/// A grant or revocation of memberships.
+pub(super) struct MemberChange {
+    pub(super) revokes: bool,
+    /// The ADMIN option.
+    pub(super) option: bool,
+    /// The INHERIT option, if the statement has one.
+    pub(super) inherit: Option<bool>,
+    pub(super) grantor: u32,
+}
+
 /// Grants or revokes role memberships.
 pub(super) async fn change_members(
     changer: &mut SchemaChanger<'_>,
     of: &[u32],
     members: &[u32],
-    revokes: bool,
-    option: bool,
+    change: MemberChange,
 ) -> SqlResult<Vec<SqlError>> {
+    let MemberChange { revokes, option, inherit, grantor } = change;
     let may_any = changer.has_option(|own| own.create_role).await?;
     let (current_role, who) = (changer.cx.current_role.clone(), changer.cx.session.identity);
     let bootstrap = who.connected.bootstrap_name();
@@ -388,6 +400,15 @@ pub(super) async fn change_members(
                 }
                 for member in members {
                     let other = name_of(roles, *member);
+                    let stored = roles.roles.iter().find(|known| known.oid == *member);
+                    let inherits = stored.is_none_or(|known| known.options.inherit);
+                    if inherit.is_some_and(|inherit| inherit != inherits) {
+                        let text =
+                            format!("an INHERIT option that differs from role \"{other}\"'s");
+                        return Err(SqlError::unsupported(text).hint(
+                            "ALTER ROLE ... INHERIT or NOINHERIT applies to all its memberships.",
+                        ));
+                    }
                     let is_it = |known: &Membership| (known.role, known.member) == (*role, *member);
                     let known = roles.members.iter().position(is_it);
                     match (known, revokes) {
@@ -411,7 +432,7 @@ pub(super) async fn change_members(
                         (None, false) => roles.members.push(Membership {
                             role: *role,
                             member: *member,
-                            grantor: current_role.role,
+                            grantor,
                             admin: option,
                         }),
                     }

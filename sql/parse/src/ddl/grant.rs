@@ -17,6 +17,8 @@ pub struct GrantSpec {
     pub roles: Vec<RoleSpec>,
     /// WITH GRANT OPTION or WITH ADMIN OPTION. In REVOKE, only the option is revoked.
     pub option: bool,
+    /// The INHERIT option of a membership.
+    pub inherit: Option<bool>,
     /// GRANTED BY.
     pub by: Option<RoleSpec>,
     /// REVOKE … CASCADE.
@@ -176,8 +178,16 @@ fn granting(cursor: &mut Cursor<'_>, revokes: bool) -> SqlResult<GrantSpec> {
     };
     cursor.expect(if revokes { "from" } else { "to" })?;
     let roles = grantees(cursor)?;
+    let mut inherit = None;
     if !revokes {
-        option = cursor.eat("with grant option") || cursor.eat("with admin option");
+        option = cursor.eat("with grant option");
+        match what {
+            _ if option => {}
+            GrantSubject::Roles(_) if cursor.eat("with") => {
+                (option, inherit) = membership_options(cursor)?;
+            }
+            _ => option = cursor.eat("with admin option"),
+        }
     }
     let by = match cursor.eat("granted by") {
         true => Some(RoleSpec::parse(cursor)?),
@@ -187,7 +197,35 @@ fn granting(cursor: &mut Cursor<'_>, revokes: bool) -> SqlResult<GrantSpec> {
     if revokes {
         cursor.eat("restrict");
     }
-    Ok(GrantSpec { what, roles, option, by, cascade })
+    Ok(GrantSpec { what, roles, option, inherit, by, cascade })
+}
+
+/// Parses the list after WITH in a grant of roles. Returns the ADMIN and INHERIT options.
+fn membership_options(cursor: &mut Cursor<'_>) -> SqlResult<(bool, Option<bool>)> {
+    let (mut admin, mut inherit) = (false, None);
+    loop {
+        let Some(name) = ["admin", "inherit", "set"].into_iter().find(|name| cursor.eat(name))
+        else {
+            return Err(cursor.error());
+        };
+        let is_on = cursor.eat("option") || cursor.eat("true");
+        if !is_on {
+            cursor.expect("false")?;
+        }
+        match (name, is_on) {
+            ("admin", true) => admin = true,
+            ("admin", false) => {
+                let error = SqlError::unsupported("a membership with ADMIN FALSE");
+                return Err(error.hint("Omit the option, or use REVOKE ADMIN OPTION FOR."));
+            }
+            ("inherit", _) => inherit = Some(is_on),
+            (_, true) => {}
+            (_, false) => return Err(SqlError::unsupported("a membership with SET FALSE")),
+        }
+        if !cursor.eat_token(&Token::Comma) {
+            return Ok((admin, inherit));
+        }
+    }
 }
 
 impl Grant {

@@ -206,9 +206,8 @@ impl Binder<'_> {
 
     /// Resolves a table name in the view being bound, if any.
     pub(crate) fn table_in_view(&mut self, name: &Name) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        let known = self.named_in_view(name).map(|known| known.table);
-        match known {
-            Some(id) => self.catalog.table_by_id(id),
+        match self.named_in_view(name) {
+            Some(known) => self.catalog.referenced_table(known),
             None => Ok(None),
         }
     }

@@ -30,6 +30,7 @@ pub(super) fn key(
         search_path: present.search_path.clone(),
         shadows: present.shadows,
         dates: present.style.order,
+        version: present.version,
         shape,
         parameters: parameters.to_vec(),
         arguments: cx.arguments.clone(),

@@ -365,6 +365,7 @@ impl<'a> StatementSequences<'a> {
                 (Some(TableId(*id)), [Privileges::USAGE, Privileges::UPDATE])
             }
             SequenceRequest::Set { id, .. } => (Some(TableId(*id)), [Privileges::UPDATE; 2]),
+            SequenceRequest::State(id) => (Some(TableId(*id)), [Privileges::SELECT; 2]),
             SequenceRequest::Current(id) | SequenceRequest::Last(id) => {
                 (Some(TableId(*id)), [Privileges::USAGE, Privileges::SELECT])
             }
@@ -635,7 +636,15 @@ impl Sequences for StatementSequences<'_> {
         request: SequenceRequest,
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async move {
-            self.check_may(txn, &request).await?;
+            match (self.check_may(txn, &request).await, &request) {
+                // pg_dump asks about all sequences, including those that it will not dump.
+                (Err(error), SequenceRequest::State(_))
+                    if error.state == SqlState::INSUFFICIENT_PRIVILEGE =>
+                {
+                    return Ok(Datum::record(vec![Datum::Null; 2]));
+                }
+                (checked, _) => checked?,
+            }
             let value = match request {
                 SequenceRequest::Next(id) => self.next(txn, TableId(id)).await?,
                 SequenceRequest::Current(id) => self.current(txn, TableId(id)).await?,
@@ -643,6 +652,11 @@ impl Sequences for StatementSequences<'_> {
                 SequenceRequest::Set { id, value, is_called } => {
                     let request = Request { value, is_called, ..self.request(TableId(id)) };
                     self.set(txn, request).await?
+                }
+                SequenceRequest::State(id) => {
+                    let (_, state) = self.read(txn, TableId(id)).await?;
+                    let fields = [Datum::Int8(state.last_value), Datum::Bool(state.is_called)];
+                    return Ok(Datum::record(fields.into()));
                 }
                 SequenceRequest::Last(id) => {
                     let (_, state) = self.read(txn, TableId(id)).await?;

@@ -166,7 +166,7 @@ impl StatementContext<'_> {
         name.within(self.session.database)?;
         for schema in self.schemas_for(name).await? {
             if system::is_virtual_schema(&schema) {
-                match system::table(&schema, &name.name) {
+                match self.session.settings.present().version.table(&schema, &name.name) {
                     Some(_) if mode == TableLockMode::AccessShare => return Ok(None),
                     Some(_) => return Err(SqlError::unsupported("a lock on a system table")),
                     None => continue,

@@ -10,7 +10,8 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 pub use txn::cluster_settings::{ClusterSettings, Values};
 
 use super::list::{KNOWN, Kind, SettingDef, Unit};
-use super::{Change, REPLICATION_ROLE, Settings, canonical, find, value};
+use super::newer::NEWER;
+use super::{Change, REPLICATION_ROLE, Settings, VERSION, canonical, find, value};
 
 /// A setting that only the cluster has. Its default comes from the node's configuration.
 pub struct NodeSetting {
@@ -191,7 +192,7 @@ pub struct Described {
 /// Lists the node settings, then the session settings that are set or commonly used.
 pub fn describe(settings: &ClusterSettings) -> Vec<Described> {
     let values = settings.values();
-    let of_sessions = KNOWN.iter().filter(|def| {
+    let of_sessions = KNOWN.iter().chain(NEWER).filter(|def| {
         node_setting(def.name).is_none()
             && (COMMON_DEFAULTS.contains(&def.name) || values.contains_key(&canonical(def.name)))
     });
@@ -227,11 +228,21 @@ fn described(settings: &ClusterSettings, def: &SettingDef) -> Described {
 }
 
 impl Settings {
+    /// Keeps the cluster's present default of `postgres_version` for the rest of the session,
+    /// because clients read the version only when they connect.
+    pub fn fix_cluster_version_default(&mut self) {
+        self.has_fixed_version = true;
+    }
+
     /// Adopts the cluster's defaults, which every other source overrides. Returns the changes to
     /// report.
     pub fn adopt_cluster_defaults(&mut self, values: &Values) -> Vec<Change> {
         let mut values = values.clone();
         values.retain(|name, value| find(name).is_some() && validate(name, Some(value)).is_ok());
+        if self.has_fixed_version {
+            values.remove(VERSION);
+            values.extend(self.cluster.get(VERSION).map(|old| (VERSION.to_owned(), old.clone())));
+        }
         if values == *self.cluster {
             return Vec::new();
         }

@@ -270,6 +270,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
         "auto",
         Kind::OneOf(&["auto", "force_generic_plan", "force_custom_plan"]),
     ),
+    // Meridian-specific: selects `server_version` and the columns of the system tables.
+    known("postgres_version", "15", Kind::OneOf(&["15", "18"])),
     known("quote_all_identifiers", "off", Kind::Only(false)),
     known("random_page_cost", "4", COST),
     known("recursive_worktable_factor", "10", Kind::Real(0.001, 1_000_000.0)),

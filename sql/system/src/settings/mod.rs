@@ -7,6 +7,7 @@ mod assignments;
 pub mod cluster;
 mod keepalive;
 mod list;
+mod newer;
 mod stored;
 mod value;
 mod values;
@@ -15,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sql_catalog::system::search_order;
+use sql_catalog::system::{PostgresVersion, search_order};
 use sql_parse::{IsolationLevel, Name, TEMPORARY_SCHEMA};
 use sql_planner::DisabledOptimization;
 use sql_values::encoding::Encoding;
@@ -25,12 +26,16 @@ use sql_values::memory::{DEFAULT_STATEMENT_BYTES, Pool};
 use sql_values::types::TextStyle;
 
 use list::{KNOWN, Kind, SettingDef, Unit};
+use newer::NEWER;
 use value::{AMOUNT_MAX, LEVELS};
 use values::{Value, Values};
 
 pub use assignments::{Assignment, Assignments, REPLICATION_ROLE, is_for_superusers};
 pub use keepalive::Keepalive;
 pub use value::{level_name, level_named};
+
+/// The setting that selects the reported version of PostgreSQL.
+const VERSION: &str = "postgres_version";
 
 /// Maximum custom settings (`app.user`) per session.
 const MAX_CUSTOM: usize = 1_000;
@@ -62,6 +67,8 @@ pub(crate) struct Described {
 pub struct Settings {
     /// The cluster's defaults.
     cluster: Arc<BTreeMap<String, String>>,
+    /// The cluster's default of [`VERSION`] no longer changes for this session.
+    has_fixed_version: bool,
     /// RESET values from the client, the role or the database.
     start: BTreeMap<String, String>,
     /// The source of each value in `start` that is a default of the role or the database.
@@ -86,6 +93,8 @@ pub struct ParsedSettings {
     pub style: TextStyle,
     /// The time zone, as an IANA name.
     pub time_zone: Arc<str>,
+    /// The reported version of PostgreSQL.
+    pub version: PostgresVersion,
     /// The client's `application_name`.
     pub application: Arc<str>,
     /// Schemas in which unqualified names are looked up.
@@ -227,7 +236,36 @@ impl Settings {
     pub fn get(&self, name: &str) -> Option<String> {
         let key = canonical(name);
         let value = self.assigned(&key).or_else(|| self.reset_value(&key)).cloned();
-        value.or_else(|| find(&key).map(|known| known.default.to_owned()))
+        value.or_else(|| self.definition(&key).map(|known| self.default_of(known).to_owned()))
+    }
+
+    /// Returns the settings that exist in the reported version.
+    fn definitions(&self) -> impl Iterator<Item = &'static SettingDef> + use<> {
+        let newer: &[SettingDef] =
+            if self.present.version == PostgresVersion::V15 { &[] } else { NEWER };
+        KNOWN.iter().chain(newer)
+    }
+
+    fn definition(&self, name: &str) -> Option<&'static SettingDef> {
+        self.definitions().find(|known| known.name.eq_ignore_ascii_case(name))
+    }
+
+    fn default_of(&self, known: &SettingDef) -> &'static str {
+        match known.name {
+            "server_version" => self.present.version.name(),
+            "server_version_num" => self.present.version.number(),
+            _ => known.default,
+        }
+    }
+
+    /// Like [`Self::definitions`], in the order of their names.
+    fn listed(&self) -> Vec<&'static SettingDef> {
+        let mut all: Vec<_> = KNOWN.iter().collect();
+        for newer in self.definitions().skip(KNOWN.len()) {
+            let at = all.partition_point(|known| *known.name.to_ascii_lowercase() < *newer.name);
+            all.insert(at, newer);
+        }
+        all
     }
 
     fn reset_value(&self, key: &str) -> Option<&String> {
@@ -260,7 +298,8 @@ impl Settings {
     ) -> SqlResult<Option<Change>> {
         let key = canonical(name);
         let kept = Value::charged(self.assignable(name, value)?, self.memory.as_ref())?;
-        let old = self.get(&key);
+        let reported = if key == VERSION { "server_version".to_owned() } else { key.clone() };
+        let old = self.get(&reported);
         self.before.get_or_insert_with(|| self.session.clone());
         if !self.start.contains_key(&key) && find(&key).is_none() {
             // As in PostgreSQL, a custom setting stays defined, but empty, after a rollback or
@@ -278,16 +317,17 @@ impl Settings {
             };
         }
         self.derive();
-        Ok(self.change(&key, old))
+        Ok(self.change(&reported, old))
     }
 
     /// Validates and normalizes a value. `None` yields the session's initial value.
     pub fn checked(&self, name: &str, value: Option<&str>) -> SqlResult<String> {
         let key = canonical(name);
         match (value, self.reset_value(&key), find(&key)) {
+            (_, _, Some(_)) if self.definition(&key).is_none() => Err(unrecognized(&key)),
             (Some(value), ..) => check(&key, value, self.get(&key).as_deref()),
             (None, Some(first), _) => Ok(first.clone()),
-            (None, None, Some(known)) => Ok(known.default.to_owned()),
+            (None, None, Some(known)) => Ok(self.default_of(known).to_owned()),
             (None, None, None) => check(&key, "", None),
         }
     }
@@ -362,6 +402,10 @@ impl Settings {
         self.present = ParsedSettings {
             style,
             time_zone: self.get("timezone").unwrap_or_default().into(),
+            version: match self.get(VERSION).as_deref() {
+                Some("18") => PostgresVersion::V18,
+                _ => PostgresVersion::V15,
+            },
             application: self.get("application_name").unwrap_or_default().into(),
             search_path: self.search_path().into(),
             temporary: self.present.temporary.clone(),
@@ -550,15 +594,15 @@ impl Settings {
 
     /// Returns all names and values, for SHOW ALL and `pg_settings`.
     pub fn all(&self) -> Vec<Change> {
-        KNOWN
-            .iter()
+        self.listed()
+            .into_iter()
             .map(|known| (known.name.to_owned(), self.get(known.name).unwrap_or_default()))
             .collect()
     }
 
     /// Returns the rows of `pg_settings`.
     pub(crate) fn described(&self) -> Vec<Described> {
-        KNOWN.iter().map(|known| self.describe(known)).collect()
+        self.listed().into_iter().map(|known| self.describe(known)).collect()
     }
 
     fn describe(&self, known: &SettingDef) -> Described {
@@ -569,7 +613,7 @@ impl Settings {
             _ => value.to_owned(),
         };
         let key = known.name.to_ascii_lowercase();
-        let start = self.reset_value(&key).map_or(known.default, String::as_str);
+        let start = self.reset_value(&key).map_or(self.default_of(known), String::as_str);
         let is_set = self.local.contains_key(&key) || self.session.contains_key(&key);
         let is_start = self.start.contains_key(&key);
         let (vartype, range, values): (_, _, &[&str]) = match known.kind {
@@ -603,7 +647,7 @@ impl Settings {
             },
             range,
             values,
-            boot: in_base(known.default),
+            boot: in_base(self.default_of(known)),
             reset: in_base(start),
         }
     }
@@ -632,7 +676,7 @@ impl Settings {
 }
 
 fn find(name: &str) -> Option<&'static SettingDef> {
-    KNOWN.iter().find(|known| known.name.eq_ignore_ascii_case(name))
+    KNOWN.iter().chain(NEWER).find(|known| known.name.eq_ignore_ascii_case(name))
 }
 
 /// Lowercases a setting name and maps special forms such as `TIME ZONE`.

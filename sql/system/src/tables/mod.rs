@@ -20,6 +20,7 @@ mod session_objects;
 mod statements;
 mod statistics;
 mod statistics_objects;
+mod version_18;
 mod view_rules;
 
 use std::collections::BTreeMap;
@@ -29,7 +30,7 @@ use sql_catalog::descriptor::roles::{Authority, READ_ALL_STATS};
 use sql_catalog::descriptor::sequence::SequenceState;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, TableId};
 use sql_catalog::function::EvalContext;
-use sql_catalog::system::{is_virtual_schema, tables};
+use sql_catalog::system::{PostgresVersion, is_virtual_schema};
 use sql_exec::{Row, ScanHints, VirtualTables};
 use sql_schema::monitoring::Snapshot;
 use sql_schema::statistics::{Record, Summary};
@@ -95,8 +96,9 @@ mod oids {
 
 /// Returns all relations, including system tables.
 fn all_tables(ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
-    let mut all = tables("pg_catalog");
-    all.extend(tables("information_schema"));
+    let version = ctx.catalog.postgres_version();
+    let mut all = version.tables("pg_catalog");
+    all.extend(version.tables("information_schema"));
     for (schema, _) in ctx.catalog.schemas() {
         if !is_virtual_schema(&schema) {
             let stored = ctx.catalog.tables(&schema)?.into_iter();
@@ -134,6 +136,8 @@ fn all_types(ctx: &EvalContext<'_>) -> SqlResult<Vec<UserType>> {
 /// `default_of`.
 struct Builder<'t> {
     table: &'t TableDescriptor,
+    /// The version of the table's columns, which in a view may differ from the session's.
+    version: PostgresVersion,
     wanted: &'t ScanHints,
     analyses: &'t BTreeMap<TableId, Record>,
     rows: Vec<Row>,
@@ -201,8 +205,13 @@ impl<'t> Builder<'t> {
             if !is_read {
                 return Datum::Null;
             }
-            let given = values.iter().find(|(name, _)| *name == column.name);
-            let value = given.map_or_else(|| default_of(column), |(_, value)| value.clone());
+            let given = match self.version {
+                PostgresVersion::V15 => {
+                    values.iter().find(|(name, _)| *name == column.name).map(|it| it.1.clone())
+                }
+                PostgresVersion::V18 => version_18::value_of(column, values),
+            };
+            let value = given.unwrap_or_else(|| default_of(column));
             let fits = || value.is_null() || value.natural_type().form() == column.ty.form();
             debug_assert!(fits(), "{}.{} is {value:?}", self.table.name, column.name);
             value
@@ -252,6 +261,7 @@ impl VirtualTables for SystemTables<'_> {
     ) -> SqlResult<Vec<Row>> {
         let mut rows = Builder {
             table,
+            version: PostgresVersion::of_table(table),
             wanted,
             analyses: &self.analyses,
             rows: Vec::new(),
@@ -272,6 +282,9 @@ impl VirtualTables for SystemTables<'_> {
             _ if self.statistics(&mut rows, ctx)? => {}
             _ if self.relations(&mut rows, ctx)? || self.sequences(&mut rows, ctx)? => {}
             _ => self.objects(&mut rows, ctx)?,
+        }
+        if rows.version == PostgresVersion::V18 && table.name == "pg_constraint" {
+            version_18::not_null_constraints(&mut rows, ctx)?;
         }
         Ok(rows.rows)
     }

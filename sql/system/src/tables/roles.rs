@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::rights::{AclDisplay, BOOTSTRAP_ROLE, Grant, Rights, Securable};
 use sql_catalog::descriptor::roles::{
-    Authority, PREDEFINED, Role, RoleOptions, Roles, name_of_role, role_of_name,
+    Authority, Membership, PREDEFINED, Role, RoleOptions, Roles, name_of_role, role_of_name,
 };
 use sql_catalog::function::EvalContext;
+use sql_catalog::system::PostgresVersion;
 use sql_values::types::Datum;
 
 use super::{Builder, letter, text};
@@ -130,6 +131,21 @@ fn role(rows: &mut Builder<'_>, role: &Role) {
     ]);
 }
 
+/// Returns the grantor of each membership. From version 16 on, it must be the bootstrap role or
+/// hold the ADMIN option by a chain of grants from that role; `pg_dumpall` fails otherwise.
+fn grantors(members: &[Membership], version: PostgresVersion) -> Vec<u32> {
+    let mut admins = BTreeSet::new();
+    let grantor = |known: &Membership| {
+        let is_valid =
+            version == PostgresVersion::V15 || admins.contains(&(known.role, known.grantor));
+        if known.admin {
+            admins.insert((known.role, known.member));
+        }
+        if is_valid { known.grantor } else { BOOTSTRAP_ROLE }
+    };
+    members.iter().map(grantor).collect()
+}
+
 /// Rows of a table about roles; false if it is about something else.
 pub(super) fn rows(rows: &mut Builder<'_>) -> bool {
     let all = rows.known.roles.clone();
@@ -146,11 +162,17 @@ pub(super) fn rows(rows: &mut Builder<'_>) -> bool {
                 .for_each(|known| role(rows, known));
         }
         "pg_auth_members" => {
-            for known in &all.members {
+            let grantors = grantors(&all.members, rows.version);
+            for ((known, grantor), number) in all.members.iter().zip(grantors).zip(1..) {
+                let member = all.roles.iter().find(|role| role.oid == known.member);
                 rows.add(&[
+                    // Memberships have no stored OIDs.
+                    ("oid", Datum::Oid(number)),
+                    ("inherit_option", Datum::Bool(member.is_none_or(|it| it.options.inherit))),
+                    ("set_option", Datum::Bool(true)),
                     ("roleid", Datum::Oid(known.role)),
                     ("member", Datum::Oid(known.member)),
-                    ("grantor", Datum::Oid(known.grantor)),
+                    ("grantor", Datum::Oid(grantor)),
                     ("admin_option", Datum::Bool(known.admin)),
                 ]);
             }

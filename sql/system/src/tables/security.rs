@@ -29,9 +29,11 @@ pub(super) fn hba_rules(tables: &SystemTables<'_>, rows: &mut Builder<'_>) -> Sq
         return Ok(());
     }
     let list = |words: &[Word]| Datum::Array(words.iter().map(|word| text(&*word.text)).collect());
-    for rule in rules::parse(rows.known.roles.logins.rules.as_deref().unwrap_or(rules::DEFAULT))? {
+    let all = rules::parse(rows.known.roles.logins.rules.as_deref().unwrap_or(rules::DEFAULT))?;
+    for (rule, number) in all.into_iter().zip(1..) {
         let options = rule.client_cert.map(|cert| Datum::Array([text(cert.option())].into()));
         rows.add(&[
+            ("rule_number", Datum::Int4(number)),
             ("line_number", Datum::Int4(rule.line as i32)),
             ("type", text(rule.connection_type())),
             ("database", list(&rule.databases)),

@@ -40,8 +40,8 @@ impl SystemTables<'_> {
                     rows.add(&[("pid", Datum::Int4(session.pid)), known, hidden]);
                 }
             }
-            // Meridian has neither process, but monitoring tools require one row.
-            ("bgwriter" | "archiver", _) => {
+            // Meridian has none of these processes, but monitoring tools require one row.
+            ("bgwriter" | "archiver" | "checkpointer", _) => {
                 let mut values = rows.zeros();
                 values.push(("stats_reset", reset_time(ctx.session.node_started().unwrap_or(0))));
                 rows.add(&values);

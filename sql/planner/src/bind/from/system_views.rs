@@ -1,6 +1,7 @@
 //! Functions in FROM that read a system view.
 
-use sql_catalog::{CatalogPreload, system};
+use sql_catalog::CatalogPreload;
+use sql_catalog::system::PostgresVersion;
 use sql_plan::{Expr, Node, node};
 use sql_values::error::SqlResult;
 use sqlparser::ast::FunctionArg;
@@ -41,7 +42,12 @@ pub(super) fn bind_call(
     if callee.is_elsewhere() || !user_functions(binder, callee)?.is_empty() {
         return Ok(None);
     }
-    let Some(view) = system::table("pg_catalog", name) else { return Ok(None) };
+    // A stored definition does not record these columns, so it always has those of version 15.
+    let version = match binder.view.is_some() || binder.recorder.is_some() {
+        true => PostgresVersion::V15,
+        false => binder.catalog.postgres_version(),
+    };
+    let Some(view) = version.table("pg_catalog", name) else { return Ok(None) };
     binder.depend(&view);
     binder.look_up(CatalogPreload::of_table(&view));
     let mut scope = Scope::default();

@@ -143,16 +143,16 @@ pub(super) fn read_by_views(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> Sq
     for view in relations(rows, ctx)? {
         let names = view.view().into_iter().flat_map(|view| &view.names);
         // Several names may mean one table.
-        let read: BTreeMap<_, _> = names.map(|name| (name.table, &name.used)).collect();
-        for (id, used) in read {
-            let Some(table) = ctx.catalog.table_by_id(id)? else { continue };
+        let read: BTreeMap<_, _> = names.map(|name| (name.table, name)).collect();
+        for name in read.into_values() {
+            let Some(table) = ctx.catalog.referenced_table(name)? else { continue };
             let mut values = named!("view", ctx, view.schema, view.name);
             values.extend(named!("table", ctx, table.schema, table.name));
             if rows.table.name == "view_table_usage" {
                 rows.add(&values);
                 continue;
             }
-            for column in visible(&table).filter(|column| used.contains(&column.id)) {
+            for column in visible(&table).filter(|column| name.used.contains(&column.id)) {
                 rows.add(&[&values[..], &[("column_name", text(column.name.as_str()))]].concat());
             }
         }
