@@ -41,6 +41,7 @@ mod links;
 mod locks;
 mod metrics;
 mod migrate_store;
+mod postgres_version;
 mod private;
 mod recover;
 mod released_backup;

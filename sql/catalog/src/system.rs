@@ -312,6 +312,17 @@ pub fn not_null_oid(owner: TableId, column: ColumnId) -> u32 {
     (owner.0 << COLUMN_BITS) | (u32::from(column.0) % (1 << COLUMN_BITS))
 }
 
+/// The name of a NOT NULL constraint. None is stored, so it is the default that PostgreSQL 18 would
+/// choose now. `column` is empty for a domain.
+pub fn not_null_name(owner: &TableDescriptor, column: &str) -> String {
+    let (mut name, mut number) = (generated_name(&owner.name, column, "not_null"), 0);
+    while owner.constraint_names().any(|taken| taken == name) {
+        number += 1;
+        name = generated_name(&owner.name, column, &format!("not_null{number}"));
+    }
+    name
+}
+
 /// Reverses [`not_null_oid`].
 pub fn not_null_column(oid: u32) -> Option<(TableId, ColumnId)> {
     let (owner, column) = (oid >> COLUMN_BITS, oid % (1 << COLUMN_BITS));

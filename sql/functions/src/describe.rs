@@ -65,7 +65,7 @@ pub(super) fn constraint_definition(
     if let Some((owner, id)) = not_null_column(oid)
         && let Some(owner) = ctx.catalog.table_by_id(owner)?
     {
-        if matches!(owner.user_type(), Some(UserType::Domain(ty)) if ty.not_null) {
+        if matches!(owner.user_type(), Some(UserType::Domain(ty)) if ty.get().not_null) {
             return Ok(Some("NOT NULL".to_owned()));
         }
         if owner.columns.iter().any(|column| column.id == id && column.not_null) {

@@ -309,8 +309,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("transaction_deferrable", "off", Kind::Bool),
     known("transaction_isolation", "serializable", Kind::Isolation),
     known("transaction_read_only", "off", Kind::Bool),
-    // A dump from pg_dump 17 or later turns this timeout off.
-    known("transaction_timeout", "0", Kind::Integer(0, 0)),
+    // Exists under every `postgres_version`, because a dump from pg_dump 17 or later sets it.
+    known("transaction_timeout", "0", Kind::Amount(Unit::Time, 0)),
     known("transform_null_equals", "off", Kind::Only(false)),
     // VACUUM has no work to pace. Tools set these, so they are kept and shown.
     known("vacuum_cost_delay", "0", Kind::Amount(Unit::Time, 0)),

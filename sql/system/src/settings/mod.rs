@@ -109,6 +109,8 @@ pub struct ParsedSettings {
     pub ingest_threshold: usize,
     /// How long a statement may take.
     pub statement_timeout: Option<Duration>,
+    /// How long a transaction may take.
+    pub transaction_timeout: Option<Duration>,
     /// How long a statement waits for a lock.
     pub lock_timeout: Option<Duration>,
     /// How long the client may be silent in a transaction.
@@ -416,6 +418,7 @@ impl Settings {
                 .and_then(|rows| rows.parse().ok())
                 .unwrap_or(0),
             statement_timeout: self.time("statement_timeout"),
+            transaction_timeout: self.time("transaction_timeout"),
             lock_timeout: self.time("lock_timeout"),
             log_min_duration: self
                 .get("log_min_duration_statement")

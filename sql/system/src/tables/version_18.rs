@@ -2,7 +2,7 @@
 
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, DescriptorKind, TableDescriptor};
 use sql_catalog::function::EvalContext;
-use sql_catalog::system::{generated_name, not_null_oid};
+use sql_catalog::system::{not_null_name, not_null_oid};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, Form, UserType};
 
@@ -26,7 +26,7 @@ pub(super) fn value_of(column: &ColumnDescriptor, values: &[(&str, Datum)]) -> O
 /// Adds the NOT NULL constraints of tables and domains to `pg_constraint`.
 pub(super) fn not_null_constraints(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for owner in lookup::descriptors(rows, ctx)? {
-        if matches!(owner.user_type(), Some(UserType::Domain(domain)) if domain.not_null) {
+        if matches!(owner.user_type(), Some(UserType::Domain(domain)) if domain.get().not_null) {
             let own = [("contypid", Datum::Oid(owner.id.0)), ("conislocal", Datum::Bool(true))];
             not_null(rows, &owner, ColumnId(0), "", &own);
         }
@@ -60,7 +60,7 @@ fn not_null(
 ) {
     let common = [
         ("oid", Datum::Oid(not_null_oid(owner.id, column))),
-        ("conname", text(generated_name(&owner.name, name, "not_null"))),
+        ("conname", text(not_null_name(owner, name))),
         ("connamespace", rows.schema_of(owner)),
         ("contype", letter('n')),
         ("convalidated", Datum::Bool(true)),
