@@ -50,6 +50,8 @@ pub(super) struct Conversion {
 pub(super) enum Change {
     Rounded,
     ZoneDropped,
+    /// Not a change, but the spaces around unquoted text may be padding.
+    SpacesKept,
 }
 
 type Written = anyhow::Result<Option<Change>>;
@@ -75,7 +77,8 @@ impl Conversion {
         } else if self.kind == Kind::Time {
             self.write_time(text, out)
         } else {
-            escape(text, out).map(|()| None)
+            let is_padded = !field.is_quoted && text.trim().len() < text.len();
+            escape(text, out).map(|()| is_padded.then_some(Change::SpacesKept))
         }
     }
 

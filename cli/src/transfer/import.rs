@@ -117,6 +117,7 @@ impl Encoder<'_> {
             let what = match change {
                 Change::Rounded => "rounds",
                 Change::ZoneDropped => "drops the time zone of",
+                Change::SpacesKept => "keeps the spaces around",
             };
             let (name, place) = (shown(&self.mappings[*at].name), self.source.place(*first_line));
             eprintln!("note: column {name} {what} {}, first on {place}", counted(*count, "value"));

@@ -63,7 +63,7 @@ pub(super) fn detect(rows: &[Record], known: &Known) -> anyhow::Result<Header> {
         }
     } else {
         ensure!(
-            has_units || !starts_with_subheader(body),
+            has_units || !starts_with_subheader(body) || has_spoiled_number(body),
             "line {} may be a second header row, such as units. \
             Pass --header-rows 2, or --header-rows 1 if it is data",
             body[0].line
@@ -99,6 +99,18 @@ fn starts_with_subheader(rows: &[Record]) -> bool {
             && values(below, at).all(is_typed)
     };
     first.width() > 1 && !first.values().any(is_typed) && (0..first.width()).any(heads_typed_column)
+}
+
+/// Returns whether a full row has a spreadsheet's error, or digits in its text, where the rows below
+/// have numbers. It is then data rather than a second header.
+fn has_spoiled_number(rows: &[Record]) -> bool {
+    let is_spoiled = |at: usize| {
+        let text = rows[0].field(at).text.trim();
+        let is_error = text == "#N/A" || text.starts_with('#') && text.ends_with(['!', '?']);
+        is_error || text.chars().filter(|c| c.is_numeric()).count() > 1
+    };
+    let mut typed = (0..rows[0].width()).filter(|at| values(&rows[1..], *at).all(is_typed));
+    rows[0].values().count() == rows[0].width() && typed.all(is_spoiled)
 }
 
 /// Returns whether the first column has no heading and numbers the rows from 0, as pandas does.
@@ -214,7 +226,12 @@ fn typed_first_row(rows: &[Record], known: &Known) -> Verdict {
     } else {
         Verdict::Data
     };
+    let heads_text = |at: usize| values(body, at).count() > 1 && values(body, at).all(is_label);
+    let numbers_text = known.is_empty()
+        && start_of_run(first.fields().map(|it| it.text)) == Some(0)
+        && (0..first.width()).any(heads_text);
     let verdict = match verdict {
+        _ if numbers_text => Verdict::Header,
         Verdict::Unclear if numbers_columns && !numbering_fits_data(rows) => Verdict::Header,
         verdict => verdict,
     };

@@ -61,9 +61,21 @@ fn has_table(rows: &[Record], width: usize) -> bool {
     })
 }
 
+fn is_code(text: &str) -> bool {
+    text.contains(|c: char| c.is_ascii_digit()) && is_label(text)
+}
+
+/// Returns whether the first row has a word above a column of codes such as `B1`.
+fn heads_codes(rows: &[Record]) -> bool {
+    let heads = |at| {
+        let heading = rows[0].field(at).text.trim();
+        is_label(heading) && !is_code(heading) && column(&rows[1..], at).all(is_code)
+    };
+    rows.len() > 2 && (0..rows[0].width()).any(heads)
+}
+
 /// Returns whether a row has codes such as `B1` where the rows above it have them too.
 fn continues(rows: &[Record], at: usize) -> bool {
-    let is_code = |text: &str| text.contains(|c: char| c.is_ascii_digit()) && is_label(text);
     let (above, row) = (&rows[1..at], &rows[at]);
     let has_codes = |at| is_code(row.field(at).text.trim()) && column(above, at).all(is_code);
     !above.is_empty() && (0..row.width()).any(has_codes)
@@ -153,7 +165,7 @@ pub(super) fn count(
     let is_padded = above.iter().all(|row| row.width() >= width);
     if names_columns(&table[0], known)
         || is_evident_header(table)
-        || has_only_labels && (follows_gap(rows, titles) || are_comments)
+        || has_only_labels && (follows_gap(rows, titles) || are_comments || heads_codes(table))
     {
         if has_table(above, width) { Err(unclear(titles)) } else { Ok(titles) }
     } else if is_padded && rows[0].values().any(is_typed)
