@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sql_catalog::descriptor::layout::MARK;
+use sql_catalog::descriptor::unscoped::Marker;
 use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
 use sql_schema::image::Contents;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -151,6 +152,10 @@ pub(crate) fn with_dependencies(
                 unvisited.push(needed);
             }
         }
+    }
+    if found.iter().filter_map(|id| all.get(id)).any(|table| table.search_object().is_some()) {
+        let marker = all.values().find(|table| table.name == Marker::TextSearch.name());
+        found.extend(marker.map(|marker| marker.id));
     }
     Ok(found)
 }

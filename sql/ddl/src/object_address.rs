@@ -89,6 +89,9 @@ impl ObjectAddress {
         };
         let (table, part) = match self {
             ObjectAddress::Schema(name, _) => return format!("schema {name}"),
+            ObjectAddress::Relation(table) if let Some(cast) = table.cast() => {
+                return cast.label.clone();
+            }
             ObjectAddress::Relation(table) => {
                 let kind = table.object_kind().keyword().to_ascii_lowercase();
                 let name = match table.user_type() {

@@ -30,7 +30,9 @@ pub fn cast(
     let (from, target) = (from.base(), to.base());
     if from == target {
         // The parameter holds an object name that could not be resolved earlier.
-        if let (true, Datum::Text(text)) = (target.holds_names(), &value) {
+        if let (true, Datum::Text(text)) =
+            (target.holds_names() || target.is_search_object(), &value)
+        {
             return input(ctx, target, text);
         }
         return value.apply_modifier(to, explicit);
@@ -137,6 +139,9 @@ pub fn with_names(ctx: &EvalContext<'_>, ty: SqlType, value: &Datum) -> SqlResul
 /// A value of a type from text. Like [`Datum::parse_text`], but `reg` types take names.
 pub fn input(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResult<Datum> {
     let ty = ty.underlying();
+    if ty.is_search_object() {
+        return super::search_names::resolve(ctx.catalog, ty, text);
+    }
     if let Some(oid) = super::system::reg_oid(ctx, ty, text)? {
         return Ok(Datum::Oid(oid));
     }
@@ -170,6 +175,10 @@ pub fn parsed_bytes(ty: SqlType, text: &str) -> usize {
     if matches!(ty, SqlType::TsVector | SqlType::TsQuery | SqlType::Hstore) {
         // Each word of one letter takes an entry while the value is built.
         return text.len().saturating_mul(20);
+    }
+    if ty.element().unwrap_or(ty).underlying() == SqlType::Polygon {
+        // A one-digit coordinate takes eight bytes, in a growing list and then in the value.
+        return text.len().saturating_mul(24);
     }
     if ty.element().is_none() {
         return text.len();

@@ -65,8 +65,7 @@ static REPLACEMENTS: LazyLock<BTreeMap<char, String>> = LazyLock::new(|| {
 });
 
 /// Removes the diacritics from a text.
-pub(super) fn without_accents(ctx: &EvalContext<'_>, text: &str) -> SqlResult<String> {
-    ctx.reserve(2 * text.len())?;
+pub(super) fn without_accents(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     for c in text.chars() {
         match if c.is_ascii() { None } else { REPLACEMENTS.get(&c) } {
@@ -74,14 +73,16 @@ pub(super) fn without_accents(ctx: &EvalContext<'_>, text: &str) -> SqlResult<St
             None => plain.push(c),
         }
     }
-    Ok(plain)
+    plain
 }
 
 fn unaccent(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if args.len() > 1 && oid(args, 0)? != UNACCENT_DICTIONARY {
         return Err(SqlError::unsupported("unaccent with another dictionary"));
     }
-    without_accents(ctx, text(args, args.len() - 1)?).map(Datum::text)
+    let text = text(args, args.len() - 1)?;
+    ctx.reserve(2 * text.len())?;
+    Ok(Datum::text(without_accents(text)))
 }
 
 /// Functions to register, listed by oid. They are immutable because the rules are compiled in.

@@ -16,7 +16,8 @@ fn is_kept(keyword: Keyword) -> bool {
         let mut kept = vec![false; ALL_KEYWORDS.len() + 1];
         for (word, keyword) in ALL_KEYWORDS.iter().zip(ALL_KEYWORDS_INDEX) {
             let word = word.to_ascii_lowercase();
-            kept[*keyword as usize] = SqlType::from_name(&word).is_some()
+            kept[*keyword as usize] = SqlType::from_name(&word)
+                .is_some_and(|ty| !ty.is_geometric())
                 || identifier::keywords().binary_search_by_key(&&*word, |it| it.word).is_ok();
         }
         kept

@@ -142,6 +142,7 @@ pub fn resolve_or_name(
     let is_member = || SqlType::from_any_name(&last_name(element)?)?.extension();
     let needs_catalog = match &resolved {
         // A user's type can be older than these built-in ones, and hides them.
+        Ok(ty) if ty.element().unwrap_or(*ty).is_geometric() => true,
         Ok(ty) => {
             name.0.len() == 1
                 && matches!(

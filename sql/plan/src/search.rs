@@ -32,6 +32,8 @@ pub enum TermKind {
     Trigrams,
     /// The pieces of a range or multirange.
     Range,
+    /// The pieces of a geometric value's extent on each axis.
+    Extents,
     /// A vector, for one distance.
     Vector(Metric),
     /// A bit string, for the named distance function.
@@ -60,6 +62,7 @@ impl TermKind {
                 (SqlType::TsVector, _) => TermKind::Lexemes,
                 (SqlType::Hstore, _) => TermKind::Pairs,
                 (SqlType::Ltree, _) => TermKind::LabelPath,
+                _ if ty.is_geometric() => TermKind::Extents,
                 (_, Form::Jsonb) => TermKind::JsonPathsAndKeys,
                 (_, Form::Array) => TermKind::Elements,
                 (_, Form::Range | Form::Multirange) => TermKind::Range,

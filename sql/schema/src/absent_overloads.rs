@@ -13,6 +13,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::unscoped;
 use sql_values::types::SqlType;
 
 /// How long a node trusts a read.
@@ -21,8 +22,11 @@ pub(crate) const LIFETIME: Duration = Duration::from_millis(250);
 const MAX_NAMES: usize = 10_000;
 
 /// Returns whether a descriptor name is that of the user-defined overloads of a built-in function,
-/// or of a function-style cast.
+/// or of a function-style cast. User-defined casts and markers follow the same rules.
 pub(crate) fn overloads_built_in(descriptor_name: &str) -> bool {
+    if descriptor_name.ends_with(unscoped::NAME_SUFFIX) {
+        return true;
+    }
     descriptor_name.strip_suffix('\0').is_some_and(|name| {
         let registry = sql_functions::registry();
         !registry.functions(name).is_empty()

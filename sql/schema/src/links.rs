@@ -36,6 +36,7 @@ fn links_of(table: &TableDescriptor) -> BTreeSet<Bytes> {
     });
     let viewed = names.map(|name| name.table).chain(mentioned);
     let viewed = viewed.chain(table.statistics_object().map(|(_, object)| object.table));
+    let viewed = viewed.chain(table.cast().into_iter().flat_map(|cast| cast.relations()));
     let viewed = viewed.map(|id| keys::viewed(table.database, id, table.id));
     // A view's column types follow from its query.
     let own = table.columns.iter().filter(|_| table.view().is_none()).map(|column| column.ty);

@@ -82,6 +82,7 @@ pub fn type_reference(ty: SqlType) -> String {
         // `character` and `bit` would mean a length of one.
         SqlType::Char(_) => "bpchar".to_owned(),
         SqlType::Bit(_) => "\"bit\"".to_owned(),
+        ty if ty.is_geometric() => format!("{}.{}", Provider::Core.qualifier(), ty.name()),
         ty if let Some(extension) = ty.extension() => {
             format!("{}.{}", Provider::Extension(extension).qualifier(), ty.name())
         }
@@ -175,7 +176,12 @@ pub fn map_oid_constants(
         let mut named = || {
             let oid = token.strip_prefix('\'')?.strip_suffix('\'')?.parse().ok()?;
             let cast = after.strip_prefix("::")?;
-            name(SqlType::from_name(&cast[..token_len(cast)]).filter(|ty| ty.is_named())?, oid)
+            let (ty, brackets) = cast.split_at(token_len(cast));
+            let ty = SqlType::from_name(ty).filter(|ty| ty.is_named() || ty.is_search_object())?;
+            match brackets.starts_with("[]") {
+                true => map_oid_array(value, &mut |oid| name(ty, oid)),
+                false => name(ty, value.parse().ok()?),
+            }
         };
         match named() {
             Some(name) => result.push_str(&format!("'{}'", name.replace('\'', "''"))),

@@ -1,6 +1,7 @@
 //! Objects other than tables: databases, schemas, views, types, collations and routines.
 
 mod aggregate;
+mod cast;
 mod collation;
 mod comment;
 mod composite;
@@ -13,5 +14,7 @@ mod range;
 mod routine;
 mod schema;
 mod statistics;
+mod text_search;
 pub(crate) mod types;
+mod unscoped;
 pub(crate) mod view;

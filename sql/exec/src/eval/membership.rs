@@ -50,7 +50,8 @@ impl Evaluator<'_> {
 
     fn array_set(&self, ty: SqlType, array: &Expr, test: &Function, all: bool) -> Option<ValueSet> {
         let operators = self.ctx.eval.functions.operators(if all { "<>" } else { "=" });
-        let is_membership = operators.iter().any(|operator| operator.function == test.oid);
+        let is_membership =
+            operators.iter().any(|it| it.function == test.oid && !it.is_geometric());
         if !is_membership || !hash_alike(ty, array.ty().element()?) || !is_invariant(array) {
             return None;
         }

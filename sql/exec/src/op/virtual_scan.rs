@@ -111,6 +111,9 @@ async fn rows_of(node: &node::VirtualScan, run: &mut Run<'_>) -> SqlResult<Vec<R
         | DescriptorKind::Type(_)
         | DescriptorKind::Routines(_)
         | DescriptorKind::Extension(_)
+        | DescriptorKind::Cast(_)
+        | DescriptorKind::TextSearch(_)
+        | DescriptorKind::Marker
         | DescriptorKind::Statistics(_)
         | DescriptorKind::Collation(_) => system_rows(node, run).await,
     }

@@ -12,6 +12,7 @@
 //!   [`is_exact`].
 
 mod exact;
+mod extents;
 pub(crate) mod interval;
 mod json;
 pub(crate) mod key;

@@ -62,6 +62,7 @@ pub(super) fn of_value(
             }
         }
         (K::LabelPath, Datum::Packed(_, path)) => emit(path),
+        (K::Extents, Datum::Packed(id, bytes)) => super::extents::terms(*id, bytes, emit)?,
         (K::Lexemes, Datum::Packed(_, bytes)) => {
             TsVector::of(bytes).lexemes().for_each(|lexeme| emit(lexeme.word));
         }
@@ -155,6 +156,9 @@ pub(crate) fn of_condition(
             Query::at_least(shared_trigrams(operator, terms.len(), ctx), terms)
         }
         (K::LabelPath, _, Datum::Packed(_, bytes)) => of_label_path(space, operator, bytes),
+        (K::Extents, _, Datum::Packed(id, bytes)) => {
+            super::extents::overlapping(space, *id, bytes)?
+        }
         (K::Range, ..) => of_range_operator(space, ty, operator, value)?,
         _ => Query::Unrestricted,
     })

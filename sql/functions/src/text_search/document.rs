@@ -52,11 +52,12 @@ impl<'a> Analyzer<'a> {
 
 /// Returns the `tsvector` of consecutive texts under a `regconfig`.
 pub fn document_of(
+    catalog: &dyn sql_catalog::CatalogView,
     configuration: &Datum,
     texts: &[&str],
     interrupt: &Interrupt,
 ) -> SqlResult<Datum> {
-    let mut analyzer = Analyzer::new(Configuration::of(configuration)?, interrupt);
+    let mut analyzer = Analyzer::new(Configuration::of(catalog, configuration)?, interrupt);
     texts.iter().try_for_each(|text| analyzer.add(text, 0))?;
     analyzer.finish()
 }

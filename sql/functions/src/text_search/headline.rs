@@ -91,7 +91,7 @@ impl<'a> Headline<'a> {
     fn read<'q>(
         &mut self,
         text: &'a str,
-        configuration: Configuration,
+        configuration: &Configuration,
         query: TsQuery<'q>,
     ) -> SqlResult<Vec<Hit<'q>>> {
         self.ctx.reserve(text.len() * size_of::<Token<'_>>())?;
@@ -100,10 +100,10 @@ impl<'a> Headline<'a> {
         let terms: Vec<Term<'q>> = query.terms().collect();
         let (mut hits, mut position) = (Vec::<Hit<'q>>::new(), 0);
         for (kind, text) in all.into_iter().filter(|(_, text)| text.len() <= WORD_MAX) {
-            let dictionary = configuration.dictionary(kind);
-            position = POSITION_MAX.min(position + u32::from(dictionary.is_some()));
+            let known = configuration.lexeme(kind, text);
+            position = POSITION_MAX.min(position + u32::from(known.is_some()));
             let before = hits.len();
-            if let Some(lexeme) = dictionary.and_then(|dictionary| dictionary.lexeme(text)) {
+            if let Some(lexeme) = known.flatten() {
                 let matching = terms.iter().copied().filter(|term| names(*term, lexeme.as_bytes()));
                 let numbered = matching.zip(self.tokens.len()..);
                 hits.extend(numbered.map(|(term, token)| Hit { token, position, term }));
@@ -291,7 +291,7 @@ fn headline(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let options = &Options::parse(args.get(2).and_then(optional_text).unwrap_or_default())?;
     let highlight = |text: &str| -> SqlResult<String> {
         let mut headline = Headline { ctx, options, tokens: Vec::new() };
-        let hits = headline.read(text, configuration, query)?;
+        let hits = headline.read(text, &configuration, query)?;
         let Some(last) = headline.tokens.len().checked_sub(1) else { return Ok(String::new()) };
         if options.highlights_all && options.max_fragments == 0 {
             headline.show(0, last);

@@ -1,13 +1,13 @@
 //! Functions that show how a text is split into tokens and lexemes.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::regconfig::{DEFAULT_PARSER, UNACCENT_DICTIONARY};
+use sql_values::types::regconfig::DEFAULT_PARSER;
 use sql_values::types::{Datum, SqlType, TypeId};
 
-use super::configuration::{Configuration, Dictionary};
+use super::configuration::Configuration;
+use super::dictionary::{Dictionary, Lookup};
 use super::tokens::{self, Kind};
 use crate::signature::*;
-use crate::unaccent::without_accents;
 use crate::{EvalContext, Function, SetRows};
 
 /// The alias and description of each [`Kind`], in its order.
@@ -68,28 +68,40 @@ fn parse(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     Ok(Box::new(tokens.map(|(kind, token)| Ok(vec![Datum::Int4(kind as i32), Datum::text(token)]))))
 }
 
-fn lexemes(dictionary: &Dictionary, token: &str) -> Datum {
-    Datum::Array(dictionary.lexeme(token).into_iter().map(Datum::text).collect())
+/// Returns the number of a token type of the default parser.
+pub fn token_type(name: &str) -> SqlResult<u32> {
+    let found = KINDS.iter().zip(1..).find(|([alias, _], _)| *alias == name);
+    found.map(|(_, number)| number).ok_or_else(|| {
+        let text = format!("token type \"{name}\" does not exist");
+        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
+    })
+}
+
+/// Returns a dictionary's lexemes for a token, or `None` if it does not know the token.
+fn lexemes(dictionary: &Dictionary, token: &str) -> Option<Datum> {
+    Some(Datum::Array(match dictionary.look_up(token) {
+        Lookup::Unknown => return None,
+        Lookup::Filtered(plain) => vec![Datum::text(plain)].into(),
+        Lookup::Known(lexeme) => lexeme.into_iter().map(Datum::text).collect(),
+    }))
 }
 
 fn lexize(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let token = text(args, 1)?;
-    if oid(args, 0)? != UNACCENT_DICTIONARY {
-        return Ok(lexemes(Dictionary::with_oid(oid(args, 0)?)?, token));
-    }
-    let plain = without_accents(ctx, token)?;
-    Ok(if plain == token { Datum::Null } else { Datum::Array(vec![Datum::text(plain)].into()) })
+    let (dictionary, token) = (Dictionary::with_oid(ctx.catalog, oid(args, 0)?)?, text(args, 1)?);
+    ctx.reserve(2 * token.len())?;
+    Ok(lexemes(&dictionary, token).unwrap_or(Datum::Null))
 }
 
 fn debug(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let (configuration, args) = Configuration::of_call(ctx, args)?;
     Ok(Box::new(tokens_of(ctx, text(args, 0)?)?.into_iter().map(move |(kind, token)| {
         let [alias, description] = KINDS[kind as usize - 1].map(Datum::text);
-        let dictionary = configuration.dictionary(kind);
-        let lexemes = dictionary.map_or(Datum::Null, |dictionary| lexemes(dictionary, &token));
-        let oid = dictionary.map(|dictionary| Datum::Oid(dictionary.oid));
-        let all = Datum::Array(oid.iter().cloned().collect());
-        Ok(vec![alias, description, Datum::text(token), all, oid.unwrap_or(Datum::Null), lexemes])
+        let dictionaries = configuration.dictionaries(kind);
+        let first =
+            dictionaries.iter().find_map(|it| Some((Datum::Oid(it.oid), lexemes(it, &token)?)));
+        let (oid, lexemes) = first.unwrap_or((Datum::Null, Datum::Null));
+        let all = Datum::Array(dictionaries.iter().map(|it| Datum::Oid(it.oid)).collect());
+        Ok(vec![alias, description, Datum::text(token), all, oid, lexemes])
     })))
 }
 

@@ -1,5 +1,6 @@
 //! Text search. The modules are listed in reading order.
 
+mod dictionary;
 mod matching;
 mod tokens;
 
@@ -13,7 +14,10 @@ mod inspect;
 mod query;
 mod rank;
 
+pub use configuration::search_mappings;
+pub use dictionary::{built_in_dictionary, check_dictionary};
 pub use document::document_of;
+pub use inspect::token_type;
 
 use super::CastContext::{Assignment, Implicit};
 use super::cast::{binary, by};

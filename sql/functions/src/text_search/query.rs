@@ -21,7 +21,7 @@ const GROWTH: usize = 10;
 /// Replaces a term with its lexemes, as a phrase or a conjunction.
 fn normalize(
     ctx: &EvalContext<'_>,
-    configuration: Configuration,
+    configuration: &Configuration,
     term: Term<'_>,
     is_phrase: bool,
 ) -> SqlResult<TsQueryBuilder> {
@@ -55,12 +55,12 @@ fn plain(text: &str) -> Term<'_> {
 
 fn of_operators(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (configuration, text) = source(ctx, args)?;
-    parse_with(text, &|term| normalize(ctx, configuration, term, true))
+    parse_with(text, &|term| normalize(ctx, &configuration, term, true))
 }
 
 fn of_words<const PHRASE: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (configuration, text) = source(ctx, args)?;
-    Ok(normalize(ctx, configuration, plain(text), PHRASE)?.finish())
+    Ok(normalize(ctx, &configuration, plain(text), PHRASE)?.finish())
 }
 
 /// Returns the text after a leading `or`, if that is a word of its own and has a right operand.
@@ -86,7 +86,7 @@ fn of_web_search(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
                 operand.split_at(end.map_or(operand.len(), |(at, _)| at))
             }
         };
-        let query = normalize(ctx, configuration, plain(words), true)?;
+        let query = normalize(ctx, &configuration, plain(words), true)?;
         let query = negations.try_fold(query, |query, _| query.negate())?;
         required = required.join(Connective::And, query)?;
         rest = after.trim_start_matches(is_separator);

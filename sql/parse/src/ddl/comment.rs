@@ -28,6 +28,10 @@ pub enum CommentTarget {
     Type(Name),
     /// A statistics object.
     Statistics(Name),
+    /// A cast.
+    Cast(super::cast::CastTypes),
+    /// A text search configuration or dictionary, with the type of a reference to it.
+    SearchObject(sql_values::types::SqlType, Name),
     /// A domain.
     Domain(Name),
     /// A schema.
@@ -80,6 +84,10 @@ impl Comment {
             CommentTarget::Statistics(cursor.name()?)
         } else if cursor.eat("domain") {
             CommentTarget::Domain(cursor.name()?)
+        } else if cursor.eat("cast") {
+            CommentTarget::Cast(super::cast::types(cursor)?)
+        } else if let Some(kind) = super::text_search::kind(cursor) {
+            CommentTarget::SearchObject(kind, cursor.name()?)
         } else if cursor.eat("schema") {
             CommentTarget::Schema(cursor.ident()?)
         } else if cursor.eat("database") {

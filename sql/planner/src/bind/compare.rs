@@ -228,7 +228,9 @@ pub(super) fn bind_in_list(
     // PostgreSQL turns the list into an array, except that it compares arrays one by one.
     let is_one = types.iter().all(|(ty, _)| Some(*ty) == common || *ty == SqlType::Unknown);
     let stays = |ty: &SqlType| is_one || !matches!(ty, SqlType::Array(_));
-    if let Some(common) = common.filter(|ty| *ty != SqlType::Record && stays(ty)) {
+    if let Some(common) =
+        common.filter(|ty| *ty != SqlType::Record && !ty.is_geometric() && stays(ty))
+    {
         let fits = types.iter().all(|(ty, _)| {
             binder.can_coerce(*ty, common, sql_catalog::function::CastContext::Implicit)
         });

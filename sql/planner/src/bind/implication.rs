@@ -134,6 +134,9 @@ impl Prover<'_> {
 
     fn comparison<'e>(&self, condition: &'e Expr) -> Option<Comparison<'e>> {
         let Expr::Call { function, args, .. } = condition else { return None };
+        if args.iter().any(|arg| arg.ty().is_geometric()) {
+            return None;
+        }
         let names = [("=", "="), ("<>", "<>"), ("<", ">"), ("<=", ">="), (">", "<"), (">=", "<=")];
         let (operator, reversed) = names.into_iter().find(|(name, _)| {
             self.functions.operators(name).iter().any(|operator| operator.function == function.oid)

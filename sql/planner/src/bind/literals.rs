@@ -4,7 +4,7 @@ use sql_parse::{Literal, Query};
 use sql_plan::{Expr, Plan};
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, SqlType, regconfig};
 
 use super::expr::number;
 use super::fold::fold_call;
@@ -31,6 +31,11 @@ pub(crate) fn with_literals(
         Literal::Number(digits) => number(digits).ok(),
         // Names add dependencies to a plan, and an interval's modifier affects how it is parsed.
         Literal::String(_) if ty.holds_names() || matches!(ty, SqlType::Interval(_)) => None,
+        Literal::String(text)
+            if ty.is_search_object() && regconfig::built_in(*ty, text).is_none() =>
+        {
+            None
+        }
         // A constant of a domain would bypass its checks.
         Literal::String(_) if matches!(ty, SqlType::Domain(_)) => None,
         Literal::String(text) => binder.literal(text, *ty, false).ok(),

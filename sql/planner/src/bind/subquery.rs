@@ -177,6 +177,7 @@ pub(super) fn quantified_subquery(
         .at_if(position));
     }
     if let ([column], "=", false) = (columns.as_slice(), name, all)
+        && !column.ty.is_geometric()
         && !matches!(input.0, Expr::Row(_, None))
     {
         let other = (Expr::Slot(0, column.ty), None);

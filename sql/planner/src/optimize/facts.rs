@@ -144,7 +144,9 @@ impl<'a> Facts<'a> {
                 (">", Comparison::Greater),
                 (">=", Comparison::GreaterEqual),
             ] {
-                for operator in self.functions.operators(name) {
+                for operator in
+                    self.functions.operators(name).iter().filter(|it| !it.is_geometric())
+                {
                     all.insert(operator.function, comparison);
                 }
             }
@@ -245,7 +247,12 @@ impl<'a> Facts<'a> {
     }
 
     fn is_comparison(&self, function: &Function) -> bool {
-        let differs = || self.functions.operators("<>").iter().any(|o| o.function == function.oid);
+        let differs = || {
+            self.functions
+                .operators("<>")
+                .iter()
+                .any(|o| o.function == function.oid && !o.is_geometric())
+        };
         self.comparison(function).is_some() || differs()
     }
 

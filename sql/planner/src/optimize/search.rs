@@ -109,6 +109,12 @@ fn operator(kind: TermKind, function: &Function, side: usize) -> Option<SearchOp
         (K::LabelPath, "ltree_isparent" | "ltree_risparent", _) => O::ContainedBy,
         (K::LabelPath, "ltree_eq", _) => O::Equals,
         (K::LabelPath, "ltq_regex" | "ltq_rregex", _) => O::Regex,
+        // Each of these implies that the bounding boxes overlap.
+        (K::Extents, name, _) => match name.split('_').nth(1)? {
+            "contain" | "contained" | "overlap" | "same" => O::Overlaps,
+            _ if matches!(name, "on_pb" | "point_eq") => O::Overlaps,
+            _ => return None,
+        },
         (K::Lexemes, "ts_match_vq" | "ts_match_qv", _) => O::Matches,
         (K::Trigrams, "textlike", 0) => O::Like,
         (K::Trigrams, "texticlike", 0) => O::ILike,

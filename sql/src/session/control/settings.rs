@@ -33,6 +33,12 @@ impl Run for Set {
         if set_of_transaction(session, name, value.as_deref())? {
             return Ok("SET".into());
         }
+        let value = match value {
+            Some(value) if name == "default_text_search_config" => {
+                Some(search_configuration(session, value).await?)
+            }
+            value => value,
+        };
         if let Some((name, value)) = session.settings.set(name, value.as_deref(), *local)? {
             sink.parameter(&name, &value)?;
         }
@@ -42,6 +48,28 @@ impl Run for Set {
     fn leaves_no_trace(&self) -> bool {
         true
     }
+}
+
+/// Returns the qualified name of a user's text search configuration, or a built-in one's as it is.
+async fn search_configuration(session: &mut Session, name: String) -> SqlResult<String> {
+    use sql_values::identifier::quoted_identifier;
+    let find = |environment: &sql_planner::bind::Environment<'_>| {
+        let (catalog, ty) = (environment.catalog, sql_values::types::SqlType::RegConfig);
+        let oid = sql_functions::resolve_search_object(catalog, ty, &name)?.as_i64().unwrap_or(0);
+        let id = sql_catalog::descriptor::TableId(oid as u32);
+        let is_built_in = id.0 < sql_catalog::descriptor::definition::FIRST_USER_OID;
+        if is_built_in { Ok(None) } else { catalog.table_by_id(id) }
+    };
+    let found = session.statement_context()?.bind_with(&[], find).await.map_err(|error| {
+        let text =
+            format!("invalid value for parameter \"default_text_search_config\": \"{name}\"");
+        let is_missing = error.state == SqlState::UNDEFINED_OBJECT;
+        if is_missing { SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text) } else { error }
+    })?;
+    Ok(match found.as_ref().and_then(|found| Some((&found.schema, found.search_object()?.0))) {
+        Some((schema, own)) => format!("{}.{}", quoted_identifier(schema), quoted_identifier(own)),
+        None => name,
+    })
 }
 
 impl Run for Reset {

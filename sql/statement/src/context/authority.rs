@@ -219,6 +219,9 @@ pub fn noun(table: &TableDescriptor) -> &'static str {
         ObjectKind::Type => "type",
         ObjectKind::Routines => "function",
         ObjectKind::Collation => "collation",
+        ObjectKind::Unscoped => "cast",
+        ObjectKind::SearchConfiguration => "text search configuration",
+        ObjectKind::SearchDictionary => "text search dictionary",
         ObjectKind::Extension => "extension",
         ObjectKind::Statistics => "statistics object",
         ObjectKind::Table | ObjectKind::Index | ObjectKind::Schema => "table",
@@ -231,6 +234,7 @@ pub fn name_in_errors(table: &TableDescriptor) -> &str {
         DescriptorKind::Routines(_) => table.routine_name(),
         DescriptorKind::Collation(collation) => &collation.def.name,
         DescriptorKind::Extension(extension) => extension.name(),
+        DescriptorKind::TextSearch(_) => table.search_object().map_or("", |(name, _)| name),
         _ => table.statistics_object().map_or(table.name.as_str(), |(name, _)| name),
     }
 }

@@ -230,7 +230,11 @@ impl StatementContext<'_> {
     pub(crate) async fn run_trigger(&mut self, firing: &TriggerCall<'_>) -> SqlResult<Datum> {
         let function = firing.trigger.function;
         if search_trigger::FUNCTIONS.contains(&function.oid) {
-            return search_trigger::run(firing, self.session.interrupt);
+            // The configuration may be a user's, whose descriptors must be loaded.
+            let interrupt = self.session.interrupt;
+            return self
+                .bind_with(&[], |env| search_trigger::run(firing, env.catalog, interrupt))
+                .await;
         }
         if function.group == 0 {
             return suppress(firing);

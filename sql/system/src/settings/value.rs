@@ -78,7 +78,10 @@ pub(super) fn check(known: &SettingDef, value: &str, present: &str) -> SqlResult
             let parsed = Datum::parse_text(SqlType::RegConfig, value, &TextFormat::UTC).ok();
             let found =
                 regconfig::configurations().find(|(oid, _)| parsed == Some(Datum::Oid(*oid)));
-            found.map(|(_, name)| format!("pg_catalog.{name}")).ok_or_else(invalid)
+            // Only the catalog knows users' configurations, so they are checked when they are used.
+            let is_users = value.split_once('.').is_some_and(|(schema, _)| schema != "pg_catalog");
+            let found = found.map(|(_, name)| format!("pg_catalog.{name}"));
+            found.or_else(|| is_users.then(|| value.to_owned())).ok_or_else(invalid)
         }
         Kind::Locale => match lower.as_str() {
             "c" | "posix" => Ok(value.to_ascii_uppercase()),

@@ -1,10 +1,11 @@
-//! System table rows for extensions, their members and text search objects.
+//! System table rows for extensions and their members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::extension::descriptor_name;
+use sql_catalog::descriptor::text_search::{PG_TS_DICT, UNACCENT_TEMPLATE};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::EXTENSIONS;
 use sql_functions::{io, registry};
@@ -16,7 +17,7 @@ use super::{Builder, oids, text};
 
 pub(super) const PG_EXTENSION: u32 = 3_079;
 const PG_OPERATOR: u32 = 2_617;
-const PG_TS_DICT: u32 = 3_600;
+const PG_TS_TEMPLATE: u32 = 3_764;
 
 /// Finds an extension's descriptor without loading the whole catalog.
 fn installation(
@@ -55,6 +56,7 @@ pub(super) fn members(extension: Extension) -> Vec<(u32, u32)> {
     all.extend(io::functions().iter().map(|function| (oids::PG_PROC, function.oid)));
     all.extend(registry().all_operators().iter().map(|operator| (PG_OPERATOR, operator.oid)));
     all.push((PG_TS_DICT, regconfig::UNACCENT_DICTIONARY));
+    all.push((PG_TS_TEMPLATE, UNACCENT_TEMPLATE));
     all.retain(|(_, oid)| Extension::of_oid(*oid) == Some(extension));
     all
 }
@@ -99,26 +101,6 @@ pub(super) fn extensions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlRe
             None if rows.table.id.0 == PG_EXTENSION => continue,
             None => {}
         }
-        rows.add(&values);
-    }
-    Ok(())
-}
-
-/// Fills `pg_ts_config`, `pg_ts_dict` or `pg_ts_parser`.
-pub(super) fn text_search(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
-    let objects: Vec<_> = match rows.table.name.as_str() {
-        "pg_ts_config" => regconfig::configurations().collect(),
-        "pg_ts_dict" => regconfig::dictionaries().collect(),
-        _ => vec![(regconfig::DEFAULT_PARSER, "default")],
-    };
-    for (oid, name) in objects {
-        let Some(schema) = Namespaces::default().of(ctx, oid)? else { continue };
-        let mut values =
-            vec![("oid", Datum::Oid(oid)), ("cfgparser", Datum::Oid(regconfig::DEFAULT_PARSER))];
-        values.extend(["cfgname", "dictname", "prsname"].map(|column| (column, text(name))));
-        let schemas = ["cfgnamespace", "dictnamespace", "prsnamespace"];
-        values.extend(schemas.map(|column| (column, Datum::Oid(schema))));
-        values.extend(["cfgowner", "dictowner"].map(|column| (column, Datum::Oid(oids::OWNER))));
         rows.add(&values);
     }
     Ok(())

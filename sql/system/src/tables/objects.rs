@@ -15,7 +15,7 @@ use sql_values::types::{
     CollationDef, DEFAULT_COLLATION, Datum, Form, Interval, SqlType, UserType, Zone,
 };
 
-use super::extensions::{Namespaces, extensions, text_search};
+use super::extensions::{Namespaces, extensions};
 use super::routines::{self, volatility};
 use super::{
     Builder, SystemTables, all_tables, all_types, letter, oids, operator_classes, relations, text,
@@ -89,7 +89,7 @@ impl SystemTables<'_> {
             "pg_extension" | "pg_available_extensions" | "pg_available_extension_versions" => {
                 extensions(rows, ctx)?
             }
-            "pg_ts_config" | "pg_ts_dict" | "pg_ts_parser" => text_search(rows, ctx)?,
+            name if name.starts_with("pg_ts_") => super::text_search::rows(rows, ctx)?,
             "pg_prepared_statements" => {
                 self.session.iter().for_each(|session| session.statements(rows));
             }
@@ -154,7 +154,10 @@ impl SystemTables<'_> {
             "pg_operator" => self.operators(rows, ctx)?,
             "pg_opclass" => operator_classes::classes(rows),
             "pg_opfamily" => operator_classes::families(rows),
-            "pg_cast" => self.casts(rows, ctx)?,
+            "pg_cast" => {
+                self.casts(rows, ctx)?;
+                super::user_casts::rows(rows, ctx)?;
+            }
             "pg_database" => ctx.catalog.databases().iter().for_each(|one| database(rows, one)),
             "pg_settings" => {
                 for setting in self.settings.described() {
@@ -416,7 +419,7 @@ fn types(
             ("typcategory", letter(ty.category())),
             ("typispreferred", Datum::Bool(ty.preferred())),
             ("typisdefined", Datum::Bool(true)),
-            ("typdelim", letter(',')),
+            ("typdelim", letter(ty.element().unwrap_or(ty).delimiter())),
             ("typelem", Datum::Oid(element)),
             ("typarray", Datum::Oid(array)),
             ("typsubscript", Datum::Oid(functions.subscript)),

@@ -58,12 +58,20 @@ const MULTIRANGES: u32 = 4_537;
 /// The classes that do not derive from a B-tree class: OID, method, name, input type, default flag.
 /// An extension's classes have OIDs in its block.
 #[rustfmt::skip]
-const OTHER_CLASSES: [(u32, IndexMethod, &str, u32, bool); 22] = [
+const OTHER_CLASSES: [(u32, IndexMethod, &str, u32, bool); 30] = [
     (10_100, Gin, "array_ops", ARRAYS, true),
     (10_101, Gin, "jsonb_ops", 3_802, true),
     (10_102, Gin, "jsonb_path_ops", 3_802, false),
     (10_103, Gin, "tsvector_ops", 3_614, true),
     (10_104, Gist, "tsvector_ops", 3_614, true),
+    (10_120, Gist, "point_ops", 600, true),
+    (10_121, Gist, "box_ops", 603, true),
+    (10_122, Gist, "poly_ops", 604, true),
+    (10_123, Gist, "circle_ops", 718, true),
+    (10_124, Spgist, "quad_point_ops", 600, true),
+    (10_125, Spgist, "kd_point_ops", 600, false),
+    (10_126, Spgist, "box_ops", 603, true),
+    (10_127, Spgist, "poly_ops", 604, true),
     (10_105, Gist, "range_ops", RANGES, true),
     (10_106, Gist, "multirange_ops", MULTIRANGES, true),
     (10_107, Gist, "inet_ops", 869, false),

@@ -134,6 +134,9 @@ impl SystemTables<'_> {
                 }
             }
             "pg_depend" => {
+                for cast in ctx.catalog.tables(sql_catalog::descriptor::unscoped::NO_SCHEMA)? {
+                    dependencies(rows, &cast, ctx)?;
+                }
                 for (schema, _) in ctx.catalog.schemas() {
                     if !is_virtual_schema(&schema) {
                         let all = ctx.catalog.tables(&schema)?;

@@ -17,6 +17,7 @@ mod definition;
 mod domain;
 mod enumeration;
 mod float;
+pub mod geometry;
 mod hash;
 pub mod hstore;
 mod identity;
@@ -311,6 +312,14 @@ types! {
     RegConfig = regconfig::REGCONFIG;
     /// `regdictionary`: a text search dictionary.
     RegDictionary = regconfig::REGDICTIONARY;
+    /// `point`.
+    Point = geometry::POINT;
+    /// `box`: a rectangle with sides parallel to the axes.
+    Box = geometry::BOX;
+    /// `polygon`.
+    Polygon = geometry::POLYGON;
+    /// `circle`.
+    Circle = geometry::CIRCLE;
     /// `citext`: case-insensitive text.
     Citext = citext::CITEXT;
     /// `hstore`.

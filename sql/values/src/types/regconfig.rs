@@ -1,5 +1,5 @@
-//! `regconfig` and `regdictionary`. Text search configurations and dictionaries are fixed, so these
-//! types resolve names without a catalog, unlike the other `reg` types.
+//! `regconfig` and `regdictionary`. Unlike the other `reg` types, these resolve the names of
+//! built-in objects without a catalog. Only a user's configuration or dictionary needs one.
 
 use super::definition::{Codec, TypeDef};
 use super::text::trim;
@@ -69,6 +69,13 @@ pub(super) static REGDICTIONARY: TypeDef = TypeDef {
     ..oid::named(SqlType::RegDictionary, 3769, "regdictionary")
 };
 
+impl SqlType {
+    /// True for `regconfig` and `regdictionary`.
+    pub fn is_search_object(self) -> bool {
+        matches!(self.underlying(), SqlType::RegConfig | SqlType::RegDictionary)
+    }
+}
+
 const CODEC: Codec = Codec { parse, write, ..oid::CODEC };
 
 fn find(ty: SqlType, is_wanted: impl Fn(&(u32, &str)) -> bool) -> Option<(u32, &'static str)> {
@@ -76,6 +83,11 @@ fn find(ty: SqlType, is_wanted: impl Fn(&(u32, &str)) -> bool) -> Option<(u32, &
         SqlType::RegConfig => configurations().find(|entry| is_wanted(entry)),
         _ => dictionaries().find(|entry| is_wanted(entry)),
     }
+}
+
+/// Returns the OID of the built-in configuration or dictionary with exactly this name.
+pub fn built_in(ty: SqlType, name: &str) -> Option<u32> {
+    find(ty, |(_, known)| *known == name).map(|(oid, _)| oid)
 }
 
 fn is_identifier(written: &str, name: &str) -> bool {

@@ -93,6 +93,7 @@ pub(super) fn parse(element: SqlType, text: &str, format: &TextFormat) -> SqlRes
         words: Vec::new(),
         lens: Vec::new(),
         leaf: None,
+        delimiter: element.delimiter(),
     };
     reader.level(0)?;
     if reader.chars.any(|c| !is_blank(c)) {
@@ -128,6 +129,7 @@ struct Reader<'t> {
     lens: Vec<Option<usize>>,
     /// The nesting level of the elements.
     leaf: Option<usize>,
+    delimiter: char,
 }
 
 impl Reader<'_> {
@@ -161,7 +163,7 @@ impl Reader<'_> {
                 Some('{') if self.leaf != Some(level) => {
                     self.level(level + 1)?;
                     closed = match self.next_not_blank()? {
-                        ',' => false,
+                        c if c == self.delimiter => false,
                         '}' => true,
                         found @ ('{' | '\\') => return Err(unexpected(self.text, found)),
                         _ => return Err(malformed(self.text, "Unexpected array element.")),
@@ -171,7 +173,9 @@ impl Reader<'_> {
                 Some('\\') if self.leaf.is_some_and(|leaf| leaf != level) => {
                     return Err(unexpected(self.text, '\\'));
                 }
-                Some(c @ (',' | '}')) => return Err(unexpected(self.text, *c)),
+                Some(c) if *c == self.delimiter || *c == '}' => {
+                    return Err(unexpected(self.text, *c));
+                }
                 Some(_) if self.leaf.is_some_and(|leaf| leaf != level) => {
                     return Err(malformed(self.text, "Unexpected array element."));
                 }
@@ -214,7 +218,7 @@ impl Reader<'_> {
                     }
                     significant = word.len();
                     match self.next_not_blank()? {
-                        ',' => break false,
+                        c if c == self.delimiter => break false,
                         '}' => break true,
                         found @ ('{' | '\\') => return Err(unexpected(self.text, found)),
                         _ => return Err(malformed(self.text, "Unexpected array element.")),
@@ -227,7 +231,7 @@ impl Reader<'_> {
                     significant = word.len();
                 }
                 '{' => return Err(unexpected(self.text, '{')),
-                ',' => break false,
+                c if c == self.delimiter => break false,
                 '}' => break true,
                 c => {
                     word.push(c);
@@ -282,7 +286,7 @@ fn write_level(
     {
         for (at, part) in values.chunks(values.len() / len).enumerate() {
             if at > 0 {
-                out.push(',');
+                out.push(element.delimiter());
             }
             write_level(part, inner, element, format, out);
         }
@@ -291,14 +295,14 @@ fn write_level(
     }
     for (at, value) in values.iter().enumerate() {
         if at > 0 {
-            out.push(',');
+            out.push(element.delimiter());
         }
         if value.is_null() {
             out.push_str("NULL");
             continue;
         }
         let text = value.to_text(element, format);
-        let special = |c: char| is_blank(c) || "{}\",\\".contains(c);
+        let special = |c: char| is_blank(c) || c == element.delimiter() || "{}\"\\".contains(c);
         if text.is_empty() || text.eq_ignore_ascii_case("null") || text.contains(special) {
             write_quoted(&text, true, out);
         } else {

@@ -1,0 +1,296 @@
+//! CREATE, ALTER and DROP TEXT SEARCH CONFIGURATION and DICTIONARY.
+
+use sql_catalog::descriptor::text_search::{
+    Mappings, SearchDictionary, SearchObject, TEMPLATES, descriptor_name,
+};
+use sql_catalog::descriptor::unscoped::Marker;
+use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId};
+use sql_catalog::system;
+use sql_exec::sink::Notice;
+use sql_parse::{
+    AlterSearchAction, AlterSearchObject, CreateSearchObject, DropSearchObject, MappingChange,
+    Name, SearchOption,
+};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::extension::Extension;
+use sql_values::types::{SqlType, regconfig};
+
+use super::unscoped;
+use crate::access::owner;
+use crate::changer::{Done, Run, SchemaChanger, Table};
+use crate::errors::{notice, undefined_object};
+use crate::object_address::ObjectAddress;
+
+/// The most dictionaries for one token type.
+const MAX_DICTIONARIES: usize = 100;
+
+fn noun(kind: SqlType) -> &'static str {
+    if kind == SqlType::RegConfig { "text search configuration" } else { "text search dictionary" }
+}
+
+fn tag(verb: &str, kind: SqlType) -> String {
+    format!("{verb} {}", noun(kind).to_ascii_uppercase())
+}
+
+fn missing(noun: &str, name: &Name) -> SqlError {
+    let schema = name.schema.as_ref().map(|schema| format!("{schema}.")).unwrap_or_default();
+    undefined_object(format!("{noun} \"{schema}{}\" does not exist", name.name))
+}
+
+/// Returns whether a name can mean the built-in object with this OID.
+async fn is_visible(changer: &mut SchemaChanger<'_>, oid: u32, name: &Name) -> SqlResult<bool> {
+    let schema = name.schema.as_deref();
+    let Some(extension) = Extension::of_oid(oid) else {
+        return Ok(schema.is_none_or(|schema| schema == "pg_catalog"));
+    };
+    let found = changer.cx.bind_with(&[], |env| env.catalog.extension(schema, extension)).await?;
+    Ok(found.is_some())
+}
+
+/// Returns an object's OID, with its descriptor unless it is built in.
+async fn find(
+    changer: &mut SchemaChanger<'_>,
+    kind: SqlType,
+    name: &Name,
+) -> SqlResult<(u32, Option<Table>)> {
+    name.within(changer.cx.session.database)?;
+    if let Some(oid) = regconfig::built_in(kind, &name.name)
+        && is_visible(changer, oid, name).await?
+    {
+        return Ok((oid, None));
+    }
+    let stored = descriptor_name(kind, &name.name);
+    for schema in changer.cx.schemas_for(name).await? {
+        let open = &mut *changer.cx.open;
+        if let Some(found) = open.catalog.table(&mut open.txn, &schema, &stored).await? {
+            return Ok((found.id.0, Some(found)));
+        }
+    }
+    Err(missing(noun(kind), name))
+}
+
+/// Looks up an object that can be changed.
+pub(super) async fn find_stored(
+    changer: &mut SchemaChanger<'_>,
+    kind: SqlType,
+    name: &Name,
+) -> SqlResult<Table> {
+    find(changer, kind, name).await?.1.ok_or_else(|| {
+        SqlError::unsupported(format!("changing the built-in {} {}", noun(kind), name.name))
+            .hint("Create a copy, and change that.")
+    })
+}
+
+fn value_of((option, value): &SearchOption) -> SqlResult<&Name> {
+    let text = format!("{option} requires a parameter");
+    value.as_ref().ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, text))
+}
+
+async fn configuration(
+    changer: &mut SchemaChanger<'_>,
+    options: &[SearchOption],
+) -> SqlResult<Mappings> {
+    let refused = |text: String| Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+    if let Some((option, _)) = options.iter().find(|(it, _)| it != "parser" && it != "copy") {
+        return refused(format!("text search configuration parameter \"{option}\" not recognized"));
+    }
+    let [option] = options else {
+        return refused("cannot specify both PARSER and COPY options".into());
+    };
+    let name = value_of(option)?;
+    if option.0 == "copy" {
+        let (oid, _) = find(changer, SqlType::RegConfig, name).await?;
+        return changer
+            .cx
+            .bind_with(&[], |env| sql_functions::search_mappings(env.catalog, oid))
+            .await;
+    }
+    match name.name == "default" && is_visible(changer, regconfig::DEFAULT_PARSER, name).await? {
+        true => Ok(Mappings::new()),
+        false => Err(missing("text search parser", name)),
+    }
+}
+
+async fn dictionary(
+    changer: &mut SchemaChanger<'_>,
+    options: &[SearchOption],
+) -> SqlResult<SearchDictionary> {
+    let Some(option) = options.iter().rfind(|(option, _)| option == "template") else {
+        let text = "text search template is required";
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text));
+    };
+    let name = value_of(option)?;
+    if matches!(name.name.as_str(), "ispell" | "synonym" | "thesaurus") {
+        return Err(SqlError::unsupported(format!("the text search template {}", name.name)));
+    }
+    let template = match TEMPLATES.into_iter().find(|(_, known)| *known == name.name) {
+        Some((oid, _)) if is_visible(changer, oid, name).await? => oid,
+        _ => return Err(missing("text search template", name)),
+    };
+    let mut dictionary = SearchDictionary { template, options: Vec::new() };
+    for option in options.iter().filter(|(option, _)| option != "template") {
+        dictionary.options.push((option.0.clone(), value_of(option)?.name.clone()));
+    }
+    sql_functions::check_dictionary(&dictionary).map(|()| dictionary)
+}
+
+async fn check_free(
+    changer: &mut SchemaChanger<'_>,
+    kind: SqlType,
+    schema: &str,
+    name: &str,
+) -> SqlResult<()> {
+    if !changer.is_named(schema, &descriptor_name(kind, name)).await? {
+        return Ok(());
+    }
+    let text = format!("{} \"{name}\" already exists in schema \"{schema}\"", noun(kind));
+    Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text))
+}
+
+impl Run for CreateSearchObject {
+    const NAME: &str = "CREATE TEXT SEARCH";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let schema = changer.target_schema(&self.name).await?;
+        if system::is_temporary_schema(&schema) {
+            return Err(SqlError::unsupported(format!("a temporary {}", noun(self.kind))));
+        }
+        let object = match self.kind {
+            SqlType::RegConfig => {
+                SearchObject::Configuration(configuration(changer, &self.options).await?)
+            }
+            _ => SearchObject::Dictionary(dictionary(changer, &self.options).await?),
+        };
+        // PostgreSQL leaves this to a unique index, and applications catch that error.
+        check_free(changer, self.kind, &schema, &self.name.name).await.map_err(|error| {
+            let is_taken = error.state == SqlState::DUPLICATE_OBJECT;
+            SqlError {
+                state: if is_taken { SqlState::UNIQUE_VIOLATION } else { error.state },
+                ..error
+            }
+        })?;
+        unscoped::mark(changer, Marker::TextSearch).await?;
+        let (id, name) =
+            (TableId(changer.allocate(1).await?), descriptor_name(self.kind, &self.name.name));
+        let table = TableDescriptor::new(id, &schema, &name, DescriptorKind::TextSearch(object));
+        changer.cx.open.catalog.create(&mut changer.cx.open.txn, table)?;
+        Ok((tag("CREATE", self.kind), Vec::new()))
+    }
+}
+
+async fn change_mappings(
+    changer: &mut SchemaChanger<'_>,
+    mappings: &mut Mappings,
+    token_types: &[String],
+    change: &MappingChange,
+) -> SqlResult<Vec<Notice>> {
+    let numbers = token_types.iter().map(|name| sql_functions::token_type(name));
+    let numbers = numbers.collect::<SqlResult<Vec<u32>>>()?;
+    let (mut dictionaries, mut notices) = (Vec::new(), Vec::new());
+    if let MappingChange::Add(names) | MappingChange::Set(names) | MappingChange::Replace(names) =
+        change
+    {
+        if names.len() > MAX_DICTIONARIES {
+            let text =
+                format!("a token type cannot have more than {MAX_DICTIONARIES} dictionaries");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+        }
+        for name in names {
+            dictionaries.push(find(changer, SqlType::RegDictionary, name).await?.0);
+        }
+    }
+    if let (MappingChange::Replace(_), [old, new]) = (change, dictionaries.as_slice()) {
+        let chosen =
+            mappings.iter_mut().filter(|(it, _)| numbers.is_empty() || numbers.contains(it));
+        chosen.flat_map(|(_, all)| all).filter(|it| **it == *old).for_each(|it| *it = *new);
+        return Ok(notices);
+    }
+    for (number, name) in numbers.into_iter().zip(token_types) {
+        let what = format!("mapping for token type \"{name}\"");
+        match (change, mappings.remove(&number)) {
+            (MappingChange::Drop { .. }, Some(_)) => {}
+            (MappingChange::Drop { if_exists: true }, None) => {
+                notices.push(notice(format!("{what} does not exist, skipping")));
+            }
+            (MappingChange::Drop { .. }, None) => {
+                return Err(undefined_object(format!("{what} does not exist")));
+            }
+            (MappingChange::Add(_), Some(_)) => {
+                return Err(SqlError::new(
+                    SqlState::UNIQUE_VIOLATION,
+                    format!("{what} already exists"),
+                ));
+            }
+            _ => _ = mappings.insert(number, dictionaries.clone()),
+        }
+    }
+    Ok(notices)
+}
+
+impl Run for AlterSearchObject {
+    const NAME: &str = "ALTER TEXT SEARCH";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let found = find_stored(changer, self.kind, &self.name).await?;
+        let old = changer.cx.begin_change(found.id).await?;
+        let (mut new, mut notices) = ((*old).clone(), Vec::new());
+        match (&self.action, &mut new.kind) {
+            (AlterSearchAction::Owner(role), _) => owner::give_to(changer, old.id, role).await?,
+            (AlterSearchAction::Rename(name), _) => {
+                changer.cx.check_may_create(&old.schema).await?;
+                check_free(changer, self.kind, &old.schema, name).await?;
+                new.name = descriptor_name(self.kind, name);
+            }
+            (AlterSearchAction::SetSchema(schema), _) => {
+                if *schema != old.schema {
+                    check_free(changer, self.kind, schema, &self.name.name).await?;
+                }
+                changer.set_schema(&old, schema).await?;
+            }
+            (
+                AlterSearchAction::Options(options),
+                DescriptorKind::TextSearch(SearchObject::Dictionary(dictionary)),
+            ) => {
+                for (option, value) in options {
+                    dictionary.options.retain(|(known, _)| known != option);
+                    dictionary
+                        .options
+                        .extend(value.as_ref().map(|it| (option.clone(), it.name.clone())));
+                }
+                sql_functions::check_dictionary(dictionary)?;
+            }
+            (
+                AlterSearchAction::Mapping(types, change),
+                DescriptorKind::TextSearch(SearchObject::Configuration(mappings)),
+            ) => notices = change_mappings(changer, mappings, types, change).await?,
+            _ => return Err(SqlError::internal("a text search object is of another kind")),
+        }
+        if new != *old {
+            changer.put_table(&old, new)?;
+        }
+        Ok((tag("ALTER", self.kind), notices))
+    }
+}
+
+impl Run for DropSearchObject {
+    const NAME: &str = "DROP TEXT SEARCH";
+
+    async fn run(&self, changer: &mut SchemaChanger<'_>) -> SqlResult<Done> {
+        let (mut doomed, mut notices) = (Vec::new(), Vec::new());
+        for name in &self.drop.names {
+            match find_stored(changer, self.kind, name).await {
+                Err(error) if self.drop.if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
+                    notices.push(notice(format!("{}, skipping", error.message)));
+                }
+                found => {
+                    let found = found?;
+                    changer.check_may_drop(&ObjectAddress::Relation(found.clone())).await?;
+                    // The schema lock prevents new uses of the object.
+                    doomed.push(ObjectAddress::Relation(changer.cx.follow_change(found.id).await?));
+                }
+            }
+        }
+        notices.extend(changer.drop_all(doomed, self.drop.cascade).await?);
+        Ok((tag("DROP", self.kind), notices))
+    }
+}

@@ -1,0 +1,63 @@
+//! References to user-defined text search configurations and dictionaries.
+//!
+//! A constant is resolved now, and the plan depends on its object. Any other reference makes the
+//! statement load the catalog, but only in a database that has such objects.
+
+use sql_catalog::CatalogPreload;
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::definition::FIRST_USER_OID;
+use sql_catalog::descriptor::unscoped::Marker;
+use sql_catalog::function::Function;
+use sql_plan::Expr;
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, SqlType};
+
+use super::{Binder, fold};
+
+/// Notes that the statement may name or show any configuration or dictionary when it runs.
+fn may_use_any(binder: &mut Binder<'_>) {
+    if binder.catalog.unscoped(Marker::TextSearch.name()).is_some() {
+        binder.look_up(CatalogPreload::Objects);
+    }
+}
+
+/// Notes that the statement reads or prints values of a type.
+pub(super) fn note_type(binder: &mut Binder<'_>, ty: SqlType) {
+    if ty.element().unwrap_or(ty).is_search_object() {
+        may_use_any(binder);
+    }
+}
+
+/// Notes the configuration or dictionary of a call to a built-in function.
+pub(super) fn note_call(
+    binder: &mut Binder<'_>,
+    function: &Function,
+    args: &[Expr],
+) -> SqlResult<()> {
+    match args.first().filter(|first| first.ty().is_search_object()) {
+        Some(Expr::Const(value, _)) => return depend(binder, value),
+        None if !function.uses_default_configuration() => {}
+        _ => may_use_any(binder),
+    }
+    Ok(())
+}
+
+fn depend(binder: &mut Binder<'_>, reference: &Datum) -> SqlResult<()> {
+    let Datum::Oid(oid @ FIRST_USER_OID..) = *reference else { return Ok(()) };
+    let Some(found) = binder.catalog.table_by_id(TableId(oid))? else { return Ok(()) };
+    let Some((_, object)) = found.search_object() else { return Ok(()) };
+    binder.depend(&found);
+    for part in object.parts().into_iter().filter(|part| *part >= FIRST_USER_OID) {
+        if let Some(dictionary) = binder.catalog.table_by_id(TableId(part))? {
+            binder.depend(&dictionary);
+        }
+    }
+    Ok(())
+}
+
+/// Resolves a `regconfig` or `regdictionary` literal.
+pub(super) fn constant(binder: &mut Binder<'_>, text: &str, ty: SqlType) -> SqlResult<Datum> {
+    let value =
+        fold::constant_cast(Datum::text(text), ty.base(), binder.functions, binder.catalog)?;
+    depend(binder, &value).map(|()| value)
+}
