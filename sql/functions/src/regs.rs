@@ -95,7 +95,8 @@ pub(super) fn oid_of(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResul
                 .filter(|_| schema.as_deref().is_none_or(|schema| schema == "pg_catalog"));
             let mut written = ctx.catalog.routines(schema.as_deref(), &name)?;
             let earlier = ctx.catalog.schemas_before_built_ins();
-            written.retain(|group| built_in.is_none() || earlier.contains(&group.schema.as_str()));
+            let yields = built_in.is_none() || sql_values::types::geometry::has_name(&name);
+            written.retain(|group| yields || earlier.contains(&group.schema.as_str()));
             let mut all = written.iter().flat_map(|group| group.routines());
             let found = all.find(|own| takes(&mut own.inputs().map(|input| input.ty.oid())));
             let mut members = visible_members(ctx, schema.as_deref(), &name)?.iter();

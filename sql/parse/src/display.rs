@@ -260,6 +260,8 @@ pub fn with_type_names(text: &str) -> SqlResult<String> {
         });
         // The standard name may mean another type: `character` is `bpchar` of length one.
         if let Some((from, to, ty)) = found
+            // Without its schema, the name of a geometric type may mean a user's type.
+            && !ty.element().unwrap_or(ty).is_geometric()
             && crate::parse_type(&ty.name()).is_ok_and(|named| named == ty)
             && !text[read.source_map.byte_of(text, to)..].starts_with('.')
         {
