@@ -10,7 +10,7 @@ use sqlparser::ast::{self, AccessExpr, Subscript};
 use super::function_columns::set_types;
 use super::level::{SETS, WINDOWS};
 use super::scope::Field;
-use super::{Binder, LocatedExpr, geometry};
+use super::{Binder, LocatedExpr, geometric_element};
 
 /// Binds a chain such as `value[index].field`.
 pub(super) fn bind_access(
@@ -53,9 +53,9 @@ pub(super) fn bind_access(
                 expr = match expr.ty() {
                     SqlType::Name => bind_name_subscript(binder, expr, &places, position)?,
                     SqlType::Jsonb => bind_jsonb_access(binder, expr, &places, position)?,
-                    ty if geometry::element_of(ty).is_some() => {
+                    ty if geometric_element::element_of(ty).is_some() => {
                         let (places, _) = bind_array_indexes(binder, &places)?;
-                        geometry::element(binder, (expr, position), places, None)?
+                        geometric_element::element(binder, (expr, position), places, None)?
                     }
                     SqlType::Hstore => {
                         let key = hstore_key(binder, &places)?;
@@ -368,11 +368,11 @@ pub(super) fn assign_to_path(
                     binder.function_of(setters, name, given, false, position)?;
                 return binder.assign(Expr::Call { function, args, ty: own }, name, ty, position);
             }
-            if let (Some(element), []) = (geometry::element_of(ty), rest) {
+            if let (Some(element), []) = (geometric_element::element_of(ty), rest) {
                 let (places, _) = bind_array_indexes(binder, &written)?;
                 let value = Some((binder.assign(value.0, name, element, position)?, position));
                 let before = (binder.explicit_cast(before, ty.underlying(), None, None)?, position);
-                let changed = geometry::element(binder, before, places, value)?;
+                let changed = geometric_element::element(binder, before, places, value)?;
                 return binder.assign(changed, name, ty, position);
             }
             if ty.underlying() == SqlType::Jsonb && rest.is_empty() {
