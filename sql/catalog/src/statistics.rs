@@ -12,6 +12,27 @@ pub struct TableStatistics {
     pub rows: f64,
     /// The analyzed columns, including hidden ones. Empty if only the row count is known.
     pub columns: Vec<ColumnStatistics>,
+    /// What the table's statistics objects asked for.
+    pub groups: Vec<ColumnGroup>,
+}
+
+/// The joint distribution of some columns of a statistics object.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ColumnGroup {
+    /// The columns, in the table's order.
+    pub columns: Vec<ColumnId>,
+    /// The number of combinations of their values, as in [`ColumnStatistics::distinct`].
+    pub distinct: f64,
+    /// Other columns, each with the fraction of rows in which the group determines its value.
+    pub determines: Vec<(ColumnId, f64)>,
+}
+
+impl ColumnGroup {
+    /// Returns the number of combinations in a table of `rows` rows, if it is known.
+    pub fn combinations(&self, rows: f64) -> Option<f64> {
+        let count = if self.distinct < 0.0 { -self.distinct * rows } else { self.distinct };
+        (count > 0.0).then_some(count)
+    }
 }
 
 /// The distribution of one column's values, with the meanings of `pg_stats`.

@@ -288,6 +288,15 @@ impl Execution {
         self.wanted = Some(rows);
     }
 
+    /// Prepares for a run under a pin that hides earlier writes of the transaction. Unique checks
+    /// still see them, and changing such a row again fails with 27000.
+    pub fn expect_hidden_writes(&mut self, plan: &Plan, txn: &mut Txn) -> SqlResult<()> {
+        if plan.ctes.iter().chain([&plan.root]).any(|node| node.contains(&Node::is_modification)) {
+            self.shared.pending.expect_hidden_writes(txn)?;
+        }
+        Ok(())
+    }
+
     /// The statement's memory.
     pub fn memory(&self) -> &Pool {
         &self.shared.pool

@@ -116,6 +116,14 @@ impl Pending {
         self.own.get_or_insert_default();
     }
 
+    /// Treats the writes that the transaction's pin hides like those of a function that the
+    /// statement has called.
+    pub(crate) fn expect_hidden_writes(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        self.keep_own();
+        (self.through, self.touched) = (Some(txn.savepoint().or_sql()?), true);
+        Ok(())
+    }
+
     /// True if a trigger or function has accessed the statement's tables, and so may have written
     /// them.
     pub(crate) fn is_touched(&self) -> bool {

@@ -100,8 +100,6 @@ pub(super) fn split_name(ctx: &EvalContext<'_>, text: &str) -> SqlResult<(Option
     }
 }
 
-const XML_OID: u32 = 142;
-
 /// Resolves a type name to its oid, including table row types and arrays.
 pub(super) fn type_oid(ctx: &EvalContext<'_>, name: &str) -> SqlResult<Option<u32>> {
     let bare = name.strip_prefix("pg_catalog.").unwrap_or(name).trim_matches('"');
@@ -111,8 +109,6 @@ pub(super) fn type_oid(ctx: &EvalContext<'_>, name: &str) -> SqlResult<Option<u3
     match ctx.catalog.type_named(name) {
         Ok(ty) => return Ok(Some(ty.oid())),
         Err(error) if error.state == SqlState::UNDEFINED_OBJECT => {}
-        // Introspection queries compare types with this one, although no value can have it.
-        Err(_) if matches!(name, "xml" | "pg_catalog.xml") => return Ok(Some(XML_OID)),
         Err(error) => return Err(SqlError { position: None, ..error }),
     }
     let (element, is_array) = match name.strip_suffix("[]") {

@@ -52,6 +52,7 @@ params! {
     JSON = SqlType::Json;
     JSONB = SqlType::Jsonb;
     JSONPATH = SqlType::Jsonpath;
+    XML = SqlType::Xml;
     XID = SqlType::Xid;
     XID8 = SqlType::Xid8;
     PG_NODE_TREE = SqlType::PgNodeTree;

@@ -49,17 +49,30 @@ pub(super) fn patch(tokens: &mut [TokenWithSpan]) {
     }
 }
 
-/// Inserts `=>` after each VARIADIC marker from [`patch`].
+/// Inserts `=>` after each VARIADIC marker from [`patch`]. In `VARIADIC name => array`, the quoted
+/// name becomes part of the marker.
 pub(super) fn arrows(tokens: &mut Vec<TokenWithSpan>) {
     let is_variadic = |token: &TokenWithSpan| matches!(&token.token, Token::Word(word) if word.value == VARIADIC && word.quote_style.is_none());
     if !tokens.iter().any(is_variadic) {
         return;
     }
     let mut patched = Vec::with_capacity(tokens.len() + 1);
-    let mut rest = std::mem::take(tokens).into_iter().peekable();
+    let mut rest = std::mem::take(tokens).into_iter();
     while let Some(token) = rest.next() {
+        if is_variadic(&token)
+            && let [name, arrow, ..] = rest.as_slice()
+            && let (Token::Word(name), Token::RArrow | Token::Assignment) =
+                (&name.token, &arrow.token)
+        {
+            let name = super::name::fold_text(&name.value, name.quote_style.is_some());
+            let marker = format!("{VARIADIC}\"{}\"", name.replace('"', "\"\""));
+            patched.push(TokenWithSpan::new(Token::make_word(&marker, None), token.span));
+            patched.push(TokenWithSpan::new(Token::RArrow, arrow.span));
+            rest.nth(1);
+            continue;
+        }
         // The text of a printed tree has the arrow already.
-        let has_arrow = rest.peek().is_some_and(|next| next.token == Token::RArrow);
+        let has_arrow = rest.as_slice().first().is_some_and(|next| next.token == Token::RArrow);
         let arrow = (is_variadic(&token) && !has_arrow)
             .then(|| TokenWithSpan::new(Token::RArrow, token.span));
         patched.push(token);

@@ -26,7 +26,7 @@ pub(super) fn object(cursor: &mut Cursor<'_>, word: &str) -> SqlResult<Statement
 /// Token patterns of unsupported features, anchored at the start of the statement. `_` matches any
 /// token, `…` matches any number of tokens, and `|` separates alternatives.
 const FEATURES: [(&str, &str); 7] = [
-    ("… xmlelement|xmlexists|xmlforest|xmlparse|xmlpi|xmlroot|xmlserialize|xmltable (", "XML"),
+    ("… xmlexists|xmlpi|xmlroot|xmltable (", "this SQL/XML function"),
     ("create … table … of", "a table of a type"),
     ("alter table … of", "a table of a type"),
     ("explain … create|declare|refresh", "EXPLAIN of anything but a query"),

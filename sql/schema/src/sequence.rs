@@ -39,6 +39,16 @@ pub async fn read(
     Ok(decode(&found, txn.version()))
 }
 
+/// Reads a sequence's state alone.
+#[txn::boxed]
+pub async fn read_state(
+    txn: &mut Txn,
+    place: QualifiedTableId,
+) -> SqlResult<Option<SequenceState>> {
+    let found = txn.get(keys::state(place.database, place.id)).await.or_sql()?;
+    found.map(|bytes| codec::decode_state(&bytes)).transpose()
+}
+
 fn decode(found: &[Option<Bytes>], node: &NodeVersion) -> SqlResult<Option<Stored>> {
     let [state, Some(table)] = found else { return Ok(None) };
     let state = state.as_ref().map(|bytes| codec::decode_state(bytes)).transpose()?;

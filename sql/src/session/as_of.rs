@@ -27,8 +27,7 @@ pub(super) async fn find_time(session: &mut Session, parsed: &Parsed) -> SqlResu
         // The clause takes effect at EXECUTE.
         Statement::Control(Control::Prepare(_)) => None,
         Statement::Execute { name, .. } => {
-            let prepared = session.statements.get(name).and_then(|known| known.parsed.as_ref());
-            prepared.and_then(|parsed| parsed.as_of.clone())
+            session.statements.get(name).and_then(|known| known.parsed.as_ref()?.as_of.clone())
         }
         _ => parsed.as_of.clone(),
     };

@@ -18,7 +18,8 @@ pub(super) async fn run(
 ) -> SqlResult<()> {
     let call = match statement {
         Statement::Execute { name, arguments } => {
-            Some(session.prepared_call(name, arguments).await?)
+            let (prepared, arguments) = session.prepared_call(name, arguments).await?;
+            Some((prepared, arguments.into_values(&mut session.statement_context()?)?))
         }
         _ => None,
     };

@@ -29,10 +29,7 @@ impl Session {
     }
 
     async fn try_parse(&mut self, name: &str, text: &str, oids: &[u32]) -> SqlResult<()> {
-        if !name.is_empty() && self.statements.contains_key(name) {
-            let text = format!("prepared statement \"{name}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_PREPARED_STATEMENT, text));
-        }
+        self.statements.check_free(name)?;
         // A shared tree is not charged to the memory budget, so named statements get their own.
         let mut statement = if name.is_empty() { self.engine.shared_query(text) } else { None };
         if statement.is_none() {
@@ -45,7 +42,7 @@ impl Session {
         }
         let types = parameters::declared_types(self, statement.as_ref(), oids).await?;
         let prepared = self.prepare(statement, types).await?;
-        self.keep_statement(name, prepared).map(drop)
+        self.statements.keep(name, prepared).map(drop)
     }
 
     /// Makes a portal of a statement and the values of its parameters.
@@ -57,7 +54,7 @@ impl Session {
     }
 
     async fn try_bind(&mut self, portal: &str, name: &str, values: &[Value]) -> SqlResult<()> {
-        let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?.clone();
+        let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?;
         if let Some(statement) = prepared.statement() {
             self.check_not_failed(statement)?;
         }

@@ -75,7 +75,8 @@ use sql_values::types::{Datum, SqlType};
 use txn::Mutant;
 
 use copy_in::CopyIn;
-use portal::{Portal, Prepared};
+use portal::Portal;
+use portal::statements::Statements;
 use reply::tell;
 use retry::{Attempts, RetryState};
 
@@ -168,7 +169,7 @@ pub struct Session {
     temporary: Option<TemporarySchema>,
     state: State,
     schema_locks: SchemaLocks,
-    statements: BTreeMap<String, Arc<Prepared>>,
+    statements: Statements,
     portals: BTreeMap<String, Box<Portal>>,
     /// Statements of a simple query that are still to come.
     queue: Script,
@@ -222,6 +223,7 @@ impl Session {
             )),
             advisory: SessionAdvisory::new(engine.database, &memory),
             listening: Listening::new(engine.database, &memory),
+            statements: Statements::new(&memory),
             memory,
             engine,
             interrupt,
@@ -241,7 +243,6 @@ impl Session {
             temporary: None,
             state: State::Idle,
             schema_locks: SchemaLocks::default(),
-            statements: BTreeMap::new(),
             portals: BTreeMap::new(),
             queue: Script::empty(),
             copy: None,
@@ -565,7 +566,7 @@ impl Session {
         if std::mem::take(&mut self.has_left_block) {
             self.state = State::Failed(None);
         }
-        if self.advisory.has_changed_session() {
+        if self.statements.settle() || self.advisory.has_changed_session() {
             self.forbid_scope_retry();
         }
         self.advisory.settle();

@@ -3,33 +3,30 @@
 pub(crate) mod current_of;
 pub(crate) mod listing;
 pub(crate) mod parameters;
+pub(crate) mod statements;
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_exec::{Execution, Row};
-use sql_parse::{
-    CreateTableAs, Ddl, DeclareCursor, Expression, Parsed, Query, QueryKind, Script, Statement,
-};
+use sql_parse::{DeclareCursor, Expression, Parsed, Query, QueryKind, Script, Statement};
 use sql_plan::{Node, OutputColumn, Plan, node};
-use sql_statement::context::StatementContext;
+use sql_statement::context::prepared::{CallArguments, bind_arguments, evaluate};
 use sql_statement::context::transaction::State;
+use sql_statement::context::{FIRST_USER_ID, StatementContext};
 use sql_statement::engine::Shape;
 use sql_statement::sinks::give;
 use sql_system::settings::ParsedSettings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::identifier::quoted_identifier;
 use sql_values::memory::{Reservation, row_bytes};
-use sql_values::types::{Datum, SqlType, TextFormat, UserType};
+use sql_values::types::{Datum, SqlType};
 
 use super::reply::{unknown_cursor, unknown_statement};
 use super::retry::Attempts;
 use super::row_buffer::{KEPT_BYTES_MAX, RowBuffer, Scroll};
 use super::{ResultSink, Session, as_of, control};
 
-/// Maximum prepared statements per session.
-const MAX_STATEMENTS: usize = 10_000;
 /// Maximum portals per session.
 const MAX_PORTALS: usize = 1_000;
 /// The fixed size of a prepared statement or portal.
@@ -137,6 +134,25 @@ impl Prepared {
     /// Returns the result columns.
     pub(super) fn shown(&self) -> &[OutputColumn] {
         self.columns.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the user-defined types that each execution must look up again.
+    fn user_types(&self) -> Vec<SqlType> {
+        // An enum value carries its label, so a result column needs no lookup for it.
+        let results = self.shown().iter().map(|shown| shown.ty);
+        let results =
+            results.filter(|ty| matches!(ty.element().unwrap_or(*ty), SqlType::Composite(_)));
+        self.types.iter().copied().chain(results).filter(|ty| ty.oid() >= FIRST_USER_ID).collect()
+    }
+
+    /// Returns a copy that has these versions of its user-defined types.
+    fn with_types(&self, changed: &[SqlType]) -> Prepared {
+        let (mut types, mut columns) = (self.types.clone(), self.columns.clone());
+        for ty in types.iter_mut().chain(columns.iter_mut().flatten().map(|shown| &mut shown.ty)) {
+            *ty = changed.iter().copied().find(|current| current == ty).unwrap_or(*ty);
+        }
+        let current = Prepared::new(self.parsed.clone(), types, columns);
+        Prepared { written: self.written.clone(), since: self.since, ..current }
     }
 
     pub(super) fn description(&self) -> Description {
@@ -294,12 +310,7 @@ impl Session {
         let (types, columns) = match statement {
             Statement::Query(query) => {
                 let plan = self.plan_ahead(query, text, &types).await?;
-                let columns = gives_rows(query, &plan.columns).then(|| plan.columns.clone());
-                let mut types = plan.parameters.clone();
-                if let Some(positioned) = query.source_map.current_of() {
-                    types.truncate(positioned.parameters);
-                }
-                (types, columns)
+                signature(query, &plan)
             }
             Statement::DeclareCursor(DeclareCursor { query, .. }) => {
                 let Statement::Query(inner) = &query.statement else {
@@ -362,25 +373,6 @@ impl Session {
         }
     }
 
-    pub(super) fn keep_statement(
-        &mut self,
-        name: &str,
-        mut prepared: Prepared,
-    ) -> SqlResult<Arc<Prepared>> {
-        if self.statements.len() >= MAX_STATEMENTS && !self.statements.contains_key(name) {
-            let text = "too many prepared statements";
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
-        }
-        // A session has only one unnamed statement, and a large tree has its own reservation.
-        if !name.is_empty() {
-            let bytes = name.len() + prepared.bytes();
-            prepared.held.insert(self.memory.reserve()).grow(bytes)?;
-        }
-        let prepared = Arc::new(prepared);
-        self.statements.insert(name.to_owned(), prepared.clone());
-        Ok(prepared)
-    }
-
     pub(super) fn keep_portal(&mut self, name: &str, mut portal: Portal) -> SqlResult<()> {
         if self.portals.len() >= MAX_PORTALS && !self.portals.contains_key(name) {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many portals"));
@@ -416,44 +408,16 @@ impl Session {
         &mut self,
         name: &str,
         arguments: &[Expression],
-    ) -> SqlResult<(Arc<Prepared>, Vec<Datum>)> {
-        let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?.clone();
+    ) -> SqlResult<(Arc<Prepared>, CallArguments)> {
+        let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?;
         let prepared = parameters::refreshed(self, name, prepared).await?;
-        if prepared.types.len() != arguments.len() {
-            let text = format!("wrong number of parameters for prepared statement \"{name}\"");
-            let detail = format!(
-                "Expected {} parameters but got {}.",
-                prepared.types.len(),
-                arguments.len()
-            );
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).detail(detail));
+        let types = &prepared.types;
+        let bound = bind_arguments(&mut self.statement_context()?, name, arguments, types).await?;
+        if bound.may_write() {
+            Box::pin(self.read_ahead()).await?;
         }
-        let params = self.statement_context()?.values_of(arguments, &prepared.types).await?;
-        Ok((prepared, params))
-    }
-
-    /// Substitutes the prepared query into CREATE TABLE AS EXECUTE. Otherwise returns `None`.
-    pub(super) async fn with_called(&mut self, create: &CreateTableAs) -> SqlResult<Option<Ddl>> {
-        let Statement::Execute { name, arguments } = &create.query.statement else {
-            return Ok(None);
-        };
-        self.ensure_open();
-        let (prepared, params) = self.prepared_call(name, arguments).await?;
-        let literal = &mut |number: usize| {
-            let at = number.checked_sub(1)?;
-            Some(literal(params.get(at)?, *prepared.types.get(at)?))
-        };
-        let text = sql_parse::with_literals(prepared.text(), literal)?;
-        let query = sql_parse::parse(&text)?.pop();
-        let is_select = |query: &Parsed| match &query.statement {
-            Statement::Query(query) => query.kind == QueryKind::Select,
-            _ => false,
-        };
-        let Some(query) = query.filter(is_select) else {
-            let text = "prepared statement is not a SELECT";
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
-        };
-        Ok(Some(Ddl::CreateTableAs(CreateTableAs { query: Box::new(query), ..create.clone() })))
+        let arguments = evaluate(&mut self.statement_context()?, bound).await?;
+        Ok((prepared, arguments))
     }
 
     /// Fetches up to `max` rows, or all. Returns the count and whether more may follow.
@@ -643,23 +607,13 @@ pub(super) fn check_same(prepared: &Prepared, query: &Query, plan: &Plan) -> Sql
     Err(error)
 }
 
-/// Formats a value as a SQL expression.
-fn literal(value: &Datum, ty: SqlType) -> String {
-    let element = ty.element().unwrap_or(ty);
-    let name = match UserType::of(element) {
-        None => ty.name(),
-        Some(made) => {
-            let name = [made.schema(), made.name()].map(quoted_identifier).join(".");
-            if element == ty { name } else { name + "[]" }
-        }
-    };
-    match value {
-        Datum::Null => format!("CAST(NULL AS {name})"),
-        value => {
-            let text = value.to_text(ty, &TextFormat::UTC).replace('\'', "''");
-            format!("CAST('{text}' AS {name})")
-        }
+/// Returns the parameter types and the result columns of a planned query.
+fn signature(query: &Query, plan: &Plan) -> (Vec<SqlType>, Option<Vec<OutputColumn>>) {
+    let mut types = plan.parameters.clone();
+    if let Some(positioned) = query.source_map.current_of() {
+        types.truncate(positioned.parameters);
     }
+    (types, gives_rows(query, &plan.columns).then(|| plan.columns.clone()))
 }
 
 /// Returns whether the statement has a row description.
@@ -677,14 +631,11 @@ pub(super) fn columns_of_control(statement: &Statement) -> Option<Vec<OutputColu
 }
 
 /// Returns the prepared statement behind EXECUTE or FETCH.
-pub(super) fn stands_for<'a>(
-    session: &'a Session,
-    statement: &Statement,
-) -> Option<&'a Arc<Prepared>> {
+pub(super) fn stands_for(session: &Session, statement: &Statement) -> Option<Arc<Prepared>> {
     match statement {
         Statement::Execute { name, .. } => session.statements.get(name),
         Statement::Fetch { name, only_move: false, .. } => {
-            session.portals.get(name).map(|portal| &portal.prepared)
+            session.portals.get(name).map(|portal| portal.prepared.clone())
         }
         _ => None,
     }

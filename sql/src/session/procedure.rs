@@ -115,6 +115,7 @@ async fn next_transaction(
     session.procedure =
         Some(Box::new(Resumption { checkpoint, modes, started, notices, is_new: true }));
     session.retry.was_alone = true;
+    session.statements.settle();
     session.forbid_scope_retry();
     ended?;
     session.advisory.settled(&session.engine.env.clock).await;

@@ -203,7 +203,8 @@ impl Session {
             Statement::Fetch { name, .. } => is_held(name),
             _ => false,
         };
-        if has_side_effects {
+        // The previous statement's functions may have changed the prepared statements.
+        if self.statements.settle() || has_side_effects {
             self.forbid_scope_retry();
         }
     }
@@ -317,6 +318,7 @@ impl Session {
             }
             _ => return Ok(false),
         }
+        self.statements.undo();
         if !self.changing {
             self.note_restartable();
         }

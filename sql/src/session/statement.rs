@@ -4,11 +4,11 @@
 use sql_ddl::SchemaChanger;
 use sql_exec::OrSql;
 use sql_exec::sink::ResultSink;
-use sql_parse::{Ddl, Parsed, Query, QueryKind, Statement};
+use sql_parse::{Ddl, Expression, Parsed, Query, QueryKind, Statement};
 use sql_schema::store::{self, schema_exists};
 use sql_statement::context::authority::SessionIdentity;
 use sql_statement::context::transaction::{OpenTxn, State};
-use sql_statement::context::{SessionContext, StatementContext, loads};
+use sql_statement::context::{SessionContext, StatementContext, loads, nested, prepared};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::cursor::plpgsql;
@@ -238,6 +238,7 @@ impl Session {
             listening: &self.listening,
             temporary: self.temporary.as_ref(),
             ddl: &self.nested_ddl,
+            statements: &self.statements,
         };
         Ok(StatementContext::new(session, open, &mut self.schema_locks))
     }
@@ -256,20 +257,7 @@ impl Session {
             }
             Statement::Query(query) => self.run_query(query, &parsed.text, mode, sink).await?,
             Statement::Execute { name, arguments } => {
-                let (prepared, params) = self.prepared_call(name, arguments).await?;
-                if let Some(parsed) = &prepared.parsed {
-                    self.recorder.attribute_to(parsed);
-                }
-                let mode = Mode { types: &prepared.types, params: &params, last: false };
-                match prepared.statement() {
-                    Some(Statement::Query(query)) => {
-                        let mut cx = self.statement_context()?;
-                        let plan = portal::plan_of(&mut cx, &prepared, query).await?;
-                        check_same(&prepared, query, &plan)?;
-                        self.run_query(query, prepared.text(), mode, sink).await?
-                    }
-                    _ => return Err(SqlError::unsupported("EXECUTE of this statement")),
-                }
+                Box::pin(self.run_execute(name, arguments, sink)).await?
             }
             Statement::Explain { options, statement } => {
                 Box::pin(explain::run(self, options, (statement, &parsed.text), mode, sink))
@@ -297,7 +285,9 @@ impl Session {
             }
             Statement::Ddl(change) => {
                 let called = match change {
-                    Ddl::CreateTableAs(create) => Box::pin(self.with_called(create)).await?,
+                    Ddl::CreateTableAs(create) => {
+                        prepared::with_called(&mut self.statement_context()?, create).await?
+                    }
                     _ => None,
                 };
                 let change = called.as_ref().unwrap_or(change);
@@ -399,6 +389,41 @@ impl Session {
             QueryKind::Call => "CALL".into(),
             _ => sql_exec::tag(&plan, affected),
         })
+    }
+
+    /// Runs EXECUTE and returns the tag of the prepared statement.
+    async fn run_execute(
+        &mut self,
+        name: &str,
+        arguments: &[Expression],
+        sink: &mut dyn ResultSink,
+    ) -> SqlResult<String> {
+        let (prepared, arguments) = self.prepared_call(name, arguments).await?;
+        if let Some(parsed) = &prepared.parsed {
+            self.recorder.attribute_to(parsed);
+        }
+        let Some(Statement::Query(query)) = prepared.statement() else {
+            return Err(SqlError::unsupported("EXECUTE of this statement"));
+        };
+        let plan = portal::plan_of(&mut self.statement_context()?, &prepared, query).await?;
+        check_same(&prepared, query, &plan)?;
+        // CALL takes no snapshot of its own, and WHERE CURRENT OF needs the session's cursor.
+        let is_plain = query.kind != QueryKind::Call && query.source_map.current_of().is_none();
+        if !(arguments.may_have_written() && is_plain) {
+            let params = arguments.into_values(&mut self.statement_context()?)?;
+            let mode = Mode { types: &prepared.types, params: &params, last: false };
+            return self.run_query(query, prepared.text(), mode, sink).await;
+        }
+        self.note_whole(false);
+        if gives_rows(query, &plan.columns) {
+            sink.columns(&plan.columns)?;
+        }
+        listing::capture(self, &plan);
+        self.recorder.note_plan(&plan);
+        let cx = &mut self.statement_context()?;
+        let affected = nested::run_prepared(cx, query, plan.clone(), arguments, sink).await?;
+        self.apply_loads(false).await?;
+        Ok(sql_exec::tag(&plan, affected))
     }
 
     /// Sends the notices that functions raised.

@@ -9,6 +9,7 @@ use sql_values::memory::{Memory, Reservation};
 
 use crate::cursors::Cursors;
 use crate::open_objects::OpenObjects;
+use crate::own_sequences::OwnSequences;
 
 /// Clones share the state.
 #[derive(Clone, Default)]
@@ -20,6 +21,7 @@ pub struct Shared {
     stack: Vec<Location>,
     pub cursors: Cursors,
     pub(crate) large_objects: OpenObjects,
+    pub sequences: OwnSequences,
     /// By role name, whether a schema of that name exists.
     pub(crate) user_schemas: BTreeMap<String, bool>,
     /// The DDL that the running statement's functions have run and not rolled back.

@@ -15,6 +15,7 @@ mod notices;
 pub mod notify;
 pub mod object_store;
 mod open_objects;
+mod own_sequences;
 mod parse_cache;
 mod sequence_queue;
 mod sequence_reserve;

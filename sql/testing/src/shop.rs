@@ -33,7 +33,8 @@ fn table(
             histogram: bounds.map(|at| Datum::Int4(distinct * at / 10)).collect(),
         }
     });
-    let statistics = TableStatistics { rows: rows.into(), columns: columns.collect() };
+    let statistics =
+        TableStatistics { rows: rows.into(), columns: columns.collect(), groups: Vec::new() };
     (builder.table, statistics)
 }
 

@@ -1,5 +1,5 @@
-//! Extended statistics objects. They are kept for dumps and migrations; the planner does not read
-//! them.
+//! Extended statistics objects. They tell ANALYZE which groups of columns to describe
+//! ([`crate::statistics::ColumnGroup`]).
 
 use super::{DescriptorKind, TableDescriptor, TableId};
 

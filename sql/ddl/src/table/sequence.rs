@@ -81,6 +81,7 @@ pub(super) async fn make_sequence(
     created?;
     sequence::put(&mut changer.cx.open.txn, changer.cx.session.engine.database.place(id), state)
         .or_sql()?;
+    changer.cx.open.call_state.lock().sequences.note_reset(id, state);
     Ok(id)
 }
 
@@ -235,6 +236,7 @@ pub(super) async fn change_sequence(
     if next != state {
         sequence::put(&mut changer.cx.open.txn, changer.cx.session.engine.database.place(id), next)
             .or_sql()?;
+        changer.cx.open.call_state.lock().sequences.note_reset(id, next);
     }
     let table = TableDescriptor { kind: DescriptorKind::Sequence(sequence), ..(*old).clone() };
     changer.put_table(&old, table)

@@ -1,6 +1,6 @@
 //! Tables as a whole: VACUUM, ANALYZE, CHECKPOINT, LOCK TABLE.
 
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::Token;
 
 use crate::Name;
@@ -12,8 +12,8 @@ use crate::ddl::reindex::options;
 pub struct Vacuum {
     /// Gather statistics too.
     pub analyze: bool,
-    /// The tables.
-    pub tables: Vec<Name>,
+    /// The tables, each with the columns to analyze. No columns means all.
+    pub tables: Vec<(Name, Vec<String>)>,
 }
 
 impl Vacuum {
@@ -26,15 +26,20 @@ impl Vacuum {
             cursor.eat(word);
         }
         analyze |= cursor.eat("analyze") || cursor.eat("analyse");
-        Ok(Some(Vacuum { analyze, tables: maintained(cursor)? }))
+        let tables = maintained(cursor)?;
+        if !analyze && tables.iter().any(|(_, columns)| !columns.is_empty()) {
+            let text = "ANALYZE option must be specified when a column list is provided";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        }
+        Ok(Some(Vacuum { analyze, tables }))
     }
 }
 
 /// ANALYZE; no tables means all.
 #[derive(Clone, Debug)]
 pub struct Analyze {
-    /// The tables.
-    pub tables: Vec<Name>,
+    /// The tables, each with its columns. No columns means all.
+    pub tables: Vec<(Name, Vec<String>)>,
 }
 
 impl Analyze {
@@ -112,17 +117,17 @@ impl LockTable {
     }
 }
 
-/// Parses a table list, ignoring any column lists.
-fn maintained(cursor: &mut Cursor<'_>) -> SqlResult<Vec<Name>> {
+/// Parses a table list with optional column lists.
+fn maintained(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(Name, Vec<String>)>> {
     if cursor.at_end() {
         return Ok(Vec::new());
     }
     cursor.list(|cursor| {
-        let name = cursor.name()?;
+        let (name, mut columns) = (cursor.name()?, Vec::new());
         if cursor.eat_token(&Token::LParen) {
-            cursor.list(|cursor| cursor.ident())?;
+            columns = cursor.list(|cursor| cursor.ident())?;
             cursor.expect_token(&Token::RParen)?;
         }
-        Ok(name)
+        Ok((name, columns))
     })
 }

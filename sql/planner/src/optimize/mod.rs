@@ -5,6 +5,7 @@ mod access_path;
 mod barrier;
 mod computed;
 mod constraint;
+mod correlation;
 mod cost;
 mod ctid;
 mod ctid_operands;

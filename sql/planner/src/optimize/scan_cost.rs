@@ -4,6 +4,7 @@ use sql_catalog::descriptor::{IndexDescriptor, IndexId};
 use sql_plan::search::IndexSearch;
 use sql_plan::{Expr, IndexSpan, node};
 
+use super::correlation;
 use super::cost::{self, Cost, clamp_rows};
 use super::demand::SlotSet;
 use super::facts::{Facts, conjuncts_of};
@@ -35,7 +36,8 @@ fn of_span(
         Some(values) => of_values(column, values, facts),
         None => of_bounds(column, &span.bounds, facts),
     });
-    (shares.product(), key)
+    let share: f64 = shares.product();
+    (share * correlation::of_equalities(key.iter()), key)
 }
 
 /// Returns the cost of reading `slots` for all entries in the spans, without a filter or the cache.

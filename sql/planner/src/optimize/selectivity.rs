@@ -1,5 +1,6 @@
 //! Estimates the fraction of rows, or of pairs of rows, that satisfy conditions. Conditions on
-//! different columns are taken to be independent, except for composite join keys.
+//! different columns are taken to be independent, except for composite join keys and
+//! the columns of statistics objects.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +11,8 @@ use sql_values::types::{Datum, Form};
 use super::constraint::{ColumnConstraint, KeyColumn};
 use super::cost::clamp_rows;
 use super::facts::{Comparison, Facts};
-use super::sampling;
 use super::statistics::{Column, probability};
+use super::{correlation, sampling};
 
 /// A condition of which nothing is known.
 const DEFAULT: f64 = 1.0 / 3.0;
@@ -82,7 +83,9 @@ pub(super) fn of_values(column: &mut Column, values: &KeyValues, facts: &Facts<'
     let sum: f64 = sample.iter().map(|value| column.equal(value.as_ref())).sum();
     let count = value_count(values);
     restrict(column, count);
-    probability(sum * count / sample.len() as f64)
+    let share = probability(sum * count / sample.len() as f64);
+    column.equality.get_or_insert(share);
+    share
 }
 
 /// Returns the selectivity of bounds that must all hold, and restricts the column to them.
@@ -161,6 +164,13 @@ fn of_conjunction<'e>(
     for (column, bounds) in restricted.values_mut().filter(|(_, bounds)| !bounds.is_empty()) {
         share *= of_bounds(column, bounds, facts);
     }
+    if restricted.values().any(|(column, _)| column.grouped.is_some()) {
+        // Equalities that were applied earlier, as by an index span, have had their correction.
+        let now = columns.iter().enumerate();
+        let now = now.map(|(slot, old)| restricted.get(&slot).map_or(old, |(new, _)| new));
+        let earlier = correlation::of_equalities(columns.iter());
+        share = probability(share * correlation::of_equalities(now) / earlier);
+    }
     (share, restricted.into_iter().map(|(slot, (column, _))| (slot, column)).collect())
 }
 
@@ -231,7 +241,9 @@ pub(super) fn column_of(expr: &Expr, columns: &[Column], facts: &Facts<'_>) -> C
 pub(super) fn groups(keys: &[Column], rows: f64) -> f64 {
     let mut by_table = BTreeMap::new();
     for key in keys {
-        let count = by_table.entry(key.source.map(|(id, _)| id)).or_insert(1.0);
+        let table = key.source.map(|(id, _)| id);
+        let siblings = keys.iter().filter(|other| other.source.map(|(id, _)| id) == table);
+        let count = by_table.entry(table).or_insert_with(|| correlation::of_keys(siblings));
         *count = (*count * key.distinct).min(key.source.map_or(rows, |(_, rows)| rows));
     }
     by_table.values().product::<f64>().min(rows)

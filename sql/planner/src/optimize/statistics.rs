@@ -71,13 +71,26 @@ pub(super) struct Column {
     /// The table that the values come from, and its row count.
     pub(super) source: Option<(TableId, f64)>,
     statistics: Option<(Arc<TableStatistics>, ColumnId)>,
+    /// The statistics of the column's table, if they describe groups of columns.
+    pub(super) grouped: Option<(Arc<TableStatistics>, ColumnId)>,
+    /// The selectivity of the equality that has restricted the column.
+    pub(super) equality: Option<f64>,
 }
 
 impl Column {
     /// Describes values that come from no table.
     pub(super) fn computed(ty: SqlType, distinct: f64) -> Column {
         let distinct = if ty.form() == Form::Bool { 2.0 } else { clamp_rows(distinct) };
-        Column { ty, distinct, is_guess: true, null_fraction: 0.0, source: None, statistics: None }
+        Column {
+            ty,
+            distinct,
+            is_guess: true,
+            null_fraction: 0.0,
+            source: None,
+            statistics: None,
+            grouped: None,
+            equality: None,
+        }
     }
 
     fn of_table(
@@ -110,6 +123,7 @@ impl Column {
             null_fraction,
             source: Some((table.id, rows)),
             statistics: found.and(all).map(|all| (all.clone(), column.id)),
+            grouped: all.filter(|all| !all.groups.is_empty()).map(|all| (all.clone(), column.id)),
             ..Column::computed(column.ty, known.unwrap_or(default).min(rows))
         }
     }
@@ -123,6 +137,7 @@ impl Column {
             false => self.distinct.max(other.distinct),
         };
         self.source = self.source.map(|(id, own)| (id, own + rows));
+        self.grouped = None;
         self.forget_frequencies();
     }
 
@@ -251,5 +266,5 @@ pub(super) fn random(table: &TableDescriptor, seed: u64) -> Option<Arc<TableStat
         }
     });
     let (rows, columns) = (10f64.powi(digits - 1) - 1.0, columns.collect());
-    (digits > 0).then(|| Arc::new(TableStatistics { rows, columns }))
+    (digits > 0).then(|| Arc::new(TableStatistics { rows, columns, groups: Vec::new() }))
 }

@@ -95,7 +95,8 @@ impl Entry {
             && table.version > summary.table_version
             && table.layout.transition.is_none()
             && summary.analyzed_rows >= Some(MIN_ROWS);
-        let decoded = Arc::new(TableStatistics { rows, columns });
+        let decoded =
+            Arc::new(TableStatistics { rows, columns, groups: self.record.groups(table) });
         self.decoded = Some((table.version, decoded.clone()));
         decoded
     }

@@ -47,8 +47,7 @@ pub(super) fn summarize(
     let singles = groups.iter().filter(|group| group.len() == 1).count() + wide;
     let population = rows * present as f64 / sampled;
     let distinct = estimate_distinct(present, groups.len() + wide, singles, population);
-    // A column with many distinct values is assumed to gain more as the table grows.
-    statistics.distinct = if distinct > rows / 10.0 { -distinct / rows } else { distinct };
+    statistics.distinct = stored_distinct(distinct, rows);
 
     let mut common: Vec<usize> = (0..groups.len()).filter(|at| groups[*at].len() > 1).collect();
     common.sort_by_key(|at| Reverse(groups[*at].len()));
@@ -73,9 +72,19 @@ pub(super) fn summarize(
     statistics
 }
 
+/// A count of many distinct values is assumed to grow with the table, and becomes a negated ratio.
+pub(super) fn stored_distinct(distinct: f64, rows: f64) -> f64 {
+    if distinct > rows / 10.0 { -distinct / rows } else { distinct }
+}
+
 /// The Duj1 estimator of Haas and Stokes. Of the `distinct` values in the sample, `singles`
 /// occurred once.
-fn estimate_distinct(sampled: usize, distinct: usize, singles: usize, population: f64) -> f64 {
+pub(super) fn estimate_distinct(
+    sampled: usize,
+    distinct: usize,
+    singles: usize,
+    population: f64,
+) -> f64 {
     let [sampled, distinct, singles] = [sampled, distinct, singles].map(|count| count as f64);
     let estimate = sampled * distinct / (sampled - singles + singles * sampled / population);
     estimate.min(population).max(distinct).round()

@@ -12,6 +12,7 @@
 
 mod cache;
 mod distribution;
+mod groups;
 mod record;
 mod refresh;
 mod sample;

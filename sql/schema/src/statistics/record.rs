@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use prost::Message;
-use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
-use sql_catalog::statistics::{ColumnStatistics, RowChanges};
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
+use sql_catalog::statistics::{ColumnGroup, ColumnStatistics, RowChanges};
 use sql_exec::row::{decode_datum, encode_datum};
 use sql_values::error::SqlResult;
 use txn::Timestamp;
@@ -76,6 +76,22 @@ pub struct Record {
 struct StoredColumns {
     #[prost(message, repeated, tag = "1")]
     columns: Vec<StoredColumn>,
+    /// Only statistics objects cause groups, so their gate covers this field.
+    #[prost(message, repeated, tag = "350")]
+    groups: Vec<StoredGroup>,
+}
+
+/// A [`ColumnGroup`], with the IDs under which rows store the columns.
+#[derive(Clone, PartialEq, Message)]
+struct StoredGroup {
+    #[prost(uint32, repeated, tag = "1")]
+    columns: Vec<u32>,
+    #[prost(double, tag = "2")]
+    distinct: f64,
+    #[prost(uint32, repeated, tag = "3")]
+    dependents: Vec<u32>,
+    #[prost(double, repeated, tag = "4")]
+    degrees: Vec<f64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -115,6 +131,7 @@ impl Record {
         rows: u64,
         bytes: u64,
         columns: &[ColumnStatistics],
+        groups: &[ColumnGroup],
     ) -> SqlResult<Record> {
         let encode = |column: &ColumnStatistics| {
             let common = column.common.iter().map(|(value, _)| encode_datum(value));
@@ -131,13 +148,54 @@ impl Record {
             })
         };
         let columns = columns.iter().map(encode).collect::<SqlResult<_>>()?;
+        let stored_id = |id: ColumnId| u32::from(table.layout.stored(id).0);
+        let groups = groups.iter().map(|group| StoredGroup {
+            columns: group.columns.iter().map(|id| stored_id(*id)).collect(),
+            distinct: group.distinct,
+            dependents: group.determines.iter().map(|(id, _)| stored_id(*id)).collect(),
+            degrees: group.determines.iter().map(|(_, degree)| *degree).collect(),
+        });
+        let groups = groups.collect();
         let summary = Summary {
             analyzed_rows: Some(rows),
             bytes,
             table_version: table.version,
             ..Summary::default()
         };
-        Ok(Record { summary, columns: codec::encode(&StoredColumns { columns }) })
+        Ok(Record { summary, columns: codec::encode(&StoredColumns { columns, groups }) })
+    }
+
+    /// Completes the analysis of some columns with what `old` knows of the others. Those stay as
+    /// stale as they were.
+    pub(super) fn completed_by(&self, old: &Record) -> Record {
+        let decode = |bytes: &Bytes| codec::decode::<StoredColumns>(bytes).unwrap_or_default();
+        let (mut stored, mut kept) = (decode(&self.columns), decode(&old.columns));
+        let is_analyzed = |id: &u32| stored.columns.iter().any(|new| new.stored_id == *id);
+        kept.columns.retain(|column| !is_analyzed(&column.stored_id));
+        kept.groups.retain(|group| stored.groups.iter().all(|new| new.columns != group.columns));
+        stored.columns.append(&mut kept.columns);
+        stored.groups.append(&mut kept.groups);
+        let Summary { modified, table_version, .. } = old.summary;
+        let summary = Summary { modified, table_version, ..self.summary };
+        Record { summary, columns: codec::encode(&stored) }
+    }
+
+    /// Decodes the groups whose columns still exist.
+    pub fn groups(&self, table: &TableDescriptor) -> Vec<ColumnGroup> {
+        let stored = codec::decode::<StoredColumns>(&self.columns).unwrap_or_default().groups;
+        let column = |stored: &u32| {
+            let mut ids = table.columns.iter().map(|column| column.id);
+            ids.find(|id| u32::from(table.layout.stored(*id).0) == *stored)
+        };
+        let decode = |group: &StoredGroup| {
+            let determines = group.dependents.iter().zip(&group.degrees);
+            Some(ColumnGroup {
+                columns: group.columns.iter().map(column).collect::<Option<_>>()?,
+                distinct: group.distinct,
+                determines: determines.filter_map(|(id, f)| Some((column(id)?, *f))).collect(),
+            })
+        };
+        stored.iter().filter_map(decode).collect()
     }
 
     /// Returns this record as the successor of `old`, in an epoch that starts at `at`.

@@ -134,7 +134,8 @@ impl Refresher {
             return Ok(if is_new { Next::At(0) } else { Next::Never });
         };
         let (memory, interrupt) = (&self.memory, &self.interrupt);
-        let mut sample = Sampler { target: DEFAULT_TARGET, memory, interrupt }.begin(&descriptor);
+        let sampler = Sampler { target: DEFAULT_TARGET, columns: &[], memory, interrupt };
+        let mut sample = sampler.begin(&descriptor);
         if self.cached(table).summary.analyzed_rows.is_none() {
             while sample.rows < MIN_ROWS && sample.read_page(&mut txn).await? {}
             if sample.rows < MIN_ROWS {
@@ -149,6 +150,7 @@ impl Refresher {
             let is_enabled = is_enabled(&descriptor);
             return Ok(if is_enabled { Next::At(summary.not_before_ms) } else { Next::OnUse });
         }
+        sample.read_objects(&mut txn).await?;
         let clock = &self.env.clock;
         let started = clock.monotonic();
         let mut page_started = started;

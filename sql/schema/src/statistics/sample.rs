@@ -7,17 +7,21 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
+use sql_catalog::statistics::ColumnGroup;
 use sql_exec::{OrSql, Row, row, store};
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{Memory, Pool, Reservation, heap_bytes, row_bytes};
 use sql_values::types::{Datum, SqlType};
 use txn::db::Txn;
+use txn::version::Gate;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::distribution::{ColumnSample, summarize};
+use super::groups::{Requests, ranks};
 use super::record::Record;
+use crate::{codec, keys, links};
 
 /// The default number of common values and of histogram buckets per column.
 pub const DEFAULT_TARGET: usize = 100;
@@ -43,6 +47,8 @@ pub fn has_rows(table: &TableDescriptor) -> bool {
 pub struct Sampler<'a> {
     /// The number of common values and of histogram buckets per column.
     pub target: usize,
+    /// The names of the columns to analyze. Empty for all, including hidden ones.
+    pub columns: &'a [String],
     /// The budget to which the sample is charged.
     pub memory: &'a Memory,
     /// Cancels the analysis and makes it yield.
@@ -50,6 +56,10 @@ pub struct Sampler<'a> {
 }
 
 impl<'a> Sampler<'a> {
+    fn includes(&self, column: &ColumnDescriptor) -> bool {
+        self.columns.is_empty() || !column.hidden && self.columns.contains(&column.name)
+    }
+
     pub(super) fn begin(self, table: &'a TableDescriptor) -> Sample<'a> {
         let pool = self.memory.statement(MAX_SAMPLE_BYTES);
         Sample {
@@ -63,6 +73,7 @@ impl<'a> Sampler<'a> {
             hash_limit: u64::MAX,
             held: pool.reserve(),
             pool,
+            requests: Requests::default(),
         }
     }
 
@@ -73,6 +84,7 @@ impl<'a> Sampler<'a> {
         table: &'a TableDescriptor,
     ) -> SqlResult<Record> {
         let mut sample = self.begin(table);
+        sample.read_objects(txn).await?;
         while sample.read_page(txn).await? {}
         let mut record = sample.finish().await?;
         record.summary.manual_ms = Some(txn.read_ts().wall_ms());
@@ -107,9 +119,52 @@ pub(super) struct Sample<'a> {
     hash_limit: u64,
     pool: Pool,
     held: Reservation,
+    requests: Requests,
 }
 
 impl Sample<'_> {
+    /// Reads the table's statistics objects. Skips those with a column that is not analyzed.
+    pub(super) async fn read_objects(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        if !txn.version().is_active(Gate::StatisticsObjects) {
+            return Ok(());
+        }
+        let table = self.table;
+        for id in links::views(txn, table.place()).await? {
+            let stored = txn.peek(keys::descriptor(table.database, id)).await.or_sql()?;
+            let Some(user) = stored.map(|it| codec::decode_table(&it)).transpose()? else {
+                continue;
+            };
+            let Some((_, object)) = user.statistics_object() else { continue };
+            let position = |name: &String| {
+                let at = table.columns.iter().position(|it| !it.hidden && it.name == *name)?;
+                let column = &table.columns[at];
+                (column.ty.is_ordered() && self.sampler.includes(column)).then_some(at)
+            };
+            let positions: Option<Vec<usize>> = object.columns.iter().map(position).collect();
+            // A target of zero turns the object off.
+            if let Some(positions) = positions.filter(|_| object.target != 0) {
+                self.requests.add(&positions, &object.kinds);
+            }
+        }
+        Ok(())
+    }
+
+    async fn groups(&self) -> SqlResult<Vec<ColumnGroup>> {
+        if self.kept.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (mut ranked, mut held) = (BTreeMap::new(), self.pool.reserve());
+        for at in self.requests.positions() {
+            held.grow(self.kept.len() * size_of::<u32>())?;
+            let is_kept = |row: &SampledRow| row.wide.iter().all(|(wide, _)| *wide != at);
+            let values = self.kept.values().map(|row| is_kept(row).then(|| &row.values[at]));
+            ranked.insert(at, ranks(self.table.columns[at].ty, &values.collect::<Vec<_>>()));
+            self.sampler.interrupt.spend(self.kept.len() as u32)?;
+            self.sampler.interrupt.give_way().await?;
+        }
+        self.requests.compute(self.table, &ranked, self.rows, self.sampler.interrupt).await
+    }
+
     /// Reads a page without adding it to the read set. Returns false at the end of the table.
     pub(super) async fn read_page(&mut self, txn: &mut Txn) -> SqlResult<bool> {
         let Some(Range { start, end }) = self.unread.take() else { return Ok(false) };
@@ -163,7 +218,8 @@ impl Sample<'_> {
     pub(super) async fn finish(self) -> SqlResult<Record> {
         let mut columns = Vec::new();
         for (at, column) in self.table.columns.iter().enumerate() {
-            if self.kept.is_empty() || self.table.layout.shadow_column(column.id).is_some() {
+            let is_shadow = self.table.layout.shadow_column(column.id).is_some();
+            if self.kept.is_empty() || is_shadow || !self.sampler.includes(column) {
                 continue;
             }
             let (mut sample, mut widest) = (ColumnSample::default(), 0);
@@ -188,7 +244,8 @@ impl Sample<'_> {
             columns.push(summarize(column, sample, self.rows, self.sampler.target.min(fitting)));
             self.sampler.interrupt.give_way().await?;
         }
-        Record::analyzed(self.table, self.rows, self.bytes, &columns)
+        let groups = self.groups().await?;
+        Record::analyzed(self.table, self.rows, self.bytes, &columns, &groups)
     }
 }
 

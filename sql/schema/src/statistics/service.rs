@@ -92,7 +92,11 @@ impl Statistics {
         let at = txn.read_ts();
         drop(txn);
         let cached = self.cache.lock().record(table.id);
-        let change = move |record: &mut Record| *record = analyzed.succeeding(&record.summary, at);
+        let is_partial = !sampler.columns.is_empty();
+        let change = move |record: &mut Record| {
+            let whole = if is_partial { analyzed.completed_by(record) } else { analyzed.clone() };
+            *record = whole.succeeding(&record.summary, at);
+        };
         if let Some((record, ())) = storage::update(&self.db, table, cached, change).await? {
             let mut cache = self.cache.lock();
             cache.install(table, record);

@@ -76,7 +76,8 @@ impl TxnStatistics {
             let stamp = self.stamp(table.id, entry.summary());
             let decode = |rows: u64| match (self.own_record(table.id), rows as f64) {
                 (Some(own), rows) => {
-                    Arc::new(TableStatistics { rows, columns: own.columns(table) })
+                    let (columns, groups) = (own.columns(table), own.groups(table));
+                    Arc::new(TableStatistics { rows, columns, groups })
                 }
                 (None, rows) => entry.decode(table, rows),
             };
@@ -100,7 +101,13 @@ impl TxnStatistics {
         table: &TableDescriptor,
         sampler: Sampler<'_>,
     ) -> SqlResult<()> {
-        let record = sampler.analyze(txn, table).await?;
+        let mut record = sampler.analyze(txn, table).await?;
+        if !sampler.columns.is_empty() {
+            let stored = storage::summary(txn, table.place()).await?;
+            let cached = self.node.cache.lock().record(table.id);
+            let old = storage::complete(txn, table.place(), stored, cached).await.or_sql()?;
+            record = record.completed_by(self.own_record(table.id).unwrap_or(&old));
+        }
         self.replace(txn, table.place(), record).await
     }
 

@@ -29,7 +29,7 @@ impl Run for Analyze {
 
 async fn analyze(
     session: &mut Session,
-    tables: &[Name],
+    tables: &[(Name, Vec<String>)],
     sink: &mut dyn ResultSink,
 ) -> SqlResult<()> {
     session.find_schema_of_user().await?;
@@ -60,8 +60,11 @@ async fn as_current_role(session: &mut Session) -> SqlResult<StatementContext<'_
     Ok(cx)
 }
 
-async fn check_tables(cx: &mut StatementContext<'_>, tables: &[Name]) -> SqlResult<()> {
-    for name in tables {
+async fn check_tables(
+    cx: &mut StatementContext<'_>,
+    tables: &[(Name, Vec<String>)],
+) -> SqlResult<()> {
+    for (name, _) in tables {
         cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
     }
     Ok(())

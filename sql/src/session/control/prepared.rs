@@ -3,31 +3,24 @@
 use sql_ddl::SchemaChanger;
 use sql_exec::sink::ResultSink;
 use sql_parse::{Close, Deallocate, Discard, Prepare};
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::SqlResult;
 
 use super::{Run, Tag};
 use crate::session::Session;
+use crate::session::portal::statements::declared_types;
 use crate::session::reply::{tell, unknown_cursor, unknown_statement};
 
 impl Run for Prepare {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
-        let Prepare { name, types, statement, text } = self;
-        if session.statements.contains_key(name) {
-            let text = format!("prepared statement \"{name}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_PREPARED_STATEMENT, text));
-        }
-        let mut known = Vec::with_capacity(types.len());
-        for (ty, named) in types {
-            known.push(match named {
-                Some(named) => {
-                    SchemaChanger::new(&mut session.statement_context()?).type_named(named).await?
-                }
-                None => *ty,
-            });
-        }
+        let Prepare { name, statement, text, .. } = self;
+        session.statements.check_free(name)?;
+        let known = match self.types.is_empty() {
+            true => Vec::new(),
+            false => declared_types(&mut session.statement_context()?, self).await?,
+        };
         let mut prepared = session.prepare(Some((**statement).clone()), known).await?;
         prepared.written = Some(text.clone());
-        session.keep_statement(name, prepared)?;
+        session.statements.keep(name, prepared)?;
         Ok("PREPARE".into())
     }
 }

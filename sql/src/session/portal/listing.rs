@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use sql_catalog::system::{CURSORS, PREPARED};
 use sql_plan::Plan;
+use sql_statement::context::prepared::SessionStatements;
 use sql_statement::context::transaction::State;
-use sql_system::tables::{CursorInfo, PreparedInfo, SessionObjects};
+use sql_system::tables::{CursorInfo, SessionObjects};
 
 use crate::session::Session;
 use crate::session::row_buffer::Scroll;
@@ -17,13 +18,6 @@ pub(crate) fn capture(session: &mut Session, plan: &Plan) {
     if !reads {
         return;
     }
-    let statements = session.statements.iter().map(|(name, prepared)| PreparedInfo {
-        name: name.clone(),
-        text: prepared.written.as_deref().unwrap_or(prepared.text()).to_owned(),
-        since: prepared.since,
-        types: prepared.types.clone(),
-        from_sql: prepared.written.is_some(),
-    });
     let cursors = session.portals.iter().map(|(name, portal)| CursorInfo {
         name: name.clone(),
         text: portal.prepared.written.as_deref().unwrap_or(portal.prepared.text()).to_owned(),
@@ -33,8 +27,7 @@ pub(crate) fn capture(session: &mut Session, plan: &Plan) {
         scrolls: portal.scroll != Scroll::Never,
     });
     open.shown = Some(Arc::new(SessionObjects {
-        // The unnamed statement is private to the protocol.
-        statements: statements.filter(|shown| !shown.name.is_empty()).collect(),
+        statements: session.statements.list(),
         cursors: cursors.collect(),
     }));
 }

@@ -59,28 +59,16 @@ pub(in crate::session) async fn refreshed(
     name: &str,
     prepared: Arc<Prepared>,
 ) -> SqlResult<Arc<Prepared>> {
-    let is_user_defined = |ty: &SqlType| ty.oid() >= FIRST_USER_ID;
     let Some(parsed) = &prepared.parsed else { return Ok(prepared) };
-    // An enum value carries its label, so a result column needs no lookup for it.
-    let results = prepared.shown().iter().map(|shown| shown.ty);
-    let results = results.filter(|ty| matches!(ty.element().unwrap_or(*ty), SqlType::Composite(_)));
-    let used = prepared.types.iter().copied().chain(results);
-    let used: Vec<_> = used.filter(is_user_defined).collect();
     let mut changed = Vec::new();
-    for ty in used {
+    for ty in prepared.user_types() {
         let current = Box::pin(look_up(session, parsed, ty.oid())).await?;
         changed.extend(current.filter(|current| current.is_other_version_of(ty)));
     }
     if changed.is_empty() {
         return Ok(prepared);
     }
-    let (mut types, mut columns) = (prepared.types.clone(), prepared.columns.clone());
-    for ty in types.iter_mut().chain(columns.iter_mut().flatten().map(|shown| &mut shown.ty)) {
-        *ty = changed.iter().copied().find(|current| current == ty).unwrap_or(*ty);
-    }
-    let mut current = Prepared::new(prepared.parsed.clone(), types, columns);
-    (current.written, current.since) = (prepared.written.clone(), prepared.since);
-    session.keep_statement(name, current)
+    session.statements.keep(name, prepared.with_types(&changed))
 }
 
 /// Finds a user-defined type in the catalog that the statement will see.
@@ -91,7 +79,10 @@ async fn look_up(session: &mut Session, parsed: &Parsed, oid: u32) -> SqlResult<
     session.read_catalog_ahead(&oid, |cx, oid| Box::pin(type_with_oid(cx, *oid))).await
 }
 
-async fn type_with_oid(cx: &mut StatementContext<'_>, oid: u32) -> SqlResult<Option<SqlType>> {
+pub(super) async fn type_with_oid(
+    cx: &mut StatementContext<'_>,
+    oid: u32,
+) -> SqlResult<Option<SqlType>> {
     let open = &mut *cx.open;
     if let Some((table, is_array)) = system::table_of_row_type(oid) {
         let table = open.catalog.table_by_id(&mut open.txn, TableId(table)).await?;

@@ -20,6 +20,7 @@ mod names;
 pub mod nested;
 mod plan_cache;
 mod plan_writes;
+pub mod prepared;
 mod redact;
 mod requirements;
 pub mod restricted;
@@ -213,6 +214,8 @@ pub struct SessionContext<'a> {
     pub temporary: Option<&'a TemporarySchema>,
     /// Runs the schema changes of functions.
     pub ddl: &'a dyn schema_change::DdlRunner,
+    /// The session's prepared statements.
+    pub statements: &'a dyn prepared::SessionStatements,
 }
 
 /// A statement's execution context.
@@ -575,6 +578,7 @@ impl<'a> StatementContext<'a> {
             engine,
             &open.catalog,
             self.session.sequences,
+            &open.call_state,
             open.read_only,
             present.lock_timeout,
             bound.map(|bound| (bound, inserted(plan))),
@@ -803,7 +807,7 @@ impl<'a> StatementContext<'a> {
         rows.0.pop().ok_or_else(|| SqlError::internal("expressions without values"))
     }
 
-    /// The values of EXECUTE's arguments.
+    /// The values of expressions that read no row, converted to `types`.
     #[txn::boxed]
     pub async fn values_of(
         &mut self,

@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use sql_catalog::function::SettingChange;
+use sql_exec::sink::ResultSink;
 use sql_exec::{Execution, OrSql, Row};
-use sql_parse::{Control, Ddl, Parsed, Query, Reset, SetValue, Show, Statement};
+use sql_parse::{Control, Ddl, Expression, Parsed, Query, Reset, SetValue, Show, Statement};
 use sql_plan::{Node, Plan, node};
 use sql_planner::bind;
 use sql_system::settings::Settings;
@@ -18,8 +19,10 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
 
+use super::prepared::{self, CallArguments};
 use super::{StatementContext, explain, restricted, schema_change, set_config};
 use crate::engine::Shape;
+use crate::sinks::give;
 
 /// Rows that are fetched at a time.
 const BATCH_ROWS: usize = 1_000;
@@ -110,6 +113,9 @@ pub(crate) async fn run(
         Statement::Explain { .. } => {
             return Box::pin(run_explain(cx, statement, (types, params))).await;
         }
+        Statement::Execute { name, arguments } => {
+            return Box::pin(run_execute(cx, name, arguments, wanted)).await;
+        }
         _ if schema_change::applies_to(statement) => {
             return Box::pin(run_change(cx, statement, (types, params))).await;
         }
@@ -119,6 +125,63 @@ pub(crate) async fn run(
     let mut planner = set_config::using(cx, settings.as_deref());
     let plan = planner.plan_shaped(query, &statement.text, types, shape).await?.0;
     run_plan(cx, settings.as_deref(), query, plan, params, wanted).await
+}
+
+/// Runs EXECUTE. Neither its arguments nor the prepared statement see the function's variables.
+async fn run_execute(
+    cx: &mut StatementContext<'_>,
+    name: &str,
+    arguments: &[Expression],
+    wanted: Wanted,
+) -> SqlResult<Outcome> {
+    check_volatile(cx, "EXECUTE")?;
+    let settings = set_config::current(cx).await?;
+    let cx = &mut set_config::using(cx, settings.as_deref());
+    cx.arguments = None;
+    let (prepared, arguments) = prepared::call(cx, name, arguments).await?;
+    let Some(parsed @ Parsed { statement: Statement::Query(query), .. }) = prepared.parsed() else {
+        return Err(SqlError::unsupported("EXECUTE of this statement"));
+    };
+    check_allowed(cx, parsed)?;
+    let plan = prepared.plan(cx, query).await?;
+    run_with(cx, query, plan, arguments, wanted).await
+}
+
+/// Runs a prepared query, from which the writes of its arguments are hidden.
+async fn run_with(
+    cx: &mut StatementContext<'_>,
+    query: &Query,
+    plan: Arc<Plan>,
+    arguments: CallArguments,
+    wanted: Wanted,
+) -> SqlResult<Outcome> {
+    let Some((savepoint, pin)) = arguments.before else {
+        return run_plan(cx, None, query, plan, &arguments.values, wanted).await;
+    };
+    let cx = &mut cx.as_role(None);
+    cx.calls.pin = Some(pin);
+    let outcome = run_plan(cx, None, query, plan, &arguments.values, wanted).await;
+    cx.open.txn.unpin();
+    // A failure may already have dropped the savepoint.
+    drop(cx.open.txn.release(savepoint));
+    outcome
+}
+
+/// Runs the query of a client's EXECUTE whose arguments may have written rows. Returns the number
+/// of rows written or sent.
+#[txn::boxed]
+pub async fn run_prepared(
+    cx: &mut StatementContext<'_>,
+    query: &Query,
+    plan: Arc<Plan>,
+    arguments: CallArguments,
+    sink: &mut dyn ResultSink,
+) -> SqlResult<u64> {
+    let outcome = run_with(cx, query, plan.clone(), arguments, Wanted::All).await?;
+    for row in &outcome.rows {
+        give(sink, &plan.columns, row)?;
+    }
+    Ok(outcome.count)
 }
 
 /// Runs a planned query. `settings` is the result of [`set_config::current`].
@@ -153,6 +216,7 @@ pub(crate) async fn run_plan(
     let needs_snapshot = cx.open.is_read_committed()
         && !cx.calls.is_read_only
         && !cx.calls.keeps_snapshot
+        && cx.calls.pin.is_none()
         && !plan.tables.is_empty();
     let outer_reads = match needs_snapshot {
         true => Some(cx.open.txn.begin_nested_statement().await.or_sql()?),
@@ -177,7 +241,12 @@ async fn collect(
     params: &[Datum],
     wanted: Wanted,
 ) -> SqlResult<Outcome> {
+    prepared::show(cx, &plan);
     let mut execution = Execution::new(&plan, &cx.memory());
+    // Only EXECUTE hides writes from a statement that may write itself.
+    if cx.calls.pin.is_some() && !cx.calls.is_read_only {
+        execution.expect_hidden_writes(&plan, &mut cx.open.txn)?;
+    }
     let (mut held, mut rows) = (cx.memory().reserve(), Vec::new());
     let mut most = usize::MAX;
     if let Wanted::First(count) = wanted {
@@ -237,6 +306,18 @@ async fn run_change(
             cx.calls = cx.calls.deeper(false)?;
             run_block(&mut cx, &block.0).await.map(|()| 0)?
         }
+        Statement::Ddl(Ddl::CreateTableAs(create))
+            if matches!(create.query.statement, Statement::Execute { .. }) =>
+        {
+            let settings = set_config::current(cx).await?;
+            let cx = &mut set_config::using(cx, settings.as_deref());
+            cx.arguments = None;
+            let mut statement = statement.clone();
+            if let Some(change) = prepared::with_called(cx, create).await? {
+                statement.statement = Statement::Ddl(change);
+            }
+            Box::pin(schema_change::run(cx, &statement, (&[], &[]))).await?
+        }
         _ => schema_change::run(cx, statement, parameters).await?,
     };
     Ok(Outcome {
@@ -261,17 +342,31 @@ async fn run_explain(
     let Statement::Explain { options, statement } = &parsed.statement else {
         return Err(refusal(parsed));
     };
-    let Statement::Query(query) = &**statement else {
-        return Err(SqlError::unsupported("EXPLAIN EXECUTE in a function"));
-    };
     if options.analyze {
         check_volatile(cx, "EXPLAIN")?;
     }
     let settings = set_config::current(cx).await?;
     let cx = &mut set_config::using(cx, settings.as_deref());
+    let mut called = None;
+    if let Statement::Execute { name, arguments } = &**statement {
+        check_volatile(cx, "EXECUTE")?;
+        cx.arguments = None;
+        let (prepared, arguments) = Box::pin(prepared::call(cx, name, arguments)).await?;
+        called = Some((prepared, arguments.into_values(cx)?));
+    }
+    let (explained, types, params) = match &called {
+        Some((prepared, values)) => {
+            let inner = prepared.parsed().map(|inner| (&inner.statement, &inner.text));
+            (inner, prepared.types(), values.as_slice())
+        }
+        None => (Some((&**statement, &parsed.text)), types, params),
+    };
+    let Some((Statement::Query(query), text)) = explained else {
+        return Err(SqlError::unsupported("EXPLAIN of anything but a query"));
+    };
     let clock = &cx.session.engine.env.clock;
     let started = clock.monotonic();
-    let plan = cx.plan(query, &parsed.text, types).await?;
+    let plan = cx.plan(query, text, types).await?;
     let planning_time = clock.monotonic().saturating_sub(started);
     let values = explain::explain(cx, &plan, params, options, planning_time).await?;
     let rows: Vec<Row> = values.into_iter().map(|value| vec![value]).collect();
@@ -313,6 +408,16 @@ async fn run_utility(cx: &mut StatementContext<'_>, statement: &Parsed) -> SqlRe
             })?;
             columns.push((Settings::name_of(name), SqlType::Text));
             rows.push(vec![Datum::text(value)]);
+        }
+        Control::Prepare(prepare) => {
+            check_volatile(cx, "PREPARE")?;
+            let (statements, settings) = (cx.session.statements, set_config::current(cx).await?);
+            let settings = settings.as_deref().unwrap_or(cx.session.settings);
+            statements.prepare(&mut cx.with_settings(settings), prepare).await?;
+        }
+        Control::Deallocate(deallocate) => {
+            check_volatile(cx, "DEALLOCATE")?;
+            cx.session.statements.deallocate(deallocate.0.as_deref())?;
         }
         Control::Notify(notify) => {
             check_volatile(cx, "NOTIFY")?;

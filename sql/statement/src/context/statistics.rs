@@ -29,14 +29,18 @@ const SUMMARY_COLUMNS: [&str; 6] = [
 /// Analyzes the named tables with their partitions and children, or else all tables that the role
 /// may analyze. Returns warnings about the tables that it skipped.
 #[txn::boxed]
-pub async fn analyze(cx: &mut StatementContext<'_>, names: &[Name]) -> SqlResult<Vec<SqlError>> {
+pub async fn analyze(
+    cx: &mut StatementContext<'_>,
+    names: &[(Name, Vec<String>)],
+) -> SqlResult<Vec<SqlError>> {
     super::loads::apply_all(cx).await?;
     let mut warnings = Vec::new();
     let target = cx.session.settings.get("default_statistics_target");
     let target = target.and_then(|target| target.parse().ok()).unwrap_or(DEFAULT_TARGET);
     let engine = cx.session.engine;
-    let sampler = Sampler { target, memory: &engine.memory, interrupt: cx.session.interrupt };
-    for table in tables_to_analyze(cx, names, &mut warnings).await? {
+    let (memory, interrupt) = (&engine.memory, cx.session.interrupt);
+    for (table, columns) in tables_to_analyze(cx, names, &mut warnings).await? {
+        let sampler = Sampler { target, columns: &columns, memory, interrupt };
         let OpenTxn { txn, catalog, .. } = &mut *cx.open;
         if txn.has_only_read() {
             match Box::pin(engine.leases.statistics().analyze(table.place(), sampler)).await {
@@ -55,9 +59,9 @@ pub async fn analyze(cx: &mut StatementContext<'_>, names: &[Name]) -> SqlResult
 
 async fn tables_to_analyze(
     cx: &mut StatementContext<'_>,
-    names: &[Name],
+    names: &[(Name, Vec<String>)],
     warnings: &mut Vec<SqlError>,
-) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+) -> SqlResult<Vec<(Arc<TableDescriptor>, Vec<String>)>> {
     let role = cx.current_role().await?.bound;
     let roles = if role.is_some() { cx.roles().await? } else { None };
     let database = roles.as_ref().and_then(|roles| roles.roles()).map(|roles| &roles.database);
@@ -72,30 +76,48 @@ async fn tables_to_analyze(
             let is_visible = !table.is_temporary() || own_schema == Some(table.schema.as_str());
             has_rows(table) && is_visible && may_analyze(table)
         });
-        return Ok(tables.cloned().collect());
+        return Ok(tables.map(|table| (table.clone(), Vec::new())).collect());
     }
     let mut unvisited = Vec::new();
-    for name in names {
+    for (name, columns) in names {
         let mark = cx.open.catalog.mark_locks();
         let table = cx.find_table(name).await?.ok_or_else(|| undefined(name))?;
         if !may_analyze(&table) {
             cx.open.catalog.release_leases(&mut cx.open.txn, mark);
             warnings.push(skipped(&table, "only table or database owner can analyze it"));
         } else if table.is_stored() {
-            unvisited.push(table);
+            check_columns(&table, columns)?;
+            unvisited.push((table, columns));
         } else if !table.is_virtual() {
             warnings.push(skipped(&table, "cannot analyze non-tables or special system tables"));
         }
     }
     let mut tables = BTreeMap::new();
-    while let Some(table) = unvisited.pop() {
-        if tables.insert(table.id, table.clone()).is_none() {
+    while let Some((table, columns)) = unvisited.pop() {
+        if tables.insert((table.id, columns), table.clone()).is_none() {
             for child in &table.family.children {
-                unvisited.extend(cx.open.catalog.table_by_id(&mut cx.open.txn, child.table).await?);
+                let child = cx.open.catalog.table_by_id(&mut cx.open.txn, child.table).await?;
+                unvisited.extend(child.map(|child| (child, columns)));
             }
         }
     }
-    Ok(tables.into_values().filter(|table| has_rows(table)).collect())
+    tables.retain(|_, table| has_rows(table));
+    Ok(tables.into_iter().map(|((_, columns), table)| (table, columns.clone())).collect())
+}
+
+fn check_columns(table: &TableDescriptor, names: &[String]) -> SqlResult<()> {
+    for (at, name) in names.iter().enumerate() {
+        let (state, fault) = if !table.columns.iter().any(|it| !it.hidden && it.name == *name) {
+            (SqlState::UNDEFINED_COLUMN, "does not exist")
+        } else if names[..at].contains(name) {
+            (SqlState::DUPLICATE_COLUMN, "appears more than once")
+        } else {
+            continue;
+        };
+        let text = format!("column \"{name}\" of relation \"{}\" {fault}", table.name);
+        return Err(SqlError::new(state, text));
+    }
+    Ok(())
 }
 
 fn skipped(table: &TableDescriptor, reason: &str) -> SqlError {
@@ -119,7 +141,7 @@ impl Shown {
             };
             self.summaries |=
                 (0..scan.columns.len()).any(|slot| SUMMARY_COLUMNS.contains(&column(slot)));
-            if scan.table.name == "pg_stats" {
+            if matches!(scan.table.name.as_str(), "pg_stats" | "pg_stats_ext") {
                 let name = scan.equalities().into_iter().find_map(|(slot, value)| {
                     let value = match value {
                         Expr::Const(value, _) => value,

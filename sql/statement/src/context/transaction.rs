@@ -85,6 +85,7 @@ struct Mark {
     assignments: Vec<Assignment>,
     cursors: u64,
     large_objects: u64,
+    sequences: u64,
     schema_changes: usize,
     /// Shared with the savepoint before, if nothing has been set since.
     settings: Arc<Saved>,
@@ -468,8 +469,10 @@ impl OpenTxn {
         }
         let schema_changes = self.call_state.lock().schema_changes.len();
         let large_objects = self.call_state.lock().large_objects.mark();
+        let sequences = self.call_state.lock().sequences.mark();
         self.savepoints.push(Mark {
             large_objects,
+            sequences,
             name: name.to_owned(),
             savepoint: self.txn.savepoint().or_sql()?,
             locks: self.catalog.mark_locks(),
@@ -525,6 +528,11 @@ impl OpenTxn {
         self.call_state.lock().cursors.close_since(self.savepoints[at].cursors);
         self.call_state.lock().large_objects.close_since(self.savepoints[at].large_objects);
         self.call_state.lock().schema_changes.truncate(self.savepoints[at].schema_changes);
+        let used = self.call_state.lock().sequences.roll_back(self.savepoints[at].sequences);
+        for (id, state) in used {
+            let place = self.catalog.database().place(id);
+            sql_schema::sequence::put(&mut self.txn, place, state).or_sql()?;
+        }
         self.txn.released().await;
         Ok(at)
     }

@@ -29,6 +29,7 @@ pub struct PreparedInfo {
 }
 
 /// A cursor, or another portal.
+#[derive(Clone)]
 pub struct CursorInfo {
     /// The cursor's name.
     pub name: String,

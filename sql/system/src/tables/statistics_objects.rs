@@ -1,12 +1,14 @@
-//! `pg_statistic_ext`.
+//! `pg_statistic_ext` and `pg_stats_ext`.
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::policy::restricts;
 use sql_catalog::descriptor::statistics_object::StatisticsObject;
+use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_catalog::function::EvalContext;
+use sql_catalog::statistics::ColumnGroup;
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
-use super::{Builder, letter, text};
+use super::{Builder, SystemTables, letter, text};
 
 /// Returns the numbers of the columns that a statistics object lists.
 pub(super) fn column_numbers(object: &StatisticsObject, table: &TableDescriptor) -> Vec<u16> {
@@ -37,4 +39,71 @@ pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<(
         }
     }
     Ok(())
+}
+
+/// Lists the analyzed objects. As in PostgreSQL, only the table's owner sees them.
+pub(super) fn data(
+    system: &SystemTables<'_>,
+    rows: &mut Builder<'_>,
+    ctx: &EvalContext<'_>,
+) -> SqlResult<()> {
+    for (schema, _) in ctx.catalog.schemas() {
+        for descriptor in ctx.catalog.tables(&schema)? {
+            let Some((name, object)) = descriptor.statistics_object() else { continue };
+            let Some(record) = system.analyses.get(&object.table) else { continue };
+            let Some(table) = ctx.catalog.table_by_id(object.table)? else { continue };
+            let role = system.bound.as_ref();
+            if role.is_some_and(|role| !role.owns(&table.rights.own) || restricts(&table, role)) {
+                continue;
+            }
+            let own = column_numbers(object, &table);
+            let mut groups = record.groups(&table);
+            groups.retain(|group| group.columns.iter().all(|id| own.contains(&id.0)));
+            groups.sort_by_key(|group| (group.columns.len(), group.columns.clone()));
+            ctx.interrupt.spend(groups.len() as u32)?;
+            if groups.is_empty() {
+                continue;
+            }
+            let analyzed = record.summary.analyzed_rows.unwrap_or(0) as f64;
+            let counts = groups.iter().filter_map(|group| {
+                let count = group.combinations(analyzed)?;
+                Some(format!("\"{}\": {count:.0}", numbers(group)))
+            });
+            let dependencies = groups.iter().flat_map(|group| {
+                let determined = group.determines.iter().filter(|(id, _)| own.contains(&id.0));
+                determined.map(move |(ColumnId(id), degree)| {
+                    format!("\"{} => {id}\": {degree:.6}", numbers(group))
+                })
+            });
+            let shown = |kind: char, entries: Vec<String>| {
+                if !object.kinds.contains(kind) || entries.is_empty() {
+                    return Datum::Null;
+                }
+                text(format!("{{{}}}", entries.join(", ")))
+            };
+            let texts = |all: &[String]| match all {
+                [] => Datum::Null,
+                all => Datum::Array(all.iter().map(|one| text(one.as_str())).collect()),
+            };
+            let kinds = object.kinds.chars().chain(object.expressions.first().map(|_| 'e'));
+            rows.add(&[
+                ("schemaname", text(table.schema.as_str())),
+                ("tablename", text(table.name.as_str())),
+                ("statistics_schemaname", text(schema.as_str())),
+                ("statistics_name", text(name)),
+                ("statistics_owner", rows.known.owner(&descriptor.rights.own)),
+                ("attnames", texts(&object.columns)),
+                ("exprs", texts(&object.expressions)),
+                ("kinds", Datum::Array(kinds.map(letter).collect())),
+                ("inherited", Datum::Bool(false)),
+                ("n_distinct", shown('d', counts.collect())),
+                ("dependencies", shown('f', dependencies.collect())),
+            ]);
+        }
+    }
+    Ok(())
+}
+
+fn numbers(group: &ColumnGroup) -> String {
+    group.columns.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(", ")
 }

@@ -1,0 +1,209 @@
+//! A session's prepared statements, which its functions may use and change too.
+//!
+//! Prepared statements are not transactional. The session still undoes the changes of a statement's
+//! functions before it retries that statement, or their PREPARE would find its own name taken.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures::future::BoxFuture;
+use sql_ddl::SchemaChanger;
+use sql_parse::{Parsed, Prepare, Query, Statement};
+use sql_plan::Plan;
+use sql_statement::context::StatementContext;
+use sql_statement::context::prepared::{PreparedStatement, SessionStatements};
+use sql_system::tables::PreparedInfo;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::Pool;
+use sql_values::types::SqlType;
+
+use super::{Prepared, check_same, parameters, plan_of, signature};
+use crate::session::reply::unknown_statement;
+
+/// Maximum prepared statements per session.
+const MAX_STATEMENTS: usize = 10_000;
+
+type ByName = BTreeMap<String, Arc<Prepared>>;
+
+pub(in crate::session) struct Statements {
+    memory: Pool,
+    kept: Mutex<Kept>,
+}
+
+#[derive(Default)]
+struct Kept {
+    current: ByName,
+    /// The statements before the running statement's functions first changed them.
+    before: Option<ByName>,
+}
+
+impl Statements {
+    pub(in crate::session) fn new(memory: &Pool) -> Statements {
+        Statements { memory: memory.clone(), kept: Mutex::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Kept> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(in crate::session) fn get(&self, name: &str) -> Option<Arc<Prepared>> {
+        self.lock().current.get(name).cloned()
+    }
+
+    /// Fails with 42P05 if the name is taken. The unnamed statement may be replaced.
+    pub(in crate::session) fn check_free(&self, name: &str) -> SqlResult<()> {
+        if name.is_empty() || self.get(name).is_none() {
+            return Ok(());
+        }
+        let text = format!("prepared statement \"{name}\" already exists");
+        Err(SqlError::new(SqlState::DUPLICATE_PREPARED_STATEMENT, text))
+    }
+
+    pub(in crate::session) fn keep(
+        &self,
+        name: &str,
+        mut prepared: Prepared,
+    ) -> SqlResult<Arc<Prepared>> {
+        let current = &mut self.lock().current;
+        if current.len() >= MAX_STATEMENTS && !current.contains_key(name) {
+            let text = "too many prepared statements";
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+        }
+        // A session has only one unnamed statement, and a large tree has its own reservation.
+        if !name.is_empty() {
+            let bytes = name.len() + prepared.bytes();
+            prepared.held.insert(self.memory.reserve()).grow(bytes)?;
+        }
+        let prepared = Arc::new(prepared);
+        current.insert(name.to_owned(), prepared.clone());
+        Ok(prepared)
+    }
+
+    pub(in crate::session) fn remove(&self, name: &str) -> Option<Arc<Prepared>> {
+        self.lock().current.remove(name)
+    }
+
+    pub(in crate::session) fn clear(&self) {
+        self.lock().current.clear();
+    }
+
+    fn before_change(&self) {
+        let Kept { current, before } = &mut *self.lock();
+        before.get_or_insert_with(|| current.clone());
+    }
+
+    /// Undoes the changes of functions since [`Statements::settle`].
+    pub(in crate::session) fn undo(&self) {
+        let mut kept = self.lock();
+        if let Some(before) = kept.before.take() {
+            kept.current = before;
+        }
+    }
+
+    /// Makes the changes of functions final. Returns true if there were any.
+    pub(in crate::session) fn settle(&self) -> bool {
+        self.lock().before.take().is_some()
+    }
+}
+
+/// Resolves the parameter types that PREPARE declares.
+pub(in crate::session) async fn declared_types(
+    cx: &mut StatementContext<'_>,
+    prepare: &Prepare,
+) -> SqlResult<Vec<SqlType>> {
+    let mut types = Vec::with_capacity(prepare.types.len());
+    for (ty, named) in &prepare.types {
+        types.push(match named {
+            Some(named) => SchemaChanger::new(cx).type_named(named).await?,
+            None => *ty,
+        });
+    }
+    Ok(types)
+}
+
+impl SessionStatements for Statements {
+    fn prepare<'f>(
+        &'f self,
+        cx: &'f mut StatementContext<'_>,
+        prepare: &'f Prepare,
+    ) -> BoxFuture<'f, SqlResult<()>> {
+        Box::pin(async move {
+            self.check_free(&prepare.name)?;
+            let (types, parsed) = (declared_types(cx, prepare).await?, &*prepare.statement);
+            let Statement::Query(query) = &parsed.statement else {
+                return Err(SqlError::internal("PREPARE without a query"));
+            };
+            let plan = Box::pin(cx.plan_ahead(query, &parsed.text, &types)).await?;
+            let (types, columns) = signature(query, &plan);
+            let mut prepared = Prepared::new(Some(parsed.clone()), types, columns);
+            prepared.written = Some(prepare.text.clone());
+            prepared.since = cx.session.statement_time;
+            self.before_change();
+            self.keep(&prepare.name, prepared).map(drop)
+        })
+    }
+
+    fn deallocate(&self, name: Option<&str>) -> SqlResult<()> {
+        self.before_change();
+        match name {
+            Some(name) => drop(self.remove(name).ok_or_else(|| unknown_statement(name))?),
+            // The unnamed statement is private to the protocol.
+            None => self.lock().current.retain(|name, _| name.is_empty()),
+        }
+        Ok(())
+    }
+
+    fn find<'f>(
+        &'f self,
+        cx: &'f mut StatementContext<'_>,
+        name: &'f str,
+    ) -> BoxFuture<'f, SqlResult<Arc<dyn PreparedStatement>>> {
+        Box::pin(async move {
+            let mut prepared = self.get(name).ok_or_else(|| unknown_statement(name))?;
+            let mut changed = Vec::new();
+            for ty in prepared.user_types() {
+                let current = parameters::type_with_oid(cx, ty.oid()).await?;
+                changed.extend(current.filter(|current| current.is_other_version_of(ty)));
+            }
+            if !changed.is_empty() {
+                prepared = Arc::new(prepared.with_types(&changed));
+            }
+            Ok(prepared as Arc<dyn PreparedStatement>)
+        })
+    }
+
+    fn list(&self) -> Vec<PreparedInfo> {
+        let kept = self.lock();
+        // The unnamed statement is private to the protocol.
+        let named = kept.current.iter().filter(|(name, _)| !name.is_empty());
+        let info = named.map(|(name, prepared)| PreparedInfo {
+            name: name.clone(),
+            text: prepared.written.as_deref().unwrap_or(prepared.text()).to_owned(),
+            since: prepared.since,
+            types: prepared.types.clone(),
+            from_sql: prepared.written.is_some(),
+        });
+        info.collect()
+    }
+}
+
+impl PreparedStatement for Prepared {
+    fn parsed(&self) -> Option<&Parsed> {
+        self.parsed.as_ref()
+    }
+
+    fn types(&self) -> &[SqlType] {
+        &self.types
+    }
+
+    fn plan<'f>(
+        &'f self,
+        cx: &'f mut StatementContext<'_>,
+        query: &'f Query,
+    ) -> BoxFuture<'f, SqlResult<Arc<Plan>>> {
+        Box::pin(async move {
+            let plan = plan_of(cx, self, query).await?;
+            check_same(self, query, &plan).map(|()| plan)
+        })
+    }
+}
