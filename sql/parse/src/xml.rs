@@ -36,10 +36,12 @@ fn identifier(token: &TokenWithSpan) -> Option<String> {
 /// Returns the form that begins at a position.
 fn form_at(tokens: Tokens<'_>, at: usize) -> Option<&'static str> {
     tokens.get(at + 1).filter(|next| next.token == Token::LParen)?;
-    let form = FORMS.into_iter().find(|form| is(tokens.get(at), form))?;
+    let Token::Word(word) = &tokens[at].token else { return None };
+    let form = FORMS.into_iter().find(|form| word.value.eq_ignore_ascii_case(form))?;
     let is_expression = match &tokens[..at] {
-        // Bound SQL has this qualifier.
+        // Bound SQL has this qualifier, and quotes the word.
         [.., schema, TokenWithSpan { token: Token::Period, .. }] => is(Some(schema), "pg_ext_core"),
+        _ if word.quote_style.is_some() => false,
         [.., before @ TokenWithSpan { token: Token::Word(_), .. }] => {
             BEFORE_EXPRESSION.split(' ').any(|word| is(Some(before), word))
         }
@@ -163,7 +165,7 @@ fn conversion<'a>(form: &str, list: &[Tokens<'a>]) -> SqlResult<Option<Call<'a>>
     Ok(Some((vec![Argument::Written(value), Argument::Constant(flag)], ty)))
 }
 
-/// Returns `None` if the list does not fit the form, which the parser then reports.
+/// Returns `None` if the list does not fit the form.
 fn call<'a>(form: &str, list: &[Tokens<'a>]) -> SqlResult<Option<Call<'a>>> {
     match form {
         "xmlelement" => element(list),
@@ -185,10 +187,15 @@ fn rewrite(tokens: Tokens<'_>, out: &mut Vec<TokenWithSpan>) -> SqlResult<()> {
             continue;
         };
         let found = match items(tokens, at) {
-            Some((list, close)) => call(form, &list)?.map(|call| (call, close)),
-            None => None,
+            Some((list, close)) => call(form, &list).map(|call| call.map(|call| (call, close))),
+            None => Ok(None),
         };
-        let Some(((arguments, ty), close)) = found else {
+        // A quoted word may also begin a call that is rewritten already.
+        if !is(Some(token), form) && !matches!(found, Ok(Some(_))) {
+            out.push(token.clone());
+            continue;
+        }
+        let Some(((arguments, ty), close)) = found? else {
             return Err(syntax_error(format!("syntax error in {}", form.to_ascii_uppercase())));
         };
         let made = |made: Token, span: Span| TokenWithSpan::new(made, span);

@@ -7,17 +7,13 @@ use sql_values::error::SqlResult;
 
 use super::{Run, Tag};
 use crate::session::Session;
-use crate::session::portal::statements::declared_types;
 use crate::session::reply::{tell, unknown_cursor, unknown_statement};
 
 impl Run for Prepare {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
         let Prepare { name, statement, text, .. } = self;
         session.statements.check_free(name)?;
-        let known = match self.types.is_empty() {
-            true => Vec::new(),
-            false => declared_types(&mut session.statement_context()?, self).await?,
-        };
+        let known = session.declared_types(self).await?;
         let mut prepared = session.prepare(Some((**statement).clone()), known).await?;
         prepared.written = Some(text.clone());
         session.statements.keep(name, prepared)?;

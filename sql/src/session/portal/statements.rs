@@ -18,6 +18,7 @@ use sql_values::memory::Pool;
 use sql_values::types::SqlType;
 
 use super::{Prepared, check_same, parameters, plan_of, signature};
+use crate::session::Session;
 use crate::session::reply::unknown_statement;
 
 /// Maximum prepared statements per session.
@@ -106,8 +107,20 @@ impl Statements {
     }
 }
 
-/// Resolves the parameter types that PREPARE declares.
-pub(in crate::session) async fn declared_types(
+impl Session {
+    /// Resolves the parameter types that a client's PREPARE declares.
+    pub(in crate::session) async fn declared_types(
+        &mut self,
+        prepare: &Prepare,
+    ) -> SqlResult<Vec<SqlType>> {
+        if prepare.types.is_empty() {
+            return Ok(Vec::new());
+        }
+        declared_types(&mut self.statement_context()?, prepare).await
+    }
+}
+
+async fn declared_types(
     cx: &mut StatementContext<'_>,
     prepare: &Prepare,
 ) -> SqlResult<Vec<SqlType>> {

@@ -109,7 +109,21 @@ pub async fn bind_arguments(
         return Ok(BoundArguments(Vec::new(), Vec::new()));
     }
     let bind = |environment: &Environment<'_>| bind::bind_arguments(arguments, types, environment);
-    Ok(BoundArguments(cx.bind_with(&[], bind).await?, types.to_vec()))
+    let exprs = cx.bind_with(&[], bind).await?;
+    let mut refers_to = None;
+    for expr in &exprs {
+        expr.any(&mut |part: &Expr| {
+            if let Expr::Param(at, _) = part {
+                refers_to.get_or_insert(*at);
+            }
+            false
+        });
+    }
+    if let Some(at) = refers_to {
+        let text = format!("there is no parameter ${}", at + 1);
+        return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, text));
+    }
+    Ok(BoundArguments(exprs, types.to_vec()))
 }
 
 /// Evaluates the arguments of EXECUTE.
