@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use arrow_array::{Array, ArrayRef};
 use sql_catalog::function::{Accumulator, Body, EvalContext, Function};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, Form, Numeric, SqlType};
+use sql_values::types::{Datum, Form, Numeric, SqlType, add_deviation};
 
 use crate::batch::Batch;
 use crate::batch::column::{self, Decimals};
@@ -177,35 +177,38 @@ impl GroupStates for ExactSum {
 
 /// The sum or mean of `double precision` values, added in input order.
 struct FloatSum {
-    sums: Vec<(f64, i64)>,
+    /// Each group's sum, count and sum of squared deviations.
+    sums: Vec<(f64, i64, f64)>,
     is_mean: bool,
 }
 
 impl GroupStates for FloatSum {
     fn grow(&mut self, groups: usize) {
         // As in PostgreSQL a sum begins with its first value, which may be -0, and a mean with 0.
-        self.sums.resize(groups, (if self.is_mean { 0.0 } else { -0.0 }, 0));
+        self.sums.resize(groups, (if self.is_mean { 0.0 } else { -0.0 }, 0, 0.0));
     }
 
     fn add(&mut self, args: &Batch, groups: &[u32], _: &EvalContext<'_>) -> SqlResult<()> {
         let values = args.column(0).ok_or_else(wrong_type)?;
         let floats = column::floats(values).ok_or_else(wrong_type)?;
         for (row, group) in valid_rows(values, groups) {
-            let (before, count) = self.sums[group];
+            let (before, count, mut squares) = self.sums[group];
             let sum = before + floats[row];
-            if sum.is_infinite() && before.is_finite() && floats[row].is_finite() {
+            if sum.is_infinite() && before.is_finite() && floats[row].is_finite()
+                || self.is_mean && !add_deviation(&mut squares, floats[row], sum, count + 1)
+            {
                 let text = "value out of range: overflow";
                 return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, text));
             }
-            self.sums[group] = (sum, count + 1);
+            self.sums[group] = (sum, count + 1, squares);
         }
         Ok(())
     }
 
     fn finish(&mut self, group: usize, _: &EvalContext<'_>) -> SqlResult<Datum> {
         Ok(match self.sums[group] {
-            (_, 0) => Datum::Null,
-            (sum, count) => Datum::Float8(if self.is_mean { sum / count as f64 } else { sum }),
+            (_, 0, _) => Datum::Null,
+            (sum, count, _) => Datum::Float8(if self.is_mean { sum / count as f64 } else { sum }),
         })
     }
 

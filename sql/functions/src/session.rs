@@ -30,11 +30,19 @@ fn sleep_until(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<ExecutorReque
 }
 
 fn transaction(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<ExecutorRequest> {
-    Ok(ExecutorRequest::Transaction { as_xid8: false })
+    Ok(ExecutorRequest::Transaction { as_xid8: false, if_assigned: false })
 }
 
 fn transaction_as_xid8(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<ExecutorRequest> {
-    Ok(ExecutorRequest::Transaction { as_xid8: true })
+    Ok(ExecutorRequest::Transaction { as_xid8: true, if_assigned: false })
+}
+
+fn assigned(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::Transaction { as_xid8: false, if_assigned: true })
+}
+
+fn assigned_as_xid8(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<ExecutorRequest> {
+    Ok(ExecutorRequest::Transaction { as_xid8: true, if_assigned: true })
 }
 
 /// Functions to register, listed by oid.
@@ -42,9 +50,9 @@ fn transaction_as_xid8(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<ExecutorRe
 pub(super) static FUNCTIONS: &[Function] = &[
     asks(2626, "pg_sleep", &[FLOAT8], VOID, sleep),
     asks(2943, "txid_current", &[], INT8, transaction),
-    asks(3348, "txid_current_if_assigned", &[], INT8, transaction),
+    asks(3348, "txid_current_if_assigned", &[], INT8, assigned),
     asks(3935, "pg_sleep_for", &[INTERVAL], VOID, sleep_for),
     asks(3936, "pg_sleep_until", &[TIMESTAMPTZ], VOID, sleep_until),
     asks(5059, "pg_current_xact_id", &[], XID8, transaction_as_xid8),
-    asks(5060, "pg_current_xact_id_if_assigned", &[], XID8, transaction_as_xid8),
+    asks(5060, "pg_current_xact_id_if_assigned", &[], XID8, assigned_as_xid8),
 ];

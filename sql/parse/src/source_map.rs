@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_values::stack::Tree;
+use sql_values::types::TextStyle;
 use sqlparser::ast::{self, Spanned};
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan};
 
@@ -51,6 +52,8 @@ pub struct SourceMap {
     /// A user wrote the text, so its function names resolve by the search path. In bound SQL and in
     /// internal queries, a bare name means the built-in function.
     pub is_written: bool,
+    /// The time zone and styles that the literals have, if they are no longer the session's.
+    pub literal_format: Option<(Arc<str>, TextStyle)>,
 }
 
 /// The OVERRIDING clause, for identity columns.

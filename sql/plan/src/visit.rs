@@ -195,6 +195,26 @@ impl Node {
         found
     }
 
+    /// True iff it reads a work table that a node outside of it fills.
+    pub fn reads_outer_work_table(&self) -> bool {
+        self.reads_work_table_except(&mut Vec::new())
+    }
+
+    fn reads_work_table_except(&self, own: &mut Vec<usize>) -> bool {
+        let before = own.len();
+        match self {
+            Node::WorkTableScan(scan) => return !own.contains(&scan.number),
+            Node::RecursiveUnion(union) => own.push(union.number),
+            Node::ScopedWith(with) => own.push(with.number),
+            _ => {}
+        }
+        let mut parts = self.subplans();
+        self.inputs(&mut |input, _| parts.push(input));
+        let found = grow_stack(|| parts.iter().any(|part| part.reads_work_table_except(own)));
+        own.truncate(before);
+        found
+    }
+
     /// Counts the plan and expression nodes.
     pub fn size(&self) -> usize {
         grow_stack(|| {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use txn::testing::LocalCluster;
 
-use super::{engine, ok, run, session};
+use super::{engine, ok, run, session, state};
 
 /// Two sessions shadow a permanent table, which a third still sees. Temporary tables are dropped
 /// soon after their session ends.
@@ -30,6 +30,35 @@ async fn each_session_has_its_own_temporary_tables() {
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(ok(&mut three, count).await, ["1", "SELECT 1"]);
     assert_eq!(ok(&mut two, "select a from t").await, ["2", "SELECT 1"]);
+}
+
+/// No role can use another session's temporary table, but a superuser can drop it.
+#[tokio::test(start_paused = true)]
+async fn temporary_tables_are_closed_to_other_sessions() {
+    let cluster = LocalCluster::new();
+    let node = engine(&cluster);
+    let (mut one, mut two) = (session(&node), session(&node));
+    ok(&mut one, "create role app; set role app; create temp table t as select 1 as a").await;
+    let schema = ok(&mut one, "select pg_my_temp_schema()::regnamespace").await.remove(0);
+    assert_eq!(ok(&mut one, &format!("select a from {schema}.t")).await, ["1", "SELECT 1"]);
+    for text in [
+        "select a from @.t",
+        "insert into @.t values (2)",
+        "update @.t set a = 2",
+        "delete from @.t",
+        "copy @.t to stdout",
+        "truncate @.t",
+        "alter table @.t add b int",
+        "create index on @.t (a)",
+    ] {
+        let text = text.replace('@', &schema);
+        assert_eq!(state(&mut two, &text).await, "0A000", "{text}");
+        assert_eq!(state(&mut two, &format!("set role app; {text}")).await, "42501", "{text}");
+    }
+    assert_eq!(state(&mut two, &format!("create table {schema}.u ()")).await, "42P16");
+    assert_eq!(ok(&mut one, "select a from t").await, ["1", "SELECT 1"]);
+    ok(&mut two, &format!("drop table {schema}.t")).await;
+    assert_eq!(state(&mut one, "select a from t").await, "42P01");
 }
 
 /// Rollback removes a new temporary table, and commit honours ON COMMIT DROP.

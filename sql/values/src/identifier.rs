@@ -49,9 +49,8 @@ pub fn quoted_identifier(name: &str) -> String {
 
 /// The schema names in a value of `search_path`.
 ///
-/// Beyond PostgreSQL's reading, an unquoted name also stands for itself as written, and a single
-/// quoted name with commas also stands for its parts. Programs and stored function settings written
-/// for earlier releases rely on both.
+/// Beyond PostgreSQL's reading, an unquoted name also stands for itself as written, because earlier
+/// releases stored the settings of functions and roles without quotes.
 pub fn schemas_in_path(path: &str) -> Vec<String> {
     let mut is_quoted = false;
     let parts = path.split(|sign: char| {
@@ -64,9 +63,6 @@ pub fn schemas_in_path(path: &str) -> Vec<String> {
             Some(quoted) => names.push(quoted.replace("\"\"", "\"")),
             None => names.extend([part.to_ascii_lowercase(), part.to_owned()]),
         }
-    }
-    if let [only] = names.clone().as_slice() {
-        names.extend(only.split(',').map(|part| part.trim().trim_matches('"').to_owned()));
     }
     let mut seen = std::collections::BTreeSet::new();
     names.retain(|name| !name.is_empty() && seen.insert(name.clone()));

@@ -192,6 +192,8 @@ pub struct Txn {
     /// Delay the acknowledgement until all clocks have passed the commit timestamp.
     commit_wait: bool,
     commit_deadlines: Vec<CommitDeadline>,
+    /// See [`Txn::is_marked_as_writer`].
+    is_marked_as_writer: bool,
     deadline: Option<Duration>,
     /// Holds back garbage collection until the transaction ends.
     runs: Option<RunningGuard>,
@@ -245,6 +247,7 @@ impl Txn {
             committing: false,
             commit_wait: options.commit_wait,
             commit_deadlines: Vec::new(),
+            is_marked_as_writer: false,
             deadline: options.deadline,
             runs: Some(runs),
             sender,
@@ -285,6 +288,16 @@ impl Txn {
     /// When the transaction began. Unlike its other timestamps, this never changes.
     pub fn began(&self) -> Timestamp {
         Timestamp::from_raw(self.state.meta.began)
+    }
+
+    /// Records that the caller counts this transaction as a writer. No rollback undoes that.
+    pub fn mark_as_writer(&mut self) {
+        self.is_marked_as_writer = true;
+    }
+
+    /// True after [`Txn::mark_as_writer`], or after a rollback of writes to a savepoint.
+    pub fn is_marked_as_writer(&self) -> bool {
+        self.is_marked_as_writer
     }
 
     /// Returns the read timestamp. It may advance, provided that earlier reads remain valid.
@@ -588,6 +601,7 @@ impl Txn {
         if self.mutation(Mutant::SavepointKeepsWrites) {
             return Ok(());
         }
+        self.is_marked_as_writer |= !self.has_only_read();
         if let Some(undone) = self.buffer.rollback_to(savepoint)? {
             self.state.ignore(undone);
         }

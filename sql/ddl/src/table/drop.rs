@@ -44,6 +44,10 @@ pub(crate) async fn drop_relations(
     for name in &drop.names {
         let found = changer.cx.find_table(name).await?;
         match found.filter(|found| found.object_kind() == kind) {
+            // A superuser may drop a temporary table that another session has left behind.
+            Some(found) if found.is_temporary() && changer.cx.current_role.bound.is_none() => {
+                doomed.push(ObjectAddress::Relation(found));
+            }
             Some(_) if kind == ObjectKind::Table => {
                 doomed.push(ObjectAddress::Relation(changer.cx.stored_table(name).await?));
             }

@@ -144,11 +144,18 @@ impl Run<'_> {
                 self.ctx.eval.interrupt.wait(Duration::from_micros(micros)).await?;
                 Ok(Datum::text(""))
             }
-            // Transaction start timestamps are unique per gateway.
-            ExecutorRequest::Transaction { as_xid8: true } => {
-                Ok(Datum::xid8(self.txn.began().raw()))
+            ExecutorRequest::Transaction { as_xid8, if_assigned } => {
+                let is_assigned = self.txn.is_marked_as_writer()
+                    || !self.txn.has_only_read()
+                    || self.shared.pending.has_entries();
+                if if_assigned && !is_assigned {
+                    return Ok(Datum::Null);
+                }
+                self.txn.mark_as_writer();
+                // Transaction start timestamps are unique per gateway.
+                let id = self.txn.began().raw();
+                Ok(if as_xid8 { Datum::xid8(id) } else { Datum::Int8(id as i64) })
             }
-            ExecutorRequest::Transaction { .. } => Ok(Datum::Int8(self.txn.began().raw() as i64)),
             ExecutorRequest::Size(of) => Box::pin(self.size(of)).await,
             ExecutorRequest::Written(call) => {
                 let values = self.call_function(*call).await?;

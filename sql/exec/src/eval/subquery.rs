@@ -150,7 +150,8 @@ impl Run<'_> {
 
     fn is_correlated(&mut self, plan: &Node) -> bool {
         let id = address(plan);
-        *self.shared.correlated.entry(id).or_insert_with(|| plan.is_correlated())
+        let varies = || plan.is_correlated() || plan.reads_outer_work_table();
+        *self.shared.correlated.entry(id).or_insert_with(varies)
     }
 
     async fn hash_rows(&mut self, plan: &Node, correlated: usize) -> SqlResult<SubqueryResult> {

@@ -36,6 +36,7 @@ mod project;
 mod recursive_union;
 mod sample;
 mod scan;
+mod scoped_with;
 mod setop;
 mod sort;
 mod table_function;
@@ -118,6 +119,7 @@ operators! {
     Append: append::Append;
     SetOp: setop::SetOp;
     RecursiveUnion: recursive_union::RecursiveUnion;
+    ScopedWith: scoped_with::ScopedWith;
     Insert: Write, whole;
     Update: Write, whole;
     Delete: Write, whole;

@@ -56,6 +56,7 @@ mod project;
 mod recursive_union;
 mod sample;
 mod scan;
+mod scoped_with;
 mod set_op;
 mod sort;
 mod table_function;
@@ -150,6 +151,7 @@ nodes! {
     append::Append
     set_op::SetOp
     recursive_union::RecursiveUnion
+    scoped_with::ScopedWith
     insert::Insert
     update::Update
     delete::Delete

@@ -1,13 +1,14 @@
-//! The work table of a recursive query.
+//! The work table of a recursive query or of a scoped WITH query.
 
 use sql_values::types::SqlType;
 
 use crate::display::ExprFormatter;
 
-/// The rows that the last round of a [`super::RecursiveUnion`] has added, within its step.
+/// The rows that the last round of a [`super::RecursiveUnion`] has added, within its step, or
+/// those of the query of a [`super::ScopedWith`], within its body.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WorkTableScan {
-    /// The number of the union.
+    /// The number of the node that fills the table.
     pub number: usize,
     /// The types of the slots.
     pub types: Vec<SqlType>,

@@ -13,6 +13,9 @@ use super::collate::{derivation_of, labelled, together, with_collation};
 use super::domain::{cast_row, with_domain_checks};
 use super::fold::fold_constant;
 
+/// A day and a second, in microseconds: changes both the date and the time of day.
+pub(super) const CLOCK_PROBE: i64 = 86_401_000_000;
+
 impl Binder<'_> {
     /// Returns whether a cast exists in `context`, ignoring type modifiers.
     pub(crate) fn can_coerce(&self, from: SqlType, to: SqlType, context: CastContext) -> bool {
@@ -244,6 +247,20 @@ impl Binder<'_> {
                 Ok(modified(one, read_as, ty, explicit))
             }
             _ => {
+                if let Some((zone, style)) = &self.source_map.literal_format {
+                    let at = |now| {
+                        let format = TextFormat::new(zone, now).with_style(*style);
+                        Datum::parse_text(read_as, text, &format)
+                    };
+                    let value = at(0)?;
+                    // A literal such as 'now' keeps following the clock.
+                    let is_fixed = at(CLOCK_PROBE)? == value;
+                    return if is_fixed {
+                        Ok(modified(value, read_as, ty, explicit))
+                    } else {
+                        later()
+                    };
+                }
                 // Report input invalid in this session now, while its position is known.
                 let style =
                     TextStyle { intervals: IntervalStyle::Postgres, ..self.catalog.style() };

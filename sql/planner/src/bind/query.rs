@@ -17,7 +17,7 @@ use super::scope::Scope;
 use super::select::bind_select;
 use super::setop::bind_set_expr;
 use super::update::bind_update;
-use super::with::{pop_with, push_with};
+use super::with::with_ctes;
 use super::{Binder, output};
 
 impl Binder<'_> {
@@ -29,10 +29,7 @@ impl Binder<'_> {
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
         self.queries += 1;
         let result = self.deeper(|binder| {
-            let before = push_with(binder, query.with.as_ref())?;
-            let result = binder.body(query, wanted);
-            pop_with(binder, before);
-            result
+            with_ctes(binder, query.with.as_ref(), &mut |binder| binder.body(query, wanted))
         });
         self.queries -= 1;
         result

@@ -75,7 +75,7 @@ pub(super) fn bind_triggers(
                 && (*event != Event::Update
                     || trigger.columns.is_empty()
                     || assigns_any(binder, table, writes, &trigger.columns)?);
-            if is_meant {
+            if is_meant && !(*event == Event::Update && keeps_document(table, trigger, writes)) {
                 let when = match &trigger.condition {
                     Some(text) => Some(trigger_condition(binder, table, text)?),
                     None => None,
@@ -85,6 +85,27 @@ pub(super) fn bind_triggers(
         }
     }
     Ok(fires)
+}
+
+/// The OIDs of `tsvector_update_trigger` and `tsvector_update_trigger_column`.
+pub const DOCUMENT_TRIGGERS: [u32; 2] = [3_752, 3_753];
+
+/// True for such a trigger if an UPDATE assigns none of its text columns. A trigger that is defined
+/// wrongly fires, and reports that.
+fn keeps_document(
+    table: &TableDescriptor,
+    trigger: &TriggerDescriptor,
+    writes: &WriteEvents,
+) -> bool {
+    let is_kept = |name: &String| {
+        let at = table.columns.iter().position(|column| !column.hidden && column.name == *name);
+        at.is_some_and(|at| !writes.assigned.contains(&at))
+    };
+    DOCUMENT_TRIGGERS.contains(&trigger.function.oid)
+        && trigger.is_row
+        && trigger.timing == Timing::Before
+        && trigger.arguments.len() > 2
+        && trigger.arguments[2..].iter().all(is_kept)
 }
 
 /// Returns whether an UPDATE assigns one of `columns`, or an input of a generated one.

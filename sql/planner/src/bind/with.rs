@@ -2,7 +2,8 @@
 //!
 //! A CTE that cannot reference outer rows is bound once and scanned by name. One that can,
 //! including a recursion's work table, is rebound at each reference in the scope of its definition,
-//! unless it turns out to be volatile and to reference none.
+//! unless it turns out to be volatile. All references must then see the rows of one evaluation: per
+//! statement if it references no outer row, and otherwise per run of the query that defines it.
 //! The `recursion` module handles recursive CTEs.
 
 mod recursion;
@@ -20,6 +21,7 @@ use sql_values::stack::{Tree, grow_stack};
 use sqlparser::ast::{self, CteAsMaterialized};
 
 use super::Binder;
+use super::join::move_outer;
 use recursion::bind_recursive;
 
 /// A CTE in scope.
@@ -36,7 +38,10 @@ pub(super) enum Kind {
     /// A data-modifying CTE without RETURNING.
     Silent,
     /// Rebound at each reference, with the first `levels` levels and `withs` CTEs in scope.
-    Anew { cte: Arc<Tree<ast::Cte>>, recursive: bool, levels: usize, withs: usize },
+    /// With `may_scope`, it can become [`Kind::Scoped`].
+    Anew { cte: Arc<Tree<ast::Cte>>, recursive: bool, levels: usize, withs: usize, may_scope: bool },
+    /// Volatile and correlated: the ID of its work table, its plan and its columns.
+    Scoped(usize, Arc<Node>, Vec<OutputColumn>),
     /// The recursive CTE being bound: its ID, its columns, and the number hidden from `*`.
     Recursion(usize, Vec<OutputColumn>, usize),
 }
@@ -98,6 +103,7 @@ pub(super) fn push_with(binder: &mut Binder<'_>, with: Option<&ast::With>) -> Sq
                 recursive,
                 levels: binder.levels.len(),
                 withs: binder.withs.len(),
+                may_scope: false,
             }
         };
         binder.withs.push(With { name, kind });
@@ -108,6 +114,66 @@ pub(super) fn push_with(binder: &mut Binder<'_>, with: Option<&ast::With>) -> Sq
 /// Removes CTEs from scope.
 pub(super) fn pop_with(binder: &mut Binder<'_>, before: usize) {
     binder.withs.truncate(before);
+}
+
+/// A query's plan and columns.
+type Bound = SqlResult<(Node, Vec<OutputColumn>)>;
+
+/// Binds a query's body with its CTEs in scope.
+pub(super) fn with_ctes<'a>(
+    binder: &mut Binder<'a>,
+    with: Option<&ast::With>,
+    body: &mut dyn FnMut(&mut Binder<'a>) -> Bound,
+) -> Bound {
+    let before = push_with(binder, with)?;
+    for with in &mut binder.withs[before..] {
+        if let Kind::Anew { may_scope, .. } = &mut with.kind {
+            *may_scope = true;
+        }
+    }
+    let result = body(binder);
+    let own = binder.withs.split_off(before);
+    let (mut node, columns) = result?;
+    // A CTE reads only earlier ones, which must enclose it.
+    for with in own.into_iter().rev() {
+        let Kind::Scoped(number, query, _) = with.kind else { continue };
+        let query = Arc::unwrap_or_clone(query);
+        let is_single = count_scans(&node, number) == 1;
+        // A single reader may stop early, so the CTE runs on demand there.
+        if is_single && let Some(scan) = unrepeated_scan(&mut node, number) {
+            *scan = query;
+            continue;
+        }
+        let (body, query) = (Box::new(node), Box::new(query));
+        node = Node::ScopedWith(node::ScopedWith { body, query, number });
+    }
+    Ok((node, columns))
+}
+
+fn is_scan_of(node: &Node, number: usize) -> bool {
+    matches!(node, Node::WorkTableScan(scan) if scan.number == number)
+}
+
+fn count_scans(node: &Node, number: usize) -> usize {
+    let mut parts = node.subplans();
+    node.inputs(&mut |input, _| parts.push(input));
+    let below: usize = grow_stack(|| parts.iter().map(|part| count_scans(part, number)).sum());
+    below + usize::from(is_scan_of(node, number))
+}
+
+/// Finds a scan of a work table that runs once for each run of `node`.
+fn unrepeated_scan(node: &mut Node, number: usize) -> Option<&mut Node> {
+    if is_scan_of(node, number) {
+        return Some(node);
+    }
+    if matches!(node, Node::RecursiveUnion(_)) {
+        return None;
+    }
+    let inputs = node.inputs_mut();
+    grow_stack(move || {
+        let mut once = inputs.into_iter().filter(|(_, further)| *further == 0);
+        once.find_map(|(input, _)| unrepeated_scan(input, number))
+    })
 }
 
 fn bind_cte(
@@ -160,7 +226,11 @@ pub(super) fn resolve_cte(binder: &mut Binder<'_>, name: &str) -> SqlResult<Opti
                 hidden,
             )
         }
-        Kind::Anew { cte, recursive, levels, withs } => {
+        Kind::Scoped(number, _, columns) => {
+            let types = types(&columns);
+            (Node::WorkTableScan(node::WorkTableScan { number, types }), columns, 0)
+        }
+        Kind::Anew { cte, recursive, levels, withs, may_scope } => {
             // Hide the names of the levels between definition and reference. They still count
             // as correlation levels.
             let hidden = binder.withs.split_off(withs);
@@ -177,12 +247,19 @@ pub(super) fn resolve_cte(binder: &mut Binder<'_>, name: &str) -> SqlResult<Opti
             }
             binder.withs.truncate(withs);
             binder.withs.extend(hidden);
-            let (node, columns) = result?;
-            if binder.steps == 0 && node.is_volatile() && !node.is_correlated() {
-                // All references must see the rows of one evaluation.
+            let (mut node, columns) = result?;
+            let is_volatile = node.is_volatile();
+            if is_volatile && !node.is_correlated() && !node.reads_outer_work_table() {
                 binder.ctes.push(node);
                 let index = binder.ctes.len() - 1;
                 binder.withs[at].kind = Kind::Once(index, columns, is_materialized(&cte));
+                return resolve_cte(binder, name);
+            }
+            if is_volatile && may_scope {
+                // The plan moves from the reference to the definition.
+                move_outer(&mut node, -(binder.levels.len().saturating_sub(levels) as isize));
+                binder.recursions += 1;
+                binder.withs[at].kind = Kind::Scoped(binder.recursions, Arc::new(node), columns);
                 return resolve_cte(binder, name);
             }
             (node, columns, 0)

@@ -195,6 +195,10 @@ fn combine(
             Cost::new(all.rows / parts, all.startup, all.run / parts)
         }
         Node::SetOp(_) => input.hash_join(others.next().unwrap_or_default().cost, true, input.rows),
+        Node::ScopedWith(_) => {
+            let query = others.next().unwrap_or_default().cost;
+            Cost::new(input.rows, input.startup + query.total(), input.run)
+        }
         Node::RecursiveUnion(_) => {
             let step = others.next().unwrap_or_default().cost;
             columns.clear();

@@ -79,6 +79,7 @@ fn within(node: &mut Node) -> Source {
         }
         let own_round = match node {
             Node::RecursiveUnion(union) => Some(union.number),
+            Node::ScopedWith(with) => Some(with.number),
             _ => None,
         };
         let mut inputs = Vec::new();

@@ -50,6 +50,7 @@ fn title(node: &Node) -> Option<String> {
         Node::CteScan(_) => ("CTE Scan", None),
         Node::WorkTableScan(_) => ("WorkTable Scan", None),
         Node::RecursiveUnion(_) => ("Recursive Union", None),
+        Node::ScopedWith(_) => ("Result", None),
         Node::Filter(_) => ("Filter", None),
         Node::Materialize(_) => ("Materialize", None),
         Node::Aggregate(_) => ("Aggregate", None),

@@ -12,7 +12,7 @@ use sql_catalog::system;
 use sql_exec::{Authorized, PrivilegeCheck};
 use sql_plan::{Plan, RequiredPrivilege};
 use sql_schema::store::concurrent_change;
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::authority::denied_for;
 use super::{FIRST_USER_ID, StatementContext, history, row_security, unattended};
@@ -51,6 +51,14 @@ impl PrivilegeCheck for PlanCheck<'_, '_> {
             return Ok(());
         }
         let cx = &mut *self.cx;
+        if !need.rights.is_empty()
+            && let Some(table) = cx.open.catalog.known_by_id(need.table)
+            && table.is_temporary()
+            && table.view().is_none()
+            && !cx.exemption.covers(need)
+        {
+            cx.check_own_if_temporary(table, self.bound.is_none())?;
+        }
         let authority = match (need.view, need.aggregate) {
             (None, None) => self.bound.clone(),
             (None, Some((group, oid))) => {
@@ -115,6 +123,25 @@ fn is_met(need: &RequiredPrivilege, table: &TableDescriptor, role: &Authority) -
 }
 
 impl StatementContext<'_> {
+    /// Refuses a temporary table of another session. As in PostgreSQL, only a superuser gets past
+    /// the privileges of its schema.
+    pub(super) fn check_own_if_temporary(
+        &self,
+        table: &TableDescriptor,
+        is_superuser: bool,
+    ) -> SqlResult<()> {
+        let own = self.session.temporary.or_else(|| self.session.ddl.new_temporary().get());
+        if !table.is_temporary() || own.is_some_and(|own| **own.name() == *table.schema) {
+            return Ok(());
+        }
+        if !is_superuser {
+            let text = format!("permission denied for schema {}", table.schema);
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
+        }
+        let text = "cannot access temporary tables of other sessions";
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text))
+    }
+
     /// Checks a plan's required privileges without running it, failing with 42501.
     #[txn::boxed]
     pub async fn check_needs(&mut self, plan: &Plan) -> SqlResult<()> {

@@ -7,11 +7,9 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
-const BY_NAME: u32 = 3_752;
-const BY_COLUMN: u32 = 3_753;
-
 /// The OIDs of the two functions.
-pub(super) const FUNCTIONS: [u32; 2] = [BY_NAME, BY_COLUMN];
+pub(super) const FUNCTIONS: [u32; 2] = sql_planner::bind::DOCUMENT_TRIGGERS;
+const BY_NAME: u32 = FUNCTIONS[0];
 
 /// Returns the position of a column, which must have a type of the described kind.
 fn column(
@@ -29,7 +27,8 @@ fn column(
     Err(SqlError::new(state, format!("column \"{name}\" {problem}")))
 }
 
-/// Returns the new row with its document.
+/// Returns the new row with its document. The binder omits the trigger from an UPDATE that assigns
+/// none of its text columns.
 pub(super) fn run(firing: &TriggerCall<'_>, interrupt: &Interrupt) -> SqlResult<Datum> {
     let misused =
         |what| SqlError::new(SqlState("39P01"), format!("tsvector_update_trigger: {what}"));
@@ -54,17 +53,11 @@ pub(super) fn run(firing: &TriggerCall<'_>, interrupt: &Interrupt) -> SqlResult<
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text));
     }
     let mut row = new.to_vec();
-    // An UPDATE that changes the document but none of the texts keeps its own value.
-    let is_assigned = firing.old.is_some_and(|old| {
-        old[target] != new[target] && sources.iter().all(|at| old[*at] == new[*at])
+    let texts = sources.iter().filter_map(|at| match &new[*at] {
+        Datum::Text(text) => Some(&**text),
+        _ => None,
     });
-    if !is_assigned {
-        let texts = sources.iter().filter_map(|at| match &new[*at] {
-            Datum::Text(text) => Some(&**text),
-            _ => None,
-        });
-        row[target] = sql_functions::document_of(&chosen, &texts.collect::<Vec<_>>(), interrupt)?;
-    }
+    row[target] = sql_functions::document_of(&chosen, &texts.collect::<Vec<_>>(), interrupt)?;
     let visible = firing.table.columns.iter().zip(row).filter(|(column, _)| !column.hidden);
     Ok(Datum::record(visible.map(|(_, value)| value).collect()))
 }

@@ -13,6 +13,7 @@
 mod assignment;
 mod conditions;
 mod cursors;
+mod extra_checks;
 mod loops;
 pub mod procedure;
 mod raise;
@@ -46,7 +47,7 @@ use crate::parse_cache::ENTRY_BYTES_MAX;
 use procedure::{Checkpoint, Position};
 use values::Variable;
 
-pub use validation::validate;
+pub use validation::{validate, validate_function};
 
 /// How a list of statements has ended.
 enum Flow {

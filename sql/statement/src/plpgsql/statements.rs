@@ -10,6 +10,7 @@ use sql_planner::bind::Arguments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
+use super::extra_checks::ExtraCheck;
 use super::{Interpreter, pace, procedure};
 use crate::call_state::Location;
 use crate::context::nested::{self, Outcome, Wanted};
@@ -87,12 +88,20 @@ impl Interpreter<'_, '_> {
             _ => None,
         };
         let is_select = kind == Some(QueryKind::Select);
+        let takes_first = is_select && into.is_some_and(|into| !into.is_strict);
+        let check = takes_first.then(|| ExtraCheck::find(self.cx, "too_many_rows")).flatten();
         let wanted = match into {
-            Some(into) if is_select && !into.is_strict => Wanted::First(1),
+            Some(_) if takes_first && check.is_none() => Wanted::First(1),
             None if kind != Some(QueryKind::Call) => Wanted::Count,
             _ => Wanted::First(2),
         };
-        let outcome = self.query(text, Shape::Plain, wanted).await?;
+        let mut outcome = self.query(text, Shape::Plain, wanted).await?;
+        if let Some(check) = check
+            && outcome.rows.len() > 1
+        {
+            check.report(self.cx, more_than_one_row())?;
+            outcome.rows.truncate(1);
+        }
         if kind == Some(QueryKind::Call) && into.is_none() {
             let (Some(plan), Some(row)) = (&outcome.plan, outcome.rows.first()) else {
                 return Ok(());
@@ -201,6 +210,9 @@ impl Interpreter<'_, '_> {
             params.push(table.value.clone());
         }
         self.cx.session.interrupt.spend_bytes(text.len().saturating_mul(PARSE_WORK))?;
+        if text.contains("\\'") && self.setting("backslash_quote").as_deref() == Some("off") {
+            sql_parse::forbid_backslash_quote(&text)?;
+        }
         let statements = Script::read(&text, &self.cx.memory())?;
         let frame = self.cx.open.call_state.push(Location::Statement(text.clone()));
         let mut cx = self.cx.as_role(None);

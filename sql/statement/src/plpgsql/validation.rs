@@ -12,17 +12,36 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 
+use super::extra_checks::ExtraCheck;
 use super::values::{constant_refused, unknown_variable};
 use super::{FOUND, cursors, raise};
+use crate::context::StatementContext;
 
 /// Parses and checks the body of a function, or of a DO block if `routine` is none.
 pub fn validate(text: &str, routine: Option<&RoutineDescriptor>) -> SqlResult<Block> {
+    checked(text, routine).map(|(block, _)| block)
+}
+
+/// Checks the body of a new function, also with the check `shadowed_variables` if that is on.
+pub fn validate_function(cx: &StatementContext<'_>, routine: &RoutineDescriptor) -> SqlResult<()> {
+    let (_, shadowing) = checked(&routine.text, Some(routine))?;
+    let Some(check) = ExtraCheck::find(cx, "shadowed_variables") else { return Ok(()) };
+    shadowing.iter().try_for_each(|name| {
+        let text = format!("variable \"{name}\" shadows a previously defined variable");
+        check.report(cx, SqlError::new(SqlState::DUPLICATE_ALIAS, text))
+    })
+}
+
+/// Returns the valid body, and the variables that hide another one.
+fn checked(text: &str, routine: Option<&RoutineDescriptor>) -> SqlResult<(Block, Vec<String>)> {
     let block = Block::read_strictly(text)?;
     let parameters = routine.iter().flat_map(|routine| &routine.parameters);
     let names = parameters.map(|parameter| parameter.name.as_str()).chain([FOUND]);
     let variables = names.map(|name| (name.to_owned(), None)).collect();
-    Validator { routine, variables, labels: Vec::new() }.block(&block)?;
-    Ok(block)
+    let mut validator = Validator { routine, variables, labels: Vec::new(), shadowing: Vec::new() };
+    validator.block(&block)?;
+    let shadowing = validator.shadowing;
+    Ok((block, shadowing))
 }
 
 fn syntax_error(text: impl Into<String>) -> SqlError {
@@ -63,6 +82,8 @@ struct Validator<'b> {
     variables: Vec<(String, Option<&'b Declared>)>,
     /// The enclosing blocks and loops: the label, and true for a loop.
     labels: Vec<(Option<&'b String>, bool)>,
+    /// The declared variables that hide another one.
+    shadowing: Vec<String>,
 }
 
 impl<'b> Validator<'b> {
@@ -76,6 +97,17 @@ impl<'b> Validator<'b> {
             let name = &declared.name;
             if self.variables[before..].iter().any(|(known, _)| known == name) {
                 return Err(syntax_error(format!("duplicate declaration at or near \"{name}\"")));
+            }
+            let parameters = match &declared.kind {
+                DeclaredKind::Cursor(cursor) => cursor.parameters.as_slice(),
+                _ => &[],
+            };
+            for name in [name].into_iter().chain(parameters.iter().map(|(name, _)| name)) {
+                if self.variables.iter().any(|(known, _)| known == name)
+                    || self.returns(SqlType::Trigger) && (name == "new" || name == "old")
+                {
+                    self.shadowing.push(name.clone());
+                }
             }
             match &declared.kind {
                 DeclaredKind::Cursor(cursor) => statement(&cursor.query)?,

@@ -475,7 +475,11 @@ impl Interpreter<'_, '_> {
                     SqlType::Composite(ty) if !known.is_record => ty,
                     _ => CompositeType::of_columns(columns)?,
                 };
-                let mut values = row.unwrap_or_default();
+                if row.is_some() {
+                    let fields = ty.get().fields.len();
+                    super::extra_checks::check_assignment(self.cx, fields, columns.len())?;
+                }
+                let (mut values, definition) = (row.unwrap_or_default(), ty.get());
                 for (value, (field, (_, from))) in
                     values.iter_mut().zip(ty.fields.iter().zip(columns))
                 {
@@ -486,6 +490,9 @@ impl Interpreter<'_, '_> {
                 }
                 return self.store(place, ty.row(values), SqlType::Composite(ty)).await;
             }
+        }
+        if row.is_some() {
+            super::extra_checks::check_assignment(self.cx, targets.len(), columns.len())?;
         }
         let mut values = row.unwrap_or_default().into_iter();
         for (at, target) in targets.iter().enumerate() {

@@ -7,6 +7,22 @@ use super::text::{invalid_syntax, trim};
 use super::{Datum, SqlType, TextFormat, wire};
 use crate::error::{SqlError, SqlResult, SqlState};
 
+/// Adds a value's part to a sum of squared deviations, and returns false if that overflows.
+/// PostgreSQL's `avg` fails in that case, although it does not need the sum. `sum` and `count`
+/// include the value.
+#[inline]
+pub fn add_deviation(squares: &mut f64, value: f64, sum: f64, count: i64) -> bool {
+    // Smaller numbers are lost in the rounding of any sum that comes near the limit.
+    const LARGE: f64 = 1e100;
+    if value.abs() < LARGE && sum.abs() < LARGE || !sum.is_finite() || count < 2 {
+        return true;
+    }
+    let count = count as f64;
+    let distance = value * count - sum;
+    *squares += distance * distance / (count * (count - 1.0));
+    squares.is_finite()
+}
+
 pub(super) static FLOAT4: TypeDef = TypeDef {
     array_oid: 1021,
     name: "real",

@@ -6,6 +6,7 @@ mod privileges;
 mod routines;
 mod tables;
 mod types;
+mod usage;
 
 use std::sync::Arc;
 
@@ -21,8 +22,7 @@ use super::{Builder, all_tables, text, without_others_temporary};
 /// Columns of a row, by their names.
 type Values = Vec<(&'static str, Datum)>;
 
-/// Fills a view. Views of unsupported or untracked things (foreign tables, a check's function
-/// calls) stay empty.
+/// Fills a view. Views of unsupported things, such as foreign tables, stay empty.
 pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     let add = match rows.table.name.as_str() {
         "information_schema_catalog_name" | "character_sets" => database,
@@ -48,6 +48,12 @@ pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<(
         "collations" | "collation_character_set_applicability" => types::collations,
         "routines" => routines::routines,
         "parameters" => routines::parameters,
+        "routine_column_usage"
+        | "routine_routine_usage"
+        | "routine_sequence_usage"
+        | "routine_table_usage" => usage::of_routines,
+        "view_routine_usage" => usage::of_views,
+        "check_constraint_routine_usage" => usage::of_checks,
         "enabled_roles" => privileges::enabled_roles,
         "applicable_roles" | "administrable_role_authorizations" => privileges::memberships,
         "table_privileges" | "role_table_grants" => privileges::on_tables,

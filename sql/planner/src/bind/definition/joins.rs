@@ -1,0 +1,150 @@
+//! Keeps the meaning of a stored join while the row type of a function in it changes.
+//!
+//! A join's alias names its columns by position. To find the positions after the change, the scope
+//! of such a function gets a marker for each column that its type gains or loses. A marker is a
+//! NULL constant, which no real column is: an untyped one for a new column, and a typed one in place
+//! of a dropped column.
+
+use sql_catalog::system::type_of_rows;
+use sql_parse::FunctionAlias;
+use sql_plan::Expr;
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, SqlType};
+use sqlparser::ast;
+
+use crate::bind::Binder;
+use crate::bind::scope::{Entry, Scope};
+
+/// The joins around the FROM item that is being bound.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct EnclosingJoins {
+    /// The nesting depth of their query.
+    depth: usize,
+    pub(super) is_natural: bool,
+    pub(super) has_alias: bool,
+}
+
+impl EnclosingJoins {
+    /// Returns the joins of the query at `depth`. Those of an outer query see only its output.
+    pub(super) fn at(self, depth: usize) -> EnclosingJoins {
+        if self.depth == depth { self } else { EnclosingJoins { depth, ..Default::default() } }
+    }
+}
+
+/// Marks a new column at position `at` of a function's scope.
+pub(super) fn add_column(scope: &mut Scope, at: usize, name: &str) {
+    scope.star.insert(at.min(scope.star.len()), scope.entries.len());
+    scope.entries.push(Entry {
+        table: Some(0),
+        name: name.to_owned(),
+        expr: Expr::Const(Datum::Null, SqlType::Unknown),
+        source: None,
+        qualified: false,
+        fields: None,
+    });
+}
+
+/// Marks the column at position `at` of a function's scope as dropped.
+pub(super) fn drop_column(scope: &mut Scope, at: usize) {
+    if let Some(entry) = scope.star.get(at).and_then(|at| scope.entries.get_mut(*at)) {
+        entry.expr = Expr::Const(Datum::Null, entry.expr.ty());
+    }
+}
+
+fn is_marker(entry: &Entry) -> bool {
+    matches!(entry.expr, Expr::Const(Datum::Null, _))
+}
+
+fn is_added(entry: &Entry) -> bool {
+    is_marker(entry) && entry.expr.ty() == SqlType::Unknown
+}
+
+impl Binder<'_> {
+    /// Runs `bind` on the items of a join. `has_alias` is true for `(a JOIN b) AS j`.
+    pub(crate) fn in_join<T>(
+        &mut self,
+        join: &ast::TableWithJoins,
+        has_alias: bool,
+        bind: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let depth = self.queries;
+        let Some(recorder) = self.recorder() else { return bind(self) };
+        let before = recorder.joins;
+        recorder.joins = before.at(depth);
+        recorder.joins.is_natural |= join.joins.iter().any(is_natural);
+        recorder.joins.has_alias |= has_alias;
+        let result = bind(self);
+        if let Some(recorder) = self.recorder() {
+            recorder.joins = before;
+        }
+        result
+    }
+
+    /// Treats a table in a function's body like a function that returns its rows, where the number
+    /// or the names of its columns matter. A view needs no such alias, as it lists its columns.
+    pub(crate) fn record_table_alias(
+        &mut self,
+        scope: &mut Scope,
+        name: &ast::ObjectName,
+        alias: Option<&ast::TableAlias>,
+    ) -> SqlResult<()> {
+        let (depth, is_view) = (self.queries, self.view.is_some());
+        let Some(recorder) = self.recorder().filter(|_| !is_view) else { return Ok(()) };
+        let joins = recorder.joins.at(depth);
+        if !(joins.is_natural || joins.has_alias || alias.is_some_and(|it| !it.columns.is_empty()))
+        {
+            return Ok(());
+        }
+        let position = match alias {
+            Some(alias) => self.source_map.of_ident(&alias.name),
+            None => self.source_map.of_name(name),
+        };
+        let (Some(position), Some(item)) = (position, scope.items.first()) else { return Ok(()) };
+        let Some(table) = &item.table else { return Ok(()) };
+        let (row, name) = (type_of_rows(table)?, item.name.clone());
+        let columns = scope.entries.iter().map(|entry| entry.name.clone()).collect();
+        let alias = FunctionAlias { position, is_written: alias.is_some(), name, columns };
+        self.record_alias(alias, &[(row, 0)], scope);
+        Ok(())
+    }
+
+    /// Runs `rename`, which applies a join's alias to the present columns, and records the alias
+    /// that has the same effect after the change.
+    pub(crate) fn rename_join(
+        &mut self,
+        scope: &mut Scope,
+        alias: &ast::TableAlias,
+        rename: fn(&mut Scope, Option<&ast::TableAlias>) -> SqlResult<()>,
+    ) -> SqlResult<()> {
+        let (position, depth) = (self.source_map.of_ident(&alias.name), self.queries);
+        let Some(recorder) = self.recorder() else { return rename(scope, Some(alias)) };
+        let all = scope.star.clone();
+        scope.star.retain(|at| !is_added(&scope.entries[*at]));
+        rename(scope, Some(alias))?;
+        let last = alias.columns.len().checked_sub(1).and_then(|last| scope.star.get(last));
+        let count = all.iter().position(|at| Some(at) == last).map_or(0, |at| at + 1);
+        let named = || all[..count].iter().map(|at| &scope.entries[*at]);
+        if let (Some(position), Some(item)) = (position, scope.items.first())
+            && named().any(is_marker)
+        {
+            let kept = named().filter(|entry| is_added(entry) || !is_marker(entry));
+            let columns = kept.map(|entry| entry.name.clone()).collect();
+            let name = item.name.clone();
+            recorder.aliases.push(FunctionAlias { position, is_written: true, name, columns });
+        }
+        // An enclosing join with an alias needs the markers too.
+        if recorder.joins.at(depth).has_alias {
+            scope.star = all;
+        }
+        Ok(())
+    }
+}
+
+fn is_natural(join: &ast::Join) -> bool {
+    use ast::JoinOperator::{FullOuter, Inner, Join, Left, LeftOuter, Right, RightOuter};
+    matches!(
+        &join.join_operator,
+        Join(on) | Inner(on) | Left(on) | LeftOuter(on) | Right(on) | RightOuter(on) | FullOuter(on)
+            if matches!(on, ast::JoinConstraint::Natural)
+    )
+}

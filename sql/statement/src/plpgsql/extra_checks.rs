@@ -1,0 +1,60 @@
+//! The optional checks that `plpgsql.extra_warnings` and `plpgsql.extra_errors` list.
+
+use sql_values::error::{SqlError, SqlResult, SqlState};
+
+use crate::context::StatementContext;
+
+/// A check that is switched on.
+#[derive(Clone, Copy)]
+pub(super) struct ExtraCheck {
+    name: &'static str,
+    /// False if the check only warns.
+    is_error: bool,
+}
+
+fn setting(cx: &StatementContext<'_>, name: &str) -> Option<String> {
+    cx.open.assignments.shown(name).or_else(|| cx.session.settings.get(name))
+}
+
+impl ExtraCheck {
+    /// Returns the check of this name, if a setting lists it.
+    pub(super) fn find(cx: &StatementContext<'_>, name: &'static str) -> Option<ExtraCheck> {
+        let is_it = |word: &str| {
+            let word = word.trim().trim_matches('"');
+            word.eq_ignore_ascii_case(name) || word.eq_ignore_ascii_case("all")
+        };
+        let is_in = |list| setting(cx, list).is_some_and(|list| list.split(',').any(is_it));
+        let is_error = is_in("plpgsql.extra_errors");
+        (is_error || is_in("plpgsql.extra_warnings")).then_some(ExtraCheck { name, is_error })
+    }
+
+    /// Fails with `problem`, or sends it as a warning.
+    pub(super) fn report(self, cx: &StatementContext<'_>, mut problem: SqlError) -> SqlResult<()> {
+        if self.is_error {
+            return Err(problem);
+        }
+        if setting(cx, "client_min_messages").as_deref() == Some("error") {
+            return Ok(());
+        }
+        problem.object.get_or_insert_default().severity = Some("WARNING");
+        cx.session.advisory.raise(problem)
+    }
+}
+
+/// Reports each target that gets no value, or that values are left over.
+pub(super) fn check_assignment(
+    cx: &StatementContext<'_>,
+    targets: usize,
+    values: usize,
+) -> SqlResult<()> {
+    if targets == values {
+        return Ok(());
+    }
+    let Some(check) = ExtraCheck::find(cx, "strict_multi_assignment") else { return Ok(()) };
+    let list = if check.is_error { "extra_errors" } else { "extra_warnings" };
+    let text = "number of source and target fields in assignment does not match";
+    let problem = SqlError::new(SqlState::DATATYPE_MISMATCH, text)
+        .detail(format!("{} check of {list} is active.", check.name))
+        .hint("Make sure the query returns the exact list of columns.");
+    (0..targets.saturating_sub(values).max(1)).try_for_each(|_| check.report(cx, problem.clone()))
+}
