@@ -254,6 +254,8 @@ impl SchemaChanger<'_> {
             None => name.clone(),
         };
         let what = word(kind).to_lowercase();
+        let is_of_other_kind = wanted.parameters.is_some()
+            && matches!(self.find_routine(RoutineKind::Any, wanted).await, Ok(Some(_)));
         let text = match &wanted.parameters {
             None => format!("could not find a {what} named \"{name}\""),
             Some(parameters) => {
@@ -264,7 +266,17 @@ impl SchemaChanger<'_> {
                         Err(error) => return error,
                     }
                 }
-                format!("{what} {name}({}) does not exist", types.join(", "))
+                let types = types.join(", ");
+                if is_of_other_kind {
+                    let text = match kind {
+                        RoutineKind::Aggregate => {
+                            format!("function {name}({types}) is not an aggregate")
+                        }
+                        _ => format!("{name}({types}) is not a {what}"),
+                    };
+                    return SqlError::new(SqlState::WRONG_OBJECT_TYPE, text);
+                }
+                format!("{what} {name}({types}) does not exist")
             }
         };
         SqlError::new(SqlState::UNDEFINED_FUNCTION, text)

@@ -1,7 +1,7 @@
 //! Variance and standard deviation aggregates.
 
 use sql_values::error::SqlResult;
-use sql_values::types::{Datum, Numeric};
+use sql_values::types::{Datum, Numeric, WideNumeric};
 
 use super::aggregate::{Scale, first};
 use super::arithmetic::float_overflow;
@@ -11,8 +11,8 @@ use super::{Accumulator, EvalContext, Function};
 /// Exact variance and standard deviation for integers and numerics.
 struct NumericVariance {
     count: i64,
-    sum: Numeric,
-    squares: Numeric,
+    sum: WideNumeric,
+    squares: WideNumeric,
     scale: Scale,
     spread: Statistic,
 }
@@ -37,14 +37,15 @@ fn exact(value: &Datum) -> Option<Numeric> {
 
 impl Accumulator for NumericVariance {
     fn held(&self) -> usize {
-        2 * (self.sum.digits.len() + self.squares.digits.len())
+        self.sum.bytes() + self.squares.bytes()
     }
     fn add(&mut self, ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
         let Some(value) = exact(first(args)) else { return Ok(()) };
         self.count += 1;
-        self.squares = self.squares.add(&value.mul(&value, ctx.interrupt)?)?;
-        self.sum = self.sum.add(&value)?;
         self.scale.add(&value);
+        let value = WideNumeric::from(&value);
+        self.squares = self.squares.plus(&value.times(&value, ctx.interrupt)?);
+        self.sum = self.sum.plus(&value);
         Ok(())
     }
     fn goes_on(&self) -> bool {
@@ -56,23 +57,24 @@ impl Accumulator for NumericVariance {
             return Ok(false);
         }
         self.count -= 1;
-        self.squares = self.squares.sub(&value.mul(&value, ctx.interrupt)?)?;
-        self.sum = self.sum.sub(&value)?;
+        let value = WideNumeric::from(&value);
+        self.squares = self.squares.minus(&value.times(&value, ctx.interrupt)?);
+        self.sum = self.sum.minus(&value);
         Ok(true)
     }
     fn finish(&mut self, ctx: &EvalContext<'_>) -> SqlResult<Datum> {
         if self.count == 0 || (self.spread.sample && self.count == 1) {
             return Ok(Datum::Null);
         }
-        let count = Numeric::from(self.count);
+        let wide = |count: i64| WideNumeric::from(&Numeric::from(count));
+        let count = wide(self.count);
         let within = ctx.interrupt;
-        let above = count.mul(&self.squares, within)?.sub(&self.sum.mul(&self.sum, within)?)?;
-        if above.is_zero() || above.is_negative() {
+        let above = count.times(&self.squares, within)?.minus(&self.sum.times(&self.sum, within)?);
+        if above.is_at_most_zero() {
             return Ok(Datum::Numeric(Numeric::ZERO));
         }
-        let below =
-            Numeric::from(self.count - i64::from(self.spread.sample)).mul(&count, within)?;
-        let variance = above.div(&below, within)?;
+        let below = wide(self.count - i64::from(self.spread.sample)).times(&count, within)?;
+        let variance = above.over(&below, within)?;
         let scale = i32::from(variance.scale);
         let value = if self.spread.deviation { variance.root(scale, within)? } else { variance };
         Ok(Datum::Numeric(value))
@@ -124,6 +126,7 @@ impl Accumulator for FloatVariance {
 fn numeric_spread<const SAMPLE: bool, const DEVIATION: bool>() -> Box<dyn Accumulator> {
     let spread = Statistic { sample: SAMPLE, deviation: DEVIATION };
     let (sum, squares, scale) = (Numeric::ZERO, Numeric::ZERO, Scale::default());
+    let (sum, squares) = (WideNumeric::from(&sum), WideNumeric::from(&squares));
     Box::new(NumericVariance { count: 0, sum, squares, scale, spread })
 }
 

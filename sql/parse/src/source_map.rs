@@ -52,7 +52,7 @@ pub struct SourceMap {
     /// A user wrote the text, so its function names resolve by the search path. In bound SQL and in
     /// internal queries, a bare name means the built-in function.
     pub is_written: bool,
-    /// The time zone and styles that the literals have, if they are no longer the session's.
+    /// The time zone and styles when the statement was prepared. They decide its literals' values.
     pub literal_format: Option<(Arc<str>, TextStyle)>,
 }
 
@@ -92,6 +92,14 @@ impl SourceMap {
         }
         let marks = Arc::new(LineIndex { before, lines, bytes });
         SourceMap { marks, is_written: true, ..SourceMap::default() }
+    }
+
+    /// Returns [`SourceMap::literal_format`] if a session with these settings reads literals
+    /// differently.
+    pub fn earlier_format(&self, zone: &str, style: TextStyle) -> Option<&(Arc<str>, TextStyle)> {
+        self.literal_format.as_ref().filter(|(own_zone, own)| {
+            (&**own_zone, own.order, own.intervals) != (zone, style.order, style.intervals)
+        })
     }
 
     /// Returns a map without positions.

@@ -17,7 +17,7 @@ pub struct CreateSchema {
     pub owner: Option<RoleSpec>,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
-    /// The nested CREATE statements.
+    /// The nested CREATE and GRANT statements.
     pub elements: Vec<Ddl>,
 }
 
@@ -53,14 +53,23 @@ impl CreateSchema {
     }
 }
 
-/// Parses one schema element, up to the next top-level CREATE.
+/// True if a schema element starts here. GRANT has both keywords in other places too.
+fn starts_element(cursor: &Cursor<'_>) -> bool {
+    let before = Cursor { index: cursor.index.saturating_sub(1), ..*cursor };
+    let continues = before.is("grant")
+        || before.is("with")
+        || matches!(before.peek(), Some(Token::Comma | Token::Period));
+    (cursor.is("create") || cursor.is("grant")) && !continues
+}
+
+/// Parses one schema element, up to the next one.
 fn element(cursor: &mut Cursor<'_>) -> SqlResult<Ddl> {
     let (from, mut depth) = (cursor.index, 0usize);
-    if !cursor.is("create") {
+    let Some(verb) = ["create", "grant"].into_iter().find(|verb| cursor.is(verb)) else {
         return Err(cursor.error());
-    }
+    };
     cursor.index += 1;
-    while !(cursor.at_end() || depth == 0 && cursor.is("create")) {
+    while !(cursor.at_end() || depth == 0 && starts_element(cursor)) {
         match cursor.peek() {
             Some(Token::LParen) => depth += 1,
             Some(Token::RParen) => depth = depth.saturating_sub(1),
@@ -71,12 +80,14 @@ fn element(cursor: &mut Cursor<'_>) -> SqlResult<Ddl> {
     let tokens = &cursor.tokens[from..cursor.index];
     let end = cursor.tokens.get(cursor.index).or(cursor.end);
     let mut part = Cursor { source: cursor.source, tokens, end, index: 1 };
-    match super::parse(&mut part, "create")? {
+    match super::parse(&mut part, verb)? {
         Some(
             change @ (Ddl::CreateTable(_)
             | Ddl::CreateView(_)
             | Ddl::CreateIndex(_)
-            | Ddl::CreateSequence(_)),
+            | Ddl::CreateSequence(_)
+            | Ddl::CreateTrigger(_)
+            | Ddl::Grant(_)),
         ) => Ok(change),
         _ => {
             part.index = 1;

@@ -247,7 +247,8 @@ impl Binder<'_> {
                 Ok(modified(one, read_as, ty, explicit))
             }
             _ => {
-                if let Some((zone, style)) = &self.source_map.literal_format {
+                let (zone, style) = (self.catalog.time_zone(), self.catalog.style());
+                if let Some((zone, style)) = self.source_map.earlier_format(zone, style) {
                     let at = |now| {
                         let format = TextFormat::new(zone, now).with_style(*style);
                         Datum::parse_text(read_as, text, &format)

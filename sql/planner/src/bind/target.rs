@@ -482,7 +482,13 @@ fn resolve_base_table(
     let outside = binder.view.replace(view.clone());
     let behind = binder.table(&relation);
     binder.view = outside;
-    let behind = behind?;
+    let behind = match behind {
+        // The name is that of a function without parentheses, such as `current_date`.
+        Err(error) if error.state == SqlState::UNDEFINED_TABLE && definition.names.is_empty() => {
+            return Ok(Err(SINGLE));
+        }
+        behind => behind?,
+    };
     let named = (behind.clone(), (!definition.is_invokers()).then_some(view.id));
     let inner = match behind.object_kind() {
         ObjectKind::Table if behind.is_stored() => Target {

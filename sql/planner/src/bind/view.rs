@@ -159,6 +159,8 @@ fn as_declared(node: Node, columns: &[OutputColumn], view: &TableDescriptor) -> 
 pub struct QueryDescription {
     /// The result columns.
     pub columns: Vec<OutputColumn>,
+    /// True if it has a WITH query that writes.
+    pub modifies: bool,
     /// The referenced tables.
     pub names: Vec<ViewName>,
     /// The privileges that the query requires.
@@ -216,6 +218,7 @@ pub(crate) fn described(plan: &Plan, seen: super::Names) -> SqlResult<QueryDescr
     }
     Ok(QueryDescription {
         columns,
+        modifies: plan.ctes.iter().any(Node::is_modification),
         names,
         required_privileges: plan.required_privileges().to_vec(),
     })

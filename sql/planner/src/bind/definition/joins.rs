@@ -9,9 +9,10 @@ use sql_catalog::system::type_of_rows;
 use sql_parse::FunctionAlias;
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, SqlType, UserType};
 use sqlparser::ast;
 
+use super::ConstantMode;
 use crate::bind::Binder;
 use crate::bind::scope::{Entry, Scope};
 
@@ -80,19 +81,29 @@ impl Binder<'_> {
         result
     }
 
-    /// Treats a table in a function's body like a function that returns its rows, where the number
-    /// or the names of its columns matter. A view needs no such alias, as it lists its columns.
+    /// Makes a function's body depend on the columns that an alias names by position, since dropping
+    /// one would shift the names. A view lists its tables' columns by ID instead.
+    fn record_positions(&mut self, scope: &Scope, alias: Option<&ast::TableAlias>) {
+        let count = alias.filter(|_| self.view.is_none()).map_or(0, |alias| alias.columns.len());
+        for at in scope.star.iter().take(count) {
+            self.record_column(scope.entries[*at].source);
+        }
+    }
+
+    /// Keeps a column that a table is about to gain out of the joins in a function's body.
     pub(crate) fn record_table_alias(
         &mut self,
         scope: &mut Scope,
         name: &ast::ObjectName,
         alias: Option<&ast::TableAlias>,
     ) -> SqlResult<()> {
+        self.record_positions(scope, alias);
         let (depth, is_view) = (self.queries, self.view.is_some());
         let Some(recorder) = self.recorder().filter(|_| !is_view) else { return Ok(()) };
         let joins = recorder.joins.at(depth);
-        if !(joins.is_natural || joins.has_alias || alias.is_some_and(|it| !it.columns.is_empty()))
-        {
+        let grows = matches!(recorder.reading, ConstantMode::Stored(Some(UserType::Composite(new)))
+            if new.get().fields.len() > scope.star.len());
+        if !(grows && (joins.is_natural || joins.has_alias)) {
             return Ok(());
         }
         let position = match alias {
@@ -132,8 +143,10 @@ impl Binder<'_> {
             let name = item.name.clone();
             recorder.aliases.push(FunctionAlias { position, is_written: true, name, columns });
         }
+        let is_enclosed = recorder.joins.at(depth).has_alias;
+        self.record_positions(scope, Some(alias));
         // An enclosing join with an alias needs the markers too.
-        if recorder.joins.at(depth).has_alias {
+        if is_enclosed {
             scope.star = all;
         }
         Ok(())
