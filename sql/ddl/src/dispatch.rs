@@ -6,7 +6,7 @@ use sql_statement::context::loads;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::changer::{Done, Run, SchemaChanger};
-use crate::level;
+use crate::{level, type_users};
 
 macro_rules! dispatch {
     ($($statement:ident: $word:literal;)*) => {
@@ -31,6 +31,7 @@ macro_rules! dispatch {
                     done.map_err(|error| unplaced(statement, error))
                 })*
             }?;
+            Box::pin(type_users::renew_copied_enums(&mut changer)).await?;
             changer.keep_named_roles().await.map(|()| done)
         }
 

@@ -1,13 +1,13 @@
 //! Which transactions a schema change has to wait for.
 
 use sql_catalog::descriptor::ObjectKind;
-use sql_parse::{AlterAction, AlterTable, ConstraintKind, CreateIndex, Ddl, Refresh};
-use sql_schema::level::Level;
+use sql_parse::{AlterAction, AlterTable, ConstraintKind, CreateIndex, Ddl, Name, Refresh};
+use sql_schema::level::{Level, may_gain_children};
 use sql_values::error::SqlResult;
 use txn::db::Isolation;
 use txn::version::Gate;
 
-use crate::changer::SchemaChanger;
+use crate::changer::{SchemaChanger, Table};
 
 /// Prefixes of the storage parameters that no statement depends on.
 const PASSIVE_OPTIONS: [&str; 6] =
@@ -25,6 +25,9 @@ pub(crate) async fn of(changer: &mut SchemaChanger<'_>, change: &Ddl) -> SqlResu
         Ddl::AlterTable(alter) if alter.actions.iter().all(adds_foreign_key) => Level::Writes,
         _ if !has_narrow_levels(changer) => Level::Structure,
         Ddl::AlterTable(alter) => of_alter_table(changer, alter).await?,
+        Ddl::CreateTable(create) if create.partition_of.is_none() => {
+            of_new_child(changer, &create.inherits).await?
+        }
         Ddl::CreateIndex(create) => of_new_index(changer, create).await?,
         Ddl::CreateTrigger(_) => Level::Writes,
         Ddl::Refresh(refresh) => of_refresh(changer, refresh).await?,
@@ -36,6 +39,12 @@ pub(crate) async fn of(changer: &mut SchemaChanger<'_>, change: &Ddl) -> SqlResu
 /// read a new index at a snapshot in which it is empty.
 fn has_narrow_levels(changer: &SchemaChanger<'_>) -> bool {
     changer.cx.open.txn.version().is_active(Gate::ScopedLocks)
+}
+
+/// Makes the statement's further changes use `level`, if all nodes know it. Returns the previous one.
+pub(crate) fn narrow_to(changer: &mut SchemaChanger<'_>, level: Level) -> Level {
+    let level = if has_narrow_levels(changer) { level } else { Level::Structure };
+    changer.cx.open.catalog.set_change_level(level)
 }
 
 /// Returns the level at which a job publishes an index or a validated constraint.
@@ -69,6 +78,9 @@ async fn of_alter_table(changer: &mut SchemaChanger<'_>, alter: &AlterTable) -> 
     Ok(match actions {
         [AlterAction::ValidateConstraint(_)] if validates_freely => Level::Privileges,
         [AlterAction::ValidateConstraint(_)] => Level::Writes,
+        [AlterAction::Attach { .. }] => {
+            of_new_child(changer, std::slice::from_ref(&alter.name)).await?
+        }
         // ALTER INDEX is parsed as ALTER TABLE.
         [AlterAction::Rename(_)] if changer.cx.find_table(&alter.name).await?.is_none() => {
             Level::Privileges
@@ -85,12 +97,60 @@ async fn of_alter_table(changer: &mut SchemaChanger<'_>, alter: &AlterTable) -> 
 }
 
 async fn of_new_index(changer: &mut SchemaChanger<'_>, create: &CreateIndex) -> SqlResult<Level> {
-    // An expression or a predicate adds a hidden column to every row. So may the index of a
-    // partitioned table, when it completes the partitions' other indexes.
-    let is_plain = create.predicate.is_none()
-        && create.parts.iter().all(|part| part.column.is_some())
-        && changer.cx.find_table(&create.table).await?.is_some_and(|it| !it.is_partitioned());
-    Ok(if is_plain { Level::Writes } else { Level::Structure })
+    let Some(table) = changer.cx.find_table(&create.table).await? else {
+        return Ok(Level::Structure);
+    };
+    let admits_readers = if is_on_columns(create) {
+        !table.is_partitioned() || Box::pin(has_complete_indexes(changer, &table)).await?
+    } else {
+        // The rows are rewritten, so the build waits for their locks. A reader that has locked a row
+        // may go on to write, and would then deadlock with it. A lone statement can restart unseen,
+        // and a further change of the same table runs that risk at any level.
+        let open = &*changer.cx.open;
+        may_extend_rows(changer, &table) && (open.alone || open.catalog.is_changed(table.id))
+    };
+    Ok(if admits_readers { Level::Writes } else { Level::Structure })
+}
+
+fn is_on_columns(create: &CreateIndex) -> bool {
+    create.predicate.is_none() && create.parts.iter().all(|part| part.column.is_some())
+}
+
+/// Returns whether readers can ignore the hidden column of an index expression or predicate. A query
+/// of a parent needs that column in all children or in none.
+pub(crate) fn may_extend_rows(changer: &SchemaChanger<'_>, table: &Table) -> bool {
+    has_narrow_levels(changer) && !table.has_family() && !table.is_unbound
+}
+
+/// Returns whether all partitions have their parents' indexes. A new index adds the missing ones,
+/// which may rewrite rows.
+async fn has_complete_indexes(changer: &mut SchemaChanger<'_>, root: &Table) -> SqlResult<bool> {
+    // A statement that is about to be denied must not lease the partitions.
+    changer.cx.check_owns(root)?;
+    let (open, mut pending) = (&mut *changer.cx.open, vec![root.clone()]);
+    while let Some(parent) = pending.pop() {
+        for child in &parent.family.children {
+            let Some(child) = open.catalog.table_by_id(&mut open.txn, child.table).await? else {
+                return Ok(false);
+            };
+            let has_part = |oid| child.indexes.iter().any(|part| part.parent == Some(oid));
+            if !parent.indexes.iter().all(|whole| whole.name.is_empty() || has_part(whole.oid)) {
+                return Ok(false);
+            }
+            pending.push(child);
+        }
+    }
+    Ok(true)
+}
+
+async fn of_new_child(changer: &mut SchemaChanger<'_>, parents: &[Name]) -> SqlResult<Level> {
+    for parent in parents {
+        let found = changer.cx.find_table(parent).await?;
+        if !found.is_some_and(|parent| may_gain_children(&parent) && !parent.is_unbound) {
+            return Ok(Level::Structure);
+        }
+    }
+    Ok(Level::Writes)
 }
 
 async fn of_refresh(changer: &mut SchemaChanger<'_>, refresh: &Refresh) -> SqlResult<Level> {

@@ -6,8 +6,8 @@ use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
 use crate::changer::{Done, Run, SchemaChanger};
-use crate::dispatch;
 use crate::objects::view::create_table_as;
+use crate::{dispatch, type_users};
 
 /// Runs a function's schema change. As in PostgreSQL, only CREATE TABLE AS sees its variables.
 pub async fn run_nested(
@@ -23,5 +23,6 @@ pub async fn run_nested(
     changer.cx.check_not_read_only(CreateTableAs::NAME)?;
     loads::apply_all(&mut changer.cx).await?;
     changer.enter().await?;
-    Box::pin(create_table_as(&mut changer, create, variables, parameters)).await
+    let done = Box::pin(create_table_as(&mut changer, create, variables, parameters)).await?;
+    Box::pin(type_users::renew_copied_enums(&mut changer)).await.map(|()| done)
 }

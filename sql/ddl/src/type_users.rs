@@ -1,9 +1,11 @@
 //! Finds and updates the descriptors that embed a user-defined type or a row type.
 
 use sql_catalog::descriptor::family::{Bound, BoundValue, Partitioning};
-use sql_catalog::descriptor::{ColumnId, DescriptorKind, TableDescriptor};
+use sql_catalog::descriptor::{ColumnId, DescriptorKind, TableDescriptor, TableId};
 use sql_catalog::system;
+use sql_schema::level::Level;
 use sql_schema::links;
+use sql_schema::store::enums_in;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{SqlType, UserType};
 
@@ -31,31 +33,65 @@ pub(crate) async fn put_users_of_type(
     ty: UserType,
 ) -> SqlResult<()> {
     for (user, _) in users_of_type(changer, ty).await? {
+        let level = changer.cx.open.catalog.change_level();
+        // Views, functions and other types convert values to a domain without being written.
+        if level == Level::Writes && user.kind != DescriptorKind::Table {
+            changer.cx.open.catalog.set_change_level(Level::Structure);
+        }
         let old = changer.cx.follow_change(user.id).await?;
-        let mut table = (*old).clone();
-        if let DescriptorKind::Type(user) = table.kind {
-            let user = UserType::of(user.ty().with_type(ty)?);
-            if let Some(user) = user {
-                table.kind = DescriptorKind::Type(user);
-            }
+        changer.cx.open.catalog.set_change_level(level);
+        put_user_of_type(changer, &old, ty)?;
+    }
+    Ok(())
+}
+
+fn put_user_of_type(changer: &mut SchemaChanger<'_>, old: &Table, ty: UserType) -> SqlResult<()> {
+    let mut table = (**old).clone();
+    if let DescriptorKind::Type(user) = table.kind {
+        let user = UserType::of(user.ty().with_type(ty)?);
+        if let Some(user) = user {
+            table.kind = DescriptorKind::Type(user);
         }
-        for routine in table.routines_mut() {
-            for known in routine.types_mut() {
-                *known = known.with_type(ty)?;
-            }
+    }
+    for routine in table.routines_mut() {
+        for known in routine.types_mut() {
+            *known = known.with_type(ty)?;
         }
-        for column in table.columns.iter_mut().filter(|column| column.ty.holds(ty.oid())) {
-            column.ty = column.ty.with_type(ty)?;
-            column.missing = column.missing.take().map(|value| column.ty.renewed(value));
+    }
+    for column in table.columns.iter_mut().filter(|column| column.ty.holds(ty.oid())) {
+        column.ty = column.ty.with_type(ty)?;
+        column.missing = column.missing.take().map(|value| column.ty.renewed(value));
+    }
+    if let Some(by) = &mut table.family.partitioning {
+        for part in &mut by.key {
+            part.ty = part.ty.with_type(ty)?;
         }
-        if let Some(by) = &mut table.family.partitioning {
-            for part in &mut by.key {
-                part.ty = part.ty.with_type(ty)?;
-            }
-            let bounds = table.family.children.iter_mut().filter_map(|child| child.bound.as_mut());
-            bounds.for_each(|bound| renew_bound(bound, by));
+        let bounds = table.family.children.iter_mut().filter_map(|child| child.bound.as_mut());
+        bounds.for_each(|bound| renew_bound(bound, by));
+    }
+    changer.put_table(old, table)
+}
+
+/// Keeps the enums that a statement has copied from gaining labels until the commit, and adds the
+/// labels that the copies have missed.
+///
+/// A new label waits for no user of a table, so a statement can copy an outdated enum from one.
+pub(crate) async fn renew_copied_enums(changer: &mut SchemaChanger<'_>) -> SqlResult<()> {
+    for (user, oid) in changer.cx.open.catalog.take_copied_enums() {
+        let open = &mut *changer.cx.open;
+        let Some(user) = open.catalog.known_by_id(user).cloned() else { continue };
+        if !open.catalog.is_changed(user.id) {
+            continue;
         }
-        changer.put_table(&old, table)?;
+        let found = open.catalog.table_for_writes(&mut open.txn, TableId(oid)).await?;
+        let Some(UserType::Enum(ty)) = found.and_then(|found| found.user_type()) else { continue };
+        let is_behind = |copy: UserType| {
+            matches!(copy, UserType::Enum(copy)
+                if copy == ty && copy.get().labels.len() < ty.get().labels.len())
+        };
+        if enums_in(&user).any(is_behind) {
+            put_user_of_type(changer, &user, UserType::Enum(ty))?;
+        }
     }
     Ok(())
 }

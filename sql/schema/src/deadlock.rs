@@ -7,6 +7,7 @@
 //! A cycle can also pass through a row lock or an advisory lock. The transaction that waits for that
 //! lock finds the records that wait for it and reports them to the lock table's detector, which
 //! breaks the cycle. Advisory locks have an owner of their own there, so a record names that too.
+//! A job's runner names the owner of the session that awaits it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use sql_catalog::descriptor::TableId;
 use txn::db::{LockWaitObserver, SessionLocks, TxnError, TxnMeta, TxnOptions};
+use txn::version::Gate;
 
 use crate::activity::{TableLock, TableLocks};
 use crate::codec::{self, invalid};
@@ -79,6 +81,9 @@ pub(crate) struct Waiter {
     /// The owner of its session's advisory locks, if there are any.
     #[prost(message, optional, tag = "210")]
     pub(crate) session: Option<TxnMeta>,
+    /// It waits for the leases in `drains` without owning the schema lock.
+    #[prost(bool, tag = "371")]
+    pub(crate) is_unlocked: bool,
 }
 
 impl Waiter {
@@ -93,7 +98,8 @@ impl Waiter {
     }
 
     fn is_queued_behind(&self, other: &Waiter) -> bool {
-        self.drains.is_none() && other.drains.is_some() && self.table == other.table
+        let owns_lock = other.drains.is_some() && !other.is_unlocked;
+        self.drains.is_none() && owns_lock && self.table == other.table
     }
 }
 
@@ -293,6 +299,45 @@ impl SessionWaits {
     /// Records the owner of the session's advisory locks, or that it has none.
     pub fn set_owner(&self, owner: Option<TxnMeta>) {
         *self.0.session() = owner;
+    }
+
+    /// Runs `work`, which waits for the open writers of a table, and fails if one of them in turn
+    /// waits for `txn`.
+    pub async fn behind_writers<T>(
+        &self,
+        txn: TxnMeta,
+        table: TableId,
+        work: impl Future<Output = T>,
+    ) -> Result<T, TxnError> {
+        let leases = &self.0.leases;
+        if !leases.db().version().is_active(Gate::ScopedLocks) {
+            return Ok(work.await);
+        }
+        let (holdings, session) = (self.0.holdings().clone(), self.0.session().clone());
+        let waiter = Waiter {
+            txn,
+            holdings,
+            table: table.0,
+            drains: Some(Level::Writes.into()),
+            can_restart: true,
+            session,
+            is_unlocked: true,
+            ..Waiter::default()
+        };
+        let mut detector = Detector::new(leases, waiter);
+        let watch = async {
+            while detector.poll().await.is_none() {
+                leases.env().clock.sleep(CONFIRMATION).await;
+            }
+        };
+        let (work, watch) = (pin!(work), pin!(watch));
+        match select(work, watch).await {
+            Either::Left((result, _)) => Ok(result),
+            Either::Right(_) => {
+                let detail = format!("A writer of relation {} waits for the job.", table.0);
+                Err(TxnError::Deadlock { detail })
+            }
+        }
     }
 
     /// Runs a request for one of `locks`. While it waits, reports who waits for the transaction.

@@ -12,6 +12,8 @@
 //!   the row and checks that name. This fences a replaced or paused runner regardless of its clock.
 //! - J3. Progress commits atomically with the work it records.
 //! - J4. The runner's separate heartbeat only determines when another node may adopt the job.
+//! - J5. Whoever waits for an advisory lock of the session that awaits a job also waits for the job.
+//!   Each runner therefore reports its waits as that session's.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +28,8 @@ use sql_exec::OrSql;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{cut_bytes, kept};
 use txn::Timestamp;
-use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
+use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnMeta, TxnOptions};
+use txn::version::Gate;
 
 use crate::codec::{self, Heartbeat, invalid};
 use crate::keys;
@@ -217,6 +220,9 @@ pub struct Job {
     /// The error that caused the job to revert.
     #[prost(message, optional, tag = "14")]
     pub error: Option<Failure>,
+    /// The owner of the advisory locks of the session that waits for the job, if it has any (J5).
+    #[prost(message, optional, tag = "370")]
+    pub awaited_by: Option<TxnMeta>,
 }
 
 /// A job's checkpoint, committed with its work (J3).
@@ -354,6 +360,11 @@ impl Job {
             self.error.as_ref().is_some_and(|error| error.state == SqlState::QUERY_CANCELED.0);
         self.set_status(if is_canceled { Status::Canceled } else { Status::Failed });
     }
+}
+
+/// Returns a new job's [`Job::awaited_by`], which earlier releases do not know.
+pub fn awaited_by(txn: &Txn, owner: Option<TxnMeta>) -> Option<TxnMeta> {
+    owner.filter(|_| txn.version().is_active(Gate::ScopedLocks))
 }
 
 fn decode(bytes: &[u8]) -> Result<Job, TxnError> {

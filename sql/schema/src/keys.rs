@@ -8,6 +8,7 @@
 //! | `g` + table id | schema lock of a running schema change |
 //! | `h` + table id | heartbeat of that change |
 //! | `m` + table id | fence against unleased writers |
+//! | `m` + table id + `01` | none; a change that adds a child deletes this key (`store::children`) |
 //! | `j` + table id + job id | active job |
 //! | `r` + job id | heartbeat of its runner |
 //! | `k` + job id | finished job |
@@ -180,6 +181,11 @@ pub fn advisory(database: DatabaseId, lock: AdvisoryKey) -> Bytes {
 /// Returns the key of the fence that LOCK TABLE writes (B7 of `schema_lock`).
 pub(crate) fn fence(id: TableId) -> Bytes {
     key(b'm', &[&id.0.to_be_bytes()])
+}
+
+/// Returns the key that marks a table's new partitions and inheritance children.
+pub(crate) fn children(id: TableId) -> Bytes {
+    key(b'm', &[&id.0.to_be_bytes(), &[1]])
 }
 
 /// The keys of all advisory locks.

@@ -14,7 +14,11 @@
 //! down to that field, are equal. An overflow carries into the next field, which can cause a retry
 //! but never hides a change.
 
+use std::collections::BTreeSet;
+
+use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
+use sql_values::types::{SqlType, UserType};
 
 /// See the module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
@@ -22,10 +26,10 @@ use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
 pub enum Level {
     /// Everything that a query depends on: names, columns, existing indexes, the storage layout.
     Structure = 0,
-    /// Foreign keys, triggers and further indexes.
+    /// Foreign keys, triggers, the constraints of domains, and further indexes and children.
     Writes = 1,
-    /// Privileges, roles, and what no running statement depends on: index names, storage parameters
-    /// and whether a constraint is validated.
+    /// Privileges, roles, and what a running statement can do without: index names, storage
+    /// parameters, whether a constraint is validated, function bodies and further enum labels.
     Privileges = 2,
 }
 
@@ -87,7 +91,24 @@ impl Level {
         for (key, new) in expected.foreign_keys.iter_mut().zip(&new.foreign_keys) {
             key.validated = new.validated;
         }
+        renew_types(&mut expected, new);
+        if keeps_interfaces(old.routines(), new.routines()) && old.is_routine_group() {
+            expected.kind = new.kind.clone();
+        }
         if self == Level::Writes {
+            // Index expressions and predicates become hidden columns.
+            let added = new.columns.iter().skip(old.columns.len());
+            let computed = added.filter(|column| column.hidden && column.generated.is_some());
+            expected.columns.extend(computed.cloned());
+            expected.next_column = new.next_column;
+            for (index, new) in expected.indexes.iter_mut().zip(&new.indexes) {
+                index.parent = index.parent.or(new.parent);
+            }
+            let kept: BTreeSet<_> = new.family.children.iter().map(|child| child.table).collect();
+            let keeps_all = old.family.children.iter().all(|child| kept.contains(&child.table));
+            if may_gain_children(old) && keeps_all {
+                expected.family.children.clone_from(&new.family.children);
+            }
             expected.foreign_keys.clone_from(&new.foreign_keys);
             expected.disabled_foreign_keys.clone_from(&new.disabled_foreign_keys);
             expected.references.clone_from(&new.references);
@@ -109,8 +130,61 @@ impl Level {
     }
 }
 
+/// Replaces the types that `table` embeds with their versions in `new`.
+fn renew_types(table: &mut TableDescriptor, new: &TableDescriptor) {
+    // Two versions of a type are equal.
+    for (column, new) in table.columns.iter_mut().zip(&new.columns) {
+        if column.ty == new.ty {
+            column.ty = new.ty;
+        }
+    }
+    if table.family.partitioning == new.family.partitioning {
+        table.family.partitioning.clone_from(&new.family.partitioning);
+    }
+    if table.is_type() && table.user_type() == new.user_type() {
+        table.kind = new.kind.clone();
+    }
+}
+
+/// Whether a plan that was made for the `old` overloads may call the `new` ones.
+pub fn keeps_interfaces(old: &[RoutineDescriptor], new: &[RoutineDescriptor]) -> bool {
+    let is_kept = |(old, new): (&RoutineDescriptor, &RoutineDescriptor)| {
+        // Each call looks up the body and the settings.
+        let RoutineDescriptor { language, form, is_bound, .. } = *new;
+        let (text, settings) = (new.text.clone(), new.settings.clone());
+        RoutineDescriptor { language, form, is_bound, text, settings, ..old.clone() } == *new
+    };
+    old.len() <= new.len() && old.iter().zip(new).all(is_kept)
+}
+
+/// Whether a change at level `Writes` may add a partition or an inheritance child.
+///
+/// A new partition narrows the constraint of a default partition. A first inheritance child would
+/// oblige the readers of all tables to look for one (`store::children`).
+pub fn may_gain_children(table: &TableDescriptor) -> bool {
+    table.has_family() && table.family.default_partition().is_none()
+}
+
+/// Returns the domains in the types of a table's columns.
+fn domains_in(table: &TableDescriptor) -> impl Iterator<Item = UserType> + '_ {
+    let types = table.columns.iter().map(|column| column.ty);
+    let own =
+        types.filter(|ty| UserType::of(*ty).or_else(|| UserType::of(ty.element()?)).is_some());
+    own.flat_map(SqlType::user_types).filter(|ty| matches!(ty, UserType::Domain(_)))
+}
+
+/// Whether two tables hold different versions of a domain.
+pub(crate) fn differ_in_domains(one: &TableDescriptor, other: &TableDescriptor) -> bool {
+    domains_in(one).any(|one| domains_in(other).any(|it| one.ty().is_other_version_of(it.ty())))
+}
+
 /// Whether a query may use either version of a table at any snapshot at which one of them is valid.
 pub(crate) fn reads_alike(one: &TableDescriptor, other: &TableDescriptor) -> bool {
-    // Without a change of the structure, indexes can only be added.
-    Level::Structure.agrees(one, other) && one.indexes.len() == other.indexes.len()
+    // Without a change of the structure, indexes and children can only be added. Older rows may
+    // violate a newer domain, and a copy between columns of one domain checks nothing.
+    Level::Writes.agrees(one, other)
+        || Level::Structure.agrees(one, other)
+            && one.indexes.len() == other.indexes.len()
+            && one.family.children.len() == other.family.children.len()
+            && !differ_in_domains(one, other)
 }

@@ -27,8 +27,8 @@
 //!   abort, and the lock's owner reads above it. A fence is valid while its owner holds the schema
 //!   lock, and is deleted with the schema lock.
 //! - B8. A schema lock affects only the leases that its level does (`level`). Its owner can raise
-//!   it to `Structure`, which rewrites the row. The owner's transaction therefore neither locks
-//!   the row nor depends on it; the commit deadline (B4) alone proves ownership.
+//!   it, or lower it to `Writes`, which rewrites the row. The owner's transaction therefore neither
+//!   locks the row nor depends on it; the commit deadline (B4) alone proves ownership.
 
 #[cfg(test)]
 mod tests;
@@ -236,7 +236,9 @@ pub(crate) async fn pass(
         }
         wait.pause().await?;
         match look(leases, table, &wait.patience).await.or_sql()? {
-            Some(found) if found.owner == schema_lock.owner => schema_lock = found,
+            Some(found) if found.owner == schema_lock.owner && found.level <= level => {
+                schema_lock = found;
+            }
             _ => return Ok(WaitOutcome::Waited),
         }
     }
@@ -431,6 +433,14 @@ impl SchemaLockGuard {
         self.drain(level, &mut Wait::new(&self.leases, self.table, patience)).await?;
         self.level = level;
         Ok(())
+    }
+
+    /// Opens the schema lock for readers and keeps it shut for writers (B8).
+    pub(crate) async fn lower(&mut self) -> SqlResult<()> {
+        // If the write is cancelled, a later `raise` must not trust the old level.
+        self.level = Level::Writes;
+        let is_shut = shut(&self.leases, self.table, self.owner, self.level).await.or_sql()?;
+        if is_shut == Some(true) { Ok(()) } else { Err(lost()) }
     }
 
     /// The level at which the schema lock is shut.

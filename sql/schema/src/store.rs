@@ -12,6 +12,7 @@
 mod acquire;
 mod browse;
 mod by_key;
+mod children;
 mod dependents;
 mod fork;
 mod locks;
@@ -49,6 +50,7 @@ use crate::{MAX_TABLES, codec, databases, keys, links, pending_drops, staging};
 use acquire::decoded;
 use browse::Loaded;
 use dependents::Searches;
+pub use dependents::enums_in;
 pub use publish::Staged;
 pub use release::LockMark;
 pub use roles::{MAX_ROLES, RoleChanges};
@@ -200,6 +202,8 @@ pub struct TxnCatalog {
     /// The names and IDs that were browsed one by one, whether or not they exist.
     browsed_keys: BTreeSet<Missing>,
     searches: Searches,
+    /// The descriptors that the running statement gave a copy of an enum, with the enum's OID.
+    copied_enums: BTreeSet<(TableId, u32)>,
     statement: Statement,
     /// The level at which the running statement changes descriptors.
     change_level: Level,
@@ -254,6 +258,7 @@ impl TxnCatalog {
             change_level: Level::Structure,
             unleased_writes: BTreeMap::new(),
             searches: Searches::default(),
+            copied_enums: BTreeSet::new(),
             has_nested_change: false,
             has_written_names: false,
             schemas: None,
@@ -569,6 +574,7 @@ impl TxnCatalog {
             return Err(SqlError::internal(format!("a change exceeds its level {level:?}")));
         }
         table.version = level.next_version(old.version);
+        children::mark_growth(txn, old, &table)?;
         self.write(txn, Some(old), table)
     }
 
@@ -583,6 +589,7 @@ impl TxnCatalog {
         roles::roles_in(&table).difference(&named).for_each(|role| self.name_role(*role));
         codec::check_writable(old, &table, txn.version())?;
         self.check_outlives_nothing(&table)?;
+        self.note_copied_enums(old, &table);
         self.has_written_names = true;
         let (gone, here) = (old.map(names_of).unwrap_or_default(), names_of(&table));
         for (name, object) in &gone {

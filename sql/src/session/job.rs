@@ -7,6 +7,9 @@
 //!   node). Any other error fails the job.
 //! - R2. Cancelling the statement or disconnecting cancels the job. If the node cannot record that,
 //!   the job continues.
+//! - R3. A step that keeps losing deadlocks while a session with advisory locks awaits the job makes
+//!   the other party lose. Retrying cannot break a cycle through those locks (J5 of
+//!   `sql_schema::jobs`).
 
 pub(super) mod scheduled;
 mod scheduler;
@@ -36,6 +39,8 @@ const BATCH_ROWS: usize = 500;
 const AGAIN: Duration = Duration::from_millis(100);
 /// Consecutive failures after which a runner abandons the job to another.
 const MAX_FAILURES: u32 = 1_000;
+/// Deadlocks after which a step prevails (R3).
+const MAX_DEADLOCKS: u32 = 2;
 /// Maximum attempts to record a cancellation.
 const MAX_TRIES: u32 = 100;
 /// Interval between scans for orphaned jobs.
@@ -148,7 +153,7 @@ async fn cancel(engine: &SqlEngine, key: JobKey) -> Result<(), TxnError> {
     if job.status() != Status::Reverting {
         job.cancel();
     }
-    (job.runner, job.modified) = (None, engine.now());
+    (job.runner, job.awaited_by, job.modified) = (None, None, engine.now());
     jobs::put(&mut txn, &job)?;
     txn.commit().await.map(|_| ())
 }
@@ -202,6 +207,11 @@ async fn record(txn: &mut Txn, job: &Job, now: i64) -> SqlResult<()> {
 /// Runs `record` in its own transaction.
 async fn record_alone(engine: &SqlEngine, job: &Job) -> SqlResult<()> {
     let mut txn = engine.db.begin(TxnOptions::default());
+    if job.awaited_by.is_some() {
+        // It holds no lock while it waits, so any cycle passes through the awaiting session (R3).
+        txn.belongs_to(job.awaited_by.clone());
+        txn.prevail_in_deadlocks();
+    }
     record(&mut txn, job, engine.now()).await?;
     txn.commit().await.map(|_| ()).or_sql()
 }
@@ -227,6 +237,8 @@ struct Runner {
     id: u64,
     /// Size of the next batch.
     batch_rows: usize,
+    /// The deadlocks since the last successful step.
+    deadlocks: u32,
     /// A transaction that protects the validation timestamp from GC between steps.
     keeps: Option<Txn>,
     rebuild: Rebuild,
@@ -260,6 +272,7 @@ impl Runner {
             key: job.key(),
             id,
             batch_rows: BATCH_ROWS,
+            deadlocks: 0,
             keeps: None,
             rebuild: Rebuild::default(),
         }))
@@ -285,8 +298,10 @@ impl Runner {
             if let Err(error) = step {
                 tracing::debug!(%error, key = ?self.key, "retrying job step");
                 (failures, self.batch_rows) = (failures + 1, self.batch_rows.div_ceil(2));
+                self.deadlocks += u32::from(error.state == SqlState::DEADLOCK_DETECTED);
                 engine.env.clock.sleep(AGAIN).await;
             } else {
+                self.deadlocks = 0;
                 (failures, self.batch_rows) = (0, BATCH_ROWS.min(2 * self.batch_rows));
             }
         }
@@ -323,6 +338,13 @@ impl Runner {
         self.session.find_schema_of_user().await?;
         self.session.statement_time = engine.now();
         let mut cx = self.session.statement_context()?;
+        if job.awaited_by.is_some() {
+            cx.open.txn.belongs_to(job.awaited_by.clone());
+            cx.open.catalog.session_waits().set_owner(job.awaited_by.clone());
+            if self.deadlocks >= MAX_DEADLOCKS {
+                cx.open.txn.prevail_in_deadlocks();
+            }
+        }
         if is_transfer {
             Box::pin(sql_backup::job::finish(&mut cx, &mut job)).await?;
         } else if job.status() == Status::Reverting {

@@ -1,12 +1,15 @@
 create role reader;
+create type mood as enum ('calm');
+create domain amount as int constraint small check (value < 100);
+create function twice(n int) returns int language sql as 'select 2 * n';
 create table other (id int primary key, n int);
-create table t (id int primary key, n int, m int, k int);
+create table t (id int primary key, n int, m int, k int, e mood, d amount) /* variant */;
 create index t_m on t (m);
 create table child (id int primary key, t int references t);
 create table unrelated (id int primary key, t int);
-create table loose (id int primary key, n int, m int, k int);
+create table loose (id int primary key, n int, m int, k int, e mood, d amount);
 create function pass() returns trigger language plpgsql as 'begin return new; end';
 create trigger known before insert on t for each row execute function pass();
 alter table t add constraint positive check (id > 0) not valid;
 insert into other values (1, 0);
-insert into t values (1, 1, 1, 1);
+insert into t values (1, 1, 1, 1, 'calm', 1);

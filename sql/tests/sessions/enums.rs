@@ -10,7 +10,7 @@ async fn pause(millis: u64) {
     tokio::time::sleep(Duration::from_millis(millis)).await;
 }
 
-/// An enum change waits for another node's open block, which leases the table. That node can then
+/// A renamed label waits for another node's open block, which leases the table. That node can then
 /// write new labels and sees renamed ones.
 #[tokio::test(start_paused = true)]
 async fn labels_change_behind_open_blocks() {

@@ -1,4 +1,4 @@
-//! Which reads and writes each kind of schema change blocks, and what its readers then see.
+//! What the readers and writers of a table see beside a change that admits them.
 
 use std::sync::Arc;
 
@@ -12,29 +12,12 @@ use super::denials::outcome;
 use super::schema::pause;
 use super::{engine, ok, session, state};
 
-const SETUP: &str = include_str!("../../testdata/locks/levels-setup.sql");
-const CASES: &str = include_str!("../../testdata/locks/levels.txt");
-
-/// From the fewest blocked statements to the most.
-const CLASSES: [&str; 4] = ["nobody", "writers", "lockers", "all"];
-/// Each use of table `t`, with the first class that includes it.
-const USES: [(&str, &str); 6] = [
-    ("writers", "insert into t values (2, 2, 2, 2)"),
-    ("writers", "with gone as (delete from t where id = 3) select"),
-    ("lockers", "select from t where id = 1 for update"),
-    ("lockers", "insert into child values (1, 1)"),
-    ("all", "select count(*) from t"),
-    ("all", "update other set n = 1 where exists (select from t where id = 1)"),
-];
+pub(super) const SETUP: &str = include_str!("../../testdata/locks/levels-setup.sql");
 /// Longer than it takes idle nodes to give up their leases, in milliseconds.
-const LONG: u64 = 900;
-
-fn rank(class: &str) -> usize {
-    CLASSES.iter().position(|known| *known == class).expect(class)
-}
+pub(super) const LONG: u64 = 900;
 
 /// Returns sessions on two nodes.
-async fn pair(setup: &str) -> Box<[Session; 2]> {
+pub(super) async fn pair(setup: &str) -> Box<[Session; 2]> {
     let cluster = LocalCluster::new();
     let mut sessions = Box::new([session(&engine(&cluster)), session(&engine(&cluster))]);
     ok(&mut sessions[0], setup).await;
@@ -48,53 +31,6 @@ pub(super) fn unfinalized(cluster: &Arc<LocalCluster>) -> (Arc<SqlEngine>, NodeV
     let env = txn::Env { version: version.clone(), ..cluster.env.clone() };
     let db = Db::new(env.clone(), cluster.clone(), Config::default());
     (SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)), version)
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_change_blocks_no_more_than_in_postgresql() {
-    let [changer, user] = &mut *pair(SETUP).await;
-    let (mut failures, mut is_listed) = (Vec::new(), false);
-    for line in CASES.lines().filter(|line| !line.is_empty()) {
-        is_listed |= line.starts_with("# == More");
-        if line.starts_with('#') {
-            continue;
-        }
-        let [postgres, committed, serializable] =
-            [0, 8, 16].map(|at| rank(line[at..at + 7].trim()));
-        assert_eq!(committed.max(serializable) > postgres, is_listed, "{line}");
-        for (level, class) in [("read committed", committed), ("serializable", serializable)] {
-            let [change, begin] =
-                [&line[24..], ""].map(|it| format!("begin isolation level {level}; {it}"));
-            let mut check = |found: &str, blocks: bool, what: &str| {
-                if found != if blocks { "waits" } else { "00000" } {
-                    failures.push(format!("{found}: {change} / {what}"));
-                }
-            };
-            ok(changer, &change).await;
-            for (needs, text) in USES {
-                let found = outcome(user, &format!("{begin} {text}"), 100).await;
-                check(found, rank(needs) <= class, text);
-                ok(user, "rollback").await;
-            }
-            ok(changer, "rollback").await;
-
-            // The change passes all uses that it does not block, and waits for the weakest other.
-            let (blocked, free) = USES.split_at(USES.partition_point(|it| rank(it.0) <= class));
-            for (uses, blocks) in
-                [(free, false), (&blocked[blocked.len().saturating_sub(1)..], true)]
-            {
-                if !uses.is_empty() {
-                    let text =
-                        uses.iter().fold(begin.clone(), |all, it| format!("{all}{}; ", it.1));
-                    ok(user, &text).await;
-                    check(outcome(changer, &change, LONG).await, blocks, &format!("open: {text}"));
-                    ok(changer, "rollback").await;
-                    ok(user, "rollback").await;
-                }
-            }
-        }
-    }
-    assert!(failures.is_empty(), "{failures:#?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -214,63 +150,18 @@ async fn a_new_index_waits_for_readers_until_the_upgrade_is_finalized() {
     let (node, version) = unfinalized(&LocalCluster::new());
     let (mut changer, mut reader) = (session(&node), session(&node));
     ok(&mut changer, SETUP).await;
-    ok(&mut reader, "begin; select from t").await;
+    ok(&mut reader, "begin; select twice(n) from t").await;
     for expected in ["waits", "00000"] {
-        for change in ["begin; create index on t (n)", "begin; lock t in share mode"] {
+        for change in [
+            "begin; create index on t (n)",
+            "begin; lock t in share mode",
+            "begin; alter type mood add value 'glad'",
+            "begin; alter domain amount set not null",
+            "begin; create or replace function twice(n int) returns int return n + n",
+        ] {
             assert_eq!(outcome(&mut changer, change, LONG).await, expected, "{change}");
             ok(&mut changer, "rollback").await;
         }
         version.activate(ClusterVersion::NEWEST);
     }
-}
-
-/// Job queues such as pg-boss add a partition in this way, while their workers poll.
-#[tokio::test(start_paused = true)]
-async fn a_queue_gets_its_partition_beside_running_workers() {
-    let setup = "create table queue (name text primary key, is_paused bool default false);
-        create table job (name text, id serial, is_done bool default false, primary key (name, id))
-            partition by list (name);
-        create table common partition of job default;
-        alter table common add foreign key (name) references queue deferrable initially deferred;
-        insert into queue values ('old');
-        create function add_queue(name text) returns void language plpgsql as $$ begin
-            insert into queue values (name);
-            execute format('create table %I (like job including defaults)', name);
-            execute format('alter table %I add primary key (name, id)', name);
-            execute format('alter table %I add foreign key (name) references queue', name);
-            perform pg_sleep(0.2);
-            execute format('alter table job attach partition %I for values in (%L)', name, name);
-        end $$";
-    let work = [
-        "insert into common (name) select name from queue where name = 'old'",
-        "with next as (select id from common where name = 'old' and not is_done
-            and not exists (select from queue where is_paused) limit 1 for update skip locked)
-        update common c set is_done = true from next where c.name = 'old' and c.id = next.id",
-    ];
-    let cluster = LocalCluster::new();
-    let nodes = [engine(&cluster), engine(&cluster)];
-    let open = async |number: usize| {
-        let mut session = Box::new(session(&nodes[number % 2]));
-        ok(&mut session, "set default_transaction_isolation = 'read committed'").await;
-        session
-    };
-    let mut creator = open(0).await;
-    ok(&mut creator, setup).await;
-    let workers = (0..4).map(async |number| {
-        let mut worker = open(number).await;
-        for _ in 0..20 {
-            assert_eq!(outcome(&mut worker, work[number / 2], 1_000).await, "00000");
-            pause(110).await;
-        }
-    });
-    let create = async {
-        for name in ["first", "second"] {
-            pause(300).await;
-            let text =
-                format!("begin; select pg_advisory_xact_lock(1), add_queue('{name}'); commit");
-            assert_eq!(outcome(&mut creator, &text, 1_000).await, "00000");
-        }
-    };
-    tokio::join!(futures::future::join_all(workers), create);
-    assert_eq!(ok(&mut creator, "select count(*) from job").await[0], "40");
 }

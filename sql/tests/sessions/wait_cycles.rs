@@ -3,6 +3,7 @@
 use txn::testing::LocalCluster;
 
 use super::denials::outcome;
+use super::jobs::youngest;
 use super::schema::pause;
 use super::{engine, ok, session};
 
@@ -27,7 +28,8 @@ async fn run_cycle(waits: &[(&str, &str)]) -> Vec<&'static str> {
     let mut sessions = Vec::from_iter((0..waits.len()).map(|at| session(&nodes[at % 2])));
     for (at, session) in sessions.iter_mut().enumerate() {
         let setup = "create role role_@; create table rows_@ (id int primary key, n int);
-            insert into rows_@ values (1, 0)";
+            insert into rows_@ values (1, 0); create sequence ids_@; create type mood_@ as enum ();
+            create function f_@() returns int return 1";
         ok(session, &named(setup, at)).await;
     }
     for (at, session) in sessions.iter_mut().enumerate() {
@@ -56,6 +58,94 @@ async fn a_cycle_of_any_two_or_three_waits_has_one_victim() {
             let count = |state| found.iter().filter(|it| **it == state).count();
             if (count("40P01"), count("00000")) != (1, waits.len() - 1) {
                 failures.push(format!("{found:?}: {waits:?}"));
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+/// Further waits, each of which is combined only with the kinds that are detected differently.
+const RARER_WAITS: [(&str, &str); 8] = [
+    ("insert into rows_@ values (2)", "insert into rows_@ values (2)"),
+    ("create table new_@ ()", "create table new_@ ()"),
+    ("alter sequence ids_@ restart", "select nextval('ids_@')"),
+    ("select nextval('ids_@')", "drop sequence ids_@"),
+    ("comment on table rows_@ is 'x'", "drop table rows_@"),
+    ("alter type mood_@ add value 'a'", "create table copy_@ (m mood_@)"),
+    ("create or replace function f_@() returns int return 2", "drop function f_@"),
+    ("grant select on rows_@ to public", "revoke all on rows_@ from public"),
+];
+
+#[tokio::test(start_paused = true)]
+async fn a_cycle_through_any_other_object_has_one_victim() {
+    let mut failures = Vec::new();
+    for first in RARER_WAITS {
+        for second in [WAITS[0], WAITS[2], WAITS[3]] {
+            let found = Box::pin(run_cycle(&[first, second])).await;
+            if !matches!(found[..], ["40P01", "00000"] | ["00000", "40P01"]) {
+                failures.push(format!("{found:?}: {first:?}, {second:?}"));
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+/// A migration tool holds an advisory lock while its statement waits for a job. The job waits for a
+/// transaction, which then asks for that lock, directly or behind another transaction's row lock.
+#[tokio::test(start_paused = true)]
+async fn a_cycle_through_a_job_and_an_advisory_lock_has_one_victim() {
+    let setup = "create table t (id int primary key, n int); create table u (n int);
+        insert into t select g, g from generate_series(1, 600) g; insert into u values (1);
+        create function slow(n int) returns int immutable language plpgsql
+            as 'begin if n = 1 then perform pg_sleep(1); end if; return n; end'";
+    let index = "create index on t (slow(n))";
+    let rewrite = "alter table t alter n type text using slow(n)";
+    let mut failures = Vec::new();
+    for (threshold, change, obstacle) in [
+        (0, index, "select from t where id = 550 for update"),
+        (0, index, "insert into t values (0)"),
+        (0, index, "grant select on t to public"),
+        (0, index, "lock t"),
+        (0, rewrite, "select from t"),
+        (50, index, "insert into t values (0)"),
+        (50, rewrite, "select from t"),
+    ] {
+        for is_direct in [true, false] {
+            let cluster = LocalCluster::new();
+            let nodes = [engine(&cluster), engine(&cluster)];
+            let [tool, user, third, admin] =
+                &mut *Box::new([0, 1, 0, 1].map(|at| session(&nodes[at])));
+            ok(tool, &format!("{setup}; set ingest_threshold = {threshold}")).await;
+            ok(tool, "select pg_advisory_lock(1)").await;
+            ok(third, "begin isolation level read committed; update u set n = 2").await;
+            let migrate = async {
+                let found = outcome(tool, change, 40_000).await;
+                ok(tool, "select pg_advisory_unlock(1)").await;
+                found
+            };
+            let obstruct = async {
+                pause(600).await;
+                if !is_direct {
+                    // The job moves to the other node.
+                    let job = youngest(admin).await.0;
+                    ok(admin, &format!("pause job {job}")).await;
+                    ok(admin, &format!("resume job {job}")).await;
+                }
+                ok(user, &format!("begin isolation level read committed; {obstacle}")).await;
+                let lock = "select pg_advisory_xact_lock(1)";
+                let texts =
+                    if is_direct { [lock, "select 1"] } else { ["update u set n = 3", lock] };
+                let waits = [user, third].into_iter().zip(texts).map(async |(session, text)| {
+                    let found = outcome(session, text, 12_000).await;
+                    ok(session, "rollback").await;
+                    found
+                });
+                futures::future::join_all(waits).await
+            };
+            let (migrated, waits) = tokio::join!(Box::pin(migrate), Box::pin(obstruct));
+            let count = |state| waits.iter().filter(|it| **it == state).count();
+            if (migrated, count("40P01"), count("00000")) != ("00000", 1, 1) {
+                failures.push(format!("{migrated} {waits:?}: {threshold} {change} / {obstacle}"));
             }
         }
     }

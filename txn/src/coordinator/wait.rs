@@ -176,6 +176,12 @@ impl Txn {
         self.session = owner;
     }
 
+    /// Makes another transaction the victim of any deadlock. Call this before the first lock.
+    pub fn prevail_in_deadlocks(&mut self) {
+        // Retries count up from zero and never get this far.
+        self.state.meta.priority = 1 << 30;
+    }
+
     /// Sets the lock timeout. `None` waits indefinitely.
     pub fn set_lock_timeout(&mut self, limit: Option<Duration>) {
         self.lock_timeout = limit;

@@ -239,6 +239,8 @@ async fn create_job(
         role: cx.current_role.role,
         user: cx.session.identity.name(cx.session.settings.present()).to_owned(),
         created: cx.session.statement_time,
+        awaited_by: jobs::awaited_by(&cx.open.txn, cx.session.advisory.owner())
+            .filter(|_| !is_detached),
         ..Job::default()
     };
     let engine = cx.session.engine;

@@ -248,7 +248,11 @@ impl Build {
         let mut feed = engine.db.subscribe(span, self.snapshot.read_ts(), FeedOptions::default());
         let (mut keys, mut bytes) = (BTreeSet::new(), 0);
         while feed.resolved() < to {
-            let Some(batch) = engine.env.clock.timeout(LOG_TIMEOUT, feed.catch_up(to)).await else {
+            let (waits, txn) =
+                (changer.cx.open.catalog.session_waits(), changer.cx.open.txn.meta());
+            let next = Box::pin(engine.env.clock.timeout(LOG_TIMEOUT, feed.catch_up(to)));
+            let next = waits.behind_writers(txn.clone(), self.table.id, next);
+            let Some(batch) = next.await.or_sql()? else {
                 let text = "an open transaction has written to the table";
                 return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, text));
             };

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterDomain, AlterDomainAction, CreateDomain};
 use sql_planner::bind::{self, Environment};
+use sql_schema::level::Level;
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{DomainCheck, DomainType, Identity, SqlType, UserType};
@@ -15,7 +16,7 @@ use crate::changer::{Done, Run, SchemaChanger};
 use crate::columns::{column_name, is_pseudo};
 use crate::errors::{about, notice, undefined_object, undefined_type};
 use crate::names::MAX_NAME;
-use crate::{definition, type_users};
+use crate::{definition, level, type_users};
 
 impl Run for CreateDomain {
     const NAME: &str = "CREATE DOMAIN";
@@ -205,6 +206,8 @@ async fn alter_domain(
     }
     let wants_values = ty.not_null && !before.not_null;
     let ty = UserType::Domain(ty.kept()?);
+    // Constraints and defaults concern only the writers of the tables that store the domain.
+    level::narrow_to(changer, Level::Writes);
     types::put_type(changer, &old, ty).await?;
     check_domain(changer, ty).await?;
     if wants_values || demanded.is_some() {
@@ -214,7 +217,7 @@ async fn alter_domain(
 }
 
 /// Fails with 23514 or 23502 if a stored value violates the domain. Dependents' schema locks must
-/// be closed.
+/// be shut for writers.
 async fn check_values(
     changer: &mut SchemaChanger<'_>,
     ty: UserType,

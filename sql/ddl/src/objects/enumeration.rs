@@ -3,14 +3,15 @@
 use std::borrow::Cow;
 
 use sql_parse::{AlterType, AlterTypeAction, CreateType, Name, NewType};
+use sql_schema::level::Level;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{EnumType, Label, UserType, place_between, places};
 
 use super::{composite, range, types};
 use crate::access::owner;
 use crate::changer::{Done, Run, SchemaChanger};
-use crate::definition;
 use crate::errors::{notice, undefined_type};
+use crate::{definition, level};
 
 /// Longest label, in bytes.
 const LABEL_MAX: usize = 63;
@@ -107,7 +108,14 @@ async fn alter_type(
     }
     changer.cx.check_owns(&found)?;
     definition::upgrade_users(changer, &found.name).await?;
+    let adds_label = matches!(
+        (action, found.user_type()),
+        (AlterTypeAction::Add { .. }, Some(UserType::Enum(_)))
+    );
+    // A new label waits only for DDL that copies the type, which counts as a writer of it.
+    level::narrow_to(changer, if adds_label { Level::Writes } else { Level::Structure });
     let old = changer.cx.begin_change(found.id).await?;
+    level::narrow_to(changer, if adds_label { Level::Privileges } else { Level::Structure });
     match action {
         AlterTypeAction::Rename(name) => {
             composite::rename_type(changer, &old, name).await?;

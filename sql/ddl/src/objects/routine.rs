@@ -20,6 +20,7 @@ use sql_parse::{
     Reset, RoutineBody, RoutineOptions, SetValue, SettingClause,
 };
 use sql_planner::bind::{self, Environment};
+use sql_schema::level::{Level, keeps_interfaces};
 use sql_statement::context::authority::denied;
 use sql_statement::context::nested::is_utility;
 use sql_statement::context::routines::{arguments_of, is_row, query_of, statements_of};
@@ -36,7 +37,7 @@ use crate::changer::{Done, Run, SchemaChanger};
 use crate::errors::{no_schema, notice, undefined_object};
 use crate::lookup::word;
 use crate::object_address::{ObjectAddress, Part, shown};
-use crate::{bodies, definition};
+use crate::{bodies, definition, level};
 
 impl Run for CreateRoutine {
     const NAME: &str = "CREATE FUNCTION";
@@ -319,6 +320,19 @@ pub(super) async fn add_routine(
     };
     let inputs: Vec<ParamType> = routine.inputs().map(|input| input.ty).collect();
     let is_same = |known: &&RoutineDescriptor| known.inputs().map(|it| it.ty).eq(inputs.clone());
+    // Callers need not wait for a further overload or another body.
+    let is_compatible = found.routines().iter().find(is_same).is_none_or(|known| {
+        let next = RoutineDescriptor { oid: known.oid, ..routine.clone() };
+        keeps_interfaces(std::slice::from_ref(known), &[next])
+    });
+    let wanted =
+        if is_compatible && !found.is_unbound { Level::Privileges } else { Level::Structure };
+    let outer = level::narrow_to(changer, wanted);
+    if changer.cx.open.catalog.change_level() == Level::Privileges {
+        // The steps below start from the locked version, so a concurrent replacement is no conflict.
+        let open = &mut *changer.cx.open;
+        open.catalog.do_without_lease(&mut open.txn, found.id);
+    }
     let old = match found.routines().iter().find(is_same) {
         // This is refused below.
         Some(_) if !replace => found,
@@ -345,6 +359,11 @@ pub(super) async fn add_routine(
             changer.cx.check_owner(&rights, &format!("function {name}"))?;
             *known = RoutineDescriptor { oid: known.oid, ..routine };
         }
+    }
+    changer.cx.open.catalog.set_change_level(outer);
+    if !keeps_interfaces(old.routines(), table.routines()) {
+        // Another change came first, so the choice of level may no longer hold.
+        changer.cx.follow_change(old.id).await?;
     }
     changer.put_table(&old, table)
 }

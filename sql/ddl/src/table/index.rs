@@ -10,6 +10,7 @@ use sql_parse::{CreateIndex, Drop, DropIndex, Name};
 use sql_planner::bind::{self, Environment, Usage};
 use sql_schema::comments;
 use sql_schema::jobs::Task;
+use sql_schema::level::Level;
 use sql_statement::context::restricted::Restriction;
 use sql_statement::context::undefined;
 use sql_system::tables::operator_classes;
@@ -24,7 +25,7 @@ use crate::columns::{column, of_column};
 use crate::errors::{about, not_supported_for, notice, taken, undefined_object};
 use crate::ingestion;
 use crate::object_address::{ObjectAddress, Part};
-use crate::{definition, rows, zone};
+use crate::{definition, level, rows, zone};
 
 /// Adds a hidden column with the values of an expression.
 fn hidden_column(table: &mut TableDescriptor, expr: &str, ty: SqlType) -> ColumnId {
@@ -97,7 +98,14 @@ pub(super) async fn create_index(
         let text = format!("relation \"{name}\" already exists, skipping");
         return Ok((tag(), vec![SqlError::new(SqlState::DUPLICATE_TABLE, text)]));
     }
+    let drains_readers = changer.cx.open.catalog.change_level() == Level::Structure
+        && !changer.cx.open.catalog.has_exclusive_use(found.id);
+    let before = changer.cx.begin_change(found.id).await?;
     create_on(changer, found.id, create, Default::default()).await?;
+    if drains_readers && level::may_extend_rows(changer, &before) {
+        let open = &mut *changer.cx.open;
+        open.catalog.admit_readers(&mut open.txn, changer.cx.schema_locks, &before).await?;
+    }
     Ok((tag(), Vec::new()))
 }
 
@@ -237,6 +245,7 @@ async fn key_of_parts(
         }
     })?;
     if !may_use_job || !online::needs_job(changer, &old).await? {
+        Box::pin(prepare_rewrite(changer, &old)).await?;
         let mut values = rows::values_of_rows(&old, &table)?;
         for (at, column) in table.columns.iter().enumerate().skip(old.columns.len()) {
             let text = column.generated.as_deref().unwrap_or_default();
@@ -252,6 +261,24 @@ async fn key_of_parts(
     }
     changer.put_table(&old, table)?;
     Ok((changer.cx.begin_change(old.id).await?, key))
+}
+
+/// Prepares to store index expressions in the rows of a table that may still have readers.
+async fn prepare_rewrite(changer: &mut SchemaChanger<'_>, table: &Table) -> SqlResult<()> {
+    if changer.cx.open.catalog.has_exclusive_use(table.id) {
+        return Ok(());
+    }
+    let is_ingested = ingestion::is_worthwhile(changer, table).await?;
+    let open = &mut *changer.cx.open;
+    if is_ingested {
+        // Ingestion moves the rows to another span, where an old descriptor would not find them.
+        let locks = &mut *changer.cx.schema_locks;
+        open.catalog.begin_change_at(&mut open.txn, locks, table.id, Level::Structure).await?;
+    } else {
+        // The readers' row locks are waited for as their leases would be, without giving up early.
+        open.txn.set_lock_timeout(changer.cx.session.settings.present().lock_timeout);
+    }
+    Ok(())
 }
 
 /// Runs ALTER INDEX ... SET or RESET.

@@ -71,6 +71,7 @@ pub(crate) async fn create_job(
         interval_style: changer.cx.session.settings.get("IntervalStyle"),
         created: changer.cx.session.statement_time,
         modified: changer.cx.session.statement_time,
+        awaited_by: jobs::awaited_by(&changer.cx.open.txn, changer.cx.session.advisory.owner()),
         ..Job::default()
     };
     changer.cx.open.jobs.push((job.key(), true));

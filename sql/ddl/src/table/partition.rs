@@ -16,6 +16,7 @@ use sql_parse::{
     PartitionOf,
 };
 use sql_planner::bind::{self, Environment};
+use sql_schema::level::Level;
 use sql_statement::context::quoted;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -402,6 +403,22 @@ pub(super) async fn enter_partition(
     changer.fit_child(parent, child, &mut Vec::new()).await
 }
 
+/// Keeps all users from a table and its partitions, whatever the level of the parent's change.
+async fn begin_change_of_new_partition(
+    changer: &mut SchemaChanger<'_>,
+    id: TableId,
+) -> SqlResult<Table> {
+    let outer = changer.cx.open.catalog.set_change_level(Level::Structure);
+    let table = changer.cx.begin_change(id).await?;
+    if table.is_partitioned() {
+        for below in changer.tables_below(id).await? {
+            changer.cx.begin_change(below).await?;
+        }
+    }
+    changer.cx.open.catalog.set_change_level(outer);
+    Ok(table)
+}
+
 /// ATTACH PARTITION.
 pub(super) async fn attach(
     changer: &mut SchemaChanger<'_>,
@@ -417,7 +434,7 @@ pub(super) async fn attach(
         return Err(wrong_type(text).detail("This operation is not supported for tables."));
     }
     let child = changer.cx.stored_table(name).await?;
-    let child = changer.cx.begin_change(child.id).await?;
+    let child = begin_change_of_new_partition(changer, child.id).await?;
     rows::check_none_is_built(&child)?;
     online::check_none_is_validated(changer, child.id).await?;
     let name = &child.name;

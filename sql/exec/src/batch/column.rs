@@ -334,7 +334,7 @@ pub(crate) fn read(column: &ArrayRef, ty: SqlType, row: usize) -> SqlResult<Datu
             Datum::Numeric(Decimal { value: values[row], scale }.to_numeric())
         }
         Layout::Numeric | Layout::Encoded => {
-            ty.adopt(decode_passing(column.as_binary::<i32>().value(row))?)
+            ty.adopt_stored(decode_passing(column.as_binary::<i32>().value(row))?)?
         }
     })
 }

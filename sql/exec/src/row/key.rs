@@ -421,7 +421,7 @@ impl Reader<'_, '_> {
                     TypeId::of(ty).ok_or_else(|| corrupted("a type cannot be part of a key"))?;
                 Datum::Packed(id, self.string()?.into())
             }
-            Form::Enum => ty.adopt(Datum::Packed(TypeId::Enum, self.string()?.into())),
+            Form::Enum => ty.adopt_stored(Datum::Packed(TypeId::Enum, self.string()?.into()))?,
             Form::Jsonb => json::take(self)?,
             Form::Record => match ty.underlying() {
                 SqlType::Composite(ty) => {

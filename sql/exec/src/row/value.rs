@@ -193,14 +193,18 @@ pub fn decode_wanted(
             | Datum::Array(_)
             | Datum::Record(_)
             | Datum::Range(_)),
-        ) => ty(*id).adopt(value),
+        ) => ty(*id).adopt_stored(value),
         Some(value @ (Datum::Int2(_) | Datum::Int4(_))) if table.layout.is_widened => {
-            ty(*id).adopt(value)
+            Ok(ty(*id).adopt(value))
         }
-        Some(value) => value,
-        None => missing(table, *id),
+        Some(value) => Ok(value),
+        None => Ok(missing(table, *id)),
     };
-    Ok(found.map(adopted).collect())
+    let mut row = Vec::with_capacity(wanted.len());
+    for found in found {
+        row.push(adopted(found)?);
+    }
+    Ok(row)
 }
 
 /// Returns a column's value for rows written before the column was added.

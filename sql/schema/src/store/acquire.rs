@@ -9,7 +9,7 @@
 //!   from the node's cache or, during a change, from a read outside the transaction.
 //! - U4. A new index does not wait for readers. A transaction uses a version with a further index
 //!   only if its snapshot has that index, which is empty before. A writer must maintain the index,
-//!   so it advances or fails.
+//!   so it advances or fails. The same holds for a further child and for a changed domain.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use super::{LockMark, TxnCatalog, Used, concurrent_change, find_name};
 use crate::activity::ActivityEntry;
 use crate::deadlock::{SessionWaits, Waiter};
 use crate::lease_state::Lease;
-use crate::level::{Level, reads_alike};
+use crate::level::{Level, differ_in_domains, reads_alike};
 use crate::schema_lock::{self, WaitOptions, WaitOutcome};
 use crate::schema_lock_state::closed_by;
 use crate::{codec, keys, staging};
@@ -251,6 +251,9 @@ impl TxnCatalog {
             return Ok(false);
         }
         let (lease, has_waited) = self.wait_for_lease(txn, id, Level::Structure).await?;
+        if has_waited {
+            self.recheck_functions();
+        }
         if is_free || has_waited && !keeps_snapshot {
             txn.try_catch_up().await.or_sql()?;
         }
@@ -261,7 +264,10 @@ impl TxnCatalog {
             let was_loading = earlier.is_none()
                 && staging::was_loading(self.leases.db(), &lease.table, txn.read_ts()).await?;
             let is_usable = match &earlier {
-                Some(table) => reads_alike(table, &lease.table),
+                // A newer function body may need tables that are newer than the snapshot.
+                Some(table) => {
+                    reads_alike(table, &lease.table) && table.routines() == lease.table.routines()
+                }
                 // A cached plan may lead here although the name means another table in the
                 // snapshot.
                 None => {
@@ -373,6 +379,9 @@ impl TxnCatalog {
             return Ok(());
         }
         let mut lease = self.cached_lease(id, Level::Writes);
+        if lease.is_none() {
+            self.recheck_functions();
+        }
         if lease.is_none() && self.used.get(&id).is_some_and(|used| !used.is_in_use) {
             lease = Box::pin(self.queue_as_writer(txn, id)).await?;
             if !self.used.get(&id).is_some_and(Used::lacks_write_protection) {
@@ -413,11 +422,11 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// Records that a plan is about to access the rows of these tables.
-    pub fn note_access(&mut self, tables: &[(TableId, u64)]) {
-        for (id, _) in tables {
-            self.used.entry(*id).and_modify(|used| used.is_in_use = true);
-        }
+    /// Makes the statement look for newer function bodies after a wait. The change that it waited
+    /// for may have replaced them too.
+    fn recheck_functions(&mut self) {
+        let groups = self.used.values_mut().filter(|used| used.table.is_routine_group());
+        groups.for_each(|used| used.is_stale = true);
     }
 
     /// Waits for a `Writes` lease on a table that has only been looked up, and acquires it again.
@@ -442,18 +451,22 @@ impl TxnCatalog {
         if is_leased || self.has_old_snapshot(txn) && !self.is_exclusive(id) {
             current = self.committed_descriptor(id).await?;
         }
-        let mut is_usable = false;
+        let (mut is_usable, mut in_snapshot) = (false, None);
         if let (true, Some(used), Some(current)) = (is_leased, self.used.get(&id), &current) {
             is_usable = reads_alike(&used.table, current);
             if !is_usable && Level::Structure.agrees(&used.table, current) {
                 // The lease has outlived the creation of an index, which the snapshot may contain.
                 let read = Box::pin(txn.peek(keys::descriptor(self.database, id))).await;
-                is_usable =
-                    decoded(read, txn.version())?.is_some_and(|it| reads_alike(&it, current));
+                in_snapshot = decoded(read, txn.version())?;
+                is_usable = in_snapshot.as_ref().is_some_and(|it| reads_alike(it, current));
             }
         }
         let Some(used) = self.used.get_mut(&id) else { return Ok(()) };
         used.is_stale = false;
+        // The snapshot may lie between two changes, and needs the children that the first added.
+        if let Some(seen) = in_snapshot.filter(|seen| seen.version > used.table.version) {
+            used.table = seen;
+        }
         match current.filter(|current| current.version != used.table.version) {
             Some(current) if is_usable => used.table = current,
             // A grant on the new definition must not reveal what the old one showed.
@@ -503,6 +516,30 @@ impl TxnCatalog {
         Ok(table)
     }
 
+    /// Returns the tables that the statement only reads, and that have another version of one of the
+    /// `written` table's domains.
+    fn read_with_other_domains(&self, written: TableId) -> impl Iterator<Item = &Used> {
+        let written = self.known_by_id(written);
+        self.used.values().filter(move |used| {
+            let is_read = used.lease.is_some() && used.write_lease.is_none() && !used.is_stale;
+            is_read && written.is_some_and(|written| differ_in_domains(written, &used.table))
+        })
+    }
+
+    /// Fails with 40001 if a domain has changed since the statement acquired a table that it reads.
+    /// That table's row type would admit values that a write to `written` does not check again.
+    async fn check_domains(&self, written: TableId) -> SqlResult<()> {
+        let read: Vec<_> =
+            self.read_with_other_domains(written).map(|it| it.table.clone()).collect();
+        for table in read {
+            let current = self.committed_descriptor(table.id).await?;
+            if current.is_some_and(|current| differ_in_domains(&current, &table)) {
+                return Err(concurrent_change());
+            }
+        }
+        Ok(())
+    }
+
     /// Makes the commit depend on the unleased table versions that a statement writes with, at
     /// every isolation level (C1 of `sql_schema::store`). Fails with 40001 if LOCK TABLE has fenced
     /// one of the `written` tables (B7 of `schema_lock`).
@@ -525,6 +562,9 @@ impl TxnCatalog {
                 if table.is_none_or(|table| level.epoch(table.version) != level.epoch(version)) {
                     return Err(concurrent_change());
                 }
+            }
+            if is_written && self.read_with_other_domains(id).next().is_some() {
+                Box::pin(self.check_domains(id)).await?;
             }
             let Some(used) = self.used.get_mut(&id) else { continue };
             used.is_in_use = true;

@@ -4,7 +4,7 @@
 //! and its commit fails only if a descriptor that depends on a changed object has itself been
 //! created or changed since. Unrelated changes conflict only while that commit is under way.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{providers, references};
@@ -14,7 +14,7 @@ use sql_catalog::system::is_temporary_schema;
 use sql_exec::OrSql;
 use sql_exec::row::FIRST_USER_TABLE;
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::UserType;
+use sql_values::types::{SqlType, UserType};
 use txn::db::Txn;
 
 use super::browse::Loaded;
@@ -40,6 +40,11 @@ fn depends_on(user: &TableDescriptor, object: &TableDescriptor) -> bool {
         && (oid.is_some_and(|oid| types.any(|ty| ty.holds(oid)))
             || called.any(|function| function.group == object.id.0)
             || named.any(|reference| reference.descriptor == object.id))
+}
+
+/// Returns the copies of enums that a descriptor holds.
+pub fn enums_in(table: &TableDescriptor) -> impl Iterator<Item = UserType> + '_ {
+    types_in(table).flat_map(SqlType::user_types).filter(|ty| matches!(ty, UserType::Enum(_)))
 }
 
 /// What a transaction needs to validate its searches.
@@ -75,7 +80,12 @@ impl Searches {
             user.is_unbound || self.changed.values().any(|(object, _)| depends_on(user, object))
         };
         match seen {
-            Some(seen) if Level::Writes.agrees(seen, current) => false,
+            // A new function body has a narrower level, and may have other dependencies.
+            Some(seen)
+                if Level::Writes.agrees(seen, current) && seen.routines() == current.routines() =>
+            {
+                false
+            }
             seen => concerns(current) || seen.is_some_and(|seen| concerns(seen)),
         }
     }
@@ -96,6 +106,26 @@ impl TxnCatalog {
                 Some(Arc::new(self.known().map(|table| (table.id, table.clone())).collect()));
         }
         Ok(())
+    }
+
+    /// Records the enums of which a descriptor's next version has a new copy.
+    pub(super) fn note_copied_enums(
+        &mut self,
+        old: Option<&TableDescriptor>,
+        new: &TableDescriptor,
+    ) {
+        let had: Vec<UserType> = old.into_iter().flat_map(enums_in).collect();
+        let is_new = |ty: &UserType| {
+            had.iter().all(|old| old != ty || old.ty().is_other_version_of(ty.ty()))
+        };
+        let copied = enums_in(new).filter(is_new);
+        self.copied_enums.extend(copied.map(|ty| (new.id, ty.oid())));
+    }
+
+    /// Returns the descriptors that have received a copy of an enum since the last call, each with
+    /// the enum's OID.
+    pub fn take_copied_enums(&mut self) -> BTreeSet<(TableId, u32)> {
+        std::mem::take(&mut self.copied_enums)
     }
 
     /// Before the commit: fails with 40001 if a search would now have another result.

@@ -84,6 +84,31 @@ impl TxnCatalog {
         Ok(table)
     }
 
+    /// Lets readers use a table again, if the running statement has drained them but left their
+    /// version valid. `before` is the descriptor that it found under the schema lock.
+    #[txn::boxed]
+    pub async fn admit_readers(
+        &mut self,
+        txn: &mut Txn,
+        schema_locks: &mut SchemaLocks,
+        before: &TableDescriptor,
+    ) -> SqlResult<()> {
+        let id = before.id;
+        let (Some(now), Some(schema_lock)) =
+            (self.table_by_id(txn, id).await?, schema_locks.0.get_mut(&id))
+        else {
+            return Ok(());
+        };
+        if !self.searches.committed(id).is_some_and(|old| Level::Writes.permits(old, &now)) {
+            return Ok(());
+        }
+        // The readers' leases must stay valid after the commit.
+        let version = Level::Writes.next_version(before.version);
+        self.write(txn, Some(&now), TableDescriptor { version, ..(*now).clone() })?;
+        self.entered.entry(id).and_modify(|entered| entered.level = Level::Writes);
+        schema_lock.lower().await
+    }
+
     /// Returns whether the transaction may change a table at this level without a further lock.
     pub(super) fn excludes(&self, id: TableId, level: Level) -> bool {
         self.created.contains(&id) || self.entered.get(&id).is_some_and(|it| it.level <= level)

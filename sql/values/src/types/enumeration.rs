@@ -7,6 +7,8 @@
 //!   process ([`EnumType::kept`]), with a limit on the total size.
 //! - E3. Types are equal if their oids are, because several versions coexist while labels are
 //!   added.
+//! - E4. A new label waits for no statement, so one may meet a value that its version of the type
+//!   lacks. Decoding then fails with 40001 ([`SqlType::adopt_stored`]), and a retry has the label.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -15,7 +17,7 @@ use std::hash::{Hash, Hasher};
 use bytes::BufMut;
 
 use super::definition::{Codec, Form, TypeDef};
-use super::{Bound, Datum, Range, SqlType, TypeId, wire};
+use super::{Bound, Datum, Range, SqlType, TypeId, UserType, wire};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::interner::{intern, string_bytes};
 
@@ -229,6 +231,66 @@ impl SqlType {
 }
 
 impl SqlType {
+    /// Like [`SqlType::adopt`], but fails with 40001 for an unknown label (E4).
+    pub fn adopt_stored(self, value: Datum) -> SqlResult<Datum> {
+        let value = self.adopt(value);
+        if !self.lacks_label(&value) {
+            return Ok(value);
+        }
+        let text = "could not serialize access: an enum gained a label during the statement";
+        Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text)
+            .hint("The transaction might succeed if retried."))
+    }
+
+    /// Returns whether an adopted value still holds a sort key without a label.
+    fn lacks_label(self, value: &Datum) -> bool {
+        match (self, value) {
+            (SqlType::Enum(ty), Datum::Packed(TypeId::Enum, _)) => ty.oid() != ENUM.oid,
+            (SqlType::Domain(domain), value) => domain.get().over.lacks_label(value),
+            (SqlType::Composite(ty), Datum::Record(values)) => {
+                let ty = ty.get();
+                values.iter().zip(ty.fields.iter()).any(|(value, it)| it.ty.lacks_label(value))
+            }
+            (SqlType::Range(of), Datum::Range(range)) => {
+                let Some((lower, upper)) = &range.bounds else { return false };
+                let mut bounds = lower.value.iter().chain(upper.value.iter());
+                bounds.any(|value| of.get().subtype.lacks_label(value))
+            }
+            (SqlType::Multirange(of), Datum::Array(ranges)) => {
+                ranges.iter().any(|range| SqlType::Range(of).lacks_label(range))
+            }
+            (SqlType::Array(element), Datum::Array(values)) if element.user.is_some() => {
+                values.iter().any(|value| element.scalar().lacks_label(value))
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the user-defined types that this type is or contains, outermost first.
+    pub fn user_types(self) -> Vec<UserType> {
+        let (mut found, mut pending) = (Vec::new(), vec![self]);
+        while let Some(ty) = pending.pop() {
+            if let SqlType::Array(element) = ty {
+                pending.push(element.scalar());
+            }
+            let Some(ty) = UserType::of(ty) else { continue };
+            // Composite types can share their parts many times over.
+            if found.contains(&ty) {
+                continue;
+            }
+            found.push(ty);
+            match ty {
+                UserType::Enum(_) => {}
+                UserType::Composite(ty) => {
+                    pending.extend(ty.get().fields.iter().map(|field| field.ty))
+                }
+                UserType::Domain(ty) => pending.push(ty.get().over),
+                UserType::Range(ty) | UserType::Multirange(ty) => pending.push(ty.get().subtype),
+            }
+        }
+        found
+    }
+
     /// True if the stored form may differ from the in-memory form.
     fn is_adopting(self) -> bool {
         matches!(self.underlying(), SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Array(_))

@@ -1,0 +1,306 @@
+//! What the transactions see that a change of a function, a type or a parent did not wait for.
+
+use super::denials::outcome;
+use super::lock_levels::{LONG, pair};
+use super::schema::pause;
+use super::{ok, run, state};
+
+const LEVELS: [&str; 3] = ["read committed", "repeatable read", "serializable"];
+
+#[tokio::test(start_paused = true)]
+async fn the_next_statement_calls_a_replaced_function() {
+    let function = |result: u32| {
+        format!(
+            "create or replace function f() returns int language sql stable as 'select {result}';
+            create or replace function stamp() returns trigger language plpgsql
+                as 'begin new.n = {result}; return new; end'"
+        )
+    };
+    let table = "create table t (n int);
+        create trigger stamp before insert on t for each row execute function stamp()";
+    let call = "insert into t values (0) returning n, f()";
+    for level in LEVELS {
+        let [changer, user] = &mut *pair(&format!("{}; {table}", function(1))).await;
+        ok(user, &format!("begin isolation level {level}; {call}")).await;
+        assert_eq!(outcome(changer, &format!("begin; {}", function(2)), LONG).await, "00000");
+        assert_eq!(ok(user, call).await[0], "1,1", "{level}");
+        ok(changer, "commit").await;
+        assert_eq!(ok(user, call).await[0], "2,2", "{level}");
+        let overload = "create function f(int) returns int language sql as 'select 7'";
+        assert_eq!(outcome(changer, overload, LONG).await, "00000");
+        assert_eq!(ok(user, "select f(1)").await[0], "7", "{level}");
+        // Plans depend on the volatility.
+        let volatile = "create or replace function f() returns int language sql as 'select 3'";
+        assert_eq!(outcome(changer, volatile, LONG).await, "waits");
+        ok(user, "commit").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_replacement_of_a_function_waits_for_the_first() {
+    let [first, second] = &mut *pair("create function f() returns int return 1").await;
+    ok(first, "begin; create or replace function f() returns int return 2").await;
+    ok(second, "begin; select 1").await;
+    let replace = outcome(second, "create or replace function f() returns int return 3", 9_000);
+    let commit = async {
+        pause(2_000).await;
+        ok(first, "commit").await
+    };
+    assert_eq!(tokio::join!(replace, commit).0, "00000");
+    ok(second, "commit").await;
+    assert_eq!(ok(first, "select f()").await[0], "3");
+}
+
+const MOODS: &str = "create type mood as enum ('sad'); create type pair as (m mood, n int);
+    create table t (id int primary key, m mood, ms mood[], p pair); create index on t (m);
+    insert into t values (1, 'sad', '{sad}', '(sad,1)')";
+
+#[tokio::test(start_paused = true)]
+async fn an_open_transaction_reads_and_writes_a_new_label() {
+    for level in LEVELS {
+        let [changer, user] = &mut *pair(MOODS).await;
+        ok(user, &format!("begin isolation level {level}; insert into t values (2, 'sad')")).await;
+        assert_eq!(outcome(changer, "alter type mood add value 'glad'", LONG).await, "00000");
+        ok(changer, "insert into t values (3, 'glad')").await;
+        ok(user, "insert into t values (4, 'glad')").await;
+        let found = ok(user, "select m from t where id = 4; commit; select m from t where id = 3");
+        assert_eq!(found.await, ["glad", "SELECT 1", "COMMIT", "glad", "SELECT 1"], "{level}");
+    }
+}
+
+/// The statement is bound before the label exists, and then gets the newest version of a row.
+#[tokio::test(start_paused = true)]
+async fn a_running_statement_that_meets_a_new_label_restarts() {
+    for (column, value) in [("m", "glad"), ("ms", "{glad}"), ("p", "(glad,1)")] {
+        for text in [
+            format!("select {column} from t where id = 1 for update"),
+            format!("select {column} from t where id + 0 = 1 order by id for update"),
+            format!("update t set id = id where id = 1 returning {column}"),
+        ] {
+            let [changer, user] = &mut *pair(MOODS).await;
+            ok(changer, "begin isolation level read committed; select from t for update").await;
+            ok(user, "begin isolation level read committed; select from t").await;
+            let change = async {
+                pause(500).await;
+                ok(changer, "alter type mood add value 'glad'").await;
+                ok(changer, &format!("update t set {column} = '{value}'; commit")).await
+            };
+            let (found, _) = tokio::join!(Box::pin(ok(user, &text)), Box::pin(change));
+            assert_eq!(found[0], value, "{text}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_of_an_enum_column_gets_a_concurrent_label() {
+    for copy in [
+        "create table u (like t)",
+        "create table u as select id, m from t",
+        "create view u as select id, m from t",
+        "create table u (id int, m mood)",
+        "do $$ begin create table u as select id, m from t; end $$",
+    ] {
+        for order in [[0, 1], [1, 0]] {
+            let texts = order.map(|at| [copy, "alter type mood add value 'glad'"][at]);
+            let [first, second] = &mut *pair(MOODS).await;
+            ok(first, &format!("begin; {}", texts[0])).await;
+            let commit = async {
+                pause(700).await;
+                ok(first, "commit").await
+            };
+            let (found, _) = tokio::join!(outcome(second, texts[1], 9_000), Box::pin(commit));
+            assert_eq!(found, "00000", "{texts:?}");
+            let insert = "insert into u (id, m) values (2, 'glad') returning m";
+            assert_eq!(ok(first, insert).await[0], "glad", "{texts:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_a_domain_constraint_did_not_wait_for_obeys_it() {
+    let setup = "create domain amount as int; create table t (n amount); create table u (n amount);
+        insert into u values (-1)";
+    for level in LEVELS {
+        for (write, expected) in [("values (-2)", "23514"), ("select n from u", "00000")] {
+            let [changer, user] = &mut *pair(setup).await;
+            ok(user, &format!("begin isolation level {level}; select from t, u")).await;
+            let change = "delete from u; alter domain amount add check (value > 0)";
+            assert_eq!(outcome(changer, change, 5_000).await, "00000", "{level}");
+            // An old snapshot still has the deleted row.
+            let expected = if level == "read committed" { expected } else { "40001" };
+            let found = outcome(user, &format!("insert into t {write}"), LONG).await;
+            assert_eq!(found, expected, "{level}: {write}");
+            assert_eq!(ok(user, "commit; select count(*) from t").await[1], "0");
+        }
+    }
+}
+
+/// The statement builds a row of the old `u`, and then waits until it may write to `t`.
+#[tokio::test(start_paused = true)]
+async fn a_row_type_does_not_carry_a_value_past_a_new_domain_constraint() {
+    let setup = "create domain amount as int; create table t (n amount); create table u (n amount)";
+    for level in LEVELS {
+        let [changer, user] = &mut *pair(setup).await;
+        ok(changer, "begin; alter domain amount add check (value > 0)").await;
+        let text = format!(
+            "begin isolation level {level};
+            insert into t select n from json_populate_record(null::u, '{{\"n\": -1}}')"
+        );
+        let commit = async {
+            pause(500).await;
+            ok(changer, "commit").await
+        };
+        let (found, _) = tokio::join!(outcome(user, &text, 5_000), Box::pin(commit));
+        assert_eq!(found, "23514", "{level}");
+    }
+}
+
+/// A parent `t` with one row, and a statement that gives it a child with a second one.
+const FAMILIES: [(&str, &str); 2] = [
+    (
+        "create table t (id int primary key) partition by list (id);
+        create table a partition of t for values in (1); insert into t values (1)",
+        "create table b (id int primary key); insert into b values (2);
+        alter table t attach partition b for values in (2)",
+    ),
+    (
+        "create table t (id int); create table a () inherits (t); insert into a values (1)",
+        "create table b () inherits (t); insert into b values (2)",
+    ),
+];
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_sees_the_children_of_its_snapshot() {
+    let count = "select count(*) from t";
+    for (setup, add) in FAMILIES {
+        for (level, expected) in LEVELS.into_iter().zip(["2", "1", "1"]) {
+            let [changer, reader] = &mut *pair(setup).await;
+            ok(reader, &format!("begin isolation level {level}; {count}")).await;
+            assert_eq!(outcome(changer, &format!("begin; {add}"), LONG).await, "00000");
+            assert_eq!(ok(reader, count).await[0], "1", "{level}");
+            ok(changer, "commit").await;
+            assert_eq!(ok(reader, count).await[0], expected, "{level}");
+            assert_eq!(ok(reader, &format!("commit; {count}")).await[1], "2", "{level}");
+        }
+    }
+}
+
+/// Each transaction reads what the other writes, so they cannot both commit.
+#[tokio::test(start_paused = true)]
+async fn a_new_child_is_no_phantom() {
+    for (setup, add) in FAMILIES {
+        let [changer, reader] = &mut *pair(&format!("{setup}; create table log (n int)")).await;
+        ok(reader, "begin; select count(*) from t").await;
+        ok(changer, &format!("begin; select count(*) from log; {add}; commit")).await;
+        let end = run(reader, "insert into log values (1); commit").await;
+        assert_eq!(end.map_err(|error| error.state.0), Err("40001"), "{add}");
+    }
+}
+
+/// The statement is bound to the old parent, and then waits for a table that the change holds.
+#[tokio::test(start_paused = true)]
+async fn a_statement_whose_snapshot_passes_a_new_child_finds_it() {
+    for (setup, add) in FAMILIES {
+        for level in LEVELS {
+            let [changer, reader] = &mut *pair(&format!("{setup}; create table u (n int)")).await;
+            ok(changer, "begin; alter table u add x int; insert into u values (1)").await;
+            let text = format!("begin isolation level {level}; select count(*) from t, u");
+            let change = async {
+                pause(300).await;
+                ok(changer, &format!("{add}; commit")).await
+            };
+            let (found, _) = tokio::join!(Box::pin(ok(reader, &text)), Box::pin(change));
+            assert_eq!(found[1], "2", "{level}: {add}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_a_new_partition_did_not_wait_for_obeys_its_constraints() {
+    let setup = "create table keys (id int primary key); insert into keys values (1), (2);
+        create table t (id int references keys) partition by list (id);
+        create table a partition of t for values in (1);
+        create table b (id int); insert into b values (2)";
+    for (write, expected) in
+        [("insert into b values (1)", "23514"), ("delete from keys where id = 2", "23503")]
+    {
+        for level in LEVELS {
+            let [changer, user] = &mut *pair(setup).await;
+            ok(user, &format!("begin isolation level {level}; select from t")).await;
+            let attach = "alter table t attach partition b for values in (2)";
+            assert_eq!(outcome(changer, attach, 5_000).await, "00000");
+            let expected = if level == "read committed" { expected } else { "40001" };
+            assert_eq!(
+                state(user, &format!("{write}; commit")).await,
+                expected,
+                "{level}: {write}"
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_beside_an_expression_index_sees_all_rows_and_maintains_it() {
+    let find = "select count(*) from t where n % 10 = 7 and n > 0";
+    for rows in [20, 300] {
+        let setup = format!(
+            "create table t (id int primary key, n int); create table u (n int);
+            insert into t select g, g from generate_series(1, {rows}) g"
+        );
+        for index in ["create index on t ((n % 10))", "create index on t (id) where n > 0"] {
+            for (level, is_block) in LEVELS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+                let case = format!("{rows}, {index}, {level}, {is_block}");
+                let [builder, reader] = &mut *pair(&setup).await;
+                if is_block {
+                    ok(builder, &format!("begin; {index}")).await;
+                }
+                let begin = format!("begin isolation level {level}; {find}");
+                assert_eq!(outcome(reader, &begin, LONG).await, "00000", "{case}");
+                let build = if is_block { "commit" } else { index };
+                assert_eq!(outcome(builder, build, 20_000).await, "00000", "{case}");
+                assert_eq!(ok(reader, find).await[0], (rows / 10).to_string(), "{case}");
+                // The rows that an old snapshot has read were rewritten.
+                let write = "update t set n = 17 where id = 1; commit";
+                if level != "read committed" {
+                    assert_eq!(state(reader, write).await, "40001", "{case}");
+                    ok(reader, "rollback; begin").await;
+                }
+                ok(reader, write).await;
+                ok(builder, "set enable_seqscan = off").await;
+                assert_eq!(ok(builder, find).await[0], (rows / 10 + 1).to_string(), "{case}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expression_index_lets_a_reader_with_a_row_lock_write_first() {
+    let setup = "create table t (id int primary key, n int); insert into t values (1, 1)";
+    for build in ["create index on t ((-n))", "begin; select 1; create index on t ((-n)); commit"] {
+        let [builder, user] = &mut *pair(setup).await;
+        ok(user, "begin isolation level read committed; select from t for update").await;
+        let write = async {
+            pause(3_000).await;
+            outcome(user, "update t set n = 2; commit", 5_000).await
+        };
+        assert_eq!(tokio::join!(outcome(builder, build, 15_000), write), ("00000", "00000"));
+        assert_eq!(ok(builder, "select id from t where -n = -2").await[0], "1");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ingested_expression_index_keeps_readers_from_the_old_rows() {
+    let setup = "create table t (id int primary key, n int);
+        insert into t select g, g from generate_series(1, 60) g; set ingest_threshold = 50";
+    for before in ["", "begin;", "begin; create index on t (n);"] {
+        let [builder, reader] = &mut *pair(setup).await;
+        ok(reader, "begin; select from t").await;
+        let build = format!("{before} create index on t ((-n))");
+        assert_eq!(outcome(builder, &build, LONG).await, "waits", "{build}");
+        ok(reader, "commit").await;
+        ok(builder, "rollback").await;
+        ok(builder, &build).await;
+        let expected = if before.is_empty() { "00000" } else { "waits" };
+        assert_eq!(outcome(reader, "select from t", LONG).await, expected, "{build}");
+    }
+}
