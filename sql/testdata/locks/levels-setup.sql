@@ -5,7 +5,7 @@ create function twice(n int) returns int language sql as 'select 2 * n';
 create table other (id int primary key, n int);
 create table t (id int primary key, n int, m int, k int, e mood, d amount) /* variant */;
 create index t_m on t (m);
-create table child (id int primary key, t int references t);
+create table if not exists child (id int primary key, t int references t);
 create table unrelated (id int primary key, t int);
 create table loose (id int primary key, n int, m int, k int, e mood, d amount);
 create function pass() returns trigger language plpgsql as 'begin return new; end';

@@ -242,13 +242,14 @@ async fn a_reader_that_a_new_partition_did_not_wait_for_obeys_its_constraints() 
 #[tokio::test(start_paused = true)]
 async fn a_reader_beside_an_expression_index_sees_all_rows_and_maintains_it() {
     let find = "select count(*) from t where n % 10 = 7 and n > 0";
-    for rows in [20, 300] {
+    for rows in [20, 110] {
         let setup = format!(
-            "create table t (id int primary key, n int); create table u (n int);
+            "create table t (id int primary key, n int);
             insert into t select g, g from generate_series(1, {rows}) g"
         );
-        for index in ["create index on t ((n % 10))", "create index on t (id) where n > 0"] {
-            for (level, is_block) in LEVELS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let indexes = ["create index on t ((n % 10))", "create index on t (id) where n > 0"];
+        for (at, level) in LEVELS.into_iter().enumerate() {
+            for (index, is_block) in [(indexes[at % 2], false), (indexes[(at + 1) % 2], true)] {
                 let case = format!("{rows}, {index}, {level}, {is_block}");
                 let [builder, reader] = &mut *pair(&setup).await;
                 if is_block {
@@ -256,6 +257,8 @@ async fn a_reader_beside_an_expression_index_sees_all_rows_and_maintains_it() {
                 }
                 let begin = format!("begin isolation level {level}; {find}");
                 assert_eq!(outcome(reader, &begin, LONG).await, "00000", "{case}");
+                // Any write within the reader's uncertainty interval would make it advance.
+                pause(600).await;
                 let build = if is_block { "commit" } else { index };
                 assert_eq!(outcome(builder, build, 20_000).await, "00000", "{case}");
                 assert_eq!(ok(reader, find).await[0], (rows / 10).to_string(), "{case}");

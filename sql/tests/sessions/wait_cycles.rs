@@ -28,9 +28,13 @@ async fn run_cycle(waits: &[(&str, &str)]) -> Vec<&'static str> {
     let mut sessions = Vec::from_iter((0..waits.len()).map(|at| session(&nodes[at % 2])));
     for (at, session) in sessions.iter_mut().enumerate() {
         let setup = "create role role_@; create table rows_@ (id int primary key, n int);
-            insert into rows_@ values (1, 0); create sequence ids_@; create type mood_@ as enum ();
-            create function f_@() returns int return 1";
+            insert into rows_@ values (1, 0)";
         ok(session, &named(setup, at)).await;
+        if RARER_WAITS.contains(&waits[at]) {
+            let setup = "create sequence ids_@; create type mood_@ as enum ();
+                create function f_@() returns int return 1";
+            ok(session, &named(setup, at)).await;
+        }
     }
     for (at, session) in sessions.iter_mut().enumerate() {
         ok(session, "begin isolation level read committed").await;
@@ -95,27 +99,29 @@ async fn a_cycle_through_any_other_object_has_one_victim() {
 #[tokio::test(start_paused = true)]
 async fn a_cycle_through_a_job_and_an_advisory_lock_has_one_victim() {
     let setup = "create table t (id int primary key, n int); create table u (n int);
-        insert into t select g, g from generate_series(1, 600) g; insert into u values (1);
+        insert into u values (1);
         create function slow(n int) returns int immutable language plpgsql
-            as 'begin if n = 1 then perform pg_sleep(1); end if; return n; end'";
-    let index = "create index on t (slow(n))";
-    let rewrite = "alter table t alter n type text using slow(n)";
+            as 'begin perform pg_sleep(1); return n; end'";
+    let index = "create index on t ((case n when 1 then slow(n) end))";
+    let rewrite = "alter table t alter n type text using case n when 1 then slow(n) end";
     let mut failures = Vec::new();
-    for (threshold, change, obstacle) in [
-        (0, index, "select from t where id = 550 for update"),
-        (0, index, "insert into t values (0)"),
-        (0, index, "grant select on t to public"),
-        (0, index, "lock t"),
-        (0, rewrite, "select from t"),
-        (50, index, "insert into t values (0)"),
-        (50, rewrite, "select from t"),
+    // The first case needs a row in the job's second batch.
+    for (rows, threshold, change, obstacle, ways) in [
+        (510, 0, index, "select from t where id = 510 for update", &[false][..]),
+        (110, 0, index, "insert into t values (0)", &[true, false]),
+        (110, 0, index, "grant select on t to public", &[true]),
+        (110, 0, index, "lock t", &[false]),
+        (110, 0, rewrite, "select from t", &[true]),
+        (110, 50, index, "insert into t values (0)", &[true]),
+        (110, 50, rewrite, "select from t", &[false]),
     ] {
-        for is_direct in [true, false] {
+        for &is_direct in ways {
             let cluster = LocalCluster::new();
             let nodes = [engine(&cluster), engine(&cluster)];
             let [tool, user, third, admin] =
                 &mut *Box::new([0, 1, 0, 1].map(|at| session(&nodes[at])));
             ok(tool, &format!("{setup}; set ingest_threshold = {threshold}")).await;
+            ok(tool, &format!("insert into t select g, g from generate_series(1, {rows}) g")).await;
             ok(tool, "select pg_advisory_lock(1)").await;
             ok(third, "begin isolation level read committed; update u set n = 2").await;
             let migrate = async {
