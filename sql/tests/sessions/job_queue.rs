@@ -2,7 +2,6 @@
 //!
 //! `QUEUE` names another script in the format of `queue.sql`, such as an application's statements.
 
-use std::io::Write;
 use std::time::Duration;
 
 use sql::session::Session;
@@ -60,9 +59,7 @@ async fn a_queue_gets_its_partition_beside_running_workers() {
         };
         let (workers, creations) = tokio::join!(futures::future::join_all(workers), create);
         let report = format!("{level}: workers {workers:?}, creations {creations:?}");
-        if path != SCRIPT {
-            writeln!(std::io::stderr(), "{report}").expect("reports");
-        }
+        eprintln!("{report}");
         let longest = workers.iter().chain(&creations).max().expect("the script has statements");
         assert!(*longest < Duration::from_secs(1), "{report}");
         assert_eq!(ok(&mut creator, parts("check")[0]).await[0], "t", "{level}");
