@@ -90,6 +90,9 @@ impl Sessions {
             true => (None, self.engine.of_database(database).await?),
             false => {
                 let (login, engine) = login(&self.engine, user, database).await?;
+                if startup.has_reserved_slot && !login.is_superuser {
+                    return Err(Startup::too_many_clients());
+                }
                 login.check_startup(settings)?;
                 (Some(login), engine)
             }

@@ -59,7 +59,9 @@ pub use sql_schema::events;
 pub use sql_schema::monitoring;
 pub use sql_statement::admission::AdmissionStats;
 pub use sql_system::settings::cluster as cluster_settings;
-pub use sql_values::{encoding, error, interner, interrupt, memory, recode, stack, temp, types};
+pub use sql_values::{
+    encoding, error, interner, interrupt, loaded, memory, recode, stack, temp, types,
+};
 
 /// Creates the processor that runs pushed-down scans in a node's transaction server.
 pub fn scan_processor() -> std::sync::Arc<dyn txn::processor::ScanProcessor> {

@@ -151,6 +151,16 @@ fn wrong_and_expired_credentials_are_refused() {
     };
     assert!(succeeds(login("ops", "pw")).starts_with("mrd1-"));
     cluster.await_audit(0, &["create-token", "ops", "success"]);
+    let check = |flags: &[&str]| {
+        let mut command = meridian(&["node", "check", "--rpc-addr", &rpc]);
+        command.args(flags).env("PGPASSWORD", "pw").output().unwrap()
+    };
+    fails(check(&["--token", &token]), "permission denied");
+    fails(check(&["--certs-dir", path(clients)]), "permission denied");
+    fails(check(&["--certs-dir", path(clients), "--user", "app"]), "superuser");
+    succeeds(check(&["--certs-dir", path(clients), "--user", "ops"]));
+    // Only commands that need an administrator have their successes recorded.
+    cluster.await_audit(0, &["check", "ops", "success"]);
     fails(login("ops", "wrong"), "password authentication failed");
     fails(login("app", "pw"), "superuser");
 

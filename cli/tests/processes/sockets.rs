@@ -43,6 +43,33 @@ async fn connections_leave_files_for_the_store() {
     assert!(open < 160, "{open} open files");
 }
 
+#[tokio::test]
+async fn a_role_that_fills_the_node_leaves_room_for_superusers() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start_after("ulimit -n 256", directory.path(), &free());
+    let open = async |user: &str| {
+        let config: tokio_postgres::Config = node.url().replace("root", user).parse().unwrap();
+        let stream = TcpStream::connect(&node.sql).await.unwrap();
+        let (client, connection) = config.connect_raw(stream, NoTls).await?;
+        tokio::spawn(connection);
+        Ok::<Client, tokio_postgres::Error>(client)
+    };
+    node.sql("CREATE USER greedy; CREATE USER boss SUPERUSER");
+    let mut sessions = Vec::new();
+    let refusal = loop {
+        match open("greedy").await {
+            Ok(client) if sessions.len() < 64 => sessions.push(client),
+            result => break result.unwrap_err(),
+        }
+    };
+    assert_eq!(refusal.code(), Some(&SqlState::TOO_MANY_CONNECTIONS));
+    let (boss, _root) = (open("boss").await.unwrap(), open("root").await.unwrap());
+    let limit = "ALTER ROLE greedy CONNECTION LIMIT 1";
+    let denied = sessions[0].batch_execute(limit).await.unwrap_err();
+    assert_eq!(denied.code(), Some(&SqlState::INSUFFICIENT_PRIVILEGE));
+    boss.batch_execute(limit).await.unwrap();
+}
+
 /// The seconds until the server probes this client, according to the kernel.
 async fn next_probe(client: &Client) -> u64 {
     let ports =

@@ -23,6 +23,8 @@ pub struct Startup {
     pub user: String,
     /// The database, if the client has named one.
     pub database: Option<String>,
+    /// Only a reserved slot was free, so the factory must refuse all roles but superusers.
+    pub has_reserved_slot: bool,
     /// The number that BackendKeyData gives the connection, above zero.
     pub number: u32,
     /// Settings, in the client's order; those of `options` come first.
@@ -30,6 +32,12 @@ pub struct Startup {
 }
 
 impl Startup {
+    /// The refusal of a client for which there is no slot.
+    pub fn too_many_clients() -> SqlError {
+        let state = sql::error::SqlState::TOO_MANY_CONNECTIONS;
+        SqlError::new(state, "sorry, too many clients already")
+    }
+
     /// Returns the requested database, by default the initial one.
     pub fn database_name(&self) -> &str {
         self.database.as_deref().unwrap_or(sql::catalog::descriptor::database::FIRST_NAME)

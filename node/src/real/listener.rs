@@ -55,6 +55,7 @@ impl<F: SessionFactory> SqlListener<F> {
             tls.as_ref().map(|_| Authenticator::new(node.db().clone(), env.clone()));
         let server = server.with_logins(authenticator, node.audit().clone());
         let server = Arc::new(server.with_cancels(node.cancels().clone()));
+        // The reserved sessions take their sockets from the share of the handshakes.
         let sockets = Arc::new(Semaphore::new(limits.sessions + files.sql_handshakes));
         let (work, crowded) = (env.tasks.clone(), Arc::default());
         let db = node.db().clone();

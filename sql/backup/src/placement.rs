@@ -290,8 +290,9 @@ fn reuse(
         let (Some(old), Some(new)) = (old.user_type(), new.user_type()) else { continue };
         rewriter.ids.insert(old.array_oid(), new.array_oid());
         match (old, new) {
-            (UserType::Enum(old), UserType::Enum(new)) => rewriter.enums.extend([(old.oid, new)]),
+            (UserType::Enum(old), UserType::Enum(new)) => rewriter.enums.extend([(old.oid(), new)]),
             (UserType::Domain(old), UserType::Domain(new)) => {
+                let (old, new) = (old.get(), new.get());
                 let checks = old.checks.iter().zip(new.checks.iter());
                 rewriter.ids.extend(checks.map(|(old, new)| (old.oid, new.oid)));
             }
@@ -322,6 +323,7 @@ fn reuse(
     for (old, new) in pairs {
         let is_compatible = match (old.user_type(), new.user_type()) {
             (Some(UserType::Enum(old)), Some(UserType::Enum(new))) => {
+                let (old, new) = (old.get(), new.get());
                 let is_hashed = hashed.clone().any(|part| part.ty.holds(old.oid));
                 old.labels.iter().all(|a| {
                     let same = new.labels.iter().find(|b| a.place == b.place && a.text == b.text);

@@ -509,7 +509,7 @@ async fn remove_part(
         }
         Part::Check(name) => match old.user_type() {
             Some(UserType::Domain(domain)) => {
-                let mut domain = domain.clone();
+                let mut domain = domain.cloned();
                 domain.checks.to_mut().retain(|check| check.name != *name);
                 return types::put_type(changer, &old, UserType::Domain(domain.kept()?)).await;
             }
@@ -634,7 +634,7 @@ fn parts_defined_by(user: &Table, uses: &dyn Fn(&str) -> bool) -> Vec<Dependent>
         Site::Trigger(at) => Some(Part::Trigger(user.triggers[at].oid)),
         Site::Argument(at, _) | Site::Body(at) => Some(Part::Routine(user.routines()[at].oid)),
         Site::DomainCheck(at) => match user.user_type()? {
-            UserType::Domain(domain) => Some(Part::Check(domain.checks[at].name.to_string())),
+            UserType::Domain(domain) => Some(Part::Check(domain.get().checks[at].name.to_string())),
             _ => None,
         },
         Site::PartitionKey(_) | Site::View | Site::DomainDefault | Site::Statistics(_) => None,

@@ -363,6 +363,7 @@ pub(crate) async fn convert_rows(
         return Ok(());
     }
     let SqlType::Composite(old) = system::type_of_rows(table)? else { return Ok(()) };
+    let old = old.cloned();
     let mut fields = old.fields.to_vec();
     let at = |name: &str| old.fields.iter().position(|field| field.name == name);
     let (changed, name) = match action {
@@ -384,7 +385,7 @@ pub(crate) async fn convert_rows(
     if users.is_empty() {
         return Ok(());
     }
-    let new = CompositeType { fields: fields.into(), ..old.clone() }.kept()?;
+    let new = CompositeType { fields: fields.into(), ..old }.kept()?;
     convert(changer, &users, UserType::Composite(new)).await
 }
 

@@ -157,7 +157,7 @@ fn put_value(out: &mut Vec<u8>, ty: SqlType, value: &Datum) -> SqlResult<()> {
             let values = if let Some(Datum::Record(own)) = &normalized { own } else { values };
             for (at, value) in values.iter().enumerate() {
                 let declared = match ty.underlying() {
-                    SqlType::Composite(ty) => ty.fields.get(at).map(|field| field.ty),
+                    SqlType::Composite(ty) => ty.get().fields.get(at).map(|field| field.ty),
                     _ => None,
                 };
                 put_value(out, declared.unwrap_or(SqlType::Unknown), value)?;

@@ -154,14 +154,16 @@ fn of_record(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 /// Returns the fields of a call's result. The binder appends a row type's number, or else the
 /// names and type numbers of a record's fields.
-fn result_fields(appended: &[Datum]) -> Option<Vec<(&str, SqlType)>> {
+fn result_fields(appended: &[Datum]) -> Option<Vec<(Arc<str>, SqlType)>> {
     let type_of = |number: &Datum| SqlType::numbered(number.as_i64()?);
     if let [Datum::Array(names), Datum::Array(types)] = appended {
         let fields = names.iter().zip(types.iter());
-        return fields.map(|(name, ty)| optional_text(name).zip(type_of(ty))).collect();
+        return fields
+            .map(|(name, ty)| optional_text(name).map(Arc::<str>::from).zip(type_of(ty)))
+            .collect();
     }
     let SqlType::Composite(ty) = type_of(appended.first()?)?.underlying() else { return None };
-    Some(ty.fields.iter().map(|field| (&*field.name, field.ty)).collect())
+    Some(ty.get().fields.iter().map(|field| (Arc::<str>::from(&*field.name), field.ty)).collect())
 }
 
 /// Replaces the fields of a row that the map names.
@@ -172,12 +174,12 @@ fn populate(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Datum::Packed(_, map) = &args[1] else { return Ok(args[0].clone()) };
     let map: BTreeMap<_, _> = pairs(map).collect();
     let values =
-        fields.iter().enumerate().map(|(at, (name, ty))| match (map.get(name), &args[0]) {
+        fields.iter().enumerate().map(|(at, (name, ty))| match (map.get(&**name), &args[0]) {
             (Some(Some(text)), _) => input(ctx, ty.underlying(), text),
             (None, Datum::Record(old)) => Ok(old.get(at).cloned().unwrap_or(Datum::Null)),
             _ => Ok(Datum::Null),
         });
-    let names = fields.iter().map(|(name, _)| Arc::<str>::from(*name)).collect();
+    let names = fields.iter().map(|(name, _)| Arc::clone(name)).collect();
     Ok(Datum::Record(Arc::new(Record::named(values.collect::<SqlResult<_>>()?, Some(names)))))
 }
 

@@ -37,7 +37,7 @@ use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
 use sql_catalog::function::Body;
 use sql_catalog::statistics::StatisticsStamp;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, Held, SqlType};
 
 pub use domain::DomainConstraints;
 pub use effects::Effects;
@@ -72,6 +72,8 @@ pub struct Plan {
     pub writes: bool,
     /// The catalog data needed at run time.
     pub looks_up: CatalogPreload,
+    /// Owns the types in a plan that may outlive its transaction.
+    pub types: Held,
     /// Forces batch execution, even for a single-row plan.
     pub in_batches: bool,
     /// The statistics that the planner consulted. A cached plan is rebuilt when they change.
@@ -149,6 +151,7 @@ impl Plan {
             ctes: Vec::new(),
             writes: false,
             looks_up: CatalogPreload::Nothing,
+            types: Held::default(),
             in_batches: false,
             row_security: Vec::new(),
             statistics: Vec::new(),

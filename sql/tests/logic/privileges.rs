@@ -148,7 +148,7 @@ async fn privilege_matrix_matches_postgres() {
     let only = std::env::var("ONLY").unwrap_or_default();
     let mut differences = Vec::new();
     let names = "relations columns sequences routines schemas owners policies large_objects \
-        expressions restricted types languages all_data";
+        expressions restricted types languages all_data triggers";
     for name in names.split(' ') {
         if !name.contains(&only) {
             continue;

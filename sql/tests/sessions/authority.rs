@@ -67,14 +67,70 @@ async fn a_job_runs_the_triggers_of_another_role_as_that_role() {
             let (callers, left, jobs) = run_job("postgres", job, code).await;
             assert_eq!((&*callers, &*left), ("app", "0"), "{job}: {code}: {jobs}");
         }
-        let own = "create trigger t before delete on s for each row execute function owners()";
+        let own = "set role plain;
+            create trigger t before delete on s for each row execute function owners()";
         assert_eq!(run_job("plain", job, own).await.0, "plain", "{job}");
     }
+}
+
+/// Attaches a superuser's function that runs its argument, and then loses the right to do so.
+const DEPUTY: &str = "reset role; create function deputy() returns trigger language plpgsql
+        as 'begin execute tg_argv[0]; return old; end';
+    set role app;
+    create trigger t before delete on s for each row execute function deputy('select note()');
+    reset role; revoke all on s from app";
+
+#[tokio::test(start_paused = true)]
+async fn a_job_runs_a_superusers_function_as_the_role_that_attached_it() {
+    for job in [TTL, SCHEDULE] {
+        let (callers, left, jobs) = run_job("postgres", job, DEPUTY).await;
+        assert_eq!((&*callers, &*left), ("app", "0"), "{job}: {jobs}");
+    }
+    let dropped = format!("{DEPUTY}; drop function fired; drop role app");
+    let (callers, left, jobs) = run_job("postgres", TTL, &dropped).await;
+    assert!(callers.starts_with("unknown") && left == "0", "{callers}: {jobs}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_schedule_runs_defaults_and_calls_as_a_client_would() {
+    let code = "create table mine (a bool default note()); grant all on mine to public;
+        create function called() returns bool language sql as 'select note()'";
+    for statement in ["insert into mine default values", "select called()"] {
+        let job = format!("create schedule once recurring '* * * * *' as {statement}");
+        assert_eq!(run_job("plain", &job, code).await.0, "plain", "{statement}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_creator_of_a_trigger_is_stored_only_after_the_upgrade() {
+    let (cluster, version) = (LocalCluster::new(), NodeVersion::new(VersionRange::BUILD));
+    let earlier = NodeVersion::new(VersionRange::new(ClusterVersion::BASE, ClusterVersion(2)));
+    let [mut new, mut old] = [version.clone(), earlier].map(|version| {
+        version.activate(ClusterVersion(2));
+        let env = txn::Env { version, ..cluster.env.clone() };
+        let db = Db::new(env.clone(), cluster.clone(), Config::default());
+        session(&SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)))
+    });
+    let attach = "create or replace trigger t before update on s
+        for each row execute function suppress_redundant_updates_trigger()";
+    ok(&mut new, "create role app; create table s (a int); grant all on s to app").await;
+    ok(&mut new, &format!("set role app; {attach}")).await;
+    ok(&mut old, "select from s").await;
+    version.activate(ClusterVersion::NEWEST);
+    ok(&mut new, attach).await;
+    assert_eq!(state(&mut old, "select from s").await, "55000");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_job_refuses_code_that_it_cannot_confine() {
     for (owner, code, error) in [
+        ("plain", DEPUTY, "a job cannot fire trigger"),
+        (
+            "postgres",
+            "create trigger t before delete on s for each row when (note()) execute function owners();
+            reset role; revoke all on s from app",
+            "a job cannot fire trigger",
+        ),
         (
             "plain",
             "create trigger t before delete on s for each row execute function fired()",

@@ -13,6 +13,7 @@ use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 use super::backups::{TABLE, attach, enter, first, kinds, mark_time, new_cluster};
 use super::jobs::{comes_to, youngest};
 use super::schema::pause;
+use super::told::Told;
 use super::{engine, ok, session, state};
 
 fn node(cluster: &Arc<LocalCluster>, env: Env, store: &MemoryStore) -> Arc<SqlEngine> {
@@ -51,6 +52,25 @@ async fn a_job_closes_one_chain_and_starts_the_next_wherever_its_node_crashes() 
             assert!(round > 3, "too few crashes interrupted the job");
             break;
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_promises_to_pause_ttl_only_after_the_upgrade() {
+    let (cluster, store) = (LocalCluster::new(), MemoryStore::default());
+    let version = NodeVersion::new(VersionRange::BUILD);
+    version.activate(ClusterVersion(2));
+    let mut root =
+        session(&node(&cluster, Env { version: version.clone(), ..cluster.env.clone() }, &store));
+    ok(&mut root, "create table t (a int primary key) with (ttl_expire_after = '1 day')").await;
+    ok(&mut root, "backup table t into '/b'").await;
+    for (name, state) in [("during", "01000"), ("afterwards", "00000")] {
+        let mut told = Told::default();
+        let restore = format!("restore from '/b' with new_table_name = {name}");
+        root.simple_query(&restore, &mut told).await.unwrap();
+        let about_ttl = told.notices.iter().find(|it| it.message.contains("TTL is paused"));
+        assert_eq!(about_ttl.map(|it| it.state.0), Some(state));
+        version.activate(ClusterVersion::NEWEST);
     }
 }
 

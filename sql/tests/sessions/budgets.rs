@@ -134,7 +134,11 @@ async fn channels_are_charged_until_they_end() {
 
 /// Logs in as a new role. Accounts are shared by the whole process, so each test passes its own
 /// number of OIDs to skip.
-async fn new_role(engine: &Arc<SqlEngine>, name: &str, skipped: usize) -> (Session, Payer) {
+pub(super) async fn new_role(
+    engine: &Arc<SqlEngine>,
+    name: &str,
+    skipped: usize,
+) -> (Session, Payer) {
     let mut root = session(engine);
     ok(&mut root, &looped("", skipped, &format!("EXECUTE 'CREATE ROLE {name}' || i"))).await;
     ok(&mut root, &format!("CREATE USER {name}; GRANT ALL ON SCHEMA public TO {name}")).await;
@@ -154,8 +158,7 @@ async fn a_role_that_loads_too_many_types_fails_alone() {
     assert!((1..64 << 10).contains(&account.used()), "nested rows reuse a few shapes");
     // Filling the account through SQL takes some hundred thousand shapes.
     let filler = ROLE_BYTES_MAX - account.used() - (64 << 10);
-    let fill = async { sql::interner::intern("filler", || Ok(((), filler))) };
-    account.charge(std::pin::pin!(fill)).await.unwrap();
+    account.within(|| sql::interner::intern("filler", || Ok(((), filler)))).unwrap();
     let shapes = looped("r record;", 1_000, "EXECUTE 'SELECT 1 greedy' || i INTO r");
     assert_eq!(state(&mut greedy, &shapes).await, "54000");
     let create = "CREATE TYPE after_greed AS ENUM ('a', 'b', 'c', 'd', 'e', 'f', 'g', 'h')";
@@ -164,21 +167,6 @@ async fn a_role_that_loads_too_many_types_fails_alone() {
     ok(&mut other, &looped("r record;", 10, "EXECUTE 'SELECT 1 other' || i INTO r")).await;
     ok(&mut session(&engine), "CREATE TYPE of_root AS (a int)").await;
     assert_eq!(ok(&mut greedy, "SELECT 'a'::after_greed").await[0], "a");
-}
-
-#[tokio::test(start_paused = true)]
-async fn versions_of_a_type_share_what_they_have_in_common() {
-    let engine = super::engine(&LocalCluster::new());
-    let (mut session, account) = new_role(&engine, "churn", 100).await;
-    let fields = (0..50).map(|at| format!("field_{at} text")).collect::<Vec<_>>().join(", ");
-    let cycle = format!("CREATE TYPE wide AS ({fields}); DROP TYPE wide");
-    ok(&mut session, &cycle).await;
-    let first = account.used();
-    for _ in 0..20 {
-        ok(&mut session, &cycle).await;
-    }
-    let each = (account.used() - first) / 20;
-    assert!((1..300).contains(&each), "{each} bytes for each type");
 }
 
 #[tokio::test(start_paused = true)]

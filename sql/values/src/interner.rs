@@ -1,10 +1,11 @@
-//! Definitions of types, collations and function signatures, kept for the life of the process.
+//! The accounts for all definitions in memory, and the store of those that are never freed.
 //!
-//! Types are `Copy` and plans borrow them, so nothing records whether a definition is still in
-//! use, and safe code cannot free one. Three rules keep the memory small and fairly shared:
+//! Plans borrow collations and function signatures, so they are kept for the life of the process.
+//! The definitions of types are freed when unused (`loaded`). Three rules keep the memory small and
+//! fairly shared:
 //!
 //! - I1. Equal definitions are stored once. The table holds a fingerprint instead of a key, and a
-//!   definition refers to the ones that it contains by address.
+//!   definition refers to the ones that it contains.
 //! - I2. A new definition is charged to the role whose statement needs it ([`Payer`]). A role that
 //!   has used its share fails alone.
 //! - I3. Decoding a stored definition is never refused ([`stored`]), because its creator has paid
@@ -14,7 +15,6 @@ use std::any::{Any, TypeId};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hash, RandomState};
-use std::pin::Pin;
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 
 use crate::error::{SqlError, SqlResult, SqlState};
@@ -25,6 +25,7 @@ pub const ROLE_BYTES_MAX: usize = 64 << 20;
 const TOTAL_BYTES_MAX: usize = 512 << 20;
 /// The table's overhead for one definition.
 const ENTRY_BYTES: usize = 80;
+const FULL: &str = "too many type and function definitions on this node";
 
 /// The account that new definitions are charged to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,15 +44,8 @@ thread_local! {
 }
 
 impl Payer {
-    /// Runs `future` and charges its new definitions to this account.
-    pub fn charge<F: Future + ?Sized>(
-        self,
-        mut future: Pin<&mut F>,
-    ) -> impl Future<Output = F::Output> {
-        std::future::poll_fn(move |context| self.within(|| future.as_mut().poll(context)))
-    }
-
-    fn within<T>(self, run: impl FnOnce() -> T) -> T {
+    /// Runs `run` and charges its new definitions to this account.
+    pub fn within<T>(self, run: impl FnOnce() -> T) -> T {
         /// Restores the outer account, also after a panic.
         struct Restore(Payer);
 
@@ -101,10 +95,43 @@ impl Accounts {
                 return Ok(());
             }
         };
-        let text = "too many type and function definitions on this node";
-        Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
+        Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, FULL)
             .detail(format!("{whose} loaded {} MiB of definitions.", limit >> 20))
-            .hint("Restart the node to free obsolete definitions."))
+            .hint("End the transaction, and close cursors and prepared statements, to free types."))
+    }
+
+    fn refund(&mut self, payer: Payer, bytes: usize) {
+        match self.of(payer).saturating_sub(bytes) {
+            0 => self.used.remove(&payer),
+            left => self.used.insert(payer, left),
+        };
+        self.of_all_roles -= if matches!(payer, Payer::Role(_)) { bytes } else { 0 };
+    }
+}
+
+/// True if the error says that an account is full.
+pub fn is_full(error: &SqlError) -> bool {
+    error.state == SqlState::PROGRAM_LIMIT_EXCEEDED && error.message == FULL
+}
+
+/// The charge for a definition, which is refunded when this is dropped.
+pub(crate) struct Charge {
+    payer: Payer,
+    bytes: usize,
+}
+
+impl Charge {
+    /// Charges the current account. Fails with 54000 if it is full.
+    pub(crate) fn new(bytes: usize) -> SqlResult<Charge> {
+        let (payer, bytes) = (PAYER.get(), bytes + ENTRY_BYTES);
+        table().accounts.charge(payer, bytes)?;
+        Ok(Charge { payer, bytes })
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        table().accounts.refund(self.payer, self.bytes);
     }
 }
 
@@ -121,9 +148,9 @@ fn table() -> MutexGuard<'static, Table> {
 }
 
 /// A 128-bit hash under secret keys, so clients cannot construct a collision.
-type Fingerprint = [u64; 2];
+pub(crate) type Fingerprint = [u64; 2];
 
-fn fingerprint(key: impl Hash) -> Fingerprint {
+pub(crate) fn fingerprint(key: impl Hash) -> Fingerprint {
     static HASHERS: LazyLock<[RandomState; 2]> = LazyLock::new(Default::default);
     HASHERS.each_ref().map(|hasher| hasher.hash_one(&key))
 }

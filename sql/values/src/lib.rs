@@ -13,6 +13,7 @@ pub mod stack;
 pub mod encoding;
 pub mod interner;
 pub mod interrupt;
+pub mod loaded;
 pub mod temp;
 pub mod trigram;
 pub mod types;

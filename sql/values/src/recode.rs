@@ -77,10 +77,11 @@ fn convert(ty: SqlType, mut bytes: &[u8], text: Convert<'_>, depth: usize) -> Sq
             copy_word(&mut bytes, &mut out)?;
         }
     }
-    let mut fields = match ty {
-        SqlType::Composite(row) => row.fields.iter(),
-        _ => [].iter(),
+    let row = match ty {
+        SqlType::Composite(row) => Some(row.get()),
+        _ => None,
     };
+    let mut fields = row.iter().flat_map(|row| row.fields.iter());
     while !bytes.is_empty() {
         let part = match element {
             Some(element) => element,

@@ -177,6 +177,22 @@ fn flipped_bits_on_all_nodes_under_load_are_repaired() {
 }
 
 #[test]
+fn a_large_block_is_not_searched_for_a_flipped_bit() {
+    let (directory, addresses) = (tempfile::tempdir().unwrap(), free());
+    let store = directory.path().join("alone");
+    let node = Node::start_alone(directory.path(), &addresses);
+    // Trying every bit of this row's block would hash 8 TB.
+    node.sql(
+        "CREATE TABLE large AS SELECT string_agg(md5(id::text), '') FROM generate_series(1, 32768) id",
+    );
+    flush(std::slice::from_ref(&store), &addresses[1]);
+    let (len, path) = tables(&store).remove(0);
+    flip(&path, len / 2, 1).unwrap();
+    let report = text(&check(&addresses[1]).stdout);
+    assert!(report.contains("0 blocks corrected, 1 discarded"), "{report}");
+}
+
+#[test]
 fn a_single_node_names_the_damaged_table_and_serves_the_rest() {
     let (directory, addresses) = (tempfile::tempdir().unwrap(), free());
     let (store, new) = (directory.path().join("alone"), directory.path().join("new"));

@@ -58,14 +58,16 @@ const LAST_WORDS: Duration = Duration::from_secs(1);
 pub struct Limits {
     /// Sessions at once; one more is refused with 53300.
     pub sessions: usize,
+    /// Further sessions, which only superusers may open.
+    pub reserved: usize,
     /// Timeout for the startup handshake.
     pub startup: Duration,
 }
 
 impl Limits {
-    /// 1,000 sessions, 10 seconds.
+    /// 1,000 sessions and 3 reserved ones, 10 seconds.
     pub fn recommended() -> Self {
-        Limits { sessions: 1_000, startup: Duration::from_secs(10) }
+        Limits { sessions: 1_000, reserved: 3, startup: Duration::from_secs(10) }
     }
 }
 
@@ -76,6 +78,7 @@ pub struct Server<F> {
     limits: Limits,
     cancels: CancelTable,
     sessions: Arc<Semaphore>,
+    reserved: Arc<Semaphore>,
     stop: Arc<Signal>,
     /// `None` trusts every client.
     authenticator: Option<Authenticator>,
@@ -91,6 +94,7 @@ impl<F: SessionFactory> Server<F> {
             limits,
             cancels: CancelTable::new(rng),
             sessions: Arc::new(Semaphore::new(limits.sessions)),
+            reserved: Arc::new(Semaphore::new(limits.reserved)),
             stop: Arc::default(),
             authenticator: None,
             audit: LoginAudit::default(),

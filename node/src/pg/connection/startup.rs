@@ -42,10 +42,10 @@ impl<F: SessionFactory> Server<F> {
         if let Some(authenticator) = &self.authenticator {
             authenticate(authenticator, wire, arrival, &startup, attempt).await?;
         }
-        let Ok(permit) = self.sessions.clone().try_acquire_owned() else {
-            let error =
-                SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already");
-            return Err(End::Fatal(error));
+        let ordinary = self.sessions.clone().try_acquire_owned();
+        startup.has_reserved_slot = ordinary.is_err();
+        let Ok(permit) = ordinary.or_else(|_| self.reserved.clone().try_acquire_owned()) else {
+            return Err(End::Fatal(Startup::too_many_clients()));
         };
         let key_bytes = if agreed >= 2 { LONG_KEY_BYTES } else { KEY_BYTES };
         let registration = self.cancels.register(key_bytes);

@@ -19,6 +19,9 @@ pub struct TriggerDescriptor {
     pub function: Callable,
     /// The function's `TG_ARGV`.
     pub arguments: Vec<String>,
+    /// The role that created it, which may have been dropped. `None` for a superuser, and before
+    /// cluster version 3.
+    pub creator: Option<u32>,
     /// When it fires.
     pub timing: Timing,
     /// The events that fire it.

@@ -102,7 +102,7 @@ async fn commented(
             changer.cx.check_owns(&found)?;
             let oid = match found.user_type() {
                 Some(UserType::Domain(ty)) => {
-                    ty.checks.iter().find(|check| check.name == *name).map(|check| check.oid)
+                    ty.get().checks.iter().find(|check| check.name == *name).map(|check| check.oid)
                 }
                 _ => None,
             };

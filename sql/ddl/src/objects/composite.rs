@@ -8,7 +8,7 @@ use sql_plan::Expr;
 use sql_schema::links;
 use sql_statement::context::schema_change::check_unused;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{CompositeType, Datum, Field, Identity, SqlType, UserType};
+use sql_values::types::{CompositeType, Datum, Field, Handle, Identity, SqlType, UserType};
 
 use super::types;
 use crate::changer::{SchemaChanger, Table};
@@ -70,9 +70,10 @@ pub(super) async fn create_composite(
 pub(super) async fn alter_composite(
     changer: &mut SchemaChanger<'_>,
     old: &Table,
-    before: &'static CompositeType,
+    handle: Handle<CompositeType>,
     action: &AlterTypeAction,
 ) -> SqlResult<Vec<Notice>> {
+    let before = handle.get();
     let mut fields = before.fields.to_vec();
     let place = |name: &str| before.fields.iter().position(|field| *field.name == *name);
     let missing = |name: &str| {
@@ -99,7 +100,7 @@ pub(super) async fn alter_composite(
                 return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
             }
             for (table, _) in
-                type_users::users_of_type(changer, UserType::Composite(before)).await?
+                type_users::users_of_type(changer, UserType::Composite(handle)).await?
             {
                 check_in_no_key(&table, before.identity.oid)?;
             }
@@ -107,7 +108,7 @@ pub(super) async fn alter_composite(
         }
         AlterTypeAction::RetypeField(spec) => {
             let at = place(&spec.name).ok_or_else(|| missing(&spec.name))?;
-            let users = type_users::users_of_type(changer, UserType::Composite(before)).await?;
+            let users = type_users::users_of_type(changer, UserType::Composite(handle)).await?;
             let columns = users.iter().flat_map(|(table, columns)| {
                 let columns = columns.iter().filter_map(|id| table.position(*id));
                 columns.map(move |at| (table, &table.columns[at]))
@@ -140,9 +141,9 @@ pub(super) async fn alter_composite(
             check_no_definition_uses(changer, old).await?;
             fields.remove(at);
             let ty =
-                CompositeType { fields: Cow::Owned(fields.clone()), ..before.clone() }.kept()?;
+                CompositeType { fields: Cow::Owned(fields.clone()), ..handle.cloned() }.kept()?;
             for (user, columns) in
-                type_users::users_of_type(changer, UserType::Composite(before)).await?
+                type_users::users_of_type(changer, UserType::Composite(handle)).await?
             {
                 if !columns.is_empty() {
                     Box::pin(drop_from_rows(changer, &user, ty, at)).await?;
@@ -154,7 +155,7 @@ pub(super) async fn alter_composite(
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
         }
     }
-    let ty = CompositeType { fields: Cow::Owned(fields), ..before.clone() }.kept()?;
+    let ty = CompositeType { fields: Cow::Owned(fields), ..handle.cloned() }.kept()?;
     match action {
         AlterTypeAction::RenameField { from, .. } => {
             definition::convert_to(changer, UserType::Composite(ty), from).await?
@@ -172,7 +173,7 @@ pub(super) async fn alter_composite(
 async fn drop_from_rows(
     changer: &mut SchemaChanger<'_>,
     user: &Table,
-    ty: &'static CompositeType,
+    ty: Handle<CompositeType>,
     dropped: usize,
 ) -> SqlResult<()> {
     check_unused(&mut changer.cx, "ALTER TABLE", user).await?;
@@ -181,14 +182,13 @@ async fn drop_from_rows(
     let (mut new, mut values) = ((*old).clone(), Vec::new());
     for (slot, column) in new.columns.iter_mut().enumerate() {
         let value = Expr::Slot(slot, column.ty);
-        if !column.ty.holds(ty.identity.oid) {
+        if !column.ty.holds(ty.oid()) {
             values.push(value);
             continue;
         }
         let is_indexed =
             old.maintained().any(|index| index.key.iter().any(|(id, _)| *id == column.id));
-        let is_plain =
-            column.ty.oid() == ty.identity.oid && column.default.is_none() && !is_indexed;
+        let is_plain = column.ty.oid() == ty.oid() && column.default.is_none() && !is_indexed;
         if !is_plain
             || has_views
             || old.view().is_some()
@@ -201,7 +201,8 @@ async fn drop_from_rows(
             return Err(SqlError::unsupported(what).hint(hint));
         }
         (column.ty, column.missing) = (SqlType::Composite(ty), None);
-        let fields = ty.fields.iter().enumerate().map(|(at, field)| {
+        let definition = ty.get();
+        let fields = definition.fields.iter().enumerate().map(|(at, field)| {
             Expr::Field(Box::new(value.clone()), at + usize::from(at >= dropped), field.ty)
         });
         let row = Box::new(Expr::Row(fields.collect(), None));

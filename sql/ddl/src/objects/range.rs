@@ -82,7 +82,7 @@ pub(super) async fn create_range(
     for made in [UserType::Range(ty), UserType::Multirange(ty)] {
         let id = TableId(made.oid());
         let table =
-            TableDescriptor::new(id, made.schema(), made.name(), DescriptorKind::Type(made));
+            TableDescriptor::new(id, &made.schema(), &made.name(), DescriptorKind::Type(made));
         changer.cx.open.catalog.create(&mut changer.cx.open.txn, table)?;
     }
     Ok(())

@@ -252,7 +252,7 @@ async fn move_table(changer: &mut SchemaChanger<'_>, table: &Table, schema: &str
     let old = changer.cx.follow_change(table.id).await?;
     let schema = schema.to_owned();
     if let Some(ty) = old.user_type() {
-        let ty = ty.renamed(&schema, ty.name())?;
+        let ty = ty.renamed(&schema, &ty.name())?;
         return types::put_type(changer, &old, ty).await;
     }
     changer.put_table(&old, TableDescriptor { schema, ..(*old).clone() })?;

@@ -13,6 +13,7 @@ use sql_statement::context::authority::{denied, denied_for};
 use sql_statement::context::{FIRST_USER_ID, StatementContext, undefined};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
+use txn::version::Gate;
 
 use super::foreign_key::deferral_of;
 use crate::changer::{Done, Run, SchemaChanger, Table};
@@ -322,6 +323,9 @@ async fn create_trigger(changer: &mut SchemaChanger<'_>, create: &CreateTrigger)
         let mut all = create.referencing.iter();
         all.find(|(new, ..)| *new == is_new).map(|(.., name)| name.clone())
     };
+    let role = &changer.cx.current_role;
+    let is_recorded = changer.cx.open.txn.version().is_active(Gate::ObjectGrants);
+    let creator = (is_recorded && role.bound.is_some()).then_some(role.role);
     let trigger = TriggerDescriptor {
         oid: match known {
             Some(oid) => oid,
@@ -330,6 +334,7 @@ async fn create_trigger(changer: &mut SchemaChanger<'_>, create: &CreateTrigger)
         name: create.name.clone(),
         function,
         arguments: create.arguments.clone(),
+        creator,
         timing: match create.timing {
             "BEFORE" => Timing::Before,
             "AFTER" => Timing::After,

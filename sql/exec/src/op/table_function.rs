@@ -98,7 +98,7 @@ fn unnests_one_field(function: &Function, args: &[SqlType], result: &[SqlType]) 
     function.name == "unnest"
         && !matches!(function.body, Body::UserFunction(_))
         && matches!((element, result), (Some(SqlType::Composite(row)), [column])
-                if row.fields.len() == 1 && row.fields[0].ty == *column)
+                if row.get().fields.len() == 1 && row.get().fields[0].ty == *column)
 }
 
 fn only_field(row: Row) -> Row {

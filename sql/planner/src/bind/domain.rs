@@ -6,7 +6,7 @@ use sql_catalog::function::CastContext;
 use sql_parse::VALUE;
 use sql_plan::{DomainConstraints, Expr};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{CompositeType, Datum, DomainType, SqlType};
+use sql_values::types::{CompositeType, Datum, DomainType, Handle, SqlType};
 
 use super::Binder;
 use super::level::{Clause, Level};
@@ -46,6 +46,7 @@ fn constraints_of_type(
                 .map(|rule| DomainConstraints::Elements(Box::new(rule))))
         }
         SqlType::Composite(ty) => {
+            let ty = ty.get();
             let rules = ty.fields.iter().map(|field| constraints_of_type(binder, field.ty));
             let rules = rules.collect::<SqlResult<Vec<_>>>()?;
             Ok(rules.iter().any(Option::is_some).then_some(DomainConstraints::Fields(rules)))
@@ -56,13 +57,14 @@ fn constraints_of_type(
 
 fn constraints_of_domain(
     binder: &mut Binder<'_>,
-    domain: &'static DomainType,
+    domain: Handle<DomainType>,
 ) -> SqlResult<Option<DomainConstraints>> {
     let (mut not_null, mut checks, mut levels) = (false, Vec::new(), Vec::new());
     let mut over = SqlType::Domain(domain);
     while let SqlType::Domain(next) = over {
-        levels.push(next);
+        let next = next.get();
         over = next.over.uncollated();
+        levels.push(next);
     }
     // Check base domains first.
     for level in levels.into_iter().rev() {
@@ -78,7 +80,7 @@ fn constraints_of_domain(
     if !not_null && checks.is_empty() && within.is_none() {
         return Ok(None);
     }
-    let identity = domain.identity.clone();
+    let identity = domain.get().identity.clone();
     Ok(Some(DomainConstraints::Domain { identity, not_null, checks, within }))
 }
 
@@ -118,7 +120,7 @@ fn bind_domain_check(
 pub(super) fn cast_row(
     binder: &mut Binder<'_>,
     row: Expr,
-    ty: &'static CompositeType,
+    ty: Handle<CompositeType>,
     context: CastContext,
     position: Option<u32>,
 ) -> SqlResult<Expr> {
@@ -131,17 +133,18 @@ pub(super) fn cast_row(
         }
     };
     let Expr::Row(mut parts, _) = row else { return Err(refused(String::new())) };
+    let definition = ty.get();
     // A stored constructor lacks the fields that were added to the type later.
     if binder.is_in_stored_definition() {
-        let added = ty.fields.iter().skip(parts.len());
+        let added = definition.fields.iter().skip(parts.len());
         parts.extend(added.map(|field| Expr::Const(Datum::Null, field.ty)));
     }
-    if parts.len() != ty.fields.len() {
-        let many = if parts.len() < ty.fields.len() { "few" } else { "many" };
+    if parts.len() != definition.fields.len() {
+        let many = if parts.len() < definition.fields.len() { "few" } else { "many" };
         return Err(refused(format!("Input has too {many} columns.")));
     }
     let mut fields = Vec::with_capacity(parts.len());
-    for ((part, field), number) in parts.into_iter().zip(ty.fields.iter()).zip(1..) {
+    for ((part, field), number) in parts.into_iter().zip(definition.fields.iter()).zip(1..) {
         let from = part.ty();
         let part = binder.try_coerce(part, field.ty, context, position)?;
         fields.push(part.ok_or_else(|| {
@@ -161,6 +164,7 @@ pub(super) fn default_of_type(binder: &mut Binder<'_>, ty: SqlType) -> SqlResult
     let ty = ty.uncollated();
     let mut level = ty;
     while let SqlType::Domain(domain) = level {
+        let domain = domain.get();
         if let Some(text) = &domain.default {
             let expression = sql_parse::parse_expression(text)?;
             return binder.stored_expression(&expression, None, ty);

@@ -457,7 +457,7 @@ impl Binder<'_> {
             self.look_up(CatalogPreload::of_call(function));
             // The function may print a row's `regclass` fields.
             let has_names = |(arg, _): &LocatedExpr| match arg.ty().element().unwrap_or(arg.ty()) {
-                SqlType::Composite(row) => row.fields.iter().any(|it| it.ty.is_named()),
+                SqlType::Composite(row) => row.get().fields.iter().any(|it| it.ty.is_named()),
                 _ => false,
             };
             if given.args.iter().any(has_names) {

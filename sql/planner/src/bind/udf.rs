@@ -132,13 +132,13 @@ fn range_constructors(
 ) -> SqlResult<Vec<&'static Function>> {
     let found = binder.catalog.type_descriptor(callee.schema.as_deref(), &callee.name)?;
     let (like, ty, first) = match found.as_ref().and_then(|found| found.user_type()) {
-        Some(UserType::Range(ty)) => ("int4range", ty, ty.identity.oid + 4),
-        Some(UserType::Multirange(ty)) => ("int4multirange", ty, ty.identity.oid + 6),
+        Some(UserType::Range(ty)) => ("int4range", ty, ty.oid() + 4),
+        Some(UserType::Multirange(ty)) => ("int4multirange", ty, ty.oid() + 6),
         _ => return Ok(Vec::new()),
     };
     let range = SqlType::Range(ty);
     let own = |param: &ParamType| match param {
-        ParamType::Exact(SqlType::Int4) => ParamType::Exact(ty.subtype),
+        ParamType::Exact(SqlType::Int4) => ParamType::Exact(ty.get().subtype),
         ParamType::Exact(SqlType::Int4Range) => ParamType::Exact(range),
         ParamType::Exact(SqlType::Int4Multirange) => ParamType::Exact(SqlType::Multirange(ty)),
         ParamType::Exact(SqlType::Array(_)) => range.array().map_or(*param, ParamType::Exact),
@@ -234,7 +234,7 @@ pub(super) fn user_function_columns(
         }
         (SqlType::Composite(ty), _) => {
             let field = |field: &Field| (field.name.to_string(), field.ty);
-            Ok(ty.fields.iter().map(field).collect())
+            Ok(ty.get().fields.iter().map(field).collect())
         }
         _ => {
             let name = written.columns.first().map_or(function.name, String::as_str);
@@ -253,8 +253,7 @@ pub(super) fn refresh_input_types<'r>(
         if let (true, ParamType::Exact(ty)) = (parameter.mode.is_input(), parameter.ty)
             && let SqlType::Composite(old) = ty.element().unwrap_or(ty)
             && let SqlType::Composite(new) = refresh_row_type(binder, SqlType::Composite(old))?
-            // Type equality ignores fields, but identical definitions are interned.
-            && !std::ptr::eq(old, new)
+            && !old.is_same_version(new)
         {
             let ty = ty.with_type(UserType::Composite(new))?;
             present.to_mut().parameters[at].ty = ParamType::Exact(ty);
@@ -266,7 +265,7 @@ pub(super) fn refresh_input_types<'r>(
 /// Refreshes a table's row type, which may have changed since the function was created.
 pub(super) fn refresh_row_type(binder: &mut Binder<'_>, ty: SqlType) -> SqlResult<SqlType> {
     let SqlType::Composite(composite) = ty else { return Ok(ty) };
-    let Some((table, _)) = system::table_of_row_type(composite.identity.oid) else {
+    let Some((table, _)) = system::table_of_row_type(composite.oid()) else {
         return Ok(ty);
     };
     let table = binder.catalog.table_by_id(sql_catalog::descriptor::TableId(table))?;

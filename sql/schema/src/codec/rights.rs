@@ -235,10 +235,12 @@ pub(super) fn decode_table_rights(owned: Option<OwnedTable>) -> TableRights {
     TableRights { own: decode_rights(owned.own), parts: parts.collect() }
 }
 
-/// True if a descriptor has privileges on types or languages, or members of the roles for all data.
+/// True if a descriptor has privileges on types or languages, members of the roles for all data, or
+/// the creator of a trigger.
 pub(super) fn has_object_grants(table: &TableDescriptor) -> bool {
     let Some(roles) = table.roles() else {
-        return table.is_type() && table.rights.own.grants.is_some();
+        return table.is_type() && table.rights.own.grants.is_some()
+            || table.triggers.iter().any(|trigger| trigger.creator.is_some());
     };
     let is_new = |role: u32| [READ_ALL_DATA, WRITE_ALL_DATA].contains(&role);
     let elsewhere = || roles.elsewhere.values();

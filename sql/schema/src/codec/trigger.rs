@@ -47,6 +47,8 @@ pub(super) struct Trigger {
     enabled: u32,
     #[prost(uint32, optional, tag = "16")]
     parent: Option<u32>,
+    #[prost(uint32, optional, tag = "380")]
+    creator: Option<u32>,
 }
 
 /// Trigger timings, by stored code.
@@ -73,6 +75,7 @@ pub(super) fn encode_trigger(trigger: &TriggerDescriptor) -> Trigger {
         about: trigger.about,
         enabled: number_of(&ENABLED, &trigger.enabled),
         parent: trigger.parent,
+        creator: trigger.creator,
     }
 }
 
@@ -95,5 +98,6 @@ pub(super) fn decode_trigger(trigger: Trigger) -> SqlResult<TriggerDescriptor> {
         about: trigger.about,
         enabled: numbered(&ENABLED, trigger.enabled)?,
         parent: trigger.parent,
+        creator: trigger.creator,
     })
 }

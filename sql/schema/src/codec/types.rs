@@ -4,8 +4,8 @@ use prost::Message;
 use sql_values::error::SqlResult;
 use sql_values::interner::stored;
 use sql_values::types::{
-    CollationDef, CompositeType, Derivation, DomainCheck, DomainType, EnumType, Field, Identity,
-    Label, NamedCollation, RangeType, SqlType, UserType,
+    CollationDef, CompositeType, Derivation, DomainCheck, DomainType, EnumType, Field, Handle,
+    Identity, Label, NamedCollation, RangeType, SqlType, UserType,
 };
 
 use super::corrupted;
@@ -164,7 +164,7 @@ fn element_of(ty: SqlType) -> SqlType {
 }
 
 /// Returns the enum definition of `ty` or its element type.
-pub(super) fn enum_of(ty: SqlType) -> Option<&'static EnumType> {
+pub(super) fn enum_of(ty: SqlType) -> Option<Handle<EnumType>> {
     match element_of(ty) {
         SqlType::Enum(ty) => Some(ty),
         _ => None,
@@ -183,7 +183,7 @@ pub(super) fn made_of(ty: SqlType) -> Option<StoredUserType> {
                 name: field.name.to_string(),
                 ty: Some(encode_any(field.ty)),
             };
-            let fields = ty.fields.iter().map(field).collect();
+            let fields = ty.get().fields.iter().map(field).collect();
             Some(StoredUserType { oid, array_oid, schema, name, fields, domain: None, range: None })
         }
         UserType::Domain(ty) => {
@@ -193,6 +193,7 @@ pub(super) fn made_of(ty: SqlType) -> Option<StoredUserType> {
                 expr: check.expr.to_string(),
                 not_valid: !check.validated,
             };
+            let ty = ty.get();
             let domain = Domain {
                 over: Some(encode_any(ty.over)),
                 not_null: ty.not_null,
@@ -203,6 +204,7 @@ pub(super) fn made_of(ty: SqlType) -> Option<StoredUserType> {
             Some(StoredUserType { oid, array_oid, schema, name, fields, domain, range: None })
         }
         UserType::Range(ty) | UserType::Multirange(ty) => {
+            let ty = ty.get();
             let is_multirange = matches!(made, UserType::Multirange(_));
             let other = if is_multirange { &ty.identity } else { &ty.multirange };
             let range = StoredRange {
@@ -321,7 +323,8 @@ pub(super) fn decode_made(made: StoredUserType) -> SqlResult<UserType> {
     stored(|| ty.kept()).map(UserType::Domain)
 }
 
-pub(super) fn encode_enum(ty: &EnumType) -> Enumeration {
+pub(super) fn encode_enum(ty: Handle<EnumType>) -> Enumeration {
+    let ty = ty.get();
     let labels = ty.labels.iter().map(|label| EnumLabel {
         oid: label.oid,
         place: label.place.to_vec(),
@@ -336,7 +339,7 @@ pub(super) fn encode_enum(ty: &EnumType) -> Enumeration {
     }
 }
 
-pub(super) fn decode_enum(ty: Enumeration) -> SqlResult<&'static EnumType> {
+pub(super) fn decode_enum(ty: Enumeration) -> SqlResult<Handle<EnumType>> {
     let labels = ty.labels.into_iter().map(|label| Label {
         oid: label.oid,
         place: label.place.into(),

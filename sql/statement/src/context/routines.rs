@@ -450,7 +450,7 @@ impl StatementContext<'_> {
             _ => SqlType::Record,
         };
         if let SqlType::Composite(row) = result
-            && let Some((id, _)) = system::table_of_row_type(row.identity.oid)
+            && let Some((id, _)) = system::table_of_row_type(row.oid())
             && id >= super::FIRST_USER_ID
             && let Some(table) =
                 self.open.catalog.table_by_id(&mut self.open.txn, TableId(id)).await?
@@ -470,7 +470,7 @@ impl StatementContext<'_> {
         let function = call.function;
         let result = self.result_type(call).await?;
         let fields: Option<Vec<SqlType>> = match result.underlying() {
-            SqlType::Composite(ty) => Some(ty.fields.iter().map(|field| field.ty).collect()),
+            SqlType::Composite(ty) => Some(ty.get().fields.iter().map(|field| field.ty).collect()),
             SqlType::Record if has_types(function.columns) => Some(function.columns.to_vec()),
             SqlType::Record if !matches!(call.result.as_slice(), [ty] if is_row(*ty)) => {
                 Some(call.result.clone())
@@ -489,7 +489,7 @@ impl StatementContext<'_> {
         }
         let declared: Option<Names> = match (result.underlying(), function.body) {
             (SqlType::Composite(ty), _) => {
-                Some(ty.fields.iter().map(|field| Arc::from(&*field.name)).collect())
+                Some(ty.get().fields.iter().map(|field| Arc::from(&*field.name)).collect())
             }
             (_, Body::UserFunction(written)) if !function.columns.is_empty() => {
                 Some(written.columns.iter().map(|name| Arc::from(name.as_str())).collect())
@@ -520,9 +520,9 @@ impl StatementContext<'_> {
         }
         if let (Datum::Record(values), SqlType::Record, SqlType::Composite(row)) =
             (&value, from, to)
-            && values.len() == row.fields.len()
+            && values.len() == row.get().fields.len()
         {
-            let mut fields = values.to_vec();
+            let (mut fields, row) = (values.to_vec(), row.get());
             for (value, field) in fields.iter_mut().zip(row.fields.iter()) {
                 *value = Box::pin(self.cast(value.clone(), value.natural_type(), field.ty)).await?;
             }

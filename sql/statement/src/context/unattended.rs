@@ -31,27 +31,46 @@ async fn is_accepted(
         || cx.bounds_of(role).await?.is_none_or(|role| role.owns(&table.rights.own)))
 }
 
-/// Begins the restricted mode if a trigger's function must run as its `owner`.
+/// Begins the restricted mode if a trigger's function must run as its `owner` or as the trigger's
+/// creator.
 pub(super) async fn for_trigger<'a>(
     cx: &mut StatementContext<'a>,
     (table, trigger): (&TableDescriptor, &TriggerDescriptor),
     owner: u32,
     is_security_definer: bool,
 ) -> SqlResult<Option<Box<Restriction<'a>>>> {
-    if trusts(cx, owner).await? {
-        return Ok(None);
+    if is_security_definer {
+        // The function has its owner's privileges for every caller.
+        return match trusts(cx, owner).await? {
+            true => Ok(None),
+            false => Restriction::begin(cx, owner).await.map(Some),
+        };
     }
-    // Otherwise the switch would give the job privileges that it does not have.
-    let may_switch = cx.current_role().await?.bound.is_none_or(|job| job.may_become(owner));
-    if may_switch || is_security_definer {
-        return Restriction::begin(cx, owner).await.map(Some);
+    let job = cx.current_role().await?.bound;
+    // The creator comes first, because it has chosen the function, the arguments and the table.
+    for author in trigger.creator.into_iter().chain([owner]) {
+        if trusts(cx, author).await? {
+            continue;
+        }
+        // Otherwise the switch would give the job privileges that it does not have.
+        if job.as_ref().is_none_or(|job| job.may_become(author)) {
+            return Restriction::begin(cx, author).await.map(Some);
+        }
+        if is_accepted(cx, author, table).await? {
+            continue;
+        }
+        return Err(match author == owner {
+            true => refusal(table, trigger)
+                .detail(
+                    "Its function belongs to another role, which would gain the job's privileges.",
+                )
+                .hint("Give the function to the table's owner, or make it SECURITY DEFINER."),
+            false => refusal(table, trigger)
+                .detail("Another role has created it, and would gain the job's privileges.")
+                .hint("Create the trigger again as the table's owner."),
+        });
     }
-    if is_accepted(cx, owner, table).await? {
-        return Ok(None);
-    }
-    Err(refusal(table, trigger)
-        .detail("Its function belongs to another role, which would gain the job's privileges.")
-        .hint("Give the function to the table's owner, or make it SECURITY DEFINER."))
+    Ok(None)
 }
 
 /// Checks the WHEN conditions that a plan may evaluate.
@@ -95,6 +114,7 @@ pub(super) async fn check_condition(
     if authors.is_empty() && !condition.is_volatile() && !condition.waits() {
         return Ok(());
     }
+    authors.extend(trigger.creator);
     // A partition has copies of its ancestors' triggers.
     let mut next = Some(table.clone());
     while let Some(level) = next.take() {

@@ -213,8 +213,8 @@ impl<'p> ExprPrinter<'p> {
             }
             Expr::Field(record, at, _) => {
                 let field = match record.ty().underlying() {
-                    SqlType::Composite(ty) if *at < ty.fields.len() => {
-                        quoted_identifier(&ty.fields[*at].name)
+                    SqlType::Composite(ty) if *at < ty.get().fields.len() => {
+                        quoted_identifier(&ty.get().fields[*at].name)
                     }
                     _ => format!("f{}", at + 1),
                 };

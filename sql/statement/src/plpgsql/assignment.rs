@@ -3,13 +3,15 @@
 use futures::future::BoxFuture;
 use sql_parse::procedural::PathItem;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{ARRAY_LEN_MAX, Array, CompositeType, Datum, SqlType, TypeId};
+use sql_values::types::{ARRAY_LEN_MAX, Array, CompositeType, Datum, Loaded, SqlType, TypeId};
 
 use super::{Interpreter, Variable};
 
-pub(super) fn field_of(ty: SqlType, name: &str) -> Option<(&'static CompositeType, usize)> {
+pub(super) fn field_of(ty: SqlType, name: &str) -> Option<(Loaded<CompositeType>, usize)> {
     let SqlType::Composite(row) = ty.underlying() else { return None };
-    Some((row, row.fields.iter().position(|field| *field.name == *name)?))
+    let row = row.get();
+    let at = row.fields.iter().position(|field| *field.name == *name)?;
+    Some((row, at))
 }
 
 /// Returns `whole` with the part at `path` replaced.

@@ -16,7 +16,7 @@ use crate::engine::Shape;
 /// The types of the columns of a call's result, if it has rows.
 pub(super) fn columns_of(call: &UserFunctionCall, result: SqlType) -> Option<Vec<SqlType>> {
     match result.underlying() {
-        SqlType::Composite(ty) => Some(ty.fields.iter().map(|field| field.ty).collect()),
+        SqlType::Composite(ty) => Some(ty.get().fields.iter().map(|field| field.ty).collect()),
         SqlType::Record if has_types(call.function.columns) => Some(call.function.columns.to_vec()),
         SqlType::Record if !matches!(call.result.as_slice(), [ty] if is_row(*ty)) => {
             Some(call.result.clone())
@@ -91,7 +91,7 @@ impl Interpreter<'_, '_> {
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).detail(detail));
         }
         let from: Vec<SqlType> = match ty.underlying() {
-            SqlType::Composite(ty) => ty.fields.iter().map(|field| field.ty).collect(),
+            SqlType::Composite(ty) => ty.get().fields.iter().map(|field| field.ty).collect(),
             _ => row.iter().map(Datum::natural_type).collect(),
         };
         self.row(row.to_vec(), &from, &columns, row.names().cloned()).await

@@ -67,16 +67,16 @@ fn type_dependencies(rows: &mut Builder<'_>, ty: UserType, schema: ObjectAddress
     depends(rows, own, schema, 'n');
     match ty {
         UserType::Composite(ty) => {
-            depends(rows, (oids::PG_CLASS, ty.identity.oid, 0), own, 'i');
-            depends_on_types(rows, own, ty.fields.iter().map(|field| field.ty));
+            depends(rows, (oids::PG_CLASS, ty.oid(), 0), own, 'i');
+            depends_on_types(rows, own, ty.get().fields.iter().map(|field| field.ty));
         }
         UserType::Domain(ty) => {
-            depends_on_types(rows, own, [ty.over].into_iter());
-            for check in ty.checks.iter() {
+            depends_on_types(rows, own, [ty.get().over].into_iter());
+            for check in ty.get().checks.iter() {
                 depends(rows, (oids::PG_CONSTRAINT, check.oid, 0), own, 'a');
             }
         }
-        UserType::Range(ty) => depends_on_types(rows, own, [ty.subtype].into_iter()),
+        UserType::Range(ty) => depends_on_types(rows, own, [ty.get().subtype].into_iter()),
         UserType::Enum(_) | UserType::Multirange(_) => {}
     }
 }
@@ -158,7 +158,7 @@ fn owner_of(table: &TableDescriptor, site: Site) -> Option<ObjectAddress> {
         Site::View => (oids::PG_REWRITE, rule_oid(table)),
         Site::DomainDefault => (oids::PG_TYPE, table.id.0),
         Site::DomainCheck(at) => match table.user_type()? {
-            UserType::Domain(domain) => (oids::PG_CONSTRAINT, domain.checks[at].oid),
+            UserType::Domain(domain) => (oids::PG_CONSTRAINT, domain.get().checks[at].oid),
             _ => return None,
         },
         Site::Argument(at, _) | Site::Body(at) => (oids::PG_PROC, table.routines()[at].oid),

@@ -250,7 +250,7 @@ impl SqlType {
     pub fn derivation(self) -> Option<Derivation> {
         match self {
             SqlType::Collated(ty) => Some(ty.derivation),
-            SqlType::Domain(domain) => domain.over.derivation(),
+            SqlType::Domain(domain) => domain.get().over.derivation(),
             SqlType::Array(element) => element.user?.ty().derivation(),
             _ => None,
         }
@@ -278,7 +278,7 @@ impl SqlType {
             SqlType::Citext => true,
             SqlType::Array(element) => element.id == TypeId::Citext,
             SqlType::Collated(ty) => ty.over.ignores_case(),
-            SqlType::Domain(domain) => domain.over.ignores_case(),
+            SqlType::Domain(domain) => domain.get().over.ignores_case(),
             _ => false,
         }
     }

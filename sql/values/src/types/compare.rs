@@ -38,7 +38,7 @@ impl SqlType {
             (Form::Record, Datum::Record(a), Datum::Record(b))
                 if let SqlType::Composite(ty) = self.underlying() =>
             {
-                ty.compare(a, b)
+                ty.get().compare(a, b)
             }
             _ => a.compare(b),
         }
@@ -66,6 +66,7 @@ impl SqlType {
             (Form::Record, Datum::Record(values))
                 if let SqlType::Composite(ty) = self.underlying() =>
             {
+                let ty = ty.get();
                 let fields = values.iter().zip(ty.fields.iter());
                 fields.for_each(|(value, field)| field.ty.hash(value, state));
             }

@@ -6,8 +6,8 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::sync::atomic::{self, AtomicU32};
-use std::sync::{Arc, OnceLock};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 
@@ -17,10 +17,9 @@ use super::user::Identity;
 use super::wire::{invalid, read_sized, too_short, write_sized};
 use super::{Datum, SqlType};
 use crate::error::{SqlError, SqlResult, SqlState};
-use crate::interner::{intern, string_bytes};
+use crate::interner::string_bytes;
+use crate::loaded::{Definition, FIRST_ANONYMOUS_OID, Handle, Loaded, load};
 
-/// The first OID of an anonymous row type. Real objects never get OIDs in this range.
-const FIRST_ANONYMOUS_OID: u32 = 0xff00_0000;
 /// Maximum fields, labels and checks of a type, counting those of the types in it. Descriptors and
 /// many operations expand a type in full, and each level of nesting can multiply its size.
 const PARTS_MAX: usize = 1_000_000;
@@ -63,14 +62,16 @@ const CODEC: Codec = Codec {
     },
     write: |value, ty, format, out| match (value, ty) {
         (Datum::Record(values), SqlType::Composite(ty)) => {
+            let ty = ty.get();
             let types = ty.fields.iter().map(|field| field.ty);
             record::write(values, types, format, out);
         }
         (other, ty) => other.write_as_it_is(ty, format, out),
     },
-    receive: |ty, bytes, depth| receive(of(ty)?, bytes, depth),
+    receive: |ty, bytes, depth| receive(&*of(ty)?, bytes, depth),
     send: |value, ty, out| match (value, ty) {
         (Datum::Record(values), SqlType::Composite(ty)) => {
+            let ty = ty.get();
             out.put_i32(ty.fields.len() as i32);
             for (field, value) in ty.fields.iter().zip(values.iter()) {
                 out.put_u32(field.ty.oid());
@@ -81,15 +82,15 @@ const CODEC: Codec = Codec {
     },
 };
 
-fn of(ty: SqlType) -> SqlResult<&'static CompositeType> {
+fn of(ty: SqlType) -> SqlResult<Loaded<CompositeType>> {
     match ty {
-        SqlType::Composite(ty) => Ok(ty),
+        SqlType::Composite(ty) => Ok(ty.get()),
         _ => Err(SqlError::internal("expected a composite type")),
     }
 }
 
 fn is_anonymous(ty: SqlType) -> bool {
-    matches!(ty, SqlType::Composite(ty) if ty.identity.oid >= FIRST_ANONYMOUS_OID)
+    matches!(ty, SqlType::Composite(ty) if ty.oid() >= FIRST_ANONYMOUS_OID)
 }
 
 /// True if the types have at most `parts` parts, with rows nested at most `depth` deep.
@@ -99,7 +100,7 @@ fn fits(types: impl Iterator<Item = SqlType>, mut parts: usize, depth: usize) ->
         let count = match ty.uncollated() {
             SqlType::Composite(_) if depth == 0 => return false,
             SqlType::Composite(ty) => {
-                pending.extend(ty.fields.iter().map(|field| (field.ty, depth - 1)));
+                pending.extend(ty.get().fields.iter().map(|field| (field.ty, depth - 1)));
                 1
             }
             SqlType::Array(element) => {
@@ -107,14 +108,14 @@ fn fits(types: impl Iterator<Item = SqlType>, mut parts: usize, depth: usize) ->
                 0
             }
             SqlType::Domain(ty) => {
-                pending.push((ty.over, depth));
-                ty.checks.len()
+                pending.push((ty.get().over, depth));
+                ty.get().checks.len()
             }
             SqlType::Range(ty) | SqlType::Multirange(ty) => {
-                pending.push((ty.subtype, depth));
+                pending.push((ty.get().subtype, depth));
                 1
             }
-            SqlType::Enum(ty) => 1 + ty.labels.len(),
+            SqlType::Enum(ty) => 1 + ty.get().labels.len(),
             _ => 1,
         };
         let Some(left) = parts.checked_sub(count) else { return false };
@@ -123,58 +124,64 @@ fn fits(types: impl Iterator<Item = SqlType>, mut parts: usize, depth: usize) ->
     true
 }
 
-/// Interns a list of fields and their names. Types that differ only in their identity, such as
-/// those of a database's copies, share both.
-fn shared_fields(fields: &[(&str, SqlType)]) -> SqlResult<&'static (Vec<Field>, &'static Names)> {
-    let key: Vec<_> = fields.iter().map(|(name, ty)| (name, ty.version())).collect();
-    intern(key, || {
+/// Loads a type, and copies its fields only if it is new.
+fn load_fields(
+    identity: &Identity,
+    fields: &[(&str, SqlType)],
+) -> SqlResult<Handle<CompositeType>> {
+    let versions: Vec<_> = fields.iter().map(|(name, ty)| (name, ty.version())).collect();
+    load((identity, versions), || {
         if !fits(fields.iter().map(|(_, ty)| *ty), PARTS_MAX, usize::MAX) {
             let text = format!("a row type may have at most {PARTS_MAX} nested fields and labels");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
-        let words: Vec<&str> = fields.iter().map(|(name, _)| *name).collect();
-        let names: &'static Names = intern(&words, || {
-            let bytes = words.iter().map(|name| 32 + string_bytes(name)).sum();
-            Ok((words.iter().map(|name| Arc::from(*name)).collect(), bytes))
-        })?;
-        let list = names.iter().zip(fields);
-        let list = list.map(|(name, (_, ty))| Field { name: Cow::Borrowed(&**name), ty: *ty });
-        Ok(((list.collect(), names), size_of::<Field>() * fields.len()))
+        let (mut list, mut bytes) = (Vec::with_capacity(fields.len()), identity.heap_bytes());
+        for &(name, ty) in fields {
+            ty.hold();
+            list.push(Field { name: Cow::Owned(name.to_owned()), ty });
+            bytes += size_of::<Field>() + 32 + 2 * string_bytes(name);
+        }
+        let names: Names = fields.iter().map(|(name, _)| Arc::<str>::from(*name)).collect();
+        let identity = identity.clone();
+        Ok((CompositeType { identity, fields: Cow::Owned(list), names: Some(names) }, bytes))
     })
 }
 
+impl Definition for CompositeType {
+    fn type_oid(&self) -> u32 {
+        self.identity.oid
+    }
+}
+
+impl Handle<CompositeType> {
+    /// See [`CompositeType::row`].
+    pub fn row(self, values: Vec<Datum>) -> Datum {
+        self.get().row(values)
+    }
+}
+
 impl CompositeType {
-    /// Interns the type for the life of the process.
-    pub fn kept(self) -> SqlResult<&'static CompositeType> {
+    /// Loads the type. Fails with 54000 at the size limit.
+    pub fn kept(self) -> SqlResult<Handle<CompositeType>> {
         let fields: Vec<_> = self.fields.iter().map(|field| (&*field.name, field.ty)).collect();
-        let (fields, names) = shared_fields(&fields)?;
-        intern((&self.identity, std::ptr::from_ref(fields)), || {
-            let (fields, names) = (Cow::Borrowed(&fields[..]), Some(Arc::clone(names)));
-            let identity = self.identity.clone();
-            Ok((CompositeType { identity, fields, names }, self.identity.heap_bytes()))
-        })
+        load_fields(&self.identity, &fields)
     }
 
     /// Returns an anonymous row type for these columns, identified by a synthetic oid. If the
     /// anonymous rows in it are large or deep, they become `record`. A loop that nests a row in
     /// itself therefore needs only a few types.
-    pub fn of_columns(columns: &[(String, SqlType)]) -> SqlResult<&'static CompositeType> {
-        static NEXT: AtomicU32 = AtomicU32::new(FIRST_ANONYMOUS_OID);
+    pub fn of_columns(columns: &[(String, SqlType)]) -> SqlResult<Handle<CompositeType>> {
         let nested = columns.iter().map(|(_, ty)| *ty).filter(|ty| is_anonymous(*ty));
         let keeps_shapes = fits(nested, ANONYMOUS_PARTS_MAX, ANONYMOUS_DEPTH_MAX);
         let field =
             |ty: SqlType| if is_anonymous(ty) && !keeps_shapes { SqlType::Record } else { ty };
         let fields: Vec<_> = columns.iter().map(|(name, ty)| (&**name, field(*ty))).collect();
-        let (fields, names) = shared_fields(&fields)?;
-        // The OID is taken only after the charge succeeds, so the counter stays in its range.
-        let slot = intern(std::ptr::from_ref(fields), || Ok((OnceLock::new(), 0)))?;
-        Ok(slot.get_or_init(|| {
-            let oid = NEXT.fetch_add(1, atomic::Ordering::Relaxed);
-            let (schema, name) = (Cow::Borrowed("pg_catalog"), Cow::Borrowed("record"));
-            let identity = Identity { oid, array_oid: 0, schema, name };
-            let (fields, names) = (Cow::Borrowed(&fields[..]), Some(Arc::clone(names)));
-            CompositeType { identity, fields, names }
-        }))
+        // The same columns get the same OID whenever they are loaded (H1 of `loaded`).
+        let mut hasher = DefaultHasher::new();
+        fields.hash(&mut hasher);
+        let oid = FIRST_ANONYMOUS_OID | hasher.finish() as u32;
+        let (schema, name) = (Cow::Borrowed("pg_catalog"), Cow::Borrowed("record"));
+        load_fields(&Identity { oid, array_oid: 0, schema, name }, &fields)
     }
 
     /// Builds a value. Missing trailing fields are NULL.

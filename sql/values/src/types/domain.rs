@@ -9,7 +9,8 @@ use std::borrow::Cow;
 use super::SqlType;
 use super::user::Identity;
 use crate::error::SqlResult;
-use crate::interner::{intern, string_bytes};
+use crate::interner::string_bytes;
+use crate::loaded::{Definition, Handle, load};
 
 /// A domain definition.
 #[derive(Clone, Debug)]
@@ -39,11 +40,18 @@ pub struct DomainCheck {
     pub validated: bool,
 }
 
+impl Definition for DomainType {
+    fn type_oid(&self) -> u32 {
+        self.identity.oid
+    }
+}
+
 impl DomainType {
-    /// Interns the type for the life of the process.
-    pub fn kept(self) -> SqlResult<&'static DomainType> {
+    /// Loads the type. Fails with 54000 at the size limit.
+    pub fn kept(self) -> SqlResult<Handle<DomainType>> {
         let DomainType { identity, over, not_null, default, checks } = &self;
-        intern((identity, over.version(), not_null, default, checks), || {
+        load((identity, over.version(), not_null, default, checks), || {
+            over.hold();
             let of_check = |check: &DomainCheck| {
                 size_of::<DomainCheck>() + string_bytes(&check.name) + string_bytes(&check.expr)
             };

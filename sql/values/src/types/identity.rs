@@ -80,7 +80,7 @@ impl SqlType {
     pub fn typname(self) -> String {
         match (self.uncollated(), UserType::of(self)) {
             (SqlType::Array(element), _) => format!("_{}", element.scalar().typname()),
-            (_, Some(ty)) => ty.name().to_owned(),
+            (_, Some(ty)) => ty.name(),
             (other, None) => other.def().typname.to_owned(),
         }
     }
@@ -92,7 +92,7 @@ impl SqlType {
             (SqlType::Array(element), _) => format!("{}[]", element.scalar().name()),
             (_, Some(modifier)) if self.typmod() != -1 => (modifier.name)(self),
             _ => match UserType::of(self) {
-                Some(ty) => quoted(ty.name()),
+                Some(ty) => quoted(&ty.name()),
                 None => self.def().name.to_owned(),
             },
         }
@@ -134,7 +134,7 @@ impl SqlType {
     pub fn underlying(self) -> SqlType {
         let mut ty = self.uncollated();
         while let SqlType::Domain(domain) = ty {
-            ty = domain.over.uncollated();
+            ty = domain.get().over.uncollated();
         }
         ty
     }
@@ -168,7 +168,7 @@ impl SqlType {
     pub fn element(self) -> Option<SqlType> {
         match self {
             SqlType::Array(element) => Some(element.scalar()),
-            SqlType::Domain(domain) => domain.over.element(),
+            SqlType::Domain(domain) => domain.get().over.element(),
             SqlType::Collated(ty) => ty.element,
             SqlType::Int2Vector => Some(SqlType::Int2),
             SqlType::OidVector => Some(SqlType::Oid),
@@ -213,7 +213,9 @@ impl SqlType {
     pub fn is_ordered(self) -> bool {
         match (self.element(), self) {
             (Some(element), _) => element.is_ordered(),
-            (None, SqlType::Composite(ty)) => ty.fields.iter().all(|field| field.ty.is_ordered()),
+            (None, SqlType::Composite(ty)) => {
+                ty.get().fields.iter().all(|field| field.ty.is_ordered())
+            }
             (None, _) => self.def().ordered,
         }
     }
@@ -236,7 +238,9 @@ impl SqlType {
     pub fn holds_names(self) -> bool {
         match (self.element(), self.underlying()) {
             (Some(element), _) => element.holds_names(),
-            (None, SqlType::Composite(ty)) => ty.fields.iter().any(|field| field.ty.holds_names()),
+            (None, SqlType::Composite(ty)) => {
+                ty.get().fields.iter().any(|field| field.ty.holds_names())
+            }
             (None, _) => self.is_named(),
         }
     }
@@ -246,7 +250,7 @@ impl SqlType {
         match (self.element(), self.underlying()) {
             (Some(element), _) => element.may_show_names(),
             (None, SqlType::Composite(ty)) => {
-                ty.fields.iter().any(|field| field.ty.may_show_names())
+                ty.get().fields.iter().any(|field| field.ty.may_show_names())
             }
             (None, ty) => ty == SqlType::Record || ty.is_named(),
         }

@@ -14,7 +14,7 @@ pub fn pattern_of(ty: SqlType) -> Datum {
     }
     match (ty.underlying(), ty.form() == Form::Padded, ty.text_order()) {
         (SqlType::Composite(ty), ..) => {
-            of_fields(ty.fields.iter().map(|field| pattern_of(field.ty)))
+            of_fields(ty.get().fields.iter().map(|field| pattern_of(field.ty)))
         }
         (_, false, None) => Datum::Null,
         (_, is_padded, order) => {

@@ -74,7 +74,7 @@ macro_rules! ranges {
             pub fn subtype(self) -> Option<SqlType> {
                 match self.underlying() {
                     $(SqlType::$variant | SqlType::$multi_variant => Some($subtype),)*
-                    SqlType::Range(ty) | SqlType::Multirange(ty) => Some(ty.subtype),
+                    SqlType::Range(ty) | SqlType::Multirange(ty) => Some(ty.get().subtype),
                     _ => None,
                 }
             }

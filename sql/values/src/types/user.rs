@@ -1,28 +1,27 @@
-//! User-defined types. A type refers to a definition in the [interner](crate::interner).
+//! User-defined types. A type refers to a definition that is [loaded](crate::loaded).
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::hash::{Hash, Hasher};
 use std::sync::{Mutex, PoisonError};
 
 use super::{CompositeType, DomainType, EnumType, Field, RangeType, SqlType};
 use crate::error::SqlResult;
 use crate::interner::string_bytes;
+use crate::loaded::{self, Handle, Held, Key};
 
 /// A user-defined type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum UserType {
     /// An enum.
-    Enum(&'static EnumType),
+    Enum(Handle<EnumType>),
     /// A composite type.
-    Composite(&'static CompositeType),
+    Composite(Handle<CompositeType>),
     /// A domain.
-    Domain(&'static DomainType),
+    Domain(Handle<DomainType>),
     /// A range type.
-    Range(&'static RangeType),
+    Range(Handle<RangeType>),
     /// A multirange type.
-    Multirange(&'static RangeType),
+    Multirange(Handle<RangeType>),
 }
 
 /// The oids and name of a user-defined type.
@@ -72,148 +71,114 @@ impl UserType {
     /// Returns the oids and name.
     pub fn identity(self) -> Identity {
         match self {
-            UserType::Enum(ty) => Identity {
-                oid: ty.oid,
-                array_oid: ty.array_oid,
-                schema: ty.schema.clone(),
-                name: ty.name.clone(),
-            },
-            UserType::Composite(ty) => ty.identity.clone(),
-            UserType::Domain(ty) => ty.identity.clone(),
-            UserType::Range(ty) => ty.identity.clone(),
-            UserType::Multirange(ty) => ty.multirange.clone(),
+            UserType::Enum(ty) => {
+                let ty = ty.get();
+                let (schema, name) = (ty.schema.clone(), ty.name.clone());
+                Identity { oid: ty.oid, array_oid: ty.array_oid, schema, name }
+            }
+            UserType::Composite(ty) => ty.get().identity.clone(),
+            UserType::Domain(ty) => ty.get().identity.clone(),
+            UserType::Range(ty) => ty.get().identity.clone(),
+            UserType::Multirange(ty) => ty.get().multirange.clone(),
         }
     }
 
     /// Returns the oid.
     pub fn oid(self) -> u32 {
         match self {
-            UserType::Enum(ty) => ty.oid,
-            UserType::Composite(ty) => ty.identity.oid,
-            UserType::Domain(ty) => ty.identity.oid,
-            UserType::Range(ty) => ty.identity.oid,
-            UserType::Multirange(ty) => ty.multirange.oid,
+            UserType::Enum(ty) => ty.oid(),
+            UserType::Composite(ty) => ty.oid(),
+            UserType::Domain(ty) => ty.oid(),
+            UserType::Range(ty) => ty.oid(),
+            UserType::Multirange(ty) => ty.get().multirange.oid,
         }
     }
 
     /// Returns the oid of the array type, or 0 if there is none.
     pub fn array_oid(self) -> u32 {
         match self {
-            UserType::Enum(ty) => ty.array_oid,
-            UserType::Composite(ty) => ty.identity.array_oid,
-            UserType::Domain(ty) => ty.identity.array_oid,
-            UserType::Range(ty) => ty.identity.array_oid,
-            UserType::Multirange(ty) => ty.multirange.array_oid,
+            UserType::Enum(ty) => ty.get().array_oid,
+            UserType::Composite(ty) => ty.get().identity.array_oid,
+            UserType::Domain(ty) => ty.get().identity.array_oid,
+            UserType::Range(ty) => ty.get().identity.array_oid,
+            UserType::Multirange(ty) => ty.get().multirange.array_oid,
         }
     }
 
     /// Returns the type name.
-    pub fn name(self) -> &'static str {
-        match self {
-            UserType::Enum(ty) => &ty.name,
-            UserType::Composite(ty) => &ty.identity.name,
-            UserType::Domain(ty) => &ty.identity.name,
-            UserType::Range(ty) => &ty.identity.name,
-            UserType::Multirange(ty) => &ty.multirange.name,
-        }
+    pub fn name(self) -> String {
+        self.identity().name.into_owned()
     }
 
     /// Returns the schema name.
-    pub fn schema(self) -> &'static str {
-        match self {
-            UserType::Enum(ty) => &ty.schema,
-            UserType::Composite(ty) => &ty.identity.schema,
-            UserType::Domain(ty) => &ty.identity.schema,
-            UserType::Range(ty) => &ty.identity.schema,
-            UserType::Multirange(ty) => &ty.multirange.schema,
-        }
+    pub fn schema(self) -> String {
+        self.identity().schema.into_owned()
     }
 
     /// Returns the type with a new schema and name.
     pub fn renamed(self, schema: &str, name: &str) -> SqlResult<UserType> {
         let (schema, name) = (schema.to_owned().into(), name.to_owned().into());
         Ok(match self {
-            UserType::Enum(ty) => UserType::Enum(EnumType { schema, name, ..ty.clone() }.kept()?),
+            UserType::Enum(ty) => UserType::Enum(EnumType { schema, name, ..ty.cloned() }.kept()?),
             UserType::Composite(ty) => {
-                let identity = Identity { schema, name, ..ty.identity.clone() };
-                UserType::Composite(CompositeType { identity, ..ty.clone() }.kept()?)
+                let identity = Identity { schema, name, ..self.identity() };
+                UserType::Composite(CompositeType { identity, ..ty.cloned() }.kept()?)
             }
             UserType::Domain(ty) => {
-                let identity = Identity { schema, name, ..ty.identity.clone() };
-                UserType::Domain(DomainType { identity, ..ty.clone() }.kept()?)
+                let identity = Identity { schema, name, ..self.identity() };
+                UserType::Domain(DomainType { identity, ..ty.cloned() }.kept()?)
             }
             UserType::Range(ty) => {
-                let identity = Identity { schema, name, ..ty.identity.clone() };
-                UserType::Range(RangeType { identity, ..ty.clone() }.kept()?)
+                let identity = Identity { schema, name, ..self.identity() };
+                UserType::Range(RangeType { identity, ..ty.cloned() }.kept()?)
             }
             UserType::Multirange(ty) => {
-                let multirange = Identity { schema, name, ..ty.multirange.clone() };
-                UserType::Multirange(RangeType { multirange, ..ty.clone() }.kept()?)
+                let multirange = Identity { schema, name, ..self.identity() };
+                UserType::Multirange(RangeType { multirange, ..ty.cloned() }.kept()?)
             }
         })
     }
 }
 
-/// Implements equality by oid, because several versions of a type coexist while it is altered.
-macro_rules! by_oid {
-    ($($ty:ty),*) => { $(
-        impl PartialEq for $ty {
-            fn eq(&self, other: &Self) -> bool {
-                self.identity.oid == other.identity.oid
-            }
-        }
+/// A type together with the key of its definition, which tells its versions apart.
+pub(super) type Version = (SqlType, Option<Key>);
 
-        impl Eq for $ty {}
-
-        impl PartialOrd for $ty {
-            fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-                Some(self.cmp(other))
-            }
-        }
-
-        impl Ord for $ty {
-            fn cmp(&self, other: &Self) -> Ordering {
-                self.identity.oid.cmp(&other.identity.oid)
-            }
-        }
-
-        impl Hash for $ty {
-            fn hash<H: Hasher>(&self, state: &mut H) {
-                self.identity.oid.hash(state);
-            }
-        }
-    )* };
-}
-
-by_oid!(CompositeType, DomainType, RangeType);
-
-/// A type together with the address of its definition, which tells its versions apart.
-pub(super) type Version = (SqlType, Option<usize>);
-
-/// User-defined types that plans refer to by number.
+/// User-defined types that plans refer to by number. No number is given twice.
 struct Numbered {
-    types: Vec<SqlType>,
-    positions: BTreeMap<Version, usize>,
+    types: BTreeMap<i64, SqlType>,
+    numbers: BTreeMap<Version, i64>,
+    last: i64,
+    /// The count at which the types that have been freed are removed.
+    sweep_at: usize,
 }
 
 static NUMBERED: Mutex<Numbered> =
-    Mutex::new(Numbered { types: Vec::new(), positions: BTreeMap::new() });
+    Mutex::new(Numbered { types: BTreeMap::new(), numbers: BTreeMap::new(), last: 0, sweep_at: 0 });
 
 impl SqlType {
-    /// Returns a number that identifies the type within this process, for passing it to functions.
+    /// Returns a number that identifies the type while it is loaded, for passing it to functions.
     /// For a built-in type, the upper half is the oid and the lower half the modifier.
     pub fn number(self) -> i64 {
         if UserType::of(self.element().unwrap_or(self)).is_none() {
             return i64::from(self.oid()) << 32 | i64::from(self.typmod() as u32);
         }
-        // Nothing panics under this lock. The list is bounded by the interned types.
-        let Numbered { types, positions } =
+        self.hold();
+        let version = self.version();
+        // Nothing panics under this lock.
+        let Numbered { types, numbers, last, sweep_at } =
             &mut *NUMBERED.lock().unwrap_or_else(PoisonError::into_inner);
-        let at = *positions.entry(self.version()).or_insert_with(|| {
-            types.push(self);
-            types.len() - 1
-        });
-        -1 - at as i64
+        if let Some(number) = numbers.get(&version) {
+            return *number;
+        }
+        if types.len() >= *sweep_at {
+            numbers.retain(|(_, key), _| key.is_none_or(loaded::is_loaded));
+            *types = numbers.iter().map(|((ty, _), number)| (*number, *ty)).collect();
+            *sweep_at = 2 * types.len() + 16;
+        }
+        *last -= 1;
+        types.insert(*last, self);
+        numbers.insert(version, *last);
+        *last
     }
 
     /// See [`SqlType::number`].
@@ -223,23 +188,40 @@ impl SqlType {
             return Some(known.with_typmod(number as i32));
         }
         let numbered = NUMBERED.lock().unwrap_or_else(PoisonError::into_inner);
-        numbered.types.get(usize::try_from(-1 - number).ok()?).copied()
+        numbered.types.get(&number).copied()
+    }
+}
+
+impl Held {
+    /// Owns the definitions of these types.
+    pub fn of(types: impl Iterator<Item = SqlType>) -> Held {
+        let mut types = types.filter(|ty| ty.definition().is_some()).peekable();
+        match types.peek().is_some() {
+            true => Held::collect(|| types.for_each(SqlType::hold)).1,
+            false => Held::default(),
+        }
     }
 }
 
 impl SqlType {
-    /// Returns the address of the user-defined type's definition, or that of its element's.
-    fn definition(self) -> Option<usize> {
+    /// Returns the key of the user-defined type's definition, or that of its element's.
+    fn definition(self) -> Option<Key> {
         Some(match UserType::of(self).or_else(|| UserType::of(self.element()?))? {
-            UserType::Enum(ty) => std::ptr::from_ref(ty).addr(),
-            UserType::Composite(ty) => std::ptr::from_ref(ty).addr(),
-            UserType::Domain(ty) => std::ptr::from_ref(ty).addr(),
-            UserType::Range(ty) | UserType::Multirange(ty) => std::ptr::from_ref(ty).addr(),
+            UserType::Enum(ty) => ty.key(),
+            UserType::Composite(ty) => ty.key(),
+            UserType::Domain(ty) => ty.key(),
+            UserType::Range(ty) | UserType::Multirange(ty) => ty.key(),
         })
     }
 
-    /// Identifies the type and its definition within this process, in constant time. Definitions
-    /// are interned, so equal ones have the same address.
+    /// Makes the current scope an owner of the type's definition.
+    pub fn hold(self) {
+        if let Some(key) = self.definition() {
+            loaded::hold(key);
+        }
+    }
+
+    /// Identifies the type and its definition within this process, in constant time.
     pub(super) fn version(self) -> Version {
         (self, self.definition())
     }
@@ -255,10 +237,11 @@ impl SqlType {
             SqlType::Array(element) => element.scalar().holds(oid),
             SqlType::Collated(ty) => self.collation_oid() == oid || ty.over.holds(oid),
             _ if self.oid() == oid => true,
-            SqlType::Composite(ty) => ty.fields.iter().any(|field| field.ty.holds(oid)),
-            SqlType::Domain(ty) => ty.over.holds(oid),
+            SqlType::Composite(ty) => ty.get().fields.iter().any(|field| field.ty.holds(oid)),
+            SqlType::Domain(ty) => ty.get().over.holds(oid),
             // A range type and its multirange type are created together.
             SqlType::Range(ty) | SqlType::Multirange(ty) => {
+                let ty = ty.get();
                 ty.identity.oid == oid || ty.multirange.oid == oid || ty.subtype.holds(oid)
             }
             _ => false,
@@ -281,17 +264,18 @@ impl SqlType {
                 let with = |field: &Field| {
                     Ok(Field { name: field.name.clone(), ty: field.ty.with_type(new)? })
                 };
-                let fields = ty.fields.iter().map(with).collect::<SqlResult<_>>()?;
-                SqlType::Composite(CompositeType { fields, ..ty.clone() }.kept()?)
+                let fields = ty.get().fields.iter().map(with).collect::<SqlResult<_>>()?;
+                SqlType::Composite(CompositeType { fields, ..ty.cloned() }.kept()?)
             }
             SqlType::Domain(ty) => {
-                let over = ty.over.with_type(new)?;
-                SqlType::Domain(DomainType { over, ..ty.clone() }.kept()?)
+                let over = ty.get().over.with_type(new)?;
+                SqlType::Domain(DomainType { over, ..ty.cloned() }.kept()?)
             }
             SqlType::Range(ty) | SqlType::Multirange(ty) => {
                 let new = match new {
                     UserType::Range(new) | UserType::Multirange(new) if new == ty => new,
-                    _ => RangeType { subtype: ty.subtype.with_type(new)?, ..ty.clone() }.kept()?,
+                    _ => RangeType { subtype: ty.get().subtype.with_type(new)?, ..ty.cloned() }
+                        .kept()?,
                 };
                 match self {
                     SqlType::Range(_) => SqlType::Range(new),

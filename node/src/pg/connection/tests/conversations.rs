@@ -30,7 +30,7 @@ async fn encryption_is_refused_and_the_version_agreed_on() {
 
 #[tokio::test]
 async fn a_session_that_is_refused_says_why() {
-    let server = server(Limits { sessions: 1, ..Limits::recommended() });
+    let server = server(Limits { sessions: 1, reserved: 0, ..Limits::recommended() });
     for (packet, code) in [
         (&b"\0\x03\0\0database\0x\0\0"[..], "28000"),
         (b"\0\x03\0\0user\0u\0database\0nowhere\0\0", "3D000"),

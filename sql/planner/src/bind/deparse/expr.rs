@@ -217,6 +217,7 @@ impl Printer<'_, '_> {
     /// the type later are NULL.
     pub(super) fn typed_row(&mut self, row: &Fragment, ty: SqlType) -> SqlResult<Option<Fragment>> {
         let SqlType::Composite(composite) = ty else { return Ok(None) };
+        let composite = composite.get();
         if !(1..=composite.fields.len()).contains(&row.fields.len()) {
             return Ok(None);
         }

@@ -44,7 +44,7 @@ pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<(
         for ty in all_types(ctx)? {
             let UserType::Domain(domain) = ty else { continue };
             let Some(table) = ctx.catalog.table_by_id(TableId(ty.oid()))? else { continue };
-            for known in domain.checks.iter() {
+            for known in domain.get().checks.iter() {
                 check(
                     rows,
                     named!("constraint", ctx, ty.schema(), known.name),

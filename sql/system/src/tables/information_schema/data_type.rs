@@ -18,7 +18,8 @@ pub(super) fn described(ctx: &EvalContext<'_>, ty: SqlType) -> Values {
     };
     let installation = ty.extension().and_then(|own| ctx.catalog.installed(own).ok().flatten());
     let schema = installation.as_ref().map_or("pg_catalog", |found| found.schema.as_str());
-    described_as(ctx, &kind, made.map_or(schema, |made| made.schema()), &ty.typname())
+    let schema = made.map_or_else(|| schema.to_owned(), UserType::schema);
+    described_as(ctx, &kind, &schema, &ty.typname())
 }
 
 /// Describes a parameter or result type.

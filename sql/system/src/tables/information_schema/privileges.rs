@@ -132,7 +132,7 @@ pub(super) fn to_use(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult
         add_usage(rows, &thing("COLLATION", &def.schema, &def.name), owner, &[EVERYBODY]);
     }
     for ty in all_types(ctx)?.into_iter().filter(|ty| matches!(ty, UserType::Domain(_))) {
-        let thing = thing("DOMAIN", ty.schema(), ty.name());
+        let thing = thing("DOMAIN", &ty.schema(), &ty.name());
         add_all(rows, &thing, &rights_of(ctx, ty)?, Securable::Type);
     }
     for table in all_tables(ctx)?.iter().filter(|table| table.sequence().is_some()) {

@@ -12,6 +12,7 @@ use crate::tables::{Builder, all_types, text};
 pub(super) fn domains(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for ty in all_types(ctx)? {
         let UserType::Domain(domain) = ty else { continue };
+        let domain = domain.get();
         let default = domain.default.as_deref().map(|said| ctx.catalog.shown_expression(said));
         let own = vec![
             ("domain_default", default.transpose()?.map_or(Datum::Null, text)),
@@ -30,7 +31,7 @@ pub(super) fn domains(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
 pub(super) fn domain_checks(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for ty in all_types(ctx)? {
         let UserType::Domain(domain) = ty else { continue };
-        for check in domain.checks.iter() {
+        for check in domain.get().checks.iter() {
             let mut values = named!("constraint", ctx, ty.schema(), check.name);
             values.extend(named!("domain", ctx, ty.schema(), ty.name()));
             values.extend([("is_deferrable", yes(false)), ("initially_deferred", yes(false))]);
@@ -53,14 +54,14 @@ pub(super) fn composites(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlRe
             rows.add(&values);
             continue;
         }
-        for (field, number) in composite.fields.iter().zip(1..) {
+        for (field, number) in composite.get().fields.iter().zip(1..) {
             let mut values = named!("udt", ctx, ty.schema(), ty.name());
             values.extend([
                 ("attribute_name", text(&*field.name)),
                 ("ordinal_position", Datum::Int4(number)),
                 (
                     "is_nullable",
-                    yes(!matches!(field.ty, SqlType::Domain(domain) if domain.not_null)),
+                    yes(!matches!(field.ty, SqlType::Domain(domain) if domain.get().not_null)),
                 ),
                 ("dtd_identifier", text(number.to_string())),
                 ("is_derived_reference_attribute", yes(false)),
@@ -109,14 +110,14 @@ pub(super) fn places(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult
     for ty in all_types(ctx)? {
         match ty {
             UserType::Domain(domain) => {
-                add("DOMAIN", ty.schema(), ty.name(), 1, ParamType::Exact(domain.over))
+                add("DOMAIN", &ty.schema(), &ty.name(), 1, ParamType::Exact(domain.get().over))
             }
             UserType::Composite(composite) => {
-                for (field, number) in composite.fields.iter().zip(1..) {
+                for (field, number) in composite.get().fields.iter().zip(1..) {
                     add(
                         "USER-DEFINED TYPE",
-                        ty.schema(),
-                        ty.name(),
+                        &ty.schema(),
+                        &ty.name(),
                         number,
                         ParamType::Exact(field.ty),
                     );
