@@ -161,7 +161,8 @@ async fn a_role_that_loads_too_many_types_fails_alone() {
     account.within(|| sql::interner::intern("filler", || Ok(((), filler)))).unwrap();
     let shapes = looped("r record;", 1_000, "EXECUTE 'SELECT 1 greedy' || i INTO r");
     assert_eq!(state(&mut greedy, &shapes).await, "54000");
-    let create = "CREATE TYPE after_greed AS ENUM ('a', 'b', 'c', 'd', 'e', 'f', 'g', 'h')";
+    let labels: Vec<_> = (0..1_000).map(|at| format!("'greed{at}'")).collect();
+    let create = &format!("CREATE TYPE after_greed AS ENUM ('a', {})", labels.join(", "));
     assert_eq!(state(&mut greedy, create).await, "54000");
     ok(&mut other, create).await;
     ok(&mut other, &looped("r record;", 10, "EXECUTE 'SELECT 1 other' || i INTO r")).await;

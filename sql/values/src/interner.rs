@@ -23,6 +23,8 @@ use crate::error::{SqlError, SqlResult, SqlState};
 pub const ROLE_BYTES_MAX: usize = 64 << 20;
 /// The limit for all roles together, and separately for [`Payer::Node`].
 const TOTAL_BYTES_MAX: usize = 512 << 20;
+/// What a role may use even if the others have reached the limit for all.
+const ROLE_BYTES_MIN: usize = 1 << 20;
 /// The table's overhead for one definition.
 const ENTRY_BYTES: usize = 80;
 const FULL: &str = "too many type and function definitions on this node";
@@ -85,7 +87,9 @@ impl Accounts {
         let used = self.of(payer).saturating_add(bytes);
         let (whose, limit) = match payer {
             Payer::Role(_) if used > ROLE_BYTES_MAX => ("This role has", ROLE_BYTES_MAX),
-            Payer::Role(_) if self.of_all_roles + bytes > TOTAL_BYTES_MAX => {
+            Payer::Role(_)
+                if used > ROLE_BYTES_MIN && self.of_all_roles + bytes > TOTAL_BYTES_MAX =>
+            {
                 ("The ordinary roles have", TOTAL_BYTES_MAX)
             }
             Payer::Node if used > TOTAL_BYTES_MAX => ("The bootstrap role has", TOTAL_BYTES_MAX),
@@ -212,10 +216,12 @@ mod tests {
     }
 
     #[test]
-    fn all_roles_together_leave_room_for_the_bootstrap_role() {
+    fn all_roles_together_leave_room_for_each_role() {
         let mut accounts = Accounts::default();
         let fits = |role: &u32| accounts.charge(Payer::Role(*role), ROLE_BYTES_MAX).is_ok();
         assert_eq!((0..100).filter(fits).count(), TOTAL_BYTES_MAX / ROLE_BYTES_MAX);
+        accounts.charge(Payer::Role(99), ROLE_BYTES_MIN).unwrap();
+        accounts.charge(Payer::Role(99), 1).unwrap_err();
         accounts.charge(Payer::Node, TOTAL_BYTES_MAX).unwrap();
         accounts.charge(Payer::Node, 1).unwrap_err();
     }
