@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sql_catalog::descriptor::definition::{ObjectRef, Site, map_references, type_reference};
+use sql_catalog::descriptor::definition::{
+    ObjectRef, Site, map_provided, map_references, type_reference,
+};
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
@@ -28,6 +30,21 @@ fn session_reading(changer: &SchemaChanger<'_>) -> ConstantMode {
     ConstantMode::Session(format)
 }
 
+/// Fails with 55000 during an upgrade if a node of the previous release could not bind a definition.
+fn check_gate(changer: &SchemaChanger<'_>, bound: &BoundDefinition) -> SqlResult<()> {
+    const FUNCTIONS: [&str; 2] = ["pg_get_wal_replay_pause_state", "pg_is_wal_replay_paused"];
+    let Err(closed) = changer.cx.open.txn.version().require(txn::version::Gate::NewerSql) else {
+        return Ok(());
+    };
+    let mut is_newer = bound.has_newer_writes;
+    map_provided(&bound.text, |_, label| {
+        is_newer |= FUNCTIONS.contains(&label.trim_matches('"'));
+        None
+    });
+    let state = sql_values::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+    if is_newer { Err(SqlError::new(state, closed.to_string())) } else { Ok(()) }
+}
+
 async fn bind_new(
     changer: &mut SchemaChanger<'_>,
     text: &str,
@@ -36,6 +53,7 @@ async fn bind_new(
     let reading = session_reading(changer);
     let bound =
         changer.cx.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
+    check_gate(changer, &bound)?;
     // An expression over an existing table is evaluated for its rows.
     let is_evaluated = matches!(usage, Usage::Check(table) | Usage::Generated(table, _) | Usage::Index(table)
         if changer.cx.open.catalog.known_by_id(table.id).is_some());

@@ -1,12 +1,14 @@
-//! Upgrades a catalog whose definitions are unbound text.
+//! Upgrades a catalog whose definitions are unbound text, and holds back newer definitions.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine, resume_jobs};
-use txn::db::TxnOptions;
+use txn::db::{Config, Db, TxnOptions};
 use txn::testing::LocalCluster;
+use txn::version::{ClusterVersion, NodeVersion, VersionRange};
 
 use super::{db, engine, ok, session, state};
 
@@ -67,4 +69,30 @@ async fn renames_reach_definitions_that_are_not_yet_bound() {
     }
     let mut client = session(&old_store().await);
     assert_eq!(state(&mut client, "drop function score").await, "2BP01");
+}
+
+#[tokio::test(start_paused = true)]
+async fn views_with_newly_accepted_forms_wait_for_the_upgrade() {
+    let (cluster, version) = (LocalCluster::new(), NodeVersion::new(VersionRange::BUILD));
+    version.activate(ClusterVersion(2));
+    let env = txn::Env { version: version.clone(), ..cluster.env.clone() };
+    let db = Db::new(env.clone(), cluster.clone(), Config::default());
+    let mut root = session(&SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)));
+    let queries = [
+        "select name from pg_timezone_names()",
+        "select * from coalesce(null, 1)",
+        "select j from (select 2 j) b full join lateral (select 1 k) c on true",
+        "select '{a}'::text[] = '{a}' collate \"C\" as same",
+        "select case when pg_is_in_recovery() then pg_is_wal_replay_paused() end as paused",
+        "select case when pg_is_in_recovery() then pg_get_wal_replay_pause_state() end as paused",
+    ];
+    for query in queries {
+        ok(&mut root, &format!("{query} limit 1")).await;
+        assert_eq!(state(&mut root, &format!("create view v as {query}")).await, "55000");
+    }
+    ok(&mut root, "create view earlier as select name from pg_show_all_settings()").await;
+    version.activate(ClusterVersion::NEWEST);
+    for query in queries {
+        ok(&mut root, &format!("create view v as {query}; drop view v")).await;
+    }
 }
