@@ -382,9 +382,12 @@ impl<P: Protocol> Router<P> {
     fn learn(&self, descriptors: Vec<RangeDescriptor>) {
         let mut state = self.state();
         if state.directory.len() >= CACHE_ENTRIES_MAX {
+            // The cache holds only hints (I1), so clearing it costs only lookups.
             *state = State::default();
         }
         for descriptor in descriptors {
+            // Routing divides by the number of replicas, so an empty descriptor must not enter the
+            // cache.
             if descriptor.start < descriptor.end && !descriptor.replicas.is_empty() {
                 state.directory.upsert(descriptor);
             }
@@ -448,6 +451,8 @@ impl<P: Protocol> Router<P> {
         nodes.extend(self.some_others(&nodes));
         let mut has_answered = false;
         for (turn, node) in nodes.into_iter().enumerate() {
+            // The other nodes are a fallback for when the meta range has left all its known
+            // replicas.
             if turn >= others && has_answered {
                 break;
             }
@@ -494,7 +499,7 @@ impl<P: Protocol> Router<P> {
         ))
     }
 
-    /// Waits a little before another round, or says that there is no time for one.
+    /// Sleeps before another attempt and doubles the delay. Fails if the deadline would pass first.
     async fn pause(&self, pause: &mut Duration, deadline: Duration) -> Result<(), SendError> {
         let clock = &self.0.env.clock;
         if clock.monotonic() + *pause >= deadline {
@@ -532,6 +537,7 @@ impl<P: Protocol> Router<P> {
         let outcome = attempt.clone();
         let note = move |attempt| *outcome.lock().unwrap_or_else(PoisonError::into_inner) = attempt;
         let call = async move {
+            // From here the batch may take effect, even if the call is cut short.
             note(Attempt::Unknown);
             note(match service.execute(range, request).await {
                 Ok(response) => Attempt::Answer(Answer::Batch(response)),
@@ -580,11 +586,14 @@ impl<P: Protocol> Router<P> {
             match self.attempt_by_any_way(node, ways, ask, deadline).await {
                 Attempt::Answer(answer) => {
                     doubt.answered = true;
+                    // A follower may have served this request, so its answer does not identify the
+                    // leaseholder.
                     if !is_for_any {
                         self.state().lease_holders.insert(range.id(), node);
                     }
                     return Ok((answer, node));
                 }
+                // The request may have executed. Only the caller knows how to find out (I2).
                 Attempt::Unknown
                     if !repeatable && !self.0.env.mutation(Mutant::UnknownSentAgain) =>
                 {
@@ -594,6 +603,9 @@ impl<P: Protocol> Router<P> {
                 Attempt::Refused(refusal) => {
                     silent = 0;
                     if let Some(lost) = &refusal.lost {
+                        // A damaged leaseholder hands its lease to an intact replica. Report lost
+                        // data only if there is no other replica, or if that has not happened in
+                        // time.
                         let now = self.0.env.clock.monotonic();
                         damaged = (damaged.0.min(now), damaged.1 + 1);
                         let has_waited =
@@ -633,7 +645,8 @@ impl<P: Protocol> Router<P> {
         repeatable: bool,
         from: NodeId,
     ) -> Result<Option<NodeId>, SendError> {
-        // A reason of a later version proves nothing.
+        // An unrecognized reason, as from a newer version, does not prove that the request had no
+        // effect.
         let reason =
             RangeErrorReason::try_from(refusal.reason).unwrap_or(RangeErrorReason::Unknown);
         match reason {
@@ -653,6 +666,8 @@ impl<P: Protocol> Router<P> {
                 // acquire one.
                 let now = self.0.env.clock.now();
                 let lease = refusal.lease.filter(|lease| now < lease.expiration_ts());
+                // A node that names itself cannot serve yet. Following that hint would only repeat
+                // the refusal.
                 let holder = lease.map(|lease| NodeId(lease.node_id)).filter(|node| *node != from);
                 let leader = (refusal.leader_node != 0).then_some(NodeId(refusal.leader_node));
                 Ok(holder.or(leader.filter(|node| *node != from)))
@@ -742,6 +757,8 @@ impl<P: Protocol> Routing<P> for Router<P> {
                 match router.to_lease_holder(&range, &ask, true, deadline).await {
                     Ok((Answer::Own(ResponseBody::Status(status)), _)) => {
                         router.learn(vec![status.descriptor.clone()]);
+                        // The range may have split since it was cached. The next lookup then finds
+                        // the right side.
                         if status.descriptor.contains_key(&key) {
                             return Ok(status);
                         }

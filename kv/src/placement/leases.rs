@@ -125,6 +125,7 @@ pub fn plan_leases<'r>(
         }
     }
     let gain = |(at, held): (usize, &LeasedRange<'r>)| {
+        // Follow-the-workload would move such a lease straight back to its clients' node.
         if held.is_at_home() || moved.contains(&held.view.range.id()) {
             return None;
         }
@@ -138,6 +139,7 @@ pub fn plan_leases<'r>(
         if moves.len() == most {
             break;
         }
+        // Choose the target again, because the transfers planned so far have changed the loads.
         if let Some((_, to)) = serving.lighter(free[at]) {
             moves.push(serving.give(free[at], to, LeaseMoveReason::Levels));
         }
@@ -243,6 +245,8 @@ impl LeaseLoad<'_> {
         });
         let lightest = alike.min_by_key(|candidate| (load(*candidate), *candidate))?;
         let gain = load(held.holder).saturating_sub(load(lightest));
+        // The gap must exceed the lease's own load, or the transfer would only reverse the
+        // imbalance (L1).
         (gain > held.weight + self.slack[held.by]).then_some((gain, lightest))
     }
 

@@ -77,6 +77,7 @@ impl Fleet {
                 .map(|candidate| self.candidate(*candidate))
                 .filter(|candidate| !candidate.stays)
         };
+        // A lost replica reduces fault tolerance, so it comes before every other reason.
         if gone().any(|candidate| !candidate.is_up) {
             return Some(MoveReason::Lost);
         }
@@ -90,6 +91,7 @@ impl Fleet {
             return Some(MoveReason::Leaving);
         }
         match vote.cmp(&case.fit.voters) {
+            // Grow only if enough nodes exist to reach a larger voter count.
             Ordering::Less if voters > vote => return Some(MoveReason::Grows),
             Ordering::Greater => return Some(MoveReason::Shrinks),
             Ordering::Less | Ordering::Equal => {}
@@ -138,8 +140,10 @@ impl Fleet {
         let others = case.fit.takers - case.candidates.iter().filter(is_taker).count();
         let possible = case.fit.replicas.min(case.candidates.len() + others);
         let odd = possible.min(case.fit.voters);
+        // An even number of voters tolerates no more failures than one fewer.
         let odd = odd - usize::from(odd.is_multiple_of(2));
         let vote = case.members().filter(|(member, _)| will_vote(member)).count();
+        // Never drop voters for lack of nodes, since a dead node may return.
         let voters = odd.max(vote.min(case.fit.voters));
         let followers = match voters == case.fit.voters {
             true => possible.saturating_sub(voters).min(case.fit.replicas - voters),
@@ -177,6 +181,7 @@ impl Fleet {
             voting.push(next);
         }
         let now: Vec<usize> = chosen.iter().copied().filter(votes).collect();
+        // On a tie, keep the current voters, so that equal choices cause no membership change.
         if now.len() == count && price(&now) <= price(&voting) { now } else { voting }
     }
 
@@ -238,6 +243,7 @@ impl Fleet {
             case.range.replicas.iter().map(ReplicaTarget::of).collect();
         now.sort_unstable();
         let is_there = now == places && !case.range.is_joint();
+        // A configuration without a live majority of voters would make the range unavailable.
         (!is_there && places.len() == size && up * 2 > voters).then_some(places)
     }
 

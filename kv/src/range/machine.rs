@@ -78,6 +78,8 @@ impl RangeState {
         batch: &mut EngineBatch,
         mutation: &impl Fn(Mutant) -> bool,
     ) -> Result<Outcome, EngineError> {
+        // A rejected command changes neither the lease index nor the closed timestamp: its proposer
+        // may no longer have been the leaseholder.
         if let Err(rejection) = self.check(&command, mutation) {
             return Ok(Err(rejection));
         }
@@ -102,17 +104,22 @@ impl RangeState {
             return Err(Rejection::Merging);
         }
         let kind = command.kind.as_ref().expect("decoding checked it");
+        // A lease command names the whole previous lease instead, and has no lease index.
         if !kind.replaces_lease() {
+            // A later leaseholder may have changed or served what this command read (I2).
             if self.lease.as_ref().map(|lease| lease.sequence) != Some(command.lease_sequence)
                 && !mutation(Mutant::LeaseSequenceUnchecked)
             {
                 return Err(Rejection::Lease);
             }
+            // The command is a duplicate, or was overtaken by a later one whose closed timestamp
+            // assumed that it had applied (I3).
             if command.max_lease_index <= self.applied.lease_index
                 && !mutation(Mutant::LeaseIndexUnchecked)
             {
                 return Err(Rejection::LeaseIndex);
             }
+            // Garbage collection may have removed versions that the evaluation relied on (I4).
             if command.write_ts != 0 && command.write_ts <= self.applied.gc_threshold {
                 return Err(Rejection::Floor);
             }
@@ -121,6 +128,8 @@ impl RangeState {
             Err(why) if mutations::overriding(kind, why, self).is_some_and(mutation) => {}
             checked => checked?,
         }
+        // Check this last. A violation stops the proposer's store, which a command that is merely
+        // stale must not do (I6).
         match command.write_ts != 0 && command.write_ts <= self.applied.closed_ts {
             true if !mutation(Mutant::ClosedUnchecked) => Err(Rejection::Closed),
             _ => Ok(()),

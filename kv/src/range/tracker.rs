@@ -108,6 +108,7 @@ impl Tracker {
     /// Blocks new evaluations under this lease sequence. Returns false if already revoked.
     pub fn revoke(&self, lease: u64) -> bool {
         let is_news = self.revoked.fetch_max(lease, Ordering::SeqCst) < lease;
+        // Leave the cohort, which would otherwise keep extending the lease and closing timestamps.
         self.leave();
         is_news
     }
@@ -123,6 +124,7 @@ impl Tracker {
     pub async fn drained(&self) {
         self.is_awaited.store(true, Ordering::SeqCst);
         loop {
+            // Register before checking, so that a slot released in between is not missed.
             let left = self.left.notified();
             if self.open.load(Ordering::SeqCst) == 0 {
                 self.is_awaited.store(false, Ordering::SeqCst);
@@ -219,6 +221,8 @@ impl Writers {
     fn enter(&mut self, ts: Timestamp) -> Writer {
         let min = ts.max(self.closed.next());
         let oldest = self.oldest();
+        // Later writers go to the younger bucket, so that the older one empties under steady load
+        // and the closed timestamp advances.
         let bucket = match oldest.count == 0 || min <= oldest.min {
             true => self.oldest,
             false => self.oldest + 1,

@@ -42,7 +42,7 @@ pub(crate) enum Work {
     Apply(ApplyTask),
     /// Installs a snapshot. The group sends no other work until it completes.
     Install(Box<Staged>),
-    /// The snapshot that is staged for a range is not wanted.
+    /// Deletes a range's staged snapshot, which was declined.
     Discard(RangeId),
     /// Deletes the data of a removed replica whose log is already deleted.
     Remove(RangeId),
@@ -149,7 +149,7 @@ impl Applier {
         }
     }
 
-    /// Entries and snapshots take turns.
+    /// Picks the next action. Entries and snapshot work alternate, so that neither starves.
     async fn next(&mut self, was_work: bool) -> Next {
         if was_work {
             if let Ok(stage) = self.stages.try_recv() {
@@ -187,6 +187,8 @@ impl Applier {
         if !tasks.is_empty() {
             let mut done = self.apply(tasks)?;
             self.env.preemption().await;
+            // Deliver all events before publishing any range. Otherwise a request could be served
+            // under a new lease before the timestamp cache covers the old one (I2 of `kv::store`).
             for task in done.iter_mut().filter(|task| !task.events.is_empty()) {
                 self.deliver_events(task);
                 self.env.preemption().await;
@@ -233,8 +235,12 @@ impl Applier {
         let now = self.env.clock.monotonic();
         if stage.part.number == 0 {
             let new = stage.part.head.as_ref().map(|head| &head.descriptor);
+            // Replicas that the snapshot proves were merged away are no obstacle
+            // (S6 of `store::snapshot`).
             let old = new.map_or_else(Vec::new, |new| self.superseded_by(new));
             let live = self.states.iter().filter(|(range, _)| !old.contains(range));
+            // Data that awaits deletion is an obstacle, because the deletion would also remove the
+            // snapshot's keys.
             let states = live.map(|(_, state)| state).chain(self.remains.states());
             let other = self.staging.as_ref();
             let lost = self.shared.damage.lost();
@@ -250,10 +256,14 @@ impl Applier {
             Some(staging) if staging.continues(&stage.part) => {
                 self.shared.damage.receiving.store(stage.part.range_id, Ordering::Relaxed);
                 if let Some(staged) = staging.take(&*self.engine, stage, now)? {
+                    // The core learns of the snapshot only after an engine sync, because a crash
+                    // during installation resumes from the staged parts (S3 of `store::snapshot`).
                     self.shared.unsynced(|unsynced| unsynced.staged.push(staged));
                     self.shared.sync_due.notify_one();
                 }
             }
+            // The acknowledgement was lost, and the sender has repeated the part
+            // (S9 of `store::snapshot`).
             Some(staging) if staging.has(&stage.part) => drop(stage.answer.send(Ok(()))),
             _ => drop(stage.answer.send(Err("unexpected snapshot part".into()))),
         }
@@ -291,7 +301,7 @@ impl Applier {
         Ok(())
     }
 
-    /// True iff a snapshot is being installed, or something is left of a replica that was removed.
+    /// Returns whether an installation or the deletion of a removed replica's data is unfinished.
     pub(super) fn has_batches(&self) -> bool {
         self.installing.is_some() || !self.remains.is_empty()
     }
@@ -345,6 +355,8 @@ impl Applier {
             self.shared.notify(|notices| notices.installed.push((range, installed)));
             return Ok(());
         }
+        // The log may be reset only once the installation is durable. A crash would otherwise leave
+        // the old data without its log (S4 of `store::snapshot`).
         self.shared.unsynced(|unsynced| unsynced.installed.push((range, installed)));
         self.shared.sync_due.notify_one();
         Ok(())
@@ -367,6 +379,8 @@ impl Applier {
     /// Writes the accumulated batch with the applied states.
     fn write(&mut self, pass: &mut Pass) -> Result<(), EngineError> {
         let Pass { mut batch, touched } = std::mem::take(pass);
+        // The applied index goes into the same batch as the changes, so that a crash replays each
+        // entry exactly once.
         for range in touched {
             self.states[&range].save_applied(&mut batch);
         }
@@ -527,6 +541,8 @@ impl Applier {
         subsumed::tell_ended(&self.shared, done.ended);
         let begins = |event: &RangeEvent| matches!(event, RangeEvent::LeaseAcquired { .. });
         let state = self.states.get(&done.range);
+        // The previous leaseholder may have left a merge unfinished, and frozen keys are
+        // unavailable until it ends (J1 of `store::merges`).
         if done.events.iter().any(begins) && state.is_some_and(|s| s.applied.merging.is_some()) {
             self.shared.merge_due.notify_one();
         }
@@ -567,6 +583,7 @@ fn lease_event(holder: Holder, state: &RangeState, replaced: LeaseReplaced) -> O
     let was_ours = previous.is_some_and(|previous| previous.is_held_by(holder));
     let descriptor = state.descriptor.clone();
     match is_ours {
+        // An extension continues the same sequence, so the in-memory state is still complete.
         true if !is_extension => {
             Some(RangeEvent::LeaseAcquired { descriptor, lease, summary: replaced.summary })
         }

@@ -43,7 +43,7 @@ use crate::store::shared::{IdleRanges, LogPosition, Published, Shared, SharedRef
 
 /// Timeout per peer. A slow peer delays the next update to the others by this much.
 const TELL_TIMEOUT: Duration = Duration::from_millis(500);
-/// Quiet ranges that one message tells of. More follow with the next ones.
+/// Maximum idle ranges per message. The rest follow in later messages.
 const NEWS_MAX: usize = 10_000;
 
 impl StoreHandle {
@@ -77,6 +77,8 @@ impl StoreHandle {
         (start, end): (&[u8], &[u8]),
         ts: Timestamp,
     ) -> Result<Option<RangeSnapshot>, RangeError> {
+        // Read the counter first, so that the recheck below detects a replica that was removed or
+        // replaced meanwhile (S7 of `store::snapshot`).
         let hidden = self.shared.hidden();
         let has_span = |shown: &Arc<Published>| shown.descriptor.contains_span(start, end);
         let published = self.shared.published(range).filter(has_span);
@@ -142,6 +144,8 @@ impl Peer {
             let LogPosition { sequence, lease_index } = *self.ranges.get(range)?;
             Some(IdleRange { range_id: range.0, lease_sequence: sequence, lease_index })
         });
+        // Unlike additions, withdrawals are never deferred: the peer would apply this message's
+        // timestamp to a stale position (P2).
         let busy = self.due.iter().filter(|(_, was_told)| **was_told);
         ClosedTimestamps {
             incarnation,
@@ -219,6 +223,8 @@ impl ClosedTsSender {
                 let body = answer.and_then(Result::ok).and_then(|answer| answer.body);
                 match body {
                     Some(ResponseBody::Descriptors(_)) => peer.has_heard(&news),
+                    // The peer may have missed a withdrawal, so further deltas would be unsafe
+                    // (P2).
                     _ => peer.begin_anew(),
                 }
             }

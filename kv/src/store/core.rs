@@ -123,7 +123,7 @@ pub(crate) struct Persisting {
 /// A replica of this store, as the core sees it.
 struct Replica {
     group: Group<Waiter>,
-    /// Tells this group from earlier ones of the range.
+    /// Distinguishes this group from the range's earlier ones.
     number: u64,
     /// Last applied state reported to the core, or `None` if uninitialised. Its leader may be
     /// stale.
@@ -152,9 +152,9 @@ struct Replica {
     is_installing: bool,
     /// Leadership and lease checks are skipped until this time or the next applied entry.
     quiet_until: Timestamp,
-    /// Something was applied since the log's length was last looked at.
+    /// Entries were applied since the last truncation check.
     has_grown: bool,
-    /// The tick in which the log was last cut.
+    /// The tick of the last truncation.
     truncated_in: u64,
     /// Log position at the last closed timestamp side-channel update.
     closed_at: LogPosition,
@@ -165,7 +165,7 @@ struct Replica {
     fortifications: fortification::FortificationState,
     /// Last tick with activity other than lease maintenance.
     busy_in: u64,
-    /// The replicas whose last message said that they are damaged.
+    /// The replicas whose last message reported damage.
     damaged_peers: BTreeSet<ReplicaId>,
 }
 
@@ -355,6 +355,8 @@ impl Core {
         store: StoreId,
     ) -> Self {
         let own = Address { node: env.node_id, store };
+        // Promises are not persisted, so a restarted store assumes that it made one just before it
+        // stopped (Q5 of `store::store_liveness`). A new store has made none.
         let promised_before = match log.groups().is_empty() {
             true => Timestamp::ZERO,
             false => env.clock.now().saturating_add(config.support_duration),
@@ -424,6 +426,8 @@ impl Core {
         self.uninitialised.remove(&range);
         self.leaving.forget(range);
         let before = self.let_go(range);
+        // The old group may have promised support. The new one must honour that, or it could vote
+        // while a leader still relies on it.
         let (peers, before) = before.map(|old| (old.peers, old.fortifications)).unwrap_or_default();
         let fortifications = fortification::FortificationState::after(before, self.ticks);
         self.add(range, group, Some(state), peers).fortifications = fortifications;
@@ -505,6 +509,8 @@ impl Core {
             if self.env.mutation(Mutant::WriteOfFormerLease) {
                 command.lease_sequence = current;
             }
+            // The command was evaluated under another lease, so a later leaseholder may have
+            // changed what it read. Every replica would reject it (I2 of `kv::range::machine`).
             if current != command.lease_sequence {
                 waiter.settle(ProposalResult::Rejected(Rejection::Lease));
                 return;
@@ -534,6 +540,8 @@ impl Core {
             // A lease transfer carries the closed timestamp (P3 of `store::closed_ts`).
             command.closed_ts = state.tracker.close(Timestamp::ZERO).raw();
         }
+        // Release the write's place in the tracker only now that it has a lease index. Commands
+        // that close its timestamp then follow it in the log.
         drop(slot);
         waiter.is_certain = is_batch && state.admits(&command, &span) && {
             let applied = state.applied_index;
@@ -554,6 +562,8 @@ impl Core {
             _ => replica.group.propose(data, waiter, !is_batch),
         };
         match proposed {
+            // Until this entry applies, it may invalidate later batches, so those are not
+            // acknowledged at commit (I5).
             Ok(index) if !is_batch => replica.last_rule.1 = index,
             Ok(_) => {}
             Err(waiter) => waiter.settle(ProposalResult::Superseded),
@@ -563,6 +573,7 @@ impl Core {
 
     /// Ticks every awake group and runs any maintenance that is due.
     fn tick(&mut self, now: Timestamp) {
+        // A node with a stalled disk must not win elections, since it could not write the log.
         let may_stand =
             self.ticks.is_multiple_of(CANDIDACY_TICKS) && !self.shared.disk.is_suspected();
         let looks_at_logs = self.ticks.is_multiple_of(TRUNCATION_TICKS);
@@ -572,6 +583,7 @@ impl Core {
         let (mut due, mut idle) = (Vec::new(), Vec::new());
         self.awake.retain(|&range| {
             let Some(replica) = self.replicas.get_mut(&range) else { return false };
+            // A fortified follower must not time out and campaign (Q2 of `store::store_liveness`).
             if replica.fortifications.follows() {
                 return false;
             }
@@ -619,6 +631,8 @@ impl Core {
         // A frozen range applies no commands.
         let Some(state) = replica.state.clone().filter(|state| !state.is_frozen()) else { return };
         if !replica.group.is_leader() {
+            // A leaseholder cannot propose without leading, so it campaigns (I4). So does the
+            // replica designated to succeed a failed leader, which saves an election timeout.
             let holds = |lease: &Lease| lease.is_held_by(self.holder) && now < state.lease_end();
             if state.lease.as_ref().is_some_and(holds) || replica.fortifications.is_heir {
                 replica.group.campaign();
@@ -626,6 +640,7 @@ impl Core {
             }
             return;
         }
+        // Entries of earlier terms may still change the lease (I1).
         if state.applied_term != replica.group.term()
             && !self.env.mutation(Mutant::LeaseBeforeCatchUp)
         {
@@ -634,6 +649,8 @@ impl Core {
         if !self.rests_on_fortification(range, now, &state) {
             self.keep_lease(range, now, &state);
         }
+        // raft-rs may not leave a joint configuration by itself after a leader change
+        // (M4 of `range::members`).
         if state.descriptor.is_joint() {
             self.leave_joint(range, now, &state);
         }
@@ -648,6 +665,7 @@ impl Core {
         if still_waiting(&mut replica.truncation_in_flight) {
             return;
         }
+        // A truncation is an ordinary command, which applies only under the current lease.
         let Some(lease) = state.lease.as_ref().filter(|lease| lease.is_held_by(holder)) else {
             return;
         };
@@ -755,6 +773,8 @@ impl Core {
         let mut snapshots = Vec::new();
         let mut is_turn = false;
         let now = self.env.clock.now();
+        // Votes must report promises from before a restart, but only until those have expired
+        // (Q5 of `store::store_liveness`).
         let before = self.promised_before(None);
         let promised_before = if now < before { before } else { Timestamp::ZERO };
         for range in std::mem::take(&mut self.active) {
@@ -772,11 +792,15 @@ impl Core {
             }
             let Some(replica) = self.replicas.get_mut(&range) else { continue };
             if replica.is_installing {
+                // The log is about to be reset, so the group must neither append nor acknowledge
+                // (S8 of `store::snapshot`).
                 continue;
             }
             // Acknowledge at commit, even before the local write is durable (I5).
             replica.group.newly_committed().for_each(Waiter::committed);
             let mut write = None;
+            // A replica that awaits a refill applies nothing, so that it does not overtake the
+            // snapshot.
             let is_held = self.refills.holds(range);
             if replica.group.has_turn() {
                 self.turned.insert(range);
@@ -794,11 +818,15 @@ impl Core {
                 ] {
                     for mut message in messages {
                         if message.is_snapshot() {
+                            // Raft only asks for a snapshot. The send loop streams the data
+                            // separately.
                             snapshots.push((range, message));
                         } else if replica.address(self.own, &mut message) {
                             replica.send_fortifications(&mut message, promised_before);
                             self.refills.mark(range, replica, &mut message);
                             let (node, to) = (NodeId(message.to_node), ReplicaId(message.to));
+                            // Only appends that the quorum does not need may be delayed for
+                            // batching.
                             if !(message.is_append() && replica.group.is_spare(to)) {
                                 effects.awaited.insert(node);
                             }
@@ -883,6 +911,7 @@ impl Core {
     /// Records that these turns' log writes are complete, and synced where required.
     pub(crate) fn persisted(&mut self, turns: Vec<Persisting>) {
         for Persisting { range, group, turn } in turns {
+            // A write of a replaced group says nothing about its successor's log.
             if let Some(replica) = self.replicas.get_mut(&range)
                 && replica.number == group
             {
@@ -924,7 +953,7 @@ fn apply_task(
     Some(Work::Apply(ApplyTask { range, entries, bytes }))
 }
 
-/// True while a proposal of this store's own is undecided; forgets it otherwise.
+/// Returns whether the store's own proposal is still undecided, and clears it otherwise.
 fn still_waiting(in_flight: &mut Option<oneshot::Receiver<ProposalResult>>) -> bool {
     match in_flight {
         Some(result) => match result.try_recv() {

@@ -127,6 +127,7 @@ impl StoreHandle {
             self.usable_lease(&published, self.env.clock.now()).ok_or(TransferError::NotHere)?;
         let (replica, taker) =
             self.find_taker(range, &published, to).await.ok_or(TransferError::NoTaker)?;
+        // Stop serving before summarizing, or a later read would be missing from the summary (I1).
         let tracker = published.tracker.clone();
         if !self.env.mutation(Mutant::HandOverWhileServing) && !tracker.revoke(lease.sequence) {
             return Err(TransferError::NotHere);
@@ -135,6 +136,7 @@ impl StoreHandle {
             Revoked { tracker: tracker.clone(), sequence: lease.sequence, restores: true };
         let observer = self.shared.observer().ok_or(TransferError::Refused)?;
         let quiet = async {
+            // Requests that began before the revocation may still add reads or propose writes.
             if !self.env.mutation(Mutant::HandOverWithoutWaiting) {
                 tracker.drained().await;
             }
@@ -149,6 +151,8 @@ impl StoreHandle {
         if served.summary.0.len() > SUMMARY_BYTES_MAX {
             return Err(TransferError::Refused);
         }
+        // An incomplete summary loses locks, which can abort transactions. Accept that only if
+        // this node cannot keep serving.
         let must_go = self.is_draining() || self.shared.is_damaged(&published.descriptor);
         if !served.is_whole && !must_go {
             return Err(TransferError::Busy);
@@ -168,6 +172,7 @@ impl StoreHandle {
         revoked: &mut Revoked,
     ) -> Result<(), TransferError> {
         for _ in 0..ATTEMPTS {
+            // Read the clock after draining, so that the new lease starts above every write (I2).
             let now = self.env.clock.now();
             let published = self.shared.published(range).ok_or(TransferError::NotHere)?;
             let is_it =
@@ -178,6 +183,7 @@ impl StoreHandle {
                 // A merge has added keys that the summary does not cover.
                 return Err(TransferError::Refused);
             }
+            // A lease is never shortened: replicas reject an earlier expiration.
             let end = now.saturating_add(self.lease_duration).max(published.lease_end());
             let mut next = Lease {
                 sequence: previous.sequence + 1,
@@ -206,12 +212,15 @@ impl StoreHandle {
                 return Err(TransferError::Refused);
             }
             self.take_turn();
+            // From here the command may apply, even if this future is dropped. Serving again could
+            // then overlap the new lease (I1).
             revoked.restores = false;
             match self.env.clock.timeout(STEP_TIMEOUT, result).await {
                 Some(Ok(ProposalResult::Applied(_))) => return Ok(()),
                 // The lease was extended or replaced concurrently.
                 Some(Ok(ProposalResult::Rejected(_))) => revoked.restores = true,
                 Some(Ok(ProposalResult::Superseded | ProposalResult::Overloaded)) => {
+                    // The command will never apply, so serving can resume.
                     revoked.restores = true;
                     return Err(TransferError::Refused);
                 }
@@ -248,6 +257,8 @@ impl StoreHandle {
                 && to.is_none_or(|to| to.0 == other.node_id)
         });
         let takers = join_all(others.map(ask)).await.into_iter().flatten();
+        // The target serves only after it has applied the transfer, so a lagging one would leave
+        // the range unavailable.
         let able =
             takers.filter(|(_, taker)| taker.applied_index + BEHIND_MAX >= published.applied_index);
         let rank = |node: u64| self.shared.rank(&published.descriptor, NodeId(node));
@@ -295,6 +306,8 @@ impl StoreHandle {
             let range = &published.descriptor;
             range.replicas.iter().filter(|member| range.may_lead(member.id())).count()
         };
+        // A range without another voter cannot be moved, so waiting for it would only delay
+        // shutdown.
         let shared = table.iter().filter(|(_, published)| may_lead(published) > 1);
         let (mut held, mut led) = (Vec::new(), 0);
         for (range, published) in shared {

@@ -99,6 +99,8 @@ impl StoreHandle {
     /// Merges `range` with its right neighbour, or resumes an unfinished merge. Requires both
     /// leases. Returns the resulting descriptor.
     pub(crate) async fn merge(&self, range: RangeId) -> Result<RangeDescriptor, MergeError> {
+        // Only one task may drive a range's merge: a second could roll back while the first is
+        // freezing.
         if !self.shared.merges().insert(range) {
             return Err(MergeError::Later("it is being merged already"));
         }
@@ -141,7 +143,11 @@ impl StoreHandle {
         }
         let elsewhere = || MergeError::Served((*right.descriptor).clone());
         let lease = self.usable_lease(&right, self.env.clock.now()).ok_or_else(elsewhere)?;
+        // A frozen range cannot log its lease's true end, so log it now
+        // (Q4 of `store::store_liveness`).
         let right = self.made_plain(right).await?;
+        // Check both ranges before preparing. A prepared merge blocks splits and membership
+        // changes, including the replacement of a dead replica.
         if !self.all_have(&left.descriptor, 0).await {
             return Err(MergeError::Later("one of its replicas does not answer"));
         }
@@ -231,6 +237,7 @@ impl StoreHandle {
         let mut _latched = None;
         loop {
             let left = self.held_now(range).ok_or(MergeError::NotHere)?;
+            // The merge has committed or rolled back.
             let Some(Merging::Takes(takes)) = &left.merging else {
                 return Ok((*left.descriptor).clone());
             };
@@ -242,9 +249,12 @@ impl StoreHandle {
                 {
                     self.roll_back(range, takes).await;
                 }
+                // Freezing is final, so the only way to serve these keys again is to commit
+                // (M3 of `range::merge`).
                 Some((right, Some(Merging::Frozen(frozen)))) => {
                     self.commit(&left, right, *frozen).await?;
                 }
+                // The freeze can never apply, which makes the rollback safe (M4 of `range::merge`).
                 Some((right, _)) if takes.is_void(&right.descriptor, right.lease.as_ref()) => {
                     self.roll_back(range, takes).await;
                     return Err(MergeError::Later("its neighbour has changed"));
@@ -260,6 +270,8 @@ impl StoreHandle {
                         self.roll_back(range, takes).await;
                         return Err(MergeError::Later(why));
                     }
+                    // The freeze may still apply, so a rollback could leave the right range frozen
+                    // forever.
                     Err(FreezeError::Unknown) => self.env.clock.sleep(PAUSE).await,
                 },
                 // The local right replica is about to be published.
@@ -294,6 +306,7 @@ impl StoreHandle {
         known: Option<u64>,
     ) -> Result<Box<dyn Send>, FreezeError> {
         let (range, sequence) = (right.descriptor.id(), takes.sequence);
+        // An earlier freeze may still be in flight, so this is no definite failure (J2).
         if self.usable_lease(right, self.env.clock.now()).is_none()
             || !right.tracker.revoke(sequence)
         {
@@ -310,6 +323,8 @@ impl StoreHandle {
         let served = self.env.clock.timeout(STEP_TIMEOUT, quiet).await;
         let served = served.ok_or(FreezeError::Never("its neighbour is busy"))?;
         let now = self.shared.published(range).ok_or(FreezeError::Unknown)?;
+        // Commands have applied since the replicas were last checked, or the merge was resumed.
+        // Check again now that no more can start (M2 of `range::merge`).
         if known != Some(now.lease_index)
             && !self.all_have(&now.descriptor, now.applied_index).await
         {
@@ -324,6 +339,8 @@ impl StoreHandle {
             return Err(FreezeError::Never("proposal queue is full"));
         }
         self.take_turn();
+        // From here the freeze may apply, so the lease stays revoked unless it definitely fails
+        // (J2).
         revoked.restores = false;
         match self.env.clock.timeout(STEP_TIMEOUT, result).await {
             Some(Ok(ProposalResult::Applied(_))) => Ok(served.held),
@@ -397,11 +414,13 @@ impl StoreHandle {
         let is_small = |left: &Published, right: &Published| {
             let (from, to) = (&left.descriptor.start, &right.descriptor.end);
             let size = left.size.total().saturating_add(right.size.total());
+            // Sizes are estimates after a split, and could make a large range look small.
             left.is_counted
                 && right.is_counted
                 && right.descriptor.kept_until_ms <= now_ms
                 && !FOUNDERS.contains(&right.descriptor.id())
                 && left.descriptor.id() != META_RANGE
+                // A range that crossed a zone boundary would be split again.
                 && rules.border(from, to).is_none()
                 && size <= rules.of(from).range_bytes_max / SMALL
         };

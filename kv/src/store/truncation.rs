@@ -23,12 +23,12 @@ const PATIENCE: u64 = 4;
 const LOOKS: u64 = 600;
 const PROBING_LOOKS: u64 = 10;
 
-/// Entries that a sleeping range may keep. A purge copies fewer than this without delay.
+/// Entries that a quiesced range may keep. A purge copies fewer than this without delay.
 const SLEEPING_ENTRIES: u64 = 32;
 /// Log bytes that a quiesced range may keep.
 const SLEEPING_BYTES: u64 = 64 << 10;
 
-/// Whether a log of this length is truncated before its range sleeps (T6).
+/// Returns whether a log of this length is truncated before its range quiesces (T6).
 pub(crate) fn is_due_before_quiescing(entries: u64, bytes: u64) -> bool {
     // A truncation leaves its own entry behind, and `bytes` drops only after the next engine sync.
     entries >= SLEEPING_ENTRIES || entries > 1 && bytes >= SLEEPING_BYTES
@@ -96,8 +96,10 @@ pub(crate) fn cut(
     let is_patient =
         length.bytes < bounds.bytes.max(length.range_bytes).saturating_mul(bounds.patience);
     let needs = |(follower, probed): (Follower, u64)| match follower.state {
+        // A down follower must not make the log grow without bound (T4).
         FollowerState::Gone if is_beyond => None,
         FollowerState::Probed if probed >= bounds.probing_looks && is_beyond => None,
+        // The follower's position is unknown, so any entry may be needed (T3).
         FollowerState::Probed => is_patient.then_some(length.truncated),
         // Within the limits, entries are kept even for a down follower.
         FollowerState::Gone | FollowerState::Follows | FollowerState::TakesSnapshot => {

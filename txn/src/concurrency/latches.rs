@@ -118,6 +118,8 @@ impl Latches {
             blockers: AtomicUsize::new(0),
             wake: Mutex::default(),
         });
+        // Hold all shard locks until the request has entered every shard. Otherwise two requests
+        // could each be first in one shard, and wait for each other (I2).
         let mut held = [const { None }; SHARDS];
         let mut blockers = 0;
         for shard in request.shards.numbers() {
@@ -131,6 +133,7 @@ impl Latches {
             *request.wake() = Some(wake);
             wait
         });
+        // Unlock only now, or a blocker could leave before the count and the waker are set.
         drop(held);
         (LatchGuard { latches: self.clone(), request }, wait)
     }
@@ -143,6 +146,7 @@ impl Drop for LatchGuard {
             let at = requests.iter().position(|request| Arc::ptr_eq(request, &self.request));
             let at = at.expect("a request is in its shards as long as it has its guard");
             requests.remove(at);
+            // Only later requests can have counted this one as a blocker.
             for later in &requests[at..] {
                 if later.blockers.load(Ordering::Acquire) > 0
                     && self.request.conflicts_in(later, shard)

@@ -250,6 +250,8 @@ impl LockTable {
                     return None;
                 }
                 key.readers.insert(place.number, Some(sender));
+                // Only the first reader pushes, so that the writer's anchor gets one push per key
+                // and round.
                 let first = key.readers.keys().next() == Some(&place.number);
                 let asks = if first { holders.clone() } else { Vec::new() };
                 return Some(Blocked { wake, holders, before: Vec::new(), asks });
@@ -320,10 +322,12 @@ impl LockTable {
         })
     }
 
-    /// An intent of `txn` was met on the key. Call under its latch.
+    /// Records an intent of `txn` that an evaluation found on the key. Call under the key's latch.
     pub fn discover(&self, key: &Bytes, txn: &TxnMeta, last_active: Timestamp) {
         self.with(key, |state| {
             if state.keys.len() >= MAX_KEYS && !state.keys.contains_key(key) {
+                // The request must be able to wait for this intent, so make room instead of
+                // dropping it.
                 state.forget();
             }
             let entry = state.keys.entry(Bytes::copy_from_slice(key)).or_default();
@@ -422,6 +426,7 @@ impl Holder {
             _ => self.locks.insert(at, (number, strength)),
         }
         if self.locks.len() > MAX_NUMBERS {
+            // Fold two numbers into the later one, which keeps the stronger lock.
             let (_, weakened) = self.locks.remove(MAX_NUMBERS - 1);
             let last = self.locks.last_mut().expect("locks exceeds MAX_NUMBERS");
             last.1 = last.1.min(weakened);
@@ -431,6 +436,7 @@ impl Holder {
 
 impl KeyState {
     fn release(&mut self, txn_id: &[u8]) {
+        // A replicated lock stays until the command that removes it takes effect (I7).
         self.holders.retain(|holder| holder.txn.id != txn_id || holder.replicated.is_some());
     }
 
@@ -466,7 +472,8 @@ impl KeyState {
                 false => {}
             }
         }
-        // An existing holder bypasses the queue, even to upgrade its lock.
+        // An existing holder bypasses the queue, even to upgrade its lock. The waiters may be
+        // waiting for it, so queueing behind them would deadlock.
         is_holder
             || self
                 .queue
@@ -497,6 +504,8 @@ impl KeyState {
                 waiter.wake.take().into_iter().for_each(wake);
             }
             earlier = Some(earlier.map_or(waiter.strength, |e| e.min(waiter.strength)));
+            // An exclusive waiter blocks everything behind it, and there is no holder that could
+            // bypass it.
             if earlier == Some(LockStrength::Update) && self.holders.is_empty() {
                 return;
             }

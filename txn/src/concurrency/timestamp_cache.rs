@@ -140,12 +140,13 @@ impl TimestampCache {
         self.spans.read().expect("no panic under the cache's lock")
     }
 
-    /// The half-open span was read at `ts`, by `owner` alone if there is one.
+    /// Records a read of the half-open span at `ts`, by `owner` if given.
     pub fn add(&self, start: &Bytes, end: &Bytes, ts: Timestamp, owner: Option<&Bytes>) {
         if is_key(start, end) {
             return self.add_key(start, ts, owner);
         }
         let mut spans = self.spans.write().expect("no panic under the cache's lock");
+        // The low-water mark already covers such a read.
         if ts <= spans.low_water || start >= end {
             return;
         }
@@ -157,7 +158,7 @@ impl TimestampCache {
         }
     }
 
-    /// A key was read at `ts`, by `owner` alone if there is one.
+    /// Records a read of a key at `ts`, by `owner` if given.
     pub fn add_key(&self, bytes: &[u8], ts: Timestamp, owner: Option<&Bytes>) {
         let (key, read) = (Key::new(bytes), Read::new(ts, owner));
         let hash = key.hash();
@@ -188,6 +189,7 @@ impl TimestampCache {
     pub fn max(&self, bytes: &[u8]) -> Mark {
         let key = Key::new(bytes);
         let points = self.points.of(bytes);
+        // Evicted reads have lost their owners, so the low-water mark has none (I2).
         let mut max = Read::new(points.low_water, None);
         if let Some(point) = points.keys.find(key.hash(), |point| point.key == key) {
             max.merge(&point.read);
@@ -230,6 +232,8 @@ impl TimestampCache {
         for (start, end, read) in found {
             let size = start.len() + end.len() + MARKED_BYTES;
             if size > left {
+                // The reads are sorted latest first, so this timestamp covers all that are left
+                // out.
                 return (read.ts, told);
             }
             left -= size;
@@ -262,6 +266,8 @@ impl TimestampCache {
                 continue;
             }
             if points.keys.len() > budget / SHARDS {
+                // Too many points to visit. Overestimating is safe, because it only pushes the
+                // write higher.
                 max.merge(&Read::new(points.latest, None));
             } else {
                 points.within(&start, &end).for_each(|point| max.merge(&point.read));

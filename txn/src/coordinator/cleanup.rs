@@ -112,6 +112,8 @@ impl Unresolved {
                     tracing::error!("an abandoned transaction turned out to be committed");
                     return;
                 }
+                // No commit was sent, so the intents can be removed even if the anchor did not
+                // answer (C1).
                 said => (None, said.is_some()),
             },
             Outcome::InDoubt if sender.env.mutation(Mutant::InterruptedCommitLeft) => return,
@@ -125,6 +127,8 @@ impl Unresolved {
             },
         };
         let is_early = sender.env.mutation(Mutant::RecordGoneBeforeIntents);
+        // Pushers take a missing record for an abort. Collecting it before the last intent is
+        // resolved would lose a committed write (C2).
         if (is_early || self.resolve(sender, commit_ts).await) && is_recorded {
             let deadline = sender.deadline_in(limit);
             let collect =
@@ -242,6 +246,7 @@ async fn resolve_all<P: Piece>(
             if resume.is_empty() {
                 continue;
             }
+            // A resume key that does not advance would repeat this request forever.
             if pieces.first().is_none_or(|first| first.start() >= resume) {
                 tracing::error!("intent resolution made no progress");
                 return false;

@@ -112,6 +112,8 @@ enum Attempt {
 impl Txn {
     pub(super) async fn try_commit(&mut self) -> Result<Timestamp, TxnError> {
         self.keep_firm_reads();
+        // Pipelined writes may have been refused or pushed. The commit needs their final timestamps
+        // (P1 of `pipeline`).
         self.land().await?;
         let deadline = self.op_deadline();
         if self.buffer.is_empty() && !self.flushed && self.erased.is_empty() {
@@ -128,11 +130,13 @@ impl Txn {
         self.buffer.prepare_commit();
         let mut keys = self.held_keys(true);
         keys.insert(self.state.meta.anchor.clone());
+        // Intents that were already sent need a record to commit them.
         if !self.flushed
             && let Some(committed) = self.try_one_phase(&keys, deadline).await?
         {
             return Ok(committed);
         }
+        // A span deletion has no intent form, so there is no fallback.
         if !self.erased.is_empty() {
             return Err(TxnError::retry("a span could not be deleted as a whole"));
         }
@@ -158,6 +162,7 @@ impl Txn {
         let mut moves = 0;
         let (mut is_renewed, mut waits) = (false, 0);
         while moves <= config.max_refreshes {
+            // Look the range up on every attempt, because it may have split since the last one.
             let range = self.sender.lookup(first, deadline).await.map_err(TxnError::from_send)?;
             let mut erased = self.erased.iter();
             if !range.contains_key(last) || !erased.all(|s| range.contains_span(&s.start, &s.end)) {
@@ -189,7 +194,10 @@ impl Txn {
                 Attempt::TooLarge => return Ok(None),
                 // The transaction has a record, through which it can still commit.
                 Attempt::Unknown if self.heartbeater.is_some() => return Ok(None),
+                // A fresh ID was refused too, so give up instead of looping.
                 Attempt::Unknown if is_renewed => return Err(aborted_error()),
+                // The transaction has never held a lock or intent, so nothing refers to its ID. It
+                // can commit under a new one.
                 Attempt::Unknown => {
                     is_renewed = true;
                     self.state.renew(&self.sender.env);
@@ -227,6 +235,8 @@ impl Txn {
         requests.push(request(RequestKind::EndTxn(end)));
         let batch = wait.complete(self.state.batch(requests), self.wait_budget(wait)?);
         self.phase = Phase::Committing;
+        // Not repeatable: after a lease change, a second delivery could be refused although the
+        // first committed (M3).
         match self.sender.send(range, Arc::new(batch), false, deadline).await {
             Ok(answer) => {
                 self.state.learn(&answer);
@@ -237,6 +247,8 @@ impl Txn {
                 }
                 match &answer.response.error {
                     None => Ok(Attempt::Committed(self.recorded_ts(&answer))),
+                    // No transaction has aborted this one, so the refusal comes from the low-water
+                    // mark of a new lease.
                     Some(error) if error.kind() == ErrorKind::Aborted && self.is_known() => {
                         self.phase = Phase::Open;
                         Ok(Attempt::Unknown)
@@ -269,6 +281,8 @@ impl Txn {
                     false => aborted_error(),
                 })
             }
+            // The leaseholder cannot rule out a commit. A retry error could make the client apply
+            // the transaction twice.
             _ => Err(TxnError::Ambiguous),
         }
     }
@@ -289,6 +303,8 @@ impl Txn {
         if (1..=self.sender.config.staged_writes).contains(&self.buffer.len()) {
             match self.stage(&keys).await {
                 Ok(ts) => staged = ts,
+                // The record may be staged, and recovery may commit it. Only the record can confirm
+                // the failure (G2 of `parallel_commit`).
                 Err(error) => return self.unstage(&keys, error).await,
             }
         } else {
@@ -306,6 +322,7 @@ impl Txn {
         let (meta, spans) = (self.state.meta.clone(), self.laid.clone());
         let outcome = staged.map_or(Outcome::Committed(ts), Outcome::Staged);
         let unresolved = Unresolved { meta, keys, spans, outcome, intents: true };
+        // The commit is durable, so the client need not wait for intent resolution.
         drop(unresolved.spawn(&self.sender));
         Ok(ts)
     }
@@ -321,6 +338,8 @@ impl Txn {
                 Attempt::Committed(ts) => return Ok(ts),
                 Attempt::MoveTo(ts) => {
                     self.state.forward_writes(ts);
+                    // A reader has pushed the record. Make readers wait, or they could push it
+                    // again during every refresh (P3 of `server::pass`).
                     self.stop_pushes(deadline).await?;
                 }
                 Attempt::Moved | Attempt::Waiting | Attempt::Unknown => {}
@@ -379,6 +398,7 @@ impl Txn {
                 let Some(error) = &answer.response.error else { continue };
                 match ErrorKind::try_from(error.kind) {
                     Ok(ErrorKind::RetryAt) => {
+                        // Collect the highest timestamp, so that one refresh serves all batches.
                         refresh_ts = refresh_ts.max(Timestamp::from_raw(error.retry_ts));
                         again.extend(puts);
                     }
@@ -423,6 +443,7 @@ impl Txn {
         };
         self.phase = Phase::Committing;
         let anchor = self.state.meta.anchor.clone();
+        // Not repeatable: a refusal of a hidden retry would look like a definite failure (M3).
         match commit_resolving(&self.sender, (&anchor, keys), batch, false, deadline).await {
             Ok(answer) => {
                 self.state.learn(&answer);
@@ -439,6 +460,8 @@ impl Txn {
                 self.unsent(SendError::Unknown).and(Err(TxnError::Unavailable))
             }
             Err(SendError::Unknown) => {
+                // A resent commit resolves no keys, so it stays valid if the range has split.
+                // Cleanup resolves them.
                 let again = Arc::new(batch(Vec::new()));
                 self.find_out(again).await
             }
@@ -479,6 +502,8 @@ impl Txn {
             if let Ok(ended) = self.sender.send_to_key(&anchor, end.clone(), false, deadline).await
             {
                 match (&ended.response.error, status(&ended.response)) {
+                    // The next query decides: this answer alone does not prove that the first
+                    // delivery failed (M3).
                     (None, Some(TxnStatus::Aborted)) => {}
                     (None, _) => return Ok(Attempt::Committed(self.recorded_ts(&ended))),
                     (Some(error), _) => refused |= error.kind == ErrorKind::Aborted as i32,
@@ -488,7 +513,7 @@ impl Txn {
         Err(TxnError::Ambiguous)
     }
 
-    /// The commit timestamp in an answer that says that the transaction is committed.
+    /// Returns the commit timestamp from the response to a successful commit.
     pub(super) fn recorded_ts(&self, answer: &Answer) -> Timestamp {
         let record = answer.response.responses.last().and_then(|response| response.record.as_ref());
         match record.map(|record| record.commit_ts) {

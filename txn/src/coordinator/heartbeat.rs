@@ -46,7 +46,7 @@ impl Heartbeater {
         Heartbeater { first_beats: sender.first_beats.clone(), due, heartbeat_state }
     }
 
-    /// Another transaction, or the anchor's lease holder, has aborted this one.
+    /// Returns whether another transaction or the anchor's leaseholder has aborted this one.
     pub(crate) fn is_aborted(&self) -> bool {
         self.heartbeat_state.aborted.load(Ordering::SeqCst)
     }
@@ -114,6 +114,8 @@ async fn beat(sender: Sender, meta: TxnMeta, heartbeat_state: &HeartbeatState) {
     loop {
         let answer = beat_once(&sender, &meta, heartbeat_state, sender.deadline_in(interval)).await;
         let said = answer.ok().as_ref().and_then(status);
+        // Only a final status ends the loop. After an error the transaction may still be live, and
+        // would expire without heartbeats.
         if matches!(said, Some(TxnStatus::Aborted | TxnStatus::Committed)) {
             return;
         }
@@ -160,6 +162,8 @@ async fn watch(sender: Sender) {
         let first = {
             let mut queue = sender.first_beats.queue();
             let first = queue.waiting.keys().next().copied();
+            // Clear the flag under the queue's lock, so that `Heartbeater::start` either is seen
+            // here or spawns a new task.
             queue.is_watched = first.is_some();
             first
         };

@@ -45,6 +45,8 @@ impl Txn {
         let ts = self.state.write_ts();
         self.refresh_reads(ts, deadline).await?;
         self.check_commit_deadline(ts)?;
+        // A record is staged only at the timestamp at which all reads are valid
+        // (G1 of `command::stage`). Otherwise commit in two phases.
         if self.state.read_ts() != self.state.write_ts() {
             self.lay_intents().await?;
             return Ok(None);
@@ -60,6 +62,7 @@ impl Txn {
         };
         let batch = self.state.fixed_batch(vec![request(RequestKind::Stage(Box::new(stage)))]);
         let (sender, anchor) = (self.sender.clone(), self.state.meta.anchor.clone());
+        // Set this before sending, so that a dropped future still lets the record decide.
         self.staged = Some(sender.env.clock.monotonic());
         let staging = async {
             // Send without retries first, so that an error shows whether the request may have
@@ -68,12 +71,14 @@ impl Txn {
             match sender.send_to_key(&anchor, batch.clone(), false, deadline).await {
                 Err(SendError::Unknown) => {
                     let again = sender.send_to_key(&anchor, batch, true, deadline).await;
+                    // The first request may have arrived, whatever happened to the second.
                     again.map_err(|_| SendError::Unknown)
                 }
                 sent => sent,
             }
         };
         let (laid, staged) = future::join(self.lay_intents(), staging).await;
+        // The request never reached the anchor, so recovery cannot commit the transaction (G2).
         if staged.as_ref().is_err_and(|error| *error != SendError::Unknown) {
             self.staged = None;
         }
@@ -89,6 +94,8 @@ impl Txn {
                 _ => Err(TxnError::from_server(error)),
             };
         }
+        // An intent above the staged timestamp counts as missing in recovery, so acknowledging now
+        // could lose the commit (G1).
         let is_in_time =
             self.state.write_ts() == ts || self.sender.env.mutation(Mutant::AcknowledgeLateWrites);
         Ok(match status(&answer.response) {
@@ -105,6 +112,7 @@ impl Txn {
         keys: &[Bytes],
         error: TxnError,
     ) -> Result<Timestamp, TxnError> {
+        // An unstaged commit has simply failed. An ambiguous one has already tried the record.
         let Some(since) = self.staged.filter(|_| error != TxnError::Ambiguous) else {
             return Err(error);
         };

@@ -92,6 +92,7 @@ impl Txn {
         }
         let puts: Arc<[Put]> = self.leaving().into();
         self.buffer.forget();
+        // The background attempt must not wait for locks (P3).
         let blank =
             LockWait::default().complete(self.state.fixed_batch(Vec::new()), Duration::ZERO);
         let attempt = attempt(self.sender.clone(), puts.clone(), blank, self.fan_out_deadline());
@@ -132,6 +133,8 @@ impl Txn {
         };
         flight.report = None;
         let puts = flight.puts.clone();
+        // Without a report, any write may be missing, so resend all of them. Duplicates have no
+        // effect (I2 of `command::put`).
         let Report { mut refused, write_ts } =
             report.unwrap_or_else(|| Report { refused: puts.to_vec(), ..Report::default() });
         self.state.forward_writes(write_ts);
@@ -144,6 +147,8 @@ impl Txn {
                 self.replace_lock(&put.key);
             }
         }
+        // Clear this last, so that the writes stay in flight if this future fails or is dropped
+        // (P3).
         self.flight = None;
         Ok(())
     }

@@ -75,11 +75,13 @@ impl Txn {
         lock: Option<RowLock>,
     ) -> Result<Option<Bytes>, TxnError> {
         let buffered = self.buffer.get_until(&key, self.last_visible()).cloned();
+        // A buffered write answers the read, unless the key still has to be locked.
         if let Some(value) = &buffered
             && (lock.is_none() || self.locks.contains_key(&key))
         {
             return Ok(value.clone());
         }
+        // The write has left the buffer, but may not have reached the server (P2 of `pipeline`).
         if self.is_in_flight(&key) {
             self.land().await?;
         }
@@ -115,6 +117,8 @@ impl Txn {
         let observed = self.state.observed(self.sender.env.node_id);
         let here = self.sender.here()?;
         let sight = here.fast_read(&self.state.meta, observed, key, to_write)?;
+        // The transaction may have been aborted and lost its intents. A request can find that out
+        // (R3).
         if !self.has_its_intents() {
             return None;
         }
@@ -183,6 +187,7 @@ impl Txn {
         }
         let is_known = |key: &Bytes| {
             let is_buffered = self.buffer.get_until(key, self.last_visible()).is_some();
+            // No such key can have been written, so it needs no request.
             let is_nowhere = key.len() > MAX_KEY_BYTES;
             is_nowhere || is_buffered && (lock.is_none() || self.locks.contains_key(key))
         };
@@ -220,6 +225,7 @@ impl Txn {
             let (responses, _) = self.read(ReadTarget::Key(first), lock, gets).await?;
             let mut read = 0;
             for (key, response) in chunk.iter().zip(responses) {
+                // The response filled up here. The remaining keys go into the next batch.
                 if !response.resume.is_empty() {
                     break;
                 }
@@ -527,6 +533,8 @@ impl Txn {
             }
             if wait.note(&answer.response, self.sender.env.clock.monotonic()) {
                 wait.turn();
+                // The operation timeout detects a range that does not answer. This one has
+                // answered, so a lock wait must not use it up.
                 deadline = self.op_deadline();
                 continue;
             }
@@ -538,6 +546,8 @@ impl Txn {
                 {
                     heartbeater.learn(&record, &self.sender.env);
                 }
+                // The response may lack the transaction's own writes, if it was aborted meanwhile
+                // (R3).
                 if !self.has_its_intents() {
                     Box::pin(self.show_life(deadline)).await?;
                 }
@@ -546,6 +556,7 @@ impl Txn {
                 }
                 return Ok((responses, range));
             };
+            // Refresh only if the server asks for it. A shared snapshot must keep its timestamp.
             if error.kind != ErrorKind::RetryAt as i32
                 || moves == self.sender.config.max_refreshes
                 || self.state.is_shared

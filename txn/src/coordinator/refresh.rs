@@ -28,6 +28,8 @@ impl Txn {
         if !self.state.reads.is_empty() && !self.sender.env.mutation(Mutant::SkipReadRefresh) {
             Box::pin(self.refresh(from, to, deadline)).await?;
         }
+        // Advance only after the whole refresh has succeeded, so that a failed or cancelled one
+        // leaves the reads valid.
         self.state.forward(to);
         Ok(())
     }

@@ -95,6 +95,8 @@ impl HistoryWalk {
             if here.is_covered || is_erased(tombstones, version.ts, self.gc_threshold) {
                 batch.remove(Space::History, key, suffix, stored.len());
             } else if version.ts <= self.gc_threshold {
+                // A read just above the threshold sees this version, so it stays. If it is a
+                // tombstone, it is removed after the versions that it hides (G2).
                 here.is_covered = true;
                 here.deletion = version.value.is_none().then(|| (suffix, stored.len()));
             }
@@ -150,9 +152,10 @@ pub(crate) fn remove_dead(
     let Some(stored) = snapshot.get(Space::Data, key, &[])? else { return Ok(true) };
     let range_tombstones = RangeTombstones::over_key(snapshot, key)?;
     if !is_dead(VersionRef::of(&stored)?, range_tombstones.of(key), gc_threshold) {
-        // It was written since.
+        // The key was written after the scan that listed it.
         return Ok(true);
     }
+    // Without a newest version, the history would be orphaned (I1 of `mvcc::layout`).
     if snapshot.suffixes(Space::History, key, &[]).next().transpose()?.is_some() {
         return Ok(false);
     }

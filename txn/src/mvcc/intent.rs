@@ -111,12 +111,14 @@ impl Intent {
         }
         if sequence > self.sequence {
             let superseded = EarlierWrite { sequence: self.sequence, value: self.value.take() };
+            // Keep only the writes that a savepoint rollback could restore.
             if superseded.sequence <= keep {
                 self.history.push(superseded);
             }
             self.sequence = sequence;
             self.value = value;
         } else {
+            // A delayed earlier write must not replace the newer value.
             let at = self.history.partition_point(|e| e.sequence < sequence);
             self.history.insert(at, EarlierWrite { sequence, value });
         }

@@ -38,6 +38,7 @@ pub fn resolve(
 ) -> Result<bool, EngineError> {
     let (found, newest) = known.unzip();
     let found = found.map_or_else(|| intent::get(snapshot, key), Ok)?;
+    // A repeated or delayed resolution may find another transaction's intent, which must stay.
     let Some(found) = found.filter(|found| found.txn.id == txn_id) else { return Ok(false) };
     if let Some(version) = finished.version_of(&found) {
         match newest {
@@ -97,6 +98,7 @@ pub fn refresh(
                 return Ok(Refreshed::Changed(key));
             }
         } else if found.ts() <= to && !owners.is_pushed_above(&found, to) {
+            // Its owner may still commit at or below `to`.
             conflicts.push((key, found));
             if conflicts.len() >= MAX_CONFLICTS {
                 break;

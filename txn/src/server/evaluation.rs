@@ -131,7 +131,7 @@ pub(super) enum Effect {
     Committed { anchor: Bytes, id: Bytes, ts: Timestamp, min_ts: Timestamp },
     /// The transaction finished with this outcome.
     Finished { id: Bytes, finished: Finished },
-    /// The transaction is over, and has no lock on the keys any more.
+    /// The transaction has finished, and its locks on the keys are released.
     Release { id: Bytes, keys: Vec<Bytes> },
     /// The transaction's locks on the key are now replicated.
     Replicated { id: Bytes, key: Bytes },

@@ -148,8 +148,11 @@ impl ServerState {
     ) -> Result<u64, RangeError> {
         let (id, whole) = (part.id(), (&part.start, &part.end));
         let (mut start, mut bytes) = (part.start.clone(), 0);
+        // Older nodes cannot apply a command that clears a span.
         while self.env.version.is_active(Gate::Ingestion) {
             backpressure::wait_for_compactions(&*self.ranges, &self.env.clock).await;
+            // Clearing a span removes newest versions and history alike, so it needs both latches
+            // (X2).
             let span = [LatchSpan { start: start.clone(), end: part.end.clone(), write: true }];
             let history = self.latch_in_time(&self.collections, &span).await?;
             let newest = self.latch_in_time(&self.latches, &span).await?;
@@ -209,6 +212,8 @@ impl ServerState {
             self.env.clock.sleep(PAUSE).await;
             self.env.throttle().await;
         }
+        // A range tombstone must stay while any version that it hides remains, or that version
+        // would reappear (X4).
         if is_clean {
             let mut batch = WriteBatch::default();
             self.sound(remove_range_tombstones(
@@ -250,6 +255,8 @@ impl ServerState {
             self.env.clock.sleep(PAUSE).await;
             self.env.throttle().await;
         }
+        // A removal can be acknowledged before it applies, but holds its latch until then. Taking
+        // the latch therefore waits for all of them.
         let (start, end) = (range.start.clone(), range.end.clone());
         let span = LatchSpan { start, end, write: true };
         drop(self.latch_in_time(&self.collections, &[span]).await?);
@@ -275,6 +282,8 @@ impl ServerState {
         }
         drop(snapshot);
         for (owner, (txn, written, start)) in owners {
+            // Age alone proves nothing, since the owner may still be sending heartbeats. Its record
+            // decides (X3).
             let record = self.push(None, &txn, written).await.map(|(record, _)| record);
             if let Some(finished) = record.as_ref().and_then(Finished::of_record) {
                 let span = Span { start, end: range.end.clone() };
@@ -315,7 +324,7 @@ impl ServerState {
         Ok((ended, has_none))
     }
 
-    /// Tells the store if an engine read failed.
+    /// Reports a failed engine read to the store.
     pub(super) fn sound<T>(
         &self,
         read: Result<T, kv::engine::EngineError>,

@@ -39,14 +39,14 @@ pub(super) struct Markers {
     has_exempt: AtomicBool,
 }
 
-/// May a record be created?
+/// Whether a transaction record may be created.
 #[derive(Debug, PartialEq)]
 pub(super) enum Creation {
-    /// Yes.
+    /// No marker prevents it.
     Allowed,
-    /// No: the transaction committed in one phase.
+    /// The transaction committed in one phase.
     Committed(Timestamp),
-    /// No: the transaction has finished or was aborted.
+    /// The transaction has finished or was aborted.
     Refused,
 }
 
@@ -56,7 +56,7 @@ impl Markers {
         Markers { cache, exempt: Mutex::default(), has_exempt: AtomicBool::new(false) }
     }
 
-    /// May the record be created?
+    /// Returns whether the record may be created.
     pub(super) fn creation(&self, anchor: &[u8], id: &[u8], min_ts: u64) -> Creation {
         let key = record_key(anchor, id);
         match self.cache.max(&key) {
@@ -64,6 +64,8 @@ impl Markers {
             (_, Some(mut owner)) if owner.len() == size_of::<u64>() => {
                 Creation::Committed(Timestamp::from_raw(owner.get_u64()))
             }
+            // The mark comes from a lease transfer, and the previous leaseholder had no marker for
+            // this transaction (I3).
             _ if self.with_exempt(|exempt| exempt.contains(&key)) => Creation::Allowed,
             _ => Creation::Refused,
         }
@@ -88,7 +90,7 @@ impl Markers {
         self.cache.add_key(key, ts, owner);
     }
 
-    /// The previous lease holder had no marker under these record keys.
+    /// Exempts record keys under which the previous leaseholder had no marker (I3).
     pub(super) fn exempt(&self, keys: Vec<Bytes>) {
         self.with_exempt(|exempt| exempt.extend(keys));
     }

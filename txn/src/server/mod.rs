@@ -310,6 +310,9 @@ impl RangeObserver for Server {
                         }
                     }
                 } else if !inner.env.mutation(Mutant::TimestampCacheLostOnLeaseChange) {
+                    // There is no summary of the previous leaseholder's reads. They are all below
+                    // this lease's start, so treat every key as read then
+                    // (I3 of `timestamp_cache`).
                     inner.reads.add(start, end, began, None);
                     // Markers are a timestamp cache too, so the mutant skips them, or they would
                     // mask it. No markers precede a range's first lease, but a transaction may.
@@ -317,6 +320,8 @@ impl RangeObserver for Server {
                         inner.markers.lease_began(start, end, began);
                     }
                 }
+                // Another leaseholder may have changed the range since this node last served it, so
+                // discard what is cached about it.
                 inner.dead.forget(start, end);
                 inner.locks.clear(start, end);
                 if !inner.env.mutation(Mutant::LocksStayBehind) {
@@ -324,6 +329,7 @@ impl RangeObserver for Server {
                 }
                 inner.unread.began(descriptor);
                 inner.intents.forget(descriptor.id());
+                // Commands of earlier leases can no longer apply (I1 of `server::quarantine`).
                 inner.quarantine.release_range(descriptor.id());
             }
             RangeEvent::LeaseLost { descriptor } | RangeEvent::Installed { descriptor } => {
@@ -446,9 +452,11 @@ impl ServerState {
         let (responses, locked, error) = match result {
             Ok(responses) => (responses, Vec::new(), None),
             Err(mut error) => {
+                // A sender that does not understand `Waiting` gets a plain abort instead.
                 if error.kind() == ErrorKind::Deadlock && !attempt.asks_again {
                     error.kind = ErrorKind::Aborted as i32;
                 }
+                // Locks outlive the error (I2), so the gateway must learn which keys to release.
                 (Vec::new(), attempt.locked.into_iter().collect(), Some(error))
             }
         };
@@ -482,6 +490,8 @@ impl ServerState {
             let guards = self.latch(its_plan).await?;
             self.env.preemption().await;
             let evaluated = self.evaluate(range, part, its_plan, attempt, guards).await?;
+            // The latched part of the span did not fill the scan, so evaluate again with all of it
+            // latched.
             if near.is_some() && !bounded_scan::suffices(&evaluated) {
                 tries_near = false;
                 continue;
@@ -506,6 +516,8 @@ impl ServerState {
                 stop => stop,
             };
             match stop {
+                // The transaction has no earlier reads to refresh, so it can move without a round
+                // trip to the gateway.
                 Stop::Forward(ts) => {
                     attempt.read_ts = attempt.read_ts.max(ts);
                     attempt.write_ts = attempt.write_ts.max(ts);
@@ -518,6 +530,8 @@ impl ServerState {
                             | ErrorKind::DeadlineExceeded
                             | ErrorKind::Deadlock
                     );
+                    // Another delivery of this commit may still be waiting. It must not succeed
+                    // after the gateway has reported this failure (I3).
                     if plan.one_phase && given_up {
                         return Box::pin(self.give_up(range, request, txn, plan, attempt, error))
                             .await;
@@ -556,6 +570,8 @@ impl ServerState {
         let access = Access {
             span: (&plan.start, &plan.end),
             ts: serve_ts,
+            // A refresh examines versions back to the original read, so the GC threshold must be
+            // below that.
             oldest_read: plan.reads.then(|| plan.refreshes_from.unwrap_or(attempt.read_ts)),
             min_write_ts: plan.writes.then_some(if plan.puts { attempt.write_ts } else { now }),
         };
@@ -564,6 +580,8 @@ impl ServerState {
             Some(preemption) => self.ranges.begin_preempted(range, &access, preemption).await?,
         };
         self.env.preemption().await;
+        // Until they are loaded, a request could ignore a lock that the previous leaseholder
+        // granted (L1 of `server::replicated`).
         if self.unread.has(&eval.descriptor) {
             return Ok(Err(Stop::UnreadLocks));
         }
@@ -587,6 +605,7 @@ impl ServerState {
             self.env.tasks.give_way().await;
         }
         self.env.preemption().await;
+        // Record the reads while the latches are held, or a write could slip below them (I1).
         for (start, end) in &reads {
             self.reads.add(start, end, read_ts, owner);
         }
@@ -599,6 +618,8 @@ impl ServerState {
             drop(guards);
             return Ok(Ok((responses, None)));
         }
+        // The commit horizon must cover this write before it can be acknowledged
+        // (H1 of `store::horizon`).
         self.env.clock.note_write(write_ts.max(batch_ts));
         let urgency = propose::urgency_of(request);
         let proposal = self.propose(range, eval, (batch, batch_ts), urgency, effects, guards);
@@ -607,6 +628,7 @@ impl ServerState {
 
     async fn latch(&self, plan: &Plan) -> Result<Vec<LatchGuard>, RangeError> {
         let mut guards = Vec::new();
+        // Always latch keys before records, so that two batches cannot deadlock.
         for (latches, spans) in
             [(&self.latches, &plan.spans), (&self.record_latches, &plan.records)]
         {
@@ -642,6 +664,7 @@ impl ServerState {
         attempt: &mut Attempt,
         error: BatchError,
     ) -> Result<Result<Vec<Response>, BatchError>, RangeError> {
+        // A delivery that is committing holds this latch, so its marker is visible below.
         let _guard = self.latch_in_time(&self.record_latches, &plan.records).await?;
         // Check the lease: a marker on a node that no longer serves would block nothing.
         let (now, min_ts) = (self.env.clock.now(), Timestamp::from_raw(txn.min_ts));

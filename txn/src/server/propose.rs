@@ -70,6 +70,8 @@ impl ProposalCallbacks for PendingProposal {
     }
 
     fn settled(mut self: Box<Self>, outcome: ProposalOutcome) {
+        // The range must not count as intent-free on the strength of a scan that ran while this
+        // batch was in flight (N1 of `server::intents`).
         if self.has_intents && !self.inner.env.mutation(Mutant::IntentsUnderWay) {
             self.inner.intents.note(self.range, outcome == ProposalOutcome::Unknown);
         }
@@ -83,6 +85,8 @@ impl ProposalCallbacks for PendingProposal {
             ProposalOutcome::Never => {}
             ProposalOutcome::Unknown if self.inner.env.mutation(Mutant::LatchesOffWhenUnknown) => {}
             ProposalOutcome::Unknown => {
+                // The batch may still apply. Releasing its latches would let a request evaluate
+                // without seeing it (I3).
                 self.inner.assume_applied(std::mem::take(&mut self.effects));
                 let guards = std::mem::take(&mut self.guards);
                 self.inner.quarantine(self.range, self.expiration, guards);
@@ -105,6 +109,8 @@ impl ServerState {
         let is_written = |op: &&BatchOp| {
             op.value.is_some() && [Space::Data as u32, Space::Lock as u32].contains(&op.space)
         };
+        // Invalidate the caches before proposing, while the latches still exclude readers. If the
+        // proposal fails, that costs only a cache miss.
         if !self.env.mutation(Mutant::DeadSpansStay) {
             self.dead.revive(batch.ops.iter().filter(is_written).map(|op| &op.key));
         }
@@ -179,9 +185,12 @@ impl ServerState {
             match effect {
                 Effect::Refuse { anchor, id, ts } => self.markers.refuse(&anchor, &id, ts),
                 Effect::Committed { anchor, id, ts, min_ts } => {
+                    // The commit is unconfirmed, so the marker must not claim it. It only keeps a
+                    // second delivery from committing again.
                     self.markers.refuse(&anchor, &id, ts.max(min_ts));
                 }
                 Effect::Replicated { id, key } => self.locks.replicated(&key, &id),
+                // These effects lift restrictions, which is unsafe if the batch never applies.
                 Effect::Release { .. }
                 | Effect::RollBack { .. }
                 | Effect::Unreplicated { .. }

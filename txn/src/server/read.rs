@@ -75,6 +75,8 @@ impl Evaluation<'_> {
     /// Returns true if the key may be locked now, or false if it must be skipped.
     pub(super) fn may_lock(&self, key: &Bytes, txn: &TxnMeta, mode: Mode) -> Result<bool, Stop> {
         self.not_ended(txn)?;
+        // A delayed request would take a lock that its savepoint rollback has already tried to
+        // release.
         if self.server.ended.has_number(&txn.id, mode.number) {
             let message = "the lock request was undone by a savepoint rollback";
             return Err(error(ErrorKind::Aborted, Timestamp::ZERO, message));
@@ -88,6 +90,8 @@ impl Evaluation<'_> {
             return Ok(true);
         }
         let in_the_way = || self.server.locks.in_the_way(key, &txn.id, mode.strength);
+        // Skip the key only once its holders are known to be live. A dead transaction's lock would
+        // otherwise hide the row from SKIP LOCKED indefinitely.
         if mode.policy == WaitPolicy::Skip
             && in_the_way().iter().all(|holder| self.alive.contains(&holder.txn.id))
         {

@@ -49,8 +49,9 @@ impl Evaluation<'_> {
         self.batch_ts = self.batch_ts.max(self.now);
     }
 
-    /// The record must not be created any more, once this batch is applied.
+    /// Prevents the record's creation once this batch is applied.
     pub(super) fn refuse_record(&mut self, anchor: Bytes, id: Bytes, min_ts: u64) {
+        // A marker blocks only at or above `min_ts`, which may be ahead of this node's clock.
         let ts = self.now.max(Timestamp::from_raw(min_ts));
         self.effects.push(Effect::Refuse { anchor, id, ts });
     }

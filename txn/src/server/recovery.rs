@@ -40,6 +40,8 @@ impl ServerState {
         mut writes: Vec<InFlight>,
         at: Timestamp,
     ) -> Option<bool> {
+        // Query under a fresh ID. A timestamp cache entry owned by the staged transaction would let
+        // its missing write succeed at `at`.
         let mut id = BytesMut::with_capacity(16);
         (0..2).for_each(|_| id.put_u64(self.env.rng.next_u64()));
         let ts = at.raw();
@@ -57,6 +59,7 @@ impl ServerState {
             let first = first_key(&writes)?;
             let query = QueryWrites { txn_id: txn_id.clone(), writes };
             let query = alone(Some(asker.clone()), RequestKind::QueryWrites(query));
+            // One prevented write decides the abort, so the other ranges need no query.
             if self.send(first, query).await?.is_missing {
                 return Some(false);
             }

@@ -70,6 +70,7 @@ impl ServerState {
         // Wait until acknowledged writes are applied (I1).
         let latch = self.latch_in_time(&self.latches, &spans).await?;
         let (mut keys, mut resume) = self.find_intents(range, resolve)?;
+        // The resolution below takes write latches on these keys, and would wait for this latch.
         drop(latch);
         self.add_locked(resolve, &mut keys, &mut resume);
         if !keys.is_empty() {
@@ -79,12 +80,14 @@ impl ServerState {
                 return Ok(Err(error));
             }
             let full_at = answer.responses.into_iter().next().unwrap_or_default().resume;
+            // The command filled up before the end of the batch, so resume from there.
             if !full_at.is_empty() {
                 resume = full_at;
             }
         }
         // Unreplicated locks exist only in the lock table.
         for Span { start, end } in &resolve.spans {
+            // Keys from the resume key on are not resolved yet, so their locks must stay.
             let end = if resume.is_empty() { end } else { end.min(&resume) };
             if start < end {
                 self.locks.release_span(start, end, &resolve.txn_id);
@@ -142,6 +145,8 @@ impl ServerState {
         if locked.len() > BATCH_SIZE
             && let Some(next) = locked.pop()
         {
+            // There are more locks than fit. The batch ends at the first excess lock, and later
+            // intents wait for the next one.
             *resume = next;
             keys.retain(|key| key < resume);
         }
@@ -173,6 +178,7 @@ impl ServerState {
         let id = Bytes::copy_from_slice(id);
         {
             let mut sweeps = self.sweeps.lock().expect("no panic under this lock");
+            // Many readers may meet the same transaction's intents, and one sweep is enough.
             if sweeps.len() >= MAX_SWEEPS || !sweeps.insert(id.clone()) {
                 return;
             }

@@ -84,6 +84,8 @@ pub(super) fn of_range(
         exempt: Vec::new(),
     };
     for TxnLocks { txn, .. } in &summary.locks {
+        // The low-water mark would abort this transaction although its locks are transferred
+        // (I3 of `server::markers`).
         if txn.min_ts <= summary.markers.low_water
             && range.contains_key(&txn.anchor)
             && markers.creation(&txn.anchor, &txn.id, txn.min_ts) == Creation::Allowed

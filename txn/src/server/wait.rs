@@ -106,6 +106,8 @@ impl ServerState {
                 let is_news = attempt.recall(self, &found);
                 let Some((key, _)) = found.first() else { return Ok(()) };
                 let passage = match mode {
+                    // A locking request needs the key itself, so moving the writer's timestamp does
+                    // not help.
                     Some(_) => Passage::Blocked,
                     // A non-locking reader treats the intents of finished transactions as resolved.
                     None if is_news => Passage::Free,
@@ -127,6 +129,8 @@ impl ServerState {
                     return Ok(());
                 }
                 let Some((key, intent)) = found.first() else { return Ok(()) };
+                // A refresh does not queue. It pushes once, in case the writer has finished, and
+                // otherwise fails the transaction.
                 let pushed = self.push(Some(txn), &intent.txn, intent.local_ts()).await;
                 if attempt.learn(self, &intent.txn.id, pushed.map(|(record, _)| record)) {
                     return Ok(());
@@ -231,6 +235,7 @@ impl ServerState {
             let others: Vec<TxnMeta> =
                 holders.chain(blocked.before).filter(|_| blocker.until.is_none()).collect();
             let ids: Vec<Bytes> = others.iter().map(|other| other.id.clone()).collect();
+            // The blockers have changed, and stale edges could show a deadlock that does not exist.
             if entered.as_ref().is_none_or(|entered| entered.holders != ids) {
                 // Remove the old edges first.
                 drop(entered.take());
@@ -241,6 +246,8 @@ impl ServerState {
             let verdict = entered.as_mut().map_or(&mut none, |entered| &mut entered.verdict);
             let heard = hear(&mut blocked.wake, verdict);
             let Some(heard) = self.env.clock.timeout(pause.min(left), heard).await else {
+                // A round may wait for unreachable ranges, so a wakeup must be able to interrupt
+                // it.
                 let round = pin!(self.round(txn, blocker.key, &others, &blocked.asks));
                 let heard = pin!(hear(&mut blocked.wake, verdict));
                 match future::select(heard, round).await {
@@ -289,6 +296,7 @@ impl ServerState {
         others: &[TxnMeta],
         ids: Vec<Bytes>,
     ) -> Option<RegisteredWait> {
+        // A transaction without an anchor holds no locks, so it cannot be part of a cycle (I4).
         if txn.anchor.is_empty() || ids.is_empty() {
             return None;
         }
@@ -363,6 +371,8 @@ impl ServerState {
             let now = self.env.clock.monotonic();
             // An indirect blocker with known edges is live and needs no push.
             if last_active.is_some() || self.waits.of(&other.id, now).is_empty() {
+                // For an indirect blocker there is no lock whose age is known. Claiming that it is
+                // active now keeps this push from aborting it.
                 let alive = last_active.unwrap_or_else(|| self.env.clock.now());
                 let Some((record, waits)) = self.push(Some(txn), &other, alive).await else {
                     continue;
@@ -471,7 +481,7 @@ impl ServerState {
         self.routing.lookup(key, deadline).await.ok()
     }
 
-    /// Sends a batch to the range of a key; the answer to its last request.
+    /// Sends a batch to the range of a key, and returns the response to its last request.
     pub(super) async fn send(&self, key: Bytes, request: BatchRequest) -> Option<Response> {
         let deadline = self.env.clock.monotonic() + PUSH_TIMEOUT;
         let descriptor = self.routing.lookup(key, deadline).await.ok()?;
@@ -491,6 +501,8 @@ impl ServerState {
     ) -> Result<bool, WaitError> {
         let id = &holder.txn.id;
         let Some(finished) = attempt.owners.finished.get(id) else { return Ok(false) };
+        // A plain reader can interpret the intents from the outcome, which saves it a round of
+        // consensus.
         if blocker.mode.is_some() {
             let span = Span { start: blocker.key.clone(), end: blocker.end.clone() };
             self.resolve_for(range, id, finished, span).await.map_err(WaitError::Refused)?;
@@ -520,6 +532,7 @@ async fn hear(
         match verdict.as_mut().map(|verdict| verdict.poll_unpin(cx)) {
             Some(Poll::Ready(Ok(detail))) => Poll::Ready(WakeReason::Doomed(detail)),
             Some(Poll::Ready(Err(_))) => {
+                // No verdict will come, and a completed receiver must not be polled again.
                 *verdict = None;
                 Poll::Pending
             }
@@ -565,9 +578,11 @@ impl Attempt {
 
     /// Builds the error for an expired wait limit.
     fn still_waiting(&self, key: &Bytes, now: Duration) -> Stop {
+        // This sender does not understand `Waiting`, so it would not resend.
         if !self.asks_again {
             return error(ErrorKind::LockTimeout, Timestamp::ZERO, "lock wait timed out");
         }
+        // The ticket lets the resent request regain its position (I4 of `lock_table`).
         let place = self.place.as_ref().filter(|place| place.key() == key);
         let number = place.map_or(0, QueueGuard::number);
         let since = self.waiting.as_ref().map_or(now, |(_, since)| *since);

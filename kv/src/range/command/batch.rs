@@ -48,6 +48,8 @@ impl Kind for Batch {
     }
 
     fn check(batch: &Batch, state: &RangeState) -> Result<(), Rejection> {
+        // The batch may have been evaluated before a split. Its keys would then belong to another
+        // range, whose log does not order this write.
         let range = &state.descriptor;
         let is_inside = |op: &BatchOp| match op.span_end() {
             Some(end) => range.contains_span(&op.key, &end),

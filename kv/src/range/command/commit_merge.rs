@@ -32,6 +32,7 @@ impl Kind for CommitMerge {
     type Body = CommitMerge;
 
     fn check(body: &CommitMerge, state: &RangeState) -> Result<(), Rejection> {
+        // The merge may have been rolled back or committed already (M4 of `range::merge`).
         match &state.applied.merging {
             Some(Merging::Takes(takes)) if takes.right.range_id == body.right_id => Ok(()),
             _ => Err(Rejection::Merging),
@@ -49,11 +50,15 @@ impl Kind for CommitMerge {
         else {
             return Err(damaged("a merge without a neighbour or a lease", range));
         };
+        // The right range's reads and closed timestamp must stay valid under the merged lease
+        // (M5 of `range::merge`).
         lease.start = lease.start.max(body.lease_start);
         lease.expiration = lease.expiration.max(body.lease_end);
         state.applied.closed_ts = state.applied.closed_ts.max(body.closed_ts);
         state.keep_spans_within(batch);
         let old = &mut state.descriptor;
+        // A generation above both lets caches and stores recognize that the right range is gone
+        // (M7 of `range::merge`).
         old.generation = old.generation.max(takes.right.generation) + 1;
         old.end = takes.right.end.clone();
         state.save_descriptor(batch);

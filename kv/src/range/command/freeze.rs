@@ -22,6 +22,8 @@ impl Kind for Freeze {
 
     fn check(body: &Freeze, state: &RangeState) -> Result<(), Rejection> {
         state.ensure_apart()?;
+        // A command that applied after the replicas were checked may be missing on some of them,
+        // and the merge would then combine different data (M2 of `range::merge`).
         let is_as_named = body.generation == state.descriptor.generation
             && body.frozen.lease_index == state.applied.lease_index;
         if is_as_named { Ok(()) } else { Err(Rejection::Bounds) }

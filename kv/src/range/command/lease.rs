@@ -39,6 +39,7 @@ impl Kind for LeaseChange {
 
     fn check(change: &LeaseChange, state: &RangeState) -> Result<(), Rejection> {
         let LeaseChange { previous, next, handed_over_by, .. } = change;
+        // The proposer decided from a lease that has since been extended or replaced.
         if *previous != state.lease {
             return Err(Rejection::Lease);
         }
@@ -49,18 +50,24 @@ impl Kind for LeaseChange {
         let legal = match previous {
             None => true,
             Some(old) if next.sequence == old.sequence => {
+                // An extension keeps the sequence, so in-flight commands stay valid. That is safe
+                // only for the same incarnation, whose timestamp cache is intact.
                 (next.replica_id, next.incarnation, next.start)
                     == (old.replica_id, old.incarnation, old.start)
                     && next.expiration >= old.expiration
             }
             Some(old) => {
                 let (sequence, start) = match handed_over_by {
+                    // The old holder may serve until its expiration.
                     None => (old.sequence + 1, old.expiration),
+                    // The old holder has stopped serving, so the new lease may start early.
                     Some(holder) if *holder == old.incarnation => (old.sequence + 1, old.start),
                     Some(_) => return Err(Rejection::Lease),
                 };
                 next.sequence == sequence
                     && next.start >= start
+                    // The old holder may have served timestamps up to its stasis. The lease after
+                    // this one must start above them too.
                     && next.expiration >= old.expiration
                     && next.start > state.applied.closed_ts
             }

@@ -22,6 +22,7 @@ impl Kind for PrepareMerge {
 
     fn check(body: &PrepareMerge, state: &RangeState) -> Result<(), Rejection> {
         state.ensure_apart()?;
+        // The members have changed since the coordinator checked that all of them respond.
         if body.generation != state.descriptor.generation {
             return Err(Rejection::Bounds);
         }

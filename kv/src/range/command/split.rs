@@ -42,8 +42,10 @@ impl Kind for Split {
             && right.end == old.end
             && left.start < left.end
             && right.start < right.end
+            // Rejects a split that was computed before another split or membership change.
             && left.generation == old.generation + 1
             && right.generation == left.generation;
+        // A pending merge relies on the current bounds (M1 of `range::merge`).
         state.ensure_apart()?;
         if divides { Ok(()) } else { Err(Rejection::Bounds) }
     }
@@ -57,6 +59,8 @@ impl Kind for Split {
         let mut right = RangeState::initial(split.right, state.lease.clone(), gc_threshold);
         // Both sides continue from this command's closed timestamp.
         right.applied.closed_ts = state.applied.closed_ts;
+        // Counting would scan the range during apply. Each side takes half until its leaseholder
+        // recounts.
         let size = state.applied.size;
         right.applied.size = size.half();
         state.applied.size = size - size.half();

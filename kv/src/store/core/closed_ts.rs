@@ -8,7 +8,7 @@ use crate::range::lease::Holder;
 use crate::range::tracker::Tracker;
 use crate::store::shared::{Changes, LogPosition};
 
-/// Ticks between two closings.
+/// Ticks between closed timestamp updates.
 pub(super) const CLOSED_TS_TICKS: u64 = 5;
 
 impl Replica {
@@ -28,7 +28,8 @@ impl Replica {
     /// call.
     fn quiet_at(&mut self, holder: Holder, now: Timestamp) -> Option<LogPosition> {
         let state = self.state.as_ref().filter(|_| !self.is_installing)?;
-        // Nothing is closed beyond the lease's end, nor under one that is being handed over.
+        // Close nothing beyond the lease's end or during a transfer, because the next leaseholder
+        // would not know of it (P3 of `store::closed_ts`).
         let lease = state.lease.as_ref().filter(|lease| {
             lease.is_held_by(holder)
                 && now < state.lease_end()
@@ -51,6 +52,8 @@ impl Core {
     /// ordered with lease index assignment. Every leaseholder is awake or a quiesced leader.
     pub(super) fn close_quiet(&mut self, now: Timestamp) {
         let target = now.saturating_sub(self.config.closed_lag);
+        // Withdraw these ranges, or followers would keep pairing new timestamps with their old
+        // positions (P2 of `store::closed_ts`).
         let mut changes: Changes =
             std::mem::take(&mut self.unsaid).into_iter().map(|range| (range, None)).collect();
         for range in &self.awake {
@@ -59,6 +62,7 @@ impl Core {
                 let tracker = replica.state.as_ref().map(|state| &state.tracker);
                 tracker.is_some_and(|tracker| closes(&self.env, tracker, target))
             });
+            // Only changes are sent, so an idle range costs nothing per update.
             if std::mem::replace(&mut replica.said_quiet, quiet) != quiet {
                 changes.insert(*range, quiet);
             }

@@ -172,6 +172,8 @@ impl Replica {
         let Some(lease) = &state.lease else { return Timestamp::ZERO };
         match lease.is_held_by(holder) {
             true => state.lease_end(),
+            // Only the holder knows how far support has extended its lease. Others assume the
+            // latest time that they or their voters have promised (Q2 of `store::store_liveness`).
             false => lease
                 .expiration_ts()
                 .max(self.fortifications.told)
@@ -201,6 +203,8 @@ impl Replica {
             }
             _ => None,
         };
+        // The next leaseholder learns from these messages how long the old lease may last. A former
+        // leader includes the time until which it relied on support itself.
         if is_vote || message.fortification.is_some_and(|said| said.is_over) {
             let own = self.state.as_ref().map_or(Timestamp::ZERO, |state| state.tracker.lasts());
             message.promised = own.max(*promised).max(former).raw();
@@ -219,6 +223,7 @@ impl Replica {
             lease.is_held_by(outlook.holder) && !state.tracker.is_revoked(lease.sequence)
         };
         if !self.group.is_leader() || !state.lease.as_ref().is_some_and(is_own) {
+            // Support must not extend a lease that is lost or being transferred.
             if is_calling {
                 self.fortifications.end_call(outlook.tick);
                 self.quiet_until = Timestamp::ZERO;
@@ -242,6 +247,8 @@ impl Replica {
             && !state.descriptor.is_joint()
             && !state.is_frozen()
         {
+            // A new round number keeps responses to earlier rounds from counting
+            // (Q1 of `store::store_liveness`).
             self.fortifications.call += 1;
             self.fortifications.bond = FortificationRole::Calls { fortified: Vec::new() };
         }
@@ -322,6 +329,8 @@ impl Core {
             return false;
         }
         if !replica.is_majority(state, |id| tick - peers.heard(id) < DEAF_TICKS) {
+            // This leader can send but not receive. Its followers would stay bound to a leader that
+            // cannot commit.
             replica.fortifications.end_call(tick);
             replica.group.step_down();
             // Campaigning releases the followers.
@@ -360,6 +369,8 @@ impl Core {
             self.release_the_leaderless(self.env.clock.now());
         }
         let Some((leader, term, call)) = follows(self) else {
+            // The leader itself is campaigning, so it has stepped down. Forget it, so that this
+            // replica can vote at once.
             let has_left = |Replica { group, .. }: &Replica| {
                 group.leader() == Some(heard.from) && heard.term > group.term()
             };
@@ -368,6 +379,8 @@ impl Core {
             }
             return true;
         };
+        // A delayed end of an earlier round must not release the follower
+        // (Q3 of `store::store_liveness`).
         let is_over = |said: Fortification| said.is_over && said.call >= call && heard.term == term;
         if heard.led_in > term {
             // The new leader's voters saw their promises expire by their own clocks.
@@ -376,6 +389,7 @@ impl Core {
             self.release(range, own.max(theirs));
             self.lose_leader(range, None);
         } else if heard.is_candidates && heard.node == leader && heard.term > term {
+            // The leader has stepped down, and reports how long it relied on support.
             self.release(range, heard.promised);
             self.lose_leader(range, Some(leader));
         } else if heard.call.is_some_and(is_over) {
@@ -384,6 +398,8 @@ impl Core {
             self.release(range, heard.promised);
             self.lose_leader(range, None);
         } else if heard.term > term || heard.hands_over {
+            // raft-rs would adopt the term or campaign, and so break the promise not to vote
+            // (Q2 of `store::store_liveness`).
             return self.env.mutation(Mutant::SleepersForced);
         }
         true
@@ -393,6 +409,8 @@ impl Core {
     pub(super) fn consider_fortifying(&mut self, range: RangeId, heard: &MessageSummary) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         let (group, fortifications) = (&replica.group, &mut replica.fortifications);
+        // Remember the promises that voters report, since a new lease must start after all of them
+        // (Q2 of `store::store_liveness`).
         if !heard.is_unasked && !self.env.mutation(Mutant::PromisesForgotten) {
             fortifications.told = fortifications.told.max(heard.promised);
         }
@@ -428,6 +446,8 @@ impl Core {
                 if replica.state.is_none() || group.leader() != Some(heard.from) => {}
             FortificationRole::None => {
                 let Some(Fortification { call, .. }) = calls else { return };
+                // A follower is released when its node's support for the leader ends. Without
+                // current support, the leader's failure would not release it.
                 let given = self.shared.supports().given(heard.node, self.env.clock.now());
                 let Some(support) = given.map(|promise| promise.number) else { return };
                 fortifications.bond = FortificationRole::Follows {
@@ -439,6 +459,8 @@ impl Core {
                 fortifications.is_heir = false;
                 replica.group.shrink();
                 self.awake.remove(&range);
+                // The replica stops ticking, so `close_quiet` would never withdraw its idle
+                // announcement.
                 if replica.said_quiet.take().is_some() {
                     self.unsaid.insert(range);
                 }
@@ -497,6 +519,7 @@ impl Core {
         for (range, WithdrawnSupport { node, promise }, is_there) in released {
             // Later promises belong to another incarnation or epoch.
             self.release(range, promise.until);
+            // The leader is still sending Raft messages, so an election would only disrupt it.
             if is_there {
                 continue;
             }

@@ -16,10 +16,14 @@ impl Core {
     pub(super) fn keep_lease(&mut self, range: RangeId, now: Timestamp, state: &Published) {
         let holder = self.holder;
         let duration = self.config.lease_duration;
+        // Another holder's lease may rest on support that this node promised before it restarted
+        // (Q5 of `store::store_liveness`).
         let last = state.lease.as_ref().filter(|lease| !lease.is_held_by(holder));
         let promised_before =
             last.map_or(Timestamp::ZERO, |last| self.promised_before(Some(NodeId(last.node_id))));
         let Some(replica) = self.replicas.get_mut(&range) else { return };
+        // A second proposal would name the same previous lease, so at most one could apply
+        // (I3 of `store::core`).
         if still_waiting(&mut replica.lease_in_flight) {
             return;
         }
@@ -57,6 +61,9 @@ impl Core {
                 Lease { expiration: expiration.max(end.raw()), ..lease.clone() }
             }
             Some(lease) if now < end => {
+                // Another holder's lease is still valid (I2 of `store::core`). Hand leadership to
+                // it, unless it is an earlier incarnation of this node or the lease could expire
+                // during the transfer, when Raft drops proposals.
                 let transfer = self.config.tick * ELECTION_TICKS as u32;
                 if lease.node_id != holder.node.0 && now.saturating_add(transfer) < end {
                     replica.group.transfer_to(ReplicaId(lease.replica_id));
@@ -79,6 +86,8 @@ impl Core {
                 self.active.insert(range);
                 return;
             }
+            // There is no lease, or it has expired. Even this node's own expired lease gets a new
+            // sequence, which rejects the commands evaluated under the old one.
             old => Lease {
                 sequence: old.as_ref().map_or(0, |lease| lease.sequence) + 1,
                 replica_id: id.0,
@@ -97,7 +106,7 @@ impl Core {
     }
 }
 
-/// True iff the range has one replica, and its lease reaches beyond `far`.
+/// Returns whether the range has one replica and a lease that reaches beyond `far`.
 fn is_alone_with(state: &Published, lease: &Lease, far: Timestamp) -> bool {
     state.descriptor.replicas.len() == 1 && lease.expiration_ts() > far
 }

@@ -19,7 +19,7 @@ use crate::store::shared::Published;
 
 /// Ticks between scans for leaderless replicas.
 const LOOK_TICKS: u64 = 30;
-/// Ticks without a word of its leader after which a replica asks whether it was removed.
+/// Ticks without a message from its leader after which a replica asks whether it was removed.
 const SILENT_TICKS: u64 = 30;
 
 /// Fortified followers checked per scan. They expect no heartbeats and may have missed their
@@ -145,6 +145,8 @@ impl Core {
     /// (R1 of `store::removal`).
     pub(super) fn end_removed(&mut self, now: &RangeDescriptor) -> Result<(), LogError> {
         let (range, store) = (now.id(), self.own.store);
+        // Recovery may need this log to replay a split that is not yet durable
+        // (R5 of `store::removal`).
         let owes_split =
             self.leaving.owes_split(range) && !self.env.mutation(Mutant::RemovalBeforeSplitSync);
         if self.has_many_ending() || self.is_ending(range) || owes_split {

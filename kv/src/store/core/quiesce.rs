@@ -45,6 +45,7 @@ impl Replica {
             && outlook.tick - self.busy_in >= outlook.calm_ticks
             && self.applying == 0
             && self.group.is_settled()
+            // Expiring support requires a lease extension through the log, which needs ticks.
             && outlook.soon < state.tracker.lasts()
             && (state.descriptor.replicas.iter().all(lacks_nothing)
                 || outlook.mutant == Some(Mutant::SleepsBeforeCatchUp))
@@ -75,6 +76,8 @@ impl Core {
 
     /// Requests support on one tick, and extends quiesced ranges' leases on the next.
     pub(super) fn maintain_quiesced(&mut self, outlook: &TickInputs) {
+        // A node with a stalled disk lets its support lapse, so that other nodes take over its
+        // ranges.
         if self.ticks % SUPPORT_TICKS == SUPPORT_TICKS - 1 && !self.shared.disk.is_suspected() {
             self.shared.support_due.notify_one();
         }
@@ -129,6 +132,7 @@ impl Core {
     pub(super) fn let_go(&mut self, range: RangeId) -> Option<Replica> {
         let replica = self.replicas.remove(&range)?;
         let asleep = self.quiesced_ranges.remove(range);
+        // Followers must stop advancing this range's closed timestamp (P2 of `store::closed_ts`).
         if replica.said_quiet.or_else(|| asleep?.0.said_quiet).is_some() {
             self.unsaid.insert(range);
         }

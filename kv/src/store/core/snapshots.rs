@@ -123,9 +123,12 @@ impl Core {
             let lease = state.lease.as_ref();
             lease.is_some_and(|lease| lease.is_held_by(self.holder)) && now < state.lease_end()
         };
+        // The snapshot was addressed to a replica that has since been removed or replaced.
         if replica.group.id() != staged.replica {
             return Some("this store has a different replica");
         }
+        // Installation would replace the data under requests that are being served
+        // (S7 of `store::snapshot`).
         if replica.state.as_ref().is_some_and(holds) {
             return Some("the replica has a lease");
         }

@@ -56,6 +56,8 @@ impl Core {
     pub(super) fn hear(&mut self, mut message: RaftMessage, stalls: bool) -> Result<(), LogError> {
         let range = RangeId(message.range_id);
         let is_ours = (message.to_node, message.to_store) == (self.own.node.0, self.own.store.0);
+        // A message for another store, such as this node's before its disk was replaced, must not
+        // create a replica or get a vote here.
         if !is_ours || !self.is_here(range, &message)? {
             return Ok(());
         }
@@ -75,6 +77,7 @@ impl Core {
         }
         replica.peers.hear(&message, self.ticks);
         let heard = MessageSummary::of(&message);
+        // Fortification must filter the message before raft-rs sees it and adopts its term.
         if !self.heeds(range, &heard) {
             return Ok(());
         }
@@ -109,6 +112,8 @@ impl Core {
             return Ok(false);
         }
         let known = self.log.state(range)?;
+        // The log belongs to a split that has yet to be replayed. An empty replica's vote would
+        // ignore its entries (U6).
         if known.as_ref().is_some_and(|state| state.last_index > INITIAL_INDEX) {
             return Ok(false);
         }
@@ -119,6 +124,7 @@ impl Core {
         let shown = self.shared.published(range);
         let shown = shown.and_then(|state| Some(state.descriptor.replica_on(self.own.store)?.id()));
         let is_coming = shown.is_some_and(|shown| message.to <= shown.0);
+        // A delayed message must not revive a removed replica (U2).
         if message.to < floor.max(1) || is_full || is_coming {
             return Ok(false);
         }
@@ -139,6 +145,8 @@ impl Core {
         range: RangeId,
         state: Arc<Published>,
     ) -> Result<(), LogError> {
+        // Persist the split's commit index before the right log is written, so that a restart
+        // replays the split (U6).
         if let Some(left_side) = self.replicas.get_mut(&left) {
             left_side.commit_to_log = true;
             self.active.insert(left);

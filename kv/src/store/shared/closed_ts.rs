@@ -82,6 +82,7 @@ impl ClosedTsReceiver {
         let follows = known.number.0 == number.0 && known.number.1 + 1 == number.1;
         // A delayed message would undo later updates.
         let is_late = known.number.0 == number.0 && number.1 <= known.number.1;
+        // After a gap, a range may have become active unnoticed (P2 of `store::closed_ts`).
         if is_late || !(news.begins || follows) {
             return false;
         }
@@ -101,6 +102,7 @@ impl ClosedTsReceiver {
                 known.ranges.insert(RangeId(range_id), place);
             }
         }
+        // Advance the timestamp last, so that the ranges withdrawn above keep the previous one.
         (known.number, known.through) = (number, Timestamp::from_raw(news.closed_ts));
         true
     }
@@ -134,6 +136,8 @@ impl Shared {
             let closed_ts_receiver = self.closed_ts_receiver();
             let closed = closed_ts_receiver.by_node.get(&NodeId(lease.node_id))?;
             let (place, through) = closed.of(published.descriptor.id())?;
+            // A replica that is behind this position may lack writes below the timestamp
+            // (P1 of `store::closed_ts`).
             let is_there =
                 place.sequence == lease.sequence && place.lease_index <= published.lease_index;
             is_there.then_some(through)

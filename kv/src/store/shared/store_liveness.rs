@@ -75,6 +75,8 @@ impl StoreLiveness {
         let until = self.limited(until);
         let given = self.given.entry(node).or_default();
         let old = given.promise;
+        // A restart or a lapse starts a new epoch. Followers fortified under the old one are
+        // released, so a leader must not count them again (Q1 of `store::store_liveness`).
         if given.incarnation != incarnation || now >= old.until || old.number == 0 {
             if old.number != 0 {
                 self.ended.push(WithdrawnSupport { node, promise: old });
@@ -131,7 +133,7 @@ impl ReceivedSupport {
         }
     }
 
-    /// True iff another node supports this one.
+    /// Returns whether `node` currently supports this one.
     pub(crate) fn has(&self, node: NodeId, now: Timestamp) -> bool {
         self.0.get(&node).is_some_and(|had| now < had.until)
     }
@@ -159,11 +161,14 @@ impl ReceivedSupport {
         // A non-voter cannot prevent an election, so its support does not count.
         let votes = |(node, _): &&(NodeId, u64)| range.voters().any(|voter| voter.node() == *node);
         let until = |(node, number): &(NodeId, u64)| {
+            // Support of another epoch does not count: the follower may have been released and
+            // voted.
             let had = self.0.get(node).filter(|had| had.number == *number);
             had.map_or(Timestamp::ZERO, |had| had.until.min(own))
         };
         let mut times: Vec<_> = fortified.iter().filter(votes).map(until).chain([own]).collect();
         times.sort_unstable_by(|one, other| other.cmp(one));
+        // In descending order, this is the latest time that a majority of all voters has promised.
         times.get(range.voters().count() / 2).copied().unwrap_or_default()
     }
 }

@@ -75,8 +75,11 @@ impl Install {
     /// Resumes an installation from its marker.
     pub(crate) fn resume(note: InstallNote) -> Install {
         let mut wipes = Vec::new();
+        // Before the completion marker, a crash may have left any mix of old and new data, so start
+        // over. After it, the staged parts may already be partly deleted.
         if !note.is_done {
             wipes = snapshot::spans(&note.descriptor);
+            // The old replica may cover keys that the snapshot does not, if it missed a split.
             if !note.old_start.is_empty() {
                 wipes.extend(keyed_spans(&note.old_start, &note.old_end));
             }
@@ -99,6 +102,8 @@ impl Install {
             engine.apply(self.next_parts(engine)?)?;
             return Ok(true);
         }
+        // Mark completion before deleting the parts, since an unfinished installation needs all of
+        // them (S3).
         if !self.note.is_done {
             self.note.is_done = true;
             let mut batch = EngineBatch::default();

@@ -41,6 +41,8 @@ pub(crate) async fn send_loop(
                 tracing::info!(%range, replica = %to, bytes, "a snapshot was sent");
                 true
             }
+            // A lost block fails only this transfer. Any other engine error stops the store
+            // (I3 of `kv::store`).
             Err(SnapshotSendError::Engine(error)) if error.is_confined() => {
                 tracing::info!(%range, replica = %to, why = %error, "a snapshot was not sent");
                 false

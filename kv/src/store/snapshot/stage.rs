@@ -46,6 +46,8 @@ impl Staging {
         let range = RangeId(part.range_id);
         let head = part.head.clone().ok_or("missing snapshot header")?;
         let is_taken = |other: &Staging| {
+            // A fully staged snapshot keeps the slot, because its installation still needs the
+            // parts.
             other.is_whole || other.range != range && now.saturating_sub(other.heard) < SILENCE_MAX
         };
         if other.is_some_and(is_taken) {
@@ -70,7 +72,7 @@ impl Staging {
         })
     }
 
-    /// True iff the part is of this snapshot, and the next.
+    /// Returns whether the part is the next one of this snapshot.
     pub(crate) fn continues(&self, part: &SnapshotPart) -> bool {
         part.snapshot == self.snapshot
             && part.range_id == self.range.0
@@ -101,6 +103,7 @@ impl Staging {
             let _ = answer.send(Err("corrupt snapshot part".into()));
             return Ok(None);
         }
+        // An earlier, broken stream may have left more parts than this one will overwrite.
         if part.number == 0 {
             wipe_all(engine, parts_span(self.range))?;
         }

@@ -19,12 +19,14 @@ impl Command for CollectTxn {
         let Some(found) = record::get(&evaluation.eval.snapshot, anchor, id)? else {
             return Ok(Response::default());
         };
+        // Removing a staging record could lose an acknowledged commit.
         if !is_finished(&found) {
             let message = "the record of an unfinished transaction cannot be collected";
             return Err(error(ErrorKind::Invalid, Timestamp::ZERO, message));
         }
         record::remove(&mut evaluation.batch, anchor.clone(), id.clone());
         evaluation.batch_ts = evaluation.batch_ts.max(evaluation.now);
+        // Without the marker, a delayed heartbeat could recreate the record as pending.
         evaluation.refuse_record(anchor.clone(), id.clone(), found.min_ts);
         Ok(answer(found))
     }

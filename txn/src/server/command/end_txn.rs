@@ -27,6 +27,7 @@ impl Command for EndTxn {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         let txn = evaluation.txn()?;
+        // A coordinator that never started heartbeats has written no record, so skip the read.
         let found = match self.is_unrecorded {
             true => None,
             false => record::get(&evaluation.eval.snapshot, &txn.anchor, &txn.id)?,
@@ -39,8 +40,11 @@ impl Command for EndTxn {
             };
         }
         if found.is_none() {
+            // Without a record, only the markers show whether the transaction has already ended.
             match evaluation.server.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
+                // A duplicate of a one-phase commit must not write its versions again.
                 Creation::Committed(ts) => return Ok(answer(committed_record(ts))),
+                // A pusher may have treated the transaction as aborted and removed its locks.
                 Creation::Refused
                     if self.commit
                         && !evaluation.server.env.mutation(Mutant::CommitAfterGivenUp) =>
@@ -53,11 +57,15 @@ impl Command for EndTxn {
         if !self.commit {
             return Ok(answer(evaluation.abort(txn, found, self)));
         }
+        // A reader has ignored the intents at its timestamp. A commit at or below it would change
+        // what that reader saw (P1 of `server::pass`).
         if let Some(ts) = found.as_ref().and_then(|it| pushed_beyond(it, evaluation.write_ts))
             && !evaluation.server.env.mutation(Mutant::CommitBelowPush)
         {
             return Err(error(ErrorKind::RetryAt, ts, "a reader has passed the writes"));
         }
+        // A write was pushed. Earlier reads hold only at the read timestamp, and only the gateway
+        // has the read set with which to refresh them (I3 of `server::records`).
         if evaluation.write_ts != evaluation.read_ts {
             if !evaluation.request.can_forward
                 && !evaluation.server.env.mutation(Mutant::CommitWithOldReads)
@@ -67,6 +75,8 @@ impl Command for EndTxn {
             }
             evaluation.read_ts = evaluation.write_ts;
         }
+        // Check the deadline here, where the timestamp is final. The gateway's own check cannot
+        // foresee a push in this batch.
         if self.deadline != 0 && evaluation.write_ts.raw() >= self.deadline {
             let message = "the commit would have been after its deadline";
             return Err(error(ErrorKind::DeadlineExceeded, Timestamp::ZERO, message));
@@ -85,6 +95,7 @@ impl Command for EndTxn {
             evaluation.batch_ts = evaluation.batch_ts.max(evaluation.write_ts);
             return evaluation.finish(&txn.id, committed, &self.resolve);
         }
+        // The gateway lists only the keys that it locked without writing them.
         let mut keys = self.keys.clone();
         keys.extend(evaluation.versions.keys().cloned());
         evaluation.commit_versions()?;
@@ -130,12 +141,15 @@ impl Evaluation<'_> {
             priority: txn.priority,
             ..TxnRecord::default()
         };
+        // The record lists the intents for garbage collection, in case the gateway fails before it
+        // has resolved them. Without intents, the marker is enough.
         if !end.keys.is_empty() || !end.spans.is_empty() {
             self.put_record(txn, &record);
         } else if found.is_some() {
             record::remove(&mut self.batch, txn.anchor.clone(), txn.id.clone());
             self.batch_ts = self.batch_ts.max(self.now);
         }
+        // The marker outlives the record, so a delayed heartbeat or commit cannot recreate it.
         self.refuse_record(txn.anchor.clone(), txn.id.clone(), txn.min_ts);
         self.effects.push(Effect::Release { id: txn.id.clone(), keys: end.keys.clone() });
         record

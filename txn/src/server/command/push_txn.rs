@@ -53,15 +53,21 @@ impl Command for PushTxn {
                 };
                 let markers = &evaluation.server.markers;
                 match markers.creation(&pushee.anchor, &pushee.id, pushee.min_ts) {
+                    // Short transactions have no record before their commit, so its absence does
+                    // not mean an abort.
                     Creation::Allowed => pending,
                     Creation::Committed(ts) => return answer(committed_record(ts)),
                     Creation::Refused => {
+                        // The transaction can never commit, so the pusher need not wait for it to
+                        // expire (I3).
                         let status = TxnStatus::Aborted as i32;
                         return answer(TxnRecord { status, ..pending });
                     }
                 }
             }
         };
+        // Before the first heartbeat, the lock or intent that the pusher met is the only sign of
+        // life.
         let last_active = Timestamp::from_raw(record.heartbeat_ts.max(self.last_active));
         let expired = evaluation.now > last_active.saturating_add(TXN_EXPIRY);
         if !expired {
@@ -75,17 +81,20 @@ impl Command for PushTxn {
                     last_active.min(evaluation.now).raw().max(record.heartbeat_ts);
                 evaluation.put_record(pushee, &record);
             }
+            // The pusher follows these edges to find deadlocks that span nodes.
             let waits =
                 evaluation.server.waits.of(&pushee.id, evaluation.server.env.clock.monotonic());
             return Ok(Response { waits, ..records::answer(record) });
         }
         if record.status() == TxnStatus::Staging {
             // It may be implicitly committed, so the pusher must run recovery (I4).
+            // Unlike `answer`, keep `in_flight`: recovery queries those writes.
             let record = TxnRecord { keys: Vec::new(), spans: Vec::new(), ..record };
             let record = Some(Box::new(record));
             return Ok(Response { record, is_abandoned: true, ..Response::default() });
         }
         record.status = TxnStatus::Aborted as i32;
+        // Without a record, the marker alone blocks the commit (I2).
         if exists {
             evaluation.put_record(pushee, &record);
         }

@@ -66,15 +66,18 @@ impl Command for Put {
                 (intent, mvcc::newest(snapshot, &self.key)?)
             }
         };
+        // A rewritten intent replaces this one, so the range's size changes only by the difference.
         if let Some(stored) = &stored {
             evaluation.replaced_intents.insert(self.key.clone(), stored.stored_len());
         }
+        // An earlier write of this batch is not in the snapshot yet.
         let mut existing = evaluation.intents.remove(&self.key).or(stored);
         if evaluation.server.env.mutation(Mutant::IntentsOverwritten) {
             existing = existing.filter(|intent| intent.txn.id == txn.id);
         }
         if let Some(foreign) = existing.as_ref().filter(|intent| intent.txn.id != txn.id) {
             let found = vec![(self.key.clone(), foreign.clone())];
+            // Enter the intent in the lock table, so that this request can queue behind its owner.
             evaluation.discovered(&found);
             return Err(Stop::Conflict(Conflict::Intents { found, mode: Some(mode) }));
         }
@@ -85,19 +88,25 @@ impl Command for Put {
             false => match evaluation.server.reads.max(&self.key) {
                 // All other reads are below this transaction's read.
                 (ts, Some(owner)) if owner == txn.id => ts,
+                // Another transaction may have read at `ts`, and a write there would change its
+                // result.
                 (ts, _) => ts.next(),
             },
         };
         let stored_ts = newest.as_ref().map_or(Timestamp::ZERO, |version| version.ts);
+        // A write below a range tombstone would be hidden by a deletion that never saw it.
         let newest_ts = stored_ts.max(mvcc::erased_at(&evaluation.eval.snapshot, &self.key)?);
+        // Followers already serve reads at closed timestamps, without the timestamp cache.
         let above_closed = evaluation.above_closed();
         let ts = evaluation.write_ts.max(above_reads).max(newest_ts.next()).max(above_closed);
         evaluation.write_ts = ts;
         if evaluation.one_phase {
+            // A one-phase commit leaves no record, so nothing could commit that intent.
             if existing.is_some() {
                 let message = "a one-phase commit of a transaction that has intents";
                 return Err(error(ErrorKind::Invalid, Timestamp::ZERO, message));
             }
+            // A key gets one version per commit: that of its last write.
             let newer =
                 evaluation.versions.get(&self.key).is_some_and(|new| new.sequence > self.sequence);
             if !newer {

@@ -35,12 +35,15 @@ impl Command for QueryTxn {
                 if let Creation::Committed(ts) = markers.creation(anchor, id, 0) {
                     return Ok(answer(committed_record(ts)));
                 }
+                // If the markers already refuse the record, an earlier leaseholder may have
+                // committed the transaction, and the outcome stays unknown.
                 self.settle && markers.creation(anchor, id, self.min_ts) == Creation::Allowed
             }
         };
         if !can_settle {
             return Ok(answer(TxnRecord::default()));
         }
+        // The answer below is true only if no delayed delivery can commit afterwards (I1).
         evaluation.refuse_record(anchor.clone(), id.clone(), self.min_ts);
         let status = TxnStatus::Aborted as i32;
         Ok(answer(TxnRecord { status, ..TxnRecord::default() }))

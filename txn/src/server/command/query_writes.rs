@@ -16,6 +16,7 @@ use crate::server::plan::{Plan, check_id};
 impl Command for QueryWrites {
     fn declare(&self, plan: &mut Plan, batch: BatchContext<'_>) -> Result<(), String> {
         check_id(&self.txn_id)?;
+        // A transaction may write at the timestamp of its own read, which would defeat Q1.
         if batch.txn()?.id == self.txn_id {
             return Err("a transaction cannot query its own writes".into());
         }
@@ -33,11 +34,15 @@ impl Command for QueryWrites {
             let found = intent::get(&evaluation.eval.snapshot, &write.key)?;
             let is_there = found.is_some_and(|intent| {
                 intent.txn.id == self.txn_id
+                    // An intent that was pushed above the staged timestamp cannot commit there.
                     && intent.ts() <= evaluation.read_ts
+                    // The intent may hold only an earlier write of the same transaction.
                     && intent.has(write.sequence)
             });
             if !is_there {
                 is_missing = true;
+                // The write may still be in transit. This read forces it above the staged timestamp
+                // (Q1).
                 if !evaluation.server.env.mutation(Mutant::RecoverWithoutReads) {
                     let end = keys::successor(&write.key);
                     evaluation.reads.push((write.key.clone(), end));

@@ -22,6 +22,7 @@ impl Command for Recover {
             // Finished, and collected.
             return Ok(answer(TxnRecord::default()));
         };
+        // The queried writes decide only the attempt that was staged at this timestamp (R1).
         if found.status() != TxnStatus::Staging || found.commit_ts != self.staged_ts {
             return Ok(answer(found));
         }
@@ -31,6 +32,8 @@ impl Command for Recover {
         record::put(&mut evaluation.batch, anchor.clone(), id.clone(), &record);
         evaluation.batch_ts = evaluation.batch_ts.max(evaluation.now);
         if !self.committed {
+            // Once the record is collected, only the marker stops a delayed request from staging it
+            // again.
             evaluation.refuse_record(anchor.clone(), id.clone(), self.min_ts);
         }
         evaluation.finish(id, record, &self.resolve)

@@ -34,6 +34,8 @@ impl Command for Refresh {
         let until = if is_lost { Timestamp::MAX } else { evaluation.read_ts };
         match mvcc::refresh(snapshot, whose, (span, &dead), from, until)? {
             Refreshed::Unchanged => {
+                // Record the read at its new timestamp, or a later write could slip below it and
+                // invalidate the refresh.
                 if !evaluation.server.env.mutation(Mutant::RefreshForgotten) {
                     evaluation.reads.push((start.clone(), end.clone()));
                 }
@@ -48,6 +50,8 @@ impl Command for Refresh {
                 "a concurrent transaction changed data that was read",
             )),
             Refreshed::Intents(found) => {
+                // An intent may yet abort or commit later than this read, so ask its owner before
+                // failing the refresh.
                 evaluation.discovered(&found);
                 Err(Stop::Conflict(Conflict::Refresh(found)))
             }

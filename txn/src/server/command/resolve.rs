@@ -37,6 +37,8 @@ impl Command for Resolve {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
+        // A savepoint rollback releases only the locks taken since the savepoint. The transaction
+        // stays open, so its intents remain.
         if let Some(numbers) = self.rolled_back {
             let (id, keys) = (self.txn_id.clone(), self.keys.clone());
             evaluation.roll_back_locks(&keys, &id, numbers);
@@ -45,6 +47,7 @@ impl Command for Resolve {
         }
         let resolved =
             evaluation.resolve(&self.txn_id, Finished::of_resolution(self), &self.keys)?;
+        // Keys that did not fit still have intents, so their waiters stay blocked.
         let keys = self.keys[..resolved].to_vec();
         evaluation.effects.push(Effect::Release { id: self.txn_id.clone(), keys });
         let resume = self.keys.get(resolved).cloned().unwrap_or_default();
@@ -78,6 +81,7 @@ impl Evaluation<'_> {
             {
                 continue;
             }
+            // The first key always fits, so that each command makes progress.
             if !self.batch.is_empty() && self.batch.bytes() + changes.bytes() > RESOLVED_BYTES {
                 resolved = at;
                 break;
@@ -92,6 +96,7 @@ impl Evaluation<'_> {
             }
             self.batch_ts = self.batch_ts.max(self.now).max(commit_ts);
         }
+        // Readers that meet the remaining intents can then skip the push.
         self.effects.push(Effect::Finished { id: id.clone(), finished });
         Ok(resolved)
     }

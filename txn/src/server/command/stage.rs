@@ -28,6 +28,7 @@ impl Command for Stage {
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
         let txn = evaluation.txn()?;
         let found = record::get(&evaluation.eval.snapshot, &txn.anchor, &txn.id)?;
+        // A delayed or resent request must not reopen a finalized record (I2 of `server::records`).
         if let Some(found) = found.as_ref().filter(|found| is_finished(found)) {
             return Ok(answer(found.clone()));
         }
@@ -39,12 +40,15 @@ impl Command for Stage {
             return Ok(answer(found.clone()));
         }
         if found.is_none() {
+            // Staging creates the record, so it obeys the markers like a commit does.
             match evaluation.server.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
                 Creation::Allowed => {}
                 Creation::Committed(ts) => return Ok(answer(committed_record(ts))),
                 Creation::Refused => return Err(aborted()),
             }
         }
+        // Recovery can commit a staged record without the coordinator, and does not know the
+        // deadline.
         if self.deadline != 0 && txn.write_ts >= self.deadline {
             let message = "the commit would have been after its deadline";
             return Err(error(ErrorKind::DeadlineExceeded, Timestamp::ZERO, message));
@@ -52,6 +56,7 @@ impl Command for Stage {
         let staged = TxnRecord {
             status: TxnStatus::Staging as i32,
             commit_ts: txn.write_ts,
+            // Staging counts as a heartbeat, so that pushers do not start recovery at once.
             heartbeat_ts: evaluation.now.raw(),
             keys: self.keys.clone(),
             spans: self.spans.clone(),
