@@ -55,7 +55,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 /// Redirects followed without a pause.
 const REDIRECTS_MAX: usize = 3;
 /// How long a damaged leaseholder has to find a successor, and in how many attempts at least.
-const DAMAGE_PATIENCE: (Duration, usize) = (Duration::from_secs(5), 10);
+const DAMAGE_RETRY_BUDGET: (Duration, usize) = (Duration::from_secs(5), 10);
 /// Other nodes to ask when no known meta range replica responds.
 const OTHERS_MAX: usize = 5;
 /// Maximum cached descriptors. The cache is cleared at this limit.
@@ -181,9 +181,9 @@ impl<P: Protocol> Router<P> {
     /// The meta range, as far as it is known here.
     pub fn meta(&self) -> RangeDescriptor {
         let replica = self.0.shared.published(META_RANGE).map(|here| (*here.descriptor).clone());
-        let told = self.state().directory.of(META_RANGE).cloned();
+        let cached = self.state().directory.of(META_RANGE).cloned();
         let first = self.0.first_meta.clone();
-        [replica, told].into_iter().flatten().fold(first, |best, other| {
+        [replica, cached].into_iter().flatten().fold(first, |best, other| {
             if other.generation > best.generation { other } else { best }
         })
     }
@@ -608,8 +608,8 @@ impl<P: Protocol> Router<P> {
                         // time.
                         let now = self.0.env.clock.monotonic();
                         damaged = (damaged.0.min(now), damaged.1 + 1);
-                        let has_waited =
-                            now - damaged.0 >= DAMAGE_PATIENCE.0 && damaged.1 >= DAMAGE_PATIENCE.1;
+                        let has_waited = now - damaged.0 >= DAMAGE_RETRY_BUDGET.0
+                            && damaged.1 >= DAMAGE_RETRY_BUDGET.1;
                         if nodes.len() == 1 || has_waited {
                             let lost =
                                 LostData { range: range.id(), node, key: lost.start.clone() };

@@ -172,7 +172,7 @@ impl<P: Protocol> Service<P> {
                 self.store.status(RangeId(range)).map(ResponseBody::Status)
             }
             Some(RequestBody::Closed(news)) => {
-                self.store.hear_closed(from, news)?;
+                self.store.receive_closed_timestamps(from, news)?;
                 Ok(ResponseBody::Descriptors(Descriptors::default()))
             }
             Some(RequestBody::Support(request)) => {
@@ -181,8 +181,8 @@ impl<P: Protocol> Service<P> {
             Some(RequestBody::Digest(request)) => {
                 self.store.digest(request).await.map(ResponseBody::Digest)
             }
-            Some(RequestBody::Differs(told)) => {
-                self.store.differs(&told);
+            Some(RequestBody::Differs(mismatch)) => {
+                self.store.differs(&mismatch);
                 Ok(ResponseBody::Descriptors(Descriptors::default()))
             }
             Some(RequestBody::Snapshot(part)) => {
@@ -259,7 +259,7 @@ impl<P: Protocol> Service<P> {
     /// entries already in the local directory, so an idle cluster sends nothing.
     pub async fn report_loop(self, env: Env, interval: std::time::Duration) {
         let shared = self.store.shared();
-        let mut untold = BTreeSet::new();
+        let mut unreported = BTreeSet::new();
         for round in 0_u64.. {
             let until = env.clock.monotonic() + interval;
             loop {
@@ -267,13 +267,13 @@ impl<P: Protocol> Service<P> {
                 let Some(changed) = env.clock.timeout(left, shared.reportable()).await else {
                     break;
                 };
-                self.tell(changed, &mut untold).await;
+                self.report_ranges(changed, &mut unreported).await;
             }
-            let mut ranges = std::mem::take(&mut untold);
+            let mut ranges = std::mem::take(&mut unreported);
             if round.is_multiple_of(ROUNDS_BETWEEN_ALL) {
                 ranges.extend(self.store.held_ranges().iter().map(RangeDescriptor::id));
             }
-            self.tell(ranges, &mut untold).await;
+            self.report_ranges(ranges, &mut unreported).await;
         }
     }
 
@@ -307,16 +307,16 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// Reports the ranges last leased to this node, adding failures to `untold`. Includes currently
-    /// unusable leases, which can revive without a log entry to trigger another report.
-    async fn tell(&self, ranges: BTreeSet<RangeId>, untold: &mut BTreeSet<RangeId>) {
+    /// Reports the ranges last leased to this node, adding failures to `unreported`. Includes
+    /// currently unusable leases, which can revive without a log entry to trigger another report.
+    async fn report_ranges(&self, ranges: BTreeSet<RangeId>, unreported: &mut BTreeSet<RangeId>) {
         let held = ranges.into_iter().filter_map(|range| self.store.own_range(range));
         let news: Vec<_> = held.filter(|range| !self.store.directory_has(range)).collect();
         for some in news.chunks(REPORTS_AT_ONCE) {
-            let told = some.iter().map(|range| self.router.report(range.clone()));
-            let told = join_all(told).await;
-            let failed = some.iter().zip(told).filter(|(_, told)| told.is_err());
-            untold.extend(failed.map(|(range, _)| range.id()));
+            let reported = some.iter().map(|range| self.router.report(range.clone()));
+            let reported = join_all(reported).await;
+            let failed = some.iter().zip(reported).filter(|(_, reported)| reported.is_err());
+            unreported.extend(failed.map(|(range, _)| range.id()));
         }
     }
 }

@@ -156,7 +156,7 @@ impl Feed {
         let ranges = self.ranges().await?;
         if let [range] = &ranges[..] {
             // With one range, the response's read timestamp can serve as the resolved timestamp.
-            let (found, to) = self.hear(range, self.span.clone()).await?;
+            let (found, to) = self.poll_range(range, self.span.clone()).await?;
             return match found.rest {
                 None => Ok(self.give(found.changes, to)),
                 Some(_) => self.read_to(to).await,
@@ -170,13 +170,15 @@ impl Feed {
                     start: self.span.start.clone().max(range.start.clone()),
                     end: self.span.end.clone().min(range.end.clone()),
                 };
-                Box::pin(self.hear(range, clipped))
+                Box::pin(self.poll_range(range, clipped))
             });
             let mut waits: Vec<_> = waits.collect();
             while !waits.is_empty() {
-                let (heard, _, others) = select_all(waits).await;
+                let (first_result, _, others) = select_all(waits).await;
                 // The full read below reports any errors.
-                if heard.is_ok_and(|(found, _)| found.changes.is_empty() && found.rest.is_none()) {
+                if first_result
+                    .is_ok_and(|(found, _)| found.changes.is_empty() && found.rest.is_none())
+                {
                     waits = others;
                     continue;
                 }
@@ -199,7 +201,7 @@ impl Feed {
     }
 
     /// Long-polls a range for changes since `resolved`. Also returns the timestamp that it read at.
-    async fn hear(
+    async fn poll_range(
         &self,
         range: &RangeDescriptor,
         span: Span,

@@ -41,7 +41,7 @@ use crate::ids::NodeId;
 use peers::{Peers, difference};
 
 /// How long a wall clock jump must persist before a single node follows it.
-const ALONE_PATIENCE: Duration = Duration::from_secs(60);
+const SINGLE_NODE_JUMP_DELAY: Duration = Duration::from_secs(60);
 
 /// A remote timestamp lies too far ahead of this node's physical clock to be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -173,8 +173,8 @@ impl Clock {
     }
 
     /// The peers from which a message has arrived within `period`.
-    pub(crate) fn heard_within(&self, period: Duration) -> Vec<NodeId> {
-        self.steady().peers.heard_since(self.monotonic().saturating_sub(period))
+    pub(crate) fn peers_seen_within(&self, period: Duration) -> Vec<NodeId> {
+        self.steady().peers.seen_since(self.monotonic().saturating_sub(period))
     }
 
     /// True if a recent message from a peer proves that this clock is not far ahead of the peer's.
@@ -227,7 +227,7 @@ impl Clock {
         let jump_ms = difference(wall, expected);
         let is_jump = u128::from(jump_ms.unsigned_abs()) > self.0.max_offset.as_millis();
         let since = steady.jump.map_or(at, |(_, since)| since);
-        let alone = steady.peers.alone() && at.saturating_sub(since) > ALONE_PATIENCE;
+        let alone = steady.peers.alone() && at.saturating_sub(since) > SINGLE_NODE_JUMP_DELAY;
         if !is_jump || alone {
             if steady.jump.take().is_some() {
                 tracing::warn!(jump_ms, "following the wall clock again after a jump");
@@ -492,8 +492,11 @@ mod tests {
         // The second peer reports an offset in the opposite direction.
         let lead_course = clock.reading_for(NodeId(3)).course;
         clock.observe(NodeId(3), ClockReading { lead_ms: 650, lead_course, ..reading(T0, 0) });
-        let said = clock.complaint().unwrap();
-        assert!(said.contains("700 ms behind n2's and 650 ms ahead of n3's"), "{said}");
+        let complaint_text = clock.complaint().unwrap();
+        assert!(
+            complaint_text.contains("700 ms behind n2's and 650 ms ahead of n3's"),
+            "{complaint_text}"
+        );
     }
 
     #[test]

@@ -106,7 +106,7 @@ impl Peers {
         Duration::from_millis(all.fold(0, i64::max).unsigned_abs())
     }
 
-    pub(super) fn heard_since(&self, since: Duration) -> Vec<NodeId> {
+    pub(super) fn seen_since(&self, since: Duration) -> Vec<NodeId> {
         self.seen.iter().filter(|(_, seen)| seen.at >= since).map(|(peer, _)| *peer).collect()
     }
 
@@ -244,8 +244,11 @@ mod tests {
     #[test]
     fn offset_is_reported_and_stale_samples_are_ignored() {
         let peers = peers(3, &[-612, -45_000]);
-        let said = peers.complaint(NOW, MAX_OFFSET).unwrap();
-        assert!(said.contains("612 ms ahead of n2's and 45000 ms ahead of n3's"), "{said}");
+        let complaint_text = peers.complaint(NOW, MAX_OFFSET).unwrap();
+        assert!(
+            complaint_text.contains("612 ms ahead of n2's and 45000 ms ahead of n3's"),
+            "{complaint_text}"
+        );
         assert_eq!(peers.complaint(NOW + FRESH * 2, MAX_OFFSET), None);
     }
 

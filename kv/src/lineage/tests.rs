@@ -49,7 +49,7 @@ impl Node {
         self.lineage.admit(peer.id, &peer.lineage.handshake(self.id))
     }
 
-    fn hear(&mut self, peer: &Node) -> bool {
+    fn receive_from(&mut self, peer: &Node) -> bool {
         let Stamp { run, progress, .. } = peer.lineage.stamp();
         self.lineage.observe(peer.id, run, progress)
     }
@@ -58,13 +58,13 @@ impl Node {
     fn advance(&mut self, witness: &mut Node) {
         assert_eq!((self.admit(witness), witness.admit(self)), (Ok(()), Ok(())));
         self.sync();
-        assert!(witness.hear(self));
+        assert!(witness.receive_from(self));
         witness.sync();
     }
 
     fn assert_refused_by(&mut self, witness: &mut Node) {
         assert_eq!(witness.admit(self), Err(Mismatch::Peer(self.id)));
-        assert!(!witness.hear(self));
+        assert!(!witness.receive_from(self));
         assert!(matches!(self.admit(witness), Err(Mismatch::Own(_))));
     }
 }
@@ -83,7 +83,7 @@ fn power_losses_never_cause_a_refusal() {
     for run in 2..4 * RUNS_MAX as u64 {
         (0..rng.below(3)).for_each(|_| node.advance(&mut peer));
         node.write();
-        peer.hear(&node);
+        peer.receive_from(&node);
         node.disk.crash(&rng);
         node = Node::open(node.id, node.disk, run);
     }
@@ -115,7 +115,7 @@ fn a_clone_that_a_lagging_peer_accepts_does_not_stop_the_original() {
     node.advance(&mut peer);
     (0..10).for_each(|_| clone.advance(&mut lagging));
     clone.assert_refused_by(&mut peer);
-    assert!(peer.hear(&node));
+    assert!(peer.receive_from(&node));
     assert_eq!(node.admit(&lagging), Err(Mismatch::Cloned(lagging.id)));
 }
 
@@ -135,6 +135,6 @@ fn a_delayed_handshake_does_not_stop_its_sender() {
     let delayed = node.lineage.handshake(peer.id);
     node.advance(&mut peer);
     assert_eq!(peer.lineage.admit(node.id, &delayed), Err(Mismatch::Overtaken(node.id)));
-    assert!(peer.hear(&node));
+    assert!(peer.receive_from(&node));
     node.advance(&mut peer);
 }

@@ -117,18 +117,18 @@ impl Host {
     }
 }
 
-/// Builds the planner's view of registered nodes. `heard` lists the live ones.
+/// Builds the planner's view of registered nodes. `responsive` lists the live ones.
 pub fn hosts(
     nodes: &Nodes,
-    heard: &BTreeSet<NodeId>,
+    responsive: &BTreeSet<NodeId>,
     draining: &BTreeSet<NodeId>,
     now_ms: u64,
     policy: &Policy,
 ) -> Vec<Host> {
     let host = |node: &NodeDescriptor| {
         let silence = node.silence(now_ms);
-        let is_up =
-            heard.contains(&node.id()) && node.membership_status() != MembershipStatus::Removed;
+        let is_up = responsive.contains(&node.id())
+            && node.membership_status() != MembershipStatus::Removed;
         let is_dead = !is_up && silence.is_some_and(|silence| silence >= policy.dead_after);
         Host {
             node: node.id(),

@@ -169,8 +169,8 @@ impl Default for ResolvedZoneConfig {
 impl ResolvedZoneConfig {
     /// Returns this configuration with the overrides in `rule`.
     pub fn with(&self, rule: &ZoneConfig) -> ResolvedZoneConfig {
-        let demands = |said: &Option<ConstraintGroups>, old: &Vec<ConstraintGroup>| {
-            said.as_ref().map_or(old, |d| &d.all).clone()
+        let demands = |configured: &Option<ConstraintGroups>, old: &Vec<ConstraintGroup>| {
+            configured.as_ref().map_or(old, |d| &d.all).clone()
         };
         ResolvedZoneConfig {
             replicas: rule.replicas.map_or(self.replicas, |replicas| replicas as usize),
@@ -321,18 +321,18 @@ impl ZoneConfigMap {
         self.parts.get(behind).map(|(border, _)| border).filter(|border| *border < end)
     }
 
-    /// Returns the longest GC TTL in the span, with `told` as the default (U2).
-    pub fn garbage_age(&self, start: &[u8], end: &[u8], told: Duration) -> Duration {
+    /// Returns the longest GC TTL in the span, with `default_age` as the default (U2).
+    pub fn garbage_age(&self, start: &[u8], end: &[u8], default_age: Duration) -> Duration {
         let behind = self.parts.partition_point(|(border, _)| border <= start);
         let later = self.parts[behind..].iter().take_while(|(border, _)| border < end);
-        let age = |terms: &ResolvedZoneConfig| terms.garbage_age.unwrap_or(told);
+        let age = |terms: &ResolvedZoneConfig| terms.garbage_age.unwrap_or(default_age);
         later.map(|(_, terms)| age(terms)).fold(age(self.of(start)), Duration::max)
     }
 
-    /// Returns the shortest GC TTL of any span, with `told` as the default.
-    pub fn garbage_age_min(&self, told: Duration) -> Duration {
-        let ages = self.parts.iter().map(|(_, terms)| terms.garbage_age.unwrap_or(told));
-        ages.min().unwrap_or(told)
+    /// Returns the shortest GC TTL of any span, with `default_age` as the default.
+    pub fn garbage_age_min(&self, default_age: Duration) -> Duration {
+        let ages = self.parts.iter().map(|(_, terms)| terms.garbage_age.unwrap_or(default_age));
+        ages.min().unwrap_or(default_age)
     }
 }
 

@@ -92,7 +92,7 @@ pub(crate) struct Group<W> {
     /// The turns that are being written: their numbers, and their first entries' indexes.
     writing: VecDeque<(u64, u64)>,
     /// Commit index through which waiters have been notified.
-    told: u64,
+    notified_index: u64,
     /// Commits are broadcast immediately through this index, that of the last urgent entry.
     announce_until: u64,
     /// Replicas that were not in the last commit's quorum.
@@ -151,7 +151,7 @@ impl<W> Group<W> {
             changing: None,
             written_vote,
             writing: VecDeque::new(),
-            told: 0,
+            notified_index: 0,
             announce_until: 0,
             spare: Vec::new(),
         };
@@ -240,8 +240,9 @@ impl<W> Group<W> {
     /// meanwhile. The transfer aborts after an election timeout.
     pub(crate) fn transfer_to(&mut self, replica: ReplicaId) {
         let raft = &self.node.raft;
-        let is_heard = raft.prs().get(replica.0).is_some_and(|progress| progress.recent_active);
-        if self.is_leader() && is_heard && raft.lead_transferee.is_none() {
+        let is_recently_active =
+            raft.prs().get(replica.0).is_some_and(|progress| progress.recent_active);
+        if self.is_leader() && is_recently_active && raft.lead_transferee.is_none() {
             self.node.transfer_leader(replica.0);
             self.fix_election_timeout();
         }
@@ -680,8 +681,8 @@ impl<W> Group<W> {
     pub(crate) fn newly_committed(&mut self) -> impl Iterator<Item = &mut W> {
         let (term, committed) = (self.node.raft.term, self.node.raft.raft_log.committed);
         let is_leader = self.is_leader();
-        let from = (self.told + 1).min(committed);
-        self.told = committed;
+        let from = (self.notified_index + 1).min(committed);
+        self.notified_index = committed;
         let waiting = self.pending.range_mut((from, 0)..=(committed, u64::MAX));
         // Entries from the leader's own term cannot have been replaced.
         waiting.filter(move |((_, of), _)| is_leader && *of == term).map(|(_, waiter)| waiter)
@@ -725,14 +726,22 @@ mod tests {
                 let turn = self.group.turn(self.room);
                 let batch = LogBatch { groups: vec![(RangeId(7), turn.write)] };
                 self.log.write(batch, true).now_or_never().expect("no latency").unwrap();
-                let heard = turn.committed.into_iter();
-                self.settled.extend(heard.filter_map(|(entry, w)| Some((entry.index, w?))));
+                let newly_committed_entries = turn.committed.into_iter();
+                self.settled.extend(
+                    newly_committed_entries.filter_map(|(entry, w)| Some((entry.index, w?))),
+                );
                 self.superseded.extend(turn.superseded);
                 turn.number.into_iter().for_each(|number| self.group.persisted(number));
             }
         }
 
-        fn hear(&mut self, msg_type: MessageType, term: u64, index: u64, change: Message) {
+        fn receive_from_peer(
+            &mut self,
+            msg_type: MessageType,
+            term: u64,
+            index: u64,
+            change: Message,
+        ) {
             let message = Message { msg_type, from: 2, to: 1, term, index, ..change };
             self.group.receive(wire::encode(RangeId(7), message));
             self.drive();
@@ -742,8 +751,18 @@ mod tests {
             self.group.campaign();
             self.drive();
             let term = self.group.term() + 1;
-            self.hear(MessageType::MsgRequestPreVoteResponse, term, 0, Message::default());
-            self.hear(MessageType::MsgRequestVoteResponse, term, 0, Message::default());
+            self.receive_from_peer(
+                MessageType::MsgRequestPreVoteResponse,
+                term,
+                0,
+                Message::default(),
+            );
+            self.receive_from_peer(
+                MessageType::MsgRequestVoteResponse,
+                term,
+                0,
+                Message::default(),
+            );
             assert!(self.group.is_leader());
         }
     }
@@ -798,13 +817,13 @@ mod tests {
         // Another leader's uncommitted first entry overwrites those proposals.
         let entry = Entry { term: 7, index: 11, ..Entry::default() };
         let append = Message { log_term: 5, entries: vec![entry].into(), ..Message::default() };
-        world.hear(MessageType::MsgAppend, 7, 10, append);
+        world.receive_from_peer(MessageType::MsgAppend, 7, 10, append);
         world.win();
         world.group.propose(Bytes::from_static(b"y"), "third", false).unwrap();
         world.drive();
         assert_eq!((world.settled.len(), world.superseded.len()), (0, 0), "nothing is proved yet");
         assert_eq!(world.group.pending_len(), 3);
-        world.hear(MessageType::MsgAppendResponse, 8, 13, Message::default());
+        world.receive_from_peer(MessageType::MsgAppendResponse, 8, 13, Message::default());
         assert_eq!(world.settled, [(13, "third")]);
         assert_eq!(world.superseded, ["first", "second"]);
     }
@@ -821,7 +840,12 @@ mod tests {
         let term = world.group.term();
         world.room = 0;
         world.drive();
-        world.hear(MessageType::MsgAppendResponse, term, first + 4, Message::default());
+        world.receive_from_peer(
+            MessageType::MsgAppendResponse,
+            term,
+            first + 4,
+            Message::default(),
+        );
         assert!(world.settled.is_empty() && world.group.has_withheld());
         assert_eq!(
             world.group.withheld_bytes(),
@@ -851,13 +875,18 @@ mod tests {
         while world.group.may_stand() {
             let index = world.group.propose(Bytes::from(vec![7; PIECE]), "x", false).unwrap();
             let term = world.group.term();
-            world.hear(MessageType::MsgAppendResponse, term, index, Message::default());
+            world.receive_from_peer(
+                MessageType::MsgAppendResponse,
+                term,
+                index,
+                Message::default(),
+            );
         }
         assert!(
             (STANDING_BYTES_MAX..2 * STANDING_BYTES_MAX).contains(&world.group.withheld_bytes())
         );
         let term = world.group.term() + 1;
-        world.hear(MessageType::MsgHeartbeat, term, 0, Message::default());
+        world.receive_from_peer(MessageType::MsgHeartbeat, term, 0, Message::default());
         assert!(!world.group.is_leader());
         let role = |world: &World| world.group.node.raft.state;
         world.group.campaign();

@@ -10,7 +10,7 @@ use crate::range::descriptor::RangeDescriptor;
 use crate::rpc::RaftMessage;
 
 /// Limit on known peers, beyond which unknown senders are not recorded.
-const HEARD_MAX: usize = 64;
+const KNOWN_PEERS_MAX: usize = 64;
 
 /// A store of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,9 +29,10 @@ pub(crate) struct Peers {
 struct Peer {
     address: Address,
     /// The tick in which it was last heard.
-    spoke: u64,
-    /// Last tick at which the peer was known to be live. Can exceed `spoke` after quiescence.
-    heard: u64,
+    last_message: u64,
+    /// Last tick at which the peer was known to be live. Can exceed `last_message` after
+    /// quiescence.
+    last_live: u64,
 }
 
 impl Peers {
@@ -41,38 +42,38 @@ impl Peers {
         self.known.retain(|id, _| Some(*id) > newest || descriptor.node_of(*id).is_some());
         for replica in &descriptor.replicas {
             let address = Address { node: replica.node(), store: replica.store() };
-            let new = Peer { address, spoke: 0, heard: 0 };
+            let new = Peer { address, last_message: 0, last_live: 0 };
             self.known.entry(replica.id()).or_insert(new).address = address;
         }
     }
 
     /// Records the sender's address and liveness.
-    pub(crate) fn hear(&mut self, message: &RaftMessage, tick: u64) {
+    pub(crate) fn record_message(&mut self, message: &RaftMessage, tick: u64) {
         let address =
             Address { node: NodeId(message.from_node), store: StoreId(message.from_store) };
         let id = ReplicaId(message.from);
         if let Some(peer) = self.known.get_mut(&id) {
-            (peer.spoke, peer.heard) = (tick, tick);
-        } else if self.known.len() < HEARD_MAX {
-            self.known.insert(id, Peer { address, spoke: tick, heard: tick });
+            (peer.last_message, peer.last_live) = (tick, tick);
+        } else if self.known.len() < KNOWN_PEERS_MAX {
+            self.known.insert(id, Peer { address, last_message: tick, last_live: tick });
         }
     }
 
     /// Marks a node's replicas as live through `tick`, after a period of expected silence.
-    pub(crate) fn was_there(&mut self, node: NodeId, tick: u64) {
+    pub(crate) fn mark_live(&mut self, node: NodeId, tick: u64) {
         for peer in self.known.values_mut().filter(|peer| peer.address.node == node) {
-            peer.heard = tick;
+            peer.last_live = tick;
         }
     }
 
     /// The tick of a replica's last message.
-    pub(crate) fn spoke(&self, replica: ReplicaId) -> u64 {
-        self.known.get(&replica).map_or(0, |peer| peer.spoke)
+    pub(crate) fn last_message(&self, replica: ReplicaId) -> u64 {
+        self.known.get(&replica).map_or(0, |peer| peer.last_message)
     }
 
     /// The tick in which a replica was last heard, or known to be there.
-    pub(crate) fn heard(&self, replica: ReplicaId) -> u64 {
-        self.known.get(&replica).map_or(0, |peer| peer.heard)
+    pub(crate) fn last_live(&self, replica: ReplicaId) -> u64 {
+        self.known.get(&replica).map_or(0, |peer| peer.last_live)
     }
 
     /// Where a replica lives.

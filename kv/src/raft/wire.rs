@@ -44,7 +44,7 @@ pub(crate) fn join_appends(
     let mut joined: Vec<RaftMessage> = Vec::new();
     // Where the last append to a replica is, and its bytes.
     let mut last: BTreeMap<(u64, u64), (usize, usize)> = BTreeMap::new();
-    let said = |message: &RaftMessage| (message.term, message.fortification, message.promised);
+    let header_of = |message: &RaftMessage| (message.term, message.fortification, message.promised);
     for message in messages {
         if !message.is_append() {
             joined.push(message);
@@ -55,7 +55,7 @@ pub(crate) fn join_appends(
         if let Some((at, before)) = last.get_mut(&to) {
             let earlier = &mut joined[*at];
             let end = earlier.index + earlier.entries.len() as u64;
-            let goes_on = said(earlier) == said(&message) && end == message.index;
+            let goes_on = header_of(earlier) == header_of(&message) && end == message.index;
             if goes_on && message.start_key.is_empty() && *before + bytes <= max_bytes {
                 earlier.entries.extend(message.entries);
                 earlier.commit = earlier.commit.max(message.commit);

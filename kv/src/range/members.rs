@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_is_replaced_step_by_step_and_the_holder_goes_last() {
+    fn a_replica_is_replaced_step_by_step_and_the_leaseholder_is_removed_last() {
         let places = [2, 3, 4].map(|node| ReplicaTarget::first_of(NodeId(node)));
         let mut range = range(&[1, 2, 3]);
         let mut holder = ReplicaId(1);

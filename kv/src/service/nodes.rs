@@ -49,12 +49,12 @@ const ATTEMPTS: usize = 5;
 /// How long a change may take.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a drain request tries to transfer leases before responding.
-const DRAIN_PATIENCE: Duration = Duration::from_secs(5);
+const DRAIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reports received by the meta range's leaseholder.
 #[derive(Default)]
 pub(super) struct NodeReports {
-    heard: Mutex<ReportState>,
+    received: Mutex<ReportState>,
     /// Serializes registry changes, since each builds on the previous revision.
     turn: tokio::sync::Mutex<()>,
 }
@@ -74,19 +74,19 @@ struct ReportState {
 }
 
 impl NodeReports {
-    fn heard(&self) -> MutexGuard<'_, ReportState> {
-        self.heard.lock().expect("no panic while reports are held")
+    fn received(&self) -> MutexGuard<'_, ReportState> {
+        self.received.lock().expect("no panic while reports are held")
     }
 
     /// Discards all reports after losing the meta lease, since they would become stale.
     pub(super) fn forget(&self) {
-        *self.heard() = ReportState::default();
+        *self.received() = ReportState::default();
     }
 
     /// The nodes that give their leases away, and take none.
     pub(super) fn draining(&self) -> BTreeSet<NodeId> {
-        let heard = self.heard();
-        let draining = heard.reports.iter().filter(|(_, (_, report))| report.is_draining);
+        let received = self.received();
+        let draining = received.reports.iter().filter(|(_, (_, report))| report.is_draining);
         draining.map(|(node, _)| *node).collect()
     }
 
@@ -96,14 +96,14 @@ impl NodeReports {
         directory: &Directory,
         look: impl FnOnce(&ReportedStats) -> T,
     ) -> T {
-        let mut heard = self.heard();
-        heard.stats.sweep(directory);
-        look(&heard.stats)
+        let mut received = self.received();
+        received.stats.sweep(directory);
+        look(&received.stats)
     }
 
     /// Records a lease transfer.
     pub(super) fn given(&self, range: RangeId, to: NodeId) {
-        self.heard().stats.given(range, to);
+        self.received().stats.given(range, to);
     }
 }
 
@@ -117,7 +117,7 @@ impl<P: Protocol> Service<P> {
                 return self.forward(NodeId(node), request).await;
             }
             Some(NodeOperation::Drain(_)) => {
-                self.store.drain(DRAIN_PATIENCE).await;
+                self.store.drain(DRAIN_REQUEST_TIMEOUT).await;
                 return Ok(NodesAnswer::default());
             }
             Some(NodeOperation::CheckStop(_)) => {
@@ -146,10 +146,10 @@ impl<P: Protocol> Service<P> {
         }
         // Read the epoch first, since the report may be discarded before the response.
         let now = self.store.clock().now().raw();
-        let node_reports = *self.node_reports.heard().number.get_or_insert(now);
+        let node_reports = *self.node_reports.received().number.get_or_insert(now);
         let joined_as = match request.operation {
             Some(NodeOperation::Report(report)) => {
-                self.hear(report).await?;
+                self.record_report(report).await?;
                 0
             }
             Some(NodeOperation::Join(newcomer)) => self.admit(&newcomer).await?.0,
@@ -190,7 +190,7 @@ impl<P: Protocol> Service<P> {
         let (now, nodes) = (self.store.clock().monotonic(), self.store.nodes());
         let mut overdue = health::peers(&self.store);
         overdue.retain(|id| {
-            let last = self.node_reports.heard().reports.get(id).map(|(at, _)| *at);
+            let last = self.node_reports.received().reports.get(id).map(|(at, _)| *at);
             nodes.get(*id).is_some_and(|node| node.silent_since_ms == 0)
                 && last.is_none_or(|at| now.saturating_sub(at) > OVERDUE_AFTER)
         });
@@ -222,13 +222,13 @@ impl<P: Protocol> Service<P> {
                 }
             }
         }
-        let heard = self.node_reports.heard();
+        let received = self.node_reports.received();
         let there =
             nodes.iter().filter(|node| node.membership_status() != MembershipStatus::Removed);
         let report = |node: &NodeDescriptor| {
-            let said = heard.reports.get(&node.id()).map(|(_, report)| report.clone());
+            let reported = received.reports.get(&node.id()).map(|(_, report)| report.clone());
             let replicas = replicas.get(&node.node_id).copied().unwrap_or(0);
-            NodeReport { node_id: node.node_id, replicas, ..said.unwrap_or_default() }
+            NodeReport { node_id: node.node_id, replicas, ..reported.unwrap_or_default() }
         };
         there.map(report).collect()
     }
@@ -259,7 +259,7 @@ impl<P: Protocol> Service<P> {
     }
 
     /// Records a node's status report.
-    async fn hear(&self, mut report: NodeReport) -> Result<(), RangeError> {
+    async fn record_report(&self, mut report: NodeReport) -> Result<(), RangeError> {
         if report.node_id == 0 {
             return Err(invalid("report has no node ID"));
         }
@@ -270,10 +270,10 @@ impl<P: Protocol> Service<P> {
         }
         let now = self.store.clock().monotonic();
         {
-            let mut heard = self.node_reports.heard();
+            let mut received = self.node_reports.received();
             let served = std::mem::take(&mut report.served);
-            served.iter().for_each(|range| heard.stats.hear(id, range));
-            heard.reports.insert(id, (now, report.clone()));
+            served.iter().for_each(|range| received.stats.record_stats(id, range));
+            received.reports.insert(id, (now, report.clone()));
         }
         self.change_nodes(|nodes| {
             let known = nodes.get(id).cloned().unwrap_or_default();
@@ -398,25 +398,25 @@ impl<P: Protocol> Service<P> {
         policy: &Policy,
     ) -> Result<Option<BTreeSet<NodeId>>, RangeError> {
         let now = env.clock.monotonic();
-        let since = *self.node_reports.heard().since.get_or_insert(now);
+        let since = *self.node_reports.received().since.get_or_insert(now);
         let silent_after =
             (policy.dead_after / SILENT_PART).clamp(*SILENT_AFTER.start(), *SILENT_AFTER.end());
         let (nodes, directory) = (self.store.nodes(), self.store.shared().directory());
         let mut all = BTreeSet::new();
         let seen = Arc::downgrade(&directory);
-        if !self.node_reports.heard().directory.ptr_eq(&seen) {
+        if !self.node_reports.received().directory.ptr_eq(&seen) {
             let members = directory.from(&[]).flat_map(|range| &range.replicas);
             all.extend(members.map(Replica::node).filter(|id| nodes.get(*id).is_none()));
         }
         if all.is_empty() {
-            self.node_reports.heard().directory = seen;
+            self.node_reports.received().directory = seen;
         }
         all.extend(nodes.iter().map(NodeDescriptor::id));
         let mut there = BTreeSet::new();
         for id in all {
-            let heard = self.node_reports.heard().reports.get(&id).map(|(at, _)| *at);
-            let silence = now.saturating_sub(heard.unwrap_or(since));
-            if heard.is_some() && silence <= THERE_FOR {
+            let last_report_at = self.node_reports.received().reports.get(&id).map(|(at, _)| *at);
+            let silence = now.saturating_sub(last_report_at.unwrap_or(since));
+            if last_report_at.is_some() && silence <= THERE_FOR {
                 there.insert(id);
             }
             let silent_since = env.clock.now().saturating_sub(silence).wall_ms();
@@ -448,7 +448,7 @@ impl<P: Protocol> Service<P> {
             };
             // On failure, retry in the next round.
             let answer = self.router.nodes(request).await.ok();
-            tally.was_heard(answer.as_ref().map(|answer| answer.node_reports));
+            tally.note_receiver_epoch(answer.as_ref().map(|answer| answer.node_reports));
             if let Some(answer) = answer {
                 self.store.learn_nodes(answer.nodes);
             }

@@ -123,11 +123,11 @@ impl<P: Protocol> Service<P> {
             let dead_after = self.store.shared().overrides().dead_after;
             let policy = Policy { dead_after: dead_after.unwrap_or(policy.dead_after), ..policy };
             // Register new and silent nodes before planning.
-            let Ok(Some(heard)) = self.judge(&env, &policy).await else { continue };
+            let Ok(Some(responsive)) = self.judge(&env, &policy).await else { continue };
             let Some(rules) = self.store.shared().zone_configs() else { continue };
             let (nodes, directory) = (self.store.nodes(), self.store.shared().directory());
             let (draining, now_ms) = (self.node_reports.draining(), env.clock.now().wall_ms());
-            let hosts = hosts(&nodes, &heard, &draining, now_ms, &policy);
+            let hosts = hosts(&nodes, &responsive, &draining, now_ms, &policy);
             moving.hosts().clone_from(&hosts);
             if last.is_calm(&hosts, &directory, &rules) {
                 continue;

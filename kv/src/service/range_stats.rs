@@ -39,7 +39,7 @@ struct Sample {
     served: Counts,
     /// The derived statistics, and when they were reported.
     stats: ServedRange,
-    said: Option<Duration>,
+    reported: Option<Duration>,
 }
 
 impl StatsReporter {
@@ -58,9 +58,9 @@ impl StatsReporter {
     }
 
     /// Records the receiver's epoch. If it changed or is unknown, all statistics are resent.
-    pub(super) fn was_heard(&mut self, node_reports: Option<u64>) {
+    pub(super) fn note_receiver_epoch(&mut self, node_reports: Option<u64>) {
         if node_reports.is_none() || node_reports != self.node_reports {
-            self.seen.values_mut().for_each(|seen| seen.said = None);
+            self.seen.values_mut().for_each(|seen| seen.reported = None);
         }
         self.node_reports = node_reports;
     }
@@ -81,10 +81,11 @@ impl StatsReporter {
                 )
             });
         let stats = ServedRange { range_id: range.0, sequence, bytes, requests, foreign };
-        let said = before.filter(|seen| seen.stats == stats).and_then(|seen| seen.said);
-        let said = said.filter(|said| now - *said < REPEATED_AFTER);
-        self.seen.insert(range, Sample { at: now, served, stats, said: said.or(Some(now)) });
-        said.is_none().then_some(stats)
+        let reported = before.filter(|seen| seen.stats == stats).and_then(|seen| seen.reported);
+        let reported = reported.filter(|reported| now - *reported < REPEATED_AFTER);
+        self.seen
+            .insert(range, Sample { at: now, served, stats, reported: reported.or(Some(now)) });
+        reported.is_none().then_some(stats)
     }
 }
 
@@ -94,8 +95,8 @@ pub(super) struct ReportedStats(BTreeMap<RangeId, (u64, RangeStats)>);
 
 impl ReportedStats {
     /// Records a report unless it is from an older lease.
-    pub(super) fn hear(&mut self, node: NodeId, said: &ServedRange) {
-        let ServedRange { range_id, sequence, bytes, requests, foreign } = *said;
+    pub(super) fn record_stats(&mut self, node: NodeId, served_range: &ServedRange) {
+        let ServedRange { range_id, sequence, bytes, requests, foreign } = *served_range;
         let known = self.0.entry(RangeId(range_id)).or_default();
         if sequence >= known.0 {
             *known = (sequence, RangeStats { holder: Some(node), bytes, requests, foreign });
@@ -129,35 +130,44 @@ mod tests {
     #[test]
     fn unchanged_range_is_not_reported() {
         let mut tally = StatsReporter::default();
-        tally.was_heard(Some(1));
-        let say = |tally: &mut StatsReporter, second, sequence, requests| {
+        tally.note_receiver_epoch(Some(1));
+        let report_at = |tally: &mut StatsReporter, second, sequence, requests| {
             let served = Counts { range: RangeId(7), sequence, bytes: 9, requests, foreign: 0 };
-            tally.news(served, Duration::from_secs(second)).map(|said| said.requests)
+            tally.news(served, Duration::from_secs(second)).map(|reported| reported.requests)
         };
-        let said = [(0, 0), (1, 0), (2, 8), (3, 8), (4, 8), (5, 8), (6, 8)];
-        let said = said.map(|(second, requests)| say(&mut tally, second, 1, requests));
-        assert_eq!(said, [Some(0), None, Some(4), Some(2), Some(1), Some(0), None]);
-        assert_eq!(say(&mut tally, 7, 3, 8), Some(0), "another one has had the lease meanwhile");
-        tally.was_heard(Some(1));
-        assert_eq!(say(&mut tally, 8, 3, 8), None);
+        let reported = [(0, 0), (1, 0), (2, 8), (3, 8), (4, 8), (5, 8), (6, 8)];
+        let reported =
+            reported.map(|(second, requests)| report_at(&mut tally, second, 1, requests));
+        assert_eq!(reported, [Some(0), None, Some(4), Some(2), Some(1), Some(0), None]);
+        assert_eq!(
+            report_at(&mut tally, 7, 3, 8),
+            Some(0),
+            "another one has had the lease meanwhile"
+        );
+        tally.note_receiver_epoch(Some(1));
+        assert_eq!(report_at(&mut tally, 8, 3, 8), None);
         for (second, node_reports) in [(9, Some(2)), (10, None)] {
-            tally.was_heard(node_reports);
-            assert_eq!(say(&mut tally, second, 3, 8), Some(0), "{node_reports:?} has not heard it");
+            tally.note_receiver_epoch(node_reports);
+            assert_eq!(
+                report_at(&mut tally, second, 3, 8),
+                Some(0),
+                "{node_reports:?} has not heard it"
+            );
         }
     }
 
     #[test]
     fn report_of_the_latest_leaseholder_wins() {
         let mut known = ReportedStats::default();
-        let said = |sequence, requests| ServedRange {
+        let served_range = |sequence, requests| ServedRange {
             range_id: 7,
             sequence,
             requests,
             ..ServedRange::default()
         };
-        known.hear(NodeId(1), &said(1, 100));
-        known.hear(NodeId(2), &said(2, 10));
-        known.hear(NodeId(1), &said(1, 300));
+        known.record_stats(NodeId(1), &served_range(1, 100));
+        known.record_stats(NodeId(2), &served_range(2, 10));
+        known.record_stats(NodeId(1), &served_range(1, 300));
         let now = known.of(RangeId(7));
         assert_eq!((now.holder, now.requests), (Some(NodeId(2)), 10));
         assert_eq!(known.of(RangeId(8)), RangeStats::default());

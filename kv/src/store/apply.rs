@@ -297,7 +297,7 @@ impl Applier {
         let ended = note.superseded.iter().map(|old| (old.id(), old.next_id())).collect();
         let losses = self.shared.damage.losses();
         self.installing = Some((Install::begin(&*self.engine, note)?, answer, losses));
-        subsumed::tell_ended(&self.shared, ended);
+        subsumed::notify_subsumed(&self.shared, ended);
         Ok(())
     }
 
@@ -419,7 +419,7 @@ impl Applier {
             if let Some(waiter) = waiter {
                 let result = match &outcome {
                     Ok(effects) => ProposalResult::Applied(effects.value),
-                    Err(rejection) if waiter.was_told() => {
+                    Err(rejection) if waiter.was_acknowledged() => {
                         // Early acknowledgement guarantees success (I5 of `store::core`), and other
                         // logs have the entry.
                         let what = format!("{range} rejected an acknowledged write: {rejection:?}");
@@ -538,7 +538,7 @@ impl Applier {
     fn complete(&self, done: Done) {
         // The core must react at once to a split, a membership change, a lease or a new term.
         let is_awaited = !done.reports.is_empty() || !done.events.is_empty() || done.begins_term;
-        subsumed::tell_ended(&self.shared, done.ended);
+        subsumed::notify_subsumed(&self.shared, done.ended);
         let begins = |event: &RangeEvent| matches!(event, RangeEvent::LeaseAcquired { .. });
         let state = self.states.get(&done.range);
         // The previous leaseholder may have left a merge unfinished, and frozen keys are

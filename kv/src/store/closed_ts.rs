@@ -42,13 +42,13 @@ use crate::store::handle::StoreHandle;
 use crate::store::shared::{IdleRanges, LogPosition, Published, Shared, SharedRef};
 
 /// Timeout per peer. A slow peer delays the next update to the others by this much.
-const TELL_TIMEOUT: Duration = Duration::from_millis(500);
+const UPDATE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum idle ranges per message. The rest follow in later messages.
 const NEWS_MAX: usize = 10_000;
 
 impl StoreHandle {
     /// Accepts a closed timestamp update from another node.
-    pub(crate) fn hear_closed(
+    pub(crate) fn receive_closed_timestamps(
         &self,
         from: NodeId,
         mut news: ClosedTimestamps,
@@ -59,7 +59,7 @@ impl StoreHandle {
         if self.env.mutation(Mutant::BusyRangeStaysQuiet) {
             news.busy.clear();
         }
-        match self.shared.closed_ts_receiver().hear(from, news) {
+        match self.shared.closed_ts_receiver().apply_update(from, news) {
             true => Ok(()),
             false => Err(RangeError {
                 reason: RangeErrorReason::Unavailable as i32,
@@ -146,7 +146,7 @@ impl Peer {
         });
         // Unlike additions, withdrawals are never deferred: the peer would apply this message's
         // timestamp to a stale position (P2).
-        let busy = self.due.iter().filter(|(_, was_told)| **was_told);
+        let busy = self.due.iter().filter(|(_, was_announced)| **was_announced);
         ClosedTimestamps {
             incarnation,
             number,
@@ -158,20 +158,20 @@ impl Peer {
     }
 
     /// Records successful delivery.
-    fn has_heard(&mut self, news: &ClosedTimestamps) {
+    fn record_delivery(&mut self, news: &ClosedTimestamps) {
         self.number = news.number;
         for range in &news.quiet {
             self.due.remove(&RangeId(range.range_id));
         }
         let ranges = &self.ranges;
-        self.due.retain(|range, was_told| {
-            *was_told = false;
+        self.due.retain(|range, was_announced| {
+            *was_announced = false;
             ranges.contains_key(range)
         });
     }
 
     /// Schedules a full update after uncertain delivery.
-    fn begin_anew(&mut self) {
+    fn schedule_full_update(&mut self) {
         self.number = 0;
         self.due = self.ranges.keys().map(|range| (*range, false)).collect();
     }
@@ -219,13 +219,13 @@ impl ClosedTsSender {
             let body = Some(RequestBody::Closed(news.clone()));
             let call = env.transport.call(*node, RpcRequest { body });
             async move {
-                let answer = env.clock.timeout(TELL_TIMEOUT, call).await;
+                let answer = env.clock.timeout(UPDATE_TIMEOUT, call).await;
                 let body = answer.and_then(Result::ok).and_then(|answer| answer.body);
                 match body {
-                    Some(ResponseBody::Descriptors(_)) => peer.has_heard(&news),
+                    Some(ResponseBody::Descriptors(_)) => peer.record_delivery(&news),
                     // The peer may have missed a withdrawal, so further deltas would be unsafe
                     // (P2).
-                    _ => peer.begin_anew(),
+                    _ => peer.schedule_full_update(),
                 }
             }
         });
@@ -261,37 +261,39 @@ mod tests {
             let all: Vec<RangeId> = peer.ranges.keys().chain(now.keys()).copied().collect();
             all.into_iter().for_each(|range| peer.note(range, now.get(&range).copied()));
         };
-        let say = |closed_ts_receiver: &mut ClosedTsReceiver,
-                   peer: &mut Peer,
-                   number,
-                   now: &IdleRanges| {
+        let deliver = |closed_ts_receiver: &mut ClosedTsReceiver,
+                       peer: &mut Peer,
+                       number,
+                       now: &IdleRanges| {
             become_so(peer, now);
             let news = peer.news((7, number));
-            let taken = closed_ts_receiver.hear(HOLDER, news.clone());
+            let taken = closed_ts_receiver.apply_update(HOLDER, news.clone());
             match taken {
-                true => peer.has_heard(&news),
-                false => peer.begin_anew(),
+                true => peer.record_delivery(&news),
+                false => peer.schedule_full_update(),
             }
             (taken, news.quiet.len(), news.busy.len())
         };
         let ranges =
             |closed_ts_receiver: &ClosedTsReceiver| closed_ts_receiver.quiet_at(HOLDER).clone();
         let (first, second) = (quiet(&[(3, 5), (4, 9)]), quiet(&[(3, 6), (5, 1)]));
-        assert_eq!(say(&mut closed_ts_receiver, &mut peer, 1, &first), (true, 2, 0));
-        assert_eq!(say(&mut closed_ts_receiver, &mut peer, 2, &first), (true, 0, 0));
-        assert_eq!(say(&mut closed_ts_receiver, &mut peer, 3, &second), (true, 2, 2));
+        assert_eq!(deliver(&mut closed_ts_receiver, &mut peer, 1, &first), (true, 2, 0));
+        assert_eq!(deliver(&mut closed_ts_receiver, &mut peer, 2, &first), (true, 0, 0));
+        assert_eq!(deliver(&mut closed_ts_receiver, &mut peer, 3, &second), (true, 2, 2));
         assert_eq!(ranges(&closed_ts_receiver), second);
         // After a lost message, the next delta is rejected and a full update follows.
         become_so(&mut peer, &first);
-        peer.has_heard(&peer.news((7, 4)));
-        assert!(!say(&mut closed_ts_receiver, &mut peer, 5, &first).0);
+        peer.record_delivery(&peer.news((7, 4)));
+        assert!(!deliver(&mut closed_ts_receiver, &mut peer, 5, &first).0);
         assert_eq!(ranges(&closed_ts_receiver), second);
-        assert_eq!(say(&mut closed_ts_receiver, &mut peer, 6, &first), (true, 2, 0));
+        assert_eq!(deliver(&mut closed_ts_receiver, &mut peer, 6, &first), (true, 2, 0));
         assert_eq!(ranges(&closed_ts_receiver), first);
         // An old message number is rejected unless the incarnation differs.
         let late =
             ClosedTimestamps { incarnation: 7, number: 1, begins: true, ..Default::default() };
-        assert!(!closed_ts_receiver.hear(HOLDER, late.clone()));
-        assert!(closed_ts_receiver.hear(HOLDER, ClosedTimestamps { incarnation: 8, ..late }));
+        assert!(!closed_ts_receiver.apply_update(HOLDER, late.clone()));
+        assert!(
+            closed_ts_receiver.apply_update(HOLDER, ClosedTimestamps { incarnation: 8, ..late })
+        );
     }
 }

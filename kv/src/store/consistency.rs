@@ -43,7 +43,7 @@ const BATCH_SIZE: usize = 4_096;
 /// Byte threshold that ends a digest's span.
 const CHUNK_BYTES: usize = 1 << 20;
 /// Timeout for a replica, which may first need to apply earlier entries.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
 /// Keys that are found and named.
 const KEYS_MAX: usize = 8;
 
@@ -145,7 +145,7 @@ impl StoreHandle {
         let comparison = comparison.inspect_err(|error| self.shared.read_failed(error));
         let comparison = comparison.unwrap_or_default();
         if let Some(difference) = &comparison.difference {
-            self.tell_wrong(range, index, difference).await;
+            self.report_divergence(range, index, difference).await;
         }
         Ok(comparison)
     }
@@ -210,14 +210,14 @@ impl StoreHandle {
     ) -> Option<(NodeId, DigestAnswer)> {
         let body = Some(RequestBody::Digest(request));
         let call = self.env.transport.call(node, RpcRequest { body });
-        match self.env.clock.timeout(PATIENCE, call).await?.ok()?.body {
+        match self.env.clock.timeout(REPLICA_TIMEOUT, call).await?.ok()?.body {
             Some(ResponseBody::Digest(answer)) => Some((node, answer)),
             _ => None,
         }
     }
 
     /// Reports the difference, and tells the replicas outside the majority (V2).
-    async fn tell_wrong(&self, range: RangeId, index: u64, difference: &Difference) {
+    async fn report_divergence(&self, range: RangeId, index: u64, difference: &Difference) {
         let Difference { keys, wrong, .. } = difference;
         let nodes: Vec<String> = wrong.iter().map(NodeId::to_string).collect();
         let what =
@@ -227,13 +227,13 @@ impl StoreHandle {
             false => format!("{what}; outvoted: {}", nodes.join(", ")),
         });
         self.env.observe(|| Event::Differed(&what));
-        let tell = |node: &NodeId| {
+        let send_mismatch = |node: &NodeId| {
             let body = DigestMismatch { range_id: range.0, index, what: what.clone() };
             let body = Some(RequestBody::Differs(body));
             let call = self.env.transport.call(*node, RpcRequest { body });
-            self.env.clock.timeout(PATIENCE, call)
+            self.env.clock.timeout(REPLICA_TIMEOUT, call)
         };
-        join_all(wrong.iter().filter(|node| **node != self.env.node_id).map(tell)).await;
+        join_all(wrong.iter().filter(|node| **node != self.env.node_id).map(send_mismatch)).await;
         if wrong.contains(&self.env.node_id) {
             self.differs(&DigestMismatch { range_id: range.0, index, what });
         }
@@ -258,7 +258,8 @@ impl StoreHandle {
                 next.await;
             }
         };
-        let view = self.env.clock.timeout(PATIENCE, kept).await.flatten().ok_or_else(refuse)?;
+        let view =
+            self.env.clock.timeout(REPLICA_TIMEOUT, kept).await.flatten().ok_or_else(refuse)?;
         let found = digest(&*view, from..to, usize::MAX).map_err(|error| {
             self.shared.read_failed(&error);
             refuse()
@@ -267,15 +268,18 @@ impl StoreHandle {
     }
 
     /// Acts on a divergence report, if it refers to a check that ran here (V2).
-    pub(crate) fn differs(&self, told: &DigestMismatch) {
-        let range = RangeId(told.range_id);
-        let Some(view) = self.shared.views().find(range, told.index) else { return };
+    pub(crate) fn differs(&self, mismatch: &DigestMismatch) {
+        let range = RangeId(mismatch.range_id);
+        let Some(view) = self.shared.views().find(range, mismatch.index) else { return };
         if !self.env.version.is_active(Gate::DamageRepair) {
-            return self.shared.fail(Failure::new(FailureKind::Damaged, told.what.clone()));
+            return self.shared.fail(Failure::new(FailureKind::Damaged, mismatch.what.clone()));
         }
         // The bounds at the check, since the range may have split. An error is already reported.
         if let Ok(Some(state)) = RangeState::load(&*view, range) {
-            tracing::error!(what = told.what, "giving up a replica that differs from the others");
+            tracing::error!(
+                what = mismatch.what,
+                "giving up a replica that differs from the others"
+            );
             let _ = damage::give_up(&*self.engine, &self.shared, &state.descriptor);
             self.shared.wake.notify_one();
         }

@@ -80,7 +80,7 @@ const CANDIDACY_TICKS: u64 = 3;
 /// Ticks between log truncation checks.
 const TRUNCATION_TICKS: u64 = 10;
 /// Ticks of silence after which log truncation treats a replica as down.
-const GONE_TICKS: u64 = 30;
+const FOLLOWER_DOWN_TICKS: u64 = 30;
 
 /// An input to the core.
 pub(crate) enum Input {
@@ -159,7 +159,7 @@ struct Replica {
     /// Log position at the last closed timestamp side-channel update.
     closed_at: LogPosition,
     /// Log position at which the range was last announced as idle.
-    said_quiet: Option<LogPosition>,
+    announced_idle: Option<LogPosition>,
     /// Tick at which probing began for each follower.
     probed: BTreeMap<ReplicaId, u64>,
     fortifications: fortification::FortificationState,
@@ -200,7 +200,7 @@ impl Replica {
             has_grown: true,
             truncated_in: 0,
             closed_at: LogPosition::default(),
-            said_quiet: None,
+            announced_idle: None,
             probed: BTreeMap::new(),
             fortifications: fortification::FortificationState::default(),
             busy_in: 0,
@@ -210,7 +210,7 @@ impl Replica {
 
     /// Returns true if only batches follow `applied`, so a new command's outcome is predictable
     /// (I5).
-    fn sees_all_rules(&mut self, applied: u64) -> bool {
+    fn has_only_batches_after(&mut self, applied: u64) -> bool {
         let term = self.group.term();
         if self.last_rule.0 != term {
             // Entries from earlier leaders may be of any kind.
@@ -220,7 +220,7 @@ impl Replica {
     }
 
     /// Adopts a newly applied state.
-    fn is_now(&mut self, state: Arc<Published>) -> Result<(), LogError> {
+    fn adopt_state(&mut self, state: Arc<Published>) -> Result<(), LogError> {
         let is_known = self
             .state
             .as_ref()
@@ -255,7 +255,7 @@ impl Replica {
             // A replica is silent while installing a snapshot (S8 of `store::snapshot`). The sender
             // detects its failure.
             if follower.state != FollowerState::TakesSnapshot
-                && tick - self.peers.heard(id) > GONE_TICKS
+                && tick - self.peers.last_live(id) > FOLLOWER_DOWN_TICKS
             {
                 follower.state = FollowerState::Gone;
             }
@@ -328,7 +328,7 @@ pub(crate) struct Core {
     /// Quiesced ranges led by this store.
     quiesced_ranges: quiesced_ranges::QuiescedRanges,
     /// Ranges announced as idle whose lease this store no longer holds.
-    unsaid: BTreeSet<RangeId>,
+    idle_withdrawals: BTreeSet<RangeId>,
     /// Upper bound, by the local clock, on support promised before a restart. Zero for a new store.
     promised_before: Timestamp,
     /// Groups touched by inputs, notices or ticks. A turn visits only these.
@@ -384,7 +384,7 @@ impl Core {
             refused: Vec::new(),
             awake: BTreeSet::new(),
             quiesced_ranges: quiesced_ranges::QuiescedRanges::default(),
-            unsaid: BTreeSet::new(),
+            idle_withdrawals: BTreeSet::new(),
             promised_before,
             active: BTreeSet::new(),
             turned: BTreeSet::new(),
@@ -425,7 +425,7 @@ impl Core {
         let group = Group::new(range, id, storage, applied.0, self.env.rng.clone())?;
         self.uninitialised.remove(&range);
         self.leaving.forget(range);
-        let before = self.let_go(range);
+        let before = self.remove_replica(range);
         // The old group may have promised support. The new one must honour that, or it could vote
         // while a leader still relies on it.
         let (peers, before) = before.map(|old| (old.peers, old.fortifications)).unwrap_or_default();
@@ -463,14 +463,14 @@ impl Core {
             Input::Raft(messages, _queued) => {
                 let stalls = self.shared.disk.is_suspected();
                 for message in messages {
-                    self.hear(message, stalls)?;
+                    self.receive_message(message, stalls)?;
                 }
             }
             Input::Propose(proposal) => {
                 self.wake(proposal.range);
                 let kind = proposal.command.kind.as_ref();
                 if let Some(kind) = kind.filter(|kind| self.needs_plain_lease(kind)) {
-                    self.make_plain(proposal.range, now, kind.replaces_lease());
+                    self.end_fortification(proposal.range, now, kind.replaces_lease());
                 }
                 self.propose(now, *proposal);
             }
@@ -545,7 +545,7 @@ impl Core {
         drop(slot);
         waiter.is_certain = is_batch && state.admits(&command, &span) && {
             let applied = state.applied_index;
-            replica.sees_all_rules(applied)
+            replica.has_only_batches_after(applied)
         };
         waiter.is_certain |= is_batch && self.env.mutation(Mutant::CertainTooSoon);
         if is_batch && self.env.mutation(Mutant::AnswerWhenProposed) {
@@ -577,7 +577,7 @@ impl Core {
         let may_stand =
             self.ticks.is_multiple_of(CANDIDACY_TICKS) && !self.shared.disk.is_suspected();
         let looks_at_logs = self.ticks.is_multiple_of(TRUNCATION_TICKS);
-        self.release_the_leaderless(now);
+        self.release_unsupported_followers(now);
         let outlook = self.outlook(now);
         self.maintain_quiesced(&outlook);
         let (mut due, mut idle) = (Vec::new(), Vec::new());
@@ -607,26 +607,26 @@ impl Core {
             true
         });
         for range in due {
-            self.look(range, now, looks_at_logs);
+            self.maintain_replica(range, now, looks_at_logs);
         }
         for range in idle {
             if !self.truncate_before_quiescing(range, now) {
-                self.lie_down(range);
+                self.quiesce_leader(range);
             }
         }
         if self.ticks.is_multiple_of(closed_ts::CLOSED_TS_TICKS) {
-            self.close_quiet(now);
+            self.close_idle_ranges(now);
         }
-        self.end_pauses();
+        self.resume_snapshots();
         self.maintain_refills();
-        self.doubt_lost();
+        self.schedule_removal_checks();
         if looks_at_logs {
-            self.forget_silent();
+            self.drop_idle_uninitialised();
         }
     }
 
     /// Maintains a replica's leadership, lease, configuration and log.
-    fn look(&mut self, range: RangeId, now: Timestamp, looks_at_log: bool) {
+    fn maintain_replica(&mut self, range: RangeId, now: Timestamp, looks_at_log: bool) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         // A frozen range applies no commands.
         let Some(state) = replica.state.clone().filter(|state| !state.is_frozen()) else { return };
@@ -634,7 +634,9 @@ impl Core {
             // A leaseholder cannot propose without leading, so it campaigns (I4). So does the
             // replica designated to succeed a failed leader, which saves an election timeout.
             let holds = |lease: &Lease| lease.is_held_by(self.holder) && now < state.lease_end();
-            if state.lease.as_ref().is_some_and(holds) || replica.fortifications.is_heir {
+            if state.lease.as_ref().is_some_and(holds)
+                || replica.fortifications.is_designated_candidate
+            {
                 replica.group.campaign();
                 self.active.insert(range);
             }
@@ -647,7 +649,7 @@ impl Core {
             return;
         }
         if !self.rests_on_fortification(range, now, &state) {
-            self.keep_lease(range, now, &state);
+            self.maintain_lease(range, now, &state);
         }
         // raft-rs may not leave a joint configuration by itself after a leader change
         // (M4 of `range::members`).
@@ -655,11 +657,17 @@ impl Core {
             self.leave_joint(range, now, &state);
         }
         if looks_at_log {
-            self.keep_log_short(range, now, &state, self.log.is_in_the_way(range));
+            self.maybe_truncate_log(range, now, &state, self.log.is_in_the_way(range));
         }
     }
 
-    fn keep_log_short(&mut self, range: RangeId, now: Timestamp, state: &Published, is_due: bool) {
+    fn maybe_truncate_log(
+        &mut self,
+        range: RangeId,
+        now: Timestamp,
+        state: &Published,
+        is_due: bool,
+    ) {
         let holder = self.holder;
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         if still_waiting(&mut replica.truncation_in_flight) {
@@ -720,19 +728,19 @@ impl Core {
                 replica.commit_to_log |= replica.state.as_ref().is_some_and(|known| {
                     known.descriptor.replicas != applied.state.descriptor.replicas
                 });
-                replica.is_now(applied.state)?;
+                replica.adopt_state(applied.state)?;
                 replica.group.applied_to(index, term);
                 replica.truncate_to = replica.truncate_to.max(applied.truncate.unwrap_or(0));
                 // This mutant does not wait for the engine sync.
                 replica.durable_to_log |= self.env.mutation(Mutant::LogCutBeforeSync);
                 replica.quiet_until = Timestamp::ZERO;
                 replica.has_grown = true;
-                replica.fortifications.is_heir = false;
+                replica.fortifications.is_designated_candidate = false;
                 self.active.insert(range);
                 // Move leadership to a new leaseholder, or acquire the lease as a new leader,
                 // immediately.
                 if (changed_hands || changes_members || is_new_term) && replica.group.is_leader() {
-                    self.look(range, self.env.clock.now(), false);
+                    self.maintain_replica(range, self.env.clock.now(), false);
                 }
                 if counts {
                     self.count_peers();
@@ -760,7 +768,7 @@ impl Core {
         if let Some((range, to, has_arrived)) = notices.sent {
             self.snapshot_sent(range, to, has_arrived);
         }
-        self.tell_refused();
+        self.report_refused_snapshots();
         Ok(())
     }
 

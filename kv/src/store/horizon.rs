@@ -104,7 +104,7 @@ fn report(env: &Env, shared: &Shared) -> Option<HorizonReport> {
         true => now,
         false => clock.latest_write().max(now.saturating_sub(clock.max_offset())),
     };
-    let heard = clock.heard_within(RECENT + 2 * clock.max_offset());
+    let heard = clock.peers_seen_within(RECENT + 2 * clock.max_offset());
     let mut unheard = shared.supports().neighbours().clone();
     let nodes = shared.nodes();
     let members = nodes.iter().filter(|node| node.membership_status() != MembershipStatus::Removed);

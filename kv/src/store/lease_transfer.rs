@@ -126,7 +126,7 @@ impl StoreHandle {
         let lease =
             self.usable_lease(&published, self.env.clock.now()).ok_or(TransferError::NotHere)?;
         let (replica, taker) =
-            self.find_taker(range, &published, to).await.ok_or(TransferError::NoTaker)?;
+            self.find_transfer_target(range, &published, to).await.ok_or(TransferError::NoTaker)?;
         // Stop serving before summarizing, or a later read would be missing from the summary (I1).
         let tracker = published.tracker.clone();
         if !self.env.mutation(Mutant::HandOverWhileServing) && !tracker.revoke(lease.sequence) {
@@ -231,7 +231,7 @@ impl StoreHandle {
     }
 
     /// Picks a willing voter by lease preference, then by applied index. `to` restricts the node.
-    async fn find_taker(
+    async fn find_transfer_target(
         &self,
         range: RangeId,
         published: &Published,
@@ -268,11 +268,11 @@ impl StoreHandle {
     }
 
     /// Transfers leases and leaderships before shutdown, and stops accepting new ones. Returns when
-    /// done, after `patience`, or when progress stalls.
-    pub async fn drain(&self, patience: Duration) {
+    /// done, after `time_limit`, or when progress stalls.
+    pub async fn drain(&self, time_limit: Duration) {
         self.shared.draining.store(true, Ordering::SeqCst);
         let clock = &self.env.clock;
-        let end = clock.monotonic() + patience;
+        let end = clock.monotonic() + time_limit;
         let (mut least, mut since) = (usize::MAX, clock.monotonic());
         loop {
             let (held, led) = self.burden();

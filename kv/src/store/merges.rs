@@ -39,11 +39,11 @@ use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::{Published, Shared, SharedRef};
 
 /// Time limit per call. The next call resumes unfinished work.
-const PATIENCE: Duration = Duration::from_secs(5);
+const MERGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time allowed for replicas to catch up.
 const CATCHING_UP: Duration = Duration::from_secs(1);
 /// The initial ranges never merge leftwards, which keeps meta, system and data keys separate.
-const FOUNDERS: [RangeId; 3] = [META_RANGE, SYSTEM_RANGE, FIRST_DATA_RANGE];
+const INITIAL_RANGES: [RangeId; 3] = [META_RANGE, SYSTEM_RANGE, FIRST_DATA_RANGE];
 /// Ranges merge if their combined size is at most the size limit divided by this.
 const SMALL: u64 = 4;
 /// Polling interval.
@@ -110,7 +110,7 @@ impl StoreHandle {
             Some(_) => None,
             None => Some(self.prepare(&left).await?),
         };
-        self.carry_on(range, known).await
+        self.drive_merge(range, known).await
     }
 
     /// Returns the locally leased ranges in `among` that have a prepared merge.
@@ -130,7 +130,7 @@ impl StoreHandle {
     async fn prepare(&self, left: &Published) -> Result<u64, MergeError> {
         let right = self.shared.table().beginning_at(&left.descriptor.end).cloned();
         let right = right.ok_or(MergeError::Placed)?;
-        if left.descriptor.id() == META_RANGE || FOUNDERS.contains(&right.descriptor.id()) {
+        if left.descriptor.id() == META_RANGE || INITIAL_RANGES.contains(&right.descriptor.id()) {
             return Err(MergeError::Never);
         }
         match left.descriptor.may_take(&right.descriptor) {
@@ -145,13 +145,13 @@ impl StoreHandle {
         let lease = self.usable_lease(&right, self.env.clock.now()).ok_or_else(elsewhere)?;
         // A frozen range cannot log its lease's true end, so log it now
         // (Q4 of `store::store_liveness`).
-        let right = self.made_plain(right).await?;
+        let right = self.with_logged_expiration(right).await?;
         // Check both ranges before preparing. A prepared merge blocks splits and membership
         // changes, including the replacement of a dead replica.
-        if !self.all_have(&left.descriptor, 0).await {
+        if !self.await_all_durable(&left.descriptor, 0).await {
             return Err(MergeError::Later("one of its replicas does not answer"));
         }
-        if !self.all_have(&right.descriptor, right.applied_index).await {
+        if !self.await_all_durable(&right.descriptor, right.applied_index).await {
             return Err(MergeError::Later("one of its neighbour's replicas is behind"));
         }
         let takes = MergeSource { right: (*right.descriptor).clone(), sequence: lease.sequence };
@@ -163,7 +163,10 @@ impl StoreHandle {
     }
 
     /// Proposes a no-op if needed, to record the lease's full expiration in the log.
-    async fn made_plain(&self, right: Arc<Published>) -> Result<Arc<Published>, MergeError> {
+    async fn with_logged_expiration(
+        &self,
+        right: Arc<Published>,
+    ) -> Result<Arc<Published>, MergeError> {
         if right.is_plain() {
             return Ok(right);
         }
@@ -175,17 +178,18 @@ impl StoreHandle {
     }
 
     /// Waits briefly for all members to apply `index` durably. Returns whether they did.
-    async fn all_have(&self, range: &RangeDescriptor, index: u64) -> bool {
+    async fn await_all_durable(&self, range: &RangeDescriptor, index: u64) -> bool {
         if self.env.mutation(Mutant::MergeWithoutAll) {
             return true;
         }
         let deadline = self.env.clock.monotonic() + CATCHING_UP;
         let members = range.replicas.iter();
-        let all = members.map(|member| self.will_have(range.id(), member, index, deadline));
+        let all =
+            members.map(|member| self.await_member_durable(range.id(), member, index, deadline));
         join_all(all).await.into_iter().all(|has| has)
     }
 
-    async fn will_have(
+    async fn await_member_durable(
         &self,
         range: RangeId,
         member: &Replica,
@@ -227,12 +231,12 @@ impl StoreHandle {
     }
 
     /// Continues a prepared merge. All right replicas have applied lease index `known`.
-    async fn carry_on(
+    async fn drive_merge(
         &self,
         range: RangeId,
         known: Option<u64>,
     ) -> Result<RangeDescriptor, MergeError> {
-        let deadline = self.env.clock.monotonic() + PATIENCE;
+        let deadline = self.env.clock.monotonic() + MERGE_TIMEOUT;
         // Keep the right range latched until the merge applies (J3).
         let mut _latched = None;
         loop {
@@ -326,7 +330,7 @@ impl StoreHandle {
         // Commands have applied since the replicas were last checked, or the merge was resumed.
         // Check again now that no more can start (M2 of `range::merge`).
         if known != Some(now.lease_index)
-            && !self.all_have(&now.descriptor, now.applied_index).await
+            && !self.await_all_durable(&now.descriptor, now.applied_index).await
         {
             return Err(FreezeError::Never("one of its neighbour's replicas is behind"));
         }
@@ -418,7 +422,7 @@ impl StoreHandle {
             left.is_counted
                 && right.is_counted
                 && right.descriptor.kept_until_ms <= now_ms
-                && !FOUNDERS.contains(&right.descriptor.id())
+                && !INITIAL_RANGES.contains(&right.descriptor.id())
                 && left.descriptor.id() != META_RANGE
                 // A range that crossed a zone boundary would be split again.
                 && rules.border(from, to).is_none()

@@ -13,7 +13,7 @@ use crate::rpc::{RangeError, RangeErrorReason};
 use crate::store::handle::StoreHandle;
 
 /// Time limit per request. A new replica may need longer to catch up.
-const PATIENCE: Duration = Duration::from_secs(5);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Retry delay while leaving a joint configuration or catching up a learner.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -28,7 +28,7 @@ impl StoreHandle {
         range: RangeId,
         places: &[ReplicaTarget],
     ) -> Result<RangeDescriptor, RangeError> {
-        let deadline = self.env.clock.monotonic() + PATIENCE;
+        let deadline = self.env.clock.monotonic() + MOVE_TIMEOUT;
         while self.env.clock.monotonic() < deadline {
             let published = self.shared.published(range);
             let usable = published.as_ref().and_then(|published| {

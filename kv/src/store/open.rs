@@ -167,8 +167,8 @@ impl Store {
         }
         bootstrap::renew_ident(&*engine, &ident)?;
         let log: Arc<dyn RaftLog> = Arc::new(FailStopLog { log, shared: shared.clone() });
-        let (own, told) = (ident.store(), shared.clone());
-        let mut core = Core::new(env.clone(), config.clone(), log.clone(), told, holder, own);
+        let (own, shared_ref) = (ident.store(), shared.clone());
+        let mut core = Core::new(env.clone(), config.clone(), log.clone(), shared_ref, holder, own);
         let mut resets = BTreeSet::new();
         for InstallNote { descriptor, index, .. } in installed {
             // A log that starts after the snapshot was already reset and may have grown
@@ -268,8 +268,8 @@ impl Store {
             DriverLock::new(self.env.clone(), self.core, log, shared.clone(), self.inputs, apply);
         let driver_lock = Arc::new(driver_lock);
         let _ = self.handle.driver_lock.set(Arc::downgrade(&driver_lock));
-        let (beside, told) = (Arc::downgrade(&driver_lock), shared.clone());
-        let writer = writer.run(move || DriverLock::offer_turn(Some(&beside), &told));
+        let (beside, shared_ref) = (Arc::downgrade(&driver_lock), shared.clone());
+        let writer = writer.run(move || DriverLock::offer_turn(Some(&beside), &shared_ref));
         let consensus = driver_lock.run(self.env.clone(), shared.clone(), self.config.tick);
         let applier = Applier {
             env: self.env.clone(),

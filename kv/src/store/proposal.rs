@@ -54,7 +54,7 @@ impl Waiter {
     }
 
     /// Returns true if success was already acknowledged.
-    pub(crate) fn was_told(&self) -> bool {
+    pub(crate) fn was_acknowledged(&self) -> bool {
         self.answer.is_none()
     }
 

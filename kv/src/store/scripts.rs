@@ -54,7 +54,7 @@ use crate::store::handle::StoreHandle;
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::SnapshotRequest;
 use crate::store::snapshot::{OutgoingSnapshot, Stage};
-use crate::store::sync::tell;
+use crate::store::sync::notify_synced;
 use crate::store::writer::Write;
 use crate::store::{Store, StoreConfig};
 
@@ -128,12 +128,12 @@ impl Transport for Reachable {
                     Ok(RpcResponse { body: Some(body) })
                 });
             }
-            (Some(handle), Some(RequestBody::Differs(told))) => {
-                handle.differs(&told);
+            (Some(handle), Some(RequestBody::Differs(mismatch))) => {
+                handle.differs(&mismatch);
                 Ok(ResponseBody::Descriptors(Descriptors::default()))
             }
             (Some(handle), Some(RequestBody::Closed(news))) => handle
-                .hear_closed(self.0, news)
+                .receive_closed_timestamps(self.0, news)
                 .map(|()| ResponseBody::Descriptors(Descriptors::default())),
             _ => return Box::pin(std::future::ready(Err(RpcError::NotSent))),
         };
@@ -153,7 +153,7 @@ impl TaskScope for Nothing {
 struct EventLog(Arc<Mutex<Vec<String>>>);
 
 impl EventLog {
-    fn tell(&self, line: String) {
+    fn record_line(&self, line: String) {
         self.0.lock().unwrap().push(line);
     }
 }
@@ -162,13 +162,13 @@ impl EventLog {
 struct Watcher {
     node: NodeId,
     time: Arc<Time>,
-    told: EventLog,
+    event_log: EventLog,
     running: Running,
 }
 
 impl RangeObserver for Watcher {
     fn prepare_transfer(&self, range: &RangeDescriptor) -> BoxFuture<'static, LeaseTransferState> {
-        self.told.tell(format!("{}: {} is handed over", self.node, range.id()));
+        self.event_log.record_line(format!("{}: {} is handed over", self.node, range.id()));
         let summary = ReadSummary(format!("what {} has served", self.node).into());
         Box::pin(std::future::ready(LeaseTransferState {
             summary,
@@ -203,7 +203,7 @@ impl RangeObserver for Watcher {
             }
         };
         let at = self.time.0.load(Ordering::Relaxed);
-        self.told.tell(format!("{at} ms {}: {text}", self.node));
+        self.event_log.record_line(format!("{at} ms {}: {text}", self.node));
     }
 }
 
@@ -239,7 +239,7 @@ type Arrival = oneshot::Receiver<Result<(), String>>;
 /// Three nodes.
 pub(super) struct World {
     time: Arc<Time>,
-    told: EventLog,
+    event_log: EventLog,
     disks: BTreeMap<NodeId, Arc<SimDisk>>,
     nodes: BTreeMap<NodeId, Node>,
     cut: BTreeSet<NodeId>,
@@ -277,7 +277,7 @@ impl World {
         let ids = [1, 2, 3].map(NodeId);
         let mut world = World {
             time: Arc::new(Time(Arc::default(), AtomicBool::new(false))),
-            told: EventLog::default(),
+            event_log: EventLog::default(),
             disks: ids.into_iter().map(|id| (id, SimDisk::new())).collect(),
             nodes: BTreeMap::new(),
             cut: BTreeSet::new(),
@@ -367,7 +367,7 @@ impl World {
         Arc::new(Watcher {
             node,
             time: self.time.clone(),
-            told: self.told.clone(),
+            event_log: self.event_log.clone(),
             running: self.reachable.clone(),
         })
     }
@@ -377,10 +377,10 @@ impl World {
         let mut mail: VecDeque<Mail> = VecDeque::new();
         let (mut idle, now) = (false, self.time.0.load(Ordering::Relaxed));
         loop {
-            let told = self.told.clone();
+            let event_log = self.event_log.clone();
             self.busy.retain_mut(|(what, future)| {
                 let Some(outcome) = future.now_or_never() else { return true };
-                told.tell(format!("{what}: {outcome}"));
+                event_log.record_line(format!("{what}: {outcome}"));
                 false
             });
             for (&from, node) in &mut self.nodes {
@@ -422,14 +422,14 @@ impl World {
                 while !node.is_slow && node.applier.has_batches() {
                     node.applier.chunk()?;
                 }
-                let told = &self.told;
+                let event_log = &self.event_log;
                 node.waiting.retain_mut(|(what, result)| {
                     let result = match result.try_recv() {
                         Err(oneshot::error::TryRecvError::Empty) => return true,
                         Err(oneshot::error::TryRecvError::Closed) => "unknown".into(),
                         Ok(result) => format!("{result:?}"),
                     };
-                    told.tell(format!("{from}: {what}: {result}"));
+                    event_log.record_line(format!("{from}: {what}: {result}"));
                     false
                 });
             }
@@ -504,7 +504,8 @@ impl World {
             let (answer, mut result) = oneshot::channel();
             node.applier.stage(Stage { part: part.clone(), answer })?;
             if is_last {
-                self.told.tell(format!("{id}: {range} in {} parts for {to}", number + 1));
+                self.event_log
+                    .record_line(format!("{id}: {range} in {} parts for {to}", number + 1));
                 self.sending.push((id, order, result));
                 return Ok(());
             }
@@ -524,11 +525,11 @@ impl World {
 
     fn snapshot_ended(&mut self, from: NodeId, order: &SnapshotRequest, what: Result<(), String>) {
         let (range, to) = (order.range, order.to);
-        let told = match &what {
+        let description = match &what {
             Ok(()) => format!("{from}: {range} has arrived at {to}"),
             Err(why) => format!("{from}: {range} has not arrived at {to}: {why}"),
         };
-        self.told.tell(told);
+        self.event_log.record_line(description);
         if let Some(node) = self.nodes.get(&from) {
             node.handle.shared().notify(|n| n.sent = Some((range, to, what.is_ok())));
         }
@@ -546,7 +547,7 @@ impl World {
         let node = self.node_mut(id)?;
         let unsynced = node.handle.shared().take_unsynced();
         node.engine.sync().now_or_never().expect("no latency")?;
-        tell(&node.handle.shared(), unsynced);
+        notify_synced(&node.handle.shared(), unsynced);
         self.settle()
     }
 
@@ -681,12 +682,12 @@ impl World {
         self.nodes[&id].handle.shared().draining.store(true, Ordering::SeqCst);
     }
 
-    fn hears(
+    fn receive_message(
         &mut self,
         range: RangeId,
         from: NodeId,
         (to, replica): (NodeId, u64),
-        said: RaftMessage,
+        template: RaftMessage,
     ) -> Answer<()> {
         let message = RaftMessage {
             range_id: range.0,
@@ -696,7 +697,7 @@ impl World {
             to: replica,
             to_node: to.0,
             to_store: to.0,
-            ..said
+            ..template
         };
         let node = self.node_mut(to)?;
         node.core.step(node.handle.now(), Input::Raft(vec![message], None))?;
@@ -705,7 +706,7 @@ impl World {
 }
 
 /// Builds a heartbeat, an append, or the vote request of a leadership transfer.
-fn said(what: &str, term: u64, log_term: u64) -> RaftMessage {
+fn raft_message(what: &str, term: u64, log_term: u64) -> RaftMessage {
     match what {
         "heartbeat" => {
             RaftMessage { kind: MessageType::MsgHeartbeat as i32, term, ..RaftMessage::default() }
@@ -846,10 +847,10 @@ impl goldenscript::Runner for World {
                 let replica: u64 = args.take_key("replica").ok_or("which replica?")?.parse()?;
                 let term = args.take_key("term").map_or(Ok(6), str::parse)?;
                 let log_term = args.take_key("log").map_or(Ok(term), str::parse)?;
-                let mut message = said(&line.name, term, log_term);
+                let mut message = raft_message(&line.name, term, log_term);
                 message.index = args.take_key("index").map_or(Ok(message.index), str::parse)?;
                 message.commit = args.take_key("commit").map_or(Ok(0), str::parse)?;
-                self.hears(range, from, (node(here)?, replica), message)?;
+                self.receive_message(range, from, (node(here)?, replica), message)?;
             }
             "drain" => self.drain(node(args.next_pos())?),
             "put" | "delete" => {
@@ -895,7 +896,7 @@ impl goldenscript::Runner for World {
             // Show each node's applied closed timestamp.
             "closed" => return self.closed(range),
             // Send closed timestamp updates for idle ranges.
-            "tell" => self.tell(),
+            "tell" => self.send_closed_timestamps(),
             // Try a follower read on each node at the given millisecond.
             "past" => return self.past(range, args.next_pos().ok_or("at what time?")?.parse()?),
             "floor" => {
@@ -925,7 +926,7 @@ impl goldenscript::Runner for World {
             "keys" => return self.keys(range),
             other => return Err(format!("no command {other}").into()),
         }
-        let lines: Vec<String> = std::mem::take(&mut *self.told.0.lock().unwrap());
+        let lines: Vec<String> = std::mem::take(&mut *self.event_log.0.lock().unwrap());
         Ok(lines.into_iter().map(|line| line + "\n").collect())
     }
 }

@@ -121,7 +121,7 @@ pub fn storage(store: &StoreHandle) -> (EngineStats, Option<DiskSpace>) {
 
 /// Returns this node and the peers that it has recently heard from.
 pub fn reachable(store: &StoreHandle) -> BTreeSet<NodeId> {
-    store.clock().heard_within(UNREACHABLE_AFTER).into_iter().chain([store.node()]).collect()
+    store.clock().peers_seen_within(UNREACHABLE_AFTER).into_iter().chain([store.node()]).collect()
 }
 
 /// Returns the number of requests since the last call, and a uniform sample of their first keys.

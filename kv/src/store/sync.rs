@@ -36,12 +36,12 @@ pub(crate) async fn sync_loop(
             return;
         }
         clock_bound.limit_support(&shared);
-        tell(&shared, unsynced);
+        notify_synced(&shared, unsynced);
     }
 }
 
 /// Notifies the core and waiters of a completed sync.
-pub(crate) fn tell(shared: &Shared, unsynced: Unsynced) {
+pub(crate) fn notify_synced(shared: &Shared, unsynced: Unsynced) {
     shared.sync_ended(unsynced.number());
     if !unsynced.is_empty() {
         shared.notify(|notices| {

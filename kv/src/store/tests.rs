@@ -263,11 +263,11 @@ fn a_batch_is_answered_when_it_is_committed_and_nothing_before_it_can_make_it_fa
             applied(&mut store, &task);
         }
     }
-    let heard = CallbackLog::default();
+    let callback_log = CallbackLog::default();
     let write = |store: &mut Store, lease_sequence, key: &'static [u8]| {
         let kind = Some(CommandKind::Batch(batch(1).into()));
         let command = Command { lease_sequence, write_ts: 9, kind, ..Command::default() };
-        let (waiter, result) = Waiter::new(Some(Box::new(heard.clone())));
+        let (waiter, result) = Waiter::new(Some(Box::new(callback_log.clone())));
         let key = Bytes::from_static(key);
         let proposal = Proposal {
             span: Some((key.clone(), key)),
@@ -276,11 +276,11 @@ fn a_batch_is_answered_when_it_is_committed_and_nothing_before_it_can_make_it_fa
         store.core.step(Timestamp::ZERO, Input::Propose(Box::new(proposal))).unwrap();
         result
     };
-    let told = |result: &mut oneshot::Receiver<ProposalResult>| result.try_recv().ok();
+    let poll_result = |result: &mut oneshot::Receiver<ProposalResult>| result.try_recv().ok();
     // Without a lease, the outcome is left to the apply-time checks.
     let mut early = write(&mut store, 0, b"k");
     let tasks = turn(&mut store, &log);
-    assert_eq!(told(&mut early), None);
+    assert_eq!(poll_result(&mut early), None);
     let shared = store.handle().shared();
     let mut state = (*shared.published(FIRST_DATA_RANGE).unwrap()).clone();
     state.lease = Some(Lease { sequence: 7, ..Lease::default() });
@@ -289,27 +289,27 @@ fn a_batch_is_answered_when_it_is_committed_and_nothing_before_it_can_make_it_fa
     shared.notify(|notices| notices.applied(FIRST_DATA_RANGE, &Arc::new(state), bytes, None));
     store.core.notices().unwrap();
     drop(tasks);
-    assert_eq!(*heard.0.lock().unwrap(), ["Unknown"], "whoever had it is gone");
+    assert_eq!(*callback_log.0.lock().unwrap(), ["Unknown"], "whoever had it is gone");
     // With a lease, in-bounds batches are acknowledged at commit. An out-of-bounds one is not.
     let mut certain = [write(&mut store, 7, b"k"), write(&mut store, 7, b"k")];
     let mut outside = write(&mut store, 7, b"\xff\xff");
     let mut tasks = turn(&mut store, &log);
     assert_eq!(
-        certain.each_mut().map(told),
+        certain.each_mut().map(poll_result),
         [Some(ProposalResult::Applied(0)), Some(ProposalResult::Applied(0))]
     );
-    assert_eq!(told(&mut outside), None);
-    assert_eq!(heard.0.lock().unwrap()[1..], ["certain", "certain"], "the latches stay");
+    assert_eq!(poll_result(&mut outside), None);
+    assert_eq!(callback_log.0.lock().unwrap()[1..], ["certain", "certain"], "the latches stay");
     // A batch after another kind of command must wait for application.
     let mut cut = propose(&mut store, CommandKind::Truncate(Truncate { index: 1 }));
     assert_eq!(
-        told(&mut cut),
+        poll_result(&mut cut),
         Some(ProposalResult::Rejected(crate::range::rejection::Rejection::Lease))
     );
     let mut lease = propose(&mut store, CommandKind::Lease(LeaseChange::default()));
     let mut behind = write(&mut store, 7, b"k");
     tasks.extend(turn(&mut store, &log));
-    assert_eq!((told(&mut lease), told(&mut behind)), (None, None));
+    assert_eq!((poll_result(&mut lease), poll_result(&mut behind)), (None, None));
 }
 
 #[test]
@@ -415,12 +415,12 @@ fn a_replica_that_is_being_installed_keeps_its_place() {
         to_store: 1,
         ..RaftMessage::default()
     };
-    let hear = |store: &mut Store, to| {
+    let receive_for = |store: &mut Store, to| {
         store.core.step(Timestamp::ZERO, Input::Raft(vec![beat(to)], None)).unwrap();
         turn(store, &log);
         store.core.shown(range).unwrap()
     };
-    assert_eq!(hear(&mut store, 5), "p5 without data, term 6");
+    assert_eq!(receive_for(&mut store, 5), "p5 without data, term 6");
     // Inheriting the previous replica's durable index would look like data loss at startup.
     store.handle().shared().notify(|notices| {
         notices.durable.insert(range, 2_159);
@@ -429,7 +429,7 @@ fn a_replica_that_is_being_installed_keeps_its_place() {
     turn(&mut store, &log);
     assert_eq!(log.state(range).unwrap().map_or(0, |state| state.durable_applied), 0);
     // An uninitialised replica yields to one with a higher ID.
-    assert_eq!(hear(&mut store, 6), "p6 without data, term 6");
+    assert_eq!(receive_for(&mut store, 6), "p6 without data, term 6");
     let (answer, _installed) = oneshot::channel();
     let note = InstallNote { index: 156, term: 6, ..InstallNote::default() };
     let staged = Staged { range, replica: ReplicaId(6), from: ReplicaId(1), note, answer };
@@ -438,7 +438,7 @@ fn a_replica_that_is_being_installed_keeps_its_place() {
     assert_eq!(store.core.turn().unwrap().expect("an order").apply.len(), 1);
     // Replacing it now would apply the log reset to p7, which has no data
     // (U7 of `core::uninitialised`).
-    assert_eq!(hear(&mut store, 7), "p6 without data, term 6, installing");
+    assert_eq!(receive_for(&mut store, 7), "p6 without data, term 6, installing");
 }
 
 impl ProposalCallbacks for Urgency {

@@ -3,8 +3,8 @@
 //! - T1. Unapplied entries are kept. Each store also keeps entries beyond its own durable applied
 //!   index (I4 of `kv::log`).
 //! - T2. Entries needed by a live follower, or following an in-flight snapshot, are kept up to
-//!   [`Bounds::patience`] times the larger of the byte limit and the range size. Large ranges take
-//!   longer to send, and truncating concurrent writes would cause endless snapshots.
+//!   [`Bounds::retention_factor`] times the larger of the byte limit and the range size. Large
+//!   ranges take longer to send, and truncating concurrent writes would cause endless snapshots.
 //! - T3. A follower being probed blocks truncation for a limited number of checks, then counts as
 //!   down.
 //! - T4. Once the log exceeds its limits, nothing is kept for a down follower. It gets a snapshot
@@ -18,20 +18,20 @@ use crate::raft::{Follower, FollowerState};
 use crate::store::StoreConfig;
 
 /// See [`Bounds`].
-const PATIENCE: u64 = 4;
+const RETENTION_FACTOR: u64 = 4;
 /// Ten minutes, at one check per second.
 const LOOKS: u64 = 600;
 const PROBING_LOOKS: u64 = 10;
 
 /// Entries that a quiesced range may keep. A purge copies fewer than this without delay.
-const SLEEPING_ENTRIES: u64 = 32;
+const QUIESCED_ENTRIES: u64 = 32;
 /// Log bytes that a quiesced range may keep.
-const SLEEPING_BYTES: u64 = 64 << 10;
+const QUIESCED_BYTES: u64 = 64 << 10;
 
 /// Returns whether a log of this length is truncated before its range quiesces (T6).
 pub(crate) fn is_due_before_quiescing(entries: u64, bytes: u64) -> bool {
     // A truncation leaves its own entry behind, and `bytes` drops only after the next engine sync.
-    entries >= SLEEPING_ENTRIES || entries > 1 && bytes >= SLEEPING_BYTES
+    entries >= QUIESCED_ENTRIES || entries > 1 && bytes >= QUIESCED_BYTES
 }
 
 /// Bounds of a log.
@@ -40,7 +40,7 @@ pub(crate) struct Bounds {
     pub(crate) entries: u64,
     pub(crate) bytes: u64,
     /// Multiple of the byte limit allowed for slow, live followers.
-    pub(crate) patience: u64,
+    pub(crate) retention_factor: u64,
     /// Checks after which a log within its limits counts as old.
     pub(crate) looks: u64,
     /// Checks after which a probed follower counts as down.
@@ -53,7 +53,7 @@ impl Bounds {
         Bounds {
             entries: config.log_entries_max,
             bytes: config.log_bytes_max,
-            patience: PATIENCE,
+            retention_factor: RETENTION_FACTOR,
             looks: LOOKS,
             probing_looks: PROBING_LOOKS,
         }
@@ -93,17 +93,17 @@ pub(crate) fn cut(
     if !is_beyond && !is_old {
         return None;
     }
-    let is_patient =
-        length.bytes < bounds.bytes.max(length.range_bytes).saturating_mul(bounds.patience);
+    let is_within_retention =
+        length.bytes < bounds.bytes.max(length.range_bytes).saturating_mul(bounds.retention_factor);
     let needs = |(follower, probed): (Follower, u64)| match follower.state {
         // A down follower must not make the log grow without bound (T4).
         FollowerState::Gone if is_beyond => None,
         FollowerState::Probed if probed >= bounds.probing_looks && is_beyond => None,
         // The follower's position is unknown, so any entry may be needed (T3).
-        FollowerState::Probed => is_patient.then_some(length.truncated),
+        FollowerState::Probed => is_within_retention.then_some(length.truncated),
         // Within the limits, entries are kept even for a down follower.
         FollowerState::Gone | FollowerState::Follows | FollowerState::TakesSnapshot => {
-            is_patient.then_some(follower.has)
+            is_within_retention.then_some(follower.has)
         }
     };
     let index = followers.filter_map(needs).min().unwrap_or(u64::MAX).min(length.applied);
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     const BOUNDS: Bounds =
-        Bounds { entries: 100, bytes: 1_000, patience: 4, looks: 600, probing_looks: 10 };
+        Bounds { entries: 100, bytes: 1_000, retention_factor: 4, looks: 600, probing_looks: 10 };
 
     fn cut_of(
         applied: u64,

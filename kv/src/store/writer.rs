@@ -135,9 +135,9 @@ fn gone() -> LogError {
 }
 
 impl Writer {
-    /// Runs until the log fails or the consensus loop ends. `tell` prompts the core after each
+    /// Runs until the log fails or the consensus loop ends. `wake_core` prompts the core after each
     /// flush.
-    pub(crate) async fn run(mut self, tell: impl Fn()) {
+    pub(crate) async fn run(mut self, wake_core: impl Fn()) {
         let _stop = StopOnPanic { shared: self.shared.clone(), what: "log" };
         let mut writes = Vec::new();
         while self.queue.recv_many(&mut writes, WRITES_MAX).await > 0 {
@@ -158,7 +158,7 @@ impl Writer {
                     self.env.transport.send_raft(node, messages);
                 }
             }
-            tell();
+            wake_core();
         }
     }
 }

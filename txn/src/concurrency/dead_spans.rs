@@ -218,10 +218,13 @@ mod tests {
                 assert!(found.windows(2).all(|pair| pair[0].1 < pair[1].0), "{found:?}");
                 for n in start..end {
                     let is_found = found.iter().any(|(from, to)| *from <= key(n) && key(n) < *to);
-                    let said = model[n as usize];
+                    let modelled = model[n as usize];
                     // A span may be missed only if it was merged with a newer one.
-                    assert!(!is_found || said.is_some_and(|ts| ts <= by), "seed {seed} {n} {by}");
-                    assert!(is_found || said.is_none() || by < at(now), "seed {seed}, key {n}");
+                    assert!(
+                        !is_found || modelled.is_some_and(|ts| ts <= by),
+                        "seed {seed} {n} {by}"
+                    );
+                    assert!(is_found || modelled.is_none() || by < at(now), "seed {seed}, key {n}");
                 }
                 let whole = vec![(key(start), key(end))];
                 let left = without(whole, &found);

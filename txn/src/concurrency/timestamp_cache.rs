@@ -228,18 +228,18 @@ impl TimestampCache {
         found.sort_unstable_by(|a, b| {
             (Reverse(a.2.ts), &a.0, &a.1).cmp(&(Reverse(b.2.ts), &b.0, &b.1))
         });
-        let (mut left, mut told) = (bytes, Vec::new());
+        let (mut left, mut summarized) = (bytes, Vec::new());
         for (start, end, read) in found {
             let size = start.len() + end.len() + MARKED_BYTES;
             if size > left {
                 // The reads are sorted latest first, so this timestamp covers all that are left
                 // out.
-                return (read.ts, told);
+                return (read.ts, summarized);
             }
             left -= size;
-            told.push(Marked { start, end, mark: read.mark() });
+            summarized.push(Marked { start, end, mark: read.mark() });
         }
-        (low_water, told)
+        (low_water, summarized)
     }
 
     /// Returns the latest read in a span. Reads before `since` may be missed.
@@ -419,13 +419,15 @@ mod tests {
                 other.add(&start, &end, ts, owner.as_ref());
             }
             for n in 0..20 {
-                let (was, told) = (cache.max(&key(n)), other.max(&key(n)));
+                let (was, summarized) = (cache.max(&key(n)), other.max(&key(n)));
                 match (5..15).contains(&n) {
                     // An individually listed read keeps its owner.
-                    true => assert!(told.0 > was.0 || told == was || told == (low, None)),
-                    false => assert_eq!(told, (Timestamp::ZERO, None)),
+                    true => assert!(
+                        summarized.0 > was.0 || summarized == was || summarized == (low, None)
+                    ),
+                    false => assert_eq!(summarized, (Timestamp::ZERO, None)),
                 }
-                assert!(!(5..15).contains(&n) || told.0 >= was.0, "seed {seed}");
+                assert!(!(5..15).contains(&n) || summarized.0 >= was.0, "seed {seed}");
             }
         }
     }

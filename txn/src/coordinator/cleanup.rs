@@ -114,7 +114,7 @@ impl Unresolved {
                 }
                 // No commit was sent, so the intents can be removed even if the anchor did not
                 // answer (C1).
-                said => (None, said.is_some()),
+                recorded => (None, recorded.is_some()),
             },
             Outcome::InDoubt if sender.env.mutation(Mutant::InterruptedCommitLeft) => return,
             Outcome::InDoubt => match self.abort(sender, deadline).await {

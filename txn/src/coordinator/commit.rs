@@ -114,7 +114,7 @@ impl Txn {
         self.keep_firm_reads();
         // Pipelined writes may have been refused or pushed. The commit needs their final timestamps
         // (P1 of `pipeline`).
-        self.land().await?;
+        self.await_pipelined_writes().await?;
         let deadline = self.op_deadline();
         if self.buffer.is_empty() && !self.flushed && self.erased.is_empty() {
             // Without writes, it is enough that all reads are valid at one timestamp.
@@ -308,7 +308,7 @@ impl Txn {
                 Err(error) => return self.unstage(&keys, error).await,
             }
         } else {
-            self.lay_intents().await?;
+            self.write_intents().await?;
         }
         let ts = match staged {
             Some(ts) => ts,
@@ -353,7 +353,7 @@ impl Txn {
     }
 
     /// Writes every buffered write as an intent. The anchor must be held.
-    pub(super) async fn lay_intents(&mut self) -> Result<(), TxnError> {
+    pub(super) async fn write_intents(&mut self) -> Result<(), TxnError> {
         let puts = self.leaving();
         self.lay(puts).await
     }
@@ -463,7 +463,7 @@ impl Txn {
                 // A resent commit resolves no keys, so it stays valid if the range has split.
                 // Cleanup resolves them.
                 let again = Arc::new(batch(Vec::new()));
-                self.find_out(again).await
+                self.settle_two_phase(again).await
             }
             Err(error) => self.unsent(error),
         }
@@ -471,7 +471,7 @@ impl Txn {
 
     /// Settles a commit whose response was lost: queries the record, and resends the commit while
     /// it is undecided.
-    async fn find_out(&mut self, end: Arc<BatchRequest>) -> Result<Attempt, TxnError> {
+    async fn settle_two_phase(&mut self, end: Arc<BatchRequest>) -> Result<Attempt, TxnError> {
         // Use a fresh deadline, since the lost response may have exhausted the old one.
         let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
         let anchor = self.state.meta.anchor.clone();

@@ -38,7 +38,7 @@ impl Txn {
     #[kv::boxed]
     pub async fn send_buffered(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
-        let sent = self.take_off().await;
+        let sent = self.pipeline_buffer().await;
         self.settle(sent)
     }
 
@@ -174,12 +174,12 @@ impl Txn {
     }
 
     async fn flush(&mut self) -> Result<(), TxnError> {
-        self.land().await?;
+        self.await_pipelined_writes().await?;
         let keys = self.cover_buffered();
         if keys.is_empty() {
             return Ok(());
         }
-        self.lay_intents().await?;
+        self.write_intents().await?;
         for key in &keys {
             self.replace_lock(key);
         }

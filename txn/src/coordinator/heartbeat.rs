@@ -113,10 +113,10 @@ async fn beat(sender: Sender, meta: TxnMeta, heartbeat_state: &HeartbeatState) {
     let interval = sender.config.heartbeat_interval;
     loop {
         let answer = beat_once(&sender, &meta, heartbeat_state, sender.deadline_in(interval)).await;
-        let said = answer.ok().as_ref().and_then(status);
+        let reported_status = answer.ok().as_ref().and_then(status);
         // Only a final status ends the loop. After an error the transaction may still be live, and
         // would expire without heartbeats.
-        if matches!(said, Some(TxnStatus::Aborted | TxnStatus::Committed)) {
+        if matches!(reported_status, Some(TxnStatus::Aborted | TxnStatus::Committed)) {
             return;
         }
         sender.env.clock.sleep(interval).await;

@@ -48,7 +48,7 @@ impl Txn {
         // A record is staged only at the timestamp at which all reads are valid
         // (G1 of `command::stage`). Otherwise commit in two phases.
         if self.state.read_ts() != self.state.write_ts() {
-            self.lay_intents().await?;
+            self.write_intents().await?;
             return Ok(None);
         }
         let in_flight =
@@ -77,7 +77,7 @@ impl Txn {
                 sent => sent,
             }
         };
-        let (laid, staged) = future::join(self.lay_intents(), staging).await;
+        let (laid, staged) = future::join(self.write_intents(), staging).await;
         // The request never reached the anchor, so recovery cannot commit the transaction (G2).
         if staged.as_ref().is_err_and(|error| *error != SendError::Unknown) {
             self.staged = None;

@@ -15,7 +15,8 @@
 //! - P2. It lands before any of its keys is read, because they have left the buffer and may not
 //!   have reached the servers.
 //! - P3. The background attempt never waits for locks, reports errors or refreshes reads. The
-//!   operation that calls `land` does that. If it fails or is dropped, the writes remain in flight.
+//!   operation that calls `await_pipelined_writes` does that. If it fails or is dropped, the writes
+//!   remain in flight.
 //! - P4. Writes undone by a savepoint rollback are not resent.
 //!
 //! HAZARD: responses may predate the current statement, so their clock readings would wrongly
@@ -42,7 +43,7 @@ use crate::api::{BatchRequest, Put};
 pub(super) struct InFlightWrites {
     /// Ascending by key and number.
     puts: Arc<[Put]>,
-    /// `None` if a failed `land` has consumed the report.
+    /// `None` if a failed `await_pipelined_writes` has consumed the report.
     report: Option<oneshot::Receiver<Report>>,
 }
 
@@ -85,8 +86,8 @@ async fn attempt(
 
 impl Txn {
     /// Sends the buffer in the background, after waiting for the previous in-flight writes.
-    pub(super) async fn take_off(&mut self) -> Result<(), TxnError> {
-        self.land().await?;
+    pub(super) async fn pipeline_buffer(&mut self) -> Result<(), TxnError> {
+        self.await_pipelined_writes().await?;
         if self.cover_buffered().is_empty() {
             return Ok(());
         }
@@ -96,14 +97,14 @@ impl Txn {
         let blank =
             LockWait::default().complete(self.state.fixed_batch(Vec::new()), Duration::ZERO);
         let attempt = attempt(self.sender.clone(), puts.clone(), blank, self.fan_out_deadline());
-        let (mut tell, report) = oneshot::channel();
+        let (mut report_sender, report) = oneshot::channel();
         let fly = async move {
-            let report = match select(pin!(tell.closed()), pin!(attempt)).await {
+            let report = match select(pin!(report_sender.closed()), pin!(attempt)).await {
                 Either::Left(_) | Either::Right((None, _)) => return,
                 Either::Right((Some(report), _)) => report,
             };
             // The transaction may have ended just now.
-            let _ = tell.send(report);
+            let _ = report_sender.send(report);
         };
         self.sender.env.tasks.spawn("pipelined-writes", Box::pin(fly));
         self.flight = Some(InFlightWrites { puts, report: Some(report) });
@@ -125,7 +126,7 @@ impl Txn {
     }
 
     /// Waits until all in-flight writes are intents.
-    pub(super) async fn land(&mut self) -> Result<(), TxnError> {
+    pub(super) async fn await_pipelined_writes(&mut self) -> Result<(), TxnError> {
         let Some(flight) = &mut self.flight else { return Ok(()) };
         let report = match &mut flight.report {
             Some(report) => report.await.ok(),

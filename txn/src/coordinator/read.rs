@@ -83,7 +83,7 @@ impl Txn {
         }
         // The write has left the buffer, but may not have reached the server (P2 of `pipeline`).
         if self.is_in_flight(&key) {
-            self.land().await?;
+            self.await_pipelined_writes().await?;
         }
         if lock.is_none()
             && let Some(value) = self.fast_read(&key, false)
@@ -183,7 +183,7 @@ impl Txn {
         look: Option<RowLock>,
     ) -> Result<KeysRead, TxnError> {
         if keys.iter().any(|key| self.is_in_flight(key)) {
-            self.land().await?;
+            self.await_pipelined_writes().await?;
         }
         let is_known = |key: &Bytes| {
             let is_buffered = self.buffer.get_until(key, self.last_visible()).is_some();
@@ -268,7 +268,7 @@ impl Txn {
     }
 
     /// Sends a heartbeat to confirm that the transaction is live.
-    async fn show_life(&self, deadline: Duration) -> Result<(), TxnError> {
+    async fn confirm_liveness(&self, deadline: Duration) -> Result<(), TxnError> {
         let heartbeater = self.heartbeater.as_ref().ok_or_else(aborted_error)?;
         heartbeater.beat_now(&self.sender, &self.state.meta, deadline).await
     }
@@ -337,7 +337,7 @@ impl Txn {
         look: Option<RowLock>,
     ) -> Result<Rows, TxnError> {
         if self.has_in_flight(&start, &end) {
-            self.land().await?;
+            self.await_pipelined_writes().await?;
         }
         let mut rows = RowsBuilder::default();
         // `[start, end)` is the unread remainder.
@@ -433,7 +433,7 @@ impl Txn {
         let mut order: Vec<usize> = (0..spans.len()).filter(|at| pages[*at].1.is_some()).collect();
         order.sort_by_key(|at| &spans[*at].start);
         if order.iter().any(|at| self.has_in_flight(&spans[*at].start, &spans[*at].end)) {
-            self.land().await?;
+            self.await_pipelined_writes().await?;
         }
         let starts: Vec<Bytes> = order.iter().map(|at| spans[*at].start.clone()).collect();
         let limit = limit.clamp(1, PAGE_ROWS) as u32;
@@ -549,7 +549,7 @@ impl Txn {
                 // The response may lack the transaction's own writes, if it was aborted meanwhile
                 // (R3).
                 if !self.has_its_intents() {
-                    Box::pin(self.show_life(deadline)).await?;
+                    Box::pin(self.confirm_liveness(deadline)).await?;
                 }
                 if let Some(log) = &mut self.read_log {
                     log.note_batch(range.range_id, &responses);

@@ -25,9 +25,9 @@ pub(super) async fn deliver(
     fixed_fence: Option<Timestamp>,
     existing: Existing,
 ) -> Result<Ingested, IngestError> {
-    let (env, patience) = (&sender.env, sender.config.op_timeout * TIMEOUTS);
+    let (env, time_limit) = (&sender.env, sender.config.op_timeout * TIMEOUTS);
     let id = new_id(env);
-    let (mut deadline, mut backoff) = (sender.deadline_in(patience), Backoff::new());
+    let (mut deadline, mut backoff) = (sender.deadline_in(time_limit), Backoff::new());
     let (mut pending, mut totals) = (vec![run], Ingested::default());
     let mut fence = fixed_fence.unwrap_or(stamp);
     while let Some(run) = pending.pop() {
@@ -53,7 +53,7 @@ pub(super) async fn deliver(
                     let max_ts = Timestamp::from_raw(answer.response.write_ts);
                     let checksum = Checksum(result.checksum);
                     totals.merge(Ingested { count: run.count, bytes: run.bytes, checksum, max_ts });
-                    deadline = sender.deadline_in(patience);
+                    deadline = sender.deadline_in(time_limit);
                     continue;
                 }
                 // The deleted versions that move to the history do not fit into the command.

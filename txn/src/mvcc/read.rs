@@ -640,7 +640,7 @@ mod tests {
 
     /// Of 600 rows, every tenth has an own intent next to it and every third a foreign intent.
     #[test]
-    fn a_scan_looks_for_intents_as_far_as_its_rows_reach() {
+    fn a_scan_checks_for_intents_only_up_to_its_last_row() {
         let engine = TestEngine::default();
         let ts = Timestamp::from_raw;
         let mut batch = WriteBatch::default();

@@ -42,7 +42,7 @@ struct Client {
     observed: Vec<ObservedTs>,
     can_forward: bool,
     /// The `retry_ts` of the last error.
-    told: u64,
+    last_retry_ts: u64,
     /// The read timestamp before the last `move`.
     moved_from: u64,
     committed_at: u64,
@@ -102,7 +102,7 @@ impl Client {
             observed: vec![ObservedTs { node_id: 1, ts: meta.min_ts }],
             meta,
             can_forward: false,
-            told: 0,
+            last_retry_ts: 0,
             moved_from: now.raw(),
             committed_at: 0,
             sent: BTreeMap::new(),
@@ -252,7 +252,7 @@ impl Client {
             }
         };
         if let Some(error) = &response.error {
-            self.told = error.retry_ts;
+            self.last_retry_ts = error.retry_ts;
             return refused(shown, error, &response.locked);
         }
         let ends = matches!(
@@ -394,7 +394,7 @@ impl World {
         let mut client = self.runtime.block_on(client.lock());
         match &line.name[..] {
             "move" => {
-                let mut to = client.told.max(client.meta.write_ts);
+                let mut to = client.last_retry_ts.max(client.meta.write_ts);
                 if line.consume_args().next_pos() == Some("now") {
                     to = self.cluster.env.clock.now().raw();
                 }

@@ -512,8 +512,8 @@ impl goldenscript::Runner for World {
     fn run(&mut self, line: &Line, context: &goldenscript::Context) -> Answer<String> {
         let mut shown = self.run_line(line, context)?;
         if context.tags.contains("quiet") {
-            let told = shown.lines().filter(|line| !line.starts_with("  "));
-            shown = told.map(|line| format!("{line}\n")).collect();
+            let unindented = shown.lines().filter(|line| !line.starts_with("  "));
+            shown = unindented.map(|line| format!("{line}\n")).collect();
         }
         Ok(shown)
     }

@@ -26,7 +26,7 @@ use crate::mvcc::{Order, intent};
 use crate::sync::{Mutex, MutexGuard};
 
 /// Maximum backoff factor for the number of reads between scans.
-const PATIENCE: u64 = 1 << 10;
+const MAX_BACKOFF_FACTOR: u64 = 1 << 10;
 
 /// The intent status of this node's ranges.
 pub(super) struct Intents {
@@ -85,7 +85,7 @@ impl Intents {
         if known.left > 0 || known.is_lost {
             return (false, None);
         }
-        known.pause = (known.pause * 2).min(self.reads_min * PATIENCE);
+        known.pause = (known.pause * 2).min(self.reads_min * MAX_BACKOFF_FACTOR);
         known.left = known.pause;
         (false, Some(known.number))
     }

@@ -114,7 +114,7 @@ const MAX_REQUEST_BYTES: usize = MAX_COMMAND_BYTES;
 const MAX_LATCH_WAIT: Duration = Duration::from_secs(10);
 /// After this many evaluations a batch pauses before each retry, so that it cannot spin until its
 /// deadline.
-const HASTY_EVALUATIONS: u32 = 1_000;
+const EVALUATIONS_WITHOUT_PAUSE: u32 = 1_000;
 const EVALUATION_PAUSE: Duration = Duration::from_millis(1);
 /// The sequence of a range's first lease. A range created by a split inherits its lease and
 /// sequence.
@@ -481,7 +481,7 @@ impl ServerState {
         let mut evaluations = 0;
         let mut tries_near = true;
         loop {
-            match evaluations < HASTY_EVALUATIONS {
+            match evaluations < EVALUATIONS_WITHOUT_PAUSE {
                 true => evaluations += 1,
                 false => self.env.clock.sleep(EVALUATION_PAUSE).await,
             }

@@ -148,7 +148,7 @@ impl Evaluation<'_> {
         Err(Stop::Conflict(Conflict::Intents { found, mode }))
     }
 
-    pub(super) fn no_move(&self, outcome: &Outcome) -> Result<(), Stop> {
+    pub(super) fn check_uncertainty(&self, outcome: &Outcome) -> Result<(), Stop> {
         match outcome.uncertain {
             None => Ok(()),
             Some(ts) => Err(self.must_refresh(ts, "found a newer or uncertain version")),

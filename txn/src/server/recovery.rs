@@ -20,7 +20,7 @@ impl ServerState {
     /// Finalizes a staging record. Returns `None` if a required range is unreachable.
     pub(super) async fn recover(&self, txn: &TxnMeta, record: TxnRecord) -> Option<TxnRecord> {
         let staged_ts = Timestamp::from_raw(record.commit_ts);
-        let committed = self.are_there(&txn.id, record.in_flight, staged_ts).await?;
+        let committed = self.all_writes_exist(&txn.id, record.in_flight, staged_ts).await?;
         let recover = Recover {
             resolve: Vec::new(),
             txn_id: txn.id.clone(),
@@ -34,7 +34,7 @@ impl ServerState {
     }
 
     /// Returns whether all writes exist at or below `at`, and prevents one that it finds missing.
-    async fn are_there(
+    async fn all_writes_exist(
         &self,
         txn_id: &Bytes,
         mut writes: Vec<InFlight>,

@@ -118,7 +118,7 @@ impl ServerState {
                     self.wait_for(range, txn, blocker, attempt).await?;
                 }
                 if mode.is_none() {
-                    self.sweep_met(range, end, &found, attempt);
+                    self.schedule_sweeps(range, end, &found, attempt);
                 }
                 Ok(())
             }
@@ -177,7 +177,7 @@ impl ServerState {
     }
 
     /// Schedules background resolution of the finished transactions' intents that a reader met.
-    fn sweep_met(
+    fn schedule_sweeps(
         self: &Arc<Self>,
         range: RangeId,
         end: &Bytes,
@@ -244,13 +244,13 @@ impl ServerState {
             }
             let mut none = None;
             let verdict = entered.as_mut().map_or(&mut none, |entered| &mut entered.verdict);
-            let heard = hear(&mut blocked.wake, verdict);
-            let Some(heard) = self.env.clock.timeout(pause.min(left), heard).await else {
+            let wakeup = next_wakeup(&mut blocked.wake, verdict);
+            let Some(wakeup) = self.env.clock.timeout(pause.min(left), wakeup).await else {
                 // A round may wait for unreachable ranges, so a wakeup must be able to interrupt
                 // it.
                 let round = pin!(self.round(txn, blocker.key, &others, &blocked.asks));
-                let heard = pin!(hear(&mut blocked.wake, verdict));
-                match future::select(heard, round).await {
+                let wakeup = pin!(next_wakeup(&mut blocked.wake, verdict));
+                match future::select(wakeup, round).await {
                     Either::Left((WakeReason::Woken, _)) => return Ok(()),
                     Either::Left((WakeReason::Doomed(detail), _)) => return Err(doomed(detail)),
                     Either::Right((learned, _)) => {
@@ -263,7 +263,7 @@ impl ServerState {
                 pause = (pause * 2).min(LAST_ROUND);
                 continue;
             };
-            match heard {
+            match wakeup {
                 WakeReason::Woken => return Ok(()),
                 WakeReason::Doomed(detail) => return Err(doomed(detail)),
             }
@@ -312,14 +312,14 @@ impl ServerState {
             return;
         };
         let (routing, clock) = (self.routing.clone(), self.env.clock.clone());
-        let tell = async move {
+        let send_break = async move {
             let deadline = clock.monotonic() + PUSH_TIMEOUT;
             let Ok(range) = routing.lookup(wait.key.clone(), deadline).await else { return };
             let request = alone(None, RequestKind::BreakWait(wait));
             // If this is lost, the next round finds the cycle again.
             let _ = routing.send(range, Arc::new(request), true, deadline).await;
         };
-        self.env.tasks.spawn("break-deadlock", tell.boxed());
+        self.env.tasks.spawn("break-deadlock", send_break.boxed());
     }
 
     /// Records an edge reported to the waiter's anchor, and checks for a cycle.
@@ -521,7 +521,7 @@ fn doomed(detail: String) -> WaitError {
 
 /// Waits for a wakeup or a deadlock verdict. The wakeup wins, since it means that the cycle is
 /// gone.
-async fn hear(
+async fn next_wakeup(
     wake: &mut oneshot::Receiver<()>,
     verdict: &mut Option<oneshot::Receiver<String>>,
 ) -> WakeReason {

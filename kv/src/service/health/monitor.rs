@@ -158,7 +158,7 @@ impl State {
 
         let led = answers.values().flat_map(|answer| &answer.replicas);
         let led: BTreeSet<RangeId> = led.map(ReplicaProgress::range).collect();
-        let unheard = select(&|range| {
+        let out_of_contact = select(&|range| {
             !self.is_ready
                 && !range.is_leader
                 && !led.contains(&range.range())
@@ -169,8 +169,8 @@ impl State {
             lost_quorum
                 .as_ref()
                 .map(|lost| format!("this node does not hear from a majority; {lost}"))
-        } else if !unheard.is_empty() {
-            Some(format!("waiting to hear from the leader of {}", name_ranges(&unheard)))
+        } else if !out_of_contact.is_empty() {
+            Some(format!("waiting to hear from the leader of {}", name_ranges(&out_of_contact)))
         } else {
             was_suspended.then(|| "catching up after the process was suspended".to_owned())
         };

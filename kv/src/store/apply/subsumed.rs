@@ -16,7 +16,7 @@ use crate::store::shared::Shared;
 pub(super) type SubsumedReplica = (RangeId, ReplicaId);
 
 /// Tells the core to drop the groups now, and their logs after the next engine sync.
-pub(super) fn tell_ended(shared: &Shared, ended: Vec<SubsumedReplica>) {
+pub(super) fn notify_subsumed(shared: &Shared, ended: Vec<SubsumedReplica>) {
     if !ended.is_empty() {
         shared.notify(|notices| notices.taken.extend(ended.iter().map(|(range, _)| *range)));
         shared.unsynced(|unsynced| unsynced.ended.extend(ended));

@@ -50,12 +50,14 @@ fn closes(env: &Env, tracker: &Tracker, target: Timestamp) -> bool {
 impl Core {
     /// Advances the closed timestamp of idle ranges leased here. Runs in the core so that it is
     /// ordered with lease index assignment. Every leaseholder is awake or a quiesced leader.
-    pub(super) fn close_quiet(&mut self, now: Timestamp) {
+    pub(super) fn close_idle_ranges(&mut self, now: Timestamp) {
         let target = now.saturating_sub(self.config.closed_lag);
         // Withdraw these ranges, or followers would keep pairing new timestamps with their old
         // positions (P2 of `store::closed_ts`).
-        let mut changes: Changes =
-            std::mem::take(&mut self.unsaid).into_iter().map(|range| (range, None)).collect();
+        let mut changes: Changes = std::mem::take(&mut self.idle_withdrawals)
+            .into_iter()
+            .map(|range| (range, None))
+            .collect();
         for range in &self.awake {
             let Some(replica) = self.replicas.get_mut(range) else { continue };
             let quiet = replica.quiet_at(self.holder, now).filter(|_| {
@@ -63,7 +65,7 @@ impl Core {
                 tracker.is_some_and(|tracker| closes(&self.env, tracker, target))
             });
             // Only changes are sent, so an idle range costs nothing per update.
-            if std::mem::replace(&mut replica.said_quiet, quiet) != quiet {
+            if std::mem::replace(&mut replica.announced_idle, quiet) != quiet {
                 changes.insert(*range, quiet);
             }
         }

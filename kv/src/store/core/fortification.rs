@@ -40,10 +40,10 @@ use crate::store::shared::{Published, ReceivedSupport, WithdrawnSupport};
 /// A follower that answers heartbeats is heard within this many ticks.
 const ANSWER_TICKS: u64 = 3;
 /// A leader heard within this many ticks counts as live, regardless of store liveness.
-const THERE_TICKS: u64 = 5;
+const LEADER_LIVE_TICKS: u64 = 5;
 /// A leader with expiring support steps down after this many ticks without hearing a quorum, since
 /// the partition may be one-way.
-const DEAF_TICKS: u64 = 8;
+const QUORUM_LOSS_TICKS: u64 = 8;
 
 /// A replica's role in fortification.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,9 +67,9 @@ pub(super) struct FortificationState {
     /// Until when a former leader may rely on this replica.
     promised: Timestamp,
     /// Until when a former leader may rely on this replica's voters.
-    told: Timestamp,
+    voters_promised: Timestamp,
     /// This replica is designated to campaign after the leader's failure.
-    pub(super) is_heir: bool,
+    pub(super) is_designated_candidate: bool,
 }
 
 impl FortificationState {
@@ -176,7 +176,7 @@ impl Replica {
             // latest time that they or their voters have promised (Q2 of `store::store_liveness`).
             false => lease
                 .expiration_ts()
-                .max(self.fortifications.told)
+                .max(self.fortifications.voters_promised)
                 .max(self.fortifications.promised),
         }
     }
@@ -205,7 +205,7 @@ impl Replica {
         };
         // The next leaseholder learns from these messages how long the old lease may last. A former
         // leader includes the time until which it relied on support itself.
-        if is_vote || message.fortification.is_some_and(|said| said.is_over) {
+        if is_vote || message.fortification.is_some_and(|round| round.is_over) {
             let own = self.state.as_ref().map_or(Timestamp::ZERO, |state| state.tracker.lasts());
             message.promised = own.max(*promised).max(former).raw();
         }
@@ -231,7 +231,7 @@ impl Replica {
             return;
         }
         // An in-flight extension, and the commands after it, must cover all support relied on.
-        if !self.sees_all_rules(state.applied_index) {
+        if !self.has_only_batches_after(state.applied_index) {
             return;
         }
         if let Some(fortified) = self.fortifications.fortified() {
@@ -273,7 +273,7 @@ impl Core {
             holder: self.holder,
             had: self.shared.supports().had().clone(),
             own,
-            soon: now.saturating_add(self.runs_out()),
+            soon: now.saturating_add(self.support_renewal_margin()),
             calm_ticks: self.quiesce_ticks,
             mutant: [
                 Mutant::SupportOfMinority,
@@ -287,7 +287,7 @@ impl Core {
     }
 
     /// Returns the remaining duration below which support counts as expiring.
-    fn runs_out(&self) -> Duration {
+    fn support_renewal_margin(&self) -> Duration {
         self.config.support_duration / 2
     }
 
@@ -315,7 +315,7 @@ impl Core {
         state: &Published,
     ) -> bool {
         let (tick, lasts) = (self.ticks, state.tracker.lasts());
-        let due = lasts.saturating_sub(self.runs_out());
+        let due = lasts.saturating_sub(self.support_renewal_margin());
         let calls = |replica: &&mut Replica| replica.fortifications.fortified().is_some();
         let Some(replica) = self.replicas.get_mut(&range).filter(calls) else { return false };
         if now < due {
@@ -324,11 +324,11 @@ impl Core {
         }
         let peers = &replica.peers;
         if state.is_plain()
-            || replica.is_majority(state, |id| tick - peers.spoke(id) < ANSWER_TICKS)
+            || replica.is_majority(state, |id| tick - peers.last_message(id) < ANSWER_TICKS)
         {
             return false;
         }
-        if !replica.is_majority(state, |id| tick - peers.heard(id) < DEAF_TICKS) {
+        if !replica.is_majority(state, |id| tick - peers.last_live(id) < QUORUM_LOSS_TICKS) {
             // This leader can send but not receive. Its followers would stay bound to a leader that
             // cannot commit.
             replica.fortifications.end_call(tick);
@@ -348,56 +348,57 @@ impl Core {
 
     /// Ends fortification before a non-routine command. Extends the lease in the log first, unless
     /// the command is itself a lease change (Q4 of `store::store_liveness`).
-    pub(super) fn make_plain(&mut self, range: RangeId, now: Timestamp, is_lease: bool) {
+    pub(super) fn end_fortification(&mut self, range: RangeId, now: Timestamp, is_lease: bool) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         let was_calling = replica.fortifications.fortified().is_some();
         replica.fortifications.end_call(self.ticks);
         if was_calling && !is_lease {
-            self.look(range, now, false);
+            self.maintain_replica(range, now, false);
         }
     }
 
     /// Returns false if fortification requires dropping the message. The message may instead
     /// release the follower (Q2 and Q3 of `store::store_liveness`).
-    pub(super) fn heeds(&mut self, range: RangeId, heard: &MessageSummary) -> bool {
+    pub(super) fn admits_message(&mut self, range: RangeId, summary: &MessageSummary) -> bool {
         let follows = |core: &Core| match core.replicas.get(&range)?.fortifications.bond {
             FortificationRole::Follows { leader, term, call, .. } => Some((leader, term, call)),
             FortificationRole::None | FortificationRole::Calls { .. } => None,
         };
-        if heard.is_candidates && follows(self).is_some() {
+        if summary.is_candidates && follows(self).is_some() {
             // The candidate may have noticed the support expire up to a tick earlier.
-            self.release_the_leaderless(self.env.clock.now());
+            self.release_unsupported_followers(self.env.clock.now());
         }
         let Some((leader, term, call)) = follows(self) else {
             // The leader itself is campaigning, so it has stepped down. Forget it, so that this
             // replica can vote at once.
             let has_left = |Replica { group, .. }: &Replica| {
-                group.leader() == Some(heard.from) && heard.term > group.term()
+                group.leader() == Some(summary.from) && summary.term > group.term()
             };
-            if heard.is_candidates && self.replicas.get(&range).is_some_and(has_left) {
-                self.lose_leader(range, Some(heard.node));
+            if summary.is_candidates && self.replicas.get(&range).is_some_and(has_left) {
+                self.lose_leader(range, Some(summary.node));
             }
             return true;
         };
         // A delayed end of an earlier round must not release the follower
         // (Q3 of `store::store_liveness`).
-        let is_over = |said: Fortification| said.is_over && said.call >= call && heard.term == term;
-        if heard.led_in > term {
+        let is_over =
+            |round: Fortification| round.is_over && round.call >= call && summary.term == term;
+        if summary.led_in > term {
             // The new leader's voters saw their promises expire by their own clocks.
             let theirs = self.env.clock.now().saturating_add(self.env.clock.max_offset());
             let own = self.shared.supports().promised(leader);
             self.release(range, own.max(theirs));
             self.lose_leader(range, None);
-        } else if heard.is_candidates && heard.node == leader && heard.term > term {
+        } else if summary.is_candidates && summary.node == leader && summary.term > term {
             // The leader has stepped down, and reports how long it relied on support.
-            self.release(range, heard.promised);
+            self.release(range, summary.promised);
             self.lose_leader(range, Some(leader));
-        } else if heard.call.is_some_and(is_over) {
-            self.release(range, heard.promised);
-        } else if heard.is_candidates && self.env.mutation(Mutant::PledgeReleasedEarly) {
-            self.release(range, heard.promised);
+        } else if summary.call.is_some_and(is_over) {
+            self.release(range, summary.promised);
+        } else if summary.is_candidates && self.env.mutation(Mutant::PledgeReleasedEarly) {
+            self.release(range, summary.promised);
             self.lose_leader(range, None);
-        } else if heard.term > term || heard.hands_over {
+        } else if summary.term > term || summary.hands_over {
             // raft-rs would adopt the term or campaign, and so break the promise not to vote
             // (Q2 of `store::store_liveness`).
             return self.env.mutation(Mutant::SleepersForced);
@@ -406,17 +407,17 @@ impl Core {
     }
 
     /// Updates fortification state after the group has processed a message.
-    pub(super) fn consider_fortifying(&mut self, range: RangeId, heard: &MessageSummary) {
+    pub(super) fn consider_fortifying(&mut self, range: RangeId, summary: &MessageSummary) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         let (group, fortifications) = (&replica.group, &mut replica.fortifications);
         // Remember the promises that voters report, since a new lease must start after all of them
         // (Q2 of `store::store_liveness`).
-        if !heard.is_unasked && !self.env.mutation(Mutant::PromisesForgotten) {
-            fortifications.told = fortifications.told.max(heard.promised);
+        if !summary.is_unasked && !self.env.mutation(Mutant::PromisesForgotten) {
+            fortifications.voters_promised = fortifications.voters_promised.max(summary.promised);
         }
         // Ignore fortification from earlier terms.
-        let is_current = heard.term == group.term();
-        let calls = heard.call.filter(|said| is_current && !said.is_over);
+        let is_current = summary.term == group.term();
+        let calls = summary.call.filter(|round| is_current && !round.is_over);
         match &mut fortifications.bond {
             // A higher term has deposed this leader.
             FortificationRole::Calls { .. } if !group.is_leader() => {
@@ -424,45 +425,45 @@ impl Core {
                 self.wake(range);
             }
             FortificationRole::Calls { fortified } => {
-                let said = heard
+                let round = summary
                     .fortification
-                    .filter(|said| is_current && said.call == fortifications.call);
-                let news = said.map(|said| (heard.node, said.support));
+                    .filter(|round| is_current && round.call == fortifications.call);
+                let news = round.map(|round| (summary.node, round.support));
                 let news = news.filter(|news| !fortified.contains(news));
                 if let Some(news) = news {
-                    fortified.retain(|(node, _)| *node != heard.node);
+                    fortified.retain(|(node, _)| *node != summary.node);
                     fortified.push(news);
                     fortified.sort_unstable();
                 }
-                if news.is_some() || heard.is_unasked {
+                if news.is_some() || summary.is_unasked {
                     self.wake(range);
                 }
             }
             FortificationRole::Follows { call, .. } => {
-                *call = calls.map_or(*call, |said| said.call.max(*call))
+                *call = calls.map_or(*call, |round| round.call.max(*call))
             }
             // An uninitialised replica may be dropped, which would lose its promise.
             FortificationRole::None
-                if replica.state.is_none() || group.leader() != Some(heard.from) => {}
+                if replica.state.is_none() || group.leader() != Some(summary.from) => {}
             FortificationRole::None => {
                 let Some(Fortification { call, .. }) = calls else { return };
                 // A follower is released when its node's support for the leader ends. Without
                 // current support, the leader's failure would not release it.
-                let given = self.shared.supports().given(heard.node, self.env.clock.now());
+                let given = self.shared.supports().given(summary.node, self.env.clock.now());
                 let Some(support) = given.map(|promise| promise.number) else { return };
                 fortifications.bond = FortificationRole::Follows {
-                    leader: heard.node,
-                    term: heard.term,
+                    leader: summary.node,
+                    term: summary.term,
                     call,
                     support,
                 };
-                fortifications.is_heir = false;
+                fortifications.is_designated_candidate = false;
                 replica.group.shrink();
                 self.awake.remove(&range);
-                // The replica stops ticking, so `close_quiet` would never withdraw its idle
+                // The replica stops ticking, so `close_idle_ranges` would never withdraw its idle
                 // announcement.
-                if replica.said_quiet.take().is_some() {
-                    self.unsaid.insert(range);
+                if replica.announced_idle.take().is_some() {
+                    self.idle_withdrawals.insert(range);
                 }
             }
         }
@@ -476,7 +477,7 @@ impl Core {
         if let FortificationRole::Follows { leader, .. } = std::mem::take(&mut fortifications.bond)
         {
             // A quiesced leader's silence is not a failure.
-            replica.peers.was_there(leader, self.ticks);
+            replica.peers.mark_live(leader, self.ticks);
         }
         (fortifications.promised, fortifications.plain_in) =
             (fortifications.promised.max(until), self.ticks);
@@ -493,12 +494,12 @@ impl Core {
         let others: Vec<_> =
             others.map(Member::id).filter(|id| state.descriptor.may_lead(*id)).collect();
         let heir = others.get(range.0 as usize % others.len().max(1));
-        replica.fortifications.is_heir = heir == Some(&replica.group.id());
+        replica.fortifications.is_designated_candidate = heir == Some(&replica.group.id());
     }
 
     /// Releases followers whose leader's node lost support through silence or a restart. One
     /// replica per range campaigns immediately.
-    pub(super) fn release_the_leaderless(&mut self, now: Timestamp) {
+    pub(super) fn release_unsupported_followers(&mut self, now: Timestamp) {
         let ended = self.shared.supports().ended(now);
         if ended.is_empty() {
             return;
@@ -511,8 +512,10 @@ impl Core {
             };
             let is_it =
                 |ended: &&WithdrawnSupport| ended.node == leader && ended.promise.number == support;
-            let spoke = replica.group.leader().map(|leader| replica.peers.spoke(leader));
-            let is_there = spoke.is_some_and(|spoke| tick - spoke < THERE_TICKS);
+            let last_message =
+                replica.group.leader().map(|leader| replica.peers.last_message(leader));
+            let is_there =
+                last_message.is_some_and(|last_message| tick - last_message < LEADER_LIVE_TICKS);
             Some((*range, *ended.iter().find(is_it)?, is_there))
         };
         let released: Vec<_> = self.replicas.iter().filter_map(is_ended).collect();
@@ -525,7 +528,7 @@ impl Core {
             }
             self.lose_leader(range, Some(node));
             if let Some(replica) = self.replicas.get_mut(&range)
-                && replica.fortifications.is_heir
+                && replica.fortifications.is_designated_candidate
                 && !replica.is_installing
                 && !self.shared.disk.is_suspected()
             {

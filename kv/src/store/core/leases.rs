@@ -13,7 +13,7 @@ use crate::store::shared::Published;
 
 impl Core {
     /// Acquires or extends the lease as leader, or transfers leadership to the leaseholder.
-    pub(super) fn keep_lease(&mut self, range: RangeId, now: Timestamp, state: &Published) {
+    pub(super) fn maintain_lease(&mut self, range: RangeId, now: Timestamp, state: &Published) {
         let holder = self.holder;
         let duration = self.config.lease_duration;
         // Another holder's lease may rest on support that this node promised before it restarted

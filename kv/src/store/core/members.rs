@@ -24,7 +24,7 @@ const SILENT_TICKS: u64 = 30;
 
 /// Fortified followers checked per scan. They expect no heartbeats and may have missed their
 /// removal.
-const SLEEPERS: usize = 16;
+const FOLLOWERS_PER_SCAN: usize = 16;
 /// Replicas visited per scan to find them, since most may be leaders.
 const VISITS: usize = 256;
 
@@ -64,9 +64,10 @@ impl Leaving {
 impl Replica {
     /// Returns true if this is a follower without recent contact with a leader.
     fn is_lost(&self, tick: u64) -> bool {
-        let heard =
-            |leader| leader == self.group.id() || tick - self.peers.heard(leader) <= SILENT_TICKS;
-        self.state.is_some() && !self.is_installing && !self.group.leader().is_some_and(heard)
+        let has_contact = |leader| {
+            leader == self.group.id() || tick - self.peers.last_live(leader) <= SILENT_TICKS
+        };
+        self.state.is_some() && !self.is_installing && !self.group.leader().is_some_and(has_contact)
     }
 }
 
@@ -109,13 +110,13 @@ impl Core {
     /// confirmed.
     pub(super) fn excluded(&mut self, range: RangeId) {
         // Pending proposals get an unknown outcome.
-        self.let_go(range);
+        self.remove_replica(range);
         self.leaving.excluded.insert(range);
         self.shared.doubt(range);
     }
 
     /// Schedules membership checks for possibly removed replicas (R1 of `store::removal`).
-    pub(super) fn doubt_lost(&mut self) {
+    pub(super) fn schedule_removal_checks(&mut self) {
         if !self.ticks.is_multiple_of(LOOK_TICKS) {
             return;
         }
@@ -131,12 +132,12 @@ impl Core {
         let last = in_turn.clone().nth(VISITS - 1).map(|(range, _)| *range);
         let quiesced_ranges = in_turn.filter(|(_, replica)| replica.fortifications.follows());
         let mut found = 0;
-        for (range, _) in quiesced_ranges.take(SLEEPERS) {
+        for (range, _) in quiesced_ranges.take(FOLLOWERS_PER_SCAN) {
             self.shared.doubt(*range);
             self.leaving.asked = Some(*range);
             found += 1;
         }
-        if found < SLEEPERS {
+        if found < FOLLOWERS_PER_SCAN {
             self.leaving.asked = last.or(self.leaving.asked);
         }
     }
@@ -162,7 +163,7 @@ impl Core {
                 // retries.
                 return Ok(());
             }
-            self.let_go(range);
+            self.remove_replica(range);
         }
         self.leaving.excluded.remove(&range);
         match self.replica_floor(range)? >= below.0 {

@@ -25,7 +25,7 @@ impl Core {
         self.applying.remove(skipped);
         for range in taken {
             // Pending proposals get an unknown outcome.
-            self.let_go(range);
+            self.remove_replica(range);
             self.uninitialised.remove(&range);
             self.late.remove(&range);
             self.resets.remove(&range);
@@ -71,7 +71,7 @@ impl Core {
                 if !replica.group.is_applied() || replica.applying != 0 {
                     continue;
                 }
-                self.let_go(range);
+                self.remove_replica(range);
             }
             tracing::info!(%range, by = %now.id(), "removing leftover replica of a merged range");
             self.leaving.forget(range);

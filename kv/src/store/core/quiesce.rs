@@ -60,15 +60,15 @@ impl Core {
         if replica.fortifications.follows() || !self.awake.insert(range) {
             return;
         }
-        if let Some((QuiescedRange { said_quiet, .. }, supporter_set)) =
+        if let Some((QuiescedRange { announced_idle, .. }, supporter_set)) =
             self.quiesced_ranges.remove(range)
         {
             // Silence during quiescence is not a failure.
             supporter_set
                 .fortified
                 .iter()
-                .for_each(|(node, _)| replica.peers.was_there(*node, self.ticks));
-            replica.said_quiet = said_quiet;
+                .for_each(|(node, _)| replica.peers.mark_live(*node, self.ticks));
+            replica.announced_idle = announced_idle;
         }
         replica.quiet_until = Timestamp::ZERO;
         self.active.insert(range);
@@ -105,12 +105,12 @@ impl Core {
         if !truncation::is_due_before_quiescing(entries, replica.group.log_bytes()) {
             return false;
         }
-        self.keep_log_short(range, now, &state, true);
+        self.maybe_truncate_log(range, now, &state, true);
         self.replicas.get(&range).is_some_and(|replica| replica.group.pending_len() > 0)
     }
 
     /// Quiesces a leader for which [`Replica::may_quiesce`] holds.
-    pub(super) fn lie_down(&mut self, range: RangeId) {
+    pub(super) fn quiesce_leader(&mut self, range: RangeId) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         let fortified =
             replica.fortifications.fortified().expect("a quiescing leader is fortified");
@@ -120,7 +120,7 @@ impl Core {
             tracker: state.tracker.clone(),
             expiration: lease.expiration_ts(),
             place: replica.closed_ts_position(lease.sequence, state.lease_index),
-            said_quiet: replica.said_quiet,
+            announced_idle: replica.announced_idle,
         };
         self.quiesced_ranges.insert(&state.descriptor, fortified, quiesced_range);
         self.env.observe(|| Event::FellAsleep(range));
@@ -129,12 +129,12 @@ impl Core {
     }
 
     /// Removes a replica from the core and returns it.
-    pub(super) fn let_go(&mut self, range: RangeId) -> Option<Replica> {
+    pub(super) fn remove_replica(&mut self, range: RangeId) -> Option<Replica> {
         let replica = self.replicas.remove(&range)?;
         let asleep = self.quiesced_ranges.remove(range);
         // Followers must stop advancing this range's closed timestamp (P2 of `store::closed_ts`).
-        if replica.said_quiet.or_else(|| asleep?.0.said_quiet).is_some() {
-            self.unsaid.insert(range);
+        if replica.announced_idle.or_else(|| asleep?.0.announced_idle).is_some() {
+            self.idle_withdrawals.insert(range);
         }
         Some(replica)
     }

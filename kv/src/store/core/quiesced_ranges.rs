@@ -51,8 +51,8 @@ pub(super) struct QuiescedRange {
     pub(super) expiration: Timestamp,
     /// The lease sequence and last lease index.
     pub(super) place: LogPosition,
-    /// As [`super::Replica::said_quiet`].
-    pub(super) said_quiet: Option<LogPosition>,
+    /// As [`super::Replica::announced_idle`].
+    pub(super) announced_idle: Option<LogPosition>,
 }
 
 impl QuiescedRange {
@@ -159,7 +159,7 @@ impl QuiescedRanges {
             let is_held = now < quiesced_range.lease_end() && !quiesced_range.is_revoked();
             let quiet =
                 (is_held && closes(&quiesced_range.tracker)).then_some(quiesced_range.place);
-            if std::mem::replace(&mut quiesced_range.said_quiet, quiet) != quiet {
+            if std::mem::replace(&mut quiesced_range.announced_idle, quiet) != quiet {
                 changes.insert(*range, quiet);
             }
             let cohort = &self.pacts[supporter_set].cohort;
@@ -198,7 +198,7 @@ mod tests {
             let (tracker, expiration) = (Arc::new(Tracker::default()), ts(10));
             let place = LogPosition { sequence: 1, lease_index: 0 };
             let quiesced_range =
-                QuiescedRange { tracker: tracker.clone(), expiration, place, said_quiet: None };
+                QuiescedRange { tracker: tracker.clone(), expiration, place, announced_idle: None };
             quiesced_ranges.insert(&range, &[], quiesced_range);
             tracker
         });

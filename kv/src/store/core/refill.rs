@@ -19,8 +19,8 @@ use crate::rpc::RaftMessage;
 use crate::store::shared::LostSpans;
 
 /// Ticks without a part of the snapshot after which the next replica has its turn.
-const PATIENCE_TICKS: u64 = 30;
-/// As [`PATIENCE_TICKS`], once parts arrive. A rate limit pauses a sender for up to 5 s.
+const REFILL_TIMEOUT_TICKS: u64 = 30;
+/// As [`REFILL_TIMEOUT_TICKS`], once parts arrive. A rate limit pauses a sender for up to 5 s.
 const RECEIVING_TICKS: u64 = 100;
 /// Ticks after a failed turn, in which the replica catches up.
 const PAUSE_TICKS: u64 = 5;
@@ -100,7 +100,7 @@ impl Core {
             return;
         };
         self.refills.turn = Some(Turn { range, from: replica.group.hard_state().commit });
-        (self.refills.last, self.refills.until) = (Some(range), self.ticks + PATIENCE_TICKS);
+        (self.refills.last, self.refills.until) = (Some(range), self.ticks + REFILL_TIMEOUT_TICKS);
         if let Some(leader) = replica.group.leader() {
             // The leader may be quiesced.
             replica.group.acknowledge(leader);
@@ -109,7 +109,7 @@ impl Core {
     }
 
     /// Notes whether a message's sender is damaged. A leader sends the snapshot that it requests.
-    pub(super) fn hear_damage(&mut self, range: RangeId, message: &RaftMessage) {
+    pub(super) fn note_peer_damage(&mut self, range: RangeId, message: &RaftMessage) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         let from = ReplicaId(message.from);
         if !message.is_damaged {

@@ -63,19 +63,19 @@ impl Core {
             && let Some(address) = replica.peers.address(to)
         {
             // Retain the log for the recipient until it responds.
-            replica.peers.was_there(address.node, self.ticks);
+            replica.peers.mark_live(address.node, self.ticks);
         }
-        self.tell_snapshot(range, to, has_arrived);
+        self.report_snapshot_status(range, to, has_arrived);
     }
 
     /// Reports declined snapshots as failed, so that Raft retries them.
-    pub(super) fn tell_refused(&mut self) {
+    pub(super) fn report_refused_snapshots(&mut self) {
         for (range, to) in std::mem::take(&mut self.refused) {
-            self.tell_snapshot(range, to, false);
+            self.report_snapshot_status(range, to, false);
         }
     }
 
-    fn tell_snapshot(&mut self, range: RangeId, to: ReplicaId, has_arrived: bool) {
+    fn report_snapshot_status(&mut self, range: RangeId, to: ReplicaId, has_arrived: bool) {
         if let Some(replica) = self.replicas.get_mut(&range) {
             replica.group.snapshot_sent(to, has_arrived);
             self.active.insert(range);
@@ -83,7 +83,7 @@ impl Core {
     }
 
     /// Re-enables snapshots for ranges whose retry delay has passed.
-    pub(super) fn end_pauses(&mut self) {
+    pub(super) fn resume_snapshots(&mut self) {
         let ticks = self.ticks;
         for (range, _) in self.paused.extract_if(.., |_, until| *until <= ticks) {
             if let Some(replica) = self.replicas.get_mut(&range) {

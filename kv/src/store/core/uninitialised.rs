@@ -53,7 +53,11 @@ const SILENT_TICKS_MAX: u64 = 600;
 
 impl Core {
     /// Handles a Raft message. Ignores leadership transfers while the disk `stalls`.
-    pub(super) fn hear(&mut self, mut message: RaftMessage, stalls: bool) -> Result<(), LogError> {
+    pub(super) fn receive_message(
+        &mut self,
+        mut message: RaftMessage,
+        stalls: bool,
+    ) -> Result<(), LogError> {
         let range = RangeId(message.range_id);
         let is_ours = (message.to_node, message.to_store) == (self.own.node.0, self.own.store.0);
         // A message for another store, such as this node's before its disk was replaced, must not
@@ -75,13 +79,13 @@ impl Core {
         {
             return Ok(());
         }
-        replica.peers.hear(&message, self.ticks);
-        let heard = MessageSummary::of(&message);
+        replica.peers.record_message(&message, self.ticks);
+        let summary = MessageSummary::of(&message);
         // Fortification must filter the message before raft-rs sees it and adopts its term.
-        if !self.heeds(range, &heard) {
+        if !self.admits_message(range, &summary) {
             return Ok(());
         }
-        self.hear_damage(range, &message);
+        self.note_peer_damage(range, &message);
         let Some(replica) = self.replicas.get_mut(&range) else { return Ok(()) };
         if let Some(failure) = replica.group.contradiction(&message) {
             self.shared.fail(failure);
@@ -89,7 +93,7 @@ impl Core {
         }
         replica.group.receive(message);
         self.active.insert(range);
-        self.consider_fortifying(range, &heard);
+        self.consider_fortifying(range, &summary);
         Ok(())
     }
 
@@ -97,8 +101,8 @@ impl Core {
     fn is_here(&mut self, range: RangeId, message: &RaftMessage) -> Result<bool, LogError> {
         if let Some(replica) = self.replicas.get(&range) {
             if replica.group.id().0 == message.to {
-                if let Some(heard) = self.uninitialised.get_mut(&range) {
-                    *heard = self.ticks;
+                if let Some(last_message) = self.uninitialised.get_mut(&range) {
+                    *last_message = self.ticks;
                 }
                 return Ok(true);
             }
@@ -191,10 +195,11 @@ impl Core {
     }
 
     /// Drops uninitialised replicas that receive no messages (U5).
-    pub(super) fn forget_silent(&mut self) {
+    pub(super) fn drop_idle_uninitialised(&mut self) {
         let ticks = self.ticks;
-        let silent = |heard: &u64| ticks - heard > SILENT_TICKS_MAX;
-        for (range, _) in self.uninitialised.extract_if(.., |_, heard| silent(heard)) {
+        let silent = |last_message: &u64| ticks - last_message > SILENT_TICKS_MAX;
+        for (range, _) in self.uninitialised.extract_if(.., |_, last_message| silent(last_message))
+        {
             self.replicas.remove(&range);
         }
     }

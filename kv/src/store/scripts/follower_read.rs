@@ -13,7 +13,7 @@ use crate::range::command::CommandKind;
 use crate::rpc::RangeErrorReason;
 
 impl World {
-    pub(super) fn tell(&mut self) {
+    pub(super) fn send_closed_timestamps(&mut self) {
         for node in self.nodes.values_mut() {
             let (env, shared) = (node.handle.env.clone(), node.handle.shared());
             node.sender.round(&env, &shared).now_or_never().expect("all answer at once");

@@ -42,7 +42,7 @@ impl World {
     ) -> Answer<String> {
         let state = self.nodes[&on].handle.shared().published(range).ok_or("no such range")?;
         let holder = state.lease.as_ref().map_or(0, |lease| lease.replica_id);
-        let said = match state.descriptor.towards(places, ReplicaId(holder)) {
+        let verdict = match state.descriptor.towards(places, ReplicaId(holder)) {
             NextStep::Nothing => "they are there\n",
             NextStep::HandOver => "the lease holder has to go\n",
             NextStep::Step(next) => {
@@ -51,8 +51,8 @@ impl World {
                 ""
             }
         };
-        let told = std::mem::take(&mut *self.told.0.lock().unwrap());
-        Ok(told.into_iter().map(|line| line + "\n").collect::<String>() + said)
+        let lines = std::mem::take(&mut *self.event_log.0.lock().unwrap());
+        Ok(lines.into_iter().map(|line| line + "\n").collect::<String>() + verdict)
     }
 
     /// Checks a node's possibly removed replicas with any reachable leaseholder.
@@ -69,7 +69,7 @@ impl World {
             };
             let others = reachable.values().filter(|_| asks).flat_map(StoreHandle::held_ranges);
             let Some(now) = answer.or_else(|| others.into_iter().find(has_first)) else {
-                self.told.tell(format!("{id}: nobody answers about {range}"));
+                self.event_log.record_line(format!("{id}: nobody answers about {range}"));
                 continue;
             };
             let what = if now.id() == range {
@@ -77,7 +77,7 @@ impl World {
             } else {
                 format!(" is {} now, which", now.id())
             };
-            self.told.tell(format!("{id}: {range}{what} has {}", shown(&now)));
+            self.event_log.record_line(format!("{id}: {range}{what} has {}", shown(&now)));
             self.nodes[&id].handle.learn_members(now);
         }
         self.settle()

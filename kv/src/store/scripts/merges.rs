@@ -75,7 +75,7 @@ impl World {
             let node = self.node_mut(*id)?;
             let unsynced = node.handle.shared().take_unsynced();
             crate::engine::Engine::sync(&*node.engine).now_or_never().expect("no latency")?;
-            super::tell(&node.handle.shared(), unsynced);
+            super::notify_synced(&node.handle.shared(), unsynced);
             node.is_woken = true;
         }
         Ok(!ids.is_empty())

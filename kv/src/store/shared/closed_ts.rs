@@ -76,7 +76,7 @@ impl ClosedTsReceiver {
     }
 
     /// Applies an update. Returns false if it is out of sequence and a full update is needed.
-    pub(crate) fn hear(&mut self, from: NodeId, news: ClosedTimestamps) -> bool {
+    pub(crate) fn apply_update(&mut self, from: NodeId, news: ClosedTimestamps) -> bool {
         let number = (news.incarnation, news.number);
         let known = self.by_node.entry(from).or_default();
         let follows = known.number.0 == number.0 && known.number.1 + 1 == number.1;
@@ -132,7 +132,7 @@ impl Shared {
 
     /// Returns the highest timestamp safe for follower reads here (P1 of `store::closed_ts`).
     pub(crate) fn closed_through(&self, published: &Published) -> Timestamp {
-        let said = published.lease.as_ref().and_then(|lease| {
+        let announced = published.lease.as_ref().and_then(|lease| {
             let closed_ts_receiver = self.closed_ts_receiver();
             let closed = closed_ts_receiver.by_node.get(&NodeId(lease.node_id))?;
             let (place, through) = closed.of(published.descriptor.id())?;
@@ -142,7 +142,7 @@ impl Shared {
                 place.sequence == lease.sequence && place.lease_index <= published.lease_index;
             is_there.then_some(through)
         });
-        published.closed_ts.max(said.unwrap_or_default())
+        published.closed_ts.max(announced.unwrap_or_default())
     }
 
     /// Returns the lowest closed timestamp of the local non-meta ranges, if any.

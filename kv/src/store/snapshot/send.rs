@@ -14,7 +14,7 @@ use crate::store::shared::{SharedRef, SnapshotRequest};
 use crate::store::snapshot::stage::SILENCE_MAX;
 
 /// Timeout per part. For the last part, it includes installation.
-const PART_PATIENCE: Duration = Duration::from_secs(60);
+const PART_TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two attempts to get a part through.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -135,7 +135,7 @@ async fn deliver(env: &Env, order: &SnapshotRequest, part: SnapshotPart) -> Resu
     loop {
         let request = RpcRequest { body: Some(RequestBody::Snapshot(part.clone())) };
         let call = env.transport.call(order.address.node, request);
-        let lost = match env.clock.timeout(PART_PATIENCE, call).await {
+        let lost = match env.clock.timeout(PART_TIMEOUT, call).await {
             Some(Ok(answer)) => match answer.body {
                 Some(ResponseBody::Refused(refusal)) => return Err(refusal.message),
                 Some(_) => return Ok(()),
@@ -184,7 +184,7 @@ mod tests {
         }
 
         fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-            if duration < PART_PATIENCE {
+            if duration < PART_TIMEOUT {
                 *self.0.lock().unwrap() += duration;
                 return futures::future::ready(()).boxed();
             }

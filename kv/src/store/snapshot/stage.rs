@@ -28,7 +28,7 @@ pub(crate) struct Staging {
     head: SnapshotHead,
     replica: ReplicaId,
     next: u32,
-    heard: Duration,
+    last_part_at: Duration,
     is_whole: bool,
 }
 
@@ -48,7 +48,8 @@ impl Staging {
         let is_taken = |other: &Staging| {
             // A fully staged snapshot keeps the slot, because its installation still needs the
             // parts.
-            other.is_whole || other.range != range && now.saturating_sub(other.heard) < SILENCE_MAX
+            other.is_whole
+                || other.range != range && now.saturating_sub(other.last_part_at) < SILENCE_MAX
         };
         if other.is_some_and(is_taken) {
             return Err("another snapshot is being received".into());
@@ -67,7 +68,7 @@ impl Staging {
             head,
             replica: ReplicaId(part.replica_id),
             next: 0,
-            heard: now,
+            last_part_at: now,
             is_whole: false,
         })
     }
@@ -96,7 +97,7 @@ impl Staging {
         now: Duration,
     ) -> Result<Option<Staged>, EngineError> {
         let Stage { part, answer } = stage;
-        self.heard = now;
+        self.last_part_at = now;
         if crc32fast::hash(&part.entries) != part.checksum
             || snapshot::entries(part.entries.clone()).is_none()
         {

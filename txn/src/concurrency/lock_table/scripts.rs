@@ -67,22 +67,22 @@ impl World {
             return Ok("may try\n".into());
         };
         waiting.wake = Some(blocked.wake);
-        let mut said = match blocked.holders.is_empty() {
+        let mut printed = match blocked.holders.is_empty() {
             true => "waits behind others".into(),
             false => format!("waits for {}", names(&blocked.holders)),
         };
         if !blocked.before.is_empty() {
             let before: Vec<_> = blocked.before.iter().map(|txn| txn.id.escape_ascii()).collect();
             write!(
-                said,
+                printed,
                 ", by way of {}",
                 before.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
             )?;
         }
         if !blocked.asks.is_empty() {
-            write!(said, ", asks about {}", names(&blocked.asks))?;
+            write!(printed, ", asks about {}", names(&blocked.asks))?;
         }
-        Ok(said + "\n")
+        Ok(printed + "\n")
     }
 
     fn show(&self) -> String {
@@ -116,7 +116,7 @@ impl World {
         let key_name = args.next_pos().ok_or("a key")?.to_owned();
         let key = Bytes::copy_from_slice(key_name.as_bytes());
         let at = (name.to_owned(), key_name);
-        let said = match &line.name[..] {
+        let printed = match &line.name[..] {
             "lock" => {
                 let strength = strength(args.next_pos().unwrap_or("update"))?;
                 let number = args.take_key("number").map_or(Ok(0), str::parse)?;
@@ -164,7 +164,7 @@ impl World {
             }
             other => return Err(format!("no command {other}").into()),
         };
-        Ok(said + &self.woken())
+        Ok(printed + &self.woken())
     }
 }
 

@@ -28,8 +28,8 @@ async fn a_crash_at_any_moment_of_a_commit_leaves_all_or_nothing() {
         let scope = Arc::new(CrashableScope::default());
         let env = Env { tasks: scope.clone(), ..cluster.env.clone() };
         let gateway = Db::new(env, cluster.clone(), Config::default());
-        let told = Arc::new(AtomicBool::new(false));
-        let tell = told.clone();
+        let acknowledged = Arc::new(AtomicBool::new(false));
+        let acknowledge = acknowledged.clone();
         scope.spawn(
             "client",
             Box::pin(async move {
@@ -37,7 +37,7 @@ async fn a_crash_at_any_moment_of_a_commit_leaves_all_or_nothing() {
                 for key in ["a", "z"] {
                     txn.put(key.into(), bytes(1)).expect("small");
                 }
-                tell.store(txn.commit().await.is_ok(), Ordering::Relaxed);
+                acknowledge.store(txn.commit().await.is_ok(), Ordering::Relaxed);
             }),
         );
         tokio::time::sleep(Duration::from_millis(moment * 10 + 5)).await;
@@ -48,7 +48,10 @@ async fn a_crash_at_any_moment_of_a_commit_leaves_all_or_nothing() {
         let found = get(&others, "a").await;
         assert!(begun.elapsed() < Duration::from_secs(8), "{:?}", begun.elapsed());
         assert_eq!(get(&others, "z").await, found, "crashed after {} ms", moment * 10 + 5);
-        assert!(found == 1 || !told.load(Ordering::Relaxed), "what was acknowledged is lost");
+        assert!(
+            found == 1 || !acknowledged.load(Ordering::Relaxed),
+            "what was acknowledged is lost"
+        );
         seen[found as usize] += 1;
 
         let mut txn = others.begin(TxnOptions::default());

@@ -78,7 +78,7 @@ impl Command for Scan {
             evaluation.refresh_ts = evaluation.refresh_ts.max(ts);
             return Ok(Response::default());
         }
-        evaluation.no_move(&outcome)?;
+        evaluation.check_uncertainty(&outcome)?;
         evaluation.answer_bytes += outcome.bytes;
         if mode.or(look).is_some_and(|mode| mode.policy == WaitPolicy::Skip) {
             // Skipped rows do not count as read.

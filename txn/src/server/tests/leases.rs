@@ -62,7 +62,7 @@ async fn an_evaluation_from_before_a_split_does_not_skip_the_right_sides_locks()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_holder_without_a_record_survives_a_hand_over_that_forgets_markers() {
+async fn a_lock_holder_without_a_record_survives_a_lease_transfer_that_drops_markers() {
     let cluster = LocalCluster::new();
     let [mut commits, mut aborts, mut outlives] = [1, 2, 3].map(|id| TestTxn::new(&cluster, id));
     for (txn, at) in [(&mut commits, "a"), (&mut aborts, "b"), (&mut outlives, "c")] {
