@@ -39,11 +39,11 @@ use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::{Published, Shared, SharedRef};
 
 /// Time limit per call. The next call resumes unfinished work.
-const PATIENCE: Duration = Duration::from_secs(5);
+const MERGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time allowed for replicas to catch up.
 const CATCHING_UP: Duration = Duration::from_secs(1);
 /// The initial ranges never merge leftwards, which keeps meta, system and data keys separate.
-const FOUNDERS: [RangeId; 3] = [META_RANGE, SYSTEM_RANGE, FIRST_DATA_RANGE];
+const INITIAL_RANGES: [RangeId; 3] = [META_RANGE, SYSTEM_RANGE, FIRST_DATA_RANGE];
 /// Ranges merge if their combined size is at most the size limit divided by this.
 const SMALL: u64 = 4;
 /// Polling interval.
@@ -99,6 +99,8 @@ impl StoreHandle {
     /// Merges `range` with its right neighbour, or resumes an unfinished merge. Requires both
     /// leases. Returns the resulting descriptor.
     pub(crate) async fn merge(&self, range: RangeId) -> Result<RangeDescriptor, MergeError> {
+        // Only one task may drive a range's merge: a second could roll back while the first is
+        // freezing.
         if !self.shared.merges().insert(range) {
             return Err(MergeError::Later("it is being merged already"));
         }
@@ -108,7 +110,7 @@ impl StoreHandle {
             Some(_) => None,
             None => Some(self.prepare(&left).await?),
         };
-        self.carry_on(range, known).await
+        self.drive_merge(range, known).await
     }
 
     /// Returns the locally leased ranges in `among` that have a prepared merge.
@@ -128,7 +130,7 @@ impl StoreHandle {
     async fn prepare(&self, left: &Published) -> Result<u64, MergeError> {
         let right = self.shared.table().beginning_at(&left.descriptor.end).cloned();
         let right = right.ok_or(MergeError::Placed)?;
-        if left.descriptor.id() == META_RANGE || FOUNDERS.contains(&right.descriptor.id()) {
+        if left.descriptor.id() == META_RANGE || INITIAL_RANGES.contains(&right.descriptor.id()) {
             return Err(MergeError::Never);
         }
         match left.descriptor.may_take(&right.descriptor) {
@@ -141,11 +143,15 @@ impl StoreHandle {
         }
         let elsewhere = || MergeError::Served((*right.descriptor).clone());
         let lease = self.usable_lease(&right, self.env.clock.now()).ok_or_else(elsewhere)?;
-        let right = self.made_plain(right).await?;
-        if !self.all_have(&left.descriptor, 0).await {
+        // A frozen range cannot log its lease's true end, so log it now
+        // (Q4 of `store::store_liveness`).
+        let right = self.with_logged_expiration(right).await?;
+        // Check both ranges before preparing. A prepared merge blocks splits and membership
+        // changes, including the replacement of a dead replica.
+        if !self.await_all_durable(&left.descriptor, 0).await {
             return Err(MergeError::Later("one of its replicas does not answer"));
         }
-        if !self.all_have(&right.descriptor, right.applied_index).await {
+        if !self.await_all_durable(&right.descriptor, right.applied_index).await {
             return Err(MergeError::Later("one of its neighbour's replicas is behind"));
         }
         let takes = MergeSource { right: (*right.descriptor).clone(), sequence: lease.sequence };
@@ -157,7 +163,10 @@ impl StoreHandle {
     }
 
     /// Proposes a no-op if needed, to record the lease's full expiration in the log.
-    async fn made_plain(&self, right: Arc<Published>) -> Result<Arc<Published>, MergeError> {
+    async fn with_logged_expiration(
+        &self,
+        right: Arc<Published>,
+    ) -> Result<Arc<Published>, MergeError> {
         if right.is_plain() {
             return Ok(right);
         }
@@ -169,17 +178,18 @@ impl StoreHandle {
     }
 
     /// Waits briefly for all members to apply `index` durably. Returns whether they did.
-    async fn all_have(&self, range: &RangeDescriptor, index: u64) -> bool {
+    async fn await_all_durable(&self, range: &RangeDescriptor, index: u64) -> bool {
         if self.env.mutation(Mutant::MergeWithoutAll) {
             return true;
         }
         let deadline = self.env.clock.monotonic() + CATCHING_UP;
         let members = range.replicas.iter();
-        let all = members.map(|member| self.will_have(range.id(), member, index, deadline));
+        let all =
+            members.map(|member| self.await_member_durable(range.id(), member, index, deadline));
         join_all(all).await.into_iter().all(|has| has)
     }
 
-    async fn will_have(
+    async fn await_member_durable(
         &self,
         range: RangeId,
         member: &Replica,
@@ -221,16 +231,17 @@ impl StoreHandle {
     }
 
     /// Continues a prepared merge. All right replicas have applied lease index `known`.
-    async fn carry_on(
+    async fn drive_merge(
         &self,
         range: RangeId,
         known: Option<u64>,
     ) -> Result<RangeDescriptor, MergeError> {
-        let deadline = self.env.clock.monotonic() + PATIENCE;
+        let deadline = self.env.clock.monotonic() + MERGE_TIMEOUT;
         // Keep the right range latched until the merge applies (J3).
         let mut _latched = None;
         loop {
             let left = self.held_now(range).ok_or(MergeError::NotHere)?;
+            // The merge has committed or rolled back.
             let Some(Merging::Takes(takes)) = &left.merging else {
                 return Ok((*left.descriptor).clone());
             };
@@ -242,9 +253,12 @@ impl StoreHandle {
                 {
                     self.roll_back(range, takes).await;
                 }
+                // Freezing is final, so the only way to serve these keys again is to commit
+                // (M3 of `range::merge`).
                 Some((right, Some(Merging::Frozen(frozen)))) => {
                     self.commit(&left, right, *frozen).await?;
                 }
+                // The freeze can never apply, which makes the rollback safe (M4 of `range::merge`).
                 Some((right, _)) if takes.is_void(&right.descriptor, right.lease.as_ref()) => {
                     self.roll_back(range, takes).await;
                     return Err(MergeError::Later("its neighbour has changed"));
@@ -260,6 +274,8 @@ impl StoreHandle {
                         self.roll_back(range, takes).await;
                         return Err(MergeError::Later(why));
                     }
+                    // The freeze may still apply, so a rollback could leave the right range frozen
+                    // forever.
                     Err(FreezeError::Unknown) => self.env.clock.sleep(PAUSE).await,
                 },
                 // The local right replica is about to be published.
@@ -294,6 +310,7 @@ impl StoreHandle {
         known: Option<u64>,
     ) -> Result<Box<dyn Send>, FreezeError> {
         let (range, sequence) = (right.descriptor.id(), takes.sequence);
+        // An earlier freeze may still be in flight, so this is no definite failure (J2).
         if self.usable_lease(right, self.env.clock.now()).is_none()
             || !right.tracker.revoke(sequence)
         {
@@ -310,8 +327,10 @@ impl StoreHandle {
         let served = self.env.clock.timeout(STEP_TIMEOUT, quiet).await;
         let served = served.ok_or(FreezeError::Never("its neighbour is busy"))?;
         let now = self.shared.published(range).ok_or(FreezeError::Unknown)?;
+        // Commands have applied since the replicas were last checked, or the merge was resumed.
+        // Check again now that no more can start (M2 of `range::merge`).
         if known != Some(now.lease_index)
-            && !self.all_have(&now.descriptor, now.applied_index).await
+            && !self.await_all_durable(&now.descriptor, now.applied_index).await
         {
             return Err(FreezeError::Never("one of its neighbour's replicas is behind"));
         }
@@ -324,6 +343,8 @@ impl StoreHandle {
             return Err(FreezeError::Never("proposal queue is full"));
         }
         self.take_turn();
+        // From here the freeze may apply, so the lease stays revoked unless it definitely fails
+        // (J2).
         revoked.restores = false;
         match self.env.clock.timeout(STEP_TIMEOUT, result).await {
             Some(Ok(ProposalResult::Applied(_))) => Ok(served.held),
@@ -397,11 +418,13 @@ impl StoreHandle {
         let is_small = |left: &Published, right: &Published| {
             let (from, to) = (&left.descriptor.start, &right.descriptor.end);
             let size = left.size.total().saturating_add(right.size.total());
+            // Sizes are estimates after a split, and could make a large range look small.
             left.is_counted
                 && right.is_counted
                 && right.descriptor.kept_until_ms <= now_ms
-                && !FOUNDERS.contains(&right.descriptor.id())
+                && !INITIAL_RANGES.contains(&right.descriptor.id())
                 && left.descriptor.id() != META_RANGE
+                // A range that crossed a zone boundary would be split again.
                 && rules.border(from, to).is_none()
                 && size <= rules.of(from).range_bytes_max / SMALL
         };

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sql_catalog::descriptor::cast::{self, Conversion, UserCast};
 use sql_catalog::descriptor::definition::{
     FIRST_USER_OID, ObjectRef, map_oid_constants, map_references,
 };
@@ -19,6 +20,7 @@ use sql_catalog::descriptor::rights::{Grant, Rights, TableRights};
 use sql_catalog::descriptor::routine::{AggregateDescriptor, Parameter, RoutineDescriptor};
 use sql_catalog::descriptor::sequence::SequenceDescriptor;
 use sql_catalog::descriptor::statistics_object::StatisticsObject;
+use sql_catalog::descriptor::text_search::{SearchDictionary, SearchObject};
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
 use sql_catalog::descriptor::view::{ViewDescriptor, ViewName};
 use sql_catalog::descriptor::{
@@ -29,8 +31,8 @@ use sql_catalog::function::{Callable, ParamType};
 use sql_catalog::system::checked_table;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{
-    CollationDef, CompositeType, Datum, Derivation, DomainCheck, DomainType, EnumType, Identity,
-    NamedCollation, RangeType, SqlType, UserType,
+    CollationDef, CompositeType, Datum, Derivation, DomainCheck, DomainType, EnumType, Handle,
+    Identity, NamedCollation, RangeType, SqlType, UserType,
 };
 
 /// Returns the allocated ID behind an OID, and the number of bits by which it is shifted there.
@@ -53,8 +55,8 @@ pub(crate) fn ids_in(table: &TableDescriptor) -> SqlResult<BTreeSet<u32>> {
 pub(crate) fn holds_oids(ty: SqlType) -> bool {
     match ty.underlying() {
         SqlType::Array(element) => holds_oids(element.scalar()),
-        SqlType::Composite(ty) => ty.fields.iter().any(|field| holds_oids(field.ty)),
-        ty => ty.is_named(),
+        SqlType::Composite(ty) => ty.get().fields.iter().any(|field| holds_oids(field.ty)),
+        ty => ty.is_named() || ty.is_search_object(),
     }
 }
 
@@ -63,7 +65,7 @@ pub(crate) struct Rewriter {
     /// New IDs by old ID. Others stay. Roles and objects take their IDs from one counter.
     pub(crate) ids: BTreeMap<u32, u32>,
     /// Existing enums that replace the backup's, by old OID.
-    pub(crate) enums: BTreeMap<u32, &'static EnumType>,
+    pub(crate) enums: BTreeMap<u32, Handle<EnumType>>,
     /// The old IDs of the user-defined objects that were met outside values.
     pub(crate) seen: BTreeSet<u32>,
 }
@@ -100,11 +102,12 @@ impl Rewriter {
 
     pub(crate) fn value(&self, ty: SqlType, value: &Datum) -> SqlResult<Datum> {
         Ok(match (ty.underlying(), value) {
-            (ty, Datum::Oid(oid)) if ty.is_named() => Datum::Oid(self.mapped(*oid)),
+            (ty, Datum::Oid(oid)) if holds_oids(ty) => Datum::Oid(self.mapped(*oid)),
             (SqlType::Array(element), Datum::Array(values)) => {
                 Datum::Array(values.map(|value| self.value(element.scalar(), value))?)
             }
             (SqlType::Composite(ty), Datum::Record(values)) => {
+                let ty = ty.get();
                 let fields = ty.fields.iter().zip(values.iter());
                 let fields = fields.map(|(field, value)| self.value(field.ty, value));
                 ty.row(fields.collect::<SqlResult<_>>()?)
@@ -120,7 +123,7 @@ impl Rewriter {
             // The caller chooses the database.
             database: _,
             schema: _,
-            name: _,
+            name,
             kind,
             columns,
             indexes,
@@ -136,6 +139,7 @@ impl Rewriter {
             persistence: _,
             rights: TableRights { own, parts },
             row_security: RowSecurity { is_enabled: _, is_forced: _, policies },
+            types: _,
             next_column: _,
             next_index: _,
             options: _,
@@ -146,6 +150,9 @@ impl Rewriter {
         } = table;
         self.id(id);
         self.kind(kind)?;
+        if let DescriptorKind::Cast(cast) = kind {
+            *name = cast::descriptor_name(cast.types);
+        }
         columns.iter_mut().try_for_each(|column| self.column(column))?;
         indexes.iter_mut().for_each(|index| self.index(index));
         checks.iter_mut().for_each(|check| self.check(check));
@@ -174,7 +181,17 @@ impl Rewriter {
 
     fn kind(&mut self, kind: &mut DescriptorKind) -> SqlResult<()> {
         match kind {
-            DescriptorKind::Table | DescriptorKind::Extension(_) => {}
+            DescriptorKind::Table | DescriptorKind::Extension(_) | DescriptorKind::Marker => {}
+            DescriptorKind::Cast(UserCast { types, context: _, conversion, label: _ }) => {
+                self.each(types);
+                if let Conversion::Function(function) = conversion {
+                    self.callable(function);
+                }
+            }
+            DescriptorKind::TextSearch(object) => match object {
+                SearchObject::Configuration(mappings) => self.each(mappings.values_mut().flatten()),
+                SearchObject::Dictionary(SearchDictionary { template: _, options: _ }) => {}
+            },
             DescriptorKind::Sequence(SequenceDescriptor {
                 ty: _,
                 start: _,
@@ -218,6 +235,7 @@ impl Rewriter {
             missing,
             hidden: _,
             generated,
+            is_virtual: _,
             identity: _,
             inherited: _,
         } = column;
@@ -331,6 +349,7 @@ impl Rewriter {
             name: _,
             function,
             arguments: _,
+            creator,
             timing: _,
             events: _,
             columns: _,
@@ -343,7 +362,7 @@ impl Rewriter {
             enabled: _,
             parent,
         } = trigger;
-        self.each(about.iter_mut().chain(parent).chain([oid]));
+        self.each(about.iter_mut().chain(parent).chain(creator).chain([oid]));
         self.callable(function);
         self.sql(condition);
     }
@@ -457,14 +476,14 @@ impl Rewriter {
     pub(crate) fn user_type(&mut self, ty: UserType) -> SqlResult<UserType> {
         Ok(match ty {
             UserType::Enum(old) => {
-                let mut new = old.clone();
+                let mut new = old.cloned();
                 // Labels keep their OIDs, which decide the hash partition of a row.
                 let EnumType { oid, array_oid, schema: _, name: _, labels: _ } = &mut new;
                 self.each([oid, array_oid]);
-                UserType::Enum(self.enums.get(&old.oid).copied().map_or_else(|| new.kept(), Ok)?)
+                UserType::Enum(self.enums.get(&old.oid()).copied().map_or_else(|| new.kept(), Ok)?)
             }
             UserType::Composite(old) => {
-                let mut new = old.clone();
+                let mut new = old.cloned();
                 let CompositeType { identity, fields, names: _ } = &mut new;
                 self.identity(identity);
                 for field in fields.to_mut() {
@@ -473,7 +492,7 @@ impl Rewriter {
                 UserType::Composite(new.kept()?)
             }
             UserType::Domain(old) => {
-                let mut new = old.clone();
+                let mut new = old.cloned();
                 let DomainType { identity, over, not_null: _, default, checks } = &mut new;
                 self.identity(identity);
                 *over = self.ty(*over)?;
@@ -489,8 +508,8 @@ impl Rewriter {
         })
     }
 
-    fn range_type(&mut self, old: &RangeType) -> SqlResult<&'static RangeType> {
-        let mut new = old.clone();
+    fn range_type(&mut self, old: Handle<RangeType>) -> SqlResult<Handle<RangeType>> {
+        let mut new = old.cloned();
         let RangeType { identity, subtype, multirange } = &mut new;
         self.identity(identity);
         self.identity(multirange);

@@ -1,5 +1,6 @@
 //! Descriptors: plain data, persisted as protobuf by the catalog's store.
 
+pub mod cast;
 pub mod database;
 pub mod definition;
 pub mod extension;
@@ -14,15 +15,17 @@ pub mod roles;
 pub mod routine;
 pub mod sequence;
 pub mod statistics_object;
+pub mod text_search;
 pub mod trigger;
 pub mod ttl;
+pub mod unscoped;
 pub mod view;
 
 use std::borrow::Cow;
 
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::extension::Extension;
-use sql_values::types::{Datum, NamedCollation, SqlType, UserType};
+use sql_values::types::{Datum, Held, NamedCollation, SqlType, UserType};
 
 use database::{DatabaseId, QualifiedTableId};
 use family::Family;
@@ -81,6 +84,12 @@ pub enum DescriptorKind {
     Collation(&'static NamedCollation),
     /// An installed extension.
     Extension(Extension),
+    /// A user-defined cast.
+    Cast(cast::UserCast),
+    /// A text search configuration or dictionary.
+    TextSearch(text_search::SearchObject),
+    /// An [`unscoped::Marker`].
+    Marker,
     /// An extended statistics object.
     Statistics(statistics_object::StatisticsObject),
     /// The cluster's roles. Only the [`roles::ROLES`] descriptor has this kind.
@@ -161,6 +170,8 @@ pub struct TableDescriptor {
     pub rights: TableRights,
     /// Row-level security settings and policies.
     pub row_security: policy::RowSecurity,
+    /// Owns the types of a decoded descriptor. Those of a changed one belong to its transaction.
+    pub types: Held,
     /// Next column number.
     pub next_column: u16,
     /// Next index number.
@@ -196,6 +207,9 @@ pub struct ColumnDescriptor {
     pub hidden: bool,
     /// The expression of a generated column.
     pub generated: Option<String>,
+    /// The generated column is VIRTUAL. Rows store its value all the same, so reads need no special
+    /// case.
+    pub is_virtual: bool,
     /// Set for an identity column, whose default is its sequence's next value.
     pub identity: Option<Identity>,
     /// True if the column is only inherited, not declared locally.
@@ -321,6 +335,7 @@ impl ColumnDescriptor {
             missing: None,
             hidden: false,
             generated: None,
+            is_virtual: false,
             identity: None,
             inherited: false,
         }
@@ -431,6 +446,7 @@ impl TableDescriptor {
             persistence: Persistence::Permanent,
             rights: TableRights::default(),
             row_security: policy::RowSecurity::default(),
+            types: Held::default(),
             next_column: 1,
             next_index: FIRST_INDEX.0,
             options: Vec::new(),
@@ -674,6 +690,9 @@ impl TableDescriptor {
                 | DescriptorKind::Routines(_)
                 | DescriptorKind::Collation(_)
                 | DescriptorKind::Extension(_)
+                | DescriptorKind::Cast(_)
+                | DescriptorKind::TextSearch(_)
+                | DescriptorKind::Marker
                 | DescriptorKind::Statistics(_)
         )
     }
@@ -701,6 +720,11 @@ impl TableDescriptor {
             DescriptorKind::Routines(_) => ObjectKind::Routines,
             DescriptorKind::Collation(_) => ObjectKind::Collation,
             DescriptorKind::Extension(_) => ObjectKind::Extension,
+            DescriptorKind::Cast(_) | DescriptorKind::Marker => ObjectKind::Unscoped,
+            DescriptorKind::TextSearch(text_search::SearchObject::Configuration(_)) => {
+                ObjectKind::SearchConfiguration
+            }
+            DescriptorKind::TextSearch(_) => ObjectKind::SearchDictionary,
             DescriptorKind::Statistics(_) => ObjectKind::Statistics,
         }
     }
@@ -734,6 +758,12 @@ pub enum ObjectKind {
     Collation,
     /// An extension, in a separate namespace ([`extension::descriptor_name`]).
     Extension,
+    /// A cast or a marker, which is in no schema ([`unscoped`]).
+    Unscoped,
+    /// A text search configuration, in a separate namespace ([`text_search::descriptor_name`]).
+    SearchConfiguration,
+    /// A text search dictionary, in a separate namespace.
+    SearchDictionary,
     /// A statistics object, in a separate namespace ([`statistics_object::descriptor_name`]).
     Statistics,
 }
@@ -750,6 +780,9 @@ impl ObjectKind {
             | ObjectKind::Type
             | ObjectKind::Routines
             | ObjectKind::Collation
+            | ObjectKind::Unscoped
+            | ObjectKind::SearchConfiguration
+            | ObjectKind::SearchDictionary
             | ObjectKind::Statistics
             | ObjectKind::Extension => true,
         }
@@ -767,6 +800,9 @@ impl ObjectKind {
             ObjectKind::Type => "a type",
             ObjectKind::Routines => "a function",
             ObjectKind::Collation => "a collation",
+            ObjectKind::Unscoped => "a cast",
+            ObjectKind::SearchConfiguration => "a text search configuration",
+            ObjectKind::SearchDictionary => "a text search dictionary",
             ObjectKind::Extension => "an extension",
             ObjectKind::Statistics => "a statistics object",
         }
@@ -797,6 +833,9 @@ impl ObjectKind {
             ObjectKind::Type => "TYPE",
             ObjectKind::Routines => "FUNCTION",
             ObjectKind::Collation => "COLLATION",
+            ObjectKind::Unscoped => "CAST",
+            ObjectKind::SearchConfiguration => "TEXT SEARCH CONFIGURATION",
+            ObjectKind::SearchDictionary => "TEXT SEARCH DICTIONARY",
             ObjectKind::Extension => "EXTENSION",
             ObjectKind::Statistics => "STATISTICS OBJECT",
         }

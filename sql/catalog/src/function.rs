@@ -5,8 +5,10 @@
 //! not rebuild the planner or executor.
 
 mod large_object;
+pub mod newer;
 mod polymorphic;
 mod registry;
+pub mod sql_json;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -255,6 +257,8 @@ pub enum SequenceRequest {
     },
     /// The last value allocated by any session, or NULL (`pg_sequence_last_value`).
     Last(u32),
+    /// The last value and whether it was issued, as a record (`pg_get_sequence_data`).
+    State(u32),
 }
 
 /// An advisory lock key. Different variants never conflict.
@@ -372,6 +376,8 @@ pub enum ExecutorRequest {
     Transaction {
         /// Return `xid8` rather than `bigint`.
         as_xid8: bool,
+        /// Return NULL unless the transaction has written, locked a row or asked for its ID.
+        if_assigned: bool,
     },
     /// Returns an object's size in bytes.
     Size(SizeTarget),
@@ -630,6 +636,20 @@ impl Function {
         Function { with_type: true, ..self }
     }
 
+    /// True for a built-in function that reads `default_text_search_config`.
+    pub fn uses_default_configuration(&self) -> bool {
+        let is_search = |ty: &ParamType| {
+            matches!(
+                ty,
+                ParamType::Exact(SqlType::TsVector | SqlType::TsQuery | SqlType::RegConfig)
+            )
+        };
+        self.volatility == Volatility::Stable
+            && !matches!(self.body, Body::UserFunction(_))
+            && (self.args.iter().chain([&self.result]).any(is_search)
+                || matches!(self.name, "ts_debug" | "ts_match_tt"))
+    }
+
     /// Makes the last argument variadic.
     pub const fn variadic(self) -> Self {
         Function { variadic: true, ..self }
@@ -655,6 +675,14 @@ pub struct Operator {
     pub commutator: u32,
     /// The operator with the opposite result, by oid; zero if none.
     pub negator: u32,
+}
+
+impl Operator {
+    /// True for a geometric operator. Its `=` and `<` compare areas with a tolerance, so they say
+    /// nothing about the identity or order of values.
+    pub fn is_geometric(&self) -> bool {
+        matches!(self.right, ParamType::Exact(ty) if ty.is_geometric())
+    }
 }
 
 /// When a cast may happen.

@@ -9,6 +9,7 @@ use sql_catalog::descriptor::definition::{ObjectRef, Site, providers, references
 use sql_catalog::descriptor::extension::{Provider, holds_member, installed_by, types_in};
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::{SequenceOwner, relations_in};
+use sql_catalog::descriptor::text_search::search_objects_in;
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
 use sql_catalog::descriptor::{ColumnId, TableId};
 use sql_catalog::function::Callable;
@@ -164,6 +165,10 @@ impl SchemaChanger<'_> {
 /// checked.
 async fn check_may_drop(changer: &mut SchemaChanger<'_>, thing: &ObjectAddress) -> SqlResult<()> {
     let Some(bound) = changer.cx.current_role.bound.clone() else { return Ok(()) };
+    // The owners of its types may drop a cast, which DROP CAST has checked.
+    if thing.table().is_some_and(|table| table.cast().is_some()) {
+        return Ok(());
+    }
     let schema = match thing {
         ObjectAddress::Schema(name, _) => name,
         ObjectAddress::Relation(table) | ObjectAddress::Part(table, _) => &table.schema,
@@ -229,6 +234,21 @@ async fn dependents(
             };
             users.flat_map(parts).flatten().collect()
         }
+        ObjectAddress::Relation(table) if table.cast().is_some() => {
+            let sites = Box::pin(definition::applying_cast(changer, table.id)).await?;
+            sites.iter().map(|(user, site)| (defined_at(user, *site), true)).collect()
+        }
+        ObjectAddress::Relation(table) if table.search_object().is_some() => {
+            changer.cx.open.catalog.search_dependents(&mut changer.cx.open.txn).await?;
+            let names = |text: &str| search_objects_in(text).contains(&table.id.0);
+            changer
+                .cx
+                .open
+                .catalog
+                .known()
+                .flat_map(|user| parts_defined_by(user, &names))
+                .collect()
+        }
         ObjectAddress::Relation(table) => dependents_of_relation(changer, table).await?,
         ObjectAddress::Part(table, Part::Column(id)) => {
             dependents_of_column(changer, table, *id).await?
@@ -268,6 +288,14 @@ async fn dependents(
         }
         ObjectAddress::Part(..) => Vec::new(),
     };
+    if let ObjectAddress::Relation(table) = thing {
+        // The searches above have loaded these users.
+        let users = changer.cx.open.catalog.known().filter(|user| {
+            user.cast().is_some_and(|cast| cast.converts(table))
+                || user.search_object().is_some_and(|(_, object)| object.uses(table))
+        });
+        found.extend(users.map(|user| (ObjectAddress::Relation(user.clone()), true)));
+    }
     found.sort_by_key(|(thing, is_told)| (!is_told, thing.oid()));
     Ok(found)
 }
@@ -311,6 +339,9 @@ async fn callers(
             if trigger.function == own {
                 found.push((ObjectAddress::Part(user.clone(), Part::Trigger(trigger.oid)), true));
             }
+        }
+        if user.cast().is_some_and(|cast| cast.function() == Some(own)) {
+            found.push((ObjectAddress::Relation(user.clone()), true));
         }
         for routine in user.routines() {
             let made = routine.aggregate.as_ref();
@@ -509,7 +540,7 @@ async fn remove_part(
         }
         Part::Check(name) => match old.user_type() {
             Some(UserType::Domain(domain)) => {
-                let mut domain = domain.clone();
+                let mut domain = domain.cloned();
                 domain.checks.to_mut().retain(|check| check.name != *name);
                 return types::put_type(changer, &old, UserType::Domain(domain.kept()?)).await;
             }
@@ -623,6 +654,12 @@ fn parts_using_extension(user: &Table, extension: Extension) -> Vec<Dependent> {
 
 /// Lists the parts of `user` whose definitions satisfy `uses`.
 fn parts_defined_by(user: &Table, uses: &dyn Fn(&str) -> bool) -> Vec<Dependent> {
+    let sites = user.definitions().into_iter().filter(|(_, text)| uses(text));
+    sites.map(|(site, _)| (defined_at(user, site), true)).collect()
+}
+
+/// Returns the object that a definition belongs to.
+fn defined_at(user: &Table, site: Site) -> ObjectAddress {
     let part = |site| match site {
         Site::Default(at) => Some(Part::Default(user.columns[at].id)),
         Site::Generated(at) => {
@@ -634,19 +671,15 @@ fn parts_defined_by(user: &Table, uses: &dyn Fn(&str) -> bool) -> Vec<Dependent>
         Site::Trigger(at) => Some(Part::Trigger(user.triggers[at].oid)),
         Site::Argument(at, _) | Site::Body(at) => Some(Part::Routine(user.routines()[at].oid)),
         Site::DomainCheck(at) => match user.user_type()? {
-            UserType::Domain(domain) => Some(Part::Check(domain.checks[at].name.to_string())),
+            UserType::Domain(domain) => Some(Part::Check(domain.get().checks[at].name.to_string())),
             _ => None,
         },
         Site::PartitionKey(_) | Site::View | Site::DomainDefault | Site::Statistics(_) => None,
     };
-    let sites = user.definitions().into_iter().filter(|(_, text)| uses(text));
-    let thing = |site| {
-        part(site).map_or_else(
-            || ObjectAddress::Relation(user.clone()),
-            |part| ObjectAddress::Part(user.clone(), part),
-        )
-    };
-    sites.map(|(site, _)| (thing(site), true)).collect()
+    part(site).map_or_else(
+        || ObjectAddress::Relation(user.clone()),
+        |part| ObjectAddress::Part(user.clone(), part),
+    )
 }
 
 /// Returns the objects that use a collation in a type, expression or query.

@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sql_catalog::descriptor::definition::{ObjectRef, Site, map_references, type_reference};
+use sql_catalog::descriptor::definition::{
+    ObjectRef, Site, map_provided, map_references, type_reference,
+};
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
@@ -28,6 +30,21 @@ fn session_reading(changer: &SchemaChanger<'_>) -> ConstantMode {
     ConstantMode::Session(format)
 }
 
+/// Fails with 55000 during an upgrade if a node of the previous release could not bind a definition.
+fn check_gate(changer: &SchemaChanger<'_>, bound: &BoundDefinition) -> SqlResult<()> {
+    const FUNCTIONS: [&str; 2] = ["pg_get_wal_replay_pause_state", "pg_is_wal_replay_paused"];
+    let Err(closed) = changer.cx.open.txn.version().require(txn::version::Gate::NewerSql) else {
+        return Ok(());
+    };
+    let mut is_newer = bound.has_newer_writes;
+    map_provided(&bound.text, |_, label| {
+        is_newer |= FUNCTIONS.contains(&label.trim_matches('"'));
+        None
+    });
+    let state = sql_values::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+    if is_newer { Err(SqlError::new(state, closed.to_string())) } else { Ok(()) }
+}
+
 async fn bind_new(
     changer: &mut SchemaChanger<'_>,
     text: &str,
@@ -36,6 +53,7 @@ async fn bind_new(
     let reading = session_reading(changer);
     let bound =
         changer.cx.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
+    check_gate(changer, &bound)?;
     // An expression over an existing table is evaluated for its rows.
     let is_evaluated = matches!(usage, Usage::Check(table) | Usage::Generated(table, _) | Usage::Index(table)
         if changer.cx.open.catalog.known_by_id(table.id).is_some());
@@ -132,6 +150,11 @@ pub(crate) async fn body(
         Err(error) if is_permanent(&error) => return Ok(()),
         bound => bound?,
     };
+    if bound.has_newer_writes {
+        let gate = changer.cx.open.txn.version().require(txn::version::Gate::NewerSql);
+        let state = sql_values::error::SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+        gate.map_err(|closed| SqlError::new(state, closed.to_string()))?;
+    }
     changer.cx.check_definition(&bound.required_privileges, false).await?;
     (routine.text, routine.is_bound) = (bound.text, true);
     Ok(())
@@ -197,6 +220,27 @@ fn bind_at(
 /// True if an error is caused by a definition's text or by rows, so a retry would fail too.
 pub fn is_permanent(error: &SqlError) -> bool {
     ["0A", "22", "23", "3F", "42", "54", "P0"].iter().any(|class| error.state.0.starts_with(class))
+}
+
+/// Returns the definitions that apply a user-defined cast, each with its descriptor.
+pub(crate) async fn applying_cast(
+    changer: &mut SchemaChanger<'_>,
+    cast: TableId,
+) -> SqlResult<Vec<(Table, Site)>> {
+    changer.cx.open.catalog.search_dependents(&mut changer.cx.open.txn).await?;
+    let all: Vec<Table> = changer.cx.open.catalog.known().cloned().collect();
+    let (mut found, reading) = (Vec::new(), ConstantMode::Stored(None));
+    for user in &all {
+        for (site, text) in user.definitions() {
+            let bind = |env: &bind::Environment<'_>| bind_at(user, site, text, &reading, env);
+            match changer.cx.bind_with(&[], bind).await {
+                Ok(bound) if bound.casts.contains(&cast) => found.push((user.clone(), site)),
+                Err(error) if !is_permanent(&error) => return Err(error),
+                _ => {}
+            }
+        }
+    }
+    Ok(found)
 }
 
 /// The result of binding a descriptor's definitions again.
@@ -363,6 +407,7 @@ pub(crate) async fn convert_rows(
         return Ok(());
     }
     let SqlType::Composite(old) = system::type_of_rows(table)? else { return Ok(()) };
+    let old = old.cloned();
     let mut fields = old.fields.to_vec();
     let at = |name: &str| old.fields.iter().position(|field| field.name == name);
     let (changed, name) = match action {
@@ -384,7 +429,7 @@ pub(crate) async fn convert_rows(
     if users.is_empty() {
         return Ok(());
     }
-    let new = CompositeType { fields: fields.into(), ..old.clone() }.kept()?;
+    let new = CompositeType { fields: fields.into(), ..old }.kept()?;
     convert(changer, &users, UserType::Composite(new)).await
 }
 

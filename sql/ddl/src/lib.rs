@@ -17,15 +17,17 @@
 //! in `access`, `table`, `objects` and `jobs`. A statement reaches a later module only through a
 //! method of [`SchemaChanger`].
 
+mod virtual_column;
+
 mod changer;
 mod level;
+mod type_users;
 
 mod columns;
 mod computed;
 mod dispatch;
 mod do_block;
 mod errors;
-mod type_users;
 mod xmin;
 
 mod lookup;

@@ -116,6 +116,14 @@ impl Pending {
         self.own.get_or_insert_default();
     }
 
+    /// Treats the writes that the transaction's pin hides like those of a function that the
+    /// statement has called.
+    pub(crate) fn expect_hidden_writes(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        self.keep_own();
+        (self.through, self.touched) = (Some(txn.savepoint().or_sql()?), true);
+        Ok(())
+    }
+
     /// True if a trigger or function has accessed the statement's tables, and so may have written
     /// them.
     pub(crate) fn is_touched(&self) -> bool {
@@ -166,6 +174,11 @@ impl Pending {
     pub(crate) fn contains(&self, key: &Bytes) -> bool {
         let is_own = self.own.as_ref().is_some_and(|own| own.contains(key));
         self.entries.contains_key(key) || self.written.contains(key) || is_own
+    }
+
+    /// True if some writes are buffered.
+    pub(crate) fn has_entries(&self) -> bool {
+        !self.entries.is_empty()
     }
 
     /// True if some writes have been flushed to the transaction.

@@ -219,6 +219,7 @@ enum FloatResult {
 /// Sums of floats.
 struct FloatSum {
     sum: f64,
+    squares: f64,
     infinite: bool,
     count: i64,
     result: FloatResult,
@@ -234,7 +235,9 @@ impl Accumulator for FloatSum {
             self.sum = f64::from(self.sum as f32);
         }
         self.count += 1;
-        if self.sum.is_infinite() && !self.infinite {
+        let fits = self.result != FloatResult::Mean
+            || sql_values::types::add_deviation(&mut self.squares, value, self.sum, self.count);
+        if self.sum.is_infinite() && !self.infinite || !fits {
             return Err(float_overflow());
         }
         Ok(())
@@ -255,7 +258,7 @@ impl Accumulator for FloatSum {
 fn float_sum(result: FloatResult) -> Box<dyn Accumulator> {
     // As in PostgreSQL a sum begins with its first value, which may be -0, and a mean with 0.
     let sum = if result == FloatResult::Mean { 0.0 } else { -0.0 };
-    Box::new(FloatSum { sum, infinite: false, count: 0, result })
+    Box::new(FloatSum { sum, squares: 0.0, infinite: false, count: 0, result })
 }
 
 fn sum_float4() -> Box<dyn Accumulator> {
@@ -420,6 +423,30 @@ fn min_padded() -> Box<dyn Accumulator> {
 
 fn max_padded() -> Box<dyn Accumulator> {
     MinMax::boxed(true, true)
+}
+
+/// Keeps the first value that is not NULL.
+struct First(Datum);
+
+impl Accumulator for First {
+    fn add(&mut self, _: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()> {
+        if let (Datum::Null, Some(value)) = (&self.0, args.first()) {
+            self.0 = value.clone();
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, _: &EvalContext<'_>) -> SqlResult<Datum> {
+        Ok(self.0.clone())
+    }
+
+    fn held(&self) -> usize {
+        heap_bytes(&self.0)
+    }
+
+    fn goes_on(&self) -> bool {
+        true
+    }
 }
 
 /// Folds the non-NULL values with a binary function.
@@ -695,6 +722,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
     aggregate(4190, "min", &[PG_LSN], PG_LSN, min),
     aggregate(5099, "max", &[XID8], XID8, max),
     aggregate(5100, "min", &[XID8], XID8, min),
+    aggregate(6291, "any_value", &[ANY_ELEMENT], ANY_ELEMENT, || Box::new(First(Datum::Null))),
+    aggregate(6395, "max", &[BYTEA], BYTEA, max),
+    aggregate(6396, "min", &[BYTEA], BYTEA, min),
     aggregate(6164, "bit_xor", &[INT2], INT2, bit_xor),
     aggregate(6165, "bit_xor", &[INT4], INT4, bit_xor),
     aggregate(6166, "bit_xor", &[INT8], INT8, bit_xor),

@@ -30,7 +30,9 @@ pub fn cast(
     let (from, target) = (from.base(), to.base());
     if from == target {
         // The parameter holds an object name that could not be resolved earlier.
-        if let (true, Datum::Text(text)) = (target.holds_names(), &value) {
+        if let (true, Datum::Text(text)) =
+            (target.holds_names() || target.is_search_object(), &value)
+        {
             return input(ctx, target, text);
         }
         return value.apply_modifier(to, explicit);
@@ -122,7 +124,7 @@ pub fn with_names(ctx: &EvalContext<'_>, ty: SqlType, value: &Datum) -> SqlResul
         }
         Datum::Record(record) => {
             let type_of = |at: usize| match ty.underlying() {
-                SqlType::Composite(ty) if at < ty.fields.len() => ty.fields[at].ty,
+                SqlType::Composite(ty) if at < ty.get().fields.len() => ty.get().fields[at].ty,
                 _ => record.output_type(at).unwrap_or_else(|| record[at].natural_type()),
             };
             replaced(record, &type_of)?.map(|named| {
@@ -137,6 +139,9 @@ pub fn with_names(ctx: &EvalContext<'_>, ty: SqlType, value: &Datum) -> SqlResul
 /// A value of a type from text. Like [`Datum::parse_text`], but `reg` types take names.
 pub fn input(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResult<Datum> {
     let ty = ty.underlying();
+    if ty.is_search_object() {
+        return super::search_names::resolve(ctx.catalog, ty, text);
+    }
     if let Some(oid) = super::system::reg_oid(ctx, ty, text)? {
         return Ok(Datum::Oid(oid));
     }
@@ -146,7 +151,7 @@ pub fn input(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResult<Datum>
     ctx.reserve(parsed_bytes(ty, text))?;
     match (ty, ty.element()) {
         (SqlType::Composite(row), _) if ty.holds_names() => {
-            row.parse_with(text, &|ty, text| input(ctx, ty, text))
+            row.get().parse_with(text, &|ty, text| input(ctx, ty, text))
         }
         (_, Some(element)) if ty.holds_names() => {
             let texts = Datum::parse_text(TypeId::Text.array(), text, &ctx.text_format())?;
@@ -170,6 +175,10 @@ pub fn parsed_bytes(ty: SqlType, text: &str) -> usize {
     if matches!(ty, SqlType::TsVector | SqlType::TsQuery | SqlType::Hstore) {
         // Each word of one letter takes an entry while the value is built.
         return text.len().saturating_mul(20);
+    }
+    if ty.element().unwrap_or(ty).underlying() == SqlType::Polygon {
+        // A one-digit coordinate takes eight bytes, in a growing list and then in the value.
+        return text.len().saturating_mul(24);
     }
     if ty.element().is_none() {
         return text.len();
@@ -580,6 +589,12 @@ pub(super) static CASTS: &[Cast] = &[
     by(INET, VARCHAR, Assignment, 730),
     by(CIDR, BPCHAR, Assignment, 730),
     by(INET, BPCHAR, Assignment, 730),
+    by(TEXT, XML, Explicit, 2896),
+    by(VARCHAR, XML, Explicit, 2896),
+    by(BPCHAR, XML, Explicit, 2896),
+    by(XML, TEXT, Assignment, 2922),
+    by(XML, VARCHAR, Assignment, 2922),
+    by(XML, BPCHAR, Assignment, 2922),
     entry(JSON, JSONB, Assignment, CastMethod::InOut),
     entry(JSONB, JSON, Assignment, CastMethod::InOut),
     by(JSONB, BOOL, Explicit, 3556),

@@ -22,6 +22,7 @@ mod trigonometry;
 
 mod aggregate;
 mod binary;
+mod checksum;
 mod comparable;
 mod encoding;
 mod extension;
@@ -34,8 +35,10 @@ mod ordered_set;
 mod overlap;
 mod random;
 mod size;
+mod special;
 mod statistics;
 mod unicode;
+mod uuid;
 mod variance;
 
 mod char_set;
@@ -49,6 +52,7 @@ mod naming;
 mod pattern;
 mod regexp;
 mod regs;
+mod search_names;
 
 mod number_format;
 mod pgcrypto;
@@ -63,6 +67,7 @@ mod datetime;
 mod window;
 
 mod array;
+mod array_order;
 mod text;
 
 mod names;
@@ -113,7 +118,9 @@ mod cast;
 
 mod citext;
 mod fuzzy_match;
+mod geometry;
 mod hstore;
+mod input_check;
 mod ltree;
 mod trigram;
 mod unaccent;
@@ -122,14 +129,20 @@ mod vector;
 mod text_search;
 
 mod json;
+
+mod xml;
+
 mod registry;
 
 pub use cast::{cast, input, output, parsed_bytes, with_names};
 pub use information_schema::{Sizes, specific_name};
 pub use registry::registry;
 pub use routine::parameter_default;
+pub use search_names::resolve as resolve_search_object;
 pub use system::{index_definition, index_options, shown_index_definition};
-pub use text_search::document_of;
+pub use text_search::{
+    built_in_dictionary, check_dictionary, document_of, search_mappings, token_type,
+};
 pub use trigger::trigger_parts;
 
 use sql_catalog::function::{

@@ -35,7 +35,8 @@ pub(super) fn routine_called(ctx: &EvalContext<'_>, group: &TableDescriptor) -> 
     let name = quoted_identifier(group.routine_name());
     let found = ctx.catalog.routines(None, group.routine_name())?;
     let is_built_in = !ctx.functions.functions(group.routine_name()).is_empty();
-    Ok(match !is_built_in && found.first().is_some_and(|first| first.id == group.id) {
+    let yields = sql_values::types::geometry::has_name(group.routine_name());
+    Ok(match (yields || !is_built_in) && found.first().is_some_and(|first| first.id == group.id) {
         true => name,
         false => format!("{}.{name}", quoted_identifier(&group.schema)),
     })
@@ -61,6 +62,11 @@ pub(super) fn schema_oid(ctx: &EvalContext<'_>, schema: &str) -> Option<u32> {
 
 /// Splits `schema.name` and folds unquoted parts to lower case.
 pub(super) fn split_name(ctx: &EvalContext<'_>, text: &str) -> SqlResult<(Option<String>, String)> {
+    split_name_in(ctx.catalog.database(), text)
+}
+
+/// Like [`split_name`], given the name of the current database.
+pub(super) fn split_name_in(database: &str, text: &str) -> SqlResult<(Option<String>, String)> {
     let invalid = || SqlError::new(SqlState::INVALID_NAME, "invalid name syntax");
     let mut parts = vec![String::new()];
     let mut quoted = false;
@@ -88,7 +94,7 @@ pub(super) fn split_name(ctx: &EvalContext<'_>, text: &str) -> SqlResult<(Option
     let schema = parts.pop();
     match (parts.pop(), parts.is_empty()) {
         (None, _) => Ok((schema, name)),
-        (Some(other), true) if other == ctx.catalog.database() => Ok((schema, name)),
+        (Some(other), true) if other == database => Ok((schema, name)),
         (Some(_), true) => Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             format!("cross-database references are not implemented: \"{}\"", text.trim()),
@@ -100,8 +106,6 @@ pub(super) fn split_name(ctx: &EvalContext<'_>, text: &str) -> SqlResult<(Option
     }
 }
 
-const XML_OID: u32 = 142;
-
 /// Resolves a type name to its oid, including table row types and arrays.
 pub(super) fn type_oid(ctx: &EvalContext<'_>, name: &str) -> SqlResult<Option<u32>> {
     let bare = name.strip_prefix("pg_catalog.").unwrap_or(name).trim_matches('"');
@@ -111,8 +115,6 @@ pub(super) fn type_oid(ctx: &EvalContext<'_>, name: &str) -> SqlResult<Option<u3
     match ctx.catalog.type_named(name) {
         Ok(ty) => return Ok(Some(ty.oid())),
         Err(error) if error.state == SqlState::UNDEFINED_OBJECT => {}
-        // Introspection queries compare types with this one, although no value can have it.
-        Err(_) if matches!(name, "xml" | "pg_catalog.xml") => return Ok(Some(XML_OID)),
         Err(error) => return Err(SqlError { position: None, ..error }),
     }
     let (element, is_array) = match name.strip_suffix("[]") {

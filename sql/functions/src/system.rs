@@ -11,15 +11,13 @@ use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
 use sql_values::identifier::quoted_identifier;
+use sql_values::types::geometry::has_name as has_geometric_name;
 use sql_values::types::{CollationDef, Datum, SqlType, UserType};
 
 use super::io;
 use super::naming::{routine_called, schema_oid, split_name, type_oid, written_function};
 use super::signature::*;
 use super::{EvalContext, Function, regs};
-
-/// The PostgreSQL version that Meridian emulates. Clients branch on it.
-pub(super) const SERVER_VERSION: &str = "15.0";
 
 /// Finds a table or index by oid. Returns the table and, for an index, its position.
 pub(super) fn relation(
@@ -91,6 +89,7 @@ pub(super) fn reg_name(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResul
         }
         SqlType::RegType => row_type_name(ctx, oid),
         ty if ty.is_named() => regs::name_of(ctx, ty, oid),
+        ty if ty.is_search_object() => super::search_names::name_of(ctx.catalog, oid),
         _ => Ok(None),
     }
 }
@@ -110,9 +109,9 @@ fn row_type_name(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
             && let Some(ty) = found.user_type()
             && (!is_array || ty.array_oid() == oid)
         {
-            let named = ctx.catalog.type_descriptor(None, ty.name())?;
+            let named = ctx.catalog.type_descriptor(None, &ty.name())?;
             let name = match named.is_some_and(|named| named.id == found.id) {
-                true => quoted_identifier(ty.name()),
+                true => quoted_identifier(&ty.name()),
                 false => qualified_in_full(&found),
             };
             return Ok(Some(if is_array { name + "[]" } else { name }));
@@ -195,7 +194,7 @@ pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResu
             }
             let ty = ctx.catalog.type_descriptor(schema.as_deref(), &name)?;
             if let Some(UserType::Composite(ty)) = ty.and_then(|ty| ty.user_type()) {
-                return Ok(Some(ty.identity.oid));
+                return Ok(Some(ty.oid()));
             }
             let schemas = schema.map_or_else(|| ctx.catalog.search_path(), |schema| vec![schema]);
             for schema in schemas {
@@ -215,6 +214,8 @@ pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResu
             let routines = written.iter().flat_map(|group| group.routines());
             let members = match built_in {
                 [] => regs::visible_members(ctx, schema.as_deref(), &name)?,
+                // As in a call, a user's function hides the geometric ones.
+                _ if schema.is_none() && !written.is_empty() && has_geometric_name(&name) => &[],
                 // As in a call, any schema stands for that of an extension which is built in.
                 _ if is_searched || written.is_empty() => built_in,
                 _ => &[],
@@ -241,9 +242,9 @@ pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResu
     }
 }
 
-fn version(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
-    let meridian = env!("CARGO_PKG_VERSION");
-    Ok(Datum::text(format!("PostgreSQL {SERVER_VERSION} (Meridian {meridian})")))
+fn version(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    let (postgres, meridian) = (ctx.catalog.postgres_version().name(), env!("CARGO_PKG_VERSION"));
+    Ok(Datum::text(format!("PostgreSQL {postgres} (Meridian {meridian})")))
 }
 
 fn current_database(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
@@ -388,12 +389,9 @@ fn class_is_visible(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(if oid(args, 0)? == 0 { Datum::Null } else { Datum::Bool(true) })
 }
 
-/// Text search configurations, dictionaries and the parser are found on every search path.
-fn search_object_is_visible(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    use sql_values::types::regconfig::{DEFAULT_PARSER, configurations, dictionaries};
-    let oid = oid(args, 0)?;
-    let exists = configurations().chain(dictionaries()).any(|(known, _)| known == oid);
-    Ok(if exists || oid == DEFAULT_PARSER { Datum::Bool(true) } else { Datum::Null })
+fn search_object_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    Ok(super::search_names::is_visible(ctx.catalog, oid(args, 0)?)?
+        .map_or(Datum::Null, Datum::Bool))
 }
 
 /// Tests whether a relation is a permanent user table, which a publication could include.
@@ -507,13 +505,23 @@ pub fn index_definition(
     zone: Option<String>,
     show: Show<'_>,
 ) -> SqlResult<String> {
+    let name = [&table.schema, &table.name].map(|part| quoted_identifier(part)).join(".");
+    index_definition_on(&name, table, index, zone, show)
+}
+
+/// Like [`index_definition`], with the table's name as SQL.
+fn index_definition_on(
+    name: &str,
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    zone: Option<String>,
+    show: Show<'_>,
+) -> SqlResult<String> {
     let mut text = format!(
-        "CREATE {}INDEX {} ON {}{}.{} USING {} ({})",
+        "CREATE {}INDEX {} ON {}{name} USING {} ({})",
         if index.demands_unique() { "UNIQUE " } else { "" },
         quoted_identifier(&index.name),
         if table.is_partitioned() { "ONLY " } else { "" },
-        quoted_identifier(&table.schema),
-        quoted_identifier(&table.name),
         index.method.name(),
         key_parts(table, index, show)?.join(", ")
     );
@@ -589,7 +597,14 @@ pub fn shown_index_definition(
         *class = ctx.catalog.member_called(extension, class)?;
     }
     let zone = ctx.catalog.comment(index.oid, system::ZONE_LABEL);
-    index_definition(table, &shown, zone, &|text| ctx.catalog.shown_over(table, text, pretty))
+    let show = |text: &str| ctx.catalog.shown_over(table, text, pretty);
+    match pretty {
+        true => {
+            let name = qualified(ctx, table, &table.name)?;
+            index_definition_on(&name, table, &shown, zone, &show)
+        }
+        false => index_definition(table, &shown, zone, &show),
+    }
 }
 
 fn to_regclass(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -630,7 +645,10 @@ fn obj_description(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         Some(Datum::Text(catalog)) if &**catalog == "pg_largeobject" => {
             at(system::LARGE_OBJECT_COMMENT)
         }
-        Some(Datum::Text(catalog)) => system::table("pg_catalog", catalog)
+        Some(Datum::Text(catalog)) => ctx
+            .catalog
+            .postgres_version()
+            .table("pg_catalog", catalog)
             .and_then(|catalog| ctx.catalog.comment_in(catalog.id.0, object, 0)),
         Some(_) => None,
         None => at(0).or_else(|| at(system::KEY_COMMENT)),
@@ -686,7 +704,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3756, "pg_ts_parser_is_visible", &[OID], BOOL, search_object_is_visible).stable(),
     scalar(3757, "pg_ts_dict_is_visible", &[OID], BOOL, search_object_is_visible).stable(),
     scalar(3758, "pg_ts_config_is_visible", &[OID], BOOL, search_object_is_visible).stable(),
-    scalar(3768, "pg_ts_template_is_visible", &[OID], BOOL, always_null).stable(),
+    scalar(3768, "pg_ts_template_is_visible", &[OID], BOOL, search_object_is_visible).stable(),
     scalar(3810, "pg_is_in_recovery", &[], BOOL, always_false).volatile(),
     scalar(3815, "pg_collation_is_visible", &[OID], BOOL, collation_is_visible).stable(),
     scalar(3829, "pg_opfamily_is_visible", &[OID], BOOL, class_is_visible).stable(),

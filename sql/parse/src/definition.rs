@@ -22,6 +22,8 @@ pub enum Resolution {
     Constant(String),
     /// The string constant is this OID, of the named `reg` type.
     Oid(u32, String),
+    /// The string constant is this array of OIDs, whose elements have the named `reg` type.
+    Oids(String, String),
     /// The type or collation has this qualifier.
     Object(String),
     /// The function has this qualifier and this name.
@@ -71,6 +73,17 @@ impl FunctionAlias {
         let is_unnest = |open: &usize| is_open(open) && is(open - 1, "unnest");
         let is_at_argument =
             self.name == "unnest" && !is(at, "rows") && !is(at, "unnest") && !is(at + 2, "unnest");
+        let has = |at: usize, token: Token| tokens.get(at).is_some_and(|it| it.token == token);
+        let mut end = at + 1;
+        while has(end, Token::Period) {
+            end += 2;
+        }
+        if !is_at_argument && !is(at, "rows") && !is_open(&end) {
+            // A table, which may be written as `t *` or `ONLY (t)`.
+            let is_enclosed = at > 1 && is_open(&(at - 1)) && is(at - 2, "only");
+            end += usize::from(is_enclosed || has(end, Token::Mul));
+            return end..end;
+        }
         let open = match is_at_argument {
             true => (1..at).rfind(is_unnest),
             false => (at..tokens.len()).find(is_open),
@@ -160,6 +173,7 @@ pub fn with_resolutions(
     let Some((tokens, _)) = read.pieces.pop() else { return Ok(text.to_owned()) };
     // Nodes of earlier releases read the definition during an upgrade.
     let needs_quotes = (0..tokens.len()).any(|at| keywords::is_hidden(&tokens, at))
+        && !crate::sql_json::is_among(&tokens)
         && !parses_with_all_keywords(text);
     // They also take the label `similar` for an operator.
     let is_similar = |at: usize| {
@@ -176,7 +190,10 @@ pub fn with_resolutions(
         let is_it = |it: &TokenWithSpan| read.source_map.of_span(it.span) == Some(alias.position);
         let Some(at) = tokens.iter().position(is_it) else { continue };
         let columns: Vec<_> = alias.columns.iter().map(|name| quoted_identifier(name)).collect();
-        let text = format!(" {} ({})", quoted_identifier(&alias.name), columns.join(", "));
+        let mut text = format!(" {}", quoted_identifier(&alias.name));
+        if !columns.is_empty() {
+            text += &format!(" ({})", columns.join(", "));
+        }
         let place = alias.place(&tokens, at);
         appended.insert(place.start.saturating_sub(1), (text, place.end));
     }
@@ -205,6 +222,13 @@ pub fn with_resolutions(
                     && name_of(tokens.get(at + 2)).as_ref() == Some(ty);
                 (format!("'{oid}'::{ty}"), if has_cast { at + 2 } else { at })
             }
+            (Some(Resolution::Oids(oids, ty)), None) => {
+                let has_cast = is(at + 1, Token::DoubleColon)
+                    && name_of(tokens.get(at + 2)).as_ref() == Some(ty)
+                    && is(at + 3, Token::LBracket)
+                    && is(at + 4, Token::RBracket);
+                (format!("'{oids}'::{ty}[]"), if has_cast { at + 4 } else { at })
+            }
             (Some(Resolution::Field(new)), Some(_)) => (quoted_identifier(new), at),
             (Some(Resolution::Fields(names)), None) => {
                 let row = &result[offsets[start_of_row(&tokens[..at])]..];
@@ -226,6 +250,10 @@ pub fn with_resolutions(
             }
             _ => match string_value(&tokens[at].token) {
                 Some(value) => (literal(value), at),
+                // Earlier releases read only plain decimal numbers.
+                None if let Token::Number(digits, false) = &tokens[at].token => {
+                    (digits.clone(), at)
+                }
                 None if needs_quotes && keywords::is_hidden(&tokens, at) || is_similar(at) => {
                     (format!("\"{}\"", name_of(tokens.get(at)).unwrap_or_default()), at)
                 }

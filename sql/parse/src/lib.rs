@@ -20,6 +20,7 @@ mod row_lock;
 mod statement;
 
 pub mod name;
+pub mod phrase;
 
 mod current_of;
 
@@ -36,8 +37,10 @@ mod rewrite;
 mod rows_from;
 mod storage;
 pub mod types;
+mod xml;
 
 mod source;
+pub mod sql_json;
 pub mod syntax;
 
 mod cursor;
@@ -84,6 +87,7 @@ pub use display::{
     CurrentNames, Edits, display_query, edited, with_literals, with_type_names, without_parentheses,
 };
 pub use relation::{mentions_column, normalized_expression, with_column_renamed};
+pub use scan::forbid_backslash_quote;
 pub use script::Script;
 use source::{Source, Text};
 pub use source_map::Overriding;

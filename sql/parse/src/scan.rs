@@ -3,7 +3,12 @@
 //! sqlparser emits a token for every space, about a hundred times its size. Chunking lets the
 //! caller drop those tokens early. A split follows whitespace, a parenthesis, a comma or a
 //! semicolon outside quotes and comments, none of which can be part of a longer token. Literals
-//! with escapes are lexed separately by [`super::escapes`].
+//! with escapes are lexed separately by [`super::escapes`], and so are numbers with a base or an
+//! underscore.
+
+use sql_values::types::numeric::forms::leading_number;
+
+use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::escapes;
 
@@ -32,6 +37,11 @@ pub(crate) fn part(text: &str, from: usize) -> Part {
         let length = match (byte, rest.get(1)) {
             (b'\'', _) => quoted(rest, b'\''),
             (b'"', _) => quoted(rest, b'"'),
+            // The second dot in `1..2_000` begins no number.
+            (b'.', Some(b'.')) => 2,
+            (b'0'..=b'9' | b'.', _) if !was_in_word && leading_number(rest).is_some() => {
+                return Part { end: at, tokens };
+            }
             _ if !was_in_word && escapes::begins(rest) => return Part { end: at, tokens },
             (b'-', Some(b'-')) => {
                 rest.iter().position(|byte| matches!(byte, b'\n' | b'\r')).unwrap_or(rest.len())
@@ -53,6 +63,31 @@ pub(crate) fn part(text: &str, from: usize) -> Part {
         }
     }
     Part { end: text.len(), tokens }
+}
+
+/// Fails with 22P06 if a string with escapes contains `\'`, as `backslash_quote = off` demands.
+pub fn forbid_backslash_quote(text: &str) -> SqlResult<()> {
+    let mut at = 0;
+    while at < text.len() {
+        at = part(text, at).end;
+        if !escapes::begins(&text.as_bytes()[at..]) {
+            continue;
+        }
+        // The parser reports a malformed literal.
+        let Ok((_, end)) = escapes::read(text, at, |_| 0) else { return Ok(()) };
+        let mut bytes = text.as_bytes()[at..end].iter();
+        let has_escapes = text[at..].starts_with(['e', 'E']);
+        while has_escapes && bytes.any(|byte| *byte == b'\\') {
+            if bytes.next() == Some(&b'\'') {
+                let error =
+                    SqlError::new(SqlState("22P06"), "unsafe use of \\' in a string literal");
+                let position = text[..at].chars().count() as u32 + 1;
+                return Err(error.hint("Use '' to write quotes in strings.").at_if(Some(position)));
+            }
+        }
+        at = end;
+    }
+    Ok(())
 }
 
 /// Returns the length of a quoted token, where a doubled quote is an escape. An unterminated token

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Pool, Reservation};
 use sql_values::stack::{PIECE, RED, Tree, grow_stack};
+use sql_values::types::numeric::forms::leading_number;
 use sqlparser::ast;
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -14,7 +15,7 @@ use super::as_of;
 use super::bounds::{self, MAX_RECURSION, too_complex};
 use super::conflict;
 use super::current_of;
-use super::dialect::Postgres;
+use super::dialect::{Postgres, json_clauses};
 use super::escapes;
 use super::extract;
 use super::frame;
@@ -66,10 +67,14 @@ impl<'a> Text<'a> {
         let mut tokens = Vec::new();
         let (mut from, mut start) = (0, Location::new(1, 1));
         while from < text.len() {
-            if escapes::begins(&text.as_bytes()[from..]) {
+            let number = leading_number(&text.as_bytes()[from..]);
+            if number.is_some() || escapes::begins(&text.as_bytes()[from..]) {
                 held.grow(size_of::<TokenWithSpan>())?;
                 let place = |at| source_map.first() + text[..at].chars().count() as u32;
-                let (token, end) = escapes::read(text, from, place)?;
+                let (token, end) = match number {
+                    Some((length, digits)) => (Token::Number(digits, false), from + length),
+                    None => escapes::read(text, from, place)?,
+                };
                 let end_of_token = shifted(start, end_of(&text[from..end]));
                 let token = TokenWithSpan::new(token, Span::new(start, end_of_token));
                 pieces.take(std::iter::once(token))?;
@@ -130,7 +135,9 @@ impl<'a> Text<'a> {
                 is_stored: false,
             });
         }
+        super::xml::patch(tokens)?;
         as_of::patch(self.text, tokens, &mut source_map)?;
+        json_clauses::mark(tokens);
         only::patch(tokens, &mut source_map);
         patch(tokens);
         frame::patch(tokens, &mut source_map);
@@ -168,7 +175,7 @@ impl<'a> Text<'a> {
             });
         }
         rewrite::constants(tokens);
-        rewrite::defaults(tokens);
+        rewrite::returning_aliases(tokens);
         rewrite::merged(tokens);
         parts::assigned(tokens, |part| {
             let first = part.first().map(|token| token.span.start);

@@ -37,7 +37,7 @@ use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
 use sql_catalog::function::Body;
 use sql_catalog::statistics::StatisticsStamp;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, Held, SqlType};
 
 pub use domain::DomainConstraints;
 pub use effects::Effects;
@@ -72,6 +72,8 @@ pub struct Plan {
     pub writes: bool,
     /// The catalog data needed at run time.
     pub looks_up: CatalogPreload,
+    /// Owns the types in a plan that may outlive its transaction.
+    pub types: Held,
     /// Forces batch execution, even for a single-row plan.
     pub in_batches: bool,
     /// The statistics that the planner consulted. A cached plan is rebuilt when they change.
@@ -108,6 +110,10 @@ impl Plan {
                 merge_privileges(&mut required, vec![need]);
             }
             looks_up = looks_up.max(match part {
+                Expr::Call { function, .. } if function.uses_default_configuration() => {
+                    CatalogPreload::Objects
+                }
+                _ if part.may_name_search_object() => CatalogPreload::Objects,
                 Expr::Call { function, .. } => CatalogPreload::of_call(function),
                 Expr::Cast { input, ty, .. } if ty.holds_names() || input.ty().holds_names() => {
                     CatalogPreload::Objects
@@ -149,6 +155,7 @@ impl Plan {
             ctes: Vec::new(),
             writes: false,
             looks_up: CatalogPreload::Nothing,
+            types: Held::default(),
             in_batches: false,
             row_security: Vec::new(),
             statistics: Vec::new(),

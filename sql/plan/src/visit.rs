@@ -123,6 +123,16 @@ impl Expr {
     }
 }
 
+impl Expr {
+    /// True if the value can be a user's text search configuration or dictionary, which only the
+    /// gateway's catalog describes.
+    pub fn may_name_search_object(&self) -> bool {
+        use sql_catalog::descriptor::definition::FIRST_USER_OID;
+        let is_built_in = matches!(self, Expr::Const(Datum::Oid(..FIRST_USER_OID), _));
+        !is_built_in && self.ty().is_search_object()
+    }
+}
+
 /// Matches `anytextcat` and `textanycat`, which are STABLE only because some types' output depends
 /// on settings.
 fn is_joining(function: u32) -> bool {
@@ -192,6 +202,26 @@ impl Node {
             found = found || matches!(expr, Expr::Outer { level, .. } if *level >= depth);
             !found
         });
+        found
+    }
+
+    /// True iff it reads a work table that a node outside of it fills.
+    pub fn reads_outer_work_table(&self) -> bool {
+        self.reads_work_table_except(&mut Vec::new())
+    }
+
+    fn reads_work_table_except(&self, own: &mut Vec<usize>) -> bool {
+        let before = own.len();
+        match self {
+            Node::WorkTableScan(scan) => return !own.contains(&scan.number),
+            Node::RecursiveUnion(union) => own.push(union.number),
+            Node::ScopedWith(with) => own.push(with.number),
+            _ => {}
+        }
+        let mut parts = self.subplans();
+        self.inputs(&mut |input, _| parts.push(input));
+        let found = grow_stack(|| parts.iter().any(|part| part.reads_work_table_except(own)));
+        own.truncate(before);
         found
     }
 

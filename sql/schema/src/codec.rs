@@ -1,17 +1,21 @@
 //! How descriptors are stored: a version byte, then protobuf. Tags are never reused.
 
+mod cast;
 mod family;
 mod gates;
 mod index;
 mod layout;
 mod logins;
+mod newer_objects;
 mod policy;
 mod rights;
 mod routine;
 mod statistics_object;
+mod text_search;
 mod trigger;
 mod types;
 mod view;
+mod xml;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -28,7 +32,7 @@ use sql_catalog::descriptor::{
 use sql_exec::row::{decode_datum, encode_datum};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
-use sql_values::types::{Datum, UserType};
+use sql_values::types::{Datum, Held, UserType};
 use txn::db::TxnError;
 use txn::version::NodeVersion;
 
@@ -123,6 +127,15 @@ struct Table {
     /// The name of the extension that the descriptor installs.
     #[prost(string, optional, tag = "92")]
     extension: Option<String>,
+    /// Since version 22: it is a cast.
+    #[prost(message, optional, tag = "330")]
+    cast: Option<cast::StoredCast>,
+    /// Since version 22: it is a text search configuration or dictionary.
+    #[prost(message, optional, tag = "331")]
+    search_object: Option<text_search::StoredSearchObject>,
+    /// Since version 22.
+    #[prost(bool, tag = "332")]
+    is_marker: bool,
     /// Since version 15.
     #[prost(message, optional, tag = "100")]
     layout: Option<StoredLayout>,
@@ -292,6 +305,9 @@ struct Column {
     /// Since version 4.
     #[prost(string, optional, tag = "9")]
     generated: Option<String>,
+    /// Since version 22.
+    #[prost(bool, tag = "310")]
+    is_virtual: bool,
     /// Since version 5: the column's enum type or enum element type.
     #[prost(message, optional, tag = "20")]
     enumeration: Option<Enumeration>,
@@ -350,6 +366,9 @@ const MATERIALIZED_VIEW: u32 = 5;
 const TYPE: u32 = 3;
 const ROUTINES: u32 = 6;
 const COLLATION: u32 = 7;
+const UNSCOPED: u32 = 330;
+const SEARCH_CONFIGURATION: u32 = 331;
+const SEARCH_DICTIONARY: u32 = 332;
 const EXTENSION: u32 = 8;
 const STATISTICS: u32 = 9;
 
@@ -453,6 +472,7 @@ pub(crate) fn encode_table(table: &TableDescriptor) -> Bytes {
             Some(Identity::ByDefault) => BY_DEFAULT,
         },
         generated: column.generated.clone(),
+        is_virtual: column.is_virtual,
         enumeration: enum_of(column.ty).map(encode_enum),
         made: made_of(column.ty),
         collation: collation_of(column.ty),
@@ -504,6 +524,9 @@ pub(crate) fn encode_table(table: &TableDescriptor) -> Bytes {
         rights,
         roles,
         collation: table.collation().map(encode_collation),
+        cast: table.cast().map(cast::encode),
+        search_object: table.search_object().map(|(_, it)| text_search::encode(it)),
+        is_marker: table.kind == DescriptorKind::Marker,
         extension: installed_by(table).map(|extension| extension.name().to_owned()),
         database: Some(table.database).filter(|id| *id != DatabaseId::FIRST).map(|id| id.0),
     };
@@ -521,6 +544,9 @@ pub(crate) fn encode_object(object: Object) -> Bytes {
         ObjectKind::Type => TYPE,
         ObjectKind::Routines => ROUTINES,
         ObjectKind::Collation => COLLATION,
+        ObjectKind::Unscoped => UNSCOPED,
+        ObjectKind::SearchConfiguration => SEARCH_CONFIGURATION,
+        ObjectKind::SearchDictionary => SEARCH_DICTIONARY,
         ObjectKind::Extension => EXTENSION,
         ObjectKind::Statistics => STATISTICS,
     };
@@ -540,6 +566,9 @@ pub(crate) fn decode_object(bytes: &[u8]) -> SqlResult<Object> {
         TYPE => ObjectKind::Type,
         ROUTINES => ObjectKind::Routines,
         COLLATION => ObjectKind::Collation,
+        UNSCOPED => ObjectKind::Unscoped,
+        SEARCH_CONFIGURATION => ObjectKind::SearchConfiguration,
+        SEARCH_DICTIONARY => ObjectKind::SearchDictionary,
         EXTENSION => ObjectKind::Extension,
         STATISTICS => ObjectKind::Statistics,
         _ => return Err(corrupted("an unknown object kind")),
@@ -667,6 +696,11 @@ pub(crate) fn read_table(bytes: &[u8], node: &NodeVersion) -> SqlResult<TableDes
 
 /// Decodes a descriptor of any version that this build knows.
 pub fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
+    let (table, types) = Held::collect(|| decode_fields(bytes));
+    Ok(TableDescriptor { types, ..table? })
+}
+
+fn decode_fields(bytes: &[u8]) -> SqlResult<TableDescriptor> {
     let table: Table = decode_up_to(gates::NEWEST_BYTE, bytes)?;
     let columns = table.columns.into_iter().map(|column| {
         let ty = column.ty.unwrap_or_default();
@@ -689,6 +723,7 @@ pub fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
                 _ => return Err(corrupted("an unknown identity kind")),
             },
             generated: column.generated,
+            is_virtual: column.is_virtual,
             inherited: column.inherited,
         })
     });
@@ -719,6 +754,12 @@ pub fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
         name: table.name,
         kind: if let Some(collation) = collation {
             DescriptorKind::Collation(collation)
+        } else if let Some(stored) = table.cast {
+            DescriptorKind::Cast(cast::decode(stored)?)
+        } else if let Some(object) = table.search_object {
+            DescriptorKind::TextSearch(text_search::decode(object))
+        } else if table.is_marker {
+            DescriptorKind::Marker
         } else if let Some(name) = table.extension {
             let extension = Extension::named(&name);
             DescriptorKind::Extension(extension.ok_or_else(|| corrupted("an unknown extension"))?)
@@ -759,6 +800,7 @@ pub fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
             .map(decode_foreign_key)
             .collect::<SqlResult<_>>()?,
         references: table.references.iter().map(decode_reference).collect::<SqlResult<_>>()?,
+        types: Held::default(),
         next_column: column_id(table.next_column)?.0,
         is_unbound: !table.is_bound,
         options: decode_options(table.options),

@@ -13,6 +13,8 @@ use sql_catalog::descriptor::extension::{Provider, descriptor_name, installed_by
 use sql_catalog::descriptor::policy::{AppliedPolicies, TableAccess};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
+use sql_catalog::descriptor::text_search;
+use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{DescriptorKind, TableDescriptor, TableId, collation_name};
 use sql_catalog::statistics::{StatisticsStamp, TableStatistics};
@@ -48,6 +50,8 @@ pub struct Identity<'a> {
     pub style: TextStyle,
     /// The session's time zone.
     pub time_zone: &'a str,
+    /// The version whose system tables the session sees.
+    pub version: system::PostgresVersion,
 }
 
 /// Tables by schema and name.
@@ -245,7 +249,7 @@ impl<'a> StatementCatalog<'a> {
             return None;
         }
         if system::is_virtual_schema(schema) {
-            return system::table(schema, name);
+            return self.identity.version.table(schema, name);
         }
         let schema = match self.identity.temporary {
             Some(own) if schema == sql_parse::TEMPORARY_SCHEMA => own,
@@ -255,7 +259,8 @@ impl<'a> StatementCatalog<'a> {
         if found.as_ref().is_none_or(|table| self.catalog.must_acquire(table.id)) {
             self.miss(Missing::Name((schema.to_owned(), name.to_owned())));
         }
-        found
+        // The plan that is being bound may contain any of its types.
+        found.inspect(|table| table.types.hold())
     }
 }
 
@@ -263,7 +268,7 @@ impl StatementCatalog<'_> {
     /// Returns the current names of a table in a view's query, or `None` if it was dropped.
     fn called(&self, view: &ViewDescriptor, name: &Name) -> Option<CurrentNames> {
         let known = view.named(name.schema.as_deref(), &name.name)?;
-        let table = self.table_by_id(known.table).ok()??;
+        let table = self.referenced_table(known).ok()??;
         let visible = table.columns.iter().filter(|column| !column.hidden);
         // A column added after the view was created must not take part in a NATURAL JOIN.
         let may_join_by_name =
@@ -321,15 +326,20 @@ impl StatementCatalog<'_> {
                 let first =
                     groups.find(|group| group.routines().iter().any(|other| inputs(other) == own));
                 let built_in = func::registry().functions(name);
-                (name, first.filter(|_| built_in.iter().all(|function| function.args != own)))
+                let is_free = built_in.iter().all(|function| function.args != own);
+                (name, first.filter(|_| is_free || sql_values::types::geometry::has_name(name)))
+            }
+            // A user's type hides a geometric one.
+            DescriptorKind::Type(_) if sql_values::types::geometry::has_name(&found.name) => {
+                (found.name.as_str(), self.type_descriptor(None, &found.name).ok()?)
             }
             DescriptorKind::Collation(collation) => {
                 let name = collation.def.name.as_str();
                 (name, self.collation(None, name).ok()?.and_then(|(_, first)| first))
             }
             DescriptorKind::Type(ty) => {
-                let first = self.type_descriptor(None, ty.name()).ok()?;
-                (found.name.as_str(), first.filter(|_| SqlType::from_name(ty.name()).is_none()))
+                let first = self.type_descriptor(None, &ty.name()).ok()?;
+                (found.name.as_str(), first.filter(|_| SqlType::from_name(&ty.name()).is_none()))
             }
             _ => return Some(self.relation_called(&found)),
         };
@@ -414,6 +424,36 @@ impl CatalogView for StatementCatalog<'_> {
         Ok(self.find(schema, name, TableDescriptor::is_type))
     }
 
+    fn unscoped(&self, name: &str) -> Option<Arc<TableDescriptor>> {
+        let is_known = self.by_name().contains_key(&(NO_SCHEMA, name));
+        let may_exist = is_known || !self.catalog.lacks_overloads(NO_SCHEMA, name);
+        let found = may_exist.then(|| self.in_schema(NO_SCHEMA, name)).flatten();
+        if found.is_none() {
+            let mut absent = self.absent_overloads.lock().unwrap_or_else(PoisonError::into_inner);
+            absent.insert((NO_SCHEMA.to_owned(), name.to_owned()));
+        }
+        found
+    }
+
+    fn search_object(
+        &self,
+        ty: SqlType,
+        schema: Option<&str>,
+        name: &str,
+    ) -> Option<Arc<TableDescriptor>> {
+        let name = text_search::descriptor_name(ty, name);
+        let found = |schema: &str| self.in_schema(schema, &name).filter(|it| it.name == name);
+        if let Some(schema) = schema {
+            return found(schema);
+        }
+        self.usable_path(&name).filter(|it| holds_visible_functions(it)).find_map(|schema| {
+            let found = found(schema);
+            // An object created here later would hide those in later schemas.
+            self.is_shadowable.fetch_or(found.is_none(), Ordering::Relaxed);
+            found
+        })
+    }
+
     fn collation_descriptor(
         &self,
         schema: Option<&str>,
@@ -474,19 +514,19 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn table_by_id(&self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        if let Some(table) = system::table_by_id(id) {
+        if let Some(table) = self.identity.version.table_by_id(id) {
             return Ok(Some(table));
         }
         let found = self.catalog.known_by_id(id).cloned();
         if found.is_none() || self.catalog.must_acquire(id) {
             self.miss(Missing::Id(id));
         }
-        Ok(found)
+        Ok(found.inspect(|table| table.types.hold()))
     }
 
     fn tables(&self, schema: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
         if system::is_virtual_schema(schema) {
-            return Ok(system::tables(schema));
+            return Ok(self.identity.version.tables(schema));
         }
         self.miss(Missing::Whole);
         let tables = self.by_name().values().filter(|table| table.schema == schema);
@@ -495,7 +535,7 @@ impl CatalogView for StatementCatalog<'_> {
 
     fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
         if system::is_virtual_schema(schema) {
-            return Ok(system::table(schema, name));
+            return Ok(self.identity.version.table(schema, name));
         }
         let by_index = self.by_index.get_or_init(|| {
             let mut all = BTreeMap::new();
@@ -614,6 +654,10 @@ impl CatalogView for StatementCatalog<'_> {
             false => known.clone(),
         };
         others.map(named).collect()
+    }
+
+    fn postgres_version(&self) -> system::PostgresVersion {
+        self.identity.version
     }
 
     fn style(&self) -> TextStyle {

@@ -44,6 +44,7 @@ mod root_password;
 mod row_buffer;
 pub mod spans;
 mod statement;
+mod transaction_timeout;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,14 +69,16 @@ use sql_statement::context::transaction::State;
 use sql_statement::notify::Listening;
 use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::interner::Payer;
+use sql_values::interner::{self, Payer};
 use sql_values::interrupt::Interrupt;
+use sql_values::loaded::{Holder, Scope};
 use sql_values::memory::Pool;
 use sql_values::types::{Datum, SqlType};
 use txn::Mutant;
 
 use copy_in::CopyIn;
-use portal::{Portal, Prepared};
+use portal::Portal;
+use portal::statements::Statements;
 use reply::tell;
 use retry::{Attempts, RetryState};
 
@@ -168,7 +171,7 @@ pub struct Session {
     temporary: Option<TemporarySchema>,
     state: State,
     schema_locks: SchemaLocks,
-    statements: BTreeMap<String, Arc<Prepared>>,
+    statements: Statements,
     portals: BTreeMap<String, Box<Portal>>,
     /// Statements of a simple query that are still to come.
     queue: Script,
@@ -179,8 +182,11 @@ pub struct Session {
     interrupt: Interrupt,
     /// The memory of the state that outlives a statement (M8 of `sql_values::memory`).
     memory: Pool,
+    /// Owns the types that the transaction and the cursors use.
+    types: Holder,
     /// When the present statement began.
     statement_time: i64,
+    transaction_timer: transaction_timeout::TransactionTimer,
     /// The present statement changes the schema.
     changing: bool,
     /// The running statement is its own transaction despite being in a block. Its failure fails the
@@ -222,6 +228,7 @@ impl Session {
             )),
             advisory: SessionAdvisory::new(engine.database, &memory),
             listening: Listening::new(engine.database, &memory),
+            statements: Statements::new(&memory),
             memory,
             engine,
             interrupt,
@@ -241,12 +248,13 @@ impl Session {
             temporary: None,
             state: State::Idle,
             schema_locks: SchemaLocks::default(),
-            statements: BTreeMap::new(),
             portals: BTreeMap::new(),
             queue: Script::empty(),
             copy: None,
             in_text: false,
+            types: Holder::default(),
             statement_time,
+            transaction_timer: transaction_timeout::TransactionTimer::default(),
             changing: false,
             has_left_block: false,
             has_changed_schemas: false,
@@ -318,6 +326,7 @@ impl Session {
     /// Records that the session is waiting for its client.
     pub fn note_rest(&mut self) {
         self.scheduler.end();
+        self.release_types();
         self.advisory.release_notices();
         let Some(activity_entry) = &self.activity_entry else { return };
         let doing = match self.status() {
@@ -355,7 +364,12 @@ impl Session {
         if self.status() == TxnStatus::Idle {
             return self.settings.present().idle_session_timeout;
         }
-        self.settings.present().idle_in_transaction_timeout
+        let limit = self.settings.present().idle_in_transaction_timeout;
+        match self.state {
+            // The transaction has been rolled back, and holds nothing.
+            State::Failed(None) => limit,
+            _ => self.within_transaction_timeout(limit),
+        }
     }
 
     /// Returns the `client_encoding`.
@@ -371,7 +385,8 @@ impl Session {
     /// Returns the error that must terminate the connection, if any.
     pub fn must_end(&self) -> Option<SqlError> {
         let evicted = || self.engine.presence.as_ref()?.lost();
-        self.advisory.lost().or_else(evicted).or_else(|| self.listening.lost())
+        let lost = self.advisory.lost().or_else(evicted).or_else(|| self.listening.lost());
+        lost.or_else(|| self.transaction_timeout_error())
     }
 
     /// Returns the context for formatting and parsing values.
@@ -389,6 +404,7 @@ impl Session {
         // As in PostgreSQL, a simple query ends the unnamed statement and portal.
         self.statements.remove("");
         self.portals.remove("");
+        self.release_types();
         match self.engine.shared_script(text).map_or_else(|| self.script(text), Ok) {
             Ok(script) if script.is_empty() => {
                 sink.empty()?;
@@ -421,6 +437,9 @@ impl Session {
     /// Parses `text`. The syntax trees count against node memory, not the statement limit.
     fn script(&self, text: &str) -> SqlResult<Script> {
         self.foresee_long(text)?;
+        if text.contains("\\'") && self.settings.get("backslash_quote").as_deref() == Some("off") {
+            sql_parse::forbid_backslash_quote(text)?;
+        }
         Script::read(text, &self.engine.memory.statement(usize::MAX))
             .map_err(|error| redact::error(error, text))
     }
@@ -459,10 +478,17 @@ impl Session {
         }
     }
 
-    /// Returns the account for the type definitions that the session loads. Every entry point that
-    /// can bind or run a statement must charge it.
-    fn payer(&self) -> Payer {
-        payer_of(self.connected.role())
+    /// Returns the account and owner of the type definitions that the session loads. Every entry
+    /// point that can bind or run a statement must charge it.
+    fn payer(&self) -> Scope {
+        self.types.scope(payer_of(self.connected.role()))
+    }
+
+    /// Gives up the types of earlier transactions. Call it only between the client's requests.
+    fn release_types(&self) {
+        if matches!(self.state, State::Idle) && self.portals.is_empty() {
+            self.types.release();
+        }
     }
 
     /// Gives the sink the settings for a statement's output.
@@ -472,8 +498,9 @@ impl Session {
     }
 
     /// Starts `statement_timeout`. The caller bounds waits; CPU-bound code polls the deadline.
-    fn start_timer(&self) -> Option<Duration> {
-        let limit = self.settings.present().statement_timeout;
+    fn start_timer(&mut self) -> Option<Duration> {
+        self.start_transaction_timer();
+        let limit = self.within_transaction_timeout(self.settings.present().statement_timeout);
         self.interrupt.set_timeout(limit);
         limit
     }
@@ -535,7 +562,11 @@ impl Session {
     /// Handles an error: rolls back an implicit transaction or marks a block as failed (T2 and
     /// T4 of `sql_statement::context::transaction`).
     fn failed(&mut self, error: SqlError) -> SqlError {
+        let error = self.with_transaction_timeout(error);
         let error = self.with_conflict(redact::error(error, ""));
+        if interner::is_full(&error) {
+            self.engine.forget_typed_plans(&|_| true);
+        }
         self.audit.failed(&error);
         self.procedure = None;
         nested_ddl::adopt_temporary(self);
@@ -565,7 +596,7 @@ impl Session {
         if std::mem::take(&mut self.has_left_block) {
             self.state = State::Failed(None);
         }
-        if self.advisory.has_changed_session() {
+        if self.statements.settle() || self.advisory.has_changed_session() {
             self.forbid_scope_retry();
         }
         self.advisory.settle();
@@ -651,6 +682,12 @@ impl Session {
         drop(commits);
         if let Ok(ts) = &result {
             self.retry.commits += 1;
+            if open.catalog.is_changing() {
+                let catalog = &open.catalog;
+                self.engine.forget_typed_plans(&|plan| {
+                    plan.tables.iter().any(|(id, _)| catalog.is_changed(*id))
+                });
+            }
             self.listening.committed(*ts, &open.notes);
         }
         let result = result.map_err(|error| self.with_conflict(error));
@@ -766,6 +803,7 @@ impl Session {
         self.activity_entry = None;
         self.portals.clear();
         self.statements.clear();
+        self.types.release();
         self.queue = Script::empty();
         self.copy = None;
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
+use sql_catalog::system::PostgresVersion;
 use sql_exec::OrSql;
 use sql_parse::procedural::Block;
 use sql_parse::template::{SplitText, Template};
@@ -104,6 +105,8 @@ pub(crate) struct PlanKey {
     /// Determines which date literals are valid. The binder checks them because it knows their
     /// positions.
     pub(crate) dates: DateOrder,
+    /// Determines the columns of system tables.
+    pub(crate) version: PostgresVersion,
     pub(crate) shape: Shape,
     pub(crate) parameters: Vec<SqlType>,
     /// Parameter names, for a statement in a function.
@@ -148,6 +151,19 @@ struct CachedPlan {
 }
 
 impl PlanKey {
+    /// Adds what a query's source map contributes to its plan.
+    pub(crate) fn describe(
+        &mut self,
+        source_map: &sql_parse::source_map::SourceMap,
+        present: &sql_system::settings::ParsedSettings,
+    ) {
+        self.is_bound = !source_map.is_written;
+        if let Some(format) = source_map.earlier_format(&present.time_zone, present.style) {
+            // No statement's own text contains a NUL.
+            self.text += &format!("\0{format:?}");
+        }
+    }
+
     /// Estimates the size of a plan and of its key in both maps.
     fn bytes_with(&self, plan: &Plan) -> usize {
         let parts = plan.root.size() + plan.ctes.iter().map(|cte| cte.size()).sum::<usize>();
@@ -314,6 +330,17 @@ impl SqlEngine {
         self.plans.lock().unwrap_or_else(PoisonError::into_inner).by_key.len()
     }
 
+    /// Evicts the chosen plans among those that own types, so that the types can be freed.
+    pub fn forget_typed_plans(&self, is_chosen: &dyn Fn(&Plan) -> bool) {
+        let mut plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
+        let typed = plans.by_key.iter().filter(|(_, kept)| !kept.plan.types.is_empty());
+        let chosen = typed.filter(|(_, kept)| is_chosen(&kept.plan));
+        let keys: Vec<PlanKey> = chosen.map(|(key, _)| key.clone()).collect();
+        for key in &keys {
+            plans.forget(key);
+        }
+    }
+
     /// Looks up a cached plan.
     pub(crate) fn cached(&self, key: &PlanKey) -> Option<Arc<Plan>> {
         self.plans.lock().unwrap_or_else(PoisonError::into_inner).get(key)
@@ -349,6 +376,7 @@ mod tests {
             search_path,
             shadows: 0,
             dates: DateOrder::Mdy,
+            version: PostgresVersion::V15,
             shape: Shape::Plain,
             parameters,
             arguments: None,

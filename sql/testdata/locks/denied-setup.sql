@@ -35,3 +35,5 @@ create table shared.my_whole (id int primary key, n int) partition by range (id)
 create view shared.peek as select id from secret;
 create sequence shared.my_counter;
 reset role;
+create cast (mood as bigint) with inout;
+create text search configuration words (copy = english);

@@ -53,6 +53,8 @@ create trigger t before insert on visible for each row execute function pass()
 create or replace trigger guard before insert on secret for each row execute function pass()
 create policy p on secret using (true)
 create statistics s on id, n from secret
+create cast (mood as int) with inout
+create text search configuration t (copy = english)
 create role r
 create database d
 alter table secret add x int
@@ -88,6 +90,8 @@ alter domain amount rename to t
 alter collation plain owner to guest
 alter extension citext update
 alter statistics spread rename to t
+alter text search configuration words rename to t
+alter text search configuration words drop mapping for word
 alter schema closed rename to t
 alter schema shared owner to guest
 alter function shared.one() immutable
@@ -133,6 +137,8 @@ drop function shared.one()
 drop trigger guard on secret
 drop policy everyone on secret
 drop statistics spread
+drop cast (mood as bigint)
+drop text search configuration words
 drop schema closed
 drop role spare
 drop database postgres

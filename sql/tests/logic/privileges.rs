@@ -1,5 +1,5 @@
 //! Tries every access path on every kind of object with every privilege, and compares the outcomes
-//! with PostgreSQL 15's.
+//! with PostgreSQL 15's, or with those of 18 where a file says so.
 //!
 //! `testdata/privileges/NAME.matrix` defines the axes, one `keyword: SQL` per line. `@` stands for
 //! the object and `;;` separates statements.
@@ -148,7 +148,7 @@ async fn privilege_matrix_matches_postgres() {
     let only = std::env::var("ONLY").unwrap_or_default();
     let mut differences = Vec::new();
     let names = "relations columns sequences routines schemas owners policies large_objects \
-        expressions restricted types languages all_data";
+        expressions restricted types languages all_data triggers newer_writes";
     for name in names.split(' ') {
         if !name.contains(&only) {
             continue;

@@ -27,6 +27,7 @@ const USE_ALL: &str = "begin;
 /// Needs the strongest lock on every object.
 const CHANGE_ALL: &str = "begin;
     lock shared.mine, shared.my_whole; drop statistics spread;
+    drop cast (mood as bigint); drop text search configuration words;
     drop table secret, visible, whole cascade; drop sequence counter; drop type mood, pair;
     drop domain amount; drop collation plain; drop extension citext;
     drop function shared.one(), pass(); select lo_unlink(50000); drop schema closed;

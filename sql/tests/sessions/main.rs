@@ -3,6 +3,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "plays clients, on tokio's paused clock")]
 
+mod added_objects;
 mod authority;
 mod backup_chains;
 mod backups;
@@ -14,23 +15,30 @@ mod cluster_settings;
 mod columns;
 mod copy;
 mod copy_files;
+mod copy_input;
 mod cursors;
 mod damage;
 mod denials;
 mod enums;
 mod explain;
+mod function_prepare;
 mod idle_writers;
 mod indexed;
 mod ingestion;
 mod job_history;
+mod job_queue;
 mod jobs;
+mod loaded_types;
 mod lock_levels;
+mod lock_matrix;
 mod locks;
 mod logins;
 mod monitoring;
+mod newer_writes;
 mod parameters;
 mod passwords;
 mod pushdown;
+mod reported_version;
 mod roles;
 mod row_addresses;
 mod schedules;
@@ -40,15 +48,18 @@ mod sequences;
 mod shares;
 mod snapshots;
 mod space;
+mod sql_json;
 mod statistics;
 mod templates;
 mod temporary;
 mod told;
 mod transitions;
+mod unblocked;
 mod upgrade;
 mod wait_cycles;
 mod waits;
 mod work;
+mod xml;
 
 use std::sync::Arc;
 use std::time::Duration;

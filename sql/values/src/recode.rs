@@ -59,6 +59,7 @@ fn convert(ty: SqlType, mut bytes: &[u8], text: Convert<'_>, depth: usize) -> Sq
         (SqlType::InternalChar, _) => return Ok(bytes.to_vec()),
         // The version byte that some of these types begin with is ASCII.
         (SqlType::Json | SqlType::Jsonpath | SqlType::Ltree | SqlType::Lquery, _)
+        | (SqlType::Xml, _)
         | (_, Form::Text | Form::Padded | Form::Enum | Form::Jsonb) => return text(bytes),
         (SqlType::TsVector | SqlType::TsQuery, _) if !bytes.is_ascii() => {
             return Err(SqlError::unsupported(format!(
@@ -77,10 +78,11 @@ fn convert(ty: SqlType, mut bytes: &[u8], text: Convert<'_>, depth: usize) -> Sq
             copy_word(&mut bytes, &mut out)?;
         }
     }
-    let mut fields = match ty {
-        SqlType::Composite(row) => row.fields.iter(),
-        _ => [].iter(),
+    let row = match ty {
+        SqlType::Composite(row) => Some(row.get()),
+        _ => None,
     };
+    let mut fields = row.iter().flat_map(|row| row.fields.iter());
     while !bytes.is_empty() {
         let part = match element {
             Some(element) => element,

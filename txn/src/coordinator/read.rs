@@ -75,13 +75,15 @@ impl Txn {
         lock: Option<RowLock>,
     ) -> Result<Option<Bytes>, TxnError> {
         let buffered = self.buffer.get_until(&key, self.last_visible()).cloned();
+        // A buffered write answers the read, unless the key still has to be locked.
         if let Some(value) = &buffered
             && (lock.is_none() || self.locks.contains_key(&key))
         {
             return Ok(value.clone());
         }
+        // The write has left the buffer, but may not have reached the server (P2 of `pipeline`).
         if self.is_in_flight(&key) {
-            self.land().await?;
+            self.await_pipelined_writes().await?;
         }
         if lock.is_none()
             && let Some(value) = self.fast_read(&key, false)
@@ -115,6 +117,8 @@ impl Txn {
         let observed = self.state.observed(self.sender.env.node_id);
         let here = self.sender.here()?;
         let sight = here.fast_read(&self.state.meta, observed, key, to_write)?;
+        // The transaction may have been aborted and lost its intents. A request can find that out
+        // (R3).
         if !self.has_its_intents() {
             return None;
         }
@@ -179,10 +183,11 @@ impl Txn {
         look: Option<RowLock>,
     ) -> Result<KeysRead, TxnError> {
         if keys.iter().any(|key| self.is_in_flight(key)) {
-            self.land().await?;
+            self.await_pipelined_writes().await?;
         }
         let is_known = |key: &Bytes| {
             let is_buffered = self.buffer.get_until(key, self.last_visible()).is_some();
+            // No such key can have been written, so it needs no request.
             let is_nowhere = key.len() > MAX_KEY_BYTES;
             is_nowhere || is_buffered && (lock.is_none() || self.locks.contains_key(key))
         };
@@ -220,6 +225,7 @@ impl Txn {
             let (responses, _) = self.read(ReadTarget::Key(first), lock, gets).await?;
             let mut read = 0;
             for (key, response) in chunk.iter().zip(responses) {
+                // The response filled up here. The remaining keys go into the next batch.
                 if !response.resume.is_empty() {
                     break;
                 }
@@ -262,7 +268,7 @@ impl Txn {
     }
 
     /// Sends a heartbeat to confirm that the transaction is live.
-    async fn show_life(&self, deadline: Duration) -> Result<(), TxnError> {
+    async fn confirm_liveness(&self, deadline: Duration) -> Result<(), TxnError> {
         let heartbeater = self.heartbeater.as_ref().ok_or_else(aborted_error)?;
         heartbeater.beat_now(&self.sender, &self.state.meta, deadline).await
     }
@@ -331,7 +337,7 @@ impl Txn {
         look: Option<RowLock>,
     ) -> Result<Rows, TxnError> {
         if self.has_in_flight(&start, &end) {
-            self.land().await?;
+            self.await_pipelined_writes().await?;
         }
         let mut rows = RowsBuilder::default();
         // `[start, end)` is the unread remainder.
@@ -427,7 +433,7 @@ impl Txn {
         let mut order: Vec<usize> = (0..spans.len()).filter(|at| pages[*at].1.is_some()).collect();
         order.sort_by_key(|at| &spans[*at].start);
         if order.iter().any(|at| self.has_in_flight(&spans[*at].start, &spans[*at].end)) {
-            self.land().await?;
+            self.await_pipelined_writes().await?;
         }
         let starts: Vec<Bytes> = order.iter().map(|at| spans[*at].start.clone()).collect();
         let limit = limit.clamp(1, PAGE_ROWS) as u32;
@@ -527,6 +533,8 @@ impl Txn {
             }
             if wait.note(&answer.response, self.sender.env.clock.monotonic()) {
                 wait.turn();
+                // The operation timeout detects a range that does not answer. This one has
+                // answered, so a lock wait must not use it up.
                 deadline = self.op_deadline();
                 continue;
             }
@@ -538,14 +546,17 @@ impl Txn {
                 {
                     heartbeater.learn(&record, &self.sender.env);
                 }
+                // The response may lack the transaction's own writes, if it was aborted meanwhile
+                // (R3).
                 if !self.has_its_intents() {
-                    Box::pin(self.show_life(deadline)).await?;
+                    Box::pin(self.confirm_liveness(deadline)).await?;
                 }
                 if let Some(log) = &mut self.read_log {
                     log.note_batch(range.range_id, &responses);
                 }
                 return Ok((responses, range));
             };
+            // Refresh only if the server asks for it. A shared snapshot must keep its timestamp.
             if error.kind != ErrorKind::RetryAt as i32
                 || moves == self.sender.config.max_refreshes
                 || self.state.is_shared

@@ -20,7 +20,7 @@ impl ServerState {
     /// Finalizes a staging record. Returns `None` if a required range is unreachable.
     pub(super) async fn recover(&self, txn: &TxnMeta, record: TxnRecord) -> Option<TxnRecord> {
         let staged_ts = Timestamp::from_raw(record.commit_ts);
-        let committed = self.are_there(&txn.id, record.in_flight, staged_ts).await?;
+        let committed = self.all_writes_exist(&txn.id, record.in_flight, staged_ts).await?;
         let recover = Recover {
             resolve: Vec::new(),
             txn_id: txn.id.clone(),
@@ -34,12 +34,14 @@ impl ServerState {
     }
 
     /// Returns whether all writes exist at or below `at`, and prevents one that it finds missing.
-    async fn are_there(
+    async fn all_writes_exist(
         &self,
         txn_id: &Bytes,
         mut writes: Vec<InFlight>,
         at: Timestamp,
     ) -> Option<bool> {
+        // Query under a fresh ID. A timestamp cache entry owned by the staged transaction would let
+        // its missing write succeed at `at`.
         let mut id = BytesMut::with_capacity(16);
         (0..2).for_each(|_| id.put_u64(self.env.rng.next_u64()));
         let ts = at.raw();
@@ -57,6 +59,7 @@ impl ServerState {
             let first = first_key(&writes)?;
             let query = QueryWrites { txn_id: txn_id.clone(), writes };
             let query = alone(Some(asker.clone()), RequestKind::QueryWrites(query));
+            // One prevented write decides the abort, so the other ranges need no query.
             if self.send(first, query).await?.is_missing {
                 return Some(false);
             }

@@ -53,9 +53,15 @@ const SILENT_TICKS_MAX: u64 = 600;
 
 impl Core {
     /// Handles a Raft message. Ignores leadership transfers while the disk `stalls`.
-    pub(super) fn hear(&mut self, mut message: RaftMessage, stalls: bool) -> Result<(), LogError> {
+    pub(super) fn receive_message(
+        &mut self,
+        mut message: RaftMessage,
+        stalls: bool,
+    ) -> Result<(), LogError> {
         let range = RangeId(message.range_id);
         let is_ours = (message.to_node, message.to_store) == (self.own.node.0, self.own.store.0);
+        // A message for another store, such as this node's before its disk was replaced, must not
+        // create a replica or get a vote here.
         if !is_ours || !self.is_here(range, &message)? {
             return Ok(());
         }
@@ -73,12 +79,13 @@ impl Core {
         {
             return Ok(());
         }
-        replica.peers.hear(&message, self.ticks);
-        let heard = MessageSummary::of(&message);
-        if !self.heeds(range, &heard) {
+        replica.peers.record_message(&message, self.ticks);
+        let summary = MessageSummary::of(&message);
+        // Fortification must filter the message before raft-rs sees it and adopts its term.
+        if !self.admits_message(range, &summary) {
             return Ok(());
         }
-        self.hear_damage(range, &message);
+        self.note_peer_damage(range, &message);
         let Some(replica) = self.replicas.get_mut(&range) else { return Ok(()) };
         if let Some(failure) = replica.group.contradiction(&message) {
             self.shared.fail(failure);
@@ -86,7 +93,7 @@ impl Core {
         }
         replica.group.receive(message);
         self.active.insert(range);
-        self.consider_fortifying(range, &heard);
+        self.consider_fortifying(range, &summary);
         Ok(())
     }
 
@@ -94,8 +101,8 @@ impl Core {
     fn is_here(&mut self, range: RangeId, message: &RaftMessage) -> Result<bool, LogError> {
         if let Some(replica) = self.replicas.get(&range) {
             if replica.group.id().0 == message.to {
-                if let Some(heard) = self.uninitialised.get_mut(&range) {
-                    *heard = self.ticks;
+                if let Some(last_message) = self.uninitialised.get_mut(&range) {
+                    *last_message = self.ticks;
                 }
                 return Ok(true);
             }
@@ -109,6 +116,8 @@ impl Core {
             return Ok(false);
         }
         let known = self.log.state(range)?;
+        // The log belongs to a split that has yet to be replayed. An empty replica's vote would
+        // ignore its entries (U6).
         if known.as_ref().is_some_and(|state| state.last_index > INITIAL_INDEX) {
             return Ok(false);
         }
@@ -119,6 +128,7 @@ impl Core {
         let shown = self.shared.published(range);
         let shown = shown.and_then(|state| Some(state.descriptor.replica_on(self.own.store)?.id()));
         let is_coming = shown.is_some_and(|shown| message.to <= shown.0);
+        // A delayed message must not revive a removed replica (U2).
         if message.to < floor.max(1) || is_full || is_coming {
             return Ok(false);
         }
@@ -139,6 +149,8 @@ impl Core {
         range: RangeId,
         state: Arc<Published>,
     ) -> Result<(), LogError> {
+        // Persist the split's commit index before the right log is written, so that a restart
+        // replays the split (U6).
         if let Some(left_side) = self.replicas.get_mut(&left) {
             left_side.commit_to_log = true;
             self.active.insert(left);
@@ -183,10 +195,11 @@ impl Core {
     }
 
     /// Drops uninitialised replicas that receive no messages (U5).
-    pub(super) fn forget_silent(&mut self) {
+    pub(super) fn drop_idle_uninitialised(&mut self) {
         let ticks = self.ticks;
-        let silent = |heard: &u64| ticks - heard > SILENT_TICKS_MAX;
-        for (range, _) in self.uninitialised.extract_if(.., |_, heard| silent(heard)) {
+        let silent = |last_message: &u64| ticks - last_message > SILENT_TICKS_MAX;
+        for (range, _) in self.uninitialised.extract_if(.., |_, last_message| silent(last_message))
+        {
             self.replicas.remove(&range);
         }
     }

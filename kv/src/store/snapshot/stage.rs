@@ -28,7 +28,7 @@ pub(crate) struct Staging {
     head: SnapshotHead,
     replica: ReplicaId,
     next: u32,
-    heard: Duration,
+    last_part_at: Duration,
     is_whole: bool,
 }
 
@@ -46,7 +46,10 @@ impl Staging {
         let range = RangeId(part.range_id);
         let head = part.head.clone().ok_or("missing snapshot header")?;
         let is_taken = |other: &Staging| {
-            other.is_whole || other.range != range && now.saturating_sub(other.heard) < SILENCE_MAX
+            // A fully staged snapshot keeps the slot, because its installation still needs the
+            // parts.
+            other.is_whole
+                || other.range != range && now.saturating_sub(other.last_part_at) < SILENCE_MAX
         };
         if other.is_some_and(is_taken) {
             return Err("another snapshot is being received".into());
@@ -65,12 +68,12 @@ impl Staging {
             head,
             replica: ReplicaId(part.replica_id),
             next: 0,
-            heard: now,
+            last_part_at: now,
             is_whole: false,
         })
     }
 
-    /// True iff the part is of this snapshot, and the next.
+    /// Returns whether the part is the next one of this snapshot.
     pub(crate) fn continues(&self, part: &SnapshotPart) -> bool {
         part.snapshot == self.snapshot
             && part.range_id == self.range.0
@@ -94,13 +97,14 @@ impl Staging {
         now: Duration,
     ) -> Result<Option<Staged>, EngineError> {
         let Stage { part, answer } = stage;
-        self.heard = now;
+        self.last_part_at = now;
         if crc32fast::hash(&part.entries) != part.checksum
             || snapshot::entries(part.entries.clone()).is_none()
         {
             let _ = answer.send(Err("corrupt snapshot part".into()));
             return Ok(None);
         }
+        // An earlier, broken stream may have left more parts than this one will overwrite.
         if part.number == 0 {
             wipe_all(engine, parts_span(self.range))?;
         }

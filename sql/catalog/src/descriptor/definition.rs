@@ -82,6 +82,7 @@ pub fn type_reference(ty: SqlType) -> String {
         // `character` and `bit` would mean a length of one.
         SqlType::Char(_) => "bpchar".to_owned(),
         SqlType::Bit(_) => "\"bit\"".to_owned(),
+        ty if ty.is_geometric() => format!("{}.{}", Provider::Core.qualifier(), ty.name()),
         ty if let Some(extension) = ty.extension() => {
             format!("{}.{}", Provider::Extension(extension).qualifier(), ty.name())
         }
@@ -91,7 +92,7 @@ pub fn type_reference(ty: SqlType) -> String {
 
 fn user_type_reference(ty: UserType) -> String {
     let table = super::table_of_row_type(ty.oid());
-    ObjectRef::to(TableId(table.map_or(ty.oid(), |(id, _)| id))).labelled(ty.name())
+    ObjectRef::to(TableId(table.map_or(ty.oid(), |(id, _)| id))).labelled(&ty.name())
 }
 
 /// Returns the length of the word, string, quoted name or single character that starts `text`.
@@ -163,7 +164,32 @@ fn map_qualified<'t, Q>(
     Cow::Owned(result)
 }
 
-/// Replaces the OIDs in constants such as `'16410'::regclass` with the names that `name` returns.
+/// Replaces the OIDs in the text of an array. Returns `None` if it has names.
+fn map_oid_array(array: &str, name: &mut dyn FnMut(u32) -> Option<String>) -> Option<String> {
+    let (bounds, elements) = array.split_at(array.find('{')?);
+    let is_sign = |c: char| matches!(c, '{' | '}' | ',');
+    if !elements.split(is_sign).all(|it| it.is_empty() || it == "NULL" || it.parse::<u32>().is_ok())
+    {
+        return None;
+    }
+    let mut result = bounds.to_owned();
+    for part in elements.split_inclusive(is_sign) {
+        let (element, sign) = part.split_at(part.trim_end_matches(is_sign).len());
+        let needs_quotes = |c: char| is_sign(c) || matches!(c, '"' | '\\') || c.is_whitespace();
+        match element.parse().ok().and_then(&mut *name) {
+            Some(new) if new.contains(needs_quotes) || new.eq_ignore_ascii_case("null") => {
+                result += &format!("\"{}\"", new.replace('\\', "\\\\").replace('"', "\\\""));
+            }
+            Some(new) => result += &new,
+            None => result += element,
+        }
+        result += sign;
+    }
+    Some(result)
+}
+
+/// Replaces the OIDs in constants such as `'16410'::regclass` and `'{16410}'::regclass[]` with the
+/// names that `name` returns.
 pub fn map_oid_constants(
     text: &str,
     mut name: impl FnMut(SqlType, u32) -> Option<String>,
@@ -173,9 +199,14 @@ pub fn map_oid_constants(
         let (token, after) = rest.split_at(token_len(rest));
         rest = after;
         let mut named = || {
-            let oid = token.strip_prefix('\'')?.strip_suffix('\'')?.parse().ok()?;
+            let value = token.strip_prefix('\'')?.strip_suffix('\'')?;
             let cast = after.strip_prefix("::")?;
-            name(SqlType::from_name(&cast[..token_len(cast)]).filter(|ty| ty.is_named())?, oid)
+            let (ty, brackets) = cast.split_at(token_len(cast));
+            let ty = SqlType::from_name(ty).filter(|ty| ty.is_named() || ty.is_search_object())?;
+            match brackets.starts_with("[]") {
+                true => map_oid_array(value, &mut |oid| name(ty, oid)),
+                false => name(ty, value.parse().ok()?),
+            }
         };
         match named() {
             Some(name) => result.push_str(&format!("'{}'", name.replace('\'', "''"))),
@@ -258,6 +289,7 @@ impl TableDescriptor {
             }
         }
         if let Some(UserType::Domain(domain)) = self.user_type() {
+            let domain = self.types.lend(domain);
             all.push((Site::DomainDefault, domain.default.as_deref()));
             for (at, check) in domain.checks.iter().enumerate() {
                 all.push((Site::DomainCheck(at), Some(&check.expr)));
@@ -314,7 +346,7 @@ impl TableDescriptor {
             }
             Site::DomainDefault | Site::DomainCheck(_) => {
                 let Some(UserType::Domain(domain)) = self.user_type() else { return Ok(()) };
-                let mut domain = domain.clone();
+                let mut domain = domain.cloned();
                 match site {
                     Site::DomainCheck(at) => domain.checks.to_mut()[at].expr = text.into(),
                     _ => domain.default = Some(text.into()),

@@ -1,5 +1,6 @@
 //! COMMENT ON.
 
+use sql_catalog::descriptor::cast::PG_CAST;
 use sql_catalog::descriptor::policy::PG_POLICY;
 use sql_catalog::descriptor::statistics_object::PG_STATISTIC_EXT;
 use sql_catalog::descriptor::{Object, ObjectKind};
@@ -102,7 +103,7 @@ async fn commented(
             changer.cx.check_owns(&found)?;
             let oid = match found.user_type() {
                 Some(UserType::Domain(ty)) => {
-                    ty.checks.iter().find(|check| check.name == *name).map(|check| check.oid)
+                    ty.get().checks.iter().find(|check| check.name == *name).map(|check| check.oid)
                 }
                 _ => None,
             };
@@ -138,6 +139,14 @@ async fn commented(
             let found = super::statistics::find(changer, name).await?;
             changer.cx.check_owns(&found)?;
             (PG_STATISTIC_EXT, (found.id.0, 0))
+        }
+        CommentTarget::Cast(types) => {
+            (PG_CAST, (super::cast::find_own(changer, types).await?.id.0, 0))
+        }
+        CommentTarget::SearchObject(kind, name) => {
+            let found = super::text_search::find_stored(changer, *kind, name).await?;
+            changer.cx.check_owns(&found)?;
+            (found.search_object().map_or(0, |(_, object)| object.class()), (found.id.0, 0))
         }
         CommentTarget::Routine(kind, name) => match changer.find_routine(*kind, name).await? {
             Some((group, oid)) => {

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterDomain, AlterDomainAction, CreateDomain};
 use sql_planner::bind::{self, Environment};
+use sql_schema::level::Level;
 use sql_statement::context::{quote, quoted};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{DomainCheck, DomainType, Identity, SqlType, UserType};
@@ -15,7 +16,7 @@ use crate::changer::{Done, Run, SchemaChanger};
 use crate::columns::{column_name, is_pseudo};
 use crate::errors::{about, notice, undefined_object, undefined_type};
 use crate::names::MAX_NAME;
-use crate::{definition, type_users};
+use crate::{definition, level, type_users};
 
 impl Run for CreateDomain {
     const NAME: &str = "CREATE DOMAIN";
@@ -111,7 +112,7 @@ async fn create_domain(changer: &mut SchemaChanger<'_>, create: &CreateDomain) -
 
 /// Verifies that the domain's checks bind.
 async fn check_domain(changer: &mut SchemaChanger<'_>, ty: UserType) -> SqlResult<()> {
-    let name = format!("{}.{}", quote(ty.schema()), quote(ty.name()));
+    let name = format!("{}.{}", quote(&ty.schema()), quote(&ty.name()));
     changer.cx.bind_only(&format!("select null::{name}")).await
 }
 
@@ -151,7 +152,8 @@ async fn alter_domain(
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
     };
     let old = changer.cx.begin_change(found.id).await?;
-    let mut ty = before.clone();
+    let (mut ty, loaded) = (before.cloned(), before.get());
+    let before: &DomainType = &loaded;
     let place = |name: &str| before.checks.iter().position(|check| *check.name == *name);
     // The check that existing values must satisfy.
     let mut demanded: Option<DomainCheck> = None;
@@ -205,6 +207,8 @@ async fn alter_domain(
     }
     let wants_values = ty.not_null && !before.not_null;
     let ty = UserType::Domain(ty.kept()?);
+    // Constraints and defaults concern only the writers of the tables that store the domain.
+    level::narrow_to(changer, Level::Writes);
     types::put_type(changer, &old, ty).await?;
     check_domain(changer, ty).await?;
     if wants_values || demanded.is_some() {
@@ -214,7 +218,7 @@ async fn alter_domain(
 }
 
 /// Fails with 23514 or 23502 if a stored value violates the domain. Dependents' schema locks must
-/// be closed.
+/// be shut for writers.
 async fn check_values(
     changer: &mut SchemaChanger<'_>,
     ty: UserType,
@@ -262,7 +266,7 @@ async fn check_values(
 fn is_over(ty: SqlType, oid: u32) -> bool {
     match ty {
         _ if ty.oid() == oid => true,
-        SqlType::Domain(domain) => is_over(domain.over, oid),
+        SqlType::Domain(domain) => is_over(domain.get().over, oid),
         _ => false,
     }
 }

@@ -20,12 +20,13 @@ use sql_parse::{
     Reset, RoutineBody, RoutineOptions, SetValue, SettingClause,
 };
 use sql_planner::bind::{self, Environment};
+use sql_schema::level::{Level, keeps_interfaces};
 use sql_statement::context::authority::denied;
 use sql_statement::context::nested::is_utility;
 use sql_statement::context::routines::{arguments_of, is_row, query_of, statements_of};
 use sql_statement::context::set_config::check_may_set;
 use sql_statement::context::{schema_change, usage};
-use sql_statement::plpgsql::validate;
+use sql_statement::plpgsql::validate_function;
 use sql_system::settings::Settings;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::extension::Extension;
@@ -36,7 +37,7 @@ use crate::changer::{Done, Run, SchemaChanger};
 use crate::errors::{no_schema, notice, undefined_object};
 use crate::lookup::word;
 use crate::object_address::{ObjectAddress, Part, shown};
-use crate::{bodies, definition};
+use crate::{bodies, definition, level};
 
 impl Run for CreateRoutine {
     const NAME: &str = "CREATE FUNCTION";
@@ -319,6 +320,19 @@ pub(super) async fn add_routine(
     };
     let inputs: Vec<ParamType> = routine.inputs().map(|input| input.ty).collect();
     let is_same = |known: &&RoutineDescriptor| known.inputs().map(|it| it.ty).eq(inputs.clone());
+    // Callers need not wait for a further overload or another body.
+    let is_compatible = found.routines().iter().find(is_same).is_none_or(|known| {
+        let next = RoutineDescriptor { oid: known.oid, ..routine.clone() };
+        keeps_interfaces(std::slice::from_ref(known), &[next])
+    });
+    let wanted =
+        if is_compatible && !found.is_unbound { Level::Privileges } else { Level::Structure };
+    let outer = level::narrow_to(changer, wanted);
+    if changer.cx.open.catalog.change_level() == Level::Privileges {
+        // The steps below start from the locked version, so a concurrent replacement is no conflict.
+        let open = &mut *changer.cx.open;
+        open.catalog.do_without_lease(&mut open.txn, found.id);
+    }
     let old = match found.routines().iter().find(is_same) {
         // This is refused below.
         Some(_) if !replace => found,
@@ -345,6 +359,11 @@ pub(super) async fn add_routine(
             changer.cx.check_owner(&rights, &format!("function {name}"))?;
             *known = RoutineDescriptor { oid: known.oid, ..routine };
         }
+    }
+    changer.cx.open.catalog.set_change_level(outer);
+    if !keeps_interfaces(old.routines(), table.routines()) {
+        // Another change came first, so the choice of level may no longer hold.
+        changer.cx.follow_change(old.id).await?;
     }
     changer.put_table(&old, table)
 }
@@ -427,7 +446,10 @@ async fn check_body(
     if routine.language == Language::Procedural {
         let (text, mut trees) = (&routine.text, changer.cx.memory().reserve());
         trees.grow(sql_statement::plpgsql::body_bytes(text))?;
-        return if is_off { Block::read(text) } else { validate(text, Some(routine)) }.map(drop);
+        return match is_off {
+            true => Block::read(text).map(drop),
+            false => validate_function(&changer.cx, routine),
+        };
     }
     let statements = statements_of(routine)?;
     if is_off {
@@ -493,7 +515,7 @@ async fn check_statements(
             _ if matches!(plan.columns.as_slice(), [only] if is_row(only.ty) && is_row(result)) => {
                 continue;
             }
-            SqlType::Composite(ty) => ty.fields.iter().map(|field| field.ty).collect(),
+            SqlType::Composite(ty) => ty.get().fields.iter().map(|field| field.ty).collect(),
             SqlType::Record => {
                 let outputs = routine.outputs().filter_map(|output| match output.ty {
                     ParamType::Exact(ty) => Some(ty),
@@ -641,6 +663,12 @@ async fn follow_move(
         };
         parts.for_each(follow);
         table.triggers.iter_mut().map(|trigger| &mut trigger.function).for_each(follow);
+        if let DescriptorKind::Cast(cast) = &mut table.kind
+            && let sql_catalog::descriptor::cast::Conversion::Function(function) =
+                &mut cast.conversion
+        {
+            follow(function);
+        }
         table
     };
     let users = changer.cx.open.catalog.known().filter(|table| followed(table) != ***table);
@@ -671,7 +699,11 @@ async fn drop_routines(
                 doomed.push(ObjectAddress::Part(group, Part::Routine(oid)));
             }
             None if drop.if_exists => {
-                let text = changer.no_routine(drop.kind, name).await.message;
+                let error = changer.no_routine(drop.kind, name).await;
+                if error.state == SqlState::WRONG_OBJECT_TYPE {
+                    return Err(error);
+                }
+                let text = error.message;
                 notices.push(notice(format!("{text}, skipping")));
             }
             None => return Err(changer.no_routine(drop.kind, name).await),

@@ -63,7 +63,9 @@ impl Run for CreateSchema {
             Ddl::CreateSequence(_) => 0,
             Ddl::CreateTable(_) => 1,
             Ddl::CreateView(_) => 2,
-            _ => 3,
+            Ddl::CreateIndex(_) => 3,
+            Ddl::CreateTrigger(_) => 4,
+            _ => 5,
         });
         // As in PostgreSQL, the schema's owner creates the elements.
         let creator = match owner.filter(|owner| *owner != changer.cx.current_role.role) {
@@ -87,6 +89,9 @@ fn within(change: &Ddl, schema: &str) -> SqlResult<Ddl> {
         Ddl::CreateView(create) => &mut create.name,
         Ddl::CreateSequence(create) => &mut create.name,
         Ddl::CreateIndex(create) => &mut create.table,
+        Ddl::CreateTrigger(create) => &mut create.table,
+        // Its names resolve with the new schema first on the search path.
+        Ddl::Grant(_) => return Ok(change),
         _ => return Err(SqlError::internal("invalid CREATE SCHEMA element")),
     };
     if let Some(other) = name.schema.replace(schema.to_owned()).filter(|other| other != schema) {
@@ -252,7 +257,7 @@ async fn move_table(changer: &mut SchemaChanger<'_>, table: &Table, schema: &str
     let old = changer.cx.follow_change(table.id).await?;
     let schema = schema.to_owned();
     if let Some(ty) = old.user_type() {
-        let ty = ty.renamed(&schema, ty.name())?;
+        let ty = ty.renamed(&schema, &ty.name())?;
         return types::put_type(changer, &old, ty).await;
     }
     changer.put_table(&old, TableDescriptor { schema, ..(*old).clone() })?;

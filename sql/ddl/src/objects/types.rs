@@ -89,8 +89,8 @@ pub(crate) async fn put_type(
     ty: UserType,
 ) -> SqlResult<()> {
     let table = TableDescriptor {
-        schema: ty.schema().to_owned(),
-        name: ty.name().to_owned(),
+        schema: ty.schema(),
+        name: ty.name(),
         kind: DescriptorKind::Type(ty),
         ..(**old).clone()
     };
@@ -98,7 +98,7 @@ pub(crate) async fn put_type(
     type_users::put_users_of_type(changer, ty).await?;
     if ty.name() != old.name {
         let object = ObjectRef::to(old.id);
-        definition::follow_rename(changer, object, object, ty.name()).await?;
+        definition::follow_rename(changer, object, object, &ty.name()).await?;
     }
     Ok(())
 }

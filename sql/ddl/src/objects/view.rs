@@ -231,6 +231,14 @@ async fn describe(changer: &mut SchemaChanger<'_>, query: &Parsed) -> SqlResult<
     Ok(described)
 }
 
+fn check_only_reads(query: &QueryDescription, rule: &str) -> SqlResult<()> {
+    if !query.modifies {
+        return Ok(());
+    }
+    let text = format!("{rule} data-modifying statements in WITH");
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text))
+}
+
 /// Expands `*` in a view's query and qualifies its columns.
 async fn spelled_out(changer: &mut SchemaChanger<'_>, text: &str) -> SqlResult<String> {
     let bind = |environment: &Environment<'_>| sql_planner::spelled_out(text, environment);
@@ -258,6 +266,7 @@ async fn skip_existing(
 async fn create_view(changer: &mut SchemaChanger<'_>, create: &CreateView) -> SqlResult<Done> {
     let tag = || "CREATE VIEW".to_owned();
     let described = describe(changer, &create.query).await?;
+    check_only_reads(&described, "views must not contain")?;
     let too_many = "CREATE VIEW specifies more column names than columns";
     let columns = named(&described.columns, &create.columns, too_many)?;
     check_columns(&columns)?;
@@ -336,6 +345,7 @@ async fn create_materialized_view(
         return Ok(("CREATE MATERIALIZED VIEW".into(), vec![told]));
     }
     let described = describe(changer, &create.query).await?;
+    check_only_reads(&described, "materialized views must not use")?;
     let too_many = "too many column names were specified";
     let columns = named(&described.columns, &create.columns, too_many)?;
     let read = |name: &ViewName| changer.cx.open.catalog.known_by_id(name.table);
@@ -388,6 +398,7 @@ async fn create_plain_table(
         default: None,
         generated: Vec::new(),
         computed: None,
+        is_virtual: false,
     };
     let create = CreateTable {
         name: name.clone(),
@@ -399,6 +410,7 @@ async fn create_plain_table(
         partition_by: None,
         partition_of: None,
         inherits: Vec::new(),
+        not_null: Vec::new(),
         options: parameters.to_vec(),
     };
     create::create_table(changer, &create).await?;

@@ -61,6 +61,7 @@ fn name_of(action: &AlterAction) -> &'static str {
         AlterAction::SetNotNull { not_null: true, .. } => "ALTER COLUMN ... SET NOT NULL",
         AlterAction::SetNotNull { not_null: false, .. } => "ALTER COLUMN ... DROP NOT NULL",
         AlterAction::SetType { .. } => "ALTER COLUMN ... SET DATA TYPE",
+        AlterAction::SetExpression { .. } => "ALTER COLUMN ... SET EXPRESSION",
         AlterAction::DropExpression { .. } => "ALTER COLUMN ... DROP EXPRESSION",
         AlterAction::AlterConstraint { .. } => "ALTER CONSTRAINT",
         AlterAction::SetSchema(_) => "SET SCHEMA",
@@ -103,9 +104,10 @@ fn writes_rows(action: &AlterAction) -> bool {
 }
 
 /// Returns the default of a domain or its nearest base domain that has one.
-fn default_of_domain(ty: SqlType) -> Option<&'static str> {
+fn default_of_domain(ty: SqlType) -> Option<String> {
     let SqlType::Domain(domain) = ty.uncollated() else { return None };
-    domain.default.as_deref().or_else(|| default_of_domain(domain.over))
+    let domain = domain.get();
+    domain.default.as_deref().map(str::to_owned).or_else(|| default_of_domain(domain.over))
 }
 
 impl SchemaChanger<'_> {
@@ -203,23 +205,11 @@ impl SchemaChanger<'_> {
             AlterAction::SetType { .. } => {
                 Box::pin(column_type::set_types(self, &old, &[action])).await
             }
-            AlterAction::DropExpression { column: name, if_exists } => {
-                let id = column(&old, name)?.id;
-                let at = table.position(id).unwrap_or_default();
-                if table.columns[at].generated.take().is_none() {
-                    let text = format!(
-                        "column \"{name}\" of relation \"{}\" is not a stored generated column",
-                        old.name
-                    );
-                    if !if_exists {
-                        return Err(SqlError::new(
-                            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                            text,
-                        ));
-                    }
-                    notices.push(notice(format!("{text}, skipping")));
-                }
-                self.put_table(&old, table)
+            AlterAction::SetExpression { column, expr } => {
+                Box::pin(column_type::set_expression(self, &old, column, expr)).await
+            }
+            AlterAction::DropExpression { column, if_exists } => {
+                generated::drop_expression(self, &old, column, *if_exists, notices)
             }
             AlterAction::AlterConstraint { name, deferrable } => {
                 let key = table.foreign_keys.iter_mut().find(|key| key.name == *name);
@@ -364,10 +354,10 @@ impl SchemaChanger<'_> {
         column.missing = constant.clone().filter(|value| !value.is_null());
         let default = column
             .default
-            .as_deref()
-            .or(default_of_domain(column.ty))
+            .clone()
+            .or_else(|| default_of_domain(column.ty))
             .filter(|_| column.generated.is_none());
-        let column = ColumnDescriptor { default: default.map(str::to_owned), ..column.clone() };
+        let column = ColumnDescriptor { default, ..column.clone() };
         if let Some(dry_run) = self.dry_run(old.id) {
             if spec.not_null && constant == Some(Datum::Null) {
                 // The table is known to have rows, so fail without a job.
@@ -474,6 +464,7 @@ pub(crate) async fn take_actions(
     alter: &AlterTable,
 ) -> SqlResult<Vec<Notice>> {
     let mut notices = Vec::new();
+    let alter = &super::not_null_names::resolve(changer, found, alter)?;
     let alter = &ttl::expand(found, alter);
     for action in &alter.actions {
         match action {

@@ -66,6 +66,13 @@ pub(crate) async fn create_table(
         sources.push(parent);
     }
     let Inherited { parents, mut columns, mut constraints, only, checks, notices } = inherited;
+    for name in &create.not_null {
+        let Some(column) = columns.iter_mut().find(|column| column.name == *name) else {
+            let text = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
+            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, text));
+        };
+        column.not_null = true;
+    }
     sources.extend(parents.iter().cloned());
     definition::mark_copies(&sources, &mut columns, &mut constraints);
     ttl::add_column(&table.options, &mut columns, partition.is_some())?;
@@ -92,6 +99,7 @@ pub(crate) async fn create_table(
         // An empty table satisfies every check.
         (check.inherited, check.validated) = (checks.contains(&check.name), true);
     }
+    crate::virtual_column::check_uses(&table)?;
     changer.cx.open.catalog.create(&mut changer.cx.open.txn, table.clone())?;
     changer.cx.open.note_temporary([id].into_iter());
     changer.check_expressions(&table).await?;
@@ -156,6 +164,7 @@ pub(super) fn add_column(table: &mut TableDescriptor, spec: &ColumnSpec) -> SqlR
         not_null: spec.not_null || !spec.generated.is_empty(),
         default: spec.default.clone(),
         generated: spec.computed.clone(),
+        is_virtual: spec.is_virtual,
         ..ColumnDescriptor::new(ColumnId(table.next_column), &spec.name, spec.ty)
     });
     table.next_column += 1;

@@ -17,6 +17,7 @@ mod index_method;
 pub(crate) mod inherit;
 mod key;
 mod like;
+mod not_null_names;
 pub(crate) mod online;
 mod partition;
 pub(crate) mod policy;

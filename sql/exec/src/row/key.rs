@@ -127,7 +127,7 @@ fn encode(out: &mut Vec<u8>, ty: SqlType, value: &Datum) -> SqlResult<()> {
         }
         (Form::Record, Datum::Record(values)) => {
             let SqlType::Composite(ty) = ty.underlying() else { return Err(mismatch()) };
-            for (field, value) in ty.fields.iter().zip(values.iter()) {
+            for (field, value) in ty.get().fields.iter().zip(values.iter()) {
                 encode_key_datum(out, field.ty, value, false)?;
             }
         }
@@ -421,10 +421,11 @@ impl Reader<'_, '_> {
                     TypeId::of(ty).ok_or_else(|| corrupted("a type cannot be part of a key"))?;
                 Datum::Packed(id, self.string()?.into())
             }
-            Form::Enum => ty.adopt(Datum::Packed(TypeId::Enum, self.string()?.into())),
+            Form::Enum => ty.adopt_stored(Datum::Packed(TypeId::Enum, self.string()?.into()))?,
             Form::Jsonb => json::take(self)?,
             Form::Record => match ty.underlying() {
                 SqlType::Composite(ty) => {
+                    let ty = ty.get();
                     let fields = ty.fields.iter().map(|field| self.datum(field.ty));
                     ty.row(fields.collect::<SqlResult<_>>()?)
                 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
 use sql_values::types::json::{Json, Node};
-use sql_values::types::{Array, CompositeType, Datum, Record};
+use sql_values::types::{Array, CompositeType, Datum, Handle, Loaded, Record};
 
 use super::text::{Shape, parts, shape};
 use super::*;
@@ -148,6 +148,11 @@ fn value_of(
     crate::input(ctx, ty, &text)
 }
 
+/// Converts an array or object to an SQL array or row.
+pub(super) fn structure_of(ctx: &EvalContext<'_>, json: Json<'_>, ty: SqlType) -> SqlResult<Datum> {
+    value_of(ctx, Source::Value(json), (ty, &Datum::Null), "")
+}
+
 /// State for reading an array. The first non-array element fixes the number of dimensions. Anything
 /// at that depth is an element, even an array.
 struct Elements<'c> {
@@ -215,13 +220,15 @@ struct Fields {
     names: Vec<Datum>,
     types: Vec<SqlType>,
     /// The composite type, unless the record is anonymous.
-    of: Option<&'static CompositeType>,
+    of: Option<Loaded<CompositeType>>,
 }
 
 impl Fields {
-    fn of(ty: &'static CompositeType) -> Fields {
+    fn of(ty: Handle<CompositeType>) -> Fields {
+        let ty = ty.get();
         let names = ty.fields.iter().map(|field| Datum::text(&*field.name)).collect();
-        Fields { names, types: ty.fields.iter().map(|field| field.ty).collect(), of: Some(ty) }
+        let types = ty.fields.iter().map(|field| field.ty).collect();
+        Fields { names, types, of: Some(ty) }
     }
 
     /// Reads the result columns from the trailing arguments: a type, or names and types.
@@ -260,7 +267,7 @@ impl Fields {
     }
 
     fn row(&self, values: Vec<Datum>) -> Datum {
-        match self.of {
+        match &self.of {
             Some(ty) => ty.row(values),
             None => Datum::Record(Arc::new(Record::named(values, None))),
         }

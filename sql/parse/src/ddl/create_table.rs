@@ -35,6 +35,8 @@ pub struct CreateTable {
     pub partition_of: Option<PartitionOf>,
     /// INHERITS.
     pub inherits: Vec<Name>,
+    /// The columns of NOT NULL table constraints, which may be inherited.
+    pub not_null: Vec<String>,
     /// Storage parameters.
     pub options: Vec<(String, String)>,
 }
@@ -52,6 +54,8 @@ impl CreateTable {
             rest.name()?;
             return Err(rest.error());
         }
+        let (tokens, not_null) =
+            without_not_null(&Cursor { tokens: &tokens, index: 0, ..*cursor })?;
         let (tokens, options) =
             without_own_clauses(&Cursor { tokens: &tokens, index: 0, ..*cursor })?;
         let (tokens, likes) = like::taken(cursor, &tokens)?;
@@ -60,6 +64,7 @@ impl CreateTable {
         match &*tree {
             ast::Statement::CreateTable(create) => {
                 let mut create = of(create, &cursor.source.source_map, &mut said, persistence)?;
+                create.not_null = not_null;
                 create.likes = likes;
                 create.options = options;
                 create.partition_by = taken.by;
@@ -108,8 +113,40 @@ fn of(
         partition_by: None,
         partition_of: None,
         inherits: Vec::new(),
+        not_null: Vec::new(),
         options: Vec::new(),
     })
+}
+
+/// Removes the NOT NULL table constraints, and returns their columns.
+fn without_not_null(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Vec<String>)> {
+    let mut rest = Cursor { ..*cursor };
+    let (mut kept, mut columns): (Vec<TokenWithSpan>, _) = (Vec::new(), Vec::new());
+    let mut depth = 0usize;
+    while let Some(token) = rest.tokens.get(rest.index) {
+        let is_first =
+            matches!(kept.last().map(|last| &last.token), Some(Token::LParen | Token::Comma));
+        if depth == 1
+            && is_first
+            && let Some(column) = super::table_element::not_null(&mut rest)?
+        {
+            columns.push(column);
+            if rest.peek() == Some(&Token::RParen) {
+                kept.pop_if(|last| last.token == Token::Comma);
+            } else {
+                rest.expect_token(&Token::Comma)?;
+            }
+            continue;
+        }
+        kept.push(token.clone());
+        rest.index += 1;
+        match token.token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    Ok((kept, columns))
 }
 
 /// Storage parameters, by name.

@@ -5,6 +5,7 @@ mod action;
 mod aggregate;
 mod alter_table;
 mod buckets;
+mod cast;
 mod collation;
 mod column;
 mod comment;
@@ -36,6 +37,8 @@ mod sequence;
 mod split_at;
 mod statistics;
 mod stored_settings;
+mod table_element;
+mod text_search;
 mod trigger;
 mod view;
 mod zone;
@@ -48,6 +51,7 @@ use sqlparser::tokenizer::TokenWithSpan;
 pub use action::AlterAction;
 pub use aggregate::CreateAggregate;
 pub use alter_table::AlterTable;
+pub use cast::{CastMethodSpec, CastTypes, CreateCast, DropCast};
 pub use collation::{AlterCollation, CreateCollation, DropCollation, no_collation, not_collatable};
 pub use column::{
     ColumnSpec, ConstraintKind, ConstraintSpec, DeferrableInitial, ForeignKeySpec,
@@ -94,6 +98,10 @@ pub use sequence::{
 pub use split_at::SplitAt;
 pub use statistics::{AlterStatistics, AlterStatisticsAction, CreateStatistics, DropStatistics};
 pub use stored_settings::{AlterDatabaseSettings, AlterRoleSettings};
+pub use text_search::{
+    AlterSearchAction, AlterSearchObject, CreateSearchObject, DropSearchObject, MappingChange,
+    SearchOption,
+};
 pub use trigger::{AlterTrigger, CreateTrigger, DropTrigger, Triggers};
 pub use view::{CreateTableAs, CreateView, DropView, Refresh, ViewCheck, ViewFlags, view_options};
 pub use zone::{ConfigureZone, ZONE_PROVIDER, ZoneTarget, ZoneValue};
@@ -142,6 +150,11 @@ macro_rules! changes {
             CreateCollation: "create";
             AlterCollation: "alter";
             DropCollation: "drop";
+            CreateCast: "create";
+            DropCast: "drop";
+            CreateSearchObject: "create";
+            AlterSearchObject: "alter";
+            DropSearchObject: "drop";
             CreateDatabase: "create";
             AlterDatabaseSettings: "alter";
             AlterDatabase: "alter";

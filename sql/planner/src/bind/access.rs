@@ -10,7 +10,7 @@ use sqlparser::ast::{self, AccessExpr, Subscript};
 use super::function_columns::set_types;
 use super::level::{SETS, WINDOWS};
 use super::scope::Field;
-use super::{Binder, LocatedExpr};
+use super::{Binder, LocatedExpr, geometric_element};
 
 /// Binds a chain such as `value[index].field`.
 pub(super) fn bind_access(
@@ -53,6 +53,10 @@ pub(super) fn bind_access(
                 expr = match expr.ty() {
                     SqlType::Name => bind_name_subscript(binder, expr, &places, position)?,
                     SqlType::Jsonb => bind_jsonb_access(binder, expr, &places, position)?,
+                    ty if geometric_element::element_of(ty).is_some() => {
+                        let (places, _) = bind_array_indexes(binder, &places)?;
+                        geometric_element::element(binder, (expr, position), places, None)?
+                    }
                     SqlType::Hstore => {
                         let key = hstore_key(binder, &places)?;
                         binder.operator("->", vec![(expr, position), key], position)?
@@ -228,7 +232,7 @@ pub(super) fn row_fields(binder: &Binder<'_>, row: &Expr) -> Option<Vec<Field>> 
         _ => match row.ty().underlying() {
             SqlType::Composite(ty) => {
                 let field = |field: &sql_values::types::Field| (field.name.to_string(), field.ty);
-                Some(ty.fields.iter().map(field).collect())
+                Some(ty.get().fields.iter().map(field).collect())
             }
             _ => None,
         },
@@ -296,7 +300,7 @@ fn field_by_name(binder: &mut Binder<'_>, row: Expr, name: &str) -> SqlResult<Ex
     };
     let at = fields.iter().position(|(known, _)| known == name);
     if let (None, SqlType::Composite(ty)) = (at, row.ty())
-        && binder.is_computed(ty.identity.oid, name)?
+        && binder.is_computed(ty.oid(), name)?
     {
         return binder.computed(row, name, None);
     }
@@ -304,7 +308,8 @@ fn field_by_name(binder: &mut Binder<'_>, row: Expr, name: &str) -> SqlResult<Ex
         Some(at) => field_at(binder, &row, at, fields[at].1),
         None => Err(match row.ty() {
             SqlType::Composite(ty) => {
-                let text = format!("column \"{name}\" not found in data type {}", ty.identity.name);
+                let text =
+                    format!("column \"{name}\" not found in data type {}", ty.get().identity.name);
                 SqlError::new(SqlState::UNDEFINED_COLUMN, text)
             }
             _ => missing("record data type".into()),
@@ -333,6 +338,7 @@ pub(super) fn assign_to_path(
                 );
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(place));
             };
+            let composite = composite.get();
             let fields = &composite.fields;
             let found = fields.iter().position(|known| *known.name == *field).ok_or_else(|| {
                 let text = format!(
@@ -363,6 +369,13 @@ pub(super) fn assign_to_path(
                 let (function, args, own) =
                     binder.function_of(setters, name, given, false, position)?;
                 return binder.assign(Expr::Call { function, args, ty: own }, name, ty, position);
+            }
+            if let (Some(element), []) = (geometric_element::element_of(ty), rest) {
+                let (places, _) = bind_array_indexes(binder, &written)?;
+                let value = Some((binder.assign(value.0, name, element, position)?, position));
+                let before = (binder.explicit_cast(before, ty.underlying(), None, None)?, position);
+                let changed = geometric_element::element(binder, before, places, value)?;
+                return binder.assign(changed, name, ty, position);
             }
             if ty.underlying() == SqlType::Jsonb && rest.is_empty() {
                 let changed = store_in_jsonb(binder, (name, before), &written, value)?;

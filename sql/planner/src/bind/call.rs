@@ -64,8 +64,16 @@ impl Binder<'_> {
             }
             FunctionArguments::List(list) => list,
         };
+        if let Some(json) = super::sql_json::syntax_of(self, &callee, &list.args, position) {
+            return super::json_query::bind_call(self, &name, &json, call, position);
+        }
         if !call.within_group.is_empty() {
             return bind_ordered_set(self, &name, call, list, position);
+        }
+        if name == "merge_action"
+            && let Some(action) = super::merge_action::bind(self, call, list)
+        {
+            return Ok(action);
         }
         if name == "grouping" {
             return bind_grouping_call(self, list, position);
@@ -244,7 +252,9 @@ impl Binder<'_> {
                 let text = "positional argument cannot follow named argument";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
             }
-            if matches!(args.last(), Some((Expr::Elements(_), _))) {
+            if matches!(args.last(), Some((Expr::Elements(_), _)))
+                || matches!(named.last(), Some((_, (Expr::Elements(_), _))))
+            {
                 let text = "syntax error at or near \",\"";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
             }
@@ -284,6 +294,10 @@ impl Binder<'_> {
                 argument if let Some(expr) = syntax::variadic_argument(argument) => {
                     let (array, place) = self.located(expr)?;
                     args.push((Expr::Elements(Box::new(array)), place));
+                }
+                argument if let Some((name, expr)) = syntax::named_variadic_argument(argument) => {
+                    let (array, place) = self.located(expr)?;
+                    named.push((name, (Expr::Elements(Box::new(array)), place)));
                 }
                 FunctionArg::Named { name, arg: FunctionArgExpr::Expr(expr), .. } => {
                     named.push((name::fold(name), self.located(expr)?));
@@ -369,7 +383,7 @@ impl Binder<'_> {
     pub(crate) fn is_computed(&mut self, rows: u32, name: &str) -> SqlResult<bool> {
         let callee = Callee::bare(name);
         let takes_row = |function: &&Function| match function.args {
-            [ParamType::Exact(SqlType::Composite(ty))] => ty.identity.oid == rows,
+            [ParamType::Exact(SqlType::Composite(ty))] => ty.oid() == rows,
             _ => false,
         };
         Ok(user_functions(self, &callee)?.iter().any(takes_row))
@@ -398,14 +412,17 @@ impl Binder<'_> {
         if !given.names.is_empty() || matches!(arg, Expr::Elements(_)) {
             return Ok(None);
         }
+        if sql_values::types::geometry::has_name(&callee.name) {
+            return super::geometry::type_called(self, callee, arg.ty());
+        }
         let name = callee.name.as_str();
         let known = self.functions.functions(name);
         // As in PostgreSQL, a function for exactly this type comes before a cast.
         if SqlType::from_name(name).is_some()
             && has_rivals(self, callee)
-            && user_functions(self, callee)?
-                .iter()
-                .any(|own| own.args == [ParamType::Exact(arg.ty().base())])
+            && user_functions(self, callee)?.iter().any(|own| {
+                [arg.ty(), arg.ty().base()].iter().any(|ty| own.args == [ParamType::Exact(*ty)])
+            })
         {
             return Ok(None);
         }
@@ -698,6 +715,7 @@ impl Binder<'_> {
             && !(self.is_call || callee.schema.is_some() || given.args.is_empty())
             && !self.catalog.has_routines(None, name)
         {
+            self.record_newer_write();
             let value = self.conditional(name, given.args, position)?;
             let columns = vec![(name.to_owned(), value.ty())];
             return Ok((None, vec![value], columns));
@@ -730,7 +748,7 @@ impl Binder<'_> {
             (ty, function.body)
         {
             let field = |field: &Field| (field.name.to_string(), field.ty);
-            let columns: Vec<_> = composite.fields.iter().map(field).collect();
+            let columns: Vec<_> = composite.get().fields.iter().map(field).collect();
             return self.function_of_rows(function, args, ty, columns);
         }
         if returns_anything && (function.with_type || matches!(function.body, Body::Set(_, []))) {
@@ -761,6 +779,12 @@ impl Binder<'_> {
                     }
                 };
                 Ok((Some(function), args, columns))
+            }
+            Body::Request(_) if function.name == "pg_get_sequence_data" => {
+                let call = Box::new(Expr::Call { function, args, ty });
+                let columns = [("last_value", SqlType::Int8), ("is_called", SqlType::Bool)];
+                let fields = [0_usize, 1].map(|at| Expr::Field(call.clone(), at, columns[at].1));
+                Ok((None, fields.into(), columns.map(|(name, ty)| (name.to_owned(), ty)).into()))
             }
             Body::Scalar(_) | Body::Request(_) => {
                 let call = Expr::Call { function, args, ty };

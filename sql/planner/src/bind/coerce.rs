@@ -8,14 +8,29 @@ use sql_values::types::{
     DateOrder, Datum, Derivation, Form, IntervalStyle, SqlType, TextFormat, TextStyle,
 };
 
-use super::Binder;
 use super::collate::{derivation_of, labelled, together, with_collation};
 use super::domain::{cast_row, with_domain_checks};
 use super::fold::fold_constant;
+use super::user_cast::{self, Route};
+use super::{Binder, search_object};
+
+/// A day and a second, in microseconds: changes both the date and the time of day.
+pub(super) const CLOCK_PROBE: i64 = 86_401_000_000;
 
 impl Binder<'_> {
     /// Returns whether a cast exists in `context`, ignoring type modifiers.
     pub(crate) fn can_coerce(&self, from: SqlType, to: SqlType, context: CastContext) -> bool {
+        self.has_built_in_cast(from, to, context)
+            || !self.ignores_user_casts.get() && user_cast::exists(self, from, to, context)
+    }
+
+    /// Like [`Self::can_coerce`], without user-defined casts.
+    pub(super) fn has_built_in_cast(
+        &self,
+        from: SqlType,
+        to: SqlType,
+        context: CastContext,
+    ) -> bool {
         let (from, to) = (from.base(), to.base());
         if from == to || from == SqlType::Unknown {
             return true;
@@ -32,7 +47,7 @@ impl Binder<'_> {
         }
         if let (Some(from), SqlType::Array(to)) = (from.element(), to) {
             let to = to.scalar();
-            return from != SqlType::Unknown && self.can_coerce(from, to, context);
+            return from != SqlType::Unknown && self.has_built_in_cast(from, to, context);
         }
         // I/O casts are assignment casts to strings, and explicit casts from strings.
         if is_string(to) {
@@ -88,8 +103,22 @@ impl Binder<'_> {
             let value = self.decide(expr, to, explicit, position)?;
             return with_domain_checks(self, value, to).map(Some);
         }
-        if !self.can_coerce(from, to, context) {
-            return Ok(None);
+        let converted = match user_cast::route(self, from, to, context)? {
+            Route::BuiltIn if self.has_built_in_cast(from, to, context) => Err(expr),
+            Route::BuiltIn | Route::Refused => return Ok(None),
+            Route::Function(function) => {
+                Ok(user_cast::call(self, function, (expr, position), to, explicit)?)
+            }
+            Route::InOut => Ok(user_cast::through_text(self, expr, to.base())),
+        };
+        let expr = match converted {
+            Ok(value) if to == to.base() => return with_domain_checks(self, value, to).map(Some),
+            Ok(value) => return self.coerce_value(value, to, context, position),
+            Err(unconverted) => unconverted,
+        };
+        if is_string(from) || is_string(to) {
+            search_object::note_type(self, from);
+            search_object::note_type(self, to);
         }
         if to.holds_names() && is_string(from) || from.holds_names() && is_string(to) {
             self.look_up(CatalogPreload::Objects);
@@ -192,6 +221,9 @@ impl Binder<'_> {
         if ty == SqlType::Unknown {
             return Ok(Expr::Const(Datum::text(text), ty));
         }
+        if ty.is_search_object() {
+            return Ok(Expr::Const(search_object::constant(self, text, ty)?, ty));
+        }
         let later = || {
             let input = Box::new(Expr::Const(Datum::text(text), SqlType::Text));
             Ok(Expr::Cast { input, ty, explicit })
@@ -244,6 +276,21 @@ impl Binder<'_> {
                 Ok(modified(one, read_as, ty, explicit))
             }
             _ => {
+                let (zone, style) = (self.catalog.time_zone(), self.catalog.style());
+                if let Some((zone, style)) = self.source_map.earlier_format(zone, style) {
+                    let at = |now| {
+                        let format = TextFormat::new(zone, now).with_style(*style);
+                        Datum::parse_text(read_as, text, &format)
+                    };
+                    let value = at(0)?;
+                    // A literal such as 'now' keeps following the clock.
+                    let is_fixed = at(CLOCK_PROBE)? == value;
+                    return if is_fixed {
+                        Ok(modified(value, read_as, ty, explicit))
+                    } else {
+                        later()
+                    };
+                }
                 // Report input invalid in this session now, while its position is known.
                 let style =
                     TextStyle { intervals: IntervalStyle::Postgres, ..self.catalog.style() };

@@ -180,6 +180,7 @@ pub(super) fn as_collated_array(
         matches!(written, ast::Expr::Collate { expr, .. } if matches!(**expr, ast::Expr::Value(_)));
     match bound {
         Expr::Const(value, own) if is_constant && wanted.element().is_some() => {
+            binder.record_newer_write();
             let literal = Expr::Const(value, SqlType::Unknown);
             let array = binder.explicit_cast(literal, wanted.base(), place, place)?;
             Ok((with_collation(array, own.derivation())?, place))
@@ -284,7 +285,7 @@ pub(super) fn case_argument(
     let text = ParamType::Exact(SqlType::Text);
     let what = match (function.name, function.args) {
         _ if !matches!(function.body, Body::Scalar(_) | Body::Set(..)) => return Ok(None),
-        (name @ ("lower" | "upper" | "initcap"), [only]) if *only == text => {
+        (name @ ("lower" | "upper" | "initcap" | "casefold"), [only]) if *only == text => {
             format!("{name}() function")
         }
         // In PostgreSQL, the form with SIMILAR always uses the database collation.

@@ -3,6 +3,8 @@
 //! The ordinary binder runs over the text while a [`Recorder`] notes each decision that depends on
 //! the session or on the current names of objects. The decisions are then written into the text.
 
+mod joins;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -16,9 +18,10 @@ use sql_parse::walk;
 use sql_parse::{FunctionAlias, Resolution, VALUE, name};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::{Datum, SqlType, TextFormat, UserType};
+use sql_values::types::{Datum, SqlType, TextFormat, TypeId, UserType, geometry};
 use sqlparser::ast::{self, AccessExpr};
 
+use super::coerce::CLOCK_PROBE;
 use super::extension::{self, are_text_search};
 use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
@@ -65,10 +68,14 @@ pub struct BoundDefinition {
     pub depended_on_session: bool,
     /// True if a constant, such as `'today'`, was read from the clock.
     pub read_clock: bool,
+    /// True if the text has a form of MERGE or RETURNING that needs cluster version 3.
+    pub has_newer_writes: bool,
     /// The columns that the definition names.
     pub columns: BTreeSet<(TableId, ColumnId)>,
     /// The tables whose primary key a GROUP BY relies on.
     pub primary_keys: BTreeSet<TableId>,
+    /// The user-defined casts without which it would have another meaning, or none.
+    pub casts: BTreeSet<TableId>,
     /// The privileges that evaluating the definition requires.
     pub required_privileges: Vec<sql_plan::RequiredPrivilege>,
 }
@@ -86,6 +93,7 @@ pub(crate) struct Recorder {
     constants: BTreeMap<u32, (Arc<str>, Vec<SqlType>)>,
     resolutions: BTreeMap<u32, Resolution>,
     aliases: Vec<FunctionAlias>,
+    joins: joins::EnclosingJoins,
     result: BoundDefinition,
 }
 
@@ -94,6 +102,13 @@ impl Binder<'_> {
         self.recorder
             .as_deref_mut()
             .filter(|recorder| Arc::ptr_eq(&recorder.source_map, &self.source_map))
+    }
+
+    /// See [`BoundDefinition::has_newer_writes`].
+    pub(crate) fn record_newer_write(&mut self) {
+        if let Some(recorder) = self.recorder() {
+            recorder.result.has_newer_writes = true;
+        }
     }
 
     /// True in a view or stored expression, unless it is being bound for the first time.
@@ -155,12 +170,15 @@ impl Binder<'_> {
             Body::UserFunction(written) => written.group,
             Body::UserAggregate(folded) => folded.group,
             _ if self.recorder.is_none() => return,
+            // The constructor of a user's range type, which `record_syntax` qualifies.
+            _ if function.oid >= FIRST_USER_OID && geometry::has_name(name) => return,
             _ => {
                 let (provider, core) =
                     (Provider::of_oid(function.oid), self.functions.functions(name));
                 if provider != Provider::Core
                     || are_text_search(core)
                     || extension::yields_to_users(name)
+                    || sql_catalog::function::newer::contains(name, function.oid)
                 {
                     self.record(position, || {
                         Resolution::Function(provider.qualifier(), name.to_owned())
@@ -173,13 +191,19 @@ impl Binder<'_> {
         self.record(position, || Resolution::Function(object.qualifier(), name.to_owned()));
     }
 
+    /// Records that a call is built-in syntax, which a user's function could hide.
+    pub(crate) fn record_core_call(&mut self, position: Option<u32>, name: &str) {
+        self.record(position, || Resolution::Function(Provider::Core.qualifier(), name.to_owned()));
+    }
+
     /// Records the new name of a field that is about to be renamed.
     pub(crate) fn record_field(&mut self, position: Option<u32>, row: &Expr, name: &str) {
         if let Some(Recorder {
             reading: ConstantMode::Stored(Some(UserType::Composite(new))), ..
         }) = self.recorder.as_deref()
             && let SqlType::Composite(old) = row.ty().underlying()
-            && old.identity.oid == new.identity.oid
+            && old == *new
+            && let (old, new) = (old.get(), new.get())
             && let Some(at) = old.fields.iter().position(|field| field.name == name)
             && let Some(field) = new.fields.get(at).filter(|field| field.name != name)
             && !field.name.is_empty()
@@ -198,12 +222,13 @@ impl Binder<'_> {
             )
             && let Some(AccessExpr::Dot(ast::Expr::Identifier(star))) = access_chain.last()
             && let SqlType::Composite(old) = row.underlying()
-            && !old.fields.is_empty()
+            && !old.get().fields.is_empty()
         {
             let named = match self.recorder.as_ref().map(|recorder| &recorder.reading) {
                 Some(ConstantMode::Stored(Some(UserType::Composite(new)))) if *new == old => *new,
                 _ => old,
             };
+            let (named, old) = (named.get(), old.get());
             let names = named.fields.iter().take(old.fields.len()).map(|it| it.name.to_string());
             self.record(self.source_map.of_ident(star), || Resolution::Fields(names.collect()));
         }
@@ -211,35 +236,60 @@ impl Binder<'_> {
 
     /// Keeps the column names of a FROM item on their columns when the row type of one of its
     /// functions changes. `rows` has each function's result type and first column.
-    pub(crate) fn record_alias(&mut self, mut alias: FunctionAlias, rows: &[(SqlType, usize)]) {
+    pub(crate) fn record_alias(
+        &mut self,
+        mut alias: FunctionAlias,
+        rows: &[(SqlType, usize)],
+        scope: &mut Scope,
+    ) {
+        let depth = self.queries;
         let Some(recorder) = self.recorder() else { return };
+        let joins = recorder.joins.at(depth);
         let ConstantMode::Stored(Some(UserType::Composite(new))) = recorder.reading else { return };
         let mut is_needed = false;
         for (row, start) in rows.iter().rev() {
             let SqlType::Composite(old) = row.underlying() else { continue };
+            let (old, new) = (old.get(), new.get());
             let end = start + old.fields.len();
             if old.identity.oid != new.identity.oid || end > alias.columns.len() {
                 continue;
             }
-            for field in new.fields.iter().skip(old.fields.len()).rev() {
+            for (at, field) in new.fields.iter().enumerate().skip(old.fields.len()).rev() {
                 let mut name = field.name.to_string();
+                // The new column must neither join by its name nor make another one ambiguous.
+                if joins.is_natural || joins.has_alias {
+                    name = format!("added_{}_{}", alias.position, start + at);
+                }
                 for count in 1..=alias.columns.len() {
                     if alias.columns.contains(&name) {
                         name = format!("column_{count}");
                     }
                 }
                 is_needed |= end < alias.columns.len() || name != field.name;
+                if joins.has_alias {
+                    joins::add_column(scope, end, &name);
+                }
                 alias.columns.insert(end, name);
             }
             for (at, (old, new)) in old.fields.iter().zip(new.fields.iter()).enumerate().rev() {
                 is_needed |= old.name != new.name;
                 if new.name.is_empty() {
                     alias.columns.remove(start + at);
+                    if joins.has_alias {
+                        joins::drop_column(scope, start + at);
+                    }
                 }
             }
         }
         if is_needed && !alias.columns.is_empty() {
             recorder.aliases.push(alias);
+        }
+    }
+
+    /// Records that the definition applies a user-defined cast.
+    pub(crate) fn record_cast(&mut self, cast: TableId) {
+        if let Some(recorder) = self.recorder() {
+            recorder.result.casts.insert(cast);
         }
     }
 
@@ -283,11 +333,15 @@ impl Binder<'_> {
                 let is_built_in = !self.functions.functions(&name.name).is_empty()
                     || SqlType::from_name(&name.name).is_some()
                     || SPECIAL_FORMS.contains(&name.name.as_str());
-                if !is_built_in
+                let is_geometric = geometry::has_name(&name.name);
+                if (!is_built_in || is_geometric)
                     && let Some(ty) =
                         self.catalog.type_descriptor(name.schema.as_deref(), &name.name)?
                 {
                     self.record_object(name.position, &ty);
+                }
+                if is_geometric {
+                    self.record_provider(name.position, Provider::Core);
                 }
                 let callee = Callee { schema: name.schema, ..Callee::bare(&name.name) };
                 if let Some(ty) = extension::type_called(self, &callee)? {
@@ -309,6 +363,18 @@ impl Binder<'_> {
         Ok(())
     }
 
+    /// Resolves a constant array of a `reg` type, if it names an object of a user.
+    fn resolve_names(&self, text: &str, ty: SqlType) -> Option<Resolution> {
+        let element = ty.base().element()?.base();
+        let ty = element.array().filter(|_| element.is_named())?;
+        let value =
+            fold::constant_cast(Datum::text(text), ty, self.functions, self.catalog).ok()?;
+        let Datum::Array(oids) = &value else { return None };
+        oids.iter().any(|oid| matches!(oid, Datum::Oid(FIRST_USER_OID..))).then(|| {
+            Resolution::Oids(value.to_text(TypeId::Oid.array(), &TextFormat::UTC), element.name())
+        })
+    }
+
     /// Returns the session-independent form of a constant, or `None` to leave it as written.
     fn resolve_constant(
         &mut self,
@@ -323,6 +389,12 @@ impl Binder<'_> {
         };
         let mut longest: Option<String> = None;
         for &ty in types {
+            if ty.is_search_object()
+                && let Datum::Oid(oid @ FIRST_USER_OID..) =
+                    super::search_object::constant(self, text, ty)?
+            {
+                return Ok(Some(Resolution::Oid(oid, ty.base().name())));
+            }
             if ty.is_named() {
                 let oid = fold::constant_cast(Datum::text(text), ty, self.functions, self.catalog);
                 // CREATE TABLE may name the table that it is creating; it binds such names later.
@@ -332,7 +404,7 @@ impl Binder<'_> {
                 });
             }
             if ty.holds_names() {
-                return Ok(None);
+                return Ok(self.resolve_names(text, ty));
             }
             let ty = if matches!(ty, SqlType::Interval(_)) { ty } else { ty.base() };
             let value = Datum::parse_text(ty, text, &format)?;
@@ -391,9 +463,6 @@ impl Binder<'_> {
 pub(super) const SPECIAL_FORMS: [&str; 6] =
     ["coalesce", "greatest", "grouping", "least", "nullif", "row"];
 
-/// A day and a second, in microseconds: changes both the date and the time of day.
-const CLOCK_PROBE: i64 = 86_401_000_000;
-
 pub(super) fn recording<'a>(
     environment: &Environment<'a>,
     source_map: &Arc<SourceMap>,
@@ -409,6 +478,7 @@ pub(super) fn recording<'a>(
         constants: BTreeMap::new(),
         resolutions: BTreeMap::new(),
         aliases: Vec::new(),
+        joins: joins::EnclosingJoins::default(),
         result: BoundDefinition::default(),
     }));
     binder

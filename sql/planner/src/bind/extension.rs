@@ -14,7 +14,7 @@ use sql_catalog::function::{Body, Function, LargeObjectRequest, Operator, ParamT
 use sql_parse::types::NamedType;
 use sql_values::error::SqlResult;
 use sql_values::extension::Extension;
-use sql_values::types::SqlType;
+use sql_values::types::{SqlType, geometry};
 
 use super::udf::{Callee, user_functions};
 use super::{Binder, LocatedExpr};
@@ -33,6 +33,15 @@ const ADMINISTRATION: [&str; 9] = [
     RESET_STATEMENTS,
 ];
 
+/// Those of [`ADMINISTRATION`] that worked in the last release.
+const ESTABLISHED: [&str; 5] = [
+    "pg_export_snapshot",
+    "pg_reload_conf",
+    "pg_stat_clear_snapshot",
+    "pg_stat_force_next_flush",
+    "pg_stat_reset",
+];
+
 /// Resolves a type name that matches no user-defined type. Also returns the descriptor of the
 /// extension through which the name is visible.
 pub fn find_provided_type(
@@ -43,7 +52,7 @@ pub fn find_provided_type(
     let schema = named.name.schema.as_deref();
     let installation = match ty.extension() {
         _ if schema.and_then(Provider::parse) == Some(Provider::of_oid(ty.oid())) => None,
-        None if schema.is_none() => None,
+        None if schema.is_none_or(|schema| schema == "pg_catalog") => None,
         None => return Err(named.undefined()),
         Some(own) => Some(catalog.extension(schema, own)?.ok_or_else(|| named.undefined())?),
     };
@@ -93,12 +102,30 @@ pub(super) fn are_text_search(functions: &[&'static Function]) -> bool {
 }
 
 /// True for built-in functions that a user's function hides, because users of earlier releases
-/// could define it: those for large objects, and [`ADMINISTRATION`].
+/// could define it: those for large objects and geometry, and [`ADMINISTRATION`].
 pub(super) fn yields_to_users(name: &str) -> bool {
+    if sql_values::types::xml::is_member(name) {
+        return true;
+    }
     let readers = "lo_close lo_get lo_lseek lo_lseek64 lo_open lo_tell lo_tell64 loread";
     ADMINISTRATION.contains(&name)
+        || geometry::has_name(name)
         || name.starts_with("lo")
             && (LargeObjectRequest::is_written_by(name) || readers.split(' ').any(|it| it == name))
+}
+
+/// True if a call that a user wrote resolves by the search path, although the function has special
+/// rules in bound SQL. Those keep the meaning of definitions that are older than the function.
+pub(super) fn follows_search_path(binder: &Binder<'_>, callee: &Callee) -> bool {
+    let name = callee.name.as_str();
+    let is_established = match ADMINISTRATION.contains(&name) {
+        true => ESTABLISHED.contains(&name),
+        false => {
+            name.starts_with("lo") && yields_to_users(name)
+                || are_text_search(binder.functions.functions(name))
+        }
+    };
+    is_established && callee.schema.is_none()
 }
 
 /// Returns the qualifier that selects such a built-in function over a user's.
@@ -109,8 +136,10 @@ pub(super) fn built_in_qualifier(name: &str) -> Option<String> {
 /// Returns whether a call takes the argument names and defaults of the built-in function.
 pub(super) fn has_built_in_arguments(binder: &Binder<'_>, callee: &Callee) -> bool {
     let schema = callee.schema.as_deref();
-    match callee.name == RESET_STATEMENTS {
-        true if schema.and_then(Provider::parse).is_some() => true,
+    let is_newer = sql_catalog::function::newer::overloads(&callee.name).is_some()
+        && binder.functions.argument_names(&callee.name).is_some();
+    match is_newer || callee.name == RESET_STATEMENTS {
+        true if schema.and_then(Provider::parse).is_some() || callee.is_built_in => true,
         true if binder.catalog.has_routines(schema, &callee.name) => false,
         _ => !callee.is_elsewhere(),
     }
@@ -121,6 +150,14 @@ fn yielding_overloads(
     callee: &Callee,
 ) -> SqlResult<Vec<&'static Function>> {
     let mut all = binder.functions.functions(&callee.name).to_vec();
+    if geometry::has_name(&callee.name) {
+        if callee.is_built_in {
+            return Ok(all);
+        }
+        if super::geometry::user_type(binder, callee)?.is_some_and(|ty| ty.as_range().is_some()) {
+            return user_functions(binder, callee);
+        }
+    }
     match callee.schema.as_deref() {
         Some(schema) if Provider::parse(schema).is_some() => {}
         // PostgreSQL installs the extension in `public`.
@@ -237,6 +274,10 @@ pub(super) fn operators(
 ) -> SqlResult<Vec<Operator>> {
     let bare = name.rsplit('.').next().unwrap_or(name);
     let mut candidates = binder.functions.operators(bare);
+    // They must not make the operators of untyped operands ambiguous.
+    if !types.iter().any(|ty| ty.is_geometric()) {
+        candidates.retain(|operator| !operator.is_geometric());
+    }
     let is_untyped = types.iter().all(|ty| *ty == SqlType::Unknown);
     let has_core = candidates.iter().any(|operator| Extension::of_oid(operator.oid).is_none());
     let mut failure = None;

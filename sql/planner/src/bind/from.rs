@@ -1,6 +1,8 @@
 //! The FROM clause: tables, subqueries, functions and LATERAL.
 
+mod sql_json;
 mod system_views;
+mod value_function;
 
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::function::{Function, ParamType};
@@ -63,6 +65,10 @@ impl Binder<'_> {
         tables: &TableWithJoins,
         left: Option<&Scope>,
     ) -> SqlResult<Source> {
+        self.in_join(tables, false, |binder| binder.join_tree(tables, left))
+    }
+
+    fn join_tree(&mut self, tables: &TableWithJoins, left: Option<&Scope>) -> SqlResult<Source> {
         let mut source = self.factor(&tables.relation, left)?;
         let sees_left = left.is_some_and(|left| !left.items.is_empty())
             && tables.joins.iter().any(|join| may_be_lateral(&join.relation));
@@ -118,12 +124,17 @@ impl Binder<'_> {
                 if let Some(rows) = self.shown_rows(name, alias.as_ref())? {
                     return Ok(rows);
                 }
+                if let Some(mut row) = value_function::bind(self, name, alias.as_ref())? {
+                    rename(&mut row.scope, alias.as_ref())?;
+                    return Ok(row);
+                }
                 let row_use = row_use(self, name, alias.as_ref());
                 let outer_use = std::mem::replace(&mut self.policies.view_use, row_use);
                 let source = self.named_table(name);
                 self.policies.view_use = outer_use;
                 let mut source = source?;
                 rename(&mut source.scope, alias.as_ref())?;
+                self.record_table_alias(&mut source.scope, name, alias.as_ref())?;
                 let named = source.scope.items.first().map(|item| item.name.as_str());
                 let wanted = named.and_then(|name| self.locking.of(name));
                 let table = source.scope.items.first().and_then(|item| item.table.clone());
@@ -217,8 +228,10 @@ impl Binder<'_> {
                 Ok(Source { node, scope, lateral })
             }
             TableFactor::NestedJoin { table_with_joins, alias } => {
-                let mut source = self.deeper(|b| b.table_with_joins(table_with_joins, left))?;
-                if alias.is_some() {
+                let mut source = self.in_join(table_with_joins, alias.is_some(), |binder| {
+                    binder.deeper(|b| b.join_tree(table_with_joins, left))
+                })?;
+                if let Some(alias) = alias {
                     let mut entries = Vec::new();
                     for index in &source.scope.star {
                         if let Some(entry) = source.scope.entries.get(*index) {
@@ -232,7 +245,7 @@ impl Binder<'_> {
                     }
                     source.scope.star = (0..entries.len()).collect();
                     source.scope.entries = entries;
-                    rename(&mut source.scope, alias.as_ref())?;
+                    self.rename_join(&mut source.scope, alias, rename)?;
                 }
                 Ok(source)
             }
@@ -349,6 +362,10 @@ impl Binder<'_> {
         {
             rename(&mut rows.scope, alias)?;
             return Ok(rows);
+        }
+        if let Some(call) = super::sql_json::syntax_of(self, &name, &args, position) {
+            let written = sql_json::Written { name: &name.name, call, ordinality, position };
+            return sql_json::bind(self, &written, alias, left);
         }
         let mut said = Vec::new();
         let calls = match name.name.as_str() {
@@ -500,7 +517,7 @@ impl Binder<'_> {
             let columns = scope.entries.iter().map(|entry| entry.name.clone()).collect();
             let (name, is_written) = (item.name.clone(), alias.is_some());
             let alias = FunctionAlias { position, is_written, name, columns };
-            self.record_alias(alias, &rows);
+            self.record_alias(alias, &rows, &mut scope);
         }
         Ok(Source { node, scope, lateral })
     }

@@ -51,6 +51,7 @@ pub(super) fn bind_join(
         // The item reads at most those that precede the whole join.
         move_outer(&mut right.node, -1);
         right.lateral = false;
+        binder.record_newer_write();
     }
     let may_lack = |side| {
         binder.presence_markers == PresenceMarkers::Made
@@ -208,7 +209,7 @@ fn merged_side(binder: &mut Binder<'_>, expr: Expr, ty: SqlType) -> SqlResult<Ex
 }
 
 /// Adds a non-NULL marker slot to the nullable side of an outer join.
-fn with_presence_markers(Source { node, mut scope, lateral }: Source) -> Source {
+pub(super) fn with_presence_markers(Source { node, mut scope, lateral }: Source) -> Source {
     for item in scope.items.iter_mut().filter(|item| !item.nullable) {
         item.witness = Some(scope.width);
     }

@@ -31,11 +31,14 @@ mod family;
 mod fold;
 mod from;
 mod function_columns;
+mod geometric_element;
+mod geometry;
 mod group;
 mod implication;
 mod inline;
 mod insert;
 mod join;
+mod json_query;
 mod leakproof;
 mod leaves;
 mod level;
@@ -43,6 +46,7 @@ mod list;
 mod literals;
 mod lock;
 mod merge;
+mod merge_action;
 mod order_limit;
 mod ordered_set;
 mod output;
@@ -56,10 +60,12 @@ mod reference;
 mod resolve;
 mod returning;
 mod scope;
+mod search_object;
 mod select;
 mod set_returning;
 mod setop;
 mod special_forms;
+mod sql_json;
 mod standalone;
 mod subquery;
 mod suggest;
@@ -70,6 +76,7 @@ mod trigger;
 mod udf;
 mod update;
 mod user_aggregate;
+mod user_cast;
 mod view;
 mod window;
 mod with;
@@ -118,7 +125,7 @@ pub use standalone::{
 };
 pub use target::Writable;
 pub(crate) use target::writable;
-pub use trigger::{bind_trigger_condition, columns_of_condition};
+pub use trigger::{DOCUMENT_TRIGGERS, bind_trigger_condition, columns_of_condition};
 pub use udf::{Arguments, bind_cast, bind_free};
 pub(crate) use udf::{bind_as, bind_typed};
 pub use view::{QueryDescription, view_column_sources};
@@ -198,7 +205,7 @@ pub(crate) fn bind_rows(
 /// when the catalog is available.
 pub(crate) fn param(index: usize, ty: SqlType) -> Expr {
     let param = Expr::Param(index, ty);
-    if !ty.holds_names() {
+    if !ty.holds_names() && !ty.is_search_object() {
         return param;
     }
     Expr::Cast { input: Box::new(param), ty, explicit: false }
@@ -255,6 +262,8 @@ pub(crate) struct Binder<'a> {
     missing: Option<suggest::Missing>,
     /// Parameter names, when binding a function body.
     arguments: Option<&'a Arguments>,
+    /// True while overload resolution tries the built-in casts alone.
+    ignores_user_casts: std::cell::Cell<bool>,
     /// True in a CALL until its procedure is resolved.
     is_call: bool,
     /// OIDs of the functions currently being inlined.
@@ -305,6 +314,7 @@ impl<'a> Binder<'a> {
             missing: None,
             arguments: environment.arguments,
             is_call: false,
+            ignores_user_casts: std::cell::Cell::new(false),
             inlining: Vec::new(),
             presence_markers: scope::PresenceMarkers::None,
             whole_rows: scope::WholeRows::None,
@@ -365,7 +375,10 @@ impl<'a> Binder<'a> {
         }
     }
 
-    fn finish(self, root: Node, columns: Vec<OutputColumn>) -> SqlResult<Plan> {
+    fn finish(mut self, root: Node, columns: Vec<OutputColumn>) -> SqlResult<Plan> {
+        for ty in columns.iter().map(|column| column.ty).chain(self.parameters.clone()) {
+            search_object::note_type(&mut self, ty);
+        }
         if let Some(index) = self.parameters.iter().position(|ty| *ty == SqlType::Unknown) {
             return Err(SqlError::new(
                 SqlState::INDETERMINATE_DATATYPE,

@@ -158,7 +158,8 @@ impl Binder<'_> {
         let queries = self.levels.iter().rev().take(levels).enumerate();
         for (level, query) in queries.filter(|(_, query)| !query.closed) {
             let scope = &query.scope;
-            let mut items = (0..scope.items.len()).filter(|item| scope.has_oid(*item));
+            let mut items = (0..scope.items.len())
+                .filter(|item| scope.has_oid(*item) && !scope.row_versions.contains(item));
             match (items.next(), items.next()) {
                 (Some(_), Some(_)) => return Err(ambiguous(name).at_if(position)),
                 (Some(item), None) => return Ok(Some((level, item))),
@@ -423,7 +424,9 @@ fn whole_row(scope: &Scope, item: usize) -> Expr {
 /// Gives the result of [`whole_row`] its table's row type.
 fn typed_row(row: Expr, ty: SqlType) -> Expr {
     match (row, ty) {
-        (Expr::Row(values, names), SqlType::Composite(of)) if values.len() == of.fields.len() => {
+        (Expr::Row(values, names), SqlType::Composite(of))
+            if values.len() == of.get().fields.len() =>
+        {
             // The names distinguish the row from a constructor, which compares NULLs differently.
             Expr::Cast { input: Box::new(Expr::Row(values, names)), ty, explicit: false }
         }

@@ -16,7 +16,7 @@ use super::function_columns::described;
 use super::overloads::{Signature, overloads};
 use super::scope::WholeRows;
 use super::udf::{Callee, bind_argument_default};
-use super::{Binder, LocatedExpr, extension};
+use super::{Binder, LocatedExpr, extension, search_object, user_cast};
 
 /// How many arguments a call may have.
 const MAX_ARGUMENTS: usize = 100;
@@ -56,7 +56,7 @@ impl PolymorphicTypes {
 }
 
 /// Returns whether a value's representation alone would print as something else, such as an OID.
-fn needs_type_to_print(ty: SqlType) -> bool {
+pub(super) fn needs_type_to_print(ty: SqlType) -> bool {
     ty.element().unwrap_or(ty).is_named()
         || ty.form() == Form::Multirange
         || matches!(ty, SqlType::InternalChar | SqlType::RegConfig | SqlType::RegDictionary)
@@ -129,12 +129,33 @@ impl Binder<'_> {
 
     /// Chooses among candidates of the right number of parameters.
     pub(crate) fn choose(&self, args: &[SqlType], candidates: &[Vec<ParamType>]) -> Choice {
+        let before = self.ignores_user_casts.replace(true);
+        let chosen = self.choose_by_casts(args, candidates);
+        self.ignores_user_casts.set(before);
+        match chosen {
+            Choice::None => self.choose_by_casts(args, candidates),
+            chosen => chosen,
+        }
+    }
+
+    fn choose_by_casts(&self, args: &[SqlType], candidates: &[Vec<ParamType>]) -> Choice {
         let base: Vec<SqlType> = args.iter().map(|ty| ty.base()).collect();
         // An exact match wins.
         let exact = |params: &Vec<ParamType>| {
             params.iter().zip(&base).all(|(p, a)| *p == ParamType::Exact(*a))
         };
-        if let Some(index) = candidates.iter().position(exact) {
+        // This tells the functions of domains over one base type apart.
+        let of_domains = |params: &Vec<ParamType>| {
+            let declared = |at: usize| {
+                if matches!(args[at], SqlType::Domain(_)) { args[at] } else { base[at] }
+            };
+            params
+                .iter()
+                .zip(0..args.len())
+                .all(|(param, at)| *param == ParamType::Exact(declared(at)))
+        };
+        let is_exact = candidates.iter().position(exact);
+        if let Some(index) = is_exact.or_else(|| candidates.iter().position(of_domains)) {
             return Choice::One(index);
         }
         let mut left: Vec<usize> = (0..candidates.len())
@@ -245,6 +266,7 @@ impl Binder<'_> {
         let function = self.functions.function_of(&operator)?;
         let function = collate::matching_function(self, function, rules, exprs.last())?;
         let mut exprs = normalize_operands(self, function, exprs)?;
+        search_object::note_call(self, function, &exprs)?;
         if function.with_type && ty == SqlType::Record {
             let fields = exprs.first().and_then(|row| row_fields(self, row));
             exprs.extend(described(&fields.unwrap_or_default()));
@@ -457,7 +479,7 @@ impl Binder<'_> {
             self.look_up(CatalogPreload::of_call(function));
             // The function may print a row's `regclass` fields.
             let has_names = |(arg, _): &LocatedExpr| match arg.ty().element().unwrap_or(arg.ty()) {
-                SqlType::Composite(row) => row.fields.iter().any(|it| it.ty.is_named()),
+                SqlType::Composite(row) => row.get().fields.iter().any(|it| it.ty.is_named()),
                 _ => false,
             };
             if given.args.iter().any(has_names) {
@@ -494,6 +516,7 @@ impl Binder<'_> {
         {
             *array = self.explicit_cast(array.clone(), TypeId::Text.array(), *place, *place)?;
         }
+        let args = user_cast::json_arguments(self, function, args)?;
         let first = args.first().map(|(arg, _)| arg.ty());
         let (args, derivation) = agreed(args)?;
         let rules = collate::case_argument(function, derivation, collate::case_rules(&args))?;
@@ -501,6 +524,7 @@ impl Binder<'_> {
         let (exprs, mut ty) = self.fit(&params, function.result, args, is_built_in, position)?;
         if is_built_in {
             check_searchable(function.name, derivation)?;
+            search_object::note_call(self, function, &exprs)?;
             ty = ty.collated(derivation)?;
         }
         let mut exprs = normalize_search_arguments(self, function, exprs)?;

@@ -9,8 +9,11 @@ use sql_catalog::descriptor::extension::{installed_by, is_recent, types_in};
 use sql_catalog::descriptor::logins::Logins;
 use sql_catalog::descriptor::method::IndexMethod;
 use sql_catalog::descriptor::policy::RowSecurity;
+use sql_catalog::system::PostgresVersion;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::version::{Gate, GateError, NodeVersion};
+
+mod newer_expressions;
 
 /// A version byte, its gate, and the test for descriptors that need it.
 struct GatedVersion {
@@ -21,15 +24,24 @@ struct GatedVersion {
 
 /// Newest first.
 const GATED_VERSIONS: &[GatedVersion] = &[
+    GatedVersion { byte: 22, gate: Gate::NewerSql, is_needed: super::xml::is_used },
     GatedVersion {
         byte: 22,
         gate: Gate::ObjectGrants,
         is_needed: super::rights::has_object_grants,
     },
+    GatedVersion { byte: 22, gate: Gate::NewerSql, is_needed: super::newer_objects::are_needed },
+    GatedVersion { byte: 22, gate: Gate::NewerSql, is_needed: newer_expressions::are_in },
     GatedVersion {
         byte: 22,
         gate: Gate::StatisticsObjects,
         is_needed: |table| table.statistics_object().is_some(),
+    },
+    GatedVersion { byte: 22, gate: Gate::NewerSql, is_needed: reads_newer_catalog },
+    GatedVersion {
+        byte: 22,
+        gate: Gate::NewerSql,
+        is_needed: |table| table.columns.iter().any(|column| column.is_virtual),
     },
     GatedVersion {
         byte: 21,
@@ -63,6 +75,15 @@ fn uses_extensions(table: &TableDescriptor) -> bool {
     installed_by(table).is_some()
         || types_in(table).any(is_recent)
         || table.definitions().iter().any(|(_, text)| !providers(text).is_empty())
+}
+
+/// An earlier binary would take the column numbers for those of PostgreSQL 15's system tables.
+fn reads_newer_catalog(table: &TableDescriptor) -> bool {
+    let of_view = table.view().into_iter().flat_map(|view| &view.names);
+    let of_policies = table.row_security.policies.iter().flat_map(|policy| policy.relations());
+    of_view
+        .chain(of_policies)
+        .any(|name| PostgresVersion::of_reference(name) > PostgresVersion::V15)
 }
 
 fn needed_by(table: &TableDescriptor) -> Option<&'static GatedVersion> {

@@ -20,6 +20,7 @@ mod names;
 pub mod nested;
 mod plan_cache;
 mod plan_writes;
+pub mod prepared;
 mod redact;
 mod requirements;
 pub mod restricted;
@@ -213,6 +214,8 @@ pub struct SessionContext<'a> {
     pub temporary: Option<&'a TemporarySchema>,
     /// Runs the schema changes of functions.
     pub ddl: &'a dyn schema_change::DdlRunner,
+    /// The session's prepared statements.
+    pub statements: &'a dyn prepared::SessionStatements,
 }
 
 /// A statement's execution context.
@@ -309,7 +312,7 @@ impl<'a> StatementContext<'a> {
             (shape, _) => shape,
         };
         let mut key = plan_cache::key(self, text, parameters, shape.clone());
-        key.is_bound = !query.source_map.is_written;
+        key.describe(&query.source_map, present);
         let names_objects = has_names(text);
         if let Some(plan) = plan_cache::find(self, &key).await? {
             let shows_names = self.load_names(&plan, names_objects).await?;
@@ -368,6 +371,7 @@ impl<'a> StatementContext<'a> {
     /// Acquires the tables of a plan, and says whether they are as the plan assumes (P1).
     #[txn::boxed]
     pub async fn is_current(&mut self, plan: &Plan) -> SqlResult<bool> {
+        plan.types.hold();
         for (schema, name) in &plan.absent_names {
             if Box::pin(self.open.catalog.table(&mut self.open.txn, schema, name)).await?.is_some()
             {
@@ -417,7 +421,9 @@ impl<'a> StatementContext<'a> {
             Shape::Value(ty) => sql_planner::plan_value(query, *ty, environment),
         };
         let plan = |environment: &Environment<'_>| {
-            let mut plan = plan(environment)?;
+            let (plan, types) = plan_cache::owning(parameters, shape, || plan(environment));
+            let mut plan = plan?;
+            plan.types = types;
             plan.statistics = environment.catalog.statistics_used();
             Ok(plan)
         };
@@ -504,13 +510,16 @@ impl<'a> StatementContext<'a> {
             RunMode::Fetch(execution, _) => execution.resumed(plan),
             _ => None,
         };
+        let is_new = resumed.is_none();
         let (authorized, bound) = match resumed {
             Some(authorized) => (authorized, self.current_role().await?.bound),
             None => requirements::authorize(self, plan).await?,
         };
         self.check_writable(plan, verb(plan))?;
         self.open.show_unwritten(plan)?;
-        self.open.catalog.note_access(&plan.tables);
+        if self.open.catalog.note_access(&plan.tables) && is_new {
+            self.open.catalog.check_children(&mut self.open.txn, &plan.tables).await?;
+        }
         if !self.open.catalog.staged.loads.is_empty() {
             Box::pin(loads::before_plan(self, plan)).await?;
         }
@@ -575,6 +584,7 @@ impl<'a> StatementContext<'a> {
             engine,
             &open.catalog,
             self.session.sequences,
+            &open.call_state,
             open.read_only,
             present.lock_timeout,
             bound.map(|bound| (bound, inserted(plan))),
@@ -803,7 +813,7 @@ impl<'a> StatementContext<'a> {
         rows.0.pop().ok_or_else(|| SqlError::internal("expressions without values"))
     }
 
-    /// The values of EXECUTE's arguments.
+    /// The values of expressions that read no row, converted to `types`.
     #[txn::boxed]
     pub async fn values_of(
         &mut self,
@@ -826,7 +836,9 @@ impl<'a> StatementContext<'a> {
         let schemas = self.schemas_for(name).await?;
         for schema in schemas {
             if system::is_virtual_schema(&schema) {
-                if let Some(table) = system::table(&schema, &name.name) {
+                if let Some(table) =
+                    self.session.settings.present().version.table(&schema, &name.name)
+                {
                     return Ok(Some(table));
                 }
             } else {
@@ -874,7 +886,7 @@ impl<'a> StatementContext<'a> {
             let text = format!("permission denied: \"{}\" is a system catalog", table.name);
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
         }
-        Ok(table)
+        self.check_own_if_temporary(&table, self.current_role.bound.is_none()).map(|()| table)
     }
 
     /// Acquires a table's schema lock for a change and checks ownership.
@@ -914,6 +926,7 @@ fn identity<'a>(
         temporary: present.temporary.as_deref(),
         time_zone: &present.time_zone,
         style: present.style,
+        version: present.version,
     }
 }
 

@@ -8,7 +8,7 @@ use sql_plan::Plan;
 use sql_planner::bind::{Environment, literal_type};
 use sql_planner::template::{self, Sharing};
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::SqlType;
+use sql_values::types::{Held, SqlType};
 
 use super::{StatementContext, descriptors};
 use crate::engine::{PlanKey, Shape};
@@ -30,10 +30,28 @@ pub(super) fn key(
         search_path: present.search_path.clone(),
         shadows: present.shadows,
         dates: present.style.order,
+        version: present.version,
         shape,
         parameters: parameters.to_vec(),
         arguments: cx.arguments.clone(),
     }
+}
+
+/// Binds a plan, and also returns the owner of its types and of those in its key.
+pub(super) fn owning<T>(
+    parameters: &[SqlType],
+    shape: &Shape,
+    bind: impl FnOnce() -> T,
+) -> (T, Held) {
+    let results: &[SqlType] = match shape {
+        Shape::As(types) => types,
+        Shape::Value(ty) => std::slice::from_ref(ty),
+        _ => &[],
+    };
+    Held::collect(|| {
+        parameters.iter().chain(results).for_each(|ty| ty.hold());
+        bind()
+    })
 }
 
 fn for_role(cx: &StatementContext<'_>, key: &PlanKey) -> PlanKey {
@@ -107,7 +125,12 @@ async fn instantiate(
         return Ok(Some(plan));
     }
     let instance = |environment: &Environment<'_>| {
-        Ok(template::instantiate(shared, sharing, query, environment).map(|mut plan| {
+        let (plan, types) = Held::collect(|| {
+            shared.types.hold();
+            template::instantiate(shared, sharing, query, environment)
+        });
+        Ok(plan.map(|mut plan| {
+            plan.types = types;
             plan.statistics = environment.catalog.statistics_used();
             Arc::new(plan)
         }))
@@ -140,7 +163,9 @@ async fn plan_original(
         return Ok(plan);
     }
     let share = |environment: &Environment<'_>| {
-        Ok(template::plan(query, original, environment).map(|(mut shared, sharing)| {
+        let (shared, types) = Held::collect(|| template::plan(query, original, environment));
+        Ok(shared.map(|(mut shared, sharing)| {
+            shared.types = types;
             shared.statistics = environment.catalog.statistics_used();
             (shared, sharing)
         }))

@@ -39,6 +39,7 @@ use sql_values::types::Datum;
 use txn::Mutant;
 use txn::db::{Db, Txn, TxnError, TxnOptions};
 
+use crate::call_state::CallState;
 use crate::engine::SqlEngine;
 use crate::sequence_queue::SequenceQueues;
 use crate::sequence_reserve::{IDLE, Reserves, Revision};
@@ -126,6 +127,7 @@ pub(crate) struct StatementSequences<'a> {
     engine: &'a SqlEngine,
     pub(crate) catalog: &'a TxnCatalog,
     pub(crate) session: &'a SessionSequences,
+    call_state: &'a CallState,
     pub(crate) read_only: bool,
     pub(crate) lock_timeout: Option<Duration>,
     /// Privilege context; `None` for a superuser.
@@ -297,6 +299,7 @@ impl<'a> StatementSequences<'a> {
         engine: &'a SqlEngine,
         catalog: &'a TxnCatalog,
         session: &'a SessionSequences,
+        call_state: &'a CallState,
         read_only: bool,
         lock_timeout: Option<Duration>,
         bound: Option<Bound>,
@@ -306,6 +309,7 @@ impl<'a> StatementSequences<'a> {
             engine,
             catalog,
             session,
+            call_state,
             read_only,
             lock_timeout,
             bound,
@@ -365,6 +369,7 @@ impl<'a> StatementSequences<'a> {
                 (Some(TableId(*id)), [Privileges::USAGE, Privileges::UPDATE])
             }
             SequenceRequest::Set { id, .. } => (Some(TableId(*id)), [Privileges::UPDATE; 2]),
+            SequenceRequest::State(id) => (Some(TableId(*id)), [Privileges::SELECT; 2]),
             SequenceRequest::Current(id) | SequenceRequest::Last(id) => {
                 (Some(TableId(*id)), [Privileges::USAGE, Privileges::SELECT])
             }
@@ -415,7 +420,12 @@ impl<'a> StatementSequences<'a> {
         step: Step<T>,
     ) -> SqlResult<T> {
         if self.is_changed(request.id) {
-            return step(txn, request).await.or_sql()?;
+            let done = step(txn, request).await.or_sql()??;
+            let place = request.database.place(request.id);
+            if let Some(state) = sequence::read_state(txn, place).await? {
+                self.call_state.lock().sequences.note_use(request.id, state);
+            }
+            return Ok(done);
         }
         let mut tries = 0;
         loop {
@@ -635,7 +645,15 @@ impl Sequences for StatementSequences<'_> {
         request: SequenceRequest,
     ) -> BoxFuture<'f, SqlResult<Datum>> {
         Box::pin(async move {
-            self.check_may(txn, &request).await?;
+            match (self.check_may(txn, &request).await, &request) {
+                // pg_dump asks about all sequences, including those that it will not dump.
+                (Err(error), SequenceRequest::State(_))
+                    if error.state == SqlState::INSUFFICIENT_PRIVILEGE =>
+                {
+                    return Ok(Datum::record(vec![Datum::Null; 2]));
+                }
+                (checked, _) => checked?,
+            }
             let value = match request {
                 SequenceRequest::Next(id) => self.next(txn, TableId(id)).await?,
                 SequenceRequest::Current(id) => self.current(txn, TableId(id)).await?,
@@ -643,6 +661,11 @@ impl Sequences for StatementSequences<'_> {
                 SequenceRequest::Set { id, value, is_called } => {
                     let request = Request { value, is_called, ..self.request(TableId(id)) };
                     self.set(txn, request).await?
+                }
+                SequenceRequest::State(id) => {
+                    let (_, state) = self.read(txn, TableId(id)).await?;
+                    let fields = [Datum::Int8(state.last_value), Datum::Bool(state.is_called)];
+                    return Ok(Datum::record(fields.into()));
                 }
                 SequenceRequest::Last(id) => {
                     let (_, state) = self.read(txn, TableId(id)).await?;

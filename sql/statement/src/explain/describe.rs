@@ -193,6 +193,7 @@ impl<'p> Describer<'p> {
                 Step::new("Sort").list("Sort Key", self.exprs.sort_keys(&sort.keys, row))
             }
             Node::Limit(_) => Step::new("Limit"),
+            Node::ScopedWith(_) => Step::new("Result"),
             Node::LockSources(_) => Step::new("LockRows"),
             Node::Sample(sample) => Step::new("Sample Scan")
                 .text("Sampling", Some(self.exprs.expr(&sample.percent, row))),
@@ -211,7 +212,7 @@ impl<'p> Describer<'p> {
             Node::Delete(delete) => {
                 return self.write("Delete", &delete.table, &delete.returning, row);
             }
-            Node::Merge(merge) => return self.write("Merge", &merge.table, &None, row),
+            Node::Merge(merge) => return self.write("Merge", &merge.table, &merge.returning, row),
         };
         (step, rows.first().cloned().unwrap_or_default())
     }

@@ -6,7 +6,7 @@ use sql_catalog::system;
 use sql_exec::changes::TriggerCall;
 use sql_parse::procedural::Block;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Array, CompositeType, Datum, Dimension, SqlType, tid};
+use sql_values::types::{Array, CompositeType, Datum, Dimension, Handle, SqlType, tid};
 
 use super::values::Variable;
 use super::{FOUND, Flow, Interpreter};
@@ -27,7 +27,7 @@ fn arguments(firing: &TriggerCall<'_>) -> SqlResult<Datum> {
 /// NEW or OLD: the visible columns of a row.
 fn record(
     firing: &TriggerCall<'_>,
-    ty: &CompositeType,
+    ty: Handle<CompositeType>,
     row: Option<&[Datum]>,
     is_new: bool,
 ) -> Datum {
@@ -35,9 +35,10 @@ fn record(
     // Generated columns are computed after all BEFORE triggers.
     let is_early = is_new && firing.trigger.timing == Timing::Before;
     let visible = firing.table.columns.iter().zip(row).filter(|(column, _)| !column.hidden);
-    let values = visible.map(|(column, value)| match is_early && column.generated.is_some() {
-        true => Datum::Null,
-        false => value.clone(),
+    let values = visible.map(|(column, value)| {
+        // As in PostgreSQL, triggers never see a virtual column's value.
+        let is_unknown = column.is_virtual || is_early && column.generated.is_some();
+        if is_unknown { Datum::Null } else { value.clone() }
     });
     ty.row(values.collect())
 }
@@ -50,7 +51,7 @@ fn ctid(firing: &TriggerCall<'_>, row: Option<&[Datum]>) -> Option<Datum> {
     (!key.iter().any(Datum::is_null)).then(|| tid::of_key(&key))
 }
 
-fn variables(firing: &TriggerCall<'_>, row: &'static CompositeType) -> SqlResult<Vec<Variable>> {
+fn variables(firing: &TriggerCall<'_>, row: Handle<CompositeType>) -> SqlResult<Vec<Variable>> {
     let TriggerCall { table, trigger, event, old, new, shown } = firing;
     let rows = SqlType::Composite(row);
     let name = |name: &str| Datum::text(name);
@@ -104,7 +105,8 @@ impl StatementContext<'_> {
         let SqlType::Composite(row) = system::type_of_rows(firing.table)? else {
             return Err(SqlError::internal("table has no row type"));
         };
-        let columns = firing.trigger.is_row.then(|| row.fields.iter().map(|f| f.ty).collect());
+        let columns =
+            firing.trigger.is_row.then(|| row.get().fields.iter().map(|f| f.ty).collect());
         let mut interpreter = Interpreter::of(self, format!("{name}()"), columns, SqlType::Trigger);
         let mut variables = variables(firing, row)?;
         if routine.text.contains("ctid") || routine.text.contains("CTID") {

@@ -171,6 +171,7 @@ impl Interpreter<'_, '_> {
                         let SqlType::Composite(row) = row else {
                             return Err(SqlError::internal("a table without columns"));
                         };
+                        let row = row.get();
                         let field = row.fields.iter().find(|field| *field.name == **column);
                         let missing = || {
                             let text = format!("column \"{column}\" of relation does not exist");
@@ -184,6 +185,13 @@ impl Interpreter<'_, '_> {
                     }
                 };
             }
+        }
+        if declared.is_array && variable.ty.element().is_none() {
+            variable.ty = variable.ty.array().ok_or_else(|| {
+                let text =
+                    format!("could not find array type for data type {}", variable.ty.name());
+                SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+            })?;
         }
         if let Some(collation) = &declared.collation {
             let text = format!("NULL::{} COLLATE {collation}", variable.ty.name());
@@ -294,8 +302,12 @@ impl Interpreter<'_, '_> {
             || place.path.is_empty() && to != ty && matches!(to, SqlType::Composite(_));
         match (&value, ty.underlying()) {
             (Datum::Record(values), SqlType::Composite(row)) if takes_fields => {
-                let columns: Vec<_> =
-                    row.fields.iter().map(|field| (field.name.to_string(), field.ty)).collect();
+                let columns: Vec<_> = row
+                    .get()
+                    .fields
+                    .iter()
+                    .map(|field| (field.name.to_string(), field.ty))
+                    .collect();
                 self.put(targets, &columns, Some(values.to_vec())).await
             }
             (Datum::Record(values), _) if takes_fields => {
@@ -380,6 +392,7 @@ impl Interpreter<'_, '_> {
         let Some(field) = field else { return Some((variable.value.clone(), variable.ty)) };
         let SqlType::Composite(row) = variable.ty.underlying() else { return None };
         let field = field.to_ascii_lowercase();
+        let row = row.get();
         let at = row.fields.iter().position(|known| *known.name == *field)?;
         let value = match &variable.value {
             Datum::Record(values) => values.get(at).cloned().unwrap_or(Datum::Null),
@@ -475,9 +488,13 @@ impl Interpreter<'_, '_> {
                     SqlType::Composite(ty) if !known.is_record => ty,
                     _ => CompositeType::of_columns(columns)?,
                 };
-                let mut values = row.unwrap_or_default();
+                if row.is_some() {
+                    let fields = ty.get().fields.len();
+                    super::extra_checks::check_assignment(self.cx, fields, columns.len())?;
+                }
+                let (mut values, definition) = (row.unwrap_or_default(), ty.get());
                 for (value, (field, (_, from))) in
-                    values.iter_mut().zip(ty.fields.iter().zip(columns))
+                    values.iter_mut().zip(definition.fields.iter().zip(columns))
                 {
                     *value = self
                         .cx
@@ -486,6 +503,9 @@ impl Interpreter<'_, '_> {
                 }
                 return self.store(place, ty.row(values), SqlType::Composite(ty)).await;
             }
+        }
+        if row.is_some() {
+            super::extra_checks::check_assignment(self.cx, targets.len(), columns.len())?;
         }
         let mut values = row.unwrap_or_default().into_iter();
         for (at, target) in targets.iter().enumerate() {

@@ -270,6 +270,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
         "auto",
         Kind::OneOf(&["auto", "force_generic_plan", "force_custom_plan"]),
     ),
+    // Meridian-specific: selects `server_version` and the columns of the system tables.
+    known("postgres_version", "15", Kind::OneOf(&["15", "18"])),
     known("quote_all_identifiers", "off", Kind::Only(false)),
     known("random_page_cost", "4", COST),
     known("recursive_worktable_factor", "10", Kind::Real(0.001, 1_000_000.0)),
@@ -307,8 +309,8 @@ pub(super) const KNOWN: &[SettingDef] = &[
     known("transaction_deferrable", "off", Kind::Bool),
     known("transaction_isolation", "serializable", Kind::Isolation),
     known("transaction_read_only", "off", Kind::Bool),
-    // A dump from pg_dump 17 or later turns this timeout off.
-    known("transaction_timeout", "0", Kind::Integer(0, 0)),
+    // Exists under every `postgres_version`, because a dump from pg_dump 17 or later sets it.
+    known("transaction_timeout", "0", Kind::Amount(Unit::Time, 0)),
     known("transform_null_equals", "off", Kind::Only(false)),
     // VACUUM has no work to pace. Tools set these, so they are kept and shown.
     known("vacuum_cost_delay", "0", Kind::Amount(Unit::Time, 0)),

@@ -1,8 +1,10 @@
 //! `pg_depend`, from which `pg_dump` derives the order of a dump.
 
-use sql_catalog::descriptor::definition::{Site, map_oid_constants, references};
+use sql_catalog::descriptor::cast::PG_CAST;
+use sql_catalog::descriptor::definition::{FIRST_USER_OID, Site, map_oid_constants, references};
 use sql_catalog::descriptor::policy::PG_POLICY;
 use sql_catalog::descriptor::statistics_object::PG_STATISTIC_EXT;
+use sql_catalog::descriptor::text_search::{PG_TS_CONFIG, PG_TS_DICT};
 use sql_catalog::descriptor::{DescriptorKind, TableDescriptor};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{check_oid, default_oid, row_type, rule_oid};
@@ -67,16 +69,16 @@ fn type_dependencies(rows: &mut Builder<'_>, ty: UserType, schema: ObjectAddress
     depends(rows, own, schema, 'n');
     match ty {
         UserType::Composite(ty) => {
-            depends(rows, (oids::PG_CLASS, ty.identity.oid, 0), own, 'i');
-            depends_on_types(rows, own, ty.fields.iter().map(|field| field.ty));
+            depends(rows, (oids::PG_CLASS, ty.oid(), 0), own, 'i');
+            depends_on_types(rows, own, ty.get().fields.iter().map(|field| field.ty));
         }
         UserType::Domain(ty) => {
-            depends_on_types(rows, own, [ty.over].into_iter());
-            for check in ty.checks.iter() {
+            depends_on_types(rows, own, [ty.get().over].into_iter());
+            for check in ty.get().checks.iter() {
                 depends(rows, (oids::PG_CONSTRAINT, check.oid, 0), own, 'a');
             }
         }
-        UserType::Range(ty) => depends_on_types(rows, own, [ty.subtype].into_iter()),
+        UserType::Range(ty) => depends_on_types(rows, own, [ty.get().subtype].into_iter()),
         UserType::Enum(_) | UserType::Multirange(_) => {}
     }
 }
@@ -118,6 +120,8 @@ pub(super) fn dependencies(
             let class = match ty {
                 SqlType::RegClass => oids::PG_CLASS,
                 SqlType::RegType => oids::PG_TYPE,
+                SqlType::RegConfig => PG_TS_CONFIG,
+                SqlType::RegDictionary => PG_TS_DICT,
                 SqlType::RegProc | SqlType::RegProcedure => oids::PG_PROC,
                 _ => return None,
             };
@@ -158,7 +162,7 @@ fn owner_of(table: &TableDescriptor, site: Site) -> Option<ObjectAddress> {
         Site::View => (oids::PG_REWRITE, rule_oid(table)),
         Site::DomainDefault => (oids::PG_TYPE, table.id.0),
         Site::DomainCheck(at) => match table.user_type()? {
-            UserType::Domain(domain) => (oids::PG_CONSTRAINT, domain.checks[at].oid),
+            UserType::Domain(domain) => (oids::PG_CONSTRAINT, domain.get().checks[at].oid),
             _ => return None,
         },
         Site::Argument(at, _) | Site::Body(at) => (oids::PG_PROC, table.routines()[at].oid),
@@ -174,6 +178,23 @@ fn structural_dependencies(rows: &mut Builder<'_>, table: &TableDescriptor) {
     }
     if let Some(ty) = table.user_type() {
         return type_dependencies(rows, ty, schema);
+    }
+    let is_users = |oid: &u32| *oid >= FIRST_USER_OID;
+    if let Some(cast) = table.cast() {
+        let own = (PG_CAST, table.id.0, 0);
+        for ty in cast.types.into_iter().filter(is_users) {
+            depends(rows, own, (oids::PG_TYPE, ty, 0), 'n');
+        }
+        if let Some(function) = cast.function().map(|function| function.oid).filter(is_users) {
+            depends(rows, own, (oids::PG_PROC, function, 0), 'n');
+        }
+    }
+    if let Some((_, object)) = table.search_object() {
+        let own = (object.class(), table.id.0, 0);
+        depends(rows, own, schema, 'n');
+        for dictionary in object.parts().into_iter().filter(is_users) {
+            depends(rows, own, (PG_TS_DICT, dictionary, 0), 'n');
+        }
     }
     if let DescriptorKind::Extension(extension) = table.kind {
         let own = (PG_EXTENSION, table.id.0, 0);

@@ -15,7 +15,7 @@ use sql_values::types::{
     CollationDef, DEFAULT_COLLATION, Datum, Form, Interval, SqlType, UserType, Zone,
 };
 
-use super::extensions::{Namespaces, extensions, text_search};
+use super::extensions::{Namespaces, extensions};
 use super::routines::{self, volatility};
 use super::{
     Builder, SystemTables, all_tables, all_types, letter, oids, operator_classes, relations, text,
@@ -56,7 +56,7 @@ fn every_type(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     }
     let tables = super::lookup::descriptors(rows, ctx)?;
     for made in tables.iter().filter_map(|table| table.user_type()) {
-        let schema = rows.schemas.get(made.schema()).copied().unwrap_or_default();
+        let schema = rows.schemas.get(&made.schema()).copied().unwrap_or_default();
         let table = ctx.catalog.table_by_id(TableId(made.oid()))?;
         let owner = table.map_or(oids::OWNER, |table| table.rights.own.owner);
         let ty = made.ty();
@@ -89,7 +89,7 @@ impl SystemTables<'_> {
             "pg_extension" | "pg_available_extensions" | "pg_available_extension_versions" => {
                 extensions(rows, ctx)?
             }
-            "pg_ts_config" | "pg_ts_dict" | "pg_ts_parser" => text_search(rows, ctx)?,
+            name if name.starts_with("pg_ts_") => super::text_search::rows(rows, ctx)?,
             "pg_prepared_statements" => {
                 self.session.iter().for_each(|session| session.statements(rows));
             }
@@ -154,7 +154,10 @@ impl SystemTables<'_> {
             "pg_operator" => self.operators(rows, ctx)?,
             "pg_opclass" => operator_classes::classes(rows),
             "pg_opfamily" => operator_classes::families(rows),
-            "pg_cast" => self.casts(rows, ctx)?,
+            "pg_cast" => {
+                self.casts(rows, ctx)?;
+                super::user_casts::rows(rows, ctx)?;
+            }
             "pg_database" => ctx.catalog.databases().iter().for_each(|one| database(rows, one)),
             "pg_settings" => {
                 for setting in self.settings.described() {
@@ -199,6 +202,7 @@ impl SystemTables<'_> {
                         ("oid", Datum::Oid(oid)),
                         ("lanname", text(name)),
                         ("lanowner", Datum::Oid(oids::OWNER)),
+                        ("lanispl", Datum::Bool(oid == oids::PROCEDURAL)),
                         ("lanpltrusted", Datum::Bool(is_trusted)),
                         ("lanacl", rows.known.language(name)),
                     ]);
@@ -301,10 +305,10 @@ impl SystemTables<'_> {
 fn labels(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for table in super::lookup::descriptors(rows, ctx)? {
         let Some(UserType::Enum(ty)) = table.user_type() else { continue };
-        for (label, number) in ty.labels.iter().zip(1u16..) {
+        for (label, number) in ty.get().labels.iter().zip(1u16..) {
             rows.add(&[
                 ("oid", Datum::Oid(label.oid)),
-                ("enumtypid", Datum::Oid(ty.oid)),
+                ("enumtypid", Datum::Oid(ty.oid())),
                 ("enumsortorder", Datum::Float4(number.into())),
                 ("enumlabel", text(&*label.text)),
             ]);
@@ -385,9 +389,10 @@ fn types(
             None => 'b',
         };
         let domain = match ty {
-            SqlType::Domain(domain) => Some(domain),
+            SqlType::Domain(domain) => Some(domain.get()),
             _ => None,
         };
+        let domain = domain.as_deref();
         let default =
             domain.and_then(|domain| domain.default.as_deref()).filter(|text| *text != "NULL");
         let shown = default.and_then(|default| ctx.catalog.shown_expression(default).ok());
@@ -416,7 +421,7 @@ fn types(
             ("typcategory", letter(ty.category())),
             ("typispreferred", Datum::Bool(ty.preferred())),
             ("typisdefined", Datum::Bool(true)),
-            ("typdelim", letter(',')),
+            ("typdelim", letter(ty.element().unwrap_or(ty).delimiter())),
             ("typelem", Datum::Oid(element)),
             ("typarray", Datum::Oid(array)),
             ("typsubscript", Datum::Oid(functions.subscript)),

@@ -111,6 +111,7 @@ fn composites(types: &[UserType], ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<Ta
     let mut all = Vec::new();
     for ty in types {
         let UserType::Composite(ty) = ty else { continue };
+        let ty = ty.get();
         let Some(found) = ctx.catalog.table_by_id(TableId(ty.identity.oid))? else { continue };
         let columns = ty
             .fields
@@ -310,7 +311,14 @@ fn attribute(
                 Some(Identity::ByDefault) => "d",
             }),
         ),
-        ("attgenerated", text(if column.generated.is_some() { "s" } else { "" })),
+        (
+            "attgenerated",
+            text(match column.generated {
+                None => "",
+                Some(_) if column.is_virtual => "v",
+                Some(_) => "s",
+            }),
+        ),
         ("attislocal", Datum::Bool(!column.inherited)),
         ("attinhcount", Datum::Int4(above as i32)),
         ("attcollation", Datum::Oid(ty.collation_oid())),
@@ -514,8 +522,8 @@ fn constraints(rows: &mut Builder<'_>, table: &TableDescriptor) {
 /// Adds a domain's checks.
 fn domain_constraints(rows: &mut Builder<'_>, ty: UserType) {
     let UserType::Domain(domain) = ty else { return };
-    let schema = rows.schemas.get(ty.schema()).copied().unwrap_or_default();
-    for check in domain.checks.iter() {
+    let schema = rows.schemas.get(&ty.schema()).copied().unwrap_or_default();
+    for check in domain.get().checks.iter() {
         rows.add(&[
             ("oid", Datum::Oid(check.oid)),
             ("conname", text(&*check.name)),

@@ -3,21 +3,22 @@
 //! - E1. Rows and keys store a value's sort key (`place`), whose byte order is the label order. A
 //!   label inserted between two others gets a key between theirs, so adding or renaming a label
 //!   rewrites no rows.
-//! - E2. A type carries its labels. It refers to a definition that is interned for the life of the
-//!   process ([`EnumType::kept`]), with a limit on the total size.
+//! - E2. A type carries its labels. It refers to a definition in memory ([`EnumType::kept`]), which
+//!   each of its values also owns.
 //! - E3. Types are equal if their oids are, because several versions coexist while labels are
 //!   added.
+//! - E4. A new label waits for no statement, so one may meet a value that its version of the type
+//!   lacks. Decoding then fails with 40001 ([`SqlType::adopt_stored`]), and a retry has the label.
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
-use std::hash::{Hash, Hasher};
 
 use bytes::BufMut;
 
 use super::definition::{Codec, Form, TypeDef};
-use super::{Bound, Datum, Range, SqlType, TypeId, wire};
+use super::{Bound, Datum, Range, SqlType, TypeId, UserType, wire};
 use crate::error::{SqlError, SqlResult, SqlState};
-use crate::interner::{intern, string_bytes};
+use crate::interner::string_bytes;
+use crate::loaded::{Definition, Handle, Loaded, load};
 
 /// The smallest sort key digit. No key ends in it, so there is always room before a key.
 const FIRST_DIGIT: u16 = 2;
@@ -49,21 +50,28 @@ pub struct EnumType {
     pub labels: Cow<'static, [Label]>,
 }
 
-/// The `anyenum` pseudo-type.
-pub(super) static ANY: EnumType = EnumType {
-    oid: 3500,
-    array_oid: 0,
-    schema: Cow::Borrowed("pg_catalog"),
-    name: Cow::Borrowed("anyenum"),
-    labels: Cow::Borrowed(&[]),
-};
+impl Definition for EnumType {
+    fn type_oid(&self) -> u32 {
+        self.oid
+    }
+
+    fn pseudo() -> Option<EnumType> {
+        Some(EnumType {
+            oid: 3500,
+            array_oid: 0,
+            schema: Cow::Borrowed("pg_catalog"),
+            name: Cow::Borrowed("anyenum"),
+            labels: Cow::Borrowed(&[]),
+        })
+    }
+}
 
 pub(super) static ENUM: TypeDef = TypeDef {
     len: 4,
     category: 'E',
     pseudo: true,
     functions: [(3506, "enum_in"), (3507, "enum_out"), (3532, "enum_recv"), (3533, "enum_send")],
-    ..TypeDef::base(SqlType::Enum(&ANY), 3500, "anyenum", Form::Enum, CODEC)
+    ..TypeDef::base(SqlType::Enum(Handle::pseudo(3500)), 3500, "anyenum", Form::Enum, CODEC)
 };
 
 const CODEC: Codec = Codec {
@@ -79,93 +87,61 @@ const CODEC: Codec = Codec {
     },
 };
 
-impl PartialEq for EnumType {
-    fn eq(&self, other: &Self) -> bool {
-        self.oid == other.oid
-    }
-}
-
-impl Eq for EnumType {}
-
-impl PartialOrd for EnumType {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for EnumType {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.oid.cmp(&other.oid)
-    }
-}
-
-impl Hash for EnumType {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.oid.hash(state);
-    }
-}
-
 impl EnumType {
-    /// Interns the type for the life of the process (E2). Fails with 54000 at the size limit.
-    pub fn kept(self) -> SqlResult<&'static EnumType> {
+    /// Loads the type (E2). Fails with 54000 at the size limit.
+    pub fn kept(self) -> SqlResult<Handle<EnumType>> {
         let EnumType { oid, array_oid, schema, name, labels } = &self;
-        intern((oid, array_oid, schema, name, labels), || {
-            // A copy of a database changes only the OIDs, so its enums share the keys and texts.
-            let words: Vec<_> = labels.iter().map(|label| (&*label.place, &*label.text)).collect();
-            let shared: &'static Vec<(Vec<u8>, String)> = intern(&words, || {
-                let bytes = words.iter().map(|(place, text)| 64 + place.len() + string_bytes(text));
-                let owned = words.iter().map(|(place, text)| (place.to_vec(), (*text).to_owned()));
-                Ok((owned.collect(), bytes.sum()))
-            })?;
-            let labels = labels.iter().zip(shared).map(|(label, (place, text))| Label {
-                oid: label.oid,
-                place: Cow::Borrowed(place),
-                text: Cow::Borrowed(text),
-            });
-            let bytes =
-                string_bytes(schema) + string_bytes(name) + size_of::<Label>() * words.len();
-            let (schema, name) = (schema.clone(), name.clone());
-            Ok((EnumType { schema, name, labels: labels.collect(), ..self }, bytes))
+        load((oid, array_oid, schema, name, labels), || {
+            let of_label = |label: &Label| {
+                size_of::<Label>() + 16 + label.place.len() + string_bytes(&label.text)
+            };
+            let texts = string_bytes(schema) + string_bytes(name);
+            Ok((self.clone(), texts + labels.iter().map(of_label).sum::<usize>()))
         })
     }
+}
 
+impl Handle<EnumType> {
     /// The value of a label.
-    pub fn value(&'static self, text: &str) -> Option<EnumValue> {
-        let at = self.labels.iter().position(|label| label.text == text)?;
-        Some(EnumValue { ty: self, at })
+    pub fn value(self, text: &str) -> Option<EnumValue> {
+        let ty = self.get();
+        let at = ty.labels.iter().position(|label| label.text == text)?;
+        Some(EnumValue { ty, at })
     }
 
     /// All values, in order.
-    pub fn values(&'static self) -> impl Iterator<Item = EnumValue> {
-        (0..self.labels.len()).map(move |at| EnumValue { ty: self, at })
+    pub fn values(self) -> impl Iterator<Item = EnumValue> {
+        let ty = self.get();
+        let count = ty.labels.len();
+        (0..count).map(move |at| EnumValue { ty: ty.clone(), at })
     }
 }
 
 /// A value of an enum.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct EnumValue {
-    ty: &'static EnumType,
+    ty: Loaded<EnumType>,
     at: usize,
 }
 
 impl EnumValue {
     /// Returns the enum type.
-    pub fn ty(self) -> &'static EnumType {
-        self.ty
+    pub fn ty(&self) -> Handle<EnumType> {
+        self.ty.handle()
     }
 
     /// Returns the label text.
-    pub fn label(self) -> &'static str {
+    pub fn label(&self) -> &str {
         self.ty.labels.get(self.at).map_or("", |label| &label.text)
     }
 
     /// The label's oid.
-    pub fn oid(self) -> u32 {
+    pub fn oid(&self) -> u32 {
         self.ty.labels.get(self.at).map_or(0, |label| label.oid)
     }
 
     /// Returns the sort key that rows store (E1).
-    pub fn place(self) -> &'static [u8] {
+    pub fn place(&self) -> &[u8] {
         self.ty.labels.get(self.at).map_or(&[], |label| &label.place)
     }
 }
@@ -181,7 +157,7 @@ fn of_label(ty: SqlType, text: &str) -> SqlResult<Datum> {
     ty.value(text).map(Datum::Enum).ok_or_else(|| {
         SqlError::new(
             SqlState::INVALID_TEXT_REPRESENTATION,
-            format!("invalid input value for enum {}: \"{text}\"", ty.name),
+            format!("invalid input value for enum {}: \"{text}\"", ty.get().name),
         )
     })
 }
@@ -191,7 +167,9 @@ impl SqlType {
     pub fn adopt(self, value: Datum) -> Datum {
         match (self, value) {
             (SqlType::Enum(ty), Datum::Packed(TypeId::Enum, place)) => {
-                match ty.labels.binary_search_by(|label| (*label.place).cmp(&place)) {
+                let ty = ty.get();
+                let found = ty.labels.binary_search_by(|label| (*label.place).cmp(&place));
+                match found {
                     Ok(at) => Datum::Enum(EnumValue { ty, at }),
                     Err(_) => Datum::Packed(TypeId::Enum, place),
                 }
@@ -200,22 +178,22 @@ impl SqlType {
             (SqlType::Int4, Datum::Int2(value)) => Datum::Int4(value.into()),
             (SqlType::Int8, Datum::Int2(value)) => Datum::Int8(value.into()),
             (SqlType::Int8, Datum::Int4(value)) => Datum::Int8(value.into()),
-            (SqlType::Domain(domain), value) => domain.over.adopt(value),
+            (SqlType::Domain(domain), value) => domain.get().over.adopt(value),
             (SqlType::Composite(ty), Datum::Record(values))
-                if values.names().is_none() || values.len() != ty.fields.len() =>
+                if values.names().is_none() || values.len() != ty.get().fields.len() =>
             {
-                ty.adopt(&values)
+                ty.get().adopt(&values)
             }
-            (SqlType::Range(of), Datum::Range(range)) if of.subtype.is_adopting() => {
+            (SqlType::Range(of), Datum::Range(range)) if of.get().subtype.is_adopting() => {
                 let adopted = |bound: &Bound| Bound {
-                    value: bound.value.clone().map(|value| of.subtype.adopt(value)),
+                    value: bound.value.clone().map(|value| of.get().subtype.adopt(value)),
                     inclusive: bound.inclusive,
                 };
                 let bounds = range.bounds.as_ref();
                 let bounds = bounds.map(|(lower, upper)| (adopted(lower), adopted(upper)));
                 Datum::from(Range { ty: range.ty, bounds })
             }
-            (SqlType::Multirange(of), Datum::Array(ranges)) if of.subtype.is_adopting() => {
+            (SqlType::Multirange(of), Datum::Array(ranges)) if of.get().subtype.is_adopting() => {
                 let adopted = ranges.map(|range| Ok(SqlType::Range(of).adopt(range.clone())));
                 adopted.map_or(Datum::Array(ranges), Datum::Array)
             }
@@ -229,6 +207,66 @@ impl SqlType {
 }
 
 impl SqlType {
+    /// Like [`SqlType::adopt`], but fails with 40001 for an unknown label (E4).
+    pub fn adopt_stored(self, value: Datum) -> SqlResult<Datum> {
+        let value = self.adopt(value);
+        if !self.lacks_label(&value) {
+            return Ok(value);
+        }
+        let text = "could not serialize access: an enum gained a label during the statement";
+        Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text)
+            .hint("The transaction might succeed if retried."))
+    }
+
+    /// Returns whether an adopted value still holds a sort key without a label.
+    fn lacks_label(self, value: &Datum) -> bool {
+        match (self, value) {
+            (SqlType::Enum(ty), Datum::Packed(TypeId::Enum, _)) => ty.oid() != ENUM.oid,
+            (SqlType::Domain(domain), value) => domain.get().over.lacks_label(value),
+            (SqlType::Composite(ty), Datum::Record(values)) => {
+                let ty = ty.get();
+                values.iter().zip(ty.fields.iter()).any(|(value, it)| it.ty.lacks_label(value))
+            }
+            (SqlType::Range(of), Datum::Range(range)) => {
+                let Some((lower, upper)) = &range.bounds else { return false };
+                let mut bounds = lower.value.iter().chain(upper.value.iter());
+                bounds.any(|value| of.get().subtype.lacks_label(value))
+            }
+            (SqlType::Multirange(of), Datum::Array(ranges)) => {
+                ranges.iter().any(|range| SqlType::Range(of).lacks_label(range))
+            }
+            (SqlType::Array(element), Datum::Array(values)) if element.user.is_some() => {
+                values.iter().any(|value| element.scalar().lacks_label(value))
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the user-defined types that this type is or contains, outermost first.
+    pub fn user_types(self) -> Vec<UserType> {
+        let (mut found, mut pending) = (Vec::new(), vec![self]);
+        while let Some(ty) = pending.pop() {
+            if let SqlType::Array(element) = ty {
+                pending.push(element.scalar());
+            }
+            let Some(ty) = UserType::of(ty) else { continue };
+            // Composite types can share their parts many times over.
+            if found.contains(&ty) {
+                continue;
+            }
+            found.push(ty);
+            match ty {
+                UserType::Enum(_) => {}
+                UserType::Composite(ty) => {
+                    pending.extend(ty.get().fields.iter().map(|field| field.ty))
+                }
+                UserType::Domain(ty) => pending.push(ty.get().over),
+                UserType::Range(ty) | UserType::Multirange(ty) => pending.push(ty.get().subtype),
+            }
+        }
+        found
+    }
+
     /// True if the stored form may differ from the in-memory form.
     fn is_adopting(self) -> bool {
         matches!(self.underlying(), SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Array(_))
@@ -240,6 +278,7 @@ impl SqlType {
             Datum::Enum(value) => self.adopt(Datum::Packed(TypeId::Enum, value.place().into())),
             Datum::Record(values) => match self.underlying() {
                 SqlType::Composite(ty) => {
+                    let ty = ty.get();
                     let fields = values.iter().zip(ty.fields.iter());
                     ty.row(fields.map(|(value, field)| field.ty.renewed(value.clone())).collect())
                 }

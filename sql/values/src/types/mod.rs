@@ -17,6 +17,7 @@ mod definition;
 mod domain;
 mod enumeration;
 mod float;
+pub mod geometry;
 mod hash;
 pub mod hstore;
 mod identity;
@@ -51,6 +52,7 @@ pub mod vector;
 mod void;
 mod wire;
 mod xid;
+pub mod xml;
 
 pub use array::{
     ARRAY_DIMENSIONS_MAX, ARRAY_LEN_MAX, Array, Bounds, Dimension, too_many_dimensions,
@@ -69,10 +71,10 @@ pub use definition::{
 };
 pub use domain::{DomainCheck, DomainType};
 pub use enumeration::{EnumType, EnumValue, Label, place_between, places};
-pub use float::write_f64;
+pub use float::{add_deviation, write_f64};
 pub use hash::{partition_hash, value_hash};
 pub use network::Network;
-pub use numeric::Numeric;
+pub use numeric::{Numeric, WideNumeric};
 pub use range::{Bound, Range};
 pub use range_type::RangeType;
 pub use record::{Names, Record};
@@ -85,6 +87,7 @@ pub use user::{Identity, UserType};
 pub use wire::checked_text;
 
 pub use crate::interner::kept;
+pub use crate::loaded::{Handle, Held, Loaded};
 
 /// Generates the type enums from a list of variants, each with an optional modifier and a
 /// definition.
@@ -97,9 +100,9 @@ macro_rules! types {
             /// An array, of any dimensions.
             Array(ElementType),
             /// A user-defined composite type or a table's row type.
-            Composite(&'static CompositeType),
+            Composite(Handle<CompositeType>),
             /// A domain.
-            Domain(&'static DomainType),
+            Domain(Handle<DomainType>),
             /// A string or string array type with a collation.
             Collated(&'static CollatedType),
         }
@@ -125,7 +128,7 @@ macro_rules! types {
                     $(SqlType::$variant { .. } => Some(TypeId::$variant),)*
                     SqlType::Array(_) => None,
                     SqlType::Composite(_) => Some(TypeId::Record),
-                    SqlType::Domain(domain) => TypeId::of(domain.over),
+                    SqlType::Domain(domain) => TypeId::of(domain.get().over),
                     SqlType::Collated(ty) => TypeId::of(ty.over),
                 }
             }
@@ -139,19 +142,19 @@ macro_rules! types {
                     $(SqlType::$variant { .. } => &$def,)*
                     SqlType::Array(_) => &array::ARRAY,
                     SqlType::Composite(_) => &composite::COMPOSITE,
-                    SqlType::Domain(domain) => domain.over.def(),
+                    SqlType::Domain(domain) => domain.get().over.def(),
                     SqlType::Collated(ty) => ty.over.def(),
                 }
             }
 
             /// Returns the value representation.
             #[inline]
-            pub const fn form(self) -> Form {
+            pub fn form(self) -> Form {
                 match self {
                     $(SqlType::$variant { .. } => const { $def.form },)*
                     SqlType::Array(_) => Form::Array,
                     SqlType::Composite(_) => Form::Record,
-                    SqlType::Domain(domain) => domain.over.form(),
+                    SqlType::Domain(domain) => domain.get().over.form(),
                     SqlType::Collated(ty) => ty.over.form(),
                 }
             }
@@ -288,11 +291,11 @@ types! {
     /// `oidvector`.
     OidVector = array::OIDVECTOR;
     /// A user-defined enum, or `anyenum`.
-    Enum(&'static EnumType) = enumeration::ENUM;
+    Enum(Handle<EnumType>) = enumeration::ENUM;
     /// A user-defined range type, or `anyrange`.
-    Range(&'static RangeType) = range_type::RANGE;
+    Range(Handle<RangeType>) = range_type::RANGE;
     /// The multirange type of a user-defined range type.
-    Multirange(&'static RangeType) = range_type::MULTIRANGE;
+    Multirange(Handle<RangeType>) = range_type::MULTIRANGE;
     /// `record`: an anonymous row.
     Record = record::RECORD;
     /// `void`.
@@ -311,6 +314,14 @@ types! {
     RegConfig = regconfig::REGCONFIG;
     /// `regdictionary`: a text search dictionary.
     RegDictionary = regconfig::REGDICTIONARY;
+    /// `point`.
+    Point = geometry::POINT;
+    /// `box`: a rectangle with sides parallel to the axes.
+    Box = geometry::BOX;
+    /// `polygon`.
+    Polygon = geometry::POLYGON;
+    /// `circle`.
+    Circle = geometry::CIRCLE;
     /// `citext`: case-insensitive text.
     Citext = citext::CITEXT;
     /// `hstore`.
@@ -325,6 +336,8 @@ types! {
     Ltree = ltree::LTREE;
     /// `lquery`: a pattern for `ltree`.
     Lquery = ltree::LQUERY;
+    /// `xml`.
+    Xml = xml::XML;
 }
 
 /// An array's element type, with its modifier.

@@ -4,13 +4,16 @@ mod arithmetic;
 mod convert;
 mod decimal;
 mod definition;
+pub mod forms;
 mod transcendental;
+mod wide;
 
 use std::cmp::Ordering;
 
 use crate::error::{SqlError, SqlResult, SqlState};
 use decimal::Decimal;
 pub(super) use definition::NUMERIC;
+pub use wide::WideNumeric;
 
 /// Maximum display scale.
 const SCALE_MAX: i32 = 16_383;

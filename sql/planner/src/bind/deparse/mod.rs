@@ -11,7 +11,9 @@
 mod call;
 mod expr;
 mod from;
+mod json;
 mod query;
+mod xml;
 
 use std::sync::Arc;
 
@@ -214,7 +216,7 @@ impl<'b, 'a> Printer<'b, 'a> {
         };
         let id = table_of_row_type(made.oid()).map_or(made.oid(), |(table, _)| table);
         let name =
-            self.binder.catalog.with_names(&ObjectRef::to(TableId(id)).labelled(made.name()));
+            self.binder.catalog.with_names(&ObjectRef::to(TableId(id)).labelled(&made.name()));
         Ok(if is_array { name + "[]" } else { name })
     }
 
@@ -396,7 +398,10 @@ fn print_expression(
                 .for_each(|side| scope.add(Item::derived(side.clone()), table::columns(table)));
         }
         Some(UserType::Domain(domain)) => {
-            scope.add(Item::derived(String::new()), [(VALUE.to_owned(), domain.over, None, false)]);
+            scope.add(
+                Item::derived(String::new()),
+                [(VALUE.to_owned(), domain.get().over, None, false)],
+            );
         }
         _ => scope.add(Item::derived(table.name.clone()), table::columns(table)),
     }
@@ -413,7 +418,7 @@ fn print_expression(
         if let [ty, others @ ..] = types.as_slice()
             && others.iter().all(|other| other == ty)
             && let Some(UserType::Composite(composite)) = UserType::of(*ty)
-            && piece.fields.len() < composite.fields.len()
+            && piece.fields.len() < composite.get().fields.len()
             && let Some(row) = printer.typed_row(&piece, *ty)?
         {
             return Ok(row);

@@ -52,8 +52,8 @@ pub(super) fn columns(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
                     values.extend(named!(
                         "domain",
                         ctx,
-                        domain.identity.schema,
-                        domain.identity.name
+                        domain.get().identity.schema,
+                        domain.get().identity.name
                     ));
                 }
                 _ if rows.table.name == "column_domain_usage" => continue,
@@ -66,7 +66,7 @@ pub(super) fn columns(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
             let generated =
                 column.generated.as_deref().map(|said| ctx.catalog.shown_over(table, said, false));
             let is_never_null = column.not_null
-                || matches!(column.ty.uncollated(), SqlType::Domain(domain) if domain.not_null);
+                || matches!(column.ty.uncollated(), SqlType::Domain(domain) if domain.get().not_null);
             let can_update = match table.view() {
                 Some(view) => view.written.contains(&column.id),
                 None => table.is_stored(),
@@ -143,16 +143,19 @@ pub(super) fn read_by_views(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> Sq
     for view in relations(rows, ctx)? {
         let names = view.view().into_iter().flat_map(|view| &view.names);
         // Several names may mean one table.
-        let read: BTreeMap<_, _> = names.map(|name| (name.table, &name.used)).collect();
-        for (id, used) in read {
-            let Some(table) = ctx.catalog.table_by_id(id)? else { continue };
+        let read: BTreeMap<_, _> = names.map(|name| (name.table, name)).collect();
+        for name in read.into_values() {
+            let found = ctx.catalog.referenced_table(name)?;
+            let Some(table) = found.filter(|it| rows.known.own.owns(&it.rights.own)) else {
+                continue;
+            };
             let mut values = named!("view", ctx, view.schema, view.name);
             values.extend(named!("table", ctx, table.schema, table.name));
             if rows.table.name == "view_table_usage" {
                 rows.add(&values);
                 continue;
             }
-            for column in visible(&table).filter(|column| used.contains(&column.id)) {
+            for column in visible(&table).filter(|column| name.used.contains(&column.id)) {
                 rows.add(&[&values[..], &[("column_name", text(column.name.as_str()))]].concat());
             }
         }

@@ -1,0 +1,39 @@
+//! The names of the geometric types.
+//!
+//! Users of earlier releases could define types and functions with these names, so theirs come first.
+
+use sql_catalog::descriptor::extension::Provider;
+use sql_values::error::SqlResult;
+use sql_values::types::{SqlType, UserType};
+
+use super::Binder;
+use super::udf::Callee;
+
+/// Returns the user's type that a call names.
+pub(super) fn user_type(binder: &mut Binder<'_>, callee: &Callee) -> SqlResult<Option<SqlType>> {
+    if callee.is_built_in {
+        return Ok(None);
+    }
+    let found = binder.catalog.type_descriptor(callee.schema.as_deref(), &callee.name)?;
+    let found = found.inspect(|found| binder.depend(found));
+    Ok(found.and_then(|found| found.user_type()).map(UserType::ty))
+}
+
+/// Returns the target type if a call with a geometric name and one argument is a cast.
+pub(super) fn type_called(
+    binder: &mut Binder<'_>,
+    callee: &Callee,
+    from: SqlType,
+) -> SqlResult<Option<SqlType>> {
+    let schema = callee.schema.as_deref();
+    if !callee.is_built_in && binder.catalog.has_routines(schema, &callee.name) {
+        return Ok(None);
+    }
+    if let Some(own) = user_type(binder, callee)? {
+        // A range type's name means its constructors.
+        return Ok(own.as_range().is_none().then_some(own));
+    }
+    let is_core = schema.is_none_or(|schema| Provider::parse(schema) == Some(Provider::Core));
+    let is_cast = |to: &SqlType| from == SqlType::Unknown || from.is_text() || from.base() == *to;
+    Ok(SqlType::from_name(&callee.name).filter(|to| is_core && is_cast(to)))
+}
