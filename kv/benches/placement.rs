@@ -1,6 +1,6 @@
 //! Measures planning time and data movement in a large cluster.
 //!
-//! Simulates a few years of 1,000 nodes and 100,000 ranges (`kv::sim::placement::phases`). Run
+//! Simulates a few years of 1,000 nodes and 100,000 ranges (`kv_sim::placement::phases`). Run
 //! `cargo bench -p kv --bench placement`, optionally with `-- NODES RANGES` and words that select
 //! phases. Prints the bytes moved, the unavoidable minimum and the time per planning round. The
 //! figures are in `docs/reference/performance.md`.
@@ -10,7 +10,7 @@
 
 use std::time::{Duration, Instant};
 
-use kv::sim::placement::{World, phases};
+use kv_sim::placement::{World, phases};
 
 fn main() {
     let number = |at| std::env::args().filter_map(|text| text.parse::<u64>().ok()).nth(at);

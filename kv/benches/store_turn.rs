@@ -30,10 +30,10 @@ use kv::range::bootstrap::{FIRST_DATA_RANGE, StoreIdent, bootstrap};
 use kv::range::descriptor::{RangeDescriptor, Replica};
 use kv::range::state::RangeState;
 use kv::rpc::{RaftMessage, RpcRequest, RpcResponse};
-use kv::sim::disk::SimDisk;
-use kv::sim::engine::SimEngine;
-use kv::sim::log::SimLog;
 use kv::store::{Store, StoreConfig, StoreHandle};
+use kv_sim::disk::SimDisk;
+use kv_sim::engine::SimEngine;
+use kv_sim::log::SimLog;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 

@@ -10,7 +10,7 @@
 //!   classifies their errors, and [`lineage`] detects outdated copies.
 //! - The [`range`] model, replica [`placement`], node messages ([`rpc`]), status output
 //!   ([`node_status`]) and offline dumps ([`inspect`]).
-//! - The injected environment ([`env`](mod@env)) and simulated storage ([`sim`]).
+//! - The injected environment ([`env`](mod@env)).
 //! - A Raft group (`raft`), and the [`store`] that runs many and implements the API in [`api`].
 //! - Diagnostics from every node ([`report`]).
 //! - Routing to the leaseholder ([`router`]) and request handling ([`service`]).
@@ -47,7 +47,6 @@ pub mod inspect;
 pub mod node_status;
 
 pub mod env;
-pub mod sim;
 
 pub mod api;
 mod raft;

@@ -285,7 +285,7 @@ impl Protection {
 
 #[cfg(test)]
 mod tests {
-    use kv::sim::damage::damaged;
+    use kv_sim::damage::damaged;
 
     use super::*;
 

@@ -51,8 +51,14 @@ pub mod zone_config;
 pub mod garbage;
 pub mod salvage;
 
-#[doc(hidden)]
-pub mod testing;
+// The tests of thread interleavings need a cluster around this build of the crate, in which `sync`
+// switches threads. The crate `txn-testing` is linked with the ordinary build.
+#[cfg(test)]
+extern crate self as txn;
+#[cfg(test)]
+#[path = "../testing/src/cluster.rs"]
+#[allow(dead_code, unreachable_pub, reason = "unit tests use only a part of it")]
+mod testing;
 
 #[cfg(test)]
 mod scripts;

@@ -128,7 +128,7 @@ impl EngineBatch {
     }
 
     /// Refuses keys that no engine can hold: empty ones and those longer than [`MAX_KEY_LEN`].
-    pub(crate) fn check(&self) -> Result<(), EngineError> {
+    pub fn check(&self) -> Result<(), EngineError> {
         self.ops.iter().try_for_each(|op| check_key(op.key()))
     }
 }

@@ -17,8 +17,8 @@
 //! [`INITIAL_INDEX`] and [`INITIAL_TERM`]. A group with a log but no engine state is removed or
 //! uninitialised. An uninitialised replica keeps its votes while it awaits a split or its replay.
 
-pub(crate) mod codec;
-pub(crate) mod group;
+pub mod codec;
+pub mod group;
 pub mod raft_engine;
 mod raft_engine_files;
 mod raft_engine_repair;

@@ -11,8 +11,8 @@ use kv::engine::fjall::FjallEngine;
 use kv::engine::{Engine, EngineBatch, EngineOp, EngineSnapshot, MAX_KEY_LEN};
 use kv::env::Rng;
 use kv::keys::{Space, engine_key};
-use kv::sim::disk::SimDisk;
-use kv::sim::engine::SimEngine;
+use kv_sim::disk::SimDisk;
+use kv_sim::engine::SimEngine;
 
 type Model = BTreeMap<Bytes, Bytes>;
 type Entries = Vec<(Bytes, Bytes)>;

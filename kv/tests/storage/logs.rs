@@ -7,8 +7,8 @@ use kv::env::Rng;
 use kv::ids::RangeId;
 use kv::log::raft_engine::RaftEngineLog;
 use kv::log::{GroupState, GroupWrite, INITIAL_INDEX, INITIAL_TERM, LogBatch, LogError, RaftLog};
-use kv::sim::disk::SimDisk;
-use kv::sim::log::SimLog;
+use kv_sim::disk::SimDisk;
+use kv_sim::log::SimLog;
 use raft::eraftpb::{Entry, HardState};
 
 /// A simple model of one group's log.

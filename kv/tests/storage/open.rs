@@ -14,10 +14,10 @@ use kv::keys;
 use kv::log::{GroupWrite, LogBatch, RaftLog};
 use kv::range::bootstrap::{STORE_FORMAT, StoreIdent, bootstrap};
 use kv::rpc::{RaftMessage, RpcRequest, RpcResponse};
-use kv::sim::disk::SimDisk;
-use kv::sim::engine::SimEngine;
-use kv::sim::log::SimLog;
 use kv::store::{OpenError, Store, StoreConfig};
+use kv_sim::disk::SimDisk;
+use kv_sim::engine::SimEngine;
+use kv_sim::log::SimLog;
 use raft::eraftpb::HardState;
 
 /// An environment with a frozen clock and no network.

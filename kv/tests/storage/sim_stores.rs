@@ -12,9 +12,9 @@ use kv::engine::{Engine, EngineBatch};
 use kv::env::Rng;
 use kv::ids::RangeId;
 use kv::log::{GroupWrite, LogBatch, RaftLog};
-use kv::sim::disk::{DiskOp, SimDisk, SyncLatency};
-use kv::sim::engine::SimEngine;
-use kv::sim::log::SimLog;
+use kv_sim::disk::{DiskOp, SimDisk, SyncLatency};
+use kv_sim::engine::SimEngine;
+use kv_sim::log::SimLog;
 use raft::eraftpb::{Entry, HardState};
 
 /// A clock whose timers never fire.

@@ -140,7 +140,7 @@ fn remember(cache: &TimestampCache, memory: CacheSummary, start: &Bytes, end: &B
 
 #[cfg(test)]
 mod tests {
-    use kv::sim::damage::damaged;
+    use kv_sim::damage::damaged;
 
     use super::*;
     use crate::api::{LockStrength, TxnMeta};

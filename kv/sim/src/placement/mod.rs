@@ -1,4 +1,4 @@
-//! A model of nodes and replica locations for testing [`crate::placement`] with 3 to 1,000 nodes.
+//! A model of nodes and replica locations for testing [`kv::placement`] with 3 to 1,000 nodes.
 //!
 //! Moves execute immediately, in the steps that a leaseholder would take. Each step must keep a
 //! live quorum (D3 of `placement`).
@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 pub use phases::{Phase, phases};
 
-use crate::ids::{NodeId, RangeId, ReplicaId};
-use crate::placement::{
+use kv::ids::{NodeId, RangeId, ReplicaId};
+use kv::placement::{
     Host, LeaseMove, Locality, Move, Policy, RangeStats, RangeView, ResolvedZoneConfig, plan,
     plan_leases,
 };
-use crate::range::descriptor::{RangeDescriptor, Replica, ReplicaKind};
-use crate::range::members::{NextStep, ReplicaTarget};
+use kv::range::descriptor::{RangeDescriptor, Replica, ReplicaKind};
+use kv::range::members::{NextStep, ReplicaTarget};
 
 /// Rounds after which planning is assumed not to converge.
 const ROUNDS_MAX: usize = 100_000;
@@ -82,7 +82,8 @@ impl World {
         self.range(id, voters.collect());
     }
 
-    pub(crate) fn views(&self) -> impl Iterator<Item = RangeView<'_>> {
+    /// Returns the planner's view of each range.
+    pub fn views(&self) -> impl Iterator<Item = RangeView<'_>> {
         self.ranges.values().map(|known| RangeView {
             range: &known.range,
             terms: &known.terms,

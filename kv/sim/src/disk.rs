@@ -23,9 +23,9 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use tokio::sync::Notify;
 
-use crate::clock::TimeSource;
-use crate::engine::DiskSpace;
-use crate::env::Rng;
+use kv::clock::TimeSource;
+use kv::engine::DiskSpace;
+use kv::env::Rng;
 
 /// The engine's journal: the one file that [`Stall::Engine`] stops.
 pub(crate) const ENGINE_FILE: &str = "engine";
@@ -362,7 +362,7 @@ impl File {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::testing::Seeded;
+    use crate::rng::Seeded;
 
     fn sync(disk: &SimDisk) {
         disk.sync("f").now_or_never().expect("no latency").unwrap();

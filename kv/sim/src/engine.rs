@@ -1,6 +1,6 @@
 //! `SimEngine`: an in-memory ordered map with a journal on a [`SimDisk`].
 //!
-//! It gives only the guarantees of [`crate::engine`]: a crash loses an unsynced batch if any page
+//! It gives only the guarantees of [`kv::engine`]: a crash loses an unsynced batch if any page
 //! of it or an earlier batch is lost.
 //!
 //! - S1. A key's versions are in sequence order. Invisible versions are dropped on the next write
@@ -21,13 +21,13 @@ use std::sync::{Arc, RwLock};
 use bytes::{Buf, BufMut, Bytes};
 use futures::future::BoxFuture;
 
-use crate::engine::{
+use crate::disk::{DiskError, ENGINE_FILE, SimDisk};
+use crate::journal::Journal;
+use kv::engine::{
     DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, FileCheck,
     FileChoice, RecordLoss,
 };
-use crate::keys::{self, Space};
-use crate::sim::disk::{DiskError, ENGINE_FILE, SimDisk};
-use crate::sim::journal::Journal;
+use kv::keys::{self, Space};
 
 /// Below this a journal is never rewritten.
 const CHECKPOINT_FLOOR: usize = 256 << 10;

@@ -6,6 +6,9 @@
 //! The *ack before fsync* mutant models a missing fsync by performing only every eighth sync. Only
 //! a crash reveals it.
 
+mod mem_group;
+mod record;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
@@ -14,11 +17,12 @@ use futures::future::BoxFuture;
 use protobuf::Message;
 use raft::eraftpb::Entry;
 
-use crate::ids::RangeId;
-use crate::log::group::{self, MemGroup};
-use crate::log::{GroupState, GroupWrite, LogBatch, LogError, RaftLog, codec};
-use crate::sim::disk::{DiskError, SimDisk};
-use crate::sim::journal::Journal;
+use self::mem_group::MemGroup;
+use self::record::{decode_batch, encode_batch};
+use crate::disk::{DiskError, SimDisk};
+use crate::journal::Journal;
+use kv::ids::RangeId;
+use kv::log::{GroupState, GroupWrite, LogBatch, LogError, RaftLog, group};
 
 const FILE: &str = "raft-log";
 /// Below this a journal is never rewritten.
@@ -57,7 +61,7 @@ impl SimLog {
         let (journal, records) = Journal::open(disk, FILE)?;
         let mut state = State::default();
         for record in records {
-            let batch = codec::decode_batch(record)?;
+            let batch = decode_batch(record)?;
             state.check(&batch).map_err(|error| LogError::Corrupt(error.to_string()))?;
             state.apply(batch);
         }
@@ -73,10 +77,8 @@ impl SimLog {
     /// Rewrites the journal when it is much larger than the live state.
     fn keep_short(&self, state: &mut State) -> Result<(), LogError> {
         if self.journal.len() > self.rewrite_floor + 3 * state.rewritten_len {
-            let batches = state
-                .groups
-                .iter()
-                .map(|(range, group)| codec::encode_batch(&whole(*range, group)));
+            let batches =
+                state.groups.iter().map(|(range, group)| encode_batch(&whole(*range, group)));
             self.journal.rewrite(batches.collect::<Result<Vec<_>, _>>()?)?;
             state.rewritten_len = self.journal.len();
         }
@@ -141,7 +143,7 @@ impl RaftLog for SimLog {
         if batch.groups.is_empty() {
             return Ok(());
         }
-        self.journal.append(&codec::encode_batch(&batch)?)?;
+        self.journal.append(&encode_batch(&batch)?)?;
         state.apply(batch);
         self.keep_short(&mut state)
     }

@@ -1,4 +1,4 @@
-//! A single-node test cluster for this crate and those above it. It implements [`Ranges`] and
+//! A single-node test cluster for `txn` and the crates above it. It implements [`Ranges`] and
 //! [`Routing`] over an in-memory map, without Raft, on tokio's paused clock. Tests can delay
 //! application, change leases, drop responses and duplicate requests.
 
@@ -39,10 +39,10 @@ use prost::Message;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
-use crate::api::{BatchError, BatchProtocol, BatchRequest, BatchResponse, ErrorKind, RequestKind};
-use crate::concurrency::CacheConfig;
-use crate::server::Server;
 use crate::sync::Mutex;
+use txn::api::{BatchError, BatchProtocol, BatchRequest, BatchResponse, ErrorKind, RequestKind};
+use txn::concurrency::CacheConfig;
+use txn::server::Server;
 
 /// Unix milliseconds at which every test begins.
 pub const START_MS: u64 = 1_800_000_000_000;

@@ -1,7 +1,7 @@
 //! A sequence of events in a large cluster, each with its minimum data movement.
 
-use crate::ids::{NodeId, RangeId};
-use crate::placement::{Locality, Move, RangeStats};
+use kv::ids::{NodeId, RangeId};
+use kv::placement::{Locality, Move, RangeStats};
 
 use super::{ConvergenceCost, World};
 
